@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/operate"
@@ -372,40 +371,35 @@ func TestBrowserActs(t *testing.T) {
 	s.seen(recipes.KindLimiter, "api", func(o recipes.Object) bool { return o.State != nil })
 
 	page := openTab(browser, t)
-	click := func(selector string) { page.do(chromedp.Click(chromedp.CSS(selector))) }
-	write := func(field, text string) {
-		page.eval("document.querySelector('#" + field + "').select(), ''")
-		page.keys(strings.Split(text, "")...)
-	}
 	page.open(s.url)
 	page.until(isLive)
-	click("tr[data-name='deploy/prod'] th a")
+	page.click("tr[data-name='deploy/prod'] th a")
 	page.until("location.pathname === '/object' && " + isLive)
-	click("a[href*='do=ask']")
+	page.click("a[href*='do=ask']")
 	page.until("document.querySelector('#reason')")
 	page.isReadable("ask")
-	write("reason", "urgent fix")
-	click(".buttons button")
+	page.write("#reason", "urgent fix")
+	page.click(".buttons button")
 	page.until("document.querySelector('.done').innerText === 'The holder was asked to release it.' && " + isLive)
 	require.Equal(t, "urgent fix", (<-hold.Asked()).Why)
 	page.until("!location.search.includes('done')") // a reload does not say it again
 
-	click("a[href*='do=break']")
+	page.click("a[href*='do=break']")
 	page.until("document.querySelector('#typed')")
 	page.isReadable("break")
-	write("typed", "deploy/prod")
-	write("reason", "it hangs")
-	click(".buttons button")
+	page.write("#typed", "deploy/prod")
+	page.write("#reason", "it hangs")
+	page.click(".buttons button")
 	page.until("document.querySelector('.done').innerText === 'The lock was broken.' && " + isLive)
 	<-hold.Context().Done()
 
 	page.open(s.url + "/object?backend=mem&kind=limiter&name=api")
 	page.until(isLive)
-	click("a[href*='do=limit']")
+	page.click("a[href*='do=limit']")
 	page.until("document.querySelector('#rate')")
-	write("rate", "50/s")
-	write("reason", "sale")
-	click(".buttons button")
+	page.write("#rate", "50/s")
+	page.write("#reason", "sale")
+	page.click(".buttons button")
 	page.until("document.querySelector('#object').innerText.includes('50/s') && " + isLive)
 	state, err := ratelimit.Look(ctx, s.client, "api")
 	require.NoError(t, err)
@@ -415,11 +409,11 @@ func TestBrowserActs(t *testing.T) {
 	s.bury(2)
 	page.open(s.url + "/object?backend=mem&kind=queue&name=mails")
 	page.until(isLive + " && " + row("m1"))
-	click("tr[data-key=m1] .c-pick input")
+	page.click("tr[data-key=m1] .c-pick input")
 	q, err := recipes.NewQueue[int](s.client, "mails", nil)
 	require.NoError(t, err)
 	require.NoError(t, q.Remove(ctx, "m0"))
 	page.until("!" + row("m0"))
-	click(".acts button[value=requeue]")
+	page.click(".acts button[value=requeue]")
 	page.until("document.body.innerText.includes('1 chosen') && document.querySelector('[name=item]').value === 'm1'")
 }

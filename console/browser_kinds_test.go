@@ -65,7 +65,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	s.say(t, removed(storedOf(driver.SpaceBarrier, "frozen", 33, "{}", app(""))))
 	list.until("document.querySelector('#nomatch').checkVisibility()")
 	list.until(chosenKind + " === 'barrier 0'")
-	list.do(chromedp.Click(chromedp.CSS("#clear")))
+	list.click("#clear")
 	list.until(chosenKind + " === 'All 14'")
 
 	// Those that have no room are in a menu, which stays open while things change.
@@ -96,10 +96,10 @@ func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 	url, _ := varied(t)
 	page := openTab(browser, t, withoutScript())
 	page.open(url)
-	page.do(chromedp.Click(chromedp.CSS("#kinds [data-kind=queue]")))
+	page.click("#kinds [data-kind=queue]")
 	page.until("location.search === '?kind=queue' && document.querySelectorAll('#rows tr').length === 1")
-	page.do(chromedp.Click(chromedp.CSS("#rows a")))
-	page.until("location.pathname === '/object' && document.readyState === 'complete'")
+	page.click("#rows a")
+	page.until("location.pathname === '/object'")
 	text := words(page.eval("document.body.innerText"))
 	require.Contains(t, text, "taken-1")
 	require.Contains(t, text, "due in")

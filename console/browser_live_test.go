@@ -97,8 +97,9 @@ func TestBrowserReconnects(t *testing.T) {
 	first := contend(t, url, "jobs/daily", "first")
 	list.until(row(daily))
 
+	reconnecting := list.expect("document.querySelector('#link-word').innerText === 'reconnecting'")
 	d.shut()
-	list.until("document.querySelector('#link-word').innerText === 'reconnecting'")
+	reconnecting()
 	list.until("document.querySelector('#link-word').innerText === 'stale' && /since \\d+ s/.test(document.querySelector('#link-since').innerText)")
 	list.until("document.title.includes('stale')")
 	require.Contains(t, list.eval(row(daily)+".innerText"), "first", "the last picture stays")
@@ -205,7 +206,7 @@ func TestBrowserNoticesSilence(t *testing.T) {
 	list := openTab(browser, t)
 	list.open(url)
 	list.until(isLive)
-	list.until("document.querySelector('#link-word').innerText !== 'live'")
+	list.expect("document.querySelector('#link-word').innerText !== 'live'")()
 	list.until(isLive)
 }
 
@@ -292,9 +293,9 @@ func TestBrowserRests(t *testing.T) {
 	list := openTab(browser, t)
 	list.open(url)
 	list.until(isLive)
-	s.say(t, put("billing/charge", "9", 99, program("next")))
 	lit := row("etcd/lock/billing%2Fcharge") + ".matches('.changed, .fresh')"
-	list.until(lit)
-	require.Equal(t, "0", list.eval("String(document.getAnimations().length)"))
+	litAndStill := list.expect(lit + " && document.getAnimations().length === 0")
+	s.say(t, put("billing/charge", "9", 99, program("next")))
+	litAndStill()
 	list.until("!" + lit)
 }

@@ -29,9 +29,10 @@ func TestBrowserWithoutScript(t *testing.T) {
 		page.do(chromedp.Reload())
 		return page.eval("String(!!"+row("etcd/lock/taken%2Fmeanwhile")+")") == "true"
 	})
-	page.do(chromedp.SetValue(chromedp.CSS("#q"), "nightly"), chromedp.Click(chromedp.CSS("#filter button")))
+	page.write("#q", "nightly")
+	page.click("#filter button")
 	page.until("location.search === '?q=nightly' && document.querySelectorAll('#rows tr').length === 1")
-	page.do(chromedp.Click(chromedp.CSS("#rows a")))
+	page.click("#rows a")
 	page.until("location.pathname === '/object' && document.body.innerText.includes('waiting')")
 }
 
@@ -44,7 +45,6 @@ func TestBrowserOnAPhone(t *testing.T) {
 	page := openTab(browser, t, chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=long/" + long, "/nothing"} {
 		page.open(url + path)
-		page.until("document.readyState === 'complete'")
 		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s is as wide as the screen", path)
 	}
 	page.open(url)
@@ -170,7 +170,7 @@ func TestBrowserHostileText(t *testing.T) {
 	require.Equal(t, "0 0", page.eval("document.images.length + ' ' + document.querySelectorAll('tbody script').length"))
 	require.Equal(t, "Objects · lockctl", page.eval("document.title"))
 	require.Contains(t, page.eval("document.querySelector('#rows').innerText"), `\u202e`)
-	page.do(chromedp.Click(chromedp.CSS("#rows a")))
+	page.click("#rows a")
 	page.until("location.pathname === '/object' && document.querySelectorAll('.queue tbody tr').length === 1")
 	require.Equal(t, "0", page.eval("String(document.images.length)"))
 }

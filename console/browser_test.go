@@ -75,7 +75,7 @@ func (b *tab) complaints() []string {
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, pagePatience) // a click waits for what is to be clicked
+	ctx, cancel := context.WithTimeout(b.ctx, pagePatience)
 	defer cancel()
 	require.NoError(b.t, chromedp.Do(ctx, actions...))
 }
@@ -95,7 +95,54 @@ func (b *tab) keys(keys ...string) {
 	}
 }
 
-// eval evaluates a JavaScript expression of type string.
+// mouse does something with the mouse in the middle of an element, or far from all rows if
+// there is none.
+func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
+	b.t.Helper()
+	event := input.DispatchMouseEventParams{Type: what, X: 2, Y: 2}
+	if element != "" {
+		at := b.eval("(() => { const box = " + element + ".getClientRects()[0]; return `${box.x + box.width / 2} ${box.y + box.height / 2}`; })()")
+		_, err := fmt.Sscan(at, &event.X, &event.Y)
+		require.NoError(b.t, err)
+	}
+	if what != input.DispatchMouseEventTypeMouseMoved {
+		event.Button, event.ClickCount = input.MouseButtonLeft, 1
+	}
+	b.do(command(input.DispatchMouseEvent, event))
+}
+
+// click waits for the element of a CSS selector, and clicks on it. Like a person it aims first: a live page moves, and
+// a new one takes no input until it is painted.
+func (b *tab) click(selector string) {
+	b.t.Helper()
+	element := fmt.Sprintf("document.querySelector(%q)", selector)
+	b.until(element + ".checkVisibility()")
+	b.poll("the mouse is on "+selector, func() (bool, error) {
+		b.eval(element + ".scrollIntoViewIfNeeded(), ''")
+		b.mouse(input.DispatchMouseEventTypeMouseMoved, element)
+		return b.holds(element + ".matches(':hover')")
+	})
+	b.mouse(input.DispatchMouseEventTypeMousePressed, element)
+	b.mouse(input.DispatchMouseEventTypeMouseReleased, element)
+}
+
+// write types a text over what the field of a CSS selector has.
+func (b *tab) write(selector, text string) {
+	b.t.Helper()
+	b.eval(fmt.Sprintf("document.querySelector(%q).select(), ''", selector))
+	b.keys(strings.Split(text, "")...)
+}
+
+// back goes one step back in the tab's history.
+func (b *tab) back() {
+	b.t.Helper()
+	left := b.eval("location.href")
+	_, _ = b.holds("history.back()") // the page may be gone before it answers
+	b.until(fmt.Sprintf("location.href !== %q", left))
+}
+
+// eval evaluates a JavaScript expression of type string. It must not leave the page, which would lose the answer now and
+// then: click and back do that.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
 	value, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](expression))
@@ -103,18 +150,39 @@ func (b *tab) eval(expression string) string {
 	return value
 }
 
+// holds reports whether a JavaScript condition holds. None does before the page is loaded, as its markup is there
+// before its styles and scripts are.
+func (b *tab) holds(condition string) (bool, error) {
+	return chromedp.Run(b.ctx, chromedp.Evaluate[bool]("document.readyState === 'complete' && !!("+condition+")"))
+}
+
 // until waits until a JavaScript condition holds.
 func (b *tab) until(condition string) {
 	b.t.Helper()
+	b.poll(condition, func() (bool, error) { return b.holds(condition) })
+}
+
+// expect is for a condition that will hold for a moment only, which until could miss. The page looks for it from now on,
+// and the function that is returned waits until it has held.
+func (b *tab) expect(condition string) (wait func()) {
+	b.t.Helper()
+	held := fmt.Sprintf("window[%q]", condition)
+	b.eval("new MutationObserver(() => { " + held + " ||= " + condition + "; })" +
+		".observe(document, {subtree: true, childList: true, attributes: true}), ''")
+	return func() { b.t.Helper(); b.until(held) }
+}
+
+// poll asks until the answer is yes. An error is a no: while a page is being replaced there is nothing to ask.
+func (b *tab) poll(what string, ask func() (bool, error)) {
+	b.t.Helper()
 	deadline := time.Now().Add(pagePatience)
 	for {
-		// While a page is being replaced there is nothing to ask.
-		ok, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!!("+condition+")"))
+		ok, err := ask()
 		if err == nil && ok {
 			return
 		}
 		if time.Now().After(deadline) {
-			b.t.Fatalf("%s does not hold (%v) on %s", condition, err, b.eval("document.body.innerText"))
+			b.t.Fatalf("%s does not hold (%v) on %s", what, err, b.eval("document.body.innerText"))
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

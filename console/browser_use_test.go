@@ -15,22 +15,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// mouse does something with the mouse in the middle of an element, or far from all rows if
-// there is none.
-func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
-	b.t.Helper()
-	event := input.DispatchMouseEventParams{Type: what, X: 2, Y: 2}
-	if element != "" {
-		at := b.eval("(() => { const box = " + element + ".getBoundingClientRect(); return `${box.x + box.width / 2} ${box.y + box.height / 2}`; })()")
-		_, err := fmt.Sscan(at, &event.X, &event.Y)
-		require.NoError(b.t, err)
-	}
-	if what != input.DispatchMouseEventTypeMouseMoved {
-		event.Button, event.ClickCount = input.MouseButtonLeft, 1
-	}
-	b.do(command(input.DispatchMouseEvent, event))
-}
-
 // listed is a page with the list of a scripted service that has some locks.
 func listed(t *testing.T, path string, locks ...driver.Event) (*tab, string, *script) {
 	t.Helper()
@@ -106,13 +90,13 @@ func TestBrowserGoesBack(t *testing.T) {
 	list.open(url + "/?sort=-name")
 	list.until(isLive)
 	all := list.eval(shownNames)
-	list.do(chromedp.Click(chromedp.CSS("#kinds [data-kind=queue]")))
+	list.click("#kinds [data-kind=queue]")
 	list.shows("mail")
-	list.do(chromedp.Click(chromedp.CSS("#kinds [data-kind=lock]")))
-	list.eval("history.back(), ''")
+	list.click("#kinds [data-kind=lock]")
+	list.back()
 	list.until(shownNames + " === 'mail'")
 	list.until(chosenKind + " === 'queue 1'")
-	list.eval("history.back(), ''")
+	list.back()
 	list.until(shownNames + " === '" + all + "'")
 	require.Equal(t, "?sort=-name", list.eval("location.search"))
 

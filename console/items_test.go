@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -128,22 +127,22 @@ func TestBrowserDeadLetters(t *testing.T) {
 		require.NoError(t, item.Fail(ctx, 0, recipes.Failure{Error: problem, Output: "connecting\n" + problem + "\n"}))
 	}
 	page := openTab(browser, t)
-	click := func(selector string) { page.do(chromedp.Click(chromedp.CSS(selector))) }
 	page.open(s.url)
 	page.until(isLive + " && document.querySelector('.needs')?.innerText.includes('3 dead letters')")
-	click(".needs a[href*=object]")
+	page.click(".needs a[href*=object]")
 	page.until(isLive + " && document.querySelector('.reasons')")
 	require.Equal(t, "2 no route to …, 1 no such mailbox", page.eval("[...document.querySelectorAll('.reasons a')].map(a => a.innerText).join(', ')"))
-	click("tr[data-key=letter-0] .c-item a")
+	page.click("tr[data-key=letter-0] .c-item a")
 	page.until("location.pathname === '/item' && document.body.innerText.includes('connecting')")
 	page.isReadable("an item's page")
-	page.eval("history.back(), ''")
+	page.back()
 	page.until(isLive + " && document.querySelector('.reasons')")
-	click(".reasons a")
+	page.click(".reasons a")
 	page.until(isLive + " && location.search.includes('error=') && !" + row("letter-1"))
-	click(".acts [href*='do=requeue'], .acts [value=requeue]")
+	page.click(".acts [href*='do=requeue'], .acts [value=requeue]")
 	page.until("document.querySelector('#reason')")
-	page.eval("document.querySelector('#reason').value = 'the network is back'; document.querySelector('.buttons button').click(), ''")
+	page.write("#reason", "the network is back")
+	page.click(".buttons button")
 	page.until(isLive + " && document.querySelector('.done')")
 	dead, err := q.DeadLetters(ctx)
 	require.NoError(t, err)

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/operate"
@@ -374,14 +373,14 @@ func TestBrowserProblems(t *testing.T) {
 	page.open(page.eval("document.querySelector('#needs .act').href")) // which is not shown where nobody may
 	page.until("document.querySelector('[data-tomorrow]')?.checkVisibility() && document.querySelector('fieldset').disabled")
 	page.isReadable("a form")
-	page.eval("history.back(), ''")
+	page.back()
 	page.until("document.querySelector('#needs .is-critical .need a')")
-	page.do(chromedp.Click(chromedp.CSS("#needs .is-critical .need a")))
+	page.click("#needs .is-critical .need a")
 	page.until("location.pathname === '/object' && document.querySelector('h1').innerText === 'billing/boss'")
 
 	contend(t, address, "billing/boss", leads)
 	page.until("document.querySelector('#object').innerText.includes('Led for')")
-	page.do(chromedp.Click(chromedp.CSS("#up")))
+	page.click("#up")
 	page.until("document.querySelector('#needs')?.innerText.trim() === 'Nothing needs you.'")
 }
 
