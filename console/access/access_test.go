@@ -113,7 +113,7 @@ func TestIdentify(t *testing.T) {
 	require.ErrorIs(t, err, access.ErrUnknown)
 }
 
-// TestTokenFile has a token that is replaced while the console runs.
+// TestTokenFile has a token that is replaced, and then revoked, while the console runs.
 func TestTokenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -125,7 +125,7 @@ func TestTokenFile(t *testing.T) {
 	r.Header.Set("Authorization", "Bearer new")
 	_, err = p.Identify(r, false)
 	require.Error(t, err)
-	require.NoError(t, os.WriteFile(secret, []byte("new\r\n"), 0o600))
+	require.NoError(t, os.WriteFile(secret, []byte("\uFEFFnew\r\n"), 0o600))
 	who, err := p.Identify(r, false)
 	require.NoError(t, err)
 	require.Equal(t, "ci", who.Name)
@@ -134,6 +134,13 @@ func TestTokenFile(t *testing.T) {
 	who, err = p.Identify(r, true)
 	require.NoError(t, err)
 	require.Equal(t, access.Person{Name: "ann", Groups: []string{"a", "b, c"}}, who)
+
+	require.NoError(t, os.Remove(secret))
+	for _, said := range []string{"Bearer new", "Bearer", "Bearer  "} {
+		r.Header.Set("Authorization", said)
+		_, err = p.Identify(r, false)
+		require.Error(t, err, said)
+	}
 }
 
 func TestReadErrors(t *testing.T) {
@@ -143,7 +150,9 @@ func TestReadErrors(t *testing.T) {
 		"rules:\n  - may: see":         "access.yml:2: rules: is for nobody",
 		"rules:\n  - groups: a":        "access.yml:2: rules: allows nothing",
 		"rules: [{groups: a, may: x}]": `access.yml:1: rules: may: "x" is none of see see-values ask break requeue delete configure, or all`,
-		"rules: [{groups: a, may: see, names: a*b}]": `"a*b" has a "*" before its end`,
+		"rules: [{groups: a, may: see, names: a*b}]":   `"a*b" has a "*" before its end`,
+		"rules: [{groups: a, may: all, names: []}]":    "access.yml:1: rules: names: is empty",
+		"rules: [{groups: a, may: all, clusters: []}]": "access.yml:1: rules: clusters: is empty",
 		"rules: {a: b}": `is no list: each rule begins with "- "`,
 		"rules: [{groups: a, may: see}]\ntokens: [{name: a}]":                                "access.yml:2: tokens: has either a file",
 		"rules: [{groups: a, may: see}]\ntokens: [{name: a, sha256: 12}]":                    "64 hexadecimal digits",

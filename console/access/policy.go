@@ -8,12 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
@@ -37,24 +37,33 @@ type Policy struct {
 type Token struct {
 	Name   string // as whom the program is known
 	Groups []string
-	File   *reload.File // has the token,
-	Hash   []byte       // or this is the SHA-256 of it
+	// File is the name of a file that has the token. It is read for each request: to remove or empty it revokes the token.
+	File string
+	// Hash is the SHA-256 of the token, if there is no File.
+	Hash []byte
 }
 
-// is reports whether a text is the token.
+// secret is the token that the file has now, "" if it has none.
+func (t Token) secret() string {
+	if info, err := os.Stat(t.File); err != nil || !info.Mode().IsRegular() { // a pipe can't be read again
+		return ""
+	}
+	data, err := os.ReadFile(t.File)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(strings.TrimPrefix(string(data), "\uFEFF"))
+}
+
+// is reports whether a text is the token. An empty one never is, also if somebody has hashed a variable that was not set.
 func (t Token) is(text string) bool {
 	want := t.Hash
-	if t.File != nil {
-		data, err := t.File.Read()
-		secret := strings.TrimSpace(string(data))
-		if err != nil || secret == "" {
-			return false
-		}
-		sum := sha256.Sum256([]byte(secret))
+	if t.File != "" {
+		sum := sha256.Sum256([]byte(t.secret()))
 		want = sum[:]
 	}
 	sum := sha256.Sum256([]byte(text))
-	return subtle.ConstantTimeCompare(sum[:], want) == 1
+	return text != "" && subtle.ConstantTimeCompare(sum[:], want) == 1
 }
 
 // ErrUnknown says that a request does not tell who sends it.
@@ -121,7 +130,7 @@ func (r *reader) rules(node *yaml.Node) error {
 		err := r.Fields(item, yamlfile.Fields{
 			"groups":   func(n *yaml.Node) error { return r.Texts(n, &rule.Groups) },
 			"users":    func(n *yaml.Node) error { return r.Texts(n, &rule.Users) },
-			"clusters": func(n *yaml.Node) error { return r.Texts(n, &rule.Clusters) },
+			"clusters": func(n *yaml.Node) error { return r.some(n, &rule.Clusters) },
 			"names":    func(n *yaml.Node) error { return r.names(n, &rule.Names) },
 			"may":      func(n *yaml.Node) error { return r.verbs(n, &rule.May) },
 		})
@@ -138,8 +147,19 @@ func (r *reader) rules(node *yaml.Node) error {
 	})
 }
 
-func (r *reader) names(node *yaml.Node, to *[]string) error {
+// some reads a list that narrows a rule. A Rule takes an empty one for all, which nobody means who removes its last item.
+func (r *reader) some(node *yaml.Node, to *[]string) error {
 	if err := r.Texts(node, to); err != nil {
+		return err
+	}
+	if len(*to) == 0 {
+		return r.Errorf(node, "is empty: remove the rule to allow none, or this field to allow all")
+	}
+	return nil
+}
+
+func (r *reader) names(node *yaml.Node, to *[]string) error {
+	if err := r.some(node, to); err != nil {
 		return err
 	}
 	for _, name := range *to {
@@ -170,11 +190,11 @@ func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
 
 func (r *reader) tokens(node *yaml.Node) error {
 	return r.List(node, "each token", func(item *yaml.Node) error {
-		t, file, hash := Token{}, "", ""
+		t, hash := Token{}, ""
 		err := r.Fields(item, yamlfile.Fields{
 			"name":   func(n *yaml.Node) error { return r.Text(n, &t.Name) },
 			"groups": func(n *yaml.Node) error { return r.Texts(n, &t.Groups) },
-			"file":   func(n *yaml.Node) error { return r.Path(n, &file) },
+			"file":   func(n *yaml.Node) error { return r.Path(n, &t.File) },
 			"sha256": func(n *yaml.Node) error { return r.Text(n, &hash) },
 		})
 		switch {
@@ -182,12 +202,11 @@ func (r *reader) tokens(node *yaml.Node) error {
 			return err
 		case t.Name == "":
 			return r.Errorf(item, "has no name, under which its program is known")
-		case (file == "") == (hash == ""):
+		case (t.File == "") == (hash == ""):
 			return r.Errorf(item, "has either a file with the token, or the sha256 of it")
-		case file != "":
-			t.File = reload.NewFile(file)
-			if data, err := t.File.Read(); err != nil || strings.TrimSpace(string(data)) == "" {
-				return r.Errorf(item, "its file can't be read, or is empty: %s", file)
+		case t.File != "":
+			if t.secret() == "" {
+				return r.Errorf(item, "its file can't be read, is empty, or is no regular file: %s", t.File)
 			}
 		default:
 			if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != sha256.Size {
