@@ -87,7 +87,7 @@ type Options struct {
 	// only its user reaches, on a loopback address. Defaults to false: it only shows.
 	AllowChanges bool
 	// Access says who may do what. People are known by the headers of trusted proxies, programs by tokens. Who is not known
-	// sees nothing but whether the console works. Defaults to nil: nobody is asked who they are.
+	// sees nothing but whether the console works. Console.SetAccess replaces it. Defaults to nil: nobody is asked who they are.
 	Access *access.Policy
 	// TrustedProxies are the addresses of proxies whose headers are true: who somebody is, see access.Policy, and which host
 	// the browser has asked for (X-Forwarded-Host). Defaults to none.
@@ -117,6 +117,7 @@ type Options struct {
 type Console struct {
 	opts    Options
 	guard   guard
+	policy  atomic.Pointer[access.Policy] // Options.Access, or what has replaced it
 	hub     *hub
 	scopes  *scopes
 	judge   *judge
@@ -161,6 +162,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 		opts: o, guard: guard, assets: assets, pace: defaultPace,
 		services: map[string]Backend{}, recordNames: map[string]string{}, givenNames: map[string]string{},
 	}
+	c.policy.Store(o.Access)
 	c.acting.ctx, c.acting.stop = context.WithCancel(context.Background())
 	c.hub = newHub(backends, site{base: o.BasePath}, o.Now)
 	c.hub.discreet = o.Access == nil && !o.AllowChanges

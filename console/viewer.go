@@ -22,7 +22,7 @@ type pace struct {
 	pong  time.Duration // within which a browser must answer a ping
 	write time.Duration // within which a piece of a message must be taken, and the body of a request must come
 	stall time.Duration // within which a piece of a page must be taken
-	// renewal is after how long a page has to connect anew, so that who may not see it any more does not go on to; 0 for never.
+	// renewal is after how long a page has to connect anew, as only the proxy knows who has lost a group; 0 for never.
 	renewal time.Duration
 }
 
@@ -52,6 +52,7 @@ type viewer struct {
 	feed feed
 	pace pace
 
+	allowed   func() bool   // reports whether it may still see what it is sent
 	questions chan question // of a page that asks; the last one counts
 }
 
@@ -103,8 +104,9 @@ func (c *Console) socket(ec echo.Context) error {
 	if !c.guard.streams(r) {
 		return echo.NewHTTPError(http.StatusForbidden, "The stream is for pages of this console"+c.guard.hint(r))
 	}
-	v := viewer{hub: c.visitor(ec).hub, pace: c.pace}
-	if c.opts.Access == nil {
+	who := c.visitor(ec)
+	v := viewer{hub: who.hub, pace: c.pace, allowed: func() bool { return who.seesTheSame(r) }}
+	if who.policy == nil {
 		v.pace.renewal = 0
 	}
 	if err := c.choose(ec, &v); err != nil {
@@ -174,7 +176,10 @@ func (v *viewer) serve(assets string) {
 		defer cancel()
 		v.read()
 	})
-	wg.Go(func() { v.ping(ctx) })
+	wg.Go(func() {
+		defer cancel()
+		v.ping(ctx)
+	})
 	v.stream(ctx, assets)
 	cancel()
 	wg.Wait()
@@ -217,7 +222,7 @@ func (v *viewer) read() {
 	}
 }
 
-// ping asks for signs of life, also while a long message is being sent. A ping that
+// ping asks for signs of life, also while a long message is being sent, for as long as the viewer is allowed. A ping that
 // can't be sent is an answer that will be missed.
 func (v *viewer) ping(ctx context.Context) {
 	ticker := time.NewTicker(v.pace.beat)
@@ -225,6 +230,9 @@ func (v *viewer) ping(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
+			if !v.allowed() {
+				return
+			}
 			_ = v.conn.WriteControl(websocket.PingMessage, nil, time.Now().Add(v.pace.write))
 		case <-ctx.Done():
 			return

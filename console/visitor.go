@@ -15,9 +15,25 @@ import (
 // A visitor is who sends a request.
 type visitor struct {
 	console *Console
-	hub     *hub   // the picture of what the visitor may see
-	name    string // "" where nobody is asked for it
+	hub     *hub           // the picture of what the visitor may see
+	name    string         // "" where nobody is asked for it
+	policy  *access.Policy // that the request goes by; nil where nobody is asked
 	rights  access.Rights
+}
+
+// SetAccess replaces Options.Access for all requests from now on. Within 5 seconds it ends the streams of those who may no
+// longer see the same. The policy must not be changed afterwards.
+//
+// It returns recipes.ErrInvalid for nil, and for a console that was made without Options.Access.
+func (c *Console) SetAccess(policy *access.Policy) error {
+	switch {
+	case policy == nil:
+		return &recipes.InvalidError{Field: "policy", Problem: "is nil"}
+	case c.opts.Access == nil:
+		return &recipes.InvalidError{Field: "policy", Problem: "is for a console that was made with Options.Access"}
+	}
+	c.policy.Store(policy)
+	return nil
 }
 
 const visitorKey = "visitor"
@@ -36,9 +52,9 @@ func (c *Console) meet(next echo.HandlerFunc) echo.HandlerFunc {
 		if path == healthPath || path == readyPath || strings.HasPrefix(path, assetPath) {
 			return next(ec)
 		}
-		v := visitor{console: c, hub: c.hub}
-		if policy := c.opts.Access; policy != nil {
-			who, err := policy.Identify(ec.Request(), c.guard.proxied(ec.Request()))
+		v := visitor{console: c, hub: c.hub, policy: c.policy.Load()}
+		if v.policy != nil {
+			who, err := v.policy.Identify(ec.Request(), c.guard.proxied(ec.Request()))
 			switch {
 			case errors.Is(err, access.ErrUnknown):
 				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
@@ -47,7 +63,7 @@ func (c *Console) meet(next echo.HandlerFunc) echo.HandlerFunc {
 			case err != nil:
 				return echo.NewHTTPError(http.StatusUnauthorized, capital(err.Error())+".")
 			}
-			v.name, v.rights = who.Name, policy.Rights(who)
+			v.name, v.rights = who.Name, v.policy.Rights(who)
 			if v.hub = c.scopes.of(v.rights); v.hub == nil {
 				return echo.NewHTTPError(http.StatusForbidden, fmt.Sprintf(
 					"%s may see nothing here. Rules have to name you, or one of your groups (%s).", known(who.Name), known(strings.Join(who.Groups, ", "))))
@@ -78,7 +94,7 @@ func known(text string) string {
 
 // may reports whether the visitor may do that to an object, or to a name that nothing has yet.
 func (v visitor) may(do access.Verb, backend, name string) bool {
-	if v.console.opts.Access != nil {
+	if v.policy != nil {
 		return v.rights.May(do, backend, name)
 	}
 	return do == access.See || v.console.opts.AllowChanges
@@ -87,19 +103,29 @@ func (v visitor) may(do access.Verb, backend, name string) bool {
 // mayAll reports whether the visitor may do that to all objects of a backend whose names begin so. A backend "" stands
 // for all of them.
 func (v visitor) mayAll(do access.Verb, backend, prefix string) bool {
-	if v.console.opts.Access != nil {
+	if v.policy != nil {
 		return v.rights.MayAll(do, backend, prefix)
 	}
 	return v.may(do, backend, prefix)
 }
 
+// seesTheSame reports whether the visitor's request, if it came now, would be shown the same: rules and tokens change
+// while a stream is open.
+func (v visitor) seesTheSame(r *http.Request) bool {
+	policy := v.console.policy.Load()
+	if policy == nil {
+		return true
+	}
+	who, err := policy.Identify(r, v.console.guard.proxied(r))
+	return err == nil && policy.Rights(who).Scope() == v.rights.Scope()
+}
+
 // refusal says, in a sentence, why the visitor may not do that, and who may.
 func (v visitor) refusal(do access.Verb, backend, name string) string {
-	policy := v.console.opts.Access
-	if policy == nil {
+	if v.policy == nil {
 		return "This console only shows: whoever runs it can start it with --allow-changes."
 	}
-	who := policy.Who(do, backend, name)
+	who := v.policy.Who(do, backend, name)
 	if len(who) == 0 {
 		return fmt.Sprintf("Nobody may do that here: no rule allows to %s.", do)
 	}

@@ -4,8 +4,11 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
@@ -110,12 +113,57 @@ func TestSocketIsRenewed(t *testing.T) {
 	t.Parallel()
 	c, url, _ := policed(t)
 	c.pace.renewal = 1
-	conn := stream(t, url, as("bob", "sre"))
-	var err error
+	hungUp(t, stream(t, url, as("bob", "sre")))
+}
+
+// hungUp waits until the console has ended a stream. Its last word is a courtesy, which a busy machine leaves out.
+func hungUp(t *testing.T, conn *websocket.Conn) {
+	t.Helper()
+	err := conn.SetReadDeadline(time.Now().Add(patience))
 	for err == nil {
 		_, _, err = conn.ReadMessage()
 	}
-	require.True(t, websocket.IsCloseError(err, websocket.CloseGoingAway), err)
+	require.False(t, os.IsTimeout(err), "the stream goes on")
+}
+
+// TestStreamsEndWithRights changes rules and a token while streams are open.
+func TestStreamsEndWithRights(t *testing.T) {
+	t.Parallel()
+	c, url, say := policed(t)
+	c.pace.beat, c.pace.pong = 20*time.Millisecond, time.Hour
+	kept, narrowed, removed := stream(t, url, as("ann", "sre")), stream(t, url, as("eve", "auditors")), stream(t, url, as("bob", "billing"))
+	token := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("s3cret"), 0o600))
+	policy := &access.Policy{
+		Rules: []access.Rule{
+			{Groups: []string{"sre"}, May: access.Verbs()},
+			{Groups: []string{"auditors"}, Names: []string{"jobs/"}, May: []access.Verb{access.See}},
+		},
+		Tokens: []access.Token{{Name: "ci", Groups: []string{"sre"}, File: token}},
+	}
+	require.NoError(t, c.SetAccess(policy))
+	hungUp(t, narrowed)
+	hungUp(t, removed)
+	_, page := fetch(t, http.MethodGet, url+"/", as("eve", "auditors"))
+	require.Equal(t, []string{"jobs/daily"}, names(page))
+	response, _ := fetch(t, http.MethodGet, url+"/", as("bob", "billing"))
+	require.Equal(t, http.StatusForbidden, response.code)
+
+	revoked := stream(t, url, http.Header{"Authorization": {"Bearer s3cret"}})
+	require.NoError(t, os.Remove(token))
+	hungUp(t, revoked)
+
+	say(put("jobs/later", "4", 4, recipes.Owner{}))
+	require.NoError(t, kept.SetReadDeadline(time.Now().Add(patience)))
+	for said := ""; !strings.Contains(said, "later"); {
+		_, data, err := kept.ReadMessage()
+		require.NoError(t, err, "who may see the same stays")
+		said = string(data)
+	}
+
+	require.ErrorIs(t, c.SetAccess(nil), recipes.ErrInvalid)
+	open, _, _ := furnished(t)
+	require.ErrorIs(t, open.SetAccess(policy), recipes.ErrInvalid)
 }
 
 // TestTrustedProxy has pages that were asked for under the name of a proxy.

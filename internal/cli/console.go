@@ -242,6 +242,7 @@ func (a *app) console(ctx context.Context, o consoleOptions) (err error) {
 	}
 	a.say("console at http://%s%s/", reachable(listener.Addr()), strings.TrimSuffix(o.basePath, "/"))
 	defer o.watching.send(ctx)()
+	defer o.access.follow(ctx, a, site)()
 	return serveConsole(ctx, listener, site)
 }
 

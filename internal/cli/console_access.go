@@ -1,13 +1,22 @@
 package cli
 
 import (
+	"bytes"
+	"context"
 	"net/netip"
 	"os"
+	"sync"
+	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/retry"
 )
+
+// accessPause is the time between two looks at the file of --access.
+const accessPause = time.Second
 
 // accessOptions are the flags of console that are about who may do what.
 type accessOptions struct {
@@ -15,6 +24,7 @@ type accessOptions struct {
 	proxies []string
 
 	policy   *access.Policy // nil if nobody is asked who they are
+	text     []byte         // that the policy was read from
 	networks []netip.Prefix // of the proxies
 }
 
@@ -43,11 +53,55 @@ func (o *accessOptions) read() error {
 	if err != nil {
 		return usageError("--access: %w", err)
 	}
-	if o.policy, err = access.Read(o.file, data); err != nil {
+	return o.parse(data)
+}
+
+// parse takes the policy from what the file has. After an error it is as before.
+func (o *accessOptions) parse(text []byte) error {
+	policy, err := access.Read(o.file, text)
+	if err != nil {
 		return usageError("%w", err)
 	}
-	if len(o.proxies) == 0 && len(o.policy.Tokens) == 0 {
+	if len(o.proxies) == 0 && len(policy.Tokens) == 0 && o.policy == nil { // later, that is to revoke the last token
 		return usageError("with --access people are known by a proxy, which --trust-proxy names, and programs by tokens in %s: there are neither", o.file)
 	}
+	o.policy, o.text = policy, text
 	return nil
+}
+
+// follow has the console go by the file as it changes, until stop is called.
+func (o *accessOptions) follow(ctx context.Context, a *app, site *console.Console) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var following sync.WaitGroup
+	if info, err := os.Stat(o.file); err == nil && info.Mode().IsRegular() { // a pipe can't be read again
+		following.Go(func() { o.reload(ctx, a, site) })
+	}
+	return func() {
+		cancel()
+		following.Wait()
+	}
+}
+
+// reload reads the file again and again. A change counts when it is read twice: half of a rule can allow more than all of it.
+func (o *accessOptions) reload(ctx context.Context, a *app, site *console.Console) {
+	last, said := o.text, ""
+	for retry.Sleep(ctx, accessPause) == nil {
+		text, err := os.ReadFile(o.file)
+		if !bytes.Equal(text, last) || bytes.Equal(text, o.text) {
+			last, said = text, ""
+			continue
+		}
+		if err == nil {
+			err = o.parse(text)
+		}
+		if err == nil {
+			err = site.SetAccess(o.policy)
+		}
+		if err == nil {
+			a.say("%s has changed, and its new rules apply", o.file)
+		} else if said != err.Error() {
+			said = err.Error()
+			a.say("the earlier rules of --access still apply: %s", said)
+		}
+	}
 }
