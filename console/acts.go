@@ -22,8 +22,13 @@ type actWatcher interface {
 	WatchActs(ctx context.Context) iter.Seq2[[]recipes.Act, error]
 }
 
-// followActs hears what people do until the context ends.
-func (h *hub) followActs(ctx context.Context, b *backend, client actWatcher) {
+// followActs hears what people do until the context ends, where the service tells.
+func (h *hub) followActs(ctx context.Context, b *backend) {
+	watcher, err := connected(ctx, b.client)
+	client, tells := watcher.(actWatcher)
+	if err != nil || !tells {
+		return
+	}
 	for {
 		var last error
 		for acts, err := range client.WatchActs(ctx) {

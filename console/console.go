@@ -40,6 +40,22 @@ type Watcher interface {
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 }
 
+// A LateWatcher is a Watcher that connects while it is watched, for a service that may be away when the console starts.
+type LateWatcher interface {
+	Watcher
+	// Connected waits until there is a client, or the context ends. The console reads acts and items of queues through that
+	// client, and does not close it.
+	Connected(ctx context.Context) (Watcher, error)
+}
+
+// connected returns the client that w stands for.
+func connected(ctx context.Context, w Watcher) (Watcher, error) {
+	if late, ok := w.(LateWatcher); ok {
+		return late.Connected(ctx)
+	}
+	return w, nil
+}
+
 // A Backend is one service that is shown.
 type Backend struct {
 	// Name tells the backends apart, in pages and addresses: 1 to 64 bytes of
@@ -48,7 +64,7 @@ type Backend struct {
 	// Former is another name by which addresses may still call the backend: what it was called before somebody named it.
 	// Defaults to none.
 	Former string
-	// Client is used to watch, and for nothing else. The console does not close it. If it is a record.Follower, as
+	// Client is used to watch and to read, and for nothing else. The console does not close it. If it is a record.Follower, as
 	// those of package recipes are, the console can keep a record of what happens there.
 	Client Watcher
 	// Recorded is what a record calls the backend. Consoles that share a record should agree on it. Defaults to Name.

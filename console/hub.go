@@ -137,9 +137,7 @@ func (h *hub) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, b := range h.backends {
 		wg.Go(func() { h.follow(ctx, b) })
-		if client, ok := b.client.(actWatcher); ok {
-			wg.Go(func() { h.followActs(ctx, b, client) })
-		}
+		wg.Go(func() { h.followActs(ctx, b) })
 	}
 	wg.Wait()
 	<-ctx.Done() // all clients may have been closed before

@@ -60,17 +60,25 @@ func (c *Console) itemPage(ec echo.Context) error {
 		Object:  c.hub.site.object(b.Name, queue),
 		Command: "lockctl queue show " + termtext.ShellWord(name) + " " + termtext.ShellWord(id),
 	}
-	client, _ := c.clientOf(b.Name).(*recipes.Client)
-	if !who.may(access.SeeValues, b.Name, name) || client == nil {
+	if !who.may(access.SeeValues, b.Name, name) {
 		m.Refusal = "The console does not show here what is stored of an item, nor why attempts have failed. " + who.refusal(access.SeeValues, b.Name, name)
+		return answer(ec, http.StatusOK, itemPage(m))
+	}
+	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemPatience)
+	defer cancel()
+	watcher, err := connected(ctx, c.services[b.Name].Client)
+	if err != nil {
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "The item can't be read: its backend does not answer yet.")
+	}
+	client, ok := watcher.(*recipes.Client)
+	if !ok {
+		m.Refusal = "The console can't read single items of this backend."
 		return answer(ec, http.StatusOK, itemPage(m))
 	}
 	q, err := recipes.NewQueue[json.RawMessage](client, name, nil)
 	if err != nil {
 		return echo.NewHTTPError(http.StatusNotFound, "There is no such item here.")
 	}
-	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemPatience)
-	defer cancel()
 	item, err := q.Item(ctx, id)
 	switch {
 	case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrInvalid):
@@ -83,14 +91,6 @@ func (c *Console) itemPage(ec echo.Context) error {
 		m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), lines(f.Output)})
 	}
 	return answer(ec, http.StatusOK, itemPage(m))
-}
-
-// clientOf is the client of a backend.
-func (c *Console) clientOf(name string) Watcher {
-	if b := c.hub.backendOf(name); b != nil {
-		return b.client
-	}
-	return nil
 }
 
 // laidOut is JSON to be read, as much of it as a page shows.
