@@ -219,6 +219,18 @@ func rubbish(value string) []string {
 	return all
 }
 
+// capture NAME REGEXP sets a variable to what the first group matches in the last output.
+func scriptCapture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture name regexp")
+	}
+	found := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
+	if len(found) < 2 {
+		ts.Fatalf("no match for %q in stdout", args[1])
+	}
+	ts.Setenv(args[0], found[1])
+}
+
 // get URL PATTERN reads a page until the pattern is in it: what it shows comes by a
 // watch.
 func scriptGet(ts *testscript.TestScript, neg bool, args []string) {

@@ -67,7 +67,7 @@ func runScripts(t *testing.T, s scriptService, patterns ...string) {
 			"code": scriptCode, "until": scriptUntil, "file": scriptFile, "dead": scriptDead,
 			"refused": scriptRefused, "start": scriptStart, "signal": scriptSignal, "ended": scriptEnded,
 			"stall": scriptStall, "expire": scriptExpire, "plant": scriptPlant, "get": scriptGet, "furnish": scriptFurnish,
-			"json": scriptJSON, "look": scriptLook, "litter": scriptLitter, "browse": scriptBrowse,
+			"json": scriptJSON, "look": scriptLook, "litter": scriptLitter, "browse": scriptBrowse, "capture": scriptCapture,
 		},
 	})
 }
