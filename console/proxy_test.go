@@ -54,7 +54,7 @@ rules:
 	b.until(isLive + " && document.querySelector('#object')")
 	const button = "[...document.querySelectorAll('.acts > *')].find(e => e.innerText.startsWith('Break'))"
 	require.Equal(t, "true", b.eval("String("+button+".disabled)"))
-	require.Contains(t, b.eval("document.body.innerText"), "Only these may do that: sre.")
+	require.Contains(t, b.eval("document.body.innerText"), "Only these have the right “break” here: sre.")
 	lock := s.seen(recipes.KindLock, "deploy/prod", held)
 	form := url.Values{
 		"do": {"break"}, "backend": {"mem"}, "name": {"deploy/prod"}, "typed": {"deploy/prod"}, "reason": {"because"}, "entry": {entryValue(lock.Entries[0])},

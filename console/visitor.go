@@ -127,9 +127,9 @@ func (v visitor) refusal(do access.Verb, backend, name string) string {
 	}
 	who := v.policy.Who(do, backend, name)
 	if len(who) == 0 {
-		return fmt.Sprintf("Nobody may do that here: no rule allows to %s.", do)
+		return fmt.Sprintf("No rule gives anybody the right “%s” here.", do)
 	}
-	return fmt.Sprintf("Only these may do that: %s.", known(strings.Join(who, ", ")))
+	return fmt.Sprintf("Only these have the right “%s” here: %s.", do, known(strings.Join(who, ", ")))
 }
 
 // owner is who acts are noted for.
