@@ -111,19 +111,33 @@ func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
 	b.do(command(input.DispatchMouseEvent, event))
 }
 
-// click waits for the element of a CSS selector, and clicks on it. Like a person it aims first: a live page moves, and
-// a new one takes no input until it is painted.
+// click waits for the element of a CSS selector, and clicks on it. A new page takes no input until it is painted, so the
+// mouse aims first. A live one can move under it even then: a click that misses has no effect, and is made again.
 func (b *tab) click(selector string) {
 	b.t.Helper()
 	element := fmt.Sprintf("document.querySelector(%q)", selector)
 	b.until(element + ".checkVisibility()")
-	b.poll("the mouse is on "+selector, func() (bool, error) {
+	b.eval(`{
+		const hit = new AbortController(), first = {capture: true, signal: hit.signal};
+		addEventListener('mousedown', () => { window.missed = true; }, first);
+		addEventListener('click', (event) => {
+			window.missed = !` + element + `?.contains(event.target);
+			if (!window.missed) return hit.abort();
+			event.preventDefault();
+			event.stopPropagation();
+		}, first);
+	} ''`)
+	b.poll("a click on "+selector, func() (bool, error) {
 		b.eval(element + ".scrollIntoViewIfNeeded(), ''")
 		b.mouse(input.DispatchMouseEventTypeMouseMoved, element)
-		return b.holds(element + ".matches(':hover')")
+		if aimed, err := b.holds(element + ".matches(':hover')"); !aimed {
+			return false, err
+		}
+		b.mouse(input.DispatchMouseEventTypeMousePressed, element)
+		b.mouse(input.DispatchMouseEventTypeMouseReleased, element)
+		missed, _ := b.holds("window.missed") // a page that does not answer is being left
+		return !missed, nil
 	})
-	b.mouse(input.DispatchMouseEventTypeMousePressed, element)
-	b.mouse(input.DispatchMouseEventTypeMouseReleased, element)
 }
 
 // write types a text over what the field of a CSS selector has.
