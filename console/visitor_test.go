@@ -113,17 +113,19 @@ func TestSocketIsRenewed(t *testing.T) {
 	t.Parallel()
 	c, url, _ := policed(t)
 	c.pace.renewal = 1
-	hungUp(t, stream(t, url, as("bob", "sre")))
+	bye := hungUp(t, stream(t, url, as("bob", "sre")))
+	require.True(t, bye, "the page is told that the console goes away")
 }
 
-// hungUp waits until the console has ended a stream. Its last word is a courtesy, which a busy machine leaves out.
-func hungUp(t *testing.T, conn *websocket.Conn) {
+// hungUp waits until the console has ended a stream, and reports whether it has said so first.
+func hungUp(t *testing.T, conn *websocket.Conn) bool {
 	t.Helper()
 	err := conn.SetReadDeadline(time.Now().Add(patience))
 	for err == nil {
 		_, _, err = conn.ReadMessage()
 	}
 	require.False(t, os.IsTimeout(err), "the stream goes on")
+	return websocket.IsCloseError(err, websocket.CloseGoingAway)
 }
 
 // TestStreamsEndWithRights changes rules and a token while streams are open.
