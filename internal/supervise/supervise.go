@@ -97,9 +97,9 @@ const (
 // is not nil if the command could not be started; it then is as from
 // os.StartProcess.
 //
-// Run takes over all child processes of this process while it runs: it reaps
-// orphans that it inherits. So it can run only once at a time, in a process that
-// has started no other children.
+// Run reaps the orphans that this process inherits while it runs, so it can run only once
+// at a time. Children in this process's own group are left to whoever started them:
+// the clients of Kubernetes and AWS run programs for credentials, and need their exit codes.
 func Run(lease Lease, c Command) (Result, error) {
 	defer adoptOrphans()()
 
@@ -309,12 +309,26 @@ func (r *run) kill() time.Duration {
 
 func (r *run) note(what string) { r.teller.say(r.cmd.Note, what) }
 
-// reap collects every child that has ended, the command among them, and sees
+// reap collects the children that have ended, the command among them, and sees
 // whether the command was stopped.
 func (r *run) reap() {
+	known := []int{-r.pgid}
+	if !r.ended {
+		known = append(known, r.pgid)
+	}
+	if r.watcher != nil && r.watcher.pid != 0 {
+		known = append(known, r.watcher.pid)
+	}
+	for _, which := range toReap(known) {
+		r.collect(which)
+	}
+}
+
+// collect reaps the children that wait4 takes the number for.
+func (r *run) collect(which int) {
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(which, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil || pid <= 0:

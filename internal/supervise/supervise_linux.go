@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"errors"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -36,4 +37,20 @@ func heedsSetUID(path string) bool {
 	}
 	noNewPrivileges, err := unix.PrctlRetInt(unix.PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0)
 	return err != nil || noNewPrivileges == 0
+}
+
+// toReap says which children to wait for, as wait4 names them: all but those of this process's own group.
+func toReap(known []int) []int {
+	own := unix.Getpgrp()
+	err := unix.Waitid(unix.P_PGID, own, new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
+	if errors.Is(err, unix.ECHILD) { // there are none to leave out
+		return []int{-1}
+	}
+	_, ended, _ := descendants() // without a table, other orphans have to wait
+	for _, pid := range ended {
+		if group, err := unix.Getpgid(pid); err == nil && group != own {
+			known = append(known, pid)
+		}
+	}
+	return known
 }

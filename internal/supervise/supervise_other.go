@@ -13,3 +13,6 @@ func adoptOrphans() (undo func()) { return func() {} }
 
 // heedsSetUID reports whether a set-uid program gets the rights of its owner.
 func heedsSetUID(string) bool { return true }
+
+// toReap says which children to wait for: without orphans, all are known.
+func toReap(known []int) []int { return known }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -50,6 +51,17 @@ func TestWaitsForTheGroup(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 3, result.Code)
 	require.FileExists(t, "late")
+}
+
+// TestLeavesOtherChildren has a child of this process end while the command runs, as a program for credentials does.
+func TestLeavesOtherChildren(t *testing.T) {
+	other := exec.Command("true")
+	require.NoError(t, other.Start())
+	script := fmt.Sprintf(`while ps -o stat= -p %d | grep -qv Z; do sleep 0.01; done; (exit 1) & exit 3`, other.Process.Pid)
+	result, err := supervise.Run(newLease(time.Hour), shell(script, time.Second))
+	require.NoError(t, err)
+	require.Equal(t, 3, result.Code)
+	require.NoError(t, other.Wait())
 }
 
 func TestHealthyLeaseRunsOn(t *testing.T) {
