@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -249,9 +248,7 @@ func unsent(err error) error {
 	return err
 }
 
-func invalid(format string, args ...any) error {
-	return &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf(format, args...)}
-}
+func invalid(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }
 
 // readURL reads a URL into the options, where those don't say otherwise.
 func readURL(raw string, o *Options) (region, endpoint string, err error) {
@@ -269,23 +266,6 @@ func readURL(raw string, o *Options) (region, endpoint string, err error) {
 	if table := strings.Trim(u.Path, "/"); o.Table == "" {
 		o.Table = table
 	}
-	values, err := url.ParseQuery(u.RawQuery)
-	if err != nil {
-		return "", "", invalid("has bad parameters")
-	}
-	for name, v := range values {
-		if known := []string{"ttl", "poll", "endpoint"}; !slices.Contains(known, name) || len(v) != 1 || v[0] == "" {
-			return "", "", invalid("has a bad parameter %q: known are %s, once each, with a value", name, strings.Join(known, ", "))
-		}
-	}
-	for name, into := range map[string]*time.Duration{"ttl": &o.Lease.TTL, "poll": &o.Lease.Poll} {
-		text := values.Get(name)
-		if text == "" || *into != 0 {
-			continue
-		}
-		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return "", "", invalid("has a bad %s %.60q: %s", name, text, backendurl.DurationProblem(text))
-		}
-	}
-	return u.Host, values.Get("endpoint"), nil
+	values, err := backendurl.LeaseParams(u.RawQuery, &o.Lease, "endpoint")
+	return u.Host, values.Get("endpoint"), err
 }

@@ -1,7 +1,9 @@
 package dynamodb
 
 import (
+	"crypto/rand"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
@@ -85,7 +87,21 @@ func (i item) toLease(left time.Duration) driver.Lease {
 	if i.foreign {
 		return driver.Lease{Name: i.name, ID: foreignItem, Value: []byte("an item that is no lock"), Left: left}
 	}
-	return driver.Lease{Name: i.name, ID: i.owner, Token: i.token, Value: i.data, Left: left}
+	return driver.Lease{Name: i.name, ID: i.owner, Token: i.token, Value: i.data, Left: left, Due: i.due()}
+}
+
+// newVersion is the version of one write. It has the time in it, which in an attribute of its own
+// would be left behind by clients that don't know it.
+func newVersion() string { return rand.Text() + "@" + strconv.FormatInt(time.Now().UnixMilli(), 10) }
+
+// due is when the lease expires by its holder's clock, or zero if the version doesn't tell.
+func (i item) due() time.Time {
+	_, written, _ := strings.Cut(i.version, "@")
+	ms, err := strconv.ParseInt(written, 10, 64)
+	if err != nil || i.lease == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).Add(i.lease)
 }
 
 // claims reports whether an item has anything of a lock.

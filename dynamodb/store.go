@@ -3,7 +3,6 @@ package dynamodb
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -127,7 +126,7 @@ func (s *store) get(ctx context.Context, name string) (item, bool, error) {
 // than what may have been there before another library replaced the item.
 func taking(want driver.Lease, ttl time.Duration, condition string, values attributes) change {
 	all := attributes{
-		":owner": text(want.ID), ":lease": text(milliseconds(ttl)), ":version": text(rand.Text()),
+		":owner": text(want.ID), ":lease": text(milliseconds(ttl)), ":version": text(newVersion()),
 		":data": &types.AttributeValueMemberB{Value: want.Value}, ":now": number(time.Now().UnixMicro()), ":one": number(1),
 	}
 	maps.Copy(all, values)
@@ -271,7 +270,7 @@ func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 		condition: held,
 		names:     map[string]string{"#data": attrData},
 		values: attributes{
-			":owner": text(l.ID), ":lease": text(milliseconds(ttl)), ":version": text(rand.Text()), ":data": &types.AttributeValueMemberB{Value: l.Value},
+			":owner": text(l.ID), ":lease": text(milliseconds(ttl)), ":version": text(newVersion()), ":data": &types.AttributeValueMemberB{Value: l.Value},
 			":released": text(released),
 		},
 	})
@@ -295,7 +294,7 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 		update:    "SET " + attrReleased + " = :released, " + attrVersion + " = :version REMOVE #data",
 		condition: held,
 		names:     map[string]string{"#data": attrData},
-		values:    attributes{":owner": text(l.ID), ":released": text(released), ":version": text(rand.Text())},
+		values:    attributes{":owner": text(l.ID), ":released": text(released), ":version": text(newVersion())},
 	}, once)
 	if errors.Is(err, errCondition) {
 		return driver.ErrGone

@@ -114,6 +114,9 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 
 // TryLock returns the lock if nobody has it, and otherwise a *HeldError at once. Other
 // errors are ErrUnavailable, and as for Lock.
+//
+// DynamoDB and Kubernetes let no lease expire by themselves. If the holder seems dead there,
+// TryLock waits until that is sure or the lease is renewed, for the holder's TTL at most.
 func (m *LeaseMutex) TryLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, m.tryLock)
 }
@@ -125,6 +128,9 @@ func (m *LeaseMutex) tryLock(ctx context.Context) (*Hold, error) {
 	w := &leaseWait{mutex: m, want: m.lease()}
 	defer w.end()
 	hold, err := w.attempt(ctx)
+	if w.holder != nil && !w.holder.Due.IsZero() && w.holder.Due.Before(time.Now()) {
+		hold, err = w.outlast(ctx, *w.holder)
+	}
 	switch {
 	case hold != nil || err != nil:
 		return hold, err
@@ -290,6 +296,19 @@ func (w *leaseWait) attempt(ctx context.Context) (*Hold, error) {
 		}
 	})
 	return nil, w.gaveUp(ctx)
+}
+
+// outlast is attempt, repeated while a lease that is overdue stays as it is. Otherwise processes that
+// try once each, as those of cron do, would never get the lock of a dead holder.
+func (w *leaseWait) outlast(ctx context.Context, overdue driver.Lease) (*Hold, error) {
+	for expiry := time.Now().Add(overdue.Left); ; {
+		w.wait(ctx, nil)
+		last := time.Now().After(expiry)
+		hold, err := w.attempt(ctx)
+		if hold != nil || err != nil || last || w.holder == nil || !w.holder.Due.Equal(overdue.Due) {
+			return hold, err
+		}
+	}
 }
 
 // settle notes what an attempt has told that did not get the lease. It returns an

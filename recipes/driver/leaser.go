@@ -78,4 +78,8 @@ type Lease struct {
 	// Left is until when it will expire, as of the reply that told of it, where the
 	// store tells.
 	Left time.Duration
+	// Due is when it expires by its owner's clock, in stores where each client has to see for
+	// itself that a lease is not renewed. It grants nothing: it tells TryLock that Left is worth
+	// waiting for.
+	Due time.Time
 }

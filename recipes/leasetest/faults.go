@@ -91,6 +91,21 @@ func testLossComesFirst(t *testing.T, w *world) {
 	}
 }
 
+// testTryLockAfterDeath has clients try once each, as those that cron starts do: one gets the lock of a
+// holder that is not heard of any more.
+func testTryLockAfterDeath(t *testing.T, w *world) {
+	link := w.link(t)
+	dead := lock(t, w.mutex(t, w.client(t, Options{TTL: shortTTL, Link: link}), "dead"))
+	link.StallBoth()
+	testwait.Await(t, dead.Context().Done(), "the loss")
+	testwait.Eventually(t, "a new client to get the lock", func() bool {
+		c := w.server.Open(t, Options{TTL: calmTTL})
+		defer func() { require.NoError(t, c.Close()) }()
+		_, err := tryLock(t, w.mutex(t, c, "dead"))
+		return err == nil
+	})
+}
+
 // testShortStall stalls a holder for less than its TTL, and a renewal with it.
 func testShortStall(t *testing.T, w *world) {
 	testwait.Keep(t, 2*shortTTL, func(ttl time.Duration) bool {

@@ -54,6 +54,7 @@ var shared = []test{
 	{"Follow", testFollow},
 	{"Close", testClose},
 	{"LossComesFirst", testLossComesFirst},
+	{"TryLockAfterDeath", testTryLockAfterDeath},
 	{"ShortStall", testShortStall},
 	{"LostReplyToLock", testLostReplyToLock},
 	{"LostReplyThenCancel", testLostReplyThenCancel},
