@@ -247,6 +247,24 @@ linters:
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/aws/aws-sdk-go-v2
             - github.com/aws/smithy-go
+        k8s:
+          list-mode: strict
+          files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/podlabel/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/internal/backendurl
+            - github.com/lockctl/lockctl/internal/kubeapi
+            - github.com/lockctl/lockctl/internal/reach
+            - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/recipes$
+            - github.com/lockctl/lockctl/recipes/driver
+            - github.com/go-logr/logr
+            - k8s.io/apimachinery
+            - k8s.io/client-go/rest
+            - k8s.io/client-go/tools/clientcmd
+            - k8s.io/client-go/util/connrotation
+            - k8s.io/klog/v2
         slogtrace:
           list-mode: strict
           files: ["**/telemetry/slogtrace/*.go", "**/telemetry/internal/terms/*.go", "!$test"]

@@ -36,7 +36,7 @@ FUZZ     ?= 3600
 # The seed of the runs with faults in "make soak".
 SOAK_SEED ?= 7
 
-.PHONY: all build test soak fuzz setup vet lint generate generated table bench chaos cluster-up cluster-down clean
+.PHONY: all build test soak fuzz setup kubernetes vet lint generate generated table bench chaos cluster-up cluster-down clean
 
 all: build test
 
@@ -48,7 +48,7 @@ test: setup lint generated ## every behaviour once, on real servers: what CI run
 	$(TESTS) $(RACE) $(RECIPES)
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
 
-soak: setup vet ## the rest too, with the race detector everywhere; PKG='./etcd ./chaos' for some packages
+soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ## the rest too, with the race detector everywhere; PKG='./etcd ./chaos' for some packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)
 
@@ -57,6 +57,9 @@ fuzz: ## looks for input that breaks a parser, for FUZZ seconds
 
 setup: ## ZooKeeper, a JDK, Chromium, databases, Redis, Prometheus and dynalite, where they are missing
 	./tools/setup.sh
+
+kubernetes: ## builds the API server for tests, once, into the user's cache directory
+	./tools/kubernetes.sh build
 
 vet: # the libraries must also compile where an int has 32 bits
 	$(GO) vet ./...

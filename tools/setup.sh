@@ -70,3 +70,4 @@ npm_packages() {
 
 debian
 npm_packages
+"$(dirname "$0")/kubernetes.sh" quick

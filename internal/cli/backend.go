@@ -17,6 +17,8 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 	"github.com/lockctl/lockctl/sqldb"
@@ -114,6 +116,14 @@ var engines = []engine{
 		about:   about{"consensus", "first come", "yes", "the next in line", "nothing"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(zk.Dial(ctx, url, &zk.Options{TTL: o.ttl, Warn: o.warn, Client: o.client()}))
+		},
+	},
+	{
+		schemes: []string{"k8s"}, locksOnly: true,
+		about: about{"consensus", "any", "yes", "all, by a watch", "nothing"},
+		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
+			kubeapi.Silence()
+			return opened(k8s.Dial(ctx, url, &k8s.Options{Lease: o.lease()}))
 		},
 	},
 	{

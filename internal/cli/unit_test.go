@@ -97,7 +97,7 @@ func TestMainFunction(t *testing.T) {
 	code, out, errs = run(t, []string{"LOCKCTL_BACKEND=what\x1b[2J://x"}, "ls")
 	require.Equal(t, exitUsage, code)
 	require.Empty(t, out)
-	require.Equal(t, "lockctl: backend URL must begin with dynamodb:, etcd:, mysql:, postgres:, postgresql:, redis:, rediss:, redlock:, redlocks:, sqlite: or zk:\n", errs)
+	require.Equal(t, "lockctl: backend URL must begin with dynamodb:, etcd:, k8s:, mysql:, postgres:, postgresql:, redis:, rediss:, redlock:, redlocks:, sqlite: or zk:\n", errs)
 }
 
 func TestErrorIsOneLineAndHarmless(t *testing.T) {

@@ -25,7 +25,8 @@ const (
 	PostgreSQL Protocol = "PostgreSQL"
 	MySQL      Protocol = "MySQL"
 	Redis      Protocol = "Redis"
-	DynamoDB   Protocol = "DynamoDB" // which is HTTP
+	DynamoDB   Protocol = "DynamoDB"   // which is HTTP
+	Kubernetes Protocol = "Kubernetes" // too
 
 	web     Protocol = "a web server"
 	secure  Protocol = "something with TLS"

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An Authority signs certificates, which are good for an hour.
+// An Authority signs certificates, which are good for a day, back and ahead.
 type Authority struct {
 	File string // its own certificate
 	Cert *x509.Certificate
@@ -65,7 +65,7 @@ func (a *Authority) issue(t testing.TB, name string, template *x509.Certificate)
 	template.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62))
 	require.NoError(t, err)
 	template.Subject = pkix.Name{CommonName: name}
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	template.NotBefore, template.NotAfter = time.Now().Add(-24*time.Hour), time.Now().Add(24*time.Hour)
 	parent, signer := a.Cert, a.key
 	if parent == nil {
 		parent, signer = template, key

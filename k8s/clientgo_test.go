@@ -1,0 +1,224 @@
+package k8s_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	coordination "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/internal/kubeserver"
+	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/k8s"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	candidateEnv = "K8S_TEST_CANDIDATE" // has the kind of a candidate, in its process
+	ours, theirs = "lockctl", "client-go"
+	electionTTL  = 4 * time.Second
+)
+
+// testWithClientGo has two processes of each library stand in one election, and ends each leader in some way.
+// With -v it prints how long there was no leader.
+func testWithClientGo(t *testing.T, c *cluster) {
+	log := filepath.Join(t.TempDir(), "log")
+	require.NoError(t, os.WriteFile(log, nil, 0o600))
+	var all []*candidate
+	for _, kind := range []string{ours, ours, theirs, theirs} {
+		link := newLink(t, c.Addr)
+		one := &candidate{kind: kind, link: link, args: []string{c.Kubeconfig(t, link.Addr(), kubeserver.Admin), c.namespace, log}}
+		one.start(t)
+		t.Cleanup(func() { one.end(syscall.SIGKILL) })
+		all = append(all, one)
+	}
+	// leader waits for one whose term has begun after a time.
+	leader := func(after time.Time) (found *candidate, last term) {
+		testwait.Eventually(t, "a leader", func() bool {
+			if terms := readTerms(t, log); len(terms) > 0 {
+				last = terms[len(terms)-1]
+			}
+			for _, found = range all {
+				if found.cmd.Process.Pid == last.pid {
+					return last.from.After(after)
+				}
+			}
+			return false
+		})
+		return found, last
+	}
+	old, _ := leader(time.Time{})
+	for range soak.Or(1, 5) {
+		for _, fault := range []string{"TERM", "KILL", "cut"} {
+			for _, absent := range []string{ours, theirs, ""} { // so that each kind follows the other
+				for _, one := range all {
+					if one != old && one.kind == absent {
+						one.link.Stall(faultlink.Both)
+					}
+				}
+				at := time.Now()
+				old.suffer(fault)
+				next, begun := leader(at)
+				t.Logf("%-4s of %-9s → %-9s after %v", fault, old.kind, next.kind, begun.from.Sub(at).Round(time.Millisecond))
+				for _, one := range all {
+					one.link.Resume()
+				}
+				if fault != "cut" {
+					old.start(t)
+				}
+				old = next
+				testwait.Eventually(t, "it to lead while the others come back", func() bool {
+					old, begun = leader(at)
+					return begun.to.Sub(begun.from) > electionTTL/soak.Or[time.Duration](8, 2)
+				})
+			}
+		}
+	}
+	var before term
+	var token uint64
+	for _, now := range readTerms(t, log) {
+		require.True(t, now.from.After(before.to), "two leaders: %+v and %+v", before, now)
+		if before = now; now.token != 0 {
+			require.Greater(t, now.token, token)
+			token = now.token
+		}
+	}
+}
+
+// A candidate is a process with a link of its own.
+type candidate struct {
+	kind string
+	link *faultlink.Link
+	args []string
+	cmd  *exec.Cmd
+}
+
+func (c *candidate) start(t *testing.T) {
+	t.Helper()
+	c.cmd = exec.Command(os.Args[0], c.args...)
+	c.cmd.Env, c.cmd.Stderr = append(os.Environ(), candidateEnv+"="+c.kind), os.Stderr
+	require.NoError(t, c.cmd.Start())
+}
+
+func (c *candidate) end(sig syscall.Signal) {
+	_ = c.cmd.Process.Signal(sig) // it may have ended
+	_ = c.cmd.Wait()
+}
+
+func (c *candidate) suffer(fault string) {
+	switch fault {
+	case "TERM":
+		c.end(syscall.SIGTERM)
+	case "KILL":
+		c.end(syscall.SIGKILL)
+	default:
+		c.link.Stall(faultlink.Both)
+		c.link.Cut()
+	}
+}
+
+// A term is from when to when a process is known to have led.
+type term struct {
+	pid      int
+	token    uint64 // 0 for client-go
+	from, to time.Time
+}
+
+// readTerms returns the terms of the log in the order in which they began.
+func readTerms(t *testing.T, log string) (terms []term) {
+	t.Helper()
+	data, err := os.ReadFile(log)
+	require.NoError(t, err)
+	index := map[int64]int{}
+	for line := range strings.Lines(string(data)) {
+		var one term
+		var from, to int64
+		if _, err := fmt.Sscanf(line, "%d %d %d %d;", &one.pid, &one.token, &from, &to); err != nil {
+			continue // it is being written
+		}
+		one.from, one.to = time.Unix(0, from), time.Unix(0, to)
+		if _, ok := index[from]; !ok {
+			index[from], terms = len(terms), append(terms, one)
+		}
+		terms[index[from]] = one
+	}
+	return terms
+}
+
+// runCandidate is the process of a candidate, which writes to the log while it leads, until TERM.
+func runCandidate(kind, kubeconfig, namespace, log string) int {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	kubeapi.Silence()
+	file, fileErr := os.OpenFile(log, os.O_WRONLY|os.O_APPEND, 0)
+	lead := func(ctx context.Context, token uint64) {
+		from := time.Now()
+		for now := from; ctx.Err() == nil; now = time.Now() {
+			fmt.Fprintf(file, "%d %d %d %d;\n", os.Getpid(), token, from.UnixNano(), now.UnixNano())
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	campaign := campaignOurs
+	if kind == theirs {
+		campaign = campaignTheirs
+	}
+	config, _, err := kubeapi.Load(kubeconfig, "")
+	if err = errors.Join(err, fileErr); err == nil {
+		err = campaign(ctx, config, metav1.ObjectMeta{Namespace: namespace, Name: "billing"}, lead)
+	}
+	if ctx.Err() == nil {
+		fmt.Fprintln(os.Stderr, kind, err)
+		return 1
+	}
+	return 0
+}
+
+func campaignOurs(ctx context.Context, config *rest.Config, lease metav1.ObjectMeta, lead func(context.Context, uint64)) error {
+	client, err := k8s.Open(config, &k8s.Options{Namespace: lease.Namespace, Lease: recipes.LeaseOptions{TTL: electionTTL}})
+	if err != nil {
+		return err
+	}
+	e, err := election.NewOnLeases(client, lease.Name, nil)
+	if err == nil {
+		err = election.Run(ctx, e, func(ctx context.Context, l *election.Lead) error {
+			lead(ctx, l.Term())
+			return nil
+		}, &election.RunOptions{Again: true})
+	}
+	return errors.Join(err, client.Close())
+}
+
+func campaignTheirs(ctx context.Context, config *rest.Config, lease metav1.ObjectMeta, lead func(context.Context, uint64)) error {
+	lock, err := leaseLock(config, lease, fmt.Sprint(theirs, os.Getpid()))
+	for err == nil && ctx.Err() == nil {
+		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
+			// With ReleaseOnCancel it leads for up to twice the RenewDeadline without a renewal.
+			Lock: lock, LeaseDuration: electionTTL, RenewDeadline: electionTTL / 4, RetryPeriod: electionTTL / 20, ReleaseOnCancel: true,
+			Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: func(ctx context.Context) { lead(ctx, 0) }, OnStoppedLeading: func() {}},
+		})
+	}
+	return err
+}
+
+func leaseLock(config *rest.Config, lease metav1.ObjectMeta, identity string) (*resourcelock.LeaseLock, error) {
+	config.QPS = -1
+	client, err := coordination.NewForConfig(config)
+	return &resourcelock.LeaseLock{LeaseMeta: lease, Client: client, LockConfig: resourcelock.ResourceLockConfig{Identity: identity}}, err
+}

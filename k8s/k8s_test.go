@@ -1,0 +1,96 @@
+package k8s_test
+
+import (
+	"context"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/internal/kubeserver"
+	"github.com/lockctl/lockctl/k8s"
+	"github.com/lockctl/lockctl/recipes/leasetest"
+)
+
+func TestMain(m *testing.M) {
+	if kind := os.Getenv(candidateEnv); kind != "" {
+		os.Exit(runCandidate(kind, os.Args[1], os.Args[2], os.Args[3]))
+	}
+	kubeapi.Silence()
+	leasetest.Main(m, open)
+}
+
+func TestConformance(t *testing.T) {
+	leasetest.Run(t, func(t testing.TB) leasetest.Server { return newCluster(t, kubeserver.Start(t)) })
+}
+
+// TestLeases has tests that share a server, each in a namespace of its own.
+func TestLeases(t *testing.T) {
+	server := kubeserver.Start(t)
+	t.Run("StartingServer", func(t *testing.T) { testStartingServer(t, newCluster(t, server)) })
+	for name, test := range map[string]func(*testing.T, *cluster){
+		"Stored": testStored, "Deleted": testDeleted, "OfOthers": testOfOthers, "Cost": testCost, "WatchWakes": testWatchWakes,
+		"RenewTime": testRenewTime, "ClientGoSeesRenewals": testClientGoSeesRenewals, "DeadConnection": testDeadConnection,
+		"Rights": testRights, "Plugin": testPlugin, "Dial": testDial, "Pages": testPages, "WithClientGo": testWithClientGo,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newCluster(t, server))
+		})
+	}
+}
+
+// A cluster is a namespace on a server. It implements leasetest.Server.
+type cluster struct {
+	*kubeserver.Server
+	namespace, url string
+}
+
+func newCluster(t testing.TB, s *kubeserver.Server) *cluster {
+	namespace := s.Namespace(t)
+	return &cluster{s, namespace, s.URL(t, s.Addr, namespace)}
+}
+
+func (c *cluster) URL() string { return c.url }
+
+func (c *cluster) Open(t testing.TB, o leasetest.Options) leasetest.Client {
+	t.Helper()
+	url := c.url
+	if o.Link != nil {
+		url = c.Server.URL(t, o.Link.(*link).Addr(), c.namespace)
+	}
+	client, err := open(t.Context(), url, o)
+	require.NoError(t, err)
+	return client
+}
+
+func open(ctx context.Context, url string, o leasetest.Options) (leasetest.Client, error) {
+	client, err := k8s.Dial(ctx, url, &k8s.Options{Lease: o.Lease()})
+	if err != nil {
+		return nil, err
+	}
+	return leasetest.Fenced(client), nil
+}
+
+func (c *cluster) Link(t testing.TB) leasetest.Link { return &link{newLink(t, c.Addr)} }
+
+func (c *cluster) Restart(t testing.TB) bool {
+	c.Server.Restart(t)
+	return true
+}
+
+func newLink(t testing.TB, target string) *faultlink.Link {
+	t.Helper()
+	l, err := faultlink.New(target)
+	require.NoError(t, err)
+	t.Cleanup(l.Close)
+	return l
+}
+
+type link struct{ *faultlink.Link }
+
+func (l *link) StallRequests() { l.Stall(faultlink.Requests) }
+func (l *link) StallReplies()  { l.Stall(faultlink.Replies) }
+func (l *link) StallBoth()     { l.Stall(faultlink.Both) }
