@@ -44,6 +44,8 @@ func (s *session) run(l lease) (ending os.Signal, err error) {
 	if s.verbose {
 		c.Trace = c.Note
 	}
+	s.notifyReady("holding " + cmp.Or(l.what, "nothing"))
+	defer s.notifyStatus("")
 	result, err := supervise.Run(l, c)
 	switch {
 	case err != nil:
@@ -88,6 +90,7 @@ var leaseVariables = []string{
 // waitForSignal waits, where no command runs, until a signal arrives or ctx ends. It returns why
 // the lease was lost if that comes first.
 func (s *session) waitForSignal(ctx context.Context, l lease) (lost error) {
+	s.notifyReady("holding " + l.what)
 	select {
 	case <-s.signals:
 		return nil

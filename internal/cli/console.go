@@ -103,6 +103,7 @@ func (a *app) console(ctx context.Context, o consoleOptions) (err error) {
 		return err
 	}
 	a.say("console at http://%s%s/", reachable(listener.Addr()), strings.TrimSuffix(o.basePath, "/"))
+	a.notifyReady("serving at " + listener.Addr().String())
 	defer o.watching.send(ctx)()
 	defer o.access.follow(ctx, a, site)()
 	return serveConsole(ctx, listener, site)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -36,6 +35,7 @@ Exit code: the command's own, 128+n if signal n ended it, or
    75 not elected within --timeout, or someone took the place in line away
   126 command can't be run         127 command not found`,
 		Example: `  lockctl elect scheduler --value 10.0.0.7:8080 -- ./scheduler
+  lockctl elect scheduler --backend k8s:// --again --listen :8701
   lockctl elect scheduler --observe
   lockctl elect scheduler --observe -o json | jq -r .value`,
 		Args: arguments(1, 1<<10),
@@ -54,6 +54,9 @@ Exit code: the command's own, 128+n if signal n ended it, or
 	flags.StringVar(&o.value, "value", "", "`TEXT` that observers see while this one leads, such as an address")
 	flags.IntVar(&o.priority, "priority", 0, "candidates of a higher `NUMBER` are elected first; no leader is deposed")
 	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false, "end the command with TERM, and resign, when someone asks (lockctl ask)")
+	flags.BoolVar(&o.again, "again", false, "without a command: campaign again when the lead has ended, as a sidecar does")
+	flags.StringVar(&o.listen, "listen", "", "serve /leader, /healthz and /resign at `ADDRESS`, such as :8701")
+	flags.StringVar(&o.podLabel, "pod-label", "", "in Kubernetes: have the label `KEY=VALUE` on the leader's pod, for a Service")
 	waitFlags(flags, &o.timeout)
 	o.flags(flags, "another is elected `DURATION` after the leader died")
 	rare(flags, "priority", "release-when-asked")
@@ -66,6 +69,9 @@ type electOptions struct {
 	observe  bool
 	value    string
 	priority int
+	again    bool
+	listen   string // "": nowhere
+	podLabel string // "": none
 
 	releaseWhenAsked bool
 }
@@ -74,10 +80,22 @@ type electOptions struct {
 // checks what can be checked before anything is sent.
 func (o *electOptions) set(args []string, dash int, given func(flag string) bool) error {
 	args, dash = nameFirst(args, dash)
-	if err := o.sessionOptions.set("elect NAME", "election", args, dash, given); err != nil || !o.observe {
+	if err := o.sessionOptions.set("elect NAME", "election", args, dash, given); err != nil {
 		return err
 	}
-	for _, flag := range []string{"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link"} {
+	switch {
+	case o.again && len(o.command) > 0:
+		return usageError("--again runs no command: let the service manager start lockctl again")
+	case o.again && given("timeout"):
+		return usageError("--again and --timeout exclude each other")
+	case given("listen") && o.listen == "":
+		return usageError("--listen is empty")
+	case given("pod-label") && o.podLabel == "":
+		return usageError("--pod-label is empty")
+	case !o.observe:
+		return nil
+	}
+	for _, flag := range []string{"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link", "again", "listen", "pod-label"} {
 		if given(flag) {
 			return usageError("--observe and --%s exclude each other", flag)
 		}
@@ -86,51 +104,6 @@ func (o *electOptions) set(args []string, dash int, given func(flag string) bool
 		return usageError("--observe runs no command")
 	}
 	return nil
-}
-
-// elect waits in line until elected, leads while the command runs, and resigns.
-func (a *app) elect(ctx context.Context, o electOptions) (err error) {
-	s, err := a.startSession(ctx, o.sessionOptions, dialOptions{})
-	if err != nil {
-		return err
-	}
-	defer s.close(&err)
-	waiting, stop := cancelOnSignal(ctx, s.signals)
-	lead, err := s.campaign(waiting, o)
-	stop()
-	if err != nil {
-		return because(waiting, err)
-	}
-	err = interruption(waiting) // a signal can come with the lead
-	if err == nil {
-		err = s.lead(ctx, lead, o)
-	}
-	return s.giveUp(err, releaseTimeout, lead.Resign, fmt.Sprintf("resigned in election %q", o.name))
-}
-
-// campaign waits in line until elected.
-func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead, error) {
-	switch {
-	case s.client == nil && o.priority != 0:
-		return nil, usageError("%s keeps nobody in line: --priority needs etcd or ZooKeeper", s.service.Engine())
-	case s.client == nil && o.releaseWhenAsked:
-		return nil, errNotAsked(s.service)
-	}
-	e, err := newElection(s.service, o.name, &election.Options{Priority: o.priority})
-	if err != nil {
-		return nil, err
-	}
-	if err := s.checkNested(ctx, []string{o.name}, false); err != nil {
-		return nil, err
-	}
-	if s.tellsWaits() { // if the service doesn't answer, the campaign itself will say so
-		if leader, err := e.Leader(ctx); err == nil {
-			s.say("campaigning in election %q, led by %s", o.name, leader.Owner)
-		}
-	}
-	return inLine(ctx, s, fmt.Sprintf("election %q", o.name), func(ctx context.Context) (*election.Lead, error) {
-		return e.Campaign(ctx, o.value)
-	})
 }
 
 // newElection makes an election on whatever the service has.
@@ -142,47 +115,6 @@ func newElection(s service, name string, o *election.Options) (*election.Electio
 		return election.NewOnLeases(c, name, o)
 	}
 	return nil, usageError("%s can't elect: its locks have no fencing tokens, which terms are made of", s.Engine())
-}
-
-// lead runs the command, or waits for a signal, while it leads.
-func (s *session) lead(ctx context.Context, lead *election.Lead, o electOptions) error {
-	asked, stop := s.hearRequests([]askable{lead}, o.releaseWhenAsked, s.sayAskedToResign)
-	defer stop()
-	term := statejson.Token(lead.Term())
-	l := lease{Lease: lead, what: fmt.Sprintf("election %q", o.name), env: []string{"LOCKCTL_NAME=" + o.name, "LOCKCTL_TERM=" + term}}
-	if len(s.command) > 0 {
-		s.detail("leading %s in term %s", l.what, term)
-		_, err := asked.run(l)
-		return err
-	}
-	event := newElectionJSON(s.backend, s.service.Engine(), o.name, "elected")
-	event.Term = term
-	if s.json() {
-		elected, owner := event, lead.Owner()
-		elected.Value, elected.Owner, elected.Deadline = o.value, &owner, lead.Deadline().UTC()
-		if err := s.writeJSON(elected); err != nil {
-			return err
-		}
-	} else {
-		s.say("leading %s in term %s until interrupted", l.what, term)
-	}
-	lost := asked.waitForSignal(ctx, l)
-	if lost == nil {
-		return nil
-	}
-	event.Event, event.Time, event.Error = "lost", time.Now().UTC(), lost.Error()
-	return cmp.Or(s.writeIfJSON(event), l.lost(lost, ""))
-}
-
-// sayAskedToResign tells of a request for the lead.
-func (s *session) sayAskedToResign(lead askable, r recipes.Request) error {
-	s.say("%s asks to resign in election %q: %s", r.By, lead.Name(), r.Why)
-	if len(s.command) > 0 {
-		return nil // which has standard output
-	}
-	event, by := newElectionJSON(s.backend, s.service.Engine(), lead.Name(), "asked"), r.By
-	event.Term, event.By, event.Reason = statejson.Token(lead.(*election.Lead).Term()), &by, r.Why
-	return s.writeIfJSON(event)
 }
 
 // observe shows who leads until it is interrupted.

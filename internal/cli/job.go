@@ -217,6 +217,7 @@ func (a *app) runJob(ctx context.Context, o jobOptions) (err error) {
 	if err != nil {
 		return err
 	}
+	s.notifyReady("")
 	end := make(chan struct{})
 	var hearing sync.WaitGroup
 	hearing.Go(func() { w.hearSignals(end) })

@@ -124,6 +124,7 @@ func (a *app) take(ctx context.Context, o takeOptions) (err error) {
 		}
 	}()
 	if o.follow {
+		s.notifyReady("")
 		return w.follow(ctx)
 	}
 	_, err = w.one(ctx)

@@ -14,7 +14,7 @@ func (a *app) root() *cobra.Command {
 		Short: "Locks for programs that must take turns",
 		Long: `lockctl makes programs on many machines take turns, and shows who holds what.
 
-The locks live in etcd or ZooKeeper; or in a database, Redis or DynamoDB. Name the
+The locks live in etcd or ZooKeeper; or in Kubernetes, a database, Redis or DynamoDB. Name the
 service with --backend or LOCKCTL_BACKEND; "lockctl dev" runs one on this machine for
 trying things out.`,
 		Example: `  lockctl dev --demo

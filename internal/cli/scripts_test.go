@@ -68,6 +68,7 @@ func runScripts(t *testing.T, s scriptService, patterns ...string) {
 			"refused": scriptRefused, "start": scriptStart, "signal": scriptSignal, "ended": scriptEnded,
 			"stall": scriptStall, "expire": scriptExpire, "plant": scriptPlant, "get": scriptGet, "furnish": scriptFurnish,
 			"json": scriptJSON, "look": scriptLook, "litter": scriptLitter, "browse": scriptBrowse, "capture": scriptCapture,
+			"systemd": scriptSystemd,
 		},
 	})
 }

@@ -157,7 +157,7 @@ func (s *session) tellsWaits() bool { return s.verbose || !s.quiet && isTerminal
 // it defers close.
 func (a *app) startSession(ctx context.Context, o sessionOptions, dial dialOptions) (*session, error) {
 	s := &session{app: a, sessionOptions: o, immune: new(sync.Once)}
-	dial.ttl, dial.owner = o.ttl, recipes.Owner{Label: o.label, Link: o.link}
+	dial.ttl, dial.owner = o.ttl, a.inPod(recipes.Owner{Label: o.label, Link: o.link})
 	if !o.linked {
 		dial.owner.Link = a.jobLink()
 	}

@@ -86,6 +86,7 @@ const linePause = time.Second
 // was away, or has ended the session, goes back in line and is told so. The service has to be
 // there at first only. A place that somebody has taken away is not taken again.
 func inLine[T any](ctx context.Context, s *session, what string, wait func(context.Context) (T, error)) (T, error) {
+	s.notifyStatus("waiting: " + what)
 	return within(ctx, s.timeout, what, func(ctx context.Context) (got T, err error) {
 		for stood, away := false, false; ; retry.Sleep(ctx, retry.Jitter(linePause)) {
 			var began string

@@ -1,0 +1,59 @@
+# The console for the Leases of its namespace. It only shows, to whoever reaches the Service.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: lockctl-console
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: lockctl-console
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [get, list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: lockctl-console
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: lockctl-console}
+subjects:
+  - {kind: ServiceAccount, name: lockctl-console}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: lockctl-console
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {app: lockctl-console}
+  template:
+    metadata:
+      labels: {app: lockctl-console}
+    spec:
+      serviceAccountName: lockctl-console
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: console
+          image: lockctl:v0.1.0
+          args: [console, --listen, ":8700"]
+          env:
+            - {name: LOCKCTL_BACKEND, value: "k8s://"}
+          livenessProbe:
+            httpGet: {path: /healthz, port: 8700}
+          readinessProbe:
+            httpGet: {path: /readyz, port: 8700}
+          resources:
+            requests: {cpu: 20m, memory: 64Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: lockctl-console
+spec:
+  selector: {app: lockctl-console}
+  ports:
+    - {name: http, port: 80, targetPort: 8700}

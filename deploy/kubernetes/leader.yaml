@@ -1,0 +1,37 @@
+# The application runs in one of the pods, and the Service leads there. lockctl is in its image.
+# Needs role.yaml and role-pod-label.yaml.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: billing
+spec:
+  replicas: 3
+  selector:
+    matchLabels: {app: billing}
+  template:
+    metadata:
+      labels: {app: billing}
+    spec:
+      serviceAccountName: lockctl
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: billing
+          image: example.com/billing:1
+          command: [lockctl, elect, billing, --pod-label, leader=billing, --listen, ":8701", --, billing]
+          env:
+            - {name: LOCKCTL_BACKEND, value: "k8s://"}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          # Probes ask lockctl: in the pods that wait there is no application.
+          livenessProbe:
+            httpGet: {path: /healthz, port: 8701}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: billing
+spec:
+  selector: {app: billing, leader: billing}
+  ports:
+    - {name: http, port: 80, targetPort: 8080}

@@ -1,0 +1,47 @@
+# The application runs in all pods, and asks http://127.0.0.1:8701/leader before what only the leader does.
+# Needs role.yaml, role-pod-label.yaml, and Kubernetes 1.29 or later.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: scheduler
+spec:
+  replicas: 3
+  selector:
+    matchLabels: {app: scheduler}
+  template:
+    metadata:
+      labels: {app: scheduler}
+    spec:
+      serviceAccountName: lockctl
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      initContainers:
+        - name: lockctl
+          image: lockctl:v0.1.0
+          # This makes it a native sidecar, which gets TERM when the application has ended. Among
+          # "containers" it would resign while that still works.
+          restartPolicy: Always
+          args: [elect, scheduler, --again, --pod-label, leader=scheduler, --listen, ":8701"]
+          env:
+            - {name: LOCKCTL_BACKEND, value: "k8s://"}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          startupProbe:
+            httpGet: {path: /healthz, port: 8701}
+            periodSeconds: 1
+            failureThreshold: 30
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+      containers:
+        - name: scheduler
+          image: example.com/scheduler:1
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: scheduler-leader
+spec:
+  selector: {app: scheduler, leader: scheduler}
+  ports:
+    - {name: http, port: 80, targetPort: 8080}

@@ -1,0 +1,148 @@
+// Package podlabel keeps a label on the pod of an election's leader, for a Service to select.
+//
+// An annotation of the same key names the election. Labels without it are somebody else's and are never
+// touched: a pod that loses a label of its Deployment's selector is replaced, again and again.
+package podlabel
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	checkPause = 10 * time.Second // between looks at the labels, which a former leader's request may change late
+	retryPause = time.Second
+)
+
+// A Label is that of one election, as one pod sets it.
+type Label struct {
+	key, value    string
+	election, pod string
+
+	api  *kubeapi.Client
+	path string // of the namespace's pods
+}
+
+// Open reads a label, KEY=VALUE, and takes it off the pod, where a container that was killed has left it.
+// That also tries the rights, before there is a lead to lose. It returns ErrInvalid, ErrDenied or ErrUnavailable.
+func Open(ctx context.Context, label, election, pod string) (*Label, error) {
+	key, value, ok := strings.Cut(label, "=")
+	if !ok || len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
+		return nil, invalid("%.80q is not a label of Kubernetes, such as leader=billing", label)
+	}
+	config, namespace, err := kubeapi.Own()
+	if err != nil {
+		return nil, err
+	}
+	l := &Label{key: key, value: value, election: election, pod: pod, path: "/api/v1/namespaces/" + url.PathEscape(namespace) + "/pods"}
+	if l.api, err = kubeapi.New(config); err != nil {
+		return nil, err
+	}
+	if err := l.api.Service().Connect(ctx, 0, l.prepare); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func invalid(format string, args ...any) error {
+	return &recipes.InvalidError{Field: "pod label", Problem: fmt.Sprintf(format, args...)}
+}
+
+func (l *Label) prepare(ctx context.Context) error {
+	own, err := l.list(ctx, "fieldSelector", "metadata.name="+l.pod)
+	if err != nil {
+		return err
+	}
+	if len(own) == 0 {
+		return invalid("needs a pod, and there is none called %q: set POD_NAME", l.pod)
+	}
+	if _, has := own[0].Labels[l.key]; has && own[0].Annotations[l.key] != l.election {
+		return invalid("%q is on the pod already, and not for this election: choose another key", l.key)
+	}
+	return l.Remove(ctx)
+}
+
+// Close closes its connections.
+func (l *Label) Close() { l.api.Disconnect() }
+
+// Remove takes the label off the pod.
+func (l *Label) Remove(ctx context.Context) error { return l.patch(ctx, l.pod, "", false) }
+
+// Keep has the label on this pod and on no other, until the context of the lead ends. failed is told of
+// the first of each series of errors.
+func (l *Label) Keep(lead context.Context, failed func(error)) {
+	for failing := false; lead.Err() == nil; {
+		ctx, cancel := context.WithTimeout(lead, checkPause)
+		err := l.move(ctx)
+		cancel()
+		switch {
+		case err == nil:
+			failing = false
+			retry.Sleep(lead, checkPause)
+		case errors.Is(err, kubeapi.ErrConflict), lead.Err() != nil:
+		default:
+			if !failing {
+				failed(err)
+			}
+			failing = true
+			retry.Sleep(lead, retryPause)
+		}
+	}
+}
+
+// move takes the label from former leaders, which can't if they are dead or cut off.
+func (l *Label) move(ctx context.Context) error {
+	labelled, err := l.list(ctx, "labelSelector", l.key+"="+l.value)
+	if err != nil {
+		return err
+	}
+	has := false
+	for _, pod := range labelled {
+		switch {
+		case pod.Name == l.pod:
+			has = true
+		case pod.Annotations[l.key] == l.election:
+			// By its version, so that a request that arrives late takes nothing from a later leader.
+			if err := l.patch(ctx, pod.Name, pod.ResourceVersion, false); err != nil && !errors.Is(err, kubeapi.ErrNotFound) {
+				return err
+			}
+		}
+	}
+	if has {
+		return nil
+	}
+	return l.patch(ctx, l.pod, "", true)
+}
+
+func (l *Label) list(ctx context.Context, by, selector string) ([]metav1.PartialObjectMetadata, error) {
+	var pods metav1.PartialObjectMetadataList
+	err := l.api.Do(ctx, http.MethodGet, l.path+"?"+by+"="+url.QueryEscape(selector), nil, &pods)
+	return pods.Items, err
+}
+
+// patch sets or removes the label of a pod, in that version; "" is any.
+func (l *Label) patch(ctx context.Context, pod, version string, set bool) error {
+	type object = map[string]any
+	var label, annotation any // null removes
+	if set {
+		label, annotation = l.value, l.election
+	}
+	metadata := object{"labels": object{l.key: label}, "annotations": object{l.key: annotation}}
+	if version != "" {
+		metadata["resourceVersion"] = version
+	}
+	return l.api.Do(ctx, http.MethodPatch, l.path+"/"+url.PathEscape(pod), object{"metadata": metadata}, nil)
+}
