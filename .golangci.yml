@@ -104,6 +104,14 @@ linters:
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/robfig/cron/v3
+        gocronlock:
+          list-mode: strict
+          files: ["**/job/gocronlock/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/election$
+            - github.com/lockctl/lockctl/recipes$
+            - github.com/go-co-op/gocron/v2
         retry:
           list-mode: strict
           files: ["**/internal/retry/*.go", "!$test"]
