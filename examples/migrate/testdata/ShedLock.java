@@ -1,0 +1,26 @@
+import java.time.Duration;
+import java.time.Instant;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.provider.jdbc.JdbcLockProvider;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** ShedLock JDBC-URL: locks and unlocks in turn, at each byte of its input, and answers with a line. */
+public class ShedLock {
+  public static void main(String[] args) throws Exception {
+    var database = new PGSimpleDataSource();
+    database.setURL(args[0]);
+    var locks = new JdbcLockProvider(JdbcLockProvider.Configuration.builder(database).usingDbTime().build());
+    while (System.in.read() >= 0) {
+      var payouts = new LockConfiguration(Instant.now(), "payouts", Duration.ofHours(1), Duration.ZERO);
+      SimpleLock lock;
+      while ((lock = locks.lock(payouts).orElse(null)) == null) {
+        Thread.sleep(20);
+      }
+      System.out.println("locked");
+      System.in.read();
+      lock.unlock();
+      System.out.println("unlocked");
+    }
+  }
+}
