@@ -36,21 +36,26 @@ FUZZ     ?= 3600
 # The seed of the runs with faults in "make soak".
 SOAK_SEED ?= 7
 
-.PHONY: all build test soak fuzz setup kubernetes vet lint generate generated table bench chaos cluster-up cluster-down clean
+.PHONY: all build release test soak fuzz setup kubernetes vet lint generate generated table bench chaos cluster-up cluster-down clean
 
 all: build test
 
 build: ## the commands as they are released, into bin/
 	$(RELEASE) -o bin/ ./cmd/...
 
+release: ## archives, packages and the image of the changelog's first version, or of VERSION, into dist/
+	$(GO) -C tools/release run . -version '$(VERSION)'
+
 test: setup lint generated ## every behaviour once, on real servers: what CI runs
 	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
 	$(TESTS) $(RACE) $(RECIPES)
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
+	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
 soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ## the rest too, with the race detector everywhere; PKG='./etcd ./chaos' for some packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)
+	$(if $(filter ./...,$(PKG)),SOAK=1 $(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .)
 
 fuzz: ## looks for input that breaks a parser, for FUZZ seconds
 	./tools/fuzz.sh $(FUZZ)
@@ -67,6 +72,7 @@ vet: # the libraries must also compile where an int has 32 bits
 
 lint:
 	$(TOOL) golangci-lint run ./...
+	lint=$$($(TOOL) -n golangci-lint) && cd tools/release && "$$lint" run ./...
 
 generate: ## the Go files made from templates
 	$(GO) generate ./...
@@ -74,6 +80,7 @@ generate: ## the Go files made from templates
 generated: generate ## fails if generated files in the tree are not current
 	git diff --exit-code -- '*_templ.go'
 	$(GO) mod tidy -diff
+	$(GO) -C tools/release mod tidy -diff
 
 table: setup ## the README's table of recipes and engines, from what the suites run
 	$(GO) test -json -timeout $(TIMEOUT) -run '^(TestConformance|TestElection|TestJob|TestRateLimit)$$' ./etcd ./zk ./recipes/memory \
@@ -94,4 +101,4 @@ cluster-down: ## the opposite, with their data
 	./compose/cluster.sh down
 
 clean:
-	rm -rf bin
+	rm -rf bin dist

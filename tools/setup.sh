@@ -23,6 +23,7 @@ need postgresql has_postgres
 need mariadb-server test -x /usr/sbin/mariadbd
 need redis-server command -v redis-server
 need prometheus command -v promtool
+need mmdebstrap command -v mmdebstrap
 need jq command -v jq
 need nodejs command -v node
 need npm command -v npm

@@ -90,7 +90,7 @@ func scriptStart(ts *testscript.TestScript, _ bool, args []string) {
 		cmd = exec.Command("/usr/bin/env", append([]string{"PATH=" + path}, args[1:]...)...)
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), out, errs
-	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", actVariable, "LINK", "WORK", raceOptions}
+	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", actVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceOptions}
 	names = slices.AppendSeq(names, maps.Keys(ts.Value("service").(scriptService).env))
 	for _, e := range names {
 		cmd.Env = append(cmd.Env, e+"="+ts.Getenv(e))

@@ -7,6 +7,9 @@ import (
 // setUp is the title of the group to which the library's own commands belong.
 const setUp = "Set up"
 
+// Commands are all of lockctl, to describe and not to run.
+func Commands() *cobra.Command { return (&app{}).root() }
+
 func (a *app) root() *cobra.Command {
 	var showsVersion bool
 	root := &cobra.Command{

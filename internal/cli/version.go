@@ -27,8 +27,14 @@ func (a *app) writeVersion() error {
 	return err
 }
 
-// version is the version of the module, or of the checkout that it was built from.
+// released is the version of a release, which the linker sets.
+var released string
+
+// version is that of the release, of the module, or of the checkout that it was built from.
 func version() string {
+	if released != "" {
+		return released
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"

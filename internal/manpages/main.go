@@ -1,0 +1,53 @@
+// Command manpages writes a man page for each command of lockctl, and the completions of shells, into
+// the directories man and completions below its argument. SOURCE_DATE_EPOCH sets their date.
+package main
+
+import (
+	"errors"
+	"log"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
+
+	"github.com/lockctl/lockctl/internal/cli"
+)
+
+func main() {
+	if len(os.Args) != 2 {
+		log.Fatal("usage: manpages DIR")
+	}
+	man, completions := filepath.Join(os.Args[1], "man"), filepath.Join(os.Args[1], "completions")
+	root := cli.Commands()
+	toMarkdown(root)
+	err := errors.Join(
+		os.MkdirAll(man, 0o755),
+		os.MkdirAll(completions, 0o755),
+		doc.GenManTree(root, &doc.GenManHeader{Source: "lockctl", Manual: "User Commands"}, man),
+		root.GenBashCompletionFileV2(filepath.Join(completions, "lockctl.bash"), true),
+		root.GenZshCompletionFile(filepath.Join(completions, "lockctl.zsh")),
+		root.GenFishCompletionFile(filepath.Join(completions, "lockctl.fish"), true),
+	)
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// toMarkdown keeps the tables in the descriptions, which are read as Markdown, from being filled as paragraphs.
+func toMarkdown(cmd *cobra.Command) {
+	var text strings.Builder
+	table := false
+	for line := range strings.Lines(cmd.Long + "\n\n") {
+		if strings.HasPrefix(line, " ") != table {
+			table = !table
+			text.WriteString("```\n")
+		}
+		text.WriteString(line)
+	}
+	cmd.Long, cmd.DisableAutoGenTag = strings.TrimSpace(text.String()), true
+	for _, sub := range cmd.Commands() {
+		toMarkdown(sub)
+	}
+}

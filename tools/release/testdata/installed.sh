@@ -1,0 +1,29 @@
+# Runs in a fresh Debian. install and remove are those of the package's format.
+install
+lockctl hold demo --backend sqlite:locks.db -- printenv LOCKCTL_TOKEN
+
+lockctl version | grep v1.2.3
+lockctl-dev version | grep v1.2.3
+zgrep -q 'fencing token' /usr/share/man/man1/lockctl-hold.1.gz
+. /usr/share/bash-completion/completions/lockctl
+complete -p lockctl
+ls /usr/share/zsh/*/_lockctl /usr/share/fish/vendor_completions.d/lockctl.fish
+test "$(stat -c %U:%a /etc/lockctl/lockctl.env)" = root:600
+
+# systemd has nothing to say against the units, and lockctl understands their commands: it gets as
+# far as the service, which is not there.
+test -z "$(systemd-analyze verify --man=no lockctl-console.service lockctl-job@x.service lockctl-hold@x.service 2>&1)"
+for unit in /usr/lib/systemd/system/lockctl-*; do
+	code=0
+	LOCKCTL_BACKEND=etcd://127.0.0.1:1 SCHEDULE=@daily COMMAND=true CONSOLE_OPTIONS='--listen 0.0.0.0:0' \
+		unshare --net runuser -u lockctl -- sh -c "$(sed -n 's/^ExecStart=//p' "$unit")" || code=$?
+	test $code = 69
+done
+
+# An update keeps the settings.
+echo LOCKCTL_PASSWORD=mine >>/etc/lockctl/lockctl.env
+install
+grep mine /etc/lockctl/lockctl.env
+
+remove
+test -z "$(find /usr -name '*lockctl*' ! -type d)"

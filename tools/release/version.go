@@ -1,0 +1,64 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"golang.org/x/mod/semver"
+)
+
+const modulePath = "github.com/lockctl/lockctl"
+
+// A release is one version, of the checkout that is the working directory.
+type release struct {
+	version string // such as v0.1.0
+	commit  string
+	time    time.Time // of the commit, and of every file
+	notes   string
+
+	platforms  []platform
+	work, dist string // directories: for what is packed, and for the result
+}
+
+// localLink is one of Markdown to a file of the checkout.
+var localLink = regexp.MustCompile(`\]\(([^:)]+)\)`)
+
+// describe reads the commit and the first section of the changelog, whose heading is the default version.
+func describe(version string) (r release, err error) {
+	changelog, err := os.ReadFile("CHANGELOG.md")
+	if err != nil {
+		return r, err
+	}
+	_, section, _ := strings.Cut(string(changelog), "\n## ")
+	section, _, _ = strings.Cut(section, "\n## ")
+	heading, notes, _ := strings.Cut(section, "\n")
+	if r.version = cmp.Or(version, strings.TrimSpace(heading)); r.version == "" || semver.Canonical(r.version) != r.version {
+		return r, fmt.Errorf("%q is no version, such as v0.2.0: name one in the first heading of CHANGELOG.md, or by VERSION=", r.version)
+	}
+	r.notes = localLink.ReplaceAllString(strings.TrimSpace(notes), "](https://"+modulePath+"/blob/"+r.version+"/$1)") + "\n"
+	head, err := output(nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
+	if err != nil {
+		return r, err
+	}
+	var seconds int64
+	_, err = fmt.Sscan(head, &r.commit, &seconds)
+	r.time = time.Unix(seconds, 0).UTC()
+	return r, err
+}
+
+// checkTree refuses what nobody could build again from the version's tag.
+func (r release) checkTree() error {
+	changes, err := output(nil, "git", "status", "--porcelain")
+	if err != nil || changes != "" {
+		return cmp.Or(err, errors.New("the tree has changes: commit or stash them"))
+	}
+	if tagged, err := output(nil, "git", "rev-parse", "--verify", "refs/tags/"+r.version+"^{commit}"); err == nil && tagged != r.commit {
+		return fmt.Errorf("%s is the tag of another commit: check that out, or begin a new section in CHANGELOG.md", r.version)
+	}
+	return nil
+}
