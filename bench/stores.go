@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,9 +15,11 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/dynaserver"
 	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/kubeserver"
 	"github.com/lockctl/lockctl/internal/mariaserver"
 	"github.com/lockctl/lockctl/internal/pgserver"
 	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 	"github.com/lockctl/lockctl/sqldb/mysql"
@@ -40,6 +43,7 @@ func storeGroups() []group {
 		storeGroup("redlock", fmt.Sprintf("Redlock, %d servers", redlockNodes), startRedlock, dialRedlock,
 			contender{redsyncName, report.Peer, onStore(redsyncPeer)}),
 		storeGroup("dynamodb", "DynamoDB, by dynalite", startDynalite, leases(dynamoURL, dialDynamo)),
+		storeGroup("kubernetes", "Kubernetes", startKubernetes, dialKubernetes),
 	}
 }
 
@@ -70,7 +74,7 @@ func (g group) with(name string, goals ...report.Goal) group {
 type storeService struct {
 	host *host
 	at   []string // addresses
-	file string   // of a store that has none
+	file string   // of a store that has none; for Kubernetes, that of its authority
 	fact report.Fact
 }
 
@@ -132,6 +136,13 @@ func startDynalite(h *host) *storeService {
 	return &storeService{at: []string{dynaserver.Start(h).Addr()}, fact: report.Fact{Name: "dynalite", Value: "on LevelDB, in Node.js; not DynamoDB itself"}}
 }
 
+func startKubernetes(h *host) *storeService {
+	server := kubeserver.Start(h)
+	var version struct{ GitVersion string }
+	server.Do(h, http.MethodGet, "/version", nil, &version)
+	return &storeService{at: []string{server.Addr}, file: server.CA, fact: report.Fact{Name: "Kubernetes", Value: version.GitVersion}}
+}
+
 // A storeDial has one more client in a crew, at these addresses.
 type storeDial func(ctx context.Context, c *crew, at site, addrs []string) (turn, error)
 
@@ -190,6 +201,20 @@ func leases(url func(addrs []string, file string) string, dial leaseDial) storeD
 
 func dialRedlock(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
 	client, err := redis.DialRedlock(ctx, redlockURL(addrs, ""), nil)
+	if err != nil {
+		return nil, err
+	}
+	mutex, err := client.Mutex(at.name, nil)
+	return enlisted(c, client.Close, mutex, err)
+}
+
+func dialKubernetes(_ context.Context, c *crew, at site, addrs []string) (turn, error) {
+	server := kubeserver.Server{CA: at.service.(*storeService).file}
+	config := server.Config(addrs[0], kubeserver.Admin)
+	if addrs[0] != at.service.addrs()[0] { // countTrips can't tell the requests of HTTP/2 apart
+		config.NextProtos = []string{"http/1.1"}
+	}
+	client, err := k8s.Open(config, nil)
 	if err != nil {
 		return nil, err
 	}
