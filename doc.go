@@ -1,11 +1,11 @@
 // Package lockctl has no code: it is the top of a module for programs on many machines that
 // take turns, agree on a leader, or share one budget. The packages below it do that, on etcd
-// or ZooKeeper, and for locks and elections also on databases, Redis and DynamoDB.
+// or ZooKeeper, and for locks and elections also on Kubernetes, databases, Redis and DynamoDB.
 //
 // To connect, import the package of the store:
 //
 //   - etcd, zk: all recipes
-//   - sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis, dynamodb: locks and elections
+//   - k8s, sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis, dynamodb: locks and elections
 //   - recipes/memory: all recipes in one process, for unit tests
 //
 // Its Dial and Open give a client, from which the rest is made:

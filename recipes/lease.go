@@ -58,7 +58,7 @@ func (o *LeaseOptions) withDefaults() (LeaseOptions, error) {
 	return opts, nil
 }
 
-// A LeaseClient makes locks on a store of leases: a database, Redis, DynamoDB. Such a
+// A LeaseClient makes locks on a store of leases: a database, Redis, DynamoDB, Kubernetes. Such a
 // store has no queues, so the client has no recipes that need order, and who waits for
 // a lock gets it in any order. Each lock that is held is a lease of its own, renewed
 // until it is released.
