@@ -317,12 +317,12 @@ func schemeOf(backendURL string) string {
 	return scheme
 }
 
-// name is the backend's URL as it can be shown: without parameters, user and password.
+// name is the backend's URL as it can be shown: without user, password, and parameters other than cluster's.
 func (b backend) name() string {
 	name, _ := backendurl.CutUser(b.url)
 	name, _, _ = strings.Cut(name, "?")
 	if _, err := url.Parse(name); err == nil {
-		return name
+		return name + b.cluster()
 	}
 	// It may have several servers, each with a port. Anything else could be a part of a
 	// password.
@@ -334,6 +334,18 @@ func (b backend) name() string {
 		}
 	}
 	return name
+}
+
+// cluster is the parameter that tells namespaces of one name in Kubernetes apart, with its "?", or "".
+func (b backend) cluster() string {
+	_, query, _ := strings.Cut(b.url, "?")
+	values, _ := url.ParseQuery(query) // the engine tells of errors
+	for _, name := range []string{"context", "kubeconfig"} {
+		if values.Has(name) && schemeOf(b.url) == "k8s" {
+			return "?" + name + "=" + values.Get(name)
+		}
+	}
+	return ""
 }
 
 // called is the name that the user gave it, or else its URL as it can be shown.

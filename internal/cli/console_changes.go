@@ -94,7 +94,7 @@ func (b backend) sameAs(other backend) bool {
 		}
 		servers = strings.Split(u.Host, ",")
 		slices.Sort(servers)
-		return servers, u.Opaque + strings.Trim(u.Path, "/")
+		return servers, u.Opaque + strings.Trim(u.Path, "/") + b.cluster()
 	}
 	servers, rest := parts(b)
 	others, otherRest := parts(other)

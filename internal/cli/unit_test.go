@@ -122,9 +122,13 @@ func TestBackendNames(t *testing.T) {
 		"postgres://u:secret?x@h/db":                 "postgres://...",
 		"etcd://u:secret@h:1,i:2":                    "etcd://h:1,i:2",
 		"etcd://u:secret@h:1,i":                      "etcd://h:1,i",
+		"k8s://team?ttl=9s&kubeconfig=/a&context=eu": "k8s://team?context=eu",
 	} {
 		require.Equal(t, want, backend{url: url}.name())
 	}
+	eu, _ := newBackend("k8s://team?context=eu")
+	us, _ := newBackend("k8s://team?context=us")
+	require.False(t, eu.sameAs(us))
 	require.Equal(t, []string{"etcd a:1", "etcd a:1 (2)", "zk b:2"}, consoleNames([]backend{
 		{url: "etcd://a:1,c:3"}, {url: "etcd://a:1/other"}, {url: "zk://b:2/root?ttl=4s"},
 	}))
