@@ -103,7 +103,7 @@ func (e *Election) Name() string { return e.name }
 
 // A Leader is who leads an election.
 type Leader struct {
-	Term  uint64        // the fencing token: larger than every earlier leader's
+	Term  uint64        // the fencing token: larger than every earlier leader's; 0 for a leader of client-go
 	Value string        // what it has proclaimed last
 	Owner recipes.Owner // who it says it is
 	// Session is the session that it leads in, as the service's own tools show it.

@@ -32,7 +32,7 @@ func TestLeases(t *testing.T) {
 	t.Run("StartingServer", func(t *testing.T) { testStartingServer(t, newCluster(t, server)) })
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"Stored": testStored, "Deleted": testDeleted, "OfOthers": testOfOthers, "Cost": testCost, "WatchWakes": testWatchWakes,
-		"RenewTime": testRenewTime, "ClientGoSeesRenewals": testClientGoSeesRenewals, "DeadConnection": testDeadConnection,
+		"RenewTime": testRenewTime, "ClientGoSeesRenewals": testClientGoSeesRenewals, "DeadConnection": testDeadConnection, "ForeignLeader": testForeignLeader,
 		"Rights": testRights, "Plugin": testPlugin, "Dial": testDial, "Pages": testPages, "WithClientGo": testWithClientGo,
 	} {
 		t.Run(name, func(t *testing.T) {

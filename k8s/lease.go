@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -174,9 +175,25 @@ func (l lease) toDriver(name string, left time.Duration) driver.Lease {
 		hold.Due = l.Spec.Renewed.Add(l.ttl())
 	}
 	if l.foreign() {
-		hold.Value, hold.Created = []byte(l.Spec.Holder), l.Spec.Acquired.Time
+		hold.Value, hold.Created = l.foreignValue(), l.Spec.Acquired.Time
 	} else {
 		hold.Value, hold.Token = []byte(l.Annotations[ownerKey]), l.token()
 	}
 	return hold
+}
+
+// foreignValue describes another program's holder. One that has acquired its Lease, unlike a node that
+// only shows that it lives, is put as package election stores a leader, without a term. Otherwise
+// observers would see no leader while client-go leads, and every operator would be a lock held for too long.
+func (l lease) foreignValue() []byte {
+	if l.Spec.Acquired.IsZero() {
+		return []byte(l.Spec.Holder)
+	}
+	type object = map[string]any
+	host, _, _ := strings.Cut(l.Spec.Holder, "_") // by custom, a random ID follows
+	value, _ := json.Marshal(object{              // texts and times always encode
+		"kind": recipes.KindElection, "program": "another program", "host": fmt.Sprintf("%.253s", host), "since": l.Spec.Acquired,
+		"published": object{"lead": object{"since": l.Spec.Acquired}},
+	})
+	return value
 }

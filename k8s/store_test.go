@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/rest"
 
+	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/faultlink"
 	"github.com/lockctl/lockctl/internal/kubeapi"
 	"github.com/lockctl/lockctl/internal/kubeserver"
@@ -160,6 +161,17 @@ func testOfOthers(t *testing.T, c *cluster) {
 	require.NoError(t, err)
 	require.NoError(t, client.Break(within(t), "z", seen.Entries[0]))
 	locktest.Lock(t, mutex(t, client, "z").TryLock)
+}
+
+func testForeignLeader(t *testing.T, c *cluster) {
+	c.plant(t, "name: x", `holderIdentity: pod-1_8f3a, leaseDurationSeconds: 3600, acquireTime: "2020-01-01T00:00:00.000000Z"`)
+	e, err := election.NewOnLeases(c.client(t, c.admin(), calm), "x", nil)
+	require.NoError(t, err)
+	leader, err := e.Leader(within(t))
+	require.NoError(t, err)
+	require.Equal(t, "another program@pod-1", leader.Owner.String())
+	require.Equal(t, 2020, leader.Since.UTC().Year())
+	require.Zero(t, leader.Term)
 }
 
 func testCost(t *testing.T, c *cluster) {

@@ -30,7 +30,8 @@ var (
 	// ErrConflict says that an object exists already, or has changed since it was read.
 	ErrConflict = errors.New("conflict")
 
-	errForbidden = errors.New("forbidden")
+	errForbidden  = errors.New("forbidden")
+	errUnanswered = errors.New("no answer")
 )
 
 const longestStatus = 64 << 10 // bytes that are read of a refusal
@@ -137,7 +138,9 @@ func (c *Client) once(ctx context.Context, method, path string, in any) (io.Read
 func (c *Client) send(request *http.Request) (io.ReadCloser, error) {
 	reply, err := c.http.Do(request)
 	if err != nil {
-		return nil, errors.Unwrap(err) // without the URL
+		// Without the URL, and without the paragraphs of advice that follow an error about credentials.
+		text, _, _ := strings.Cut(errors.Unwrap(err).Error(), "\n")
+		return nil, &reach.Error{Text: text, Kind: errUnanswered, Cause: err}
 	}
 	if reply.StatusCode < http.StatusMultipleChoices {
 		return reply.Body, nil
