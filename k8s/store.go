@@ -19,10 +19,11 @@ import (
 
 // A store implements driver.Leaser.
 type store struct {
-	api     *kubeapi.Client
-	path    string // of the namespace's Leases
-	seen    sightings
-	watches sync.WaitGroup
+	api      *kubeapi.Client
+	path     string // of the namespace's Leases
+	seen     sightings
+	attempts attempts
+	watches  sync.WaitGroup
 }
 
 var (
@@ -31,7 +32,10 @@ var (
 )
 
 func newStore(api *kubeapi.Client, namespace string) *store {
-	return &store{api: api, path: "/apis/" + apiVersion + "/namespaces/" + namespace + "/leases", seen: sightings{all: map[string]sighting{}}}
+	return &store{
+		api: api, path: "/apis/" + apiVersion + "/namespaces/" + namespace + "/leases",
+		seen: sightings{all: map[string]sighting{}}, attempts: attempts{lines: map[string]*line{}},
+	}
 }
 
 func (s *store) Engine() string { return "kubernetes" }
@@ -44,6 +48,10 @@ func (s *store) Close() error {
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	return s.attempts.share(ctx, want, func() (driver.Lease, error) { return s.acquire(ctx, want, ttl) })
+}
+
+func (s *store) acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	defer s.reconnectIfLate(ctx)
 	if guess := s.seen.of(want.Name); guess.left() <= 0 {
 		// Who may not create Leases may still have the right to one that exists.
