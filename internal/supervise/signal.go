@@ -114,7 +114,7 @@ func within(pid, first, last int) bool {
 }
 
 func (r *run) sendTo(groups []int, sig syscall.Signal) (all outcome) {
-	for _, id := range groups {
+	for _, id := range r.work.parentsFirst(groups) {
 		var err error
 		if sig == syscall.SIGKILL {
 			err = r.work.kill(id)

@@ -108,6 +108,16 @@ func (w *work) left() bool {
 	return len(w.groups) > 0
 }
 
+// parentsFirst is the order in which groups get a signal. A script that sees its child die before it is
+// signalled itself goes on with its next line.
+func (w *work) parentsFirst(groups []int) []int {
+	first := map[int]int{}
+	for i, p := range slices.Backward(w.members) {
+		first[p.group] = i
+	}
+	return slices.SortedFunc(slices.Values(groups), func(a, b int) int { return first[a] - first[b] })
+}
+
 // exists reports whether a process group has processes. Its number can't be given to another as
 // long as it has.
 func exists(group int) bool { return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) }

@@ -8,8 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/supervise"
+	"github.com/lockctl/lockctl/internal/testwait"
 )
 
 // groups are scripts whose work leaves the command's group. They write its process id to pid.
@@ -197,4 +201,21 @@ func TestWatcher(t *testing.T) {
 	require.NoError(t, os.WriteFile("go", nil, 0o600))
 	require.Zero(t, exitCode(t, cmd))
 	require.Empty(t, state(watcher), "it ends with the runner")
+}
+
+// TestParentsAreSignalledFirst has a script wait for any of many children in groups of their own.
+func TestParentsAreSignalledFirst(t *testing.T) {
+	for range 5 {
+		t.Chdir(t.TempDir())
+		signals := make(chan os.Signal, 1)
+		c := shell(`exec bash -c 'set -m; for i in {1..40}; do sleep 600 & done; : >ready; wait -n; : >next' 2>/dev/null`, time.Second)
+		c.Signals = signals
+		go func() {
+			defer func() { signals <- syscall.SIGTERM }()
+			testwait.Eventually(t, "the children", func() bool { _, err := os.Stat("ready"); return err == nil })
+		}()
+		_, err := supervise.Run(newLease(time.Hour), c)
+		require.NoError(t, err)
+		require.NoFileExists(t, "next")
+	}
 }
