@@ -195,6 +195,10 @@ func (o Options) closeToWebPages(config *embed.Config, self url.URL) {
 	config.HostWhitelist = map[string]struct{}{self.Hostname(): {}, "localhost": {}, "127.0.0.1": {}}
 }
 
+// Settled reports whether the cluster has agreed on its version. That is a commit of its own, up to
+// some seconds after it has begun to serve.
+func (s *Server) Settled() bool { return s.etcd.Server.ClusterVersion() != nil }
+
 // Addr is the address for clients, host:port.
 func (s *Server) Addr() string { return s.addr }
 

@@ -20,6 +20,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/internal/testwait"
 )
 
 // startTimeout bounds the start of a server on a busy machine.
@@ -142,6 +143,7 @@ func (s *Server) Calls() map[string]int { return s.counter.counts().Calls }
 // Counts returns what the server has done so far.
 func (s *Server) Counts(t testing.TB) Counts {
 	t.Helper()
+	testwait.Eventually(t, "the server's own commits", s.server.Settled)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Addr()}, Logger: zap.NewNop()})
 	require.NoError(t, err)
 	defer client.Close()
