@@ -60,7 +60,7 @@ soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ##
 fuzz: ## looks for input that breaks a parser, for FUZZ seconds
 	./tools/fuzz.sh $(FUZZ)
 
-setup: ## ZooKeeper, a JDK, Chromium, databases, Redis, Prometheus and dynalite, where they are missing
+setup: ## the servers and tools of the tests, where they are missing
 	./tools/setup.sh
 
 kubernetes: ## builds the API server for tests, once, into the user's cache directory

@@ -16,7 +16,8 @@
 // has stood still for that time, by their own monotonic clock, from after they first read it;
 // the write is on the condition that it still has that version. So clocks need not
 // agree, they only have to run at about the same rate. What a client has seen it
-// keeps, so that calls of TryLock from time to time find out as well.
+// keeps, so that calls of TryLock from time to time find out as well. A single call waits
+// for that if the time of the last write says that the holder is dead.
 //
 // A lock whose holder has died is therefore free after up to its TTL from when somebody first
 // looked at it, and is listed as held until then.
@@ -36,7 +37,7 @@
 //	key                  the name of the lock
 //	ownerName            the lease's ID
 //	leaseDuration        for how long it is, in milliseconds, as text
-//	recordVersionNumber  another with each write
+//	recordVersionNumber  another with each write; behind @, the writer's time in milliseconds
 //	isReleased           "1" when the lock is free
 //	data                 who holds it, as JSON in bytes
 //	fencingToken         the last token, a number

@@ -25,7 +25,8 @@ type Locker[H Held] interface {
 	// Lock waits in line until the lock is held. The context bounds the waiting,
 	// not the life of the hold.
 	Lock(ctx context.Context) (H, error)
-	// TryLock returns at once, with ErrHeld if another holds the lock.
+	// TryLock returns at once, with ErrHeld if another holds the lock. In some stores it
+	// waits for the lease of a holder that seems dead: see LeaseMutex.TryLock.
 	TryLock(ctx context.Context) (H, error)
 }
 

@@ -1,8 +1,9 @@
 #!/bin/sh
 # Installs what the tests need and finds missing, from Debian's packages:
-# ZooKeeper's jars, a JDK, Chromium, PostgreSQL, MariaDB, Redis, Prometheus, Node, peers to test against.
+# ZooKeeper's jars, a JDK, Chromium, PostgreSQL, MariaDB, Redis, Prometheus, Node, mmdebstrap, peers to test against.
 # Needs root for that; as another user it only says what is missing. Then, from npm, into the
-# user's cache directory: dynalite, which speaks DynamoDB's protocol.
+# user's cache directory: dynalite, which speaks DynamoDB's protocol. Last, the API server of Kubernetes:
+# see kubernetes.sh.
 set -eu
 
 missing=

@@ -64,7 +64,7 @@ func newLocker(opts *Options, mutex mutexFunc) (*Locker, error) {
 	return l, nil
 }
 
-// Lock implements gocron.Locker. It doesn't wait. Its errors are those of recipes.Mutex.TryLock, and
+// Lock implements gocron.Locker. It is the TryLock of the client's mutex, whose errors
 // reach gocron.AfterLockError: all but ErrHeld mean that perhaps nobody runs the tick.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	mutex, err := l.mutex(l.prefix+job, l.minHold)
