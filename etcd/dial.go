@@ -32,12 +32,17 @@ const (
 // leader.
 const repeatRead = 200 * time.Millisecond
 
+// window is how many bytes the service may send before it hears that they were read: the most that the gRPC library
+// would arrive at by itself. To get there it follows each reply with a ping, which costs a lock a tenth of its time.
+const window = 16 << 20
+
 // dial makes the store's own client.
 func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	base, stop := context.WithCancel(context.Background())
 	defer context.AfterFunc(ctx, stop)() // with a user, New talks to the service
 	options := []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(s.noteError, renewPassword(o.password)),
+		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: firstReconnect, Multiplier: 1.6, Jitter: 0.2, MaxDelay: lastReconnect},
 			MinConnectTimeout: lastReconnect,
