@@ -124,6 +124,8 @@ type Store struct {
 	dialect Dialect
 	table   string
 	owned   bool // the db is closed with the store
+
+	acquire, release string // the statements that each lock needs
 }
 
 var (
@@ -142,7 +144,7 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{db, d, table, owned}, nil
+	return &Store{db, d, table, owned, d.Acquire(table), d.Release(table)}, nil
 }
 
 // Open makes a client over NewStore's store. The packages of databases whose stores can't
@@ -362,7 +364,7 @@ func (s *Store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Dur
 // acquired returns the lease as it is after an attempt to get it, and ErrTaken if it is another.
 func (s *Store) acquired(ctx context.Context, want driver.Lease, args ...any) (driver.Lease, error) {
 	got := driver.Lease{Name: want.Name}
-	err := scan(s.db.QueryRowContext(ctx, s.dialect.Acquire(s.table), args...), &got)
+	err := scan(s.db.QueryRowContext(ctx, s.acquire, args...), &got)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return got, driver.ErrTaken
@@ -398,7 +400,7 @@ func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 
 // Release implements driver.Leaser.
 func (s *Store) Release(ctx context.Context, l driver.Lease) error {
-	return s.change(ctx, s.dialect.Release(s.table), l.Name, l.ID, int64(l.Token))
+	return s.change(ctx, s.release, l.Name, l.ID, int64(l.Token))
 }
 
 // change executes a statement that does something to one row, or returns ErrGone.

@@ -88,6 +88,9 @@ WHERE i.indrelid = to_regclass('%s') AND a.attname = 'token' AND i.indisunique A
 
 // acquire takes the lease, or tells who has it. What the second part sees is from before
 // the statement, and may be that the lease was this one, which another has just taken.
+//
+// An attempt that is refused has locked the row all the same, so the holder's release waits for its commit. It has
+// changed nothing, and so waits for neither disk nor replica. The statement must be a transaction by itself.
 func acquire(table string) string {
 	return strings.NewReplacer("{table}", table, "{columns}", columns).Replace(`WITH taken AS (
 	INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
@@ -104,7 +107,8 @@ func acquire(table string) string {
 )
 SELECT * FROM taken
 UNION ALL
-SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2 AND NOT EXISTS (SELECT FROM taken)`)
+SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2
+	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`)
 }
 
 func renew(table string) string {

@@ -52,6 +52,38 @@ func TestTakenMeanwhile(t *testing.T) {
 	require.ErrorIs(t, <-asked, driver.ErrTaken)
 }
 
+// TestOnlyGrantsAreFlushed looks at how each kind of attempt commits, also once the server plans it generically.
+func TestOnlyGrantsAreFlushed(t *testing.T) {
+	t.Parallel()
+	ctx := testwait.Within(t)
+	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	require.NoError(t, Migrate(ctx, db, nil))
+	db.SetMaxOpenConns(1)
+	const table = "distributed_locks"
+	commit := func(name, id string, ttl time.Duration) (synchronous string) {
+		tx, err := db.BeginTx(ctx, nil)
+		require.NoError(t, err)
+		_, err = tx.ExecContext(ctx, acquire(table), name, id, "{}", ttl.Microseconds())
+		require.NoError(t, err)
+		require.NoError(t, tx.QueryRowContext(ctx, "SHOW synchronous_commit").Scan(&synchronous))
+		require.NoError(t, tx.Commit())
+		return synchronous
+	}
+	for _, plan := range []string{"force_custom_plan", "force_generic_plan"} {
+		_, err = db.ExecContext(ctx, "SET synchronous_commit = on; SET plan_cache_mode = "+plan)
+		require.NoError(t, err)
+		require.Equal(t, "on", commit(plan, "first", -time.Hour), "a new lock")
+		require.Equal(t, "on", commit(plan, "second", time.Hour), "one that has expired")
+		require.Equal(t, "off", commit(plan, "third", time.Hour), "another's")
+		require.Equal(t, "on", commit(plan, "second", time.Hour), "the own one")
+		_, err = db.ExecContext(ctx, release(table), plan, "second", 0)
+		require.NoError(t, err)
+		require.Equal(t, "on", commit(plan, "third", time.Hour), "one that was released")
+	}
+}
+
 // TestChannel has the longest name that a table can have, whose channel can't have it.
 func TestChannel(t *testing.T) {
 	t.Parallel()
