@@ -28,7 +28,6 @@ var errTooFewListen = errors.New("too few nodes can tell of releases")
 // majority has one of them, and tells when a majority has told, or soon after the first.
 func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	context.AfterFunc(r.ctx, cancel)
 	signs := make(chan sign)
 	send := func(s sign) {
 		select {
@@ -58,6 +57,7 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 	out, ready := make(chan struct{}, 1), make(chan struct{})
 	r.wg.Go(func() {
 		defer cancel()
+		defer context.AfterFunc(r.ctx, cancel)()
 		defer close(out)
 		r.merge(ctx, signs, out, ready)
 	})
