@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -92,7 +93,7 @@ type Client struct {
 	ctx  context.Context // ends with Close
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup // every goroutine of the client
-	work chan func()    // for goroutines that are idle
+	pool *lifetime.Pool
 
 	mu         sync.Mutex
 	closed     bool
@@ -139,9 +140,10 @@ func newClient(view view, opts *ClientOptions) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{view: view, opts: o, work: make(chan func())}
+	c := &Client{view: view, opts: o}
 	c.style = lockStyle{owner: o.Owner, plain: newTemplate(KindMutex, "", o.Owner)}
 	c.ctx, c.stop = context.WithCancelCause(context.Background())
+	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
 	return c, nil
 }
 
@@ -234,23 +236,15 @@ func (c *Client) close() error {
 	return nil
 }
 
-// idleTime is how long a goroutine waits for more work before it ends.
-const idleTime = time.Second
-
 // start runs f in a goroutine that Close waits for. It reports false, and runs
-// nothing, when the client is closed. A goroutine that has become idle is taken
-// if there is one: its stack has grown to what a request needs.
+// nothing, when the client is closed.
 func (c *Client) start(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
-	select {
-	case c.work <- f:
-	default:
-		c.wg.Go(func() { c.serve(f) })
-	}
+	c.pool.Go(f)
 	return true
 }
 
@@ -266,23 +260,6 @@ func (c *Client) run(f func()) bool {
 	defer c.wg.Done()
 	f()
 	return true
-}
-
-// serve runs f, and then what else there is to run, until there is none.
-func (c *Client) serve(f func()) {
-	idle := time.NewTimer(idleTime)
-	defer idle.Stop()
-	for {
-		f()
-		idle.Reset(idleTime)
-		select {
-		case f = <-c.work:
-		case <-idle.C:
-			return
-		case <-c.ctx.Done():
-			return
-		}
-	}
 }
 
 // session returns the live session, opening one if there is none. Its errors

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -30,6 +31,7 @@ type redlock struct {
 
 	ctx  context.Context // ends when it is closed
 	stop context.CancelFunc
+	pool *lifetime.Pool // for requests
 
 	mu     sync.Mutex
 	closed bool
@@ -59,6 +61,7 @@ const (
 func newRedlock(nodes []*node, drift float64, bound time.Duration) *redlock {
 	r := &redlock{nodes: nodes, quorum: len(nodes)/2 + 1, drift: drift, bound: bound, split: map[string]time.Time{}, voting: map[string]*ballot{}}
 	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.pool = lifetime.NewPool(&r.wg, r.ctx.Done())
 	return r
 }
 
@@ -117,7 +120,7 @@ func (r *redlock) each(nodes []*node, bound time.Duration, request func(context.
 		return false
 	}
 	for _, n := range nodes {
-		r.wg.Go(func() {
+		r.pool.Go(func() {
 			ctx, cancel := context.WithTimeout(r.ctx, bound)
 			lease, err := request(ctx, n)
 			cancel()
