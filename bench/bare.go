@@ -98,6 +98,7 @@ func (r *ring) measure(ctx context.Context, d time.Duration) ([]time.Duration, e
 		})
 	}
 	err := g.Wait()
+	r.changes = changesHands(moments)
 	return sorted(slices.Concat(moments...)), err
 }
 

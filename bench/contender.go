@@ -77,12 +77,14 @@ type crew struct {
 	// What the last measure timed, if there is one client.
 	locks, unlocks []time.Duration
 	trips          []report.Count // requests of one cycle, if they were counted
+	// In how many of 100 turns of the last measure another client had the lock than in the turn before.
+	changes float64
 }
 
-// figures tells, of one client, what a cycle is made of.
+// figures tells of one client what a cycle is made of, and of several whether they do take turns.
 func (c *crew) figures() []report.Count {
 	if len(c.turns) != 1 {
-		return nil
+		return []report.Count{{What: "changes hands, %", Each: c.changes}}
 	}
 	micros := func(spans []time.Duration) float64 {
 		return math.Round(float64(report.Quantile(spans, 0.5))/float64(time.Microsecond)*100) / 100
@@ -125,10 +127,28 @@ func (c *crew) measure(ctx context.Context, d time.Duration) ([]time.Duration, e
 	defer limit.Stop()
 	select {
 	case err := <-ended:
+		c.changes = changesHands(moments)
 		return sorted(slices.Concat(moments...)), err
 	case <-limit.C:
 		return nil, fmt.Errorf("some clients still wait after %v", d+2*patience)
 	}
+}
+
+// changesHands is the percentage of grants that follow one to another client, given the moments of each client's.
+func changesHands(moments [][]time.Duration) float64 {
+	all := sorted(slices.Concat(moments...))
+	if len(all) < 2 {
+		return 0
+	}
+	again := 0
+	for _, own := range moments {
+		for i := 1; i < len(own); i++ {
+			if at, _ := slices.BinarySearch(all, own[i-1]); all[at+1] == own[i] {
+				again++
+			}
+		}
+	}
+	return math.Round(100 - 100*float64(again)/float64(len(all)-1))
 }
 
 func sorted(moments []time.Duration) []time.Duration {
