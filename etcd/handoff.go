@@ -79,11 +79,23 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	if err != nil {
 		return nil, err
 	}
-	next, err := s.Ahead(ctx, own)
+	next, err := s.aheadAfterWait(ctx, own)
 	if err == nil && next == nil {
 		s.takesTurns(prefix)
 	}
 	return next, err
+}
+
+// aheadAfterWait is Ahead for an entry that is likely to be the first. Keys alone tell that, for which etcd from 3.7 on
+// does not read the entries of the whole queue.
+func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
+	h := own.Handle.(*handle)
+	resp, err := s.store.read(ctx, s.store.seen.Load(), s.store.prefix(own.Queue),
+		clientv3.WithPrefix(), clientv3.WithMaxCreateRev(h.created), clientv3.WithKeysOnly(), clientv3.WithLimit(2))
+	if err != nil || !resp.More && len(resp.Kvs) == 1 && string(resp.Kvs[0].Key) == h.key {
+		return nil, err
+	}
+	return s.Ahead(ctx, own)
 }
 
 // awaitAll waits by the watch on all removals, and reports whether own is the first. If
