@@ -45,7 +45,6 @@ type Election struct {
 	client   client
 	name     string
 	priority int
-	ordered  bool // candidates stand in line, and are seen there
 	mutex    mutex
 }
 
@@ -75,7 +74,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Election, error) {
 	if err != nil {
 		return nil, fmt.Errorf("election: %w", err)
 	}
-	return &Election{client: c, name: name, priority: o.Priority, ordered: true, mutex: mutex}, nil
+	return &Election{client: c, name: name, priority: o.Priority, mutex: mutex}, nil
 }
 
 // NewOnLeases makes an election on a store of leases, such as a database. It is as one
@@ -194,11 +193,11 @@ func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*
 // outranked reports whether a candidate of a higher priority waits. It rides out
 // failures of the service for as long as the hold lasts.
 func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, error) {
-	for e.ordered {
-		lock, err := e.client.Inspect(ctx, e.name)
+	for {
+		waiters, err := hold.Waiters(ctx)
 		switch {
 		case err == nil:
-			return slices.ContainsFunc(lock.Waiters(), func(waiter recipes.Entry) bool {
+			return slices.ContainsFunc(waiters, func(waiter recipes.Entry) bool {
 				return readCandidacy(waiter).Priority > e.priority
 			}), nil
 		case hold.Context().Err() != nil:
@@ -208,7 +207,6 @@ func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, err
 		}
 		retry.Sleep(ctx, retryPause)
 	}
-	return false, nil
 }
 
 func checkValue(value string) error {

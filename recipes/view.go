@@ -121,6 +121,29 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	return lock.look(name), nil
 }
 
+// Waiters is for recipes outside this package: it returns the waiters behind an exclusive hold, in order. It costs less
+// than Client.Inspect, and may miss those that came after the lock was granted. A store of leases knows of none.
+// Errors are those of Client.Inspect.
+func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
+	if h.place.session.queues == nil {
+		return nil, nil
+	}
+	own, scope := h.place.own(), h.lock.scope()
+	scope.Behind = own.ID
+	entries, err := h.lock.client.list(ctx, scope)
+	if err != nil {
+		return nil, fmt.Errorf("look at lock %q: %w", h.lock.name, err)
+	}
+	lock := &lockModel{whole: true}
+	lock.put(own, "")
+	for _, e := range entries {
+		if e.Revision > own.Revision {
+			lock.put(e, "")
+		}
+	}
+	return lock.look(h.lock.name).Waiters(), nil
+}
+
 // Lock looks at the lock called name. It does not take it.
 //
 // Deprecated: use Inspect, which says so, or Client.Mutex and Mutex.Lock to take it.

@@ -16,7 +16,13 @@ const readers = 16
 // List implements driver.Store.
 func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
 	err = untilAnswered(ctx, func() error {
-		z, err := s.caughtUp(ctx)
+		var z *zkSession
+		err := s.promptly(ctx, func(ctx context.Context) (err error) {
+			if z, err = s.ready(ctx, scope.Behind == ""); err != nil {
+				return err
+			}
+			return z.awaitServer(ctx)
+		})
 		if err == nil {
 			entries, err = s.list(ctx, z, scope)
 		}
@@ -73,7 +79,7 @@ func (s *store) list(ctx context.Context, z *zkSession, scope driver.Scope) ([]d
 			return err
 		}
 		r := newQueueReader(z, queues[i], dir)
-		r.first = scope.First
+		r.first, r.behind = scope.First, scope.Behind
 		all[i], _, err = r.read(ctx)
 		if scope.Prefix && errors.Is(err, driver.ErrDenied) {
 			return nil // another application's; see the package's comment

@@ -17,10 +17,11 @@ import (
 // A queueReader reads the entries of one queue. If it watches, it can read again, and then
 // reads only what has changed.
 type queueReader struct {
-	zk    *zkSession
-	queue driver.Queue
-	dir   string
-	first bool // only the first entry is wanted
+	zk     *zkSession
+	queue  driver.Queue
+	dir    string
+	first  bool   // only the first entry is wanted
+	behind string // only those behind the entry of this name are, if it is there
 
 	seen  map[string]seenEntry // by name
 	fired chan struct{}        // has a value when an entry's watch has fired; nil if it does not watch
@@ -70,6 +71,9 @@ func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, cha
 	queue := contenders(names, r.queue.IsRegister())
 	if r.first && !ambiguous(queue) {
 		queue = queue[:min(1, len(queue))]
+	}
+	if r.behind != "" && !ambiguous(queue) {
+		queue = queue[find(queue, r.behind)+1:]
 	}
 	present := make(map[string]bool, len(queue))
 	var unread []string

@@ -67,7 +67,7 @@ func testCost(t *testing.T, w *suite.World) {
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
 	require.Equal(t, 3*cycles, cost.Commits, "commits")
 	const once = 3                                             // the session may begin to watch its inbox only now
-	require.LessOrEqual(t, cost.Reads, 3*cycles+once, "reads") // ZooKeeper lists and reads the line
+	require.LessOrEqual(t, cost.Reads, 2*cycles+once, "reads") // ZooKeeper lists the line to enter, too
 	require.LessOrEqual(t, cost.Watches, once, "watches")
 	require.Zero(t, cost.Events, "events")
 }
