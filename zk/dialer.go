@@ -40,8 +40,6 @@ type dialer struct {
 	lost      chan struct{} // closed when a connection with a session has ended
 	confirmed chan struct{} // closed when the server has confirmed the closing of the session
 
-	creations creations
-
 	mu       sync.Mutex
 	next     int
 	attempts int // since a connection last had a session
@@ -86,6 +84,19 @@ func (d *dialer) conns() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.next
+}
+
+// pipeline is that of the present connection, or nil if that can't be used or is the user's.
+func (d *dialer) pipeline() *pipeline {
+	if d == nil {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.current == nil || !d.current.pipeline.usable() {
+		return nil
+	}
+	return d.current.pipeline
 }
 
 // Connected implements gozk.HostProvider.

@@ -16,27 +16,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The requests that go-zookeeper has no call for, both since ZooKeeper 3.6, and what goes with them.
-const (
-	opExists      = int32(3)
-	opGetData     = int32(4)
-	opGetChildren = int32(8)
-	opSync        = int32(9)
-	opPing        = int32(11)
-	opMultiRead   = int32(22)
-	opSetAuth     = int32(100)
-	opAddWatch    = int32(106)
-
-	recursively = 1 // the mode of a watch on all below a node, which stays when it has fired
-
-	xidEvent = int32(-1)
-	xidPing  = int32(-2)
-	xidAuth  = int32(-4)
-
-	noNode code = -101
-	noAuth code = -102
-)
-
 // A direct is a connection to a server without go-zookeeper, with a session of its own that has no
 // nodes. It is for one goroutine.
 type direct struct {
@@ -142,14 +121,6 @@ func (s *store) hangUp(c *direct) {
 	if !s.others.Go(end) {
 		end() // the store is closed
 	}
-}
-
-// request is a whole packet.
-func request(xid, op int32, body []byte) []byte {
-	b := binary.BigEndian.AppendUint32(make([]byte, 0, 12+len(body)), uint32(8+len(body)))
-	b = binary.BigEndian.AppendUint32(b, uint32(xid))
-	b = binary.BigEndian.AppendUint32(b, uint32(op))
-	return append(b, body...)
 }
 
 func (c *direct) send(xid, op int32, body []byte) error {
@@ -258,11 +229,11 @@ func (c *direct) packet() (xid int32, err error) {
 	}
 	if xid = int32(binary.BigEndian.Uint32(c.buf)); xid == xidEvent {
 		f := fields{rest: c.buf[16:]}
-		kind, _, path := f.int32(), f.int32(), f.bytes()
+		kind, path := f.event()
 		if f.bad {
 			return 0, errBadAnswer
 		}
-		c.event(gozk.EventType(kind), string(path))
+		c.event(kind, path)
 	}
 	return xid, nil
 }
@@ -315,56 +286,11 @@ func parseReads(answer []byte, ops []readOp) error {
 			o.node.data = append([]byte(nil), f.bytes()...) // the answer is not kept
 			o.node.stat = f.stat()
 		default:
-			n := f.int32()
-			for ; n > 0 && !f.bad; n-- {
-				o.names = append(o.names, string(f.bytes()))
-			}
+			o.names = f.names()
 		}
 		if f.bad {
 			return errBadAnswer
 		}
 	}
 	return nil
-}
-
-func appendString(b []byte, s string) []byte {
-	return append(binary.BigEndian.AppendUint32(b, uint32(len(s))), s...)
-}
-
-// fields are read from a packet one after the other. From the first that is cut short on they are zero.
-type fields struct {
-	rest []byte
-	bad  bool
-}
-
-func (f *fields) take(n int) []byte {
-	if f.bad = f.bad || n > len(f.rest); f.bad {
-		return make([]byte, min(n, 8))
-	}
-	taken := f.rest[:n]
-	f.rest = f.rest[n:]
-	return taken
-}
-
-func (f *fields) int32() int32 { return int32(binary.BigEndian.Uint32(f.take(4))) }
-func (f *fields) int64() int64 { return int64(binary.BigEndian.Uint64(f.take(8))) }
-
-// bytes reads a length and so many bytes.
-func (f *fields) bytes() []byte {
-	n := f.int32()
-	if n <= 0 { // -1 is for none
-		return nil
-	}
-	if taken := f.take(int(n)); !f.bad {
-		return taken
-	}
-	return nil
-}
-
-func (f *fields) stat() *gozk.Stat {
-	return &gozk.Stat{
-		Czxid: f.int64(), Mzxid: f.int64(), Ctime: f.int64(), Mtime: f.int64(),
-		Version: f.int32(), Cversion: f.int32(), Aversion: f.int32(), EphemeralOwner: f.int64(),
-		DataLength: f.int32(), NumChildren: f.int32(), Pzxid: f.int64(),
-	}
 }

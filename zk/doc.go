@@ -97,7 +97,6 @@ package zk
 //	zk.go         Open and Dial
 //	queue.go      a session's part in a queue, from Enter to Leave
 //	  settle.go   when an answer is lost
-//	  early.go    saves Enter a round trip
 //	  handoff.go  saves a listing where sessions take turns
 //	session.go    what else a driver.Session does; renew.go has the proof that it is alive
 //	store.go      opens ZooKeeper sessions, and closes those that nobody has taken
@@ -106,5 +105,6 @@ package zk
 //	zksession.go  one ZooKeeper session: requests that end with their context; watches.go has its watches
 //	conn.go       a go-zookeeper connection, which can be closed and waited for
 //	dialer.go     the network connections under that; wire.go listens in on them
+//	  pipeline.go sends the requests of locks past go-zookeeper; protocol.go encodes them
 //
 // layout.go has the names of nodes, and errors.go says what an error means for the caller.

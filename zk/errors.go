@@ -80,6 +80,22 @@ func (c code) passes() bool {
 	}
 }
 
+// libraryErrors are those that go-zookeeper has for codes.
+var libraryErrors = map[code]error{
+	0: nil, -8: gozk.ErrBadArguments, firstAPIError: gozk.ErrAPIError, noNode: gozk.ErrNoNode, noAuth: gozk.ErrNoAuth,
+	-103: gozk.ErrBadVersion, -108: gozk.ErrNoChildrenForEphemerals, -110: gozk.ErrNodeExists, -111: gozk.ErrNotEmpty,
+	-112: gozk.ErrSessionExpired, -114: gozk.ErrInvalidACL, -115: gozk.ErrAuthFailed, -116: gozk.ErrClosing,
+	-117: gozk.ErrNothing, -118: gozk.ErrSessionMoved,
+}
+
+// asLibrary is the library's error for the code, if it has one.
+func (c code) asLibrary() error {
+	if err, ok := libraryErrors[c]; ok {
+		return err
+	}
+	return c
+}
+
 // coded finds the code in what the library says of one that it does not know.
 func coded(err error) error {
 	if err == nil {

@@ -3,7 +3,6 @@ package zk
 import (
 	"bytes"
 	"encoding/binary"
-	"strings"
 	"testing"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -99,19 +98,15 @@ func FuzzGreeting(f *testing.F) {
 	})
 }
 
-// FuzzSending has anything for a packet that is being sent. It is taken for the creation of a node if it
-// has its path.
-func FuzzSending(f *testing.F) {
-	f.Add([]byte("\x00\x00\x00\x0e\x00\x00\x00\x07\x00\x00\x00\x01\x00\x00\x00\x02/a"))
-	f.Add([]byte("\x00\x00\x00\x0e\x00\x00\x00\x07\x00\x00\x00\x01\xff\xff\xff\xff/a"))
-	f.Add([]byte("\x00\x00\x00\x0e\x00\x00\x00\x07\x00\x00\x00\x01\x00\x00\x00\x09/a"))
-	f.Fuzz(func(t *testing.T, packet []byte) {
-		var c creations
-		node, _ := c.expect("/a")
-		c.sending(packet)
-		if isClosed(node.sent) {
-			require.True(t, strings.HasPrefix(string(packet[8:]), "\x00\x00\x00\x01\x00\x00\x00\x02/a"))
-		}
+// FuzzListing has anything for the answer to a request for a node's children. Its memory is bounded by its size.
+func FuzzListing(f *testing.F) {
+	f.Add(append(appendString(appendInt32(nil, 1), "a"), make([]byte, 68)...))
+	f.Add([]byte{0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0})
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
+	f.Fuzz(func(t *testing.T, answer []byte) {
+		list, err := result(&exchange{answer: fields{rest: answer}}, (*fields).listing)
+		require.Equal(t, err == nil, list.stat != nil)
+		require.LessOrEqual(t, cap(list.names), len(answer)/4)
 	})
 }
 

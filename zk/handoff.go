@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	gozk "github.com/go-zookeeper/zk"
-
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -26,13 +24,10 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	if err := s.Await(ctx, ahead); err != nil {
 		return nil, err
 	}
-	node, ours := own.Handle.(*ownNode)
-	w, watched := ahead.Handle.(*watch)
-	if ours && watched && node.watch.isFirst(w, s.zk.conns()) {
-		s.turns.note(dir)
-		return nil, nil
+	next, known := s.aheadByWatches(ctx, dir, own, ahead)
+	if !known {
+		next, err = s.Ahead(ctx, own)
 	}
-	next, err := s.Ahead(ctx, own)
 	if err == nil && next == nil {
 		s.turns.note(dir)
 	}
@@ -42,52 +37,31 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 // An ownNode is the Handle of an entry that this engine has made.
 type ownNode struct {
 	path  string
-	watch *ownWatch // nil unless the session takes turns there and has one ahead
+	watch *watch // nil unless the session takes turns there and has one ahead
 }
 
-// An ownWatch is a watch on the own node.
-type ownWatch struct {
-	fired <-chan gozk.Event // receives when the node has changed
-	conns int               // how many connections there were when it was set
-}
-
-// watchesOwn reports whether a watch on the own node, which has so many ahead, may save a listing.
-func (s *session) watchesOwn(dir string, ahead int) bool {
-	return ahead == 1 && s.zk.conn.dialer != nil && s.turns.recent(dir)
-}
-
-// statOwn reads the own node, which has so many ahead, and watches it if that may save a listing.
-func (s *session) statOwn(ctx context.Context, dir, name string, ahead int) (*gozk.Stat, *ownWatch, error) {
-	path := dir + "/" + name
-	if !s.watchesOwn(dir, ahead) {
-		stat, err := s.zk.stat(ctx, path)
-		return stat, nil, err
+// watchOwn watches the own node, which has one ahead, if that may save a listing. It does not wait for the answer.
+func (s *session) watchOwn(dir string, own *ownNode) {
+	if p := s.zk.conn.dialer.pipeline(); p != nil && s.turns.recent(dir) {
+		own.watch = newWatch(watchKey{watchData, own.path})
+		p.send(&s.zk.conn.calls, s.zk.watches.exchange(own.watch))
 	}
-	w := &ownWatch{conns: s.zk.conns()}
-	stat, err := call(ctx, s.zk, func() (*gozk.Stat, error) {
-		exists, stat, fired, err := s.zk.conn.lib.ExistsW(path)
-		if err == nil && !exists {
-			err = gozk.ErrNoNode
-		}
-		w.fired = fired
-		return stat, err
-	})
-	return stat, w, at("watch", path, err)
 }
 
-// isFirst reports whether the own node is the first now that the watch on the one
-// ahead has fired. On another connection than the one that they were set on,
-// watches may fire in any order.
-func (w *ownWatch) isFirst(ahead *watch, conns int) bool {
-	if w == nil || !ahead.deleted.Load() || conns != w.conns {
-		return false
+// aheadByWatches is Ahead without a listing, after the only entry ahead has changed or gone. The watch on the own
+// node fires with the end of its connection too. So while it has not, the node was there at the time of all that
+// the service has told.
+func (s *session) aheadByWatches(ctx context.Context, dir string, own, ahead driver.Entry) (next *driver.Entry, known bool) {
+	node, ours := own.Handle.(*ownNode)
+	w, watched := ahead.Handle.(*watch)
+	if !ours || !watched || node.watch == nil || s.zk.await(ctx, node.watch.ready) != nil {
+		return nil, false
 	}
-	select {
-	case <-w.fired:
-		return false
-	default:
-		return true
+	var err error
+	if !w.deleted.Load() && !isClosed(node.watch.fired()) {
+		next, err = s.nearest(ctx, own.Queue, dir, []contender{{name: ahead.ID}})
 	}
+	return next, err == nil && !isClosed(node.watch.fired())
 }
 
 // turnTime is for how long a session that waited and became the first counts as one that

@@ -1,149 +1,219 @@
 package zk
 
 import (
-	"context"
 	"encoding/binary"
-	"maps"
+	"math"
+	"net"
 	"sync"
-	"sync/atomic"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/internal/lifetime"
 )
 
-// The server carries out the requests of one connection in the order in which
-// they were sent. So the listing that tells where a new node stands need not wait
-// for the answer to the request that makes it: it only has to be sent after it.
-// The library doesn't promise an order between calls, but our own connections
-// see what is sent. This saves one round trip of every Enter.
+// A pipeline sends requests on a connection of go-zookeeper's, past the library. That saves the two goroutines by
+// which a request would pass, lets several go in one write, and tells the zxid of each answer.
 //
-// They see the answers too. The one to the creation has the zxid of that, which the library keeps to itself: the node
-// need not be read for it.
+// The server answers in order. The library reads these answers too: it notes their zxids, so that it never goes on
+// with a server that is behind them, and drops them.
+type pipeline struct {
+	conn    net.Conn
+	writing sync.Mutex // keeps packets whole, and in the order of pending
 
-// An earlyList is one that was asked for together with the creation of a node.
-type earlyList struct {
-	node *seenCreation
-	done chan struct{} // closed when ok and list are set
-	ok   bool
-	list listing
+	mu         sync.Mutex
+	ready      bool  // the library has presented its credentials
+	closed     bool  // the connection is of no more use
+	xid        int32 // for our requests: as far as can be from those of the library
+	pending    []*batch
+	watches    map[string][]dataWatch // by path
+	unanswered int                    // requests, also the library's
+	backlog    int                    // bytes that were written since there were none
 }
 
-// listEarly lists the queue right after the request to create the path,
-// unless answered is closed before that is sent. It returns nil where it can't.
-func (s *session) listEarly(ctx context.Context, dir, path string, answered <-chan struct{}) *earlyList {
-	d := s.zk.conn.dialer
-	if d == nil {
-		return nil
+// smallBacklog is how many bytes every system takes for a connection without waiting for its other end.
+const smallBacklog = 4 << 10
+
+// An exchange is a request and its answer.
+type exchange struct {
+	op    int32
+	body  []byte
+	watch *dataWatch // that the request sets, or nil
+
+	zxid   int64 // as of which the answer is: for a write that of the write
+	answer fields
+	err    error // as the library would return it
+}
+
+// A dataWatch is one on a node's data. It lasts no longer than its connection. Its functions are called in the
+// order in which the server tells, and must neither block nor use the pipeline.
+type dataWatch struct {
+	path     string
+	answered func()
+	fired    func(deleted bool) // is not called if the request has failed
+}
+
+// A batch is requests that are sent together.
+type batch struct {
+	xid  int32
+	rest []*exchange // without an answer so far
+	done chan struct{}
+}
+
+func newPipeline(conn net.Conn) *pipeline {
+	return &pipeline{conn: conn, watches: map[string][]dataWatch{}}
+}
+
+// usable reports whether requests can be sent.
+func (p *pipeline) usable() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.ready && !p.closed
+}
+
+// send returns a channel that is closed when all requests are answered, or have failed. It does not block: a write
+// that may is left to a goroutine of the group.
+func (p *pipeline) send(group *lifetime.Group, requests ...*exchange) <-chan struct{} {
+	b := &batch{rest: requests, done: make(chan struct{})}
+	if p.writing.TryLock() {
+		defer p.writing.Unlock()
+		if p.hasRoom(b) {
+			p.write(b)
+			return b.done
+		}
 	}
-	node, forget := d.creations.expect(path)
-	e := &earlyList{node: node, done: make(chan struct{})}
-	if !s.zk.conn.calls.Go(func() {
-		defer close(e.done)
-		defer forget()
-		select {
-		case <-node.sent:
-		case <-answered: // as it was not sent, or because it was answered so soon
-		case <-ctx.Done():
-		}
-		if isClosed(node.sent) {
-			var err error
-			e.list.names, e.list.stat, err = s.zk.conn.lib.Children(dir)
-			e.ok = err == nil
-		}
+	if !group.Go(func() {
+		p.writing.Lock()
+		defer p.writing.Unlock()
+		p.write(b)
 	}) {
-		forget()
-		return nil
+		b.fail(gozk.ErrClosing)
 	}
-	return e
+	return b.done
 }
 
-// queue is what the listing says of the queue, if it saw the own node and the
-// numbers tell the order. If not, the queue has to be listed again: the two
-// requests were sent on different connections, or the node is gone.
-func (e *earlyList) queue(ctx context.Context, own string) ([]contender, listing, bool) {
-	if e == nil {
-		return nil, listing{}, false
+func (p *pipeline) hasRoom(b *batch) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	size := p.backlog
+	for _, e := range b.rest {
+		size += len(e.body)
 	}
-	select {
-	case <-e.done:
-	case <-ctx.Done():
-		return nil, listing{}, false
-	}
-	queue := contenders(e.list.names, false)
-	return queue, e.list, e.ok && find(queue, own) >= 0 && !ambiguous(queue)
+	return size <= smallBacklog
 }
 
-// czxid is that of the node once the request to make it was answered, or 0 if it is not known.
-func (e *earlyList) czxid() uint64 {
-	if e == nil {
-		return 0
-	}
-	return uint64(e.node.zxid.Load())
-}
-
-const opCreate = int32(1)
-
-// A seenCreation is what the connection sees of a request to make a node.
-type seenCreation struct {
-	sent chan struct{} // closed when it is being sent: what is asked for then goes after it
-	zxid atomic.Int64  // of the answer
-}
-
-// creations are those that somebody waits for.
-type creations struct {
-	mu      sync.Mutex
-	unsent  map[string]*seenCreation // by path
-	pending map[int32]*seenCreation  // by xid
-}
-
-// expect returns the request to create a path that is about to be sent. forget is to be called when that does not
-// matter any more.
-func (c *creations) expect(path string) (node *seenCreation, forget func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.unsent == nil {
-		c.unsent, c.pending = map[string]*seenCreation{}, map[int32]*seenCreation{}
-	}
-	node = &seenCreation{sent: make(chan struct{})}
-	c.unsent[path] = node
-	return node, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.unsent, path)
-		maps.DeleteFunc(c.pending, func(_ int32, n *seenCreation) bool { return n == node })
-	}
-}
-
-// sending looks at a packet: its length, xid and operation, and for the creation of a node
-// the length of the path and the path.
-func (c *creations) sending(packet []byte) {
-	const head = 16
-	if len(packet) < head || int32(binary.BigEndian.Uint32(packet[8:])) != opCreate {
+// write is called with p.writing held.
+func (p *pipeline) write(b *batch) {
+	p.mu.Lock()
+	if p.closed {
+		p.mu.Unlock()
+		b.fail(gozk.ErrConnectionClosed)
 		return
 	}
-	size := int64(binary.BigEndian.Uint32(packet[12:]))
-	if size > int64(len(packet)-head) {
-		return
+	b.xid = p.xid
+	var packets []byte
+	for _, e := range b.rest {
+		packets = append(packets, request(b.xid, e.op, e.body)...)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	path := string(packet[head : head+int(size)])
-	if node := c.unsent[path]; node != nil {
-		delete(c.unsent, path)
-		c.pending[int32(binary.BigEndian.Uint32(packet[4:]))] = node
-		close(node.sent)
+	p.pending = append(p.pending, b)
+	p.unanswered += len(b.rest)
+	p.backlog += len(packets)
+	p.mu.Unlock()
+	if _, err := p.conn.Write(packets); err != nil {
+		_ = p.close() // the library finds out by reading
 	}
 }
 
-// answered looks at an answer: its xid, the zxid as of which it is, and the error, which is 0 for none. A server answers
-// a write as of that very write.
-func (c *creations) answered(packet []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// pass writes a request of the library's. On each connection that waits for the answers to its credentials before
+// it sends anything else.
+func (p *pipeline) pass(xid, op int32, packet []byte) (int, error) {
+	p.writing.Lock()
+	defer p.writing.Unlock()
+	p.mu.Lock()
+	if xid >= 0 && op != opSetAuth {
+		p.ready, p.xid = true, (xid+1<<30)&math.MaxInt32
+	}
+	p.unanswered++
+	p.backlog += len(packet)
+	p.mu.Unlock()
+	return p.conn.Write(packet)
+}
+
+// received takes a packet of the server's, of at least minAnswer bytes, and may keep it.
+func (p *pipeline) received(packet []byte) {
 	xid := int32(binary.BigEndian.Uint32(packet))
-	node := c.pending[xid]
-	if node == nil {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if xid == xidEvent {
+		f := fields{rest: packet[minAnswer:]}
+		if kind, path := f.event(); kind == gozk.EventNodeDeleted || kind == gozk.EventNodeDataChanged {
+			p.fire(path, kind == gozk.EventNodeDeleted)
+		}
 		return
 	}
-	delete(c.pending, xid)
-	if binary.BigEndian.Uint32(packet[12:]) == 0 {
-		node.zxid.Store(int64(binary.BigEndian.Uint64(packet[4:])))
+	if p.unanswered--; p.unanswered == 0 {
+		p.backlog = 0
 	}
+	if len(p.pending) == 0 || p.pending[0].xid != xid {
+		return
+	}
+	b := p.pending[0]
+	e := b.rest[0]
+	e.answer = fields{rest: packet[4:]}
+	e.zxid = e.answer.int64()
+	e.settle(code(e.answer.int32()).asLibrary())
+	if w := e.watch; w != nil && e.err == nil {
+		p.watches[w.path] = append(p.watches[w.path], *w)
+	}
+	if b.rest = b.rest[1:]; len(b.rest) == 0 {
+		p.pending[0], p.pending = nil, p.pending[1:]
+		close(b.done)
+	}
+}
+
+// fire is called with p.mu held.
+func (p *pipeline) fire(path string, deleted bool) {
+	for _, w := range p.watches[path] {
+		w.fired(deleted)
+	}
+	delete(p.watches, path)
+}
+
+// close closes the connection. What has no answer by then may have been done or not.
+func (p *pipeline) close() error {
+	p.mu.Lock()
+	for _, b := range p.pending {
+		b.fail(gozk.ErrConnectionClosed)
+	}
+	for path := range p.watches {
+		p.fire(path, false)
+	}
+	p.closed, p.pending = true, nil
+	p.mu.Unlock()
+	return p.conn.Close()
+}
+
+func (b *batch) fail(err error) {
+	for _, e := range b.rest {
+		e.settle(err)
+	}
+	close(b.done)
+}
+
+func (e *exchange) settle(err error) {
+	if e.err = err; e.watch != nil {
+		e.watch.answered()
+	}
+}
+
+// result reads the answer to a request.
+func result[T any](e *exchange, read func(*fields) T) (T, error) {
+	var none T
+	if e.err != nil {
+		return none, e.err
+	}
+	v := read(&e.answer)
+	if e.answer.bad {
+		return none, errBadAnswer
+	}
+	return v, nil
 }

@@ -18,7 +18,7 @@ import (
 
 // A session's part in a queue, in the order in which it goes: Enter, Await until the entry ahead
 // is gone, look at what is Ahead then, and Leave. settle.go is for when answers are lost;
-// early.go and handoff.go save requests.
+// handoff.go saves requests.
 
 // Enter implements driver.Session: it makes a node and looks where it stands.
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
@@ -33,25 +33,25 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 	defer s.entering.End()
 	backoff := retry.Backoff{Last: lastPause}
 	for {
-		made, early, err := s.create(ctx, dir, value)
+		made, err := s.create(ctx, dir, value)
 		if err != nil {
 			return none, nil, fmt.Errorf("enter queue: %w", err)
 		}
-		own := driver.Entry{Queue: q, ID: path.Base(made), Session: s.ID(), Value: value, Handle: &ownNode{path: made}}
+		own := driver.Entry{Queue: q, ID: path.Base(made.path), Session: s.ID(), Value: value, Handle: &ownNode{path: made.path}}
 		var ahead *driver.Entry
 		err = untilAnswered(ctx, func() (err error) {
-			ahead, err = s.place(ctx, dir, &own, early)
+			ahead, err = s.place(ctx, dir, &own, made)
 			return err
 		})
 		switch {
 		case err == nil:
 			return own, ahead, nil
 		case errors.Is(err, driver.ErrGone): // someone removed it before it counted for anything
-			if err = s.unlisted(ctx, made, &backoff); err == nil {
+			if err = s.unlisted(ctx, made.path, &backoff); err == nil {
 				continue
 			}
 		case ctx.Err() == nil: // we may not look, so the node must go; Close does it if this fails
-			_ = untilAnswered(ctx, func() error { return s.remove(ctx, made) })
+			_ = untilAnswered(ctx, func() error { return s.remove(ctx, made.path) })
 		}
 		return none, nil, fmt.Errorf("enter queue: %w", err)
 	}
@@ -61,9 +61,8 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 const mostAbsent = 3
 
 // create makes a node at the end of a queue, exactly one however many answers
-// are lost, and returns its path, and a listing of the queue that may have been
-// made with it. On error there is none and will be none, or it is noted as unsettled.
-func (s *session) create(ctx context.Context, dir string, value []byte) (string, *earlyList, error) {
+// are lost. On error there is none and will be none, or it is noted as unsettled.
+func (s *session) create(ctx context.Context, dir string, value []byte) (creation, error) {
 	a := &attempt{dir: dir, prefix: newPrefix()}
 	absent := 0 // how often there was nothing to make the node in, although that was made
 	backoff := retry.Backoff{Last: lastPause}
@@ -75,10 +74,10 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (string,
 		switch {
 		case err != nil && (ctx.Err() != nil || permanent(err)):
 			s.noteUnsettled(a)
-			return "", nil, err
+			return creation{}, err
 		case err == nil && c.err == nil:
 			s.noteNode(c.path)
-			return c.path, a.early, nil
+			return c, nil
 		case errors.Is(c.err, gozk.ErrNoNode) && absent == mostAbsent:
 			absent = 0 // someone removes it all the time, or this server does not have what others have
 			s.switchServer()
@@ -91,20 +90,20 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (string,
 				absent++ // it may have been empty, and removed
 				continue
 			case permanent(err) || ctx.Err() != nil:
-				return "", nil, err
+				return creation{}, err
 			}
 		case refused(c.err):
-			return "", nil, at("create in", dir, translate(c.err))
+			return creation{}, at("create in", dir, translate(c.err))
 		}
 		backoff.Pause(ctx)
 		path, err := s.settle(ctx, a)
 		switch {
 		case err != nil:
 			s.noteUnsettled(a)
-			return "", nil, err
+			return creation{}, err
 		case path != "":
 			s.noteNode(path)
-			return path, nil, nil
+			return creation{path: path}, nil
 		}
 	}
 }
@@ -113,20 +112,30 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (string,
 type creation struct {
 	path string
 	err  error
+
+	czxid uint64  // 0 if it is not known
+	list  listing // of the queue right after it; empty if there is none
 }
 
 // request asks the server to make the node. Its error says that the answer was
 // not awaited.
 func (s *session) request(ctx context.Context, a *attempt, value []byte) (creation, error) {
-	answers, answered := make(chan creation, 1), make(chan struct{})
 	path := a.dir + "/" + a.prefix
-	a.early = s.listEarly(ctx, a.dir, path, answered)
+	if p := s.zk.conn.dialer.pipeline(); p != nil { // the listing need not wait for the answer
+		create, list := createRequest(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), readRequest(opGetChildren2, a.dir)
+		if err := s.zk.await(ctx, p.send(&s.zk.conn.calls, create, list)); err != nil {
+			return creation{}, err
+		}
+		c := creation{czxid: uint64(create.zxid)}
+		c.path, c.err = result(create, (*fields).string)
+		c.list, _ = result(list, (*fields).listing) // or it is asked for again
+		return c, nil
+	}
+	answers := make(chan creation, 1)
 	if !s.zk.conn.calls.Go(func() {
-		defer close(answered)
 		path, err := s.zk.conn.lib.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL)
-		answers <- creation{path, coded(err)}
+		answers <- creation{path: path, err: coded(err)}
 	}) {
-		close(answered)
 		return creation{}, driver.ErrClosed
 	}
 	var err error
@@ -144,19 +153,19 @@ func (s *session) request(ctx context.Context, a *attempt, value []byte) (creati
 
 // place fills in own's revision and returns the entry ahead.
 //
-// Our own connections see the revision in the answer to the creation, see early.go. On others, who is alone in the queue
+// A pipeline sees the revision in the answer to the creation. Without one, who is alone in the queue
 // takes that of the last change of the node's children: it is our own creation or later, and whoever enters after the
 // listing changes them later still. The request create2 would tell it too, but a member that has lost the queue's node
 // never answers that.
-func (s *session) place(ctx context.Context, dir string, own *driver.Entry, early *earlyList) (*driver.Entry, error) {
-	queue, list, ok := early.queue(ctx, own.ID)
-	if !ok {
+func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made creation) (*driver.Entry, error) {
+	queue, list := contenders(made.list.names, false), made.list
+	if find(queue, own.ID) < 0 || ambiguous(queue) {
 		var err error
 		if queue, list, err = s.queue(ctx, dir); err != nil {
 			return nil, err
 		}
 	}
-	i, czxid := find(queue, own.ID), early.czxid()
+	i, czxid := find(queue, own.ID), made.czxid
 	if czxid == 0 && len(queue) == 1 {
 		czxid = uint64(list.stat.Pzxid)
 	}
@@ -164,8 +173,12 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, earl
 	switch {
 	case i < 0:
 		return nil, driver.ErrGone
-	case czxid != 0 && !s.watchesOwn(dir, i):
-		return s.nearest(ctx, own.Queue, dir, queue[:i])
+	case czxid != 0:
+		ahead, err := s.nearest(ctx, own.Queue, dir, queue[:i])
+		if ahead != nil && ahead.ID == queue[0].name {
+			s.watchOwn(dir, own.Handle.(*ownNode))
+		}
+		return ahead, err
 	}
 	var (
 		ahead    *driver.Entry
@@ -173,7 +186,7 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, earl
 		wg       sync.WaitGroup
 	)
 	wg.Go(func() { ahead, aheadErr = s.nearest(ctx, own.Queue, dir, queue[:i]) })
-	stat, watch, err := s.statOwn(ctx, dir, own.ID, i)
+	stat, err := s.zk.stat(ctx, made.path)
 	wg.Wait()
 	switch {
 	case errors.Is(err, gozk.ErrNoNode):
@@ -183,7 +196,6 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, earl
 	case aheadErr != nil:
 		return nil, aheadErr
 	}
-	own.Handle.(*ownNode).watch = watch
 	own.Revision, own.Version, own.Created = uint64(stat.Czxid), uint64(stat.Mzxid), created(stat)
 	return ahead, nil
 }
@@ -335,7 +347,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 		return own, err
 	}
 	path := dir + "/" + own.ID
-	stat, err := call(ctx, s.zk, func() (*gozk.Stat, error) { return s.zk.conn.lib.Set(path, value, -1) })
+	stat, err := s.zk.set(ctx, path, value)
 	switch {
 	case errors.Is(err, gozk.ErrNoNode):
 		return own, driver.ErrGone

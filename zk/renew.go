@@ -37,7 +37,8 @@ func ttlOf(timeout time.Duration) time.Duration { return timeout * 3 / 4 }
 // that. A ping proves nothing, because a follower that is cut off from its
 // leader answers it too.
 func (z *zkSession) sync(ctx context.Context) error {
-	_, err := call(ctx, z, func() (string, error) { return z.conn.lib.Sync(z.root) })
+	e := &exchange{op: opSync, body: appendString(nil, z.root)}
+	_, err := ask(ctx, z, e, (*fields).string, func() (string, error) { return z.conn.lib.Sync(z.root) })
 	return at("sync", z.root, err)
 }
 

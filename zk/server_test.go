@@ -25,6 +25,7 @@ func TestServer(t *testing.T) {
 		"ConnectRenews":       testConnectRenews,
 		"SameNumber":          testSameNumber,
 		"Revisions":           testRevisions,
+		"Turns":               testTurns,
 		"SharedWatch":         testSharedWatch,
 		"Refused":             testRefused,
 		"DisconnectIsLoss":    testDisconnectIsLoss,

@@ -21,7 +21,6 @@ type attempt struct {
 	dir     string
 	prefix  string
 	pending chan creation // of the last request, if its answer was not awaited
-	early   *earlyList    // the queue as of the last request, where it could be listed with it
 }
 
 // settle finds out whether a request whose answer was lost, or can't be relied on, has made

@@ -93,10 +93,8 @@ func (ws *watches) set(ctx context.Context, kind watchKind, path string) (set *w
 	}
 	ws.mu.Unlock()
 
-	if fresh && !ws.zk.conn.calls.Go(func() { ws.run(w) }) {
-		w.err = ws.zk.check(gozk.ErrClosing)
-		ws.drop(w)
-		close(w.ready)
+	if fresh {
+		ws.begin(w)
 	}
 	select {
 	case <-w.ready:
@@ -108,16 +106,48 @@ func (ws *watches) set(ctx context.Context, kind watchKind, path string) (set *w
 	}
 }
 
-// run sets a watch and waits for it.
-func (ws *watches) run(w *watch) {
-	events, err := ws.request(w)
-	w.err = ws.zk.check(err)
-	if w.err != nil {
+// begin has a watch set.
+func (ws *watches) begin(w *watch) {
+	conn := ws.zk.conn
+	if p := conn.dialer.pipeline(); p != nil && w.key.kind == watchData {
+		p.send(&conn.calls, ws.exchange(w))
+	} else if !conn.calls.Go(func() { ws.run(w) }) {
+		ws.answered(w, gozk.ErrClosing)
+	}
+}
+
+// exchange sets a watch on a node's data by a pipeline, where it needs no goroutine.
+func (ws *watches) exchange(w *watch) *exchange {
+	e := &exchange{op: opGetData, body: append(appendString(nil, w.key.path), 1)}
+	e.watch = &dataWatch{
+		path: w.key.path,
+		answered: func() {
+			n, err := result(e, (*fields).node)
+			w.data, w.stat = n.data, n.stat
+			ws.answered(w, err)
+		},
+		fired: func(deleted bool) {
+			w.deleted.Store(deleted)
+			ws.drop(w)
+		},
+	}
+	return e
+}
+
+// answered notes how the request for a watch has ended.
+func (ws *watches) answered(w *watch, err error) {
+	if w.err = ws.zk.check(err); w.err != nil {
 		ws.drop(w) // first, so that whoever learns of the error and tries again gets a new one
-		close(w.ready)
-		return
 	}
 	close(w.ready)
+}
+
+// run sets a watch by the library, and waits for it.
+func (ws *watches) run(w *watch) {
+	events, err := ws.request(w)
+	if ws.answered(w, err); w.err != nil {
+		return
+	}
 	select {
 	case ev := <-events:
 		w.deleted.Store(ev.Type == gozk.EventNodeDeleted)

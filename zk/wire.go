@@ -119,8 +119,9 @@ func readPacket(conn io.Reader) ([]byte, error) {
 
 // packets cuts a stream into packets and shows the beginning of each.
 type packets struct {
-	head []byte // of the packet being read: its length, then up to maxPacket bytes
-	rest int64  // bytes still to come after the head
+	whole bool   // all of each is shown, and may be kept
+	head  []byte // of the packet being read: its length, then what is shown
+	rest  int64  // bytes still to come after the head
 }
 
 func (p *packets) feed(data []byte, show func(packet []byte)) {
@@ -134,8 +135,8 @@ func (p *packets) feed(data []byte, show func(packet []byte)) {
 			}
 			continue
 		}
-		p.head = append(p.head, data[0])
-		data = data[1:]
+		n := min(4+p.want()-len(p.head), len(data))
+		p.head, data = append(p.head, data[:n]...), data[n:]
 		if len(p.head) >= 4 && len(p.head) == 4+p.want() {
 			p.rest = p.size() - int64(p.want())
 			if p.rest == 0 {
@@ -147,7 +148,7 @@ func (p *packets) feed(data []byte, show func(packet []byte)) {
 
 func (p *packets) done(show func([]byte)) {
 	show(p.head[4:])
-	p.head = p.head[:0]
+	p.head = nil
 }
 
 func (p *packets) size() int64 { return int64(binary.BigEndian.Uint32(p.head)) }
@@ -156,6 +157,9 @@ func (p *packets) size() int64 { return int64(binary.BigEndian.Uint32(p.head)) }
 func (p *packets) want() int {
 	if len(p.head) < 4 {
 		return 0
+	}
+	if p.whole {
+		return int(min(p.size(), maxAnswer))
 	}
 	return int(min(p.size(), maxPacket))
 }
@@ -197,8 +201,8 @@ func (a *answers) feed(data []byte, show func(packet []byte)) error {
 }
 
 // A wire is a network connection under go-zookeeper that listens in: to the
-// greeting, and to the answer to the closing of the session. Until the greeting
-// is complete it bounds all reading and writing.
+// greeting, and to the answers to its pipeline and to the closing of the session. Until the
+// greeting is complete it bounds all reading and writing.
 type wire struct {
 	net.Conn
 	in     *bufio.Reader // of what is listened in on: the library reads each packet in two pieces
@@ -206,15 +210,17 @@ type wire struct {
 	made   time.Time
 	limit  time.Time // for the handshake
 
-	answers answers // used by listen alone
-	greeted atomic.Bool
-	closing atomic.Int64 // 1 + xid of the request to close the session
-	read    atomic.Int64 // when data last came in, or else the connection was made, in Unix nanoseconds
+	pipeline *pipeline
+	answers  answers // used by listen alone
+	greeted  atomic.Bool
+	closing  atomic.Int64 // 1 + xid of the request to close the session
+	read     atomic.Int64 // when data last came in, or else the connection was made, in Unix nanoseconds
 }
 
 func newWire(conn net.Conn, d *dialer, handshake time.Duration) *wire {
 	now := time.Now()
 	w := &wire{Conn: conn, dialer: d, made: now, limit: now.Add(handshake)}
+	w.pipeline, w.answers.whole = newPipeline(conn), true
 	w.read.Store(now.UnixNano())
 	w.in = bufio.NewReader(readerFunc(w.listen))
 	return w
@@ -236,7 +242,11 @@ func (w *wire) listen(b []byte) (int, error) {
 			n, err = 0, bad
 		}
 	}
-	if err != nil && !w.greeted.Load() {
+	switch {
+	case err == nil:
+	case w.greeted.Load():
+		_ = w.Close() // the library would first wait for a write that may be stuck
+	default:
 		w.dialer.unanswered(noGreeting(w.RemoteAddr().String(), err))
 	}
 	return n, err
@@ -261,7 +271,7 @@ func (w *wire) incoming(packet []byte) {
 		w.greeted.Store(true)
 		return
 	}
-	w.dialer.creations.answered(packet)
+	w.pipeline.received(packet)
 	if xid := w.closing.Load(); xid != 0 && len(packet) >= 4 && int64(binary.BigEndian.Uint32(packet)) == xid-1 {
 		if w.closing.Swap(0) != 0 {
 			close(w.dialer.confirmed)
@@ -271,19 +281,23 @@ func (w *wire) incoming(packet []byte) {
 
 // Write implements net.Conn. The library writes one packet at a time.
 func (w *wire) Write(b []byte) (int, error) {
-	if w.greeted.Load() && len(b) >= 12 && int32(binary.BigEndian.Uint32(b[8:])) == opCloseSession {
-		w.closing.Store(1 + int64(binary.BigEndian.Uint32(b[4:])))
-	}
-	greeted := w.greeted.Load()
-	if greeted {
-		w.dialer.creations.sending(b) // before the answer can be there
+	if w.greeted.Load() {
+		head := fields{rest: b}
+		_, xid, op := head.int32(), head.int32(), head.int32()
+		if op == opCloseSession {
+			w.closing.Store(1 + int64(xid))
+		}
+		return w.pipeline.pass(xid, op, b)
 	}
 	n, err := w.Conn.Write(b)
-	if err != nil && !greeted {
+	if err != nil {
 		w.dialer.unanswered(noGreeting(w.RemoteAddr().String(), err))
 	}
 	return n, err
 }
+
+// Close implements net.Conn.
+func (w *wire) Close() error { return w.pipeline.close() }
 
 // SetReadDeadline implements net.Conn.
 func (w *wire) SetReadDeadline(t time.Time) error { return w.Conn.SetReadDeadline(w.bound(t)) }

@@ -122,6 +122,7 @@ func (z *zkSession) endWatch(ctx context.Context) (<-chan gozk.Event, error) {
 func (z *zkSession) watchEnd(fired <-chan gozk.Event, loss <-chan struct{}, conns int) {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
+	defer z.watches.doubt() // the connection may outlast the session
 	away := false
 	for {
 		select {
@@ -189,6 +190,35 @@ func (z *zkSession) close(ctx context.Context) error {
 		return nil
 	}
 	return z.conn.dialer.endSession(ctx)
+}
+
+// ask is call for a request that goes by the pipeline where there is one.
+func ask[T any](ctx context.Context, z *zkSession, e *exchange, read func(*fields) T, byLibrary func() (T, error)) (T, error) {
+	p := z.conn.dialer.pipeline()
+	if p == nil {
+		return call(ctx, z, byLibrary)
+	}
+	var none T
+	if err := z.await(ctx, p.send(&z.conn.calls, e)); err != nil {
+		return none, err
+	}
+	v, err := result(e, read)
+	if err = z.check(err); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+// await returns nil when done is closed, unless the context or the session ends first.
+func (z *zkSession) await(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-z.ctx.Done():
+		return context.Cause(z.ctx)
+	}
 }
 
 // call runs a request of the library. When a context ends first the request goes
@@ -261,7 +291,7 @@ type node struct {
 }
 
 func (z *zkSession) children(ctx context.Context, path string) (listing, error) {
-	v, err := call(ctx, z, func() (v listing, err error) {
+	v, err := ask(ctx, z, readRequest(opGetChildren2, path), (*fields).listing, func() (v listing, err error) {
 		v.names, v.stat, err = z.conn.lib.Children(path)
 		return v, err
 	})
@@ -269,7 +299,7 @@ func (z *zkSession) children(ctx context.Context, path string) (listing, error) 
 }
 
 func (z *zkSession) get(ctx context.Context, path string) (node, error) {
-	v, err := call(ctx, z, func() (v node, err error) {
+	v, err := ask(ctx, z, readRequest(opGetData, path), (*fields).node, func() (v node, err error) {
 		v.data, v.stat, err = z.conn.lib.Get(path)
 		return v, err
 	})
@@ -313,6 +343,12 @@ func (z *zkSession) create(ctx context.Context, path string, flag int32, acl []g
 }
 
 func (z *zkSession) delete(ctx context.Context, path string) error {
-	_, err := call(ctx, z, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, -1) })
+	e := &exchange{op: opDelete, body: appendInt32(appendString(nil, path), anyVersion)}
+	_, err := ask(ctx, z, e, (*fields).nothing, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
 	return at("delete", path, err)
+}
+
+func (z *zkSession) set(ctx context.Context, path string, data []byte) (*gozk.Stat, error) {
+	e := &exchange{op: opSetData, body: appendInt32(appendData(appendString(nil, path), data), anyVersion)}
+	return ask(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, anyVersion) })
 }

@@ -1,0 +1,54 @@
+package zk
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// testTurns has a waiter that takes turns, and so lists nothing when the holder has left. It is the first only if its
+// node is still there, also where the watch on that has ended with its connection.
+func testTurns(t *testing.T, s *zkserver.Server) {
+	root, q := rootFor(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}
+	holder, waiter := newSession(t, s, root, 20*time.Second), newSession(t, s, root, 20*time.Second)
+	dir, err := waiter.store.dir(q)
+	require.NoError(t, err)
+	waiter.turns.first = map[string]time.Time{}
+	for _, c := range []struct{ removed, reconnected bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		ctx := within(t)
+		waiter.turns.first[dir] = time.Now().Add(time.Hour)
+		held, _, err := holder.Enter(ctx, q, nil)
+		require.NoError(t, err)
+		own, ahead, err := waiter.Enter(ctx, q, nil)
+		require.NoError(t, err)
+		require.NotNil(t, own.Handle.(*ownNode).watch)
+		if c.reconnected {
+			waiter.switchServer()
+			testwait.Eventually(t, "another connection", func() bool { return waiter.zk.conn.dialer.pipeline() != nil })
+		}
+		held, err = holder.Update(ctx, held, []byte("leads"))
+		require.NoError(t, err)
+		ahead, err = waiter.Advance(ctx, own, *ahead)
+		require.NoError(t, err)
+		require.NotNil(t, ahead, "a holder that has changed is still ahead: %+v", c)
+
+		if c.removed {
+			require.NoError(t, holder.Leave(ctx, own))
+		}
+		require.NoError(t, holder.Leave(ctx, held))
+		for ahead != nil && err == nil {
+			ahead, err = waiter.Advance(ctx, own, *ahead)
+		}
+		if c.removed {
+			require.ErrorIs(t, err, driver.ErrGone, "%+v", c)
+			continue
+		}
+		require.NoError(t, err, "%+v", c)
+		require.NoError(t, waiter.Leave(ctx, own))
+	}
+}
