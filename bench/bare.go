@@ -6,20 +6,30 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
-	goredis "github.com/redis/go-redis/v9"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 )
 
 // Bare clients send what no lock can do without, by the service's client library: a commit to enter, one to
 // leave, and among several clients the event that tells that the one before has left.
+//
+// Those with the same requests also send what lockctl's guarantees take. They tell what the requests cost from what
+// its code does. Neither kind handles a failure.
+
+// note has the size of what tells of an owner.
+var note = strings.Repeat("n", 150)
+
+// withoutPings has a bare client connect as lockctl does.
+var withoutPings = []grpc.DialOption{grpc.WithStaticStreamWindowSize(16 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 
 func bareEtcd(_ context.Context, c *crew, at site) (turn, error) {
-	session, err := dialSession(c, at)
+	session, err := dialSession(c, at, withoutPings...)
 	if err != nil {
 		return nil, err
 	}
@@ -39,16 +49,43 @@ type bareKey struct {
 	key     string
 	entered bool
 	before  clientv3.WatchChan // tells that the key of the one before is gone; nil for a client alone
+
+	// With the same requests:
+	queue   string // the prefix of all keys
+	number  int    // of the entry, which has a new key each time
+	created int64
 }
 
+func (k *bareKey) name() string { return k.key + strconv.Itoa(k.number) }
+
 func (k *bareKey) enter(ctx context.Context) error {
-	_, err := k.session.Client().Put(ctx, k.key, "", clientv3.WithLease(k.session.Lease()))
-	k.entered = err == nil
+	client, lease := k.session.Client(), clientv3.WithLease(k.session.Lease())
+	k.entered = true
+	if k.queue == "" {
+		_, err := client.Put(ctx, k.name(), "", lease)
+		return err
+	}
+	k.number++
+	resp, err := client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.name()), "=", 0)).
+		Then(clientv3.OpGet(k.queue, clientv3.WithPrefix(), clientv3.WithLimit(17)), clientv3.OpPut(k.name(), note, lease)).Commit()
+	if err == nil {
+		k.created = resp.Header.Revision
+	}
+	return err
+}
+
+// look reads what a lock must know after the event: that nobody else is ahead, and that the own key is still there.
+func (k *bareKey) look(ctx context.Context) error {
+	if k.queue == "" {
+		return nil
+	}
+	_, err := k.session.Client().Get(ctx, k.queue, clientv3.WithPrefix(), clientv3.WithMaxCreateRev(k.created),
+		clientv3.WithKeysOnly(), clientv3.WithLimit(2), clientv3.WithSerializable())
 	return err
 }
 
 func (k *bareKey) leave(ctx context.Context) error {
-	_, err := k.session.Client().Delete(ctx, k.key)
+	_, err := k.session.Client().Delete(ctx, k.name())
 	k.entered = false
 	return err
 }
@@ -60,21 +97,24 @@ type ring struct {
 	keys []bareKey
 }
 
-func openRing(_ context.Context, at site) (runner, error) {
+func bareRing(_ context.Context, at site) (runner, error) { return openRing(at, "") }
+func sameRing(_ context.Context, at site) (runner, error) { return openRing(at, "/bare/"+at.name+"/") }
+
+func openRing(at site, queue string) (runner, error) {
 	r := &ring{keys: make([]bareKey, at.clients)}
 	ctx, cancel := context.WithCancel(context.Background()) // the watches last until close
 	r.closers = append(r.closers, func() error { cancel(); return nil })
-	keyOf := func(i int) string { return fmt.Sprintf("/bare/%s/%d", at.name, (i+at.clients)%at.clients) }
+	keyOf := func(i int) string { return fmt.Sprintf("/bare/%s/%d-", at.name, (i+at.clients)%at.clients) }
 	for i := range r.keys {
-		session, err := dialSession(&r.crew, at)
+		session, err := dialSession(&r.crew, at, withoutPings...)
 		if err != nil {
 			return nil, errors.Join(err, r.close())
 		}
-		before := session.Client().Watch(ctx, keyOf(i-1), clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
+		before := session.Client().Watch(ctx, keyOf(i-1), clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
 		if resp := <-before; resp.Err() != nil {
 			return nil, errors.Join(resp.Err(), r.close())
 		}
-		r.keys[i] = bareKey{session: session, key: keyOf(i), before: before}
+		r.keys[i] = bareKey{session: session, key: keyOf(i), before: before, queue: queue}
 	}
 	last := &r.keys[at.clients-1] // it has had its turn
 	if err := errors.Join(last.enter(ctx), last.leave(ctx)); err != nil {
@@ -117,6 +157,9 @@ func (k *bareKey) takeTurns(ctx, over context.Context, granted func()) error {
 		case <-over.Done():
 			return ctx.Err()
 		}
+		if err := k.look(ctx); err != nil {
+			return err
+		}
 		granted()
 		if err := k.leave(ctx); err != nil {
 			return err
@@ -130,12 +173,9 @@ func bareZK(ctx context.Context, c *crew, at site) (turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	acl := gozk.WorldACL(gozk.PermAll)
-	dir := "/bare/" + at.name
-	for _, parent := range []string{"/bare", dir} {
-		if _, err := conn.Create(parent, nil, 0, acl); err != nil && !errors.Is(err, gozk.ErrNodeExists) {
-			return nil, err
-		}
+	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+at.name
+	if err := makeBareDir(conn, dir); err != nil {
+		return nil, err
 	}
 	return func(_ context.Context, granted func()) error {
 		own, err := conn.Create(dir+"/", nil, gozk.FlagEphemeral|gozk.FlagSequence, acl)
@@ -167,40 +207,55 @@ func awaitNodeBefore(conn *gozk.Conn, dir, own string) error {
 	return (<-gone).Err
 }
 
-// bareRedis sets a key that is not there, and deletes it and says so. Who finds it there waits for the message.
-func bareRedis(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
-	client := dialGoRedis(c, addrs[0])
-	name := "bare:" + at.name
-	var released <-chan *goredis.Message
-	if at.clients > 1 {
-		heard := client.Subscribe(ctx, name)
-		c.closers = append(c.closers, heard.Close)
-		if _, err := heard.Receive(ctx); err != nil { // that it has subscribed
-			return nil, err
+func makeBareDir(conn *gozk.Conn, dir string) error {
+	for _, node := range []string{"/bare", dir} {
+		if _, err := conn.Create(node, nil, 0, gozk.WorldACL(gozk.PermAll)); err != nil && !errors.Is(err, gozk.ErrNodeExists) {
+			return err
 		}
-		released = heard.Channel()
 	}
-	return func(ctx context.Context, granted func()) error {
-		for {
-			err := client.SetArgs(ctx, name, "1", goredis.SetArgs{Mode: "NX", TTL: sessionTTL}).Err()
-			if err == nil {
-				break
-			}
-			if !errors.Is(err, goredis.Nil) {
+	return nil
+}
+
+// sameElectionOnZK waits until it is the first, reads the waiters for their priorities, and writes that it leads.
+func sameElectionOnZK(ctx context.Context, c *crew, at site) (turn, error) {
+	conn, err := dialZK(ctx, c, at)
+	if err != nil {
+		return nil, err
+	}
+	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+at.name
+	return func(_ context.Context, granted func()) error {
+		own, err := conn.Create(dir+"/", []byte(note), gozk.FlagEphemeralSequential, acl)
+		if err != nil {
+			return err
+		}
+		waiters, err := awaitFirst(conn, dir, own)
+		if err != nil {
+			return err
+		}
+		for _, name := range waiters {
+			if _, _, err := conn.Get(dir + "/" + name); err != nil {
 				return err
 			}
-			select {
-			case <-released:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+		}
+		if _, err := conn.Set(own, []byte(note), -1); err != nil {
+			return err
 		}
 		granted()
-		_, err := client.Pipelined(ctx, func(both goredis.Pipeliner) error {
-			both.Del(ctx, name)
-			both.Publish(ctx, name, "")
-			return nil
-		})
-		return err
-	}, nil
+		return conn.Delete(own, -1)
+	}, makeBareDir(conn, dir)
+}
+
+func awaitFirst(conn *gozk.Conn, dir, own string) (waiters []string, err error) {
+	for {
+		names, _, err := conn.Children(dir)
+		if err != nil {
+			return nil, err
+		}
+		if slices.Sort(names); dir+"/"+names[0] == own {
+			return names[1:], nil
+		}
+		if err := awaitNodeBefore(conn, dir, own); err != nil {
+			return nil, err
+		}
+	}
 }

@@ -176,3 +176,9 @@ func TestCrewOfOne(t *testing.T) {
 	c.turns = append(c.turns, c.turns[0])
 	require.Empty(t, c.figures(), "of several it says nothing")
 }
+
+func TestChangesHands(t *testing.T) {
+	require.InDelta(t, 100, changesHands([][]time.Duration{{1, 3, 5}, {2, 4}}), 0)
+	require.InDelta(t, 25, changesHands([][]time.Duration{{1, 2, 3}, {4, 5}}), 0)
+	require.Zero(t, changesHands([][]time.Duration{{1}, nil}))
+}

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/recipes"
@@ -40,9 +41,9 @@ func lockctlOnEtcd(ctx context.Context, c *crew, at site) (turn, error) {
 
 func etcdURL(at site) string { return "etcd://" + strings.Join(at.service.addrs(), ",") }
 
-func dialEtcd(c *crew, at site) (*clientv3.Client, error) {
+func dialEtcd(c *crew, at site, options ...grpc.DialOption) (*clientv3.Client, error) {
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: at.service.addrs(), DialTimeout: startTimeout, Logger: zap.NewNop(),
+		Endpoints: at.service.addrs(), DialTimeout: startTimeout, Logger: zap.NewNop(), DialOptions: options,
 	})
 	if err != nil {
 		return nil, err
@@ -52,8 +53,8 @@ func dialEtcd(c *crew, at site) (*clientv3.Client, error) {
 }
 
 // dialSession returns the session of a new client of etcd.
-func dialSession(c *crew, at site) (*concurrency.Session, error) {
-	client, err := dialEtcd(c, at)
+func dialSession(c *crew, at site, options ...grpc.DialOption) (*concurrency.Session, error) {
+	client, err := dialEtcd(c, at, options...)
 	if err != nil {
 		return nil, err
 	}

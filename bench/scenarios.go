@@ -60,6 +60,7 @@ const (
 	ours         = "lockctl"
 	etcdMutex    = "concurrency.Mutex"
 	bare         = "bare client"
+	same         = "same requests"
 	etcdctl      = "etcdctl lock NAME true"
 	etcdElection = "concurrency.Election"
 	curatorLatch = "Curator LeaderLatch"
@@ -82,32 +83,33 @@ const (
 		"shell that ends the command if lockctl is killed; both wait for the same three commits"
 	whyZKCycle    = "both are two writes, one after the other; the listing that goes with the first has a reply that is waited for"
 	whyZKHandOff  = "both send the same requests; with few clients, who waits also watches its own node, which saves a listing when its turn comes"
-	whyRedisTurns = "the peer's clients hardly take turns: who waits sleeps, and the other locks about 90 times in a row, so that the lock changes " +
-		"hands once in 9.4 ms; lockctl's wakes at the release, and it changes hands after 1.4 turns, in 0.5 ms"
+	whyRedisCycle = "the server also keeps a token and a note of the owner, and tells of the release"
+	whyRedisTurns = "the peer's waiter sleeps while the other client locks again and again; lockctl's hears of each release and tries"
 	whyZKElection = "a leader shows that it leads, and its term, by a write of its own, which the peer does not do"
 )
 
 func etcdScenarios() []scenario {
 	lockctl := contender{ours, report.Ours, crewOf(lockctlOnEtcd)}
 	stock := contender{etcdMutex, report.Peer, crewOf(concurrencyMutex)}
-	floor := contender{bare, report.Floor, openRing}
+	floor := contender{bare, report.Floor, bareRing}
+	many := []contender{lockctl, stock, floor, {same, report.Floor, sameRing}}
 	return []scenario{
 		{
 			"cycle", "one client locks and unlocks", "cycle", 1, []contender{lockctl, stock, {bare, report.Floor, crewOf(bareEtcd)}},
 			[]report.Goal{report.Costs(report.Count{What: "commits", Each: 2}, report.Count{What: "reads", Each: 0}),
-				report.AtMost(1.1, bare).Because(whyCycle)},
+				report.AtMost(1, etcdMutex), report.AtMost(1.1, bare).Because(whyCycle)},
 		},
 		{
 			"handoff-2", "two clients take turns", "hand-off", 2, []contender{lockctl, stock, floor},
 			[]report.Goal{report.AtMost(1.15, bare).Because(whyTurns), report.Faster(30, etcdMutex).Because(whyHandOff2)},
 		},
 		{
-			"handoff-16", "16 clients take turns", "hand-off", 16, []contender{lockctl, stock, floor},
-			[]report.Goal{report.AtMost(1.15, bare).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
+			"handoff-16", "16 clients take turns", "hand-off", 16, many,
+			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, bare).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
 		},
 		{
-			"handoff-64", "64 clients take turns", "hand-off", 64, []contender{lockctl, stock, floor},
-			[]report.Goal{report.AtMost(1.15, bare).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
+			"handoff-64", "64 clients take turns", "hand-off", 64, many,
+			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, bare).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
 		},
 		{
 			"inside-64", "64 goroutines of one process use one lock; of the peer, 64 sessions", "turn", 64,
@@ -127,7 +129,7 @@ func etcdScenarios() []scenario {
 				{etcdctl, report.Peer, etcdctlLock},
 				{"true, without a lock", report.Floor, onlyTrue},
 			},
-			[]report.Goal{report.AtMost(1, etcdctl).Because(whyCommand)},
+			[]report.Goal{report.AtMost(0.9, etcdctl).Because(whyCommand)},
 		},
 		{
 			"election", "a leader resigns, and the other candidate leads", "succession", 2,
@@ -148,17 +150,18 @@ func zkScenarios() []scenario {
 	scenarios := []scenario{{
 		"cycle", "one client locks and unlocks", "cycle", 1, contenders,
 		[]report.Goal{report.Costs(report.Count{What: "commits", Each: 2}, report.Count{What: "reads", Each: 1}),
-			report.AtMostBest(0.9).Because(whyZKCycle)},
+			report.AtMostBest(0.9).Because(whyZKCycle), report.AtMost(1.1, bare).Because(whyZKCycle)},
 	}}
 	for _, n := range []int{2, 16, 64} {
 		scenarios = append(scenarios, scenario{
 			fmt.Sprintf("handoff-%d", n), fmt.Sprintf("%d clients take turns", n), "hand-off", n, contenders,
-			[]report.Goal{report.AtMostBest(0.8).Because(whyZKHandOff)},
+			[]report.Goal{report.AtMostBest(1).Because(whyZKHandOff)},
 		})
 	}
 	return append(scenarios, scenario{
 		"election", "a leader resigns, and the other candidate leads", "succession", 2,
-		[]contender{{ours, report.Ours, crewOf(lockctlElection(dialZKClient))}, {curatorLatch, report.Peer, curator("CuratorLatch")}},
-		[]report.Goal{report.AtMost(1, curatorLatch).Because(whyZKElection)},
+		[]contender{{ours, report.Ours, crewOf(lockctlElection(dialZKClient))}, {curatorLatch, report.Peer, curator("CuratorLatch")},
+			{same, report.Floor, crewOf(sameElectionOnZK)}},
+		[]report.Goal{report.AtMost(1, curatorLatch).Because(whyZKElection), report.AtMost(1.15, same)},
 	})
 }

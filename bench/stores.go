@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/dynamodb"
@@ -33,15 +34,20 @@ const redlockNodes = 5
 // storeGroups are the stores of leases.
 func storeGroups() []group {
 	return []group{
-		storeGroup("postgres", "PostgreSQL", startPostgres, leases(postgresURL, dialPostgres), contender{advisoryLock, report.Peer, onStore(pgAdvisoryLock)}),
+		storeGroup("postgres", "PostgreSQL", startPostgres, leases(postgresURL, dialPostgres), contender{advisoryLock, report.Peer, onStore(pgAdvisoryLock)},
+			contender{bare, report.Floor, onStore(barePostgres)},
+		).with("handoff-2", report.Within(800*time.Microsecond), report.Mostly(0.99, 3*time.Millisecond), report.AtMost(1.15, bare)),
 		storeGroup("mariadb", "MariaDB", startMaria, leases(mariaURL, dialMySQL), contender{getLock, report.Peer, onStore(mariaGetLock)}),
 		storeGroup("sqlite", "SQLite", startSQLite, leases(sqliteURL, dialSQLite)),
 		storeGroup("redis", "Redis", startRedisStore, leases(redisURL, dialRedis),
 			contender{redislockName, report.Peer, onStore(redislockPeer)}, contender{redsyncName, report.Peer, onStore(redsyncPeer)},
-			contender{bare, report.Floor, onStore(bareRedis)},
-		).with("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisTurns)),
+			contender{bare, report.Floor, onStore(bareRedis)}, contender{same, report.Floor, onStore(sameOnRedis)},
+		).with("cycle", report.AtMost(1.1, redislockName).Because(whyRedisCycle), report.AtMost(1.15, same)).
+			with("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisTurns), report.AtMost(1.15, same)),
 		storeGroup("redlock", fmt.Sprintf("Redlock, %d servers", redlockNodes), startRedlock, dialRedlock,
-			contender{redsyncName, report.Peer, onStore(redsyncPeer)}),
+			contender{redsyncName, report.Peer, onStore(redsyncPeer)}, contender{same, report.Floor, onStore(sameOnRedis)},
+		).with("cycle", report.AtMost(1, redsyncName)).
+			with("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisTurns), report.AtMost(1.15, same)),
 		storeGroup("dynamodb", "DynamoDB, by dynalite", startDynalite, leases(dynamoURL, dialDynamo)),
 		storeGroup("kubernetes", "Kubernetes", startKubernetes, dialKubernetes),
 	}
