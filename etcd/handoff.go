@@ -127,8 +127,11 @@ func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver
 	}
 	defer s.releaseRemovals(w)
 	h := own.Handle.(*handle)
-	asOf := h.created // it was there then, if it was read
-	if since := w.knownSince(); since > asOf || ahead.Revision == 0 {
+	asOf := h.created        // it was there then, if it was read
+	if ahead.Revision == 0 { // the tail may have told when it was made
+		asOf = ahead.Handle.(*handle).created
+	}
+	if since := w.knownSince(); since > asOf {
 		same, err := s.unchanged(ctx, ahead, since)
 		if !same || err != nil {
 			return err == nil, err

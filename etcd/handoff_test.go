@@ -12,11 +12,16 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestCostOfTurns has six sessions take turns at a lock: once they do, a release wakes one of them, by a watch that it
+// TestCostOfTurns has sessions take turns at a lock: once they do, a release wakes one of them, by a watch that it
 // has already.
 func TestCostOfTurns(t *testing.T) {
 	t.Parallel()
-	const sessions, turns = 6, 30
+	t.Run("few", func(t *testing.T) { testCostOfTurns(t, 6) })
+	t.Run("so many that the queue has a tail", func(t *testing.T) { testCostOfTurns(t, 40) })
+}
+
+func testCostOfTurns(t *testing.T, sessions int) {
+	const turns = 30
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	server := etcdtest.Start(t)
@@ -63,5 +68,5 @@ func TestCostOfTurns(t *testing.T) {
 	require.Equal(t, before.Calls["Watch"], after.Calls["Watch"], "watches")
 	require.Equal(t, turns, after.Events-before.Events, "events")
 	// A server may tell of a removal a moment before it shows it. Who reads in that moment reads again.
-	require.Less(t, after.Calls["Range"]-before.Calls["Range"], 2*turns, "reads")
+	require.Less(t, after.Calls["Range"]-before.Calls["Range"], 3*turns/2, "reads")
 }

@@ -103,7 +103,7 @@ func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.
 		return own, ahead, err
 	}
 	s.made(&own, resp.Header.Revision, resp.Header.Revision)
-	tail := previousTail(resp, own.Queue)
+	tail, tailCreated := previousTail(resp, own.Queue)
 	rest := resp.Responses[1].GetResponseRange()
 	known, ahead := s.store.allAhead(append(read.Kvs, rest.Kvs...), own.Queue)
 	s.noteLength(strings.TrimSuffix(h.key, own.ID), tail == "" && len(read.Kvs)+len(rest.Kvs) < readLimit)
@@ -112,7 +112,7 @@ func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.
 		h.ahead, h.knowsAhead, h.dropTail = known, true, ahead == nil && tail != ""
 		return own, ahead, nil
 	case tail != "" && ahead != nil: // or else the queue may be long by foreign keys alone
-		last := driver.Entry{Queue: own.Queue, ID: tail, Handle: &handle{key: s.store.prefix(own.Queue) + tail}}
+		last := driver.Entry{Queue: own.Queue, ID: tail, Handle: &handle{key: s.store.prefix(own.Queue) + tail, created: tailCreated}}
 		return own, &last, nil
 	}
 	ahead, err := s.place(ctx, own)

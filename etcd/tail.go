@@ -43,21 +43,25 @@ func (s *session) noteLength(prefix string, short bool) {
 	}
 }
 
-// previousTail is the ID that replaceTail has replaced, or "" if there was none, or the tail was left out. Another
-// program may have written anything there.
-func previousTail(resp *clientv3.TxnResponse, q driver.Queue) string {
+// previousTail is the ID that replaceTail has replaced, or "" if there was none, or the tail was left out. created is the
+// revision of that entry, or 0 if noteTail has named it later. Another program may have written anything there.
+func previousTail(resp *clientv3.TxnResponse, q driver.Queue) (id string, created int64) {
 	if len(resp.Responses) < 4 {
-		return ""
+		return "", 0
 	}
 	txn := resp.Responses[3].GetResponseTxn()
 	if txn == nil || !txn.Succeeded {
-		return ""
+		return "", 0
 	}
-	id := string(txn.Responses[0].GetResponseRange().Kvs[0].Value)
-	if !isEntry(id, q) {
-		return ""
+	kv := txn.Responses[0].GetResponseRange().Kvs[0]
+	switch id := string(kv.Value); {
+	case !isEntry(id, q):
+		return "", 0
+	case kv.Version == 1:
+		return id, 0
+	default:
+		return id, kv.ModRevision
 	}
-	return id
 }
 
 // noteTail makes the tail of a queue that has turned out to be long. It doesn't matter
