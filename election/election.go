@@ -149,7 +149,7 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 // recipes.Mutex.Lock. With the context of a lead in the same election it returns
 // ErrDeadlock.
 //
-// It costs the writes and reads of a Lock, one read of the line and one write more.
+// It costs the writes and reads of a Lock, a look at the waiters and one write more.
 func (e *Election) Campaign(ctx context.Context, value string) (*Lead, error) {
 	if err := checkValue(value); err != nil {
 		return nil, err

@@ -29,7 +29,7 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 		next, err = s.Ahead(ctx, own)
 	}
 	if err == nil && next == nil {
-		s.turns.note(dir)
+		s.zk.turns.note(dir)
 	}
 	return next, err
 }
@@ -42,7 +42,7 @@ type ownNode struct {
 
 // watchOwn watches the own node, which has one ahead, if that may save a listing. It does not wait for the answer.
 func (s *session) watchOwn(dir string, own *ownNode) {
-	if p := s.zk.conn.dialer.pipeline(); p != nil && s.turns.recent(dir) {
+	if p := s.zk.conn.dialer.pipeline(); p != nil && s.zk.turns.recent(dir) {
 		own.watch = newWatch(watchKey{watchData, own.path})
 		p.send(&s.zk.conn.calls, s.zk.watches.exchange(own.watch))
 	}
@@ -72,6 +72,10 @@ const turnTime = 500 * time.Millisecond
 type turns struct {
 	mu    sync.Mutex
 	first map[string]time.Time // when it did
+
+	// The last listing that has shown an entry of the session to be the first.
+	holder string
+	names  []string
 }
 
 func (t *turns) note(dir string) {
@@ -98,4 +102,22 @@ func (t *turns) recent(dir string) bool {
 	defer t.mu.Unlock()
 	at, ok := t.first[dir]
 	return ok && time.Since(at) < turnTime
+}
+
+// noteListing keeps a listing in which an own entry is the first: a leader looks at its waiters next.
+func (t *turns) noteListing(own string, list listing) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.holder, t.names = own, list.names
+}
+
+// takeListing returns that once, or nil. Who needs it gains nothing by a watch on the own node the next time.
+func (t *turns) takeListing(dir, own string) (names []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.first, dir)
+	if t.holder == own {
+		names, t.names = t.names, nil
+	}
+	return names
 }

@@ -18,10 +18,10 @@ func testTurns(t *testing.T, s *zkserver.Server) {
 	holder, waiter := newSession(t, s, root, 20*time.Second), newSession(t, s, root, 20*time.Second)
 	dir, err := waiter.store.dir(q)
 	require.NoError(t, err)
-	waiter.turns.first = map[string]time.Time{}
+	waiter.zk.turns.first = map[string]time.Time{}
 	for _, c := range []struct{ removed, reconnected bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		ctx := within(t)
-		waiter.turns.first[dir] = time.Now().Add(time.Hour)
+		waiter.zk.turns.first[dir] = time.Now().Add(time.Hour)
 		held, _, err := holder.Enter(ctx, q, nil)
 		require.NoError(t, err)
 		own, ahead, err := waiter.Enter(ctx, q, nil)

@@ -84,7 +84,7 @@ func TestPipelineWatches(t *testing.T) {
 func TestPipelineDoesNotBlock(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer server.Close()
+	defer func() { require.NoError(t, server.Close()) }()
 	conn, err := net.Dial("tcp", server.Addr().String())
 	require.NoError(t, err)
 	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))

@@ -166,6 +166,9 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made
 		}
 	}
 	i, czxid := find(queue, own.ID), made.czxid
+	if i == 0 {
+		s.zk.turns.noteListing(own.ID, list)
+	}
 	if czxid == 0 && len(queue) == 1 {
 		czxid = uint64(list.stat.Pzxid)
 	}
@@ -325,7 +328,7 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 	if err != nil {
 		return nil, err
 	}
-	queue, _, err := s.queue(ctx, dir)
+	queue, list, err := s.queue(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -335,6 +338,9 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 			return nil, err
 		}
 		return nil, driver.ErrGone
+	}
+	if i == 0 {
+		s.zk.turns.noteListing(own.ID, list)
 	}
 	return s.nearest(ctx, own.Queue, dir, queue[:i])
 }

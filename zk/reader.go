@@ -120,6 +120,11 @@ func (r *queueReader) list(ctx context.Context) ([]string, <-chan struct{}, erro
 	if r.fired != nil {
 		return r.zk.watches.children(ctx, r.dir)
 	}
+	if r.behind != "" {
+		if names := r.zk.turns.takeListing(r.dir, r.behind); names != nil {
+			return names, nil, nil
+		}
+	}
 	list, err := r.zk.children(ctx, r.dir)
 	return list.names, nil, err
 }

@@ -19,7 +19,6 @@ import (
 type session struct {
 	store *store
 	zk    *zkSession
-	turns turns
 
 	entering lifetime.Group // calls to Enter, which Close waits for
 

@@ -27,6 +27,7 @@ type zkSession struct {
 	end context.CancelCauseFunc
 
 	watches watches
+	turns   turns
 	taken   bool // a driver.Session was made of it; guarded by the store
 
 	mu   sync.Mutex

@@ -54,7 +54,7 @@ func testOneLeader(t *testing.T, w *suite.World) {
 }
 
 // testCost counts what uncontended leads cost: entering, showing that one leads, and
-// leaving; and one read more than a lock, for priorities.
+// leaving; and one read of the line, for priorities.
 func testCost(t *testing.T, w *suite.World) {
 	const cycles = 20
 	_, e := candidate(t, w, "")
@@ -66,8 +66,8 @@ func testCost(t *testing.T, w *suite.World) {
 	cost := w.Server.Cost(t).Sub(before)
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
 	require.Equal(t, 3*cycles, cost.Commits, "commits")
-	const once = 3                                             // the session may begin to watch its inbox only now
-	require.LessOrEqual(t, cost.Reads, 2*cycles+once, "reads") // ZooKeeper lists the line to enter, too
+	const once = 3 // the session may begin to watch its inbox only now
+	require.LessOrEqual(t, cost.Reads, cycles+once, "reads")
 	require.LessOrEqual(t, cost.Watches, once, "watches")
 	require.Zero(t, cost.Events, "events")
 }

@@ -232,7 +232,7 @@ type Scope struct {
 	First  bool // for List: only the first entry of each queue is wanted; more is allowed
 	Lazy   bool // for Watch: nothing is sent while nothing happens, so a break that nobody tells of may go unnoticed
 	// Behind is for List of one queue: the ID of an entry of the store's present session. Only those behind it are
-	// wanted, and only as of the latest that the session has heard. More, and later, is allowed.
+	// wanted, and only as of when it became the first. More, and later, is allowed.
 	Behind string
 }
 
