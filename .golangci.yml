@@ -76,6 +76,7 @@ linters:
           files: ["**/recipes/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/strictjson
@@ -234,6 +235,7 @@ linters:
           files: ["**/redis/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/recipes$

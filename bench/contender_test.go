@@ -174,7 +174,7 @@ func TestCrewOfOne(t *testing.T) {
 	require.GreaterOrEqual(t, figures[0].Each, 2000.0)
 	require.GreaterOrEqual(t, figures[1].Each, 8000.0)
 	c.turns = append(c.turns, c.turns[0])
-	require.Empty(t, c.figures(), "of several it says nothing")
+	require.Len(t, c.figures(), 1, "of several it says only how often the lock changes hands")
 }
 
 func TestChangesHands(t *testing.T) {
