@@ -71,6 +71,7 @@ func start(t testing.TB, args []string) *Server {
 		Stop: syscall.SIGINT,
 		Command: func() *exec.Cmd {
 			return s.command("postgres", append([]string{"-D", s.data(), "-p", strconv.Itoa(s.port),
+				"-c", "max_connections=300", // the pools of all tests of a suite stay open until it ends
 				"-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="}, args...)...)
 		},
 		Ready: func() error { return s.exec(admin, "SELECT 1") },
