@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -125,7 +126,7 @@ type Store struct {
 	table   string
 	owned   bool // the db is closed with the store
 
-	acquire, release string // the statements that each lock needs
+	acquire, release func() string // the statements that each lock needs, made when first used
 }
 
 var (
@@ -144,7 +145,9 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{db, d, table, owned, d.Acquire(table), d.Release(table)}, nil
+	acquire := sync.OnceValue(func() string { return d.Acquire(table) })
+	release := sync.OnceValue(func() string { return d.Release(table) })
+	return &Store{db, d, table, owned, acquire, release}, nil
 }
 
 // Open makes a client over NewStore's store. The packages of databases whose stores can't
@@ -364,7 +367,7 @@ func (s *Store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Dur
 // acquired returns the lease as it is after an attempt to get it, and ErrTaken if it is another.
 func (s *Store) acquired(ctx context.Context, want driver.Lease, args ...any) (driver.Lease, error) {
 	got := driver.Lease{Name: want.Name}
-	err := scan(s.db.QueryRowContext(ctx, s.acquire, args...), &got)
+	err := scan(s.db.QueryRowContext(ctx, s.acquire(), args...), &got)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return got, driver.ErrTaken
@@ -400,7 +403,7 @@ func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 
 // Release implements driver.Leaser.
 func (s *Store) Release(ctx context.Context, l driver.Lease) error {
-	return s.change(ctx, s.release, l.Name, l.ID, int64(l.Token))
+	return s.change(ctx, s.release(), l.Name, l.ID, int64(l.Token))
 }
 
 // change executes a statement that does something to one row, or returns ErrGone.

@@ -86,12 +86,9 @@ WHERE i.indrelid = to_regclass('%s') AND a.attname = 'token' AND i.indisunique A
 	AND i.indpred IS NULL AND i.indexprs IS NULL`, table)
 }
 
-// acquire takes the lease, or tells who has it. What the second part sees is from before
+// plainAcquire takes the lease, or tells who has it. What the second part sees is from before
 // the statement, and may be that the lease was this one, which another has just taken.
-//
-// An attempt that is refused has locked the row all the same, so the holder's release waits for its commit. It has
-// changed nothing, and so waits for neither disk nor replica. The statement must be a transaction by itself.
-func acquire(table string) string {
+func plainAcquire(table string) string {
 	return strings.NewReplacer("{table}", table, "{columns}", columns).Replace(`WITH taken AS (
 	INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
 	VALUES ($1, $2, 1, $3, clock_timestamp(), clock_timestamp() + $4::bigint` + micros + `)
@@ -107,8 +104,14 @@ func acquire(table string) string {
 )
 SELECT * FROM taken
 UNION ALL
-SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2
-	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`)
+SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2 AND NOT EXISTS (SELECT FROM taken)`)
+}
+
+// acquire is plainAcquire, but an attempt that is refused waits for neither disk nor replica. It has changed nothing, yet
+// locked the row, so the holder's release waits for its commit. The statement must be a transaction by itself.
+func acquire(table string) string {
+	return plainAcquire(table) + `
+	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`
 }
 
 func renew(table string) string {

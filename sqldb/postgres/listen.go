@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A listeningStore is a Store that tells of releases: a driver.ReleaseWatcher.
+// A listeningStore is a store that tells of releases: a driver.ReleaseWatcher.
 type listeningStore struct {
-	*sqldb.Store
+	*store
 	listener *listener
 }
 

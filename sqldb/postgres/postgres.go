@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -62,7 +65,7 @@ func connectTo(url string) connect {
 
 // open makes a client. It does not listen if listen is nil.
 func open(db *sql.DB, o Options, listen connect, owned bool) (*recipes.LeaseClient, error) {
-	store, err := sqldb.NewStore(db, dialect(), &o.Options, owned)
+	store, err := newStore(db, &o.Options, owned)
 	if err != nil {
 		return nil, err
 	}
@@ -71,6 +74,35 @@ func open(db *sql.DB, o Options, listen connect, owned bool) (*recipes.LeaseClie
 		leaser = &listeningStore{store, newListener(listen, channel(store.Table()))}
 	}
 	return recipes.NewLeaseClient(leaser, &o.Lease)
+}
+
+// A store goes on with plainAcquire where the user may not call set_config.
+type store struct {
+	*sqldb.Store
+	plain  *sqldb.Store
+	denied atomic.Bool
+}
+
+func newStore(db *sql.DB, o *sqldb.Options, owned bool) (s *store, err error) {
+	s, d := &store{}, dialect()
+	if s.Store, err = sqldb.NewStore(db, d, o, owned); err != nil {
+		return nil, err
+	}
+	d.Acquire = plainAcquire
+	s.plain, err = sqldb.NewStore(db, d, o, owned)
+	return s, err
+}
+
+// Acquire implements driver.Leaser.
+func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	if !s.denied.Load() {
+		got, err := s.Store.Acquire(ctx, want, ttl)
+		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "set_config") {
+			return got, err
+		}
+		s.denied.Store(true)
+	}
+	return s.plain.Acquire(ctx, want, ttl)
 }
 
 // Dial connects to a database by its URL, such as

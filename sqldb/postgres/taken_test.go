@@ -84,6 +84,28 @@ func TestOnlyGrantsAreFlushed(t *testing.T) {
 	}
 }
 
+// TestWithoutSetConfig has a database whose users may not call that.
+func TestWithoutSetConfig(t *testing.T) {
+	t.Parallel()
+	ctx := testwait.Within(t)
+	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	require.NoError(t, Migrate(ctx, db, nil))
+	db.SetMaxOpenConns(1)
+	_, err = db.ExecContext(ctx, `REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC;
+		CREATE ROLE app; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO app; SET ROLE app`)
+	require.NoError(t, err)
+	s, err := newStore(db, nil, false)
+	require.NoError(t, err)
+	_, err = s.Acquire(ctx, driver.Lease{Name: "a", ID: "first"}, time.Hour)
+	require.NoError(t, err)
+	require.True(t, s.denied.Load())
+	holder, err := s.Acquire(ctx, driver.Lease{Name: "a", ID: "second"}, time.Hour)
+	require.ErrorIs(t, err, driver.ErrTaken)
+	require.Equal(t, "first", holder.ID)
+}
+
 // TestChannel has the longest name that a table can have, whose channel can't have it.
 func TestChannel(t *testing.T) {
 	t.Parallel()
