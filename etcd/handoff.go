@@ -86,8 +86,8 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	return next, err
 }
 
-// aheadAfterWait is Ahead for an entry that is likely to be the first. Keys alone tell that, for which etcd from 3.7 on
-// does not read the entries of the whole queue.
+// aheadAfterWait is Ahead for an entry that is likely to be the first. Keys alone tell that, which etcd 3.7 serves
+// from its index. An entry that is not the first reads twice, but no hand-off waits for that.
 func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
 	h := own.Handle.(*handle)
 	resp, err := s.store.read(ctx, s.store.seen.Load(), s.store.prefix(own.Queue),

@@ -121,9 +121,9 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	return lock.look(name), nil
 }
 
-// Waiters is for recipes outside this package: it returns the waiters behind an exclusive hold, in order. It costs less
-// than Client.Inspect, and may miss those that came after this client got the lock. A store of leases knows of none.
-// Errors are those of Client.Inspect.
+// Waiters is for recipes outside this package: it returns the waiters behind an exclusive hold, in order. On ZooKeeper it
+// costs less than Client.Inspect, and may miss those that came after this client got the lock. A store of leases knows
+// of none. Errors are those of Client.Inspect.
 func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	if h.place.session.queues == nil {
 		return nil, nil

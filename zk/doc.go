@@ -97,7 +97,7 @@ package zk
 //	zk.go         Open and Dial
 //	queue.go      a session's part in a queue, from Enter to Leave
 //	  settle.go   when an answer is lost
-//	  handoff.go  saves a listing where sessions take turns
+//	  handoff.go  saves a listing where sessions take turns, and for a new leader
 //	session.go    what else a driver.Session does; renew.go has the proof that it is alive
 //	store.go      opens ZooKeeper sessions, and closes those that nobody has taken
 //	  list.go, watch.go, register.go  what needs no driver.Session; reader.go reads queues for them

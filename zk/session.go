@@ -38,7 +38,7 @@ func (s *session) TTL() time.Duration { return s.zk.ttl }
 // Done implements driver.Session.
 func (s *session) Done() <-chan struct{} { return s.zk.ctx.Done() }
 
-// Prompt implements driver.Prompt: requests go on in goroutines of the connection.
+// Prompt implements driver.Prompt: what may block goes on in goroutines of the connection.
 func (s *session) Prompt() bool { return true }
 
 // noteNode notes a node for Close to remove.

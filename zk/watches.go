@@ -96,14 +96,10 @@ func (ws *watches) set(ctx context.Context, kind watchKind, path string) (set *w
 	if fresh {
 		ws.begin(w)
 	}
-	select {
-	case <-w.ready:
-		return w, fresh, at("watch", path, w.err)
-	case <-ctx.Done():
-		return nil, fresh, ctx.Err()
-	case <-ws.zk.ctx.Done():
-		return nil, fresh, context.Cause(ws.zk.ctx)
+	if err := ws.zk.await(ctx, w.ready); err != nil {
+		return nil, fresh, err
 	}
+	return w, fresh, at("watch", path, w.err)
 }
 
 // begin has a watch set.
@@ -168,7 +164,7 @@ func (ws *watches) drop(w *watch) {
 }
 
 // doubt fires all watches: there is another connection, on which they may have missed
-// something, see lookEvery.
+// something, see lookEvery; or the session is over.
 func (ws *watches) doubt() {
 	ws.mu.Lock()
 	live := ws.live
