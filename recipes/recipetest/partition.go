@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -270,7 +271,13 @@ func testPartitionStandBy(t *testing.T, w *world) {
 	f.join(second, "a")
 	begun := f.begun()
 	observer := partition(t, w.client(t, Options{}), nil)
-	eventually(t, "the second's session", func() bool { return second.SessionID() != "" })
+	eventually(t, "the second to be a member", func() bool {
+		objects, err := second.Objects(within(t), recipes.Filter{})
+		require.NoError(t, err)
+		return slices.ContainsFunc(objects, func(o recipes.Object) bool {
+			return slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Session == second.SessionID() })
+		})
+	})
 	first.stop(t)
 	f.becomes(owners)
 	require.Equal(t, begun+shardCount/2, f.begun())
