@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -258,14 +257,6 @@ func newStatus(revision uint64, backends []backendView) []part {
 		newPart(revision, "backends", backendList(backends)),
 		newPart(revision, "empty", emptyList(backends)),
 	}
-}
-
-func render(content templ.Component) []byte {
-	var b bytes.Buffer
-	if err := content.Render(context.Background(), &b); err != nil {
-		panic(err) // a buffer takes everything, and this context never ends
-	}
-	return bytes.Clone(b.Bytes()) // without the room to grow, as many are kept
 }
 
 // raw writes what was rendered, and so escaped, before.

@@ -20,12 +20,12 @@ var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 // what it sees and when.
 type testHub struct {
 	*hub
-	t   *testing.T
+	t   testing.TB
 	b   *backend
 	now time.Time
 }
 
-func newTestHub(t *testing.T) *testHub {
+func newTestHub(t testing.TB) *testHub {
 	h := &testHub{t: t, now: noon}
 	h.hub = newHub([]Backend{{Name: "etcd", Client: client(t, newScript("etcd"))}}, site{}, func() time.Time { return h.now })
 	t.Cleanup(h.stop)

@@ -16,9 +16,12 @@ type kindView struct {
 	Shape string // the ID of the shape, see kindShapes
 }
 
+// knownKinds have shapes of their own.
+var knownKinds = recipes.Kinds()
+
 func newKindView(kind recipes.Kind) kindView {
 	v := kindView{Word: newText(string(kind)), Shape: "kind-lock"}
-	if slices.Contains(recipes.Kinds(), kind) {
+	if slices.Contains(knownKinds, kind) {
 		v.Shape = "kind-" + string(kind)
 	}
 	return v

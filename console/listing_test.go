@@ -261,3 +261,18 @@ func TestStillPanesHearSums(t *testing.T) {
 	h.mu.Unlock()
 	require.Len(t, woken, 1)
 }
+
+// BenchmarkFilter is a key that is typed into the filter of 50,000 objects, which lie in memory in any order.
+func BenchmarkFilter(b *testing.B) {
+	h := newTestHub(b)
+	for _, i := range rand.Perm(50_000) {
+		h.hold(fmt.Sprint("billing/account-", i), true, "1")
+	}
+	for _, text := range []string{"b", "t-2", "nothing"} {
+		b.Run(text, func(b *testing.B) {
+			for b.Loop() {
+				h.find(newFilter(listQuery{text: text}), 100)
+			}
+		})
+	}
+}

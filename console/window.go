@@ -231,21 +231,19 @@ func (p *pane) keep(sorted []*card) []*card {
 	return kept
 }
 
-// lacking returns those cards whose rows the page does not have as they are.
+// lacking returns those cards whose rows the page does not have as they are. A window is short, and most of its cards
+// stay: to compare their addresses takes less than to make a map.
 func (p *pane) lacking(cards []*card) (rows []*card) {
-	has := make(map[string]uint64, len(p.shown))
-	for _, c := range p.shown {
-		has[c.key] = c.listed
-	}
 	for _, c := range cards {
-		if has[c.key] != c.listed { // no card is of revision 0
+		sameRow := func(shown *card) bool { return shown.listed == c.listed } // a revision changes one object
+		if !slices.Contains(p.shown, c) && !slices.ContainsFunc(p.shown, sameRow) {
 			rows = append(rows, c)
 		}
 	}
 	return rows
 }
 
-func sameKey(a, b *card) bool { return a.key == b.key }
+func sameKey(a, b *card) bool { return a == b || a.key == b.key }
 
 func keysOf(cards []*card) *[]string {
 	keys := make([]string, 0, len(cards))
