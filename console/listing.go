@@ -166,7 +166,7 @@ func (h *hub) relist(before, now *card) {
 	for _, l := range h.listings {
 		l.replace(before, now)
 	}
-	if before != nil {
+	if before != nil && passing(before.object) {
 		h.backendOf(before.backend.Name).longest.Delete(before)
 	}
 	if now != nil && passing(now.object) {
