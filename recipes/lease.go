@@ -31,7 +31,8 @@ type LeaseOptions struct {
 	TTL time.Duration
 	// Poll is the longest pause before who waits for a lock asks the store again. It begins
 	// at a 32nd of that and doubles. Where the store tells of releases it is Poll from the
-	// start. Watch asks as often. Defaults to 1 s.
+	// start, except for a LeaseMutex that got the lock less than 1 ms ago: that asks every 1 to 2 ms,
+	// until it finds the same holder twice. Watch asks once in a Poll. Defaults to 1 s.
 	Poll time.Duration
 	// Client has what all clients have in common. Its ConnectTimeout bounds each
 	// request to the store.

@@ -31,10 +31,11 @@ type LeaseMutexOptions struct {
 // Do.
 type LeaseMutex struct {
 	lockable
-	core *leaseCore
-	note template
-	line chan struct{}                // has a value while a goroutine asks the store: the others wait for it
-	seen atomic.Pointer[driver.Lease] // who has it, as that goroutine was told last; nil if it is not known
+	core    *leaseCore
+	note    template
+	line    chan struct{}                // has a value while a goroutine asks the store: the others wait for it
+	seen    atomic.Pointer[driver.Lease] // who has it, as that goroutine was told last; nil if it is not known
+	granted time.Time                    // when Lock last got it; guarded by line
 }
 
 // Mutex makes a lock called name, by the rules of Client.Mutex. A nil opts means all
@@ -93,12 +94,15 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 		return nil, ErrClosed
 	}
 	defer m.core.expect(m.name)()
-	w := &leaseWait{mutex: m, want: m.lease()}
+	w := &leaseWait{mutex: m, want: m.lease(), busy: time.Since(m.granted) < busyTime}
 	defer w.end()
 	for {
 		freed := m.core.await(m.name)
 		hold, err := w.attempt(ctx)
 		m.seen.Store(w.holder)
+		if hold != nil {
+			m.granted = time.Now()
+		}
 		if hold != nil || err != nil {
 			return hold, err
 		}
@@ -174,6 +178,9 @@ type leaseWait struct {
 	holder *driver.Lease // who had it at the last attempt
 	err    error         // why the last attempt told nothing
 	pause  time.Duration
+
+	busy     bool   // see stillBusy
+	previous string // the holder's ID at the attempt before the last
 
 	watching chan (<-chan struct{}) // has the watch once it has begun
 	watch    <-chan struct{}        // of releases; nil while there is none
@@ -359,14 +366,10 @@ func (w *leaseWait) gaveUp(ctx context.Context) error {
 // wait returns when it is time for another attempt.
 func (w *leaseWait) wait(ctx context.Context, freed <-chan struct{}) {
 	c := w.mutex.core
-	w.listen(ctx)
-	w.pause = min(max(2*w.pause, c.poll/firstPollPart), c.poll)
-	pause := retry.Jitter(w.pause)
-	if w.watch != nil {
-		pause = retry.Jitter(c.poll)
-	}
-	if w.holder != nil && w.holder.Left > 0 {
-		pause = min(pause, w.holder.Left+retry.Jitter(expiryPause)) // it may have expired then
+	pause := retry.Jitter(2 * busyTime)
+	if !w.stillBusy() {
+		w.listen(ctx)
+		pause = w.nextPoll()
 	}
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -383,7 +386,32 @@ func (w *leaseWait) wait(ctx context.Context, freed <-chan struct{}) {
 	}
 }
 
+// stillBusy reports whether the caller has had the lock a moment ago, and has found another holder at each attempt since.
+// Such a waiter polls: to wake all of them with each release would cost the store more than the holds do.
+func (w *leaseWait) stillBusy() bool {
+	_, wakes := w.mutex.core.leaser.(driver.ReleaseWatcher)
+	if w.busy = w.busy && wakes && w.holder != nil && w.holder.ID != w.previous; w.busy {
+		w.previous = w.holder.ID
+	}
+	return w.busy
+}
+
+// nextPoll is how long to wait if nobody tells of a release.
+func (w *leaseWait) nextPoll() time.Duration {
+	poll := w.mutex.core.poll
+	w.pause = min(max(2*w.pause, poll/firstPollPart), poll)
+	pause := retry.Jitter(w.pause)
+	if w.watch != nil {
+		pause = retry.Jitter(poll)
+	}
+	if w.holder != nil && w.holder.Left > 0 {
+		pause = min(pause, w.holder.Left+retry.Jitter(expiryPause)) // it may have expired then
+	}
+	return pause
+}
+
 const (
+	busyTime      = time.Millisecond     // from a grant to the next Lock at most, and between the attempts of that at least
 	firstPollPart = 32                   // the first pause is this part of the longest one
 	expiryPause   = 5 * time.Millisecond // after an expiry, so that it is over by the store's clock
 )

@@ -74,7 +74,7 @@ func (s *slow) present() driver.Lease {
 	return s.lease
 }
 
-func leaseMutex(t *testing.T, store *slow) *recipes.LeaseMutex {
+func leaseMutex(t *testing.T, store driver.Leaser) *recipes.LeaseMutex {
 	t.Helper()
 	c, err := recipes.NewLeaseClient(store, &recipes.LeaseOptions{TTL: ttl})
 	require.NoError(t, err)
@@ -110,4 +110,61 @@ func TestPublishBesideRenewal(t *testing.T) {
 		require.Contains(t, string(store.present().Value), "shown")
 		require.NoError(t, hold.Unlock(context.Background()))
 	})
+}
+
+// contested is a store that tells of releases, in which others hold the lease at the next attempts.
+type contested struct {
+	slow
+	holders   []string
+	watchedAt []int // how many of those were left when each watch began
+}
+
+func (s *contested) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	s.mu.Lock()
+	holders := s.holders
+	s.holders = holders[min(1, len(holders)):]
+	s.mu.Unlock()
+	if len(holders) > 0 {
+		return driver.Lease{Name: want.Name, ID: holders[0]}, driver.ErrTaken
+	}
+	return s.slow.Acquire(ctx, want, ttl)
+}
+
+func (s *contested) Releases(context.Context, string) (<-chan struct{}, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watchedAt = append(s.watchedAt, len(s.holders))
+	return make(chan struct{}), nil
+}
+
+// TestBusyLease has a client come back for a lock. It polls only if it comes at once, and while holders change.
+func TestBusyLease(t *testing.T) {
+	for name, c := range map[string]struct {
+		held      time.Duration
+		holders   []string
+		watchedAt []int
+		atMost    time.Duration
+	}{
+		"holders change":      {0, []string{"a", "b", "c"}, nil, 6 * time.Millisecond},
+		"a holder stays":      {0, []string{"a", "b", "b"}, []int{0}, 4 * time.Millisecond},
+		"after a longer hold": {time.Millisecond, []string{"a"}, []int{0}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := &contested{}
+				m := leaseMutex(t, store)
+				hold, err := m.Lock(t.Context())
+				require.NoError(t, err)
+				time.Sleep(c.held)
+				require.NoError(t, hold.Unlock(t.Context()))
+
+				store.holders = c.holders
+				start := time.Now()
+				_, err = m.Lock(t.Context())
+				require.NoError(t, err)
+				require.LessOrEqual(t, time.Since(start), c.atMost)
+				require.Equal(t, c.watchedAt, store.watchedAt)
+			})
+		})
+	}
 }

@@ -14,6 +14,9 @@ import (
 // any more is given up.
 const pingEvery = 5 * time.Second
 
+// mostUnheeded is after how many releases that nobody has waited for a topic is given up sooner: each costs the server a write.
+const mostUnheeded = 8
+
 // A listener has one connection that hears of releases, while someone wants to know.
 type listener struct {
 	client redis.UniversalClient
@@ -29,7 +32,7 @@ type listener struct {
 type listening struct {
 	pubsub *redis.PubSub
 	stop   context.CancelFunc
-	kick   chan struct{} // there may be something to subscribe to
+	kick   chan struct{} // there may be something to subscribe to, or to give up
 	heard  atomic.Bool   // something, since the last ping
 	topics map[string]*topic
 	ended  bool
@@ -37,10 +40,18 @@ type listening struct {
 
 // A topic is a channel of Redis that is subscribed to, or is about to be or not to be.
 type topic struct {
-	waiting map[chan struct{}]struct{}
-	on      bool          // as of the last command
-	pending int           // commands that are not confirmed
-	ready   chan struct{} // closed when it is on, and that is confirmed
+	waiting  map[chan struct{}]struct{}
+	on       bool          // as of the last command
+	pending  int           // commands that are not confirmed
+	ready    chan struct{} // closed when it is on, and that is confirmed
+	unheeded int           // messages since somebody last waited
+}
+
+// turnOff notes that a command to unsubscribe is sent.
+func (t *topic) turnOff() {
+	t.on = false
+	t.pending++
+	t.ready = make(chan struct{})
 }
 
 func newListener(client redis.UniversalClient) *listener { return &listener{client: client} }
@@ -67,9 +78,11 @@ func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, 
 		t = &topic{waiting: map[chan struct{}]struct{}{}, ready: make(chan struct{})}
 		now.topics[channel] = t
 	}
-	t.waiting[c] = struct{}{}
+	t.waiting[c], t.unheeded = struct{}{}, 0
 	ready := t.ready
-	wake(now.kick)
+	if !t.on {
+		wake(now.kick)
+	}
 	l.mu.Unlock()
 
 	context.AfterFunc(ctx, func() {
@@ -125,7 +138,10 @@ func (l *listener) command(ctx context.Context, now *listening) {
 		case <-ctx.Done():
 			return
 		case <-now.kick:
-			channels := l.wanted(now)
+			channels, unheeded := l.wanted(now)
+			if len(unheeded) > 0 && now.pubsub.Unsubscribe(ctx, unheeded...) != nil {
+				return
+			}
 			if len(channels) == 0 {
 				continue
 			}
@@ -151,18 +167,22 @@ func (l *listener) command(ctx context.Context, now *listening) {
 	}
 }
 
-// wanted are the channels to subscribe to.
-func (l *listener) wanted(now *listening) (channels []string) {
+// wanted are the channels to subscribe to, and those to give up at once.
+func (l *listener) wanted(now *listening) (channels, unheeded []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for channel, t := range now.topics {
-		if !t.on && len(t.waiting) > 0 {
+		switch {
+		case !t.on && len(t.waiting) > 0:
 			t.on = true
 			t.pending++
 			channels = append(channels, channel)
+		case t.on && t.unheeded >= mostUnheeded:
+			t.turnOff()
+			unheeded = append(unheeded, channel)
 		}
 	}
-	return channels
+	return channels, unheeded
 }
 
 // unwanted are the channels that nobody waits for. If there are no others, the listening
@@ -177,9 +197,7 @@ func (l *listener) unwanted(now *listening) (channels []string, idle bool) {
 			continue
 		}
 		if t.on {
-			t.on = false
-			t.pending++
-			t.ready = make(chan struct{})
+			t.turnOff()
 			channels = append(channels, channel)
 		}
 	}
@@ -211,13 +229,26 @@ func (l *listener) handle(now *listening, message any) {
 	}
 	switch m := message.(type) {
 	case *redis.Message:
-		if t := now.topics[m.Channel]; t != nil {
-			for c := range t.waiting {
-				wake(c)
-			}
-		}
+		now.tell(m.Channel)
 	case *redis.Subscription:
 		now.confirm(m.Channel)
+	}
+}
+
+// tell wakes the waiters for a release. It is called with the listener's mu held.
+func (now *listening) tell(channel string) {
+	t := now.topics[channel]
+	if t == nil {
+		return
+	}
+	for c := range t.waiting {
+		wake(c)
+	}
+	if len(t.waiting) > 0 {
+		return
+	}
+	if t.unheeded++; t.unheeded == mostUnheeded {
+		wake(now.kick)
 	}
 }
 
