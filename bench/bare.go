@@ -14,13 +14,15 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+
+	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
 // Bare clients send what no lock can do without, by the service's client library: a commit to enter, one to
 // leave, and among several clients the event that tells that the one before has left.
 //
-// Those with the same requests also send what lockctl's guarantees take. They tell what the requests cost from what
-// its code does. Neither kind handles a failure.
+// Those with the same commits enter by a transaction as lockctl does. Those with the same requests also send the reads
+// that its guarantees take, and so tell what the requests cost from what its code does. None handles a failure.
 
 // note has the size of what tells of an owner.
 var note = strings.Repeat("n", 150)
@@ -50,10 +52,11 @@ type bareKey struct {
 	entered bool
 	before  clientv3.WatchChan // tells that the key of the one before is gone; nil for a client alone
 
-	// With the same requests:
+	// With the same commits:
 	queue   string // the prefix of all keys
 	number  int    // of the entry, which has a new key each time
 	created int64
+	reads   bool // after the event, which makes them the same requests
 }
 
 func (k *bareKey) name() string { return k.key + strconv.Itoa(k.number) }
@@ -76,7 +79,7 @@ func (k *bareKey) enter(ctx context.Context) error {
 
 // look reads what a lock must know after the event: that nobody else is ahead, and that the own key is still there.
 func (k *bareKey) look(ctx context.Context) error {
-	if k.queue == "" {
+	if !k.reads {
 		return nil
 	}
 	_, err := k.session.Client().Get(ctx, k.queue, clientv3.WithPrefix(), clientv3.WithMaxCreateRev(k.created),
@@ -97,10 +100,17 @@ type ring struct {
 	keys []bareKey
 }
 
-func bareRing(_ context.Context, at site) (runner, error) { return openRing(at, "") }
-func sameRing(_ context.Context, at site) (runner, error) { return openRing(at, "/bare/"+at.name+"/") }
+// ringOf is a floor by its name: bare, sameCommits or same.
+func ringOf(name string) contender {
+	return contender{name, report.Floor, func(_ context.Context, at site) (runner, error) {
+		if name == bare {
+			return openRing(at, "", false)
+		}
+		return openRing(at, "/bare/"+at.name+"/", name == same)
+	}}
+}
 
-func openRing(at site, queue string) (runner, error) {
+func openRing(at site, queue string, reads bool) (runner, error) {
 	r := &ring{keys: make([]bareKey, at.clients)}
 	ctx, cancel := context.WithCancel(context.Background()) // the watches last until close
 	r.closers = append(r.closers, func() error { cancel(); return nil })
@@ -114,7 +124,7 @@ func openRing(at site, queue string) (runner, error) {
 		if resp := <-before; resp.Err() != nil {
 			return nil, errors.Join(resp.Err(), r.close())
 		}
-		r.keys[i] = bareKey{session: session, key: keyOf(i), before: before, queue: queue}
+		r.keys[i] = bareKey{session: session, key: keyOf(i), before: before, queue: queue, reads: reads}
 	}
 	last := &r.keys[at.clients-1] // it has had its turn
 	if err := errors.Join(last.enter(ctx), last.leave(ctx)); err != nil {

@@ -60,6 +60,7 @@ const (
 	ours         = "lockctl"
 	etcdMutex    = "concurrency.Mutex"
 	bare         = "bare client"
+	sameCommits  = "same commits"
 	same         = "same requests"
 	etcdctl      = "etcdctl lock NAME true"
 	etcdElection = "concurrency.Election"
@@ -84,15 +85,15 @@ const (
 	whyZKCycle    = "both are two writes, one after the other; the listing that goes with the first has a reply that is waited for"
 	whyZKHandOff  = "both send the same requests; with few clients, who waits also watches its own node, which saves a listing when its turn comes"
 	whyRedisCycle = "the server also keeps a token and a note of the owner, and tells of the release"
-	whyRedisTurns = "the peer's waiter sleeps while the other client locks again and again; lockctl's hears of each release and tries"
+	whyRedisTurns = "the peer's waiter sleeps while the other client locks again and again; lockctl's asks more often, and its server keeps a note of each owner"
 	whyZKElection = "a leader shows that it leads, and its term, by a write of its own, which the peer does not do"
 )
 
 func etcdScenarios() []scenario {
 	lockctl := contender{ours, report.Ours, crewOf(lockctlOnEtcd)}
 	stock := contender{etcdMutex, report.Peer, crewOf(concurrencyMutex)}
-	floor := contender{bare, report.Floor, bareRing}
-	many := []contender{lockctl, stock, floor, {same, report.Floor, sameRing}}
+	floor := ringOf(bare)
+	many := []contender{lockctl, stock, floor, ringOf(sameCommits), ringOf(same)}
 	return []scenario{
 		{
 			"cycle", "one client locks and unlocks", "cycle", 1, []contender{lockctl, stock, {bare, report.Floor, crewOf(bareEtcd)}},
@@ -105,11 +106,11 @@ func etcdScenarios() []scenario {
 		},
 		{
 			"handoff-16", "16 clients take turns", "hand-off", 16, many,
-			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, bare).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
+			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
 		},
 		{
 			"handoff-64", "64 clients take turns", "hand-off", 64, many,
-			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, bare).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
+			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
 		},
 		{
 			"inside-64", "64 goroutines of one process use one lock; of the peer, 64 sessions", "turn", 64,

@@ -43,11 +43,11 @@ func storeGroups() []group {
 			contender{redislockName, report.Peer, onStore(redislockPeer)}, contender{redsyncName, report.Peer, onStore(redsyncPeer)},
 			contender{bare, report.Floor, onStore(bareRedis)}, contender{same, report.Floor, onStore(sameOnRedis)},
 		).with("cycle", report.AtMost(1.1, redislockName).Because(whyRedisCycle), report.AtMost(1.15, same)).
-			with("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisTurns), report.AtMost(1.15, same)),
+			with("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisTurns), report.AtMost(1.15, same)).withMany(),
 		storeGroup("redlock", fmt.Sprintf("Redlock, %d servers", redlockNodes), startRedlock, dialRedlock,
 			contender{redsyncName, report.Peer, onStore(redsyncPeer)}, contender{same, report.Floor, onStore(sameOnRedis)},
 		).with("cycle", report.AtMost(1, redsyncName)).
-			with("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisTurns), report.AtMost(1.15, same)),
+			with("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisTurns), report.AtMost(1.15, same)).withMany(),
 		storeGroup("dynamodb", "DynamoDB, by dynalite", startDynalite, leases(dynamoURL, dialDynamo)),
 		storeGroup("kubernetes", "Kubernetes", startKubernetes, dialKubernetes),
 	}
@@ -63,6 +63,12 @@ func storeGroup(name, title string, start func(h *host) *storeService, dial stor
 			{"handoff-2", "two clients take turns", "hand-off", 2, contenders, nil},
 		},
 	}
+}
+
+// withMany adds turns of many clients, where a release wakes all of them.
+func (g group) withMany() group {
+	g.scenarios = append(g.scenarios, scenario{"handoff-16", "16 clients take turns", "hand-off", 16, g.scenarios[0].contenders, nil})
+	return g
 }
 
 // with adds goals to a scenario.
