@@ -65,7 +65,7 @@ func storeGroup(name, title string, start func(h *host) *storeService, dial stor
 	}
 }
 
-// withMany adds turns of many clients, where a release wakes all of them.
+// withMany adds turns of many clients.
 func (g group) withMany() group {
 	g.scenarios = append(g.scenarios, scenario{"handoff-16", "16 clients take turns", "hand-off", 16, g.scenarios[0].contenders, nil})
 	return g

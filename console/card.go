@@ -318,7 +318,7 @@ func everyone(entries []recipes.Entry) []string {
 
 // ofKind reports whether objects of the kind are wanted.
 func ofKind(kind, wanted recipes.Kind) bool {
-	return wanted == "" || kind == wanted || wanted == recipes.KindLock && isLock(kind)
+	return kind == wanted || wanted == recipes.KindLock && isLock(kind)
 }
 
 func isLock(kind recipes.Kind) bool { return kind.Family() == recipes.KindLock }

@@ -54,7 +54,7 @@ type viewer struct {
 
 	allowed   func() bool   // reports whether it may still see what it is sent
 	questions chan question // of a page that asks; the last one counts
-	asked     time.Time     // when the last question was taken
+	answered  bool          // what was sent last is an answer
 }
 
 // A feed is what a viewer is sent.
@@ -265,11 +265,15 @@ func (v *viewer) stream(ctx context.Context, assets string) {
 
 // wait returns when the page may lack something: once in a frame at most, or when it asks, five times at most.
 func (v *viewer) wait(ctx context.Context, changed <-chan struct{}, beat <-chan time.Time) error {
-	frame, moment := time.NewTimer(v.pace.frame), time.NewTimer(v.pace.frame/5-time.Since(v.asked))
+	frame, moment := time.NewTimer(v.pace.frame), time.NewTimer(v.pace.frame/5)
 	defer frame.Stop()
 	defer moment.Stop()
 	var due <-chan struct{}
 	var asked <-chan question
+	if !v.answered { // or else others get the hub first, however long the answer took
+		asked = v.questions
+	}
+	v.answered = false
 	for {
 		select {
 		case <-frame.C:
@@ -279,7 +283,7 @@ func (v *viewer) wait(ctx context.Context, changed <-chan struct{}, beat <-chan 
 		case <-due:
 			return nil
 		case q := <-asked:
-			v.asked = time.Now()
+			v.answered = true
 			v.feed.(*pane).ask(q)
 			return nil
 		case <-beat:

@@ -31,11 +31,14 @@ type LeaseMutexOptions struct {
 // Do.
 type LeaseMutex struct {
 	lockable
-	core    *leaseCore
-	note    template
-	line    chan struct{}                // has a value while a goroutine asks the store: the others wait for it
-	seen    atomic.Pointer[driver.Lease] // who has it, as that goroutine was told last; nil if it is not known
-	granted time.Time                    // when Lock last got it; guarded by line
+	core *leaseCore
+	note template
+	line chan struct{}                // has a value while a goroutine asks the store: the others wait for it
+	seen atomic.Pointer[driver.Lease] // who has it, as that goroutine was told last; nil if it is not known
+
+	// The last lease that Lock got, and when; guarded by line.
+	lastID  string
+	granted time.Time
 }
 
 // Mutex makes a lock called name, by the rules of Client.Mutex. A nil opts means all
@@ -94,14 +97,14 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 		return nil, ErrClosed
 	}
 	defer m.core.expect(m.name)()
-	w := &leaseWait{mutex: m, want: m.lease(), busy: time.Since(m.granted) < busyTime}
+	w := &leaseWait{mutex: m, want: m.lease(), busy: time.Since(m.granted) < busyTime, previous: m.lastID}
 	defer w.end()
 	for {
 		freed := m.core.await(m.name)
 		hold, err := w.attempt(ctx)
 		m.seen.Store(w.holder)
 		if hold != nil {
-			m.granted = time.Now()
+			m.lastID, m.granted = hold.place.session.drv.ID(), time.Now()
 		}
 		if hold != nil || err != nil {
 			return hold, err
@@ -180,7 +183,7 @@ type leaseWait struct {
 	pause  time.Duration
 
 	busy     bool   // see stillBusy
-	previous string // the holder's ID at the attempt before the last
+	previous string // the holder's ID at the attempt before the last; at first the mutex's own, which another goroutine may still hold
 
 	watching chan (<-chan struct{}) // has the watch once it has begun
 	watch    <-chan struct{}        // of releases; nil while there is none

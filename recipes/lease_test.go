@@ -168,3 +168,20 @@ func TestBusyLease(t *testing.T) {
 		})
 	}
 }
+
+// TestWaiterBehindOwnHold has a goroutine wait right after another got the lock by the same mutex. That is no sign of
+// short holds, so it does not poll.
+func TestWaiterBehindOwnHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &contested{}
+		m := leaseMutex(t, store)
+		_, err := m.Lock(t.Context())
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+		defer cancel()
+		_, err = m.Lock(ctx)
+		require.ErrorIs(t, err, recipes.ErrHeld)
+		synctest.Wait()
+		require.Len(t, store.watchedAt, 1)
+	})
+}

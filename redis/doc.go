@@ -14,7 +14,8 @@
 //     script.
 //   - Tokens come from a counter of the server's that never lags behind its clock. So
 //     they also grow after data was lost, unless the clock was set back.
-//   - Who waits is woken by the release, and asks from time to time in addition.
+//   - Who waits is woken by the release, and asks from time to time in addition. For a lock
+//     that is released all the time it only asks, see recipes.LeaseOptions.Poll.
 //
 // # Non-guarantees
 //
