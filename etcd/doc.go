@@ -8,7 +8,7 @@
 //	<root>/lock/<escaped name>/<lease>-<n>   an entry: JSON, bound to the lease
 //	<root>/inbox/<lease>/<lease>-<n>         a notice: to a session, bound to its writer's lease
 //	<root>/register/<escaped name>/value     a value: JSON, bound to nothing
-//	<root>/session/<lease>                   a session, bound to its lease
+//	<root>/session/<lease>                   a session, bound to its lease; which of its entries was last told to be the first
 //	<root>/void/<lease>-<n>                  a tombstone: a late request does not make this entry
 //	<root>/tail/lock/<escaped name>          the last entry of a long queue
 //
@@ -23,8 +23,9 @@
 // Those of package recipes. A session is a lease, renewed by calls whose start
 // is known. An uncontended Lock and Unlock costs two commits and no read; a
 // hand-off costs one watch event and one read, and a second read if the member that
-// served the first lags behind. [Guard] makes transactions of the same etcd depend on
-// a hold.
+// served the first lags behind. Where 8 or more take short turns, it costs a second event
+// for the same waiter instead, and one waiter reads for up to 32. [Guard] makes
+// transactions of the same etcd depend on a hold.
 //
 // # Non-guarantees
 //
@@ -66,7 +67,8 @@ package etcd
 //	queue.go      a session's part in a queue, from Enter to Leave
 //	  names.go    saves Enter reading what the session has removed
 //	  tail.go     saves Enter reading a long queue
-//	  handoff.go  saves the reads where sessions take turns
+//	  handoff.go  saves making watches, and reads, where sessions take turns
+//	  successor.go  saves the read where many do
 //	session.go    what else a driver.Session does; renew.go keeps its lease
 //	store.go      what needs no session, with register.go and watch.go
 //

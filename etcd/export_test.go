@@ -21,3 +21,6 @@ func ReplayAtMost(s driver.Store, revisions uint64) { s.(*store).longestReplay =
 
 // TakeTurnsWithin has sessions of a store of NewStore take turns, however busy the machine is.
 func TakeTurnsWithin(s driver.Store, turnTime time.Duration) { s.(*store).turnTime = turnTime }
+
+// HearWithin has waiters of a store of NewStore wait so long to be told that they are the first.
+func HearWithin(s driver.Store, tellTime time.Duration) { s.(*store).tellTime = tellTime }

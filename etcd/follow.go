@@ -144,7 +144,7 @@ func (f *follower) take(resp *pb.WatchResponse) {
 func (f *follower) commit(events []*mvccpb.Event) {
 	over := map[string]bool{}
 	for _, ev := range events {
-		if id, ok := strings.CutPrefix(string(ev.Kv.Key), f.store.root+"/session/"); ok && ev.Type == mvccpb.Event_DELETE {
+		if id, ok := strings.CutPrefix(string(ev.Kv.Key), f.store.sessionKey("")); ok && ev.Type == mvccpb.Event_DELETE {
 			over[id] = true
 		}
 	}

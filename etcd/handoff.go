@@ -23,7 +23,7 @@ import (
 // session hears of every removal.
 //
 // Where more are ahead, a watch has those of one other session: who takes turns is mostly behind the same one. So one
-// session hears of a removal, and then reads whether it is the first.
+// session hears of a removal, and is told whether it is the first (successor.go), or reads that.
 
 const (
 	// turnTime is for how long a session that waited and became the first counts as one that
@@ -65,34 +65,37 @@ type removalWatch struct {
 
 // Advance implements driver.Advancer.
 func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver.Entry, error) {
-	prefix := s.store.prefix(own.Queue)
-	if h := own.Handle.(*handle); h.knowsAhead && len(h.ahead) <= mostAhead {
+	h, prefix := own.Handle.(*handle), s.store.prefix(own.Queue)
+	waiter := s.waiters.add(h.key)
+	defer s.waiters.remove(h.key)
+	if h.knowsAhead && len(h.ahead) <= mostAhead {
 		first, err := s.awaitAll(ctx, prefix, own)
 		if first || err != nil {
 			return nil, err
 		}
 	}
-	gone, err := s.awaitOne(ctx, prefix, own, ahead)
+	gone, err := s.awaitOne(ctx, prefix, own, ahead, waiter.told)
 	if !gone && err == nil {
 		err = s.Await(ctx, ahead)
 	}
 	if err != nil {
 		return nil, err
 	}
-	next, err := s.aheadAfterWait(ctx, own)
+	next, err := s.aheadAfterWait(ctx, own, waiter)
 	if err == nil && next == nil {
 		s.takesTurns(prefix)
 	}
 	return next, err
 }
 
-// aheadAfterWait is Ahead for an entry that is likely to be the first. Keys alone tell that, which etcd 3.7 serves
-// from its index. An entry that is not the first reads twice, but no hand-off waits for that.
-func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
-	h := own.Handle.(*handle)
-	resp, err := s.store.read(ctx, s.store.seen.Load(), s.store.prefix(own.Queue),
-		clientv3.WithPrefix(), clientv3.WithMaxCreateRev(h.created), clientv3.WithKeysOnly(), clientv3.WithLimit(2))
-	if err != nil || !resp.More && len(resp.Kvs) == 1 && string(resp.Kvs[0].Key) == h.key {
+// aheadAfterWait is Ahead for an entry that is likely to be the first. One that is not reads twice, but no hand-off
+// waits for that.
+func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry, w *waiter) (*driver.Entry, error) {
+	first, err := s.toldFirst(ctx, own, w)
+	if !first && err == nil {
+		first, err = s.readFirst(ctx, own)
+	}
+	if first || err != nil {
 		return nil, err
 	}
 	return s.Ahead(ctx, own)
@@ -111,12 +114,12 @@ func (s *session) awaitAll(ctx context.Context, prefix string, own driver.Entry)
 	if !ok || err != nil {
 		return false, err
 	}
-	return s.awaitRemovals(ctx, w, own.Handle.(*handle), ahead, asOf)
+	return s.awaitRemovals(ctx, w, own.Handle.(*handle), ahead, asOf, nil)
 }
 
 // awaitOne waits until an entry is gone, or has changed, by the watch on the removals of its session. If it reports
 // false, nothing is known, as with awaitAll.
-func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver.Entry) (gone bool, err error) {
+func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver.Entry, told <-chan struct{}) (gone bool, err error) {
 	lease, _, ours := strings.Cut(ahead.ID, "-")
 	if !ours {
 		return false, nil
@@ -138,12 +141,12 @@ func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver
 		}
 		asOf = since
 	}
-	return s.awaitRemovals(ctx, w, h, []string{ahead.Handle.(*handle).key}, asOf)
+	return s.awaitRemovals(ctx, w, h, []string{ahead.Handle.(*handle).key}, asOf, told)
 }
 
-// awaitRemovals waits until keys are gone that were there as of a revision or later. It reports false if the watch does not
-// know, or not soon.
-func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handle, keys []string, asOf int64) (gone bool, err error) {
+// awaitRemovals waits until keys are gone that were there as of a revision or later, or own is told that it is the
+// first. It reports false if the watch does not know, or not soon.
+func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handle, keys []string, asOf int64, told <-chan struct{}) (gone bool, err error) {
 	long := time.NewTimer(s.store.turnTime)
 	defer long.Stop()
 	for {
@@ -163,6 +166,8 @@ func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handl
 		}
 		select {
 		case <-changed:
+		case <-told:
+			return true, nil
 		case <-w.ctx.Done():
 			return false, nil
 		case <-long.C:

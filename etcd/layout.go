@@ -3,6 +3,7 @@ package etcd
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -14,13 +15,15 @@ import (
 type handle struct {
 	key     string
 	created int64
-	number  uint64 // of an entry that this session has made and not removed, see entryNames
+	number  uint64    // of an entry that this session has made and not removed, see entryNames
+	asked   time.Time // when Enter began
 	// unsettled says that a request to make the key may still be on its way.
 	unsettled bool
 	// ahead has the keys ahead as of the revision created, if all of them were read.
 	ahead      []string
 	knowsAhead bool
-	dropTail   bool // the queue was long once and is short again: its tail can go
+	dropTail   bool       // the queue was long once and is short again: its tail can go
+	successors successors // once it is the first of a crowded queue
 }
 
 // prefix is where a queue's keys begin.
@@ -35,6 +38,9 @@ func (s *store) prefix(q driver.Queue) string {
 func (s *store) tail(q driver.Queue) string {
 	return s.root + "/tail/" + q.Space + "/" + driver.Escape(q.Name)
 }
+
+// sessionKey is the key of the session with that ID.
+func (s *store) sessionKey(id string) string { return s.root + "/session/" + id }
 
 // tombstone is the key whose existence keeps a late request from making the entry. Its stored
 // name, void, has to stay: processes of other versions look for it.

@@ -30,12 +30,19 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 	}
 	prefix := s.store.prefix(q)
 	number, first := s.names.next(prefix)
-	h := &handle{key: prefix + s.names.id(number), number: number}
+	h := &handle{key: prefix + s.names.id(number), number: number, asked: time.Now()}
 	id := h.key[len(prefix):]
 	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
-	ops := append(s.names.others(prefix, first), clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease)))
-	if q.Raw == "" && !s.wasShort(prefix) {
-		ops = append(ops, s.replaceTail(q, id))
+	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
+	crowded := q.Raw == "" && s.wasCrowded(prefix)
+	var ops []clientv3.Op
+	switch {
+	case crowded:
+		ops = append(s.swapTail(q, id), put)
+	case q.Raw != "" || s.wasShort(prefix):
+		ops = append(s.names.others(prefix, first), put)
+	default:
+		ops = append(s.names.others(prefix, first), put, s.replaceTail(q, id))
 	}
 	if !s.hasKey.Load() {
 		ops = append(ops, s.putKey())
@@ -60,7 +67,7 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 		switch {
 		case err == nil:
 			h.unsettled = h.unsettled || !resp.Succeeded
-			return s.entered(ctx, own, resp)
+			return s.entered(ctx, own, resp, crowded)
 		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), permanent(err) && !h.unsettled, ctx.Err() != nil:
 			return own, nil, err
 		}
@@ -90,7 +97,7 @@ func (s *session) madeAllTheSame(ctx context.Context, h *handle, refusal error) 
 
 // entered reads the reply to the transaction that made the entry. If an earlier
 // attempt had made it, its place has to be asked for.
-func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.TxnResponse) (driver.Entry, *driver.Entry, error) {
+func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.TxnResponse, crowded bool) (driver.Entry, *driver.Entry, error) {
 	h := own.Handle.(*handle)
 	s.store.see(resp.Header.Revision) // a member that is behind must not be asked for the place
 	read := resp.Responses[0].GetResponseRange()
@@ -103,17 +110,23 @@ func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.
 		return own, ahead, err
 	}
 	s.made(&own, resp.Header.Revision, resp.Header.Revision)
-	tail, tailCreated := previousTail(resp, own.Queue)
+	if crowded {
+		if last := s.store.last(read, own.Queue); last != nil {
+			return own, last, nil
+		}
+		ahead, err := s.place(ctx, own)
+		return own, ahead, err
+	}
+	last := s.store.last(replacedTail(resp), own.Queue)
 	rest := resp.Responses[1].GetResponseRange()
 	known, ahead := s.store.allAhead(append(read.Kvs, rest.Kvs...), own.Queue)
-	s.noteLength(strings.TrimSuffix(h.key, own.ID), tail == "" && len(read.Kvs)+len(rest.Kvs) < readLimit)
+	s.noteLength(strings.TrimSuffix(h.key, own.ID), last == nil && len(read.Kvs)+len(rest.Kvs) < readLimit)
 	switch {
 	case !read.More && !rest.More:
-		h.ahead, h.knowsAhead, h.dropTail = known, true, ahead == nil && tail != ""
+		h.ahead, h.knowsAhead, h.dropTail = known, true, ahead == nil && last != nil
 		return own, ahead, nil
-	case tail != "" && ahead != nil: // or else the queue may be long by foreign keys alone
-		last := driver.Entry{Queue: own.Queue, ID: tail, Handle: &handle{key: s.store.prefix(own.Queue) + tail, created: tailCreated}}
-		return own, &last, nil
+	case last != nil && ahead != nil: // or else the queue may be long by foreign keys alone
+		return own, last, nil
 	}
 	ahead, err := s.place(ctx, own)
 	if err == nil && own.Queue.Raw == "" {
@@ -346,15 +359,28 @@ func (s *session) remove(ctx context.Context, own driver.Entry) error {
 	h := own.Handle.(*handle)
 	ctx, cancel := s.store.attempt(ctx)
 	defer cancel()
-	if h.unsettled || h.dropTail || own.Session != s.ID() {
+	switch {
+	case h.unsettled || h.dropTail || own.Session != s.ID():
 		return s.leaveIfSame(ctx, own)
+	case s.worthTelling(h):
+		return s.leaveAndTell(ctx, own)
 	}
+	return s.leaveAlone(ctx, h)
+}
+
+// leaveAlone deletes the key, and does nothing else.
+func (s *session) leaveAlone(ctx context.Context, h *handle) error {
 	resp, err := s.store.client.Delete(ctx, h.key)
 	if err != nil {
 		return s.store.failed(err)
 	}
-	s.store.see(resp.Header.Revision)
-	if resp.Deleted == 0 {
+	return s.left(ctx, resp.Header.Revision, resp.Deleted)
+}
+
+// left takes the reply to a request that has deleted so many keys.
+func (s *session) left(ctx context.Context, revision, deleted int64) error {
+	s.store.see(revision)
+	if deleted == 0 {
 		return s.missing(ctx)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -31,9 +32,11 @@ type session struct {
 	running  lifetime.Group // every goroutine of the session
 	renewer  renewer
 	removals removalWatches
+	waiters  waiters
 
 	hasKey atomic.Bool            // the session's key was made
 	short  atomic.Pointer[string] // prefix of the queue that it entered last, if that was short, see wasShort
+	crowd  atomic.Pointer[crowd]  // see wasCrowded
 
 	mu      sync.Mutex
 	rewatch context.CancelFunc // has watchEnd watch anew
@@ -42,6 +45,7 @@ type session struct {
 func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
 	sess := &session{store: s, lease: lease, ttl: ttl, done: make(chan struct{})}
 	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}}
+	sess.waiters.byKey = map[string]*waiter{}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
 	sess.renewer = renewer{ctx: sess.ctx, turn: make(chan struct{}, 1)}
 	return sess
@@ -91,7 +95,7 @@ func (s *session) askForEnd(ctx context.Context) error {
 
 // key is bound to the lease, so its end tells of the lease's. The first entry brings it: a
 // session without entries has nothing to lose.
-func (s *session) key() string { return s.store.root + "/session/" + s.ID() }
+func (s *session) key() string { return s.store.sessionKey(s.ID()) }
 
 // putKey is the part of a transaction that makes the session's key.
 func (s *session) putKey() clientv3.Op {
@@ -106,7 +110,8 @@ func (s *session) keyExists(revision int64) {
 }
 
 // watchEnd notices the end of the session by the end of its key, which existed at the revision.
-// Safety doesn't need that; it only makes a revoked lease known at once.
+// Safety doesn't need that; it only makes a revoked lease known at once. What is written to the key is for
+// the session's waiters, see successor.go.
 func (s *session) watchEnd(revision int64) {
 	var backoff retry.Backoff
 	for s.ctx.Err() == nil {
@@ -135,9 +140,13 @@ func (s *session) watchKey(revision int64) (int64, error) {
 	s.rewatch = cancel
 	s.mu.Unlock()
 	stream := s.store.stream.Load()
-	for resp := range s.store.client.Watch(onStream(ctx, stream), s.key(), clientv3.WithRev(revision+1), clientv3.WithFilterPut()) {
-		if len(resp.Events) > 0 {
-			return 0, driver.ErrSessionOver
+	for resp := range s.store.client.Watch(onStream(ctx, stream), s.key(), clientv3.WithRev(revision+1)) {
+		for _, ev := range resp.Events {
+			if ev.Type == mvccpb.Event_DELETE {
+				return 0, driver.ErrSessionOver
+			}
+			s.store.see(ev.Kv.ModRevision)
+			s.waiters.hear(ev.Kv.Value)
 		}
 		if err := resp.Err(); err != nil && mayBeStale(err) {
 			s.moveStream(stream)

@@ -25,6 +25,7 @@ type store struct {
 
 	requestTimeout time.Duration
 	turnTime       time.Duration
+	tellTime       time.Duration
 	longestReplay  uint64
 	seen           atomic.Int64          // the latest revision that the service told of, see read
 	stream         atomic.Int64          // number of the stream for watches, see moveStream
@@ -33,7 +34,7 @@ type store struct {
 }
 
 func newStore(o Options) *store {
-	return &store{root: o.Root, ttl: o.TTL, requestTimeout: requestTimeout, turnTime: turnTime, longestReplay: longestReplay}
+	return &store{root: o.Root, ttl: o.TTL, requestTimeout: requestTimeout, turnTime: turnTime, tellTime: tellTime, longestReplay: longestReplay}
 }
 
 func (s *store) Engine() string { return "etcd" }

@@ -49,7 +49,8 @@ type HeldError struct {
 	// Holder is who holds the lock. When a context ended the waiting it is the
 	// owner that was directly ahead in line, who may have been waiting as well.
 	// It is zero if another program wrote an entry that can't be read, and where the service
-	// did not tell it: etcd names who is ahead in a line of more than 17 only by the entry.
+	// did not tell it: etcd names who is ahead only by the entry in a line of more than 17, and of 8 or more
+	// for a client that has had the lock a moment ago.
 	Holder Owner
 	// Since is when Holder joined the queue, by Holder's clock.
 	Since time.Time

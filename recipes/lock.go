@@ -332,7 +332,7 @@ func (l *lockable) tryEnter(ctx context.Context, note template, shared bool) (*p
 		return nil, err
 	}
 	p.shared = shared
-	if p.ahead != nil && shared {
+	if p.ahead != nil && (shared || p.ahead.Revision == 0) { // what was not read may be gone
 		if err := p.findAhead(ctx); err != nil {
 			return nil, p.leaveUnseen(ctx, err)
 		}

@@ -118,7 +118,8 @@ type Line interface {
 	// Enter adds an entry with the given value to the end of a queue. It returns
 	// the entry, and the entry directly ahead of it if there is one, both as of
 	// one moment after the entry was made. Of the one ahead only Queue and ID are
-	// set where the engine has not read it.
+	// set where the engine has not read it. That is a hint: it may be further ahead,
+	// or gone.
 	//
 	// Enter settles lost replies by the entry's identity. It returns an error only
 	// when it knows that the entry does not exist and never will, or when its
