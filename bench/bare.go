@@ -21,7 +21,7 @@ import (
 // Bare clients send what no lock can do without, by the service's client library: a commit to enter, one to
 // leave, and among several clients the event that tells that the one before has left.
 //
-// Those with the same commits enter by a transaction as lockctl does. Those with the same requests also send the reads
+// Those with the same commits enter and leave by transactions as lockctl does. Those with the same requests also send the reads
 // that its guarantees take, and so tell what the requests cost from what its code does. None handles a failure.
 
 // note has the size of what tells of an owner.
@@ -53,44 +53,46 @@ type bareKey struct {
 	before  clientv3.WatchChan // tells that the key of the one before is gone; nil for a client alone
 
 	// With the same commits:
-	queue   string // the prefix of all keys
-	number  int    // of the entry, which has a new key each time
-	created int64
-	reads   bool // after the event, which makes them the same requests
+	tail   string
+	number int                // of the entry, which has a new key each time
+	next   string             // the key at which the next client is told that it is the first
+	told   clientv3.WatchChan // of the own such key
 }
+
+// successors has the mean size of what tells of those.
+var successors = strings.Repeat("s", 200)
 
 func (k *bareKey) name() string { return k.key + strconv.Itoa(k.number) }
 
 func (k *bareKey) enter(ctx context.Context) error {
 	client, lease := k.session.Client(), clientv3.WithLease(k.session.Lease())
 	k.entered = true
-	if k.queue == "" {
+	if k.tail == "" {
 		_, err := client.Put(ctx, k.name(), "", lease)
 		return err
 	}
 	k.number++
-	resp, err := client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.name()), "=", 0)).
-		Then(clientv3.OpGet(k.queue, clientv3.WithPrefix(), clientv3.WithLimit(17)), clientv3.OpPut(k.name(), note, lease)).Commit()
-	if err == nil {
-		k.created = resp.Header.Revision
-	}
+	_, err := client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.name()), "=", 0)).
+		Then(clientv3.OpGet(k.tail), clientv3.OpPut(k.tail, k.name(), lease), clientv3.OpPut(k.name(), note, lease)).Commit()
 	return err
 }
 
-// look reads what a lock must know after the event: that nobody else is ahead, and that the own key is still there.
-func (k *bareKey) look(ctx context.Context) error {
-	if !k.reads {
-		return nil
-	}
-	_, err := k.session.Client().Get(ctx, k.queue, clientv3.WithPrefix(), clientv3.WithMaxCreateRev(k.created),
-		clientv3.WithKeysOnly(), clientv3.WithLimit(2), clientv3.WithSerializable())
-	return err
-}
-
-func (k *bareKey) leave(ctx context.Context) error {
-	_, err := k.session.Client().Delete(ctx, k.name())
+func (k *bareKey) leave(ctx context.Context) (err error) {
 	k.entered = false
+	if k.tail == "" {
+		_, err = k.session.Client().Delete(ctx, k.name())
+		return err
+	}
+	_, err = k.session.Client().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.next), ">", 0)).
+		Then(clientv3.OpDelete(k.name()), clientv3.OpPut(k.next, successors, clientv3.WithIgnoreLease())).Commit()
 	return err
+}
+
+// watch returns a watch once it is made.
+func (k *bareKey) watch(ctx context.Context, key string, opts ...clientv3.OpOption) (clientv3.WatchChan, error) {
+	events := k.session.Client().Watch(ctx, key, append(opts, clientv3.WithCreatedNotify())...)
+	made := <-events
+	return events, made.Err()
 }
 
 // A ring is a runner of bare clients of etcd, which take turns in an order that they know beforehand: so none of
@@ -100,31 +102,34 @@ type ring struct {
 	keys []bareKey
 }
 
-// ringOf is a floor by its name: bare, sameCommits or same.
+// ringOf is a floor by its name: bare or sameCommits.
 func ringOf(name string) contender {
-	return contender{name, report.Floor, func(_ context.Context, at site) (runner, error) {
-		if name == bare {
-			return openRing(at, "", false)
-		}
-		return openRing(at, "/bare/"+at.name+"/", name == same)
-	}}
+	return contender{name, report.Floor, func(_ context.Context, at site) (runner, error) { return openRing(at, name == sameCommits) }}
 }
 
-func openRing(at site, queue string, reads bool) (runner, error) {
+func openRing(at site, sameCommits bool) (runner, error) {
 	r := &ring{keys: make([]bareKey, at.clients)}
 	ctx, cancel := context.WithCancel(context.Background()) // the watches last until close
 	r.closers = append(r.closers, func() error { cancel(); return nil })
-	keyOf := func(i int) string { return fmt.Sprintf("/bare/%s/%d-", at.name, (i+at.clients)%at.clients) }
+	keyOf := func(space string, i int) string {
+		return fmt.Sprintf("/bare/%s/%s/%d-", space, at.name, (i+at.clients)%at.clients)
+	}
 	for i := range r.keys {
+		k := &r.keys[i]
 		session, err := dialSession(&r.crew, at, withoutPings...)
+		if err == nil {
+			*k = bareKey{session: session, key: keyOf("lock", i)}
+			k.before, err = k.watch(ctx, keyOf("lock", i-1), clientv3.WithPrefix(), clientv3.WithFilterPut())
+		}
+		if err == nil && sameCommits {
+			k.tail, k.next = keyOf("tail", 0), keyOf("session", i+1)
+			if _, err = session.Client().Put(ctx, keyOf("session", i), "", clientv3.WithLease(session.Lease())); err == nil {
+				k.told, err = k.watch(ctx, keyOf("session", i))
+			}
+		}
 		if err != nil {
 			return nil, errors.Join(err, r.close())
 		}
-		before := session.Client().Watch(ctx, keyOf(i-1), clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
-		if resp := <-before; resp.Err() != nil {
-			return nil, errors.Join(resp.Err(), r.close())
-		}
-		r.keys[i] = bareKey{session: session, key: keyOf(i), before: before, queue: queue, reads: reads}
 	}
 	last := &r.keys[at.clients-1] // it has had its turn
 	if err := errors.Join(last.enter(ctx), last.leave(ctx)); err != nil {
@@ -167,8 +172,12 @@ func (k *bareKey) takeTurns(ctx, over context.Context, granted func()) error {
 		case <-over.Done():
 			return ctx.Err()
 		}
-		if err := k.look(ctx); err != nil {
-			return err
+		if k.told != nil {
+			select {
+			case <-k.told:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
 		}
 		granted()
 		if err := k.leave(ctx); err != nil {

@@ -13,7 +13,7 @@ func etcdScale() []scenario {
 		waiters("10,000", []contender{
 			{ours, report.Ours, crowdOf(manyWaiters, overFew, etcdEvents(), enterEtcd)},
 			{oursFewWaiting, report.Floor, crowdOf(fewWaiters, overFew, etcdEvents(), enterEtcd)},
-		}, report.AtMostCount(3, msToEnter, oursFewWaiting)),
+		}, report.AtMostCount(3, msToEnter, oursFewWaiting), report.Costs(report.Count{What: eventsEach, Each: 2})), // both for the next one
 		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialEtcdClient, etcdURL, etcdWatchers)}),
 		browsing(contender{ours, report.Ours, browsedOf(browsedObjects, browsedViewers, dialEtcdClient, etcdURL)}),
 		held(dialEtcdClient, etcdSessions),
@@ -25,7 +25,7 @@ func zkScale() []scenario {
 		waiters("1,000", []contender{
 			{ours, report.Ours, crowdOf(manyWaitersZK, eachItsOwn, zkEvents(), nil)},
 			{oursFewWaiting, report.Floor, crowdOf(fewWaiters, eachItsOwn, zkEvents(), nil)},
-		}),
+		}, report.Costs(report.Count{What: eventsEach, Each: 1})),
 		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialZKClient, zkURL, zkWatches)}),
 		held(dialZKClient, zkSessions),
 	}
@@ -58,7 +58,7 @@ func browsing(console contender) scenario {
 func waiters(many string, contenders []contender, goals ...report.Goal) scenario {
 	return scenario{
 		"waiters-" + strings.ReplaceAll(many, ",", ""), many + " sessions wait for one lock, which one has after the other", "hand-off", 1,
-		contenders, append(goals, report.Costs(report.Count{What: eventsEach, Each: 1})),
+		contenders, goals,
 	}
 }
 

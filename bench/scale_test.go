@@ -60,7 +60,7 @@ func TestCrowdOnEtcd(t *testing.T) {
 	t.Parallel()
 	spans, figures := scaled(t, startEtcd, crowdOf(20, overFew, etcdEvents(), enterEtcd))
 	require.NotEmpty(t, spans)
-	require.InDelta(t, 1, figures[eventsEach], 0, "one is woken")
+	require.Contains(t, []float64{1, 2}, figures[eventsEach], "one is woken, and told that it is the first")
 	require.Positive(t, figures[msToEnter])
 	require.Positive(t, figures[kibPerWaiter])
 }

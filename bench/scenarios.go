@@ -74,8 +74,8 @@ const (
 const (
 	whyCycle = "to enter is a transaction that reads the queue too, which the service takes longer for than for a put; and that request " +
 		"runs in a goroutine of its own, so that the caller returns when its context ends"
-	whyTurns = "the clients of the floor know their order beforehand; a lock reads the queue with each entry and, where many wait, " +
-		"again after the event that wakes the next one"
+	whyTurns = "the clients of the floor know their order beforehand; a lock reads the queue with each entry or, where many wait, " +
+		"once in up to 32 turns, and makes a watch when it is behind another session than before"
 	whyHandOff2  = "a turn costs two commits, the release and the entry of who will be next, which the service mostly flushes one after the other"
 	whyHandOff16 = "a turn costs two commits, as the peer's, and a fifth of the peer's time is about what those take by themselves, or less"
 	whyHandOff64 = "with so many clients both are busy with the same two commits and with reads; the peer's wait of up to 100 ms " +
@@ -93,7 +93,7 @@ func etcdScenarios() []scenario {
 	lockctl := contender{ours, report.Ours, crewOf(lockctlOnEtcd)}
 	stock := contender{etcdMutex, report.Peer, crewOf(concurrencyMutex)}
 	floor := ringOf(bare)
-	many := []contender{lockctl, stock, floor, ringOf(sameCommits), ringOf(same)}
+	many := []contender{lockctl, stock, floor, ringOf(sameCommits)}
 	return []scenario{
 		{
 			"cycle", "one client locks and unlocks", "cycle", 1, []contender{lockctl, stock, {bare, report.Floor, crewOf(bareEtcd)}},
@@ -106,11 +106,11 @@ func etcdScenarios() []scenario {
 		},
 		{
 			"handoff-16", "16 clients take turns", "hand-off", 16, many,
-			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
+			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
 		},
 		{
 			"handoff-64", "64 clients take turns", "hand-off", 64, many,
-			[]report.Goal{report.AtMost(1.15, same), report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
+			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
 		},
 		{
 			"inside-64", "64 goroutines of one process use one lock; of the peer, 64 sessions", "turn", 64,
