@@ -56,11 +56,12 @@ type supervised interface {
 func newSession(c *Client, drv supervised, queues driver.Line, start time.Time) *session {
 	s := &session{
 		client: c, drv: drv, queues: queues, closed: make(chan error, 1),
-		places: map[driver.Queue][]*place{}, inbox: inbox{notices: map[string]notice{}},
+		places: map[driver.Queue][]*place{},
 	}
 	s.ctx, s.end = context.WithCancelCause(context.Background())
 	s.extendDeadline(start)
 	if queues != nil {
+		s.inbox.notices = map[string]notice{}
 		s.begin()
 	}
 	return s

@@ -30,10 +30,10 @@ func TestCost(t *testing.T) {
 		return found
 	}
 	h := fencedLock(t, c, "b")
-	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "pttl": 1, "del": 1, "publish": 1}, calls(func() {
+	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "del": 1, "publish": 1}, calls(func() {
 		require.NoError(t, h.Unlock(within(t)))
 	}))
-	require.Equal(t, map[string]int{"evalsha": 1, "get": 2, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, calls(func() {
+	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, calls(func() {
 		h = fencedLock(t, c, "b")
 	}))
 	require.NoError(t, h.Unlock(within(t)))

@@ -37,11 +37,29 @@ func (e replyError) Error() string { return string(e) }
 // RedisError makes it a redis.Error.
 func (replyError) RedisError() {}
 
+// neverBlocks is how many bytes any socket takes at once, when all that was sent before has been answered.
+const neverBlocks = 2048
+
 // ask sends a request and reads the reply, in the goroutine of the caller. It returns as soon as the
 // context ends.
 func (c *conn) ask(ctx context.Context, request []string) (any, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	c.memory = appendRequest(c.memory[:0], request)
+	var reply any
+	var err error
+	short := len(c.memory) <= neverBlocks
+	if short { // the server works on it while the context is attended to
+		_, err = c.Write(c.memory)
+	}
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) }) // it fails if that is closed
-	reply, err := c.exchange(request)
+	if !short {
+		_, err = c.Write(c.memory)
+	}
+	if err == nil {
+		reply, err = readReply(c.replies, 0)
+	}
 	refused := replyError("")
 	broken := err != nil && !errors.As(err, &refused)
 	c.spent = broken
@@ -52,14 +70,6 @@ func (c *conn) ask(ctx context.Context, request []string) (any, error) {
 		}
 	}
 	return reply, err
-}
-
-func (c *conn) exchange(request []string) (any, error) {
-	c.memory = appendRequest(c.memory[:0], request)
-	if _, err := c.Write(c.memory); err != nil {
-		return nil, err
-	}
-	return readReply(c.replies, 0)
 }
 
 // appendRequest encodes a request: an array of texts.

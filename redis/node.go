@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -31,6 +32,7 @@ type node struct {
 	evicting sync.Once // for one warning
 	moving   sync.Once // for another
 	served   sync.Map  // the slots in which a script has run, by their tags
+	last     atomic.Pointer[lockKeys]
 
 	mu     sync.Mutex
 	closed bool
@@ -225,7 +227,7 @@ func (n *node) tellMoving() {
 // eval runs a script once: what recipes makes of the reply to a release depends on
 // whether it was the first one.
 func (n *node) eval(ctx context.Context, command, script string, keys, args []string) (any, error) {
-	request := append(make([]string, 0, 3+len(keys)+len(args)), command, script, strconv.Itoa(len(keys)))
+	request := append(make([]string, 0, 9), command, script, strconv.Itoa(len(keys))) // on the stack
 	request = append(append(request, keys...), args...)
 	if n.direct != nil {
 		return n.direct.ask(ctx, request)
@@ -244,21 +246,31 @@ func milliseconds(ttl time.Duration) string {
 	return strconv.FormatInt(int64((ttl+time.Millisecond-1)/time.Millisecond), 10)
 }
 
-// refuse returns an error for a name whose key accompanies other locks.
-func (n *node) refuse(name string) error {
-	if reserved.MatchString(n.layout.lock(name)) {
-		return &recipes.InvalidError{Field: "name", Problem: `begins with a number in braces and "lockctl:", which is kept for tokens and notes`}
+// lockKeys are what the layout says of a lock.
+type lockKeys struct {
+	name, channel string
+	keys          []string
+	reserved      bool // the lock's key accompanies other locks
+}
+
+// keysOf remembers those of the last lock, which is mostly the next one too.
+func (n *node) keysOf(name string) *lockKeys {
+	k := n.last.Load()
+	if k == nil || k.name != name {
+		k = &lockKeys{name, n.layout.channel(name), n.layout.keys(name), reserved.MatchString(n.layout.lock(name))}
+		n.last.Store(k)
 	}
-	return nil
+	return k
 }
 
 // take runs acquire or vote.
 func (n *node) take(ctx context.Context, s script, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	if err := n.refuse(want.Name); err != nil {
-		return want, err
+	k := n.keysOf(want.Name)
+	if k.reserved {
+		return want, &recipes.InvalidError{Field: "name", Problem: `begins with a number in braces and "lockctl:", which is kept for tokens and notes`}
 	}
 	n.warnOfEviction(ctx)
-	reply, err := n.run(ctx, s, n.layout.keys(want.Name), want.ID, milliseconds(ttl), string(want.Value))
+	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))
 	if err != nil {
 		return want, err
 	}
@@ -279,16 +291,20 @@ func (n *node) take(ctx context.Context, s script, want driver.Lease, ttl time.D
 }
 
 func (n *node) renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	return n.change(ctx, renew, n.layout.keys(l.Name)[:2], l.ID, milliseconds(ttl), string(l.Value), strconv.FormatUint(l.Token, 10))
+	return n.change(ctx, renew, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), strconv.FormatUint(l.Token, 10))
 }
 
 // release releases the lease, of any attempt if attempts is set.
 func (n *node) release(ctx context.Context, l driver.Lease, attempts bool) error {
 	flag := "0"
-	if attempts {
+	switch {
+	case attempts:
 		flag = "1"
+	case l.Token != 0: // which only locks have
+		flag = "2"
 	}
-	return n.change(ctx, release, n.layout.keys(l.Name)[:2], l.ID, n.layout.channel(l.Name), flag)
+	k := n.keysOf(l.Name)
+	return n.change(ctx, release, k.keys[:2], l.ID, k.channel, flag)
 }
 
 // change runs a script that tells whether it has done something, or what it has left alone.

@@ -93,21 +93,21 @@ var (
 	// the server has lost data, catches up with it, and so does one that is no number.
 	// A lock that is free is mostly given by the first lines, which return the token alone.
 	acquire = newScript(`
-if not redis.pcall('GET', KEYS[1]) then
-	local time, last = redis.call('TIME'), redis.pcall('GET', KEYS[3])
-	local now = time[1] .. string.format('%06d', time[2])
+local time = redis.call('TIME')
+local set = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
+if set and set.ok then
+	local now, last = time[1] .. string.sub('00000', #time[2]) .. time[2], redis.pcall('GET', KEYS[3])
 	if (not last or type(last) == 'string' and #last == 16 and last < now) and
 		type(redis.pcall('HSET', KEYS[2], 'id', ARGV[1], 'token', now, 'since', now, 'value', ARGV[3])) == 'number' then
 		redis.call('PEXPIRE', KEYS[2], ARGV[2])
 		redis.call('SET', KEYS[3], now)
-		redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 		return now
 	end
+	redis.call('DEL', KEYS[1])
 end
 ` + opening + number + keep + `
 local function grant(token, since)
 	if token == '0' then
-		local time = redis.call('TIME')
 		local now = time[1] * 1000000 + time[2]
 		local last = number(redis.pcall('GET', KEYS[3]))
 		if last == '9223372036854775806' then return redis.error_reply('COUNTER ' .. KEYS[3]) end
@@ -171,10 +171,10 @@ keep('id', ARGV[1], 'token', ARGV[4], 'value', ARGV[3])
 return 1`)
 
 	// release is given id, the channel to tell it in, and 1 if an id with a number of an
-	// attempt behind it is meant as well. It leaves alone what is no lock, and says which by the name that
-	// stands for its ID. The lock is released also where the user may not publish.
+	// attempt behind it is meant as well, or 2 if the id is known to be a lock's. It leaves alone what is no lock, and
+	// says which by the name that stands for its ID. The lock is released also where the user may not publish.
 	release = newScript(`
-if redis.pcall('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 then
+if redis.pcall('GET', KEYS[1]) == ARGV[1] and (ARGV[3] == '2' or redis.call('PTTL', KEYS[1]) >= 0) then
 	redis.call('DEL', KEYS[1], KEYS[2])
 	redis.pcall('PUBLISH', ARGV[2], '')
 	return 1
