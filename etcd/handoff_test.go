@@ -12,9 +12,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -202,8 +204,8 @@ func TestTurnsWithoutSpace(t *testing.T) {
 }
 
 // clientWithin makes a client whose turns may take so long.
-func clientWithin(t *testing.T, server *etcdtest.Server, turnTime time.Duration) *recipes.Client {
-	store := etcd.NewStore(server.Client(t), "/test", patience, patience)
+func clientWithin(t *testing.T, over *clientv3.Client, turnTime time.Duration) *recipes.Client {
+	store := etcd.NewStore(over, "/test", patience, patience)
 	etcd.TakeTurnsWithin(store, turnTime)
 	client, err := recipes.NewClient(store, &recipes.ClientOptions{ConnectTimeout: patience, CloseTimeout: patience})
 	require.NoError(t, err)
@@ -216,7 +218,7 @@ func TestTryLockAfterACrowd(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	r := newRing(t, server, 1)
-	client := clientWithin(t, server, time.Minute)
+	client := clientWithin(t, server.Client(t), time.Minute)
 	m := mutex(t, client, "job")
 	waiter := lockAside(r.ctx, m)
 	queued(t, client, 2)
@@ -236,14 +238,15 @@ func TestTryLockAfterACrowd(t *testing.T) {
 	unlock(t, hold)
 }
 
-// TestCrowdThatGivesUp has many take turns, of which some give up at any moment, and some tell no successor, as earlier
-// versions don't.
+// TestCrowdThatGivesUp has many take turns, of which some give up at any moment or lose their connections, and some tell no
+// successor, as earlier versions don't.
 func TestCrowdThatGivesUp(t *testing.T) {
 	t.Parallel()
-	const clients, turns = 24, 600
-	seed := rand.Uint64()
+	const clients = 24
+	turns, seed := int64(soak.Or(600, 10_000)), rand.Uint64()
 	t.Log("seed", seed)
 	server := etcdtest.Start(t)
+	witness := clientWithin(t, server.Client(t), 0)
 	var holders, taken atomic.Int64
 	var token atomic.Uint64
 	var all sync.WaitGroup
@@ -252,14 +255,18 @@ func TestCrowdThatGivesUp(t *testing.T) {
 		if i%8 == 0 {
 			turnTime = 0
 		}
-		client := clientWithin(t, server, turnTime)
+		link := newLink(t, server)
+		over, err := clientv3.New(clientv3.Config{Endpoints: []string{link.Addr()}, Logger: zap.NewNop()})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, over.Close()) })
+		client := clientWithin(t, over, turnTime)
 		m, random := mutex(t, client, "job"), rand.New(rand.NewPCG(seed, uint64(i)))
 		work := func(ctx context.Context, hold *recipes.Hold) error {
 			defer holders.Add(-1)
 			assert.EqualValues(t, 1, holders.Add(1), "holders")
 			assert.Less(t, token.Swap(hold.Token()), hold.Token())
 			taken.Add(1)
-			lock, err := client.Inspect(context.WithoutCancel(ctx), "job")
+			lock, err := witness.Inspect(context.WithoutCancel(ctx), "job")
 			if err == nil {
 				assert.Equal(t, hold.SessionID(), lock.Entries[0].Session, "the first")
 			}
@@ -268,14 +275,19 @@ func TestCrowdThatGivesUp(t *testing.T) {
 		all.Go(func() {
 			for taken.Load() < turns && !t.Failed() {
 				limit := patience
-				if random.IntN(5) == 0 {
-					limit = time.Duration(random.Int64N(int64(50 * time.Millisecond)))
+				soon, reset := time.Duration(random.Int64N(int64(100*time.Millisecond))), time.NewTimer(patience)
+				switch random.IntN(10) {
+				case 0, 1:
+					limit = soon
+				case 2:
+					reset = time.AfterFunc(soon, link.Reset)
 				}
 				ctx, cancel := context.WithTimeout(context.Background(), limit)
 				if err := m.Do(ctx, work); limit == patience || !errors.Is(err, context.DeadlineExceeded) {
 					assert.NoError(t, err)
 				}
 				cancel()
+				reset.Stop()
 			}
 		})
 	}
