@@ -22,8 +22,8 @@ type handle struct {
 	// ahead has the keys ahead as of the revision created, if all of them were read.
 	ahead      []string
 	knowsAhead bool
-	dropTail   bool       // the queue was long once and is short again: its tail can go
-	successors successors // once it is the first of a crowded queue
+	dropTail   bool        // the queue was long once and is short again: its tail can go
+	successors *successors // once it is the first of a crowded queue
 }
 
 // prefix is where a queue's keys begin.

@@ -134,13 +134,13 @@ func idsOf(kvs []*mvccpb.KeyValue, prefix string, q driver.Queue) (ids []string)
 
 // firstOfCrowd notes that own is the first of a crowded queue.
 func (s *session) firstOfCrowd(own driver.Entry, ids []string) {
-	own.Handle.(*handle).successors = successors{ids, time.Now()}
+	own.Handle.(*handle).successors = &successors{ids, time.Now()}
 	s.noteCrowd(s.store.prefix(own.Queue))
 }
 
 // worthTelling reports whether a successor is known, and the turn was so short that a read would matter.
 func (s *session) worthTelling(h *handle) bool {
-	return len(h.successors.ids) > 0 && time.Since(h.successors.since) < s.store.turnTime
+	return h.successors != nil && len(h.successors.ids) > 0 && time.Since(h.successors.since) < s.store.turnTime
 }
 
 // leaveAndTell deletes the key of the first entry, and tells its successor.
