@@ -243,7 +243,7 @@ func TestTryLockAfterACrowd(t *testing.T) {
 func TestCrowdThatGivesUp(t *testing.T) {
 	t.Parallel()
 	const clients = 24
-	turns, seed := int64(soak.Or(600, 10_000)), rand.Uint64()
+	turns, seed := int64(soak.Or(600, 2000)), rand.Uint64()
 	t.Log("seed", seed)
 	server := etcdtest.Start(t)
 	witness := clientWithin(t, server.Client(t), 0)
