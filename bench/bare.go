@@ -59,7 +59,7 @@ type bareKey struct {
 	told   clientv3.WatchChan // of the own such key
 }
 
-// successors has the mean size of what tells of those.
+// successors has about the size of the IDs that a release passes on.
 var successors = strings.Repeat("s", 200)
 
 func (k *bareKey) name() string { return k.key + strconv.Itoa(k.number) }

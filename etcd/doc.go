@@ -10,7 +10,7 @@
 //	<root>/register/<escaped name>/value     a value: JSON, bound to nothing
 //	<root>/session/<lease>                   a session, bound to its lease; which of its entries was last told to be the first
 //	<root>/void/<lease>-<n>                  a tombstone: a late request does not make this entry
-//	<root>/tail/lock/<escaped name>          the last entry of a long queue
+//	<root>/tail/lock/<escaped name>          the last entry of a long or crowded queue
 //
 // Other recipes have prefixes of their own beside lock and register, in the same forms.
 //

@@ -23,7 +23,7 @@ import (
 const readLimit = 17
 
 // Enter makes the entry and reads what is ahead in one transaction. The read
-// comes before the put, so it returns what is ahead.
+// comes before the put, so it returns what is ahead. Of a crowded queue it reads only the tail, see tail.go.
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
 	if err := s.store.closed(); err != nil {
 		return driver.Entry{}, nil, err
