@@ -1,0 +1,195 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// A Fault is what happens to one request. Each has two halves: the first when the client sends the
+// request, and the second at a later step of the scenario.
+type Fault int
+
+// The faults.
+const (
+	// None delivers the request and its reply normally.
+	None Fault = iota
+	// Delayed holds the request back while the client waits, then delivers it normally.
+	Delayed
+	// ReplyLost delivers the request and withholds the reply, then fails the client's call.
+	ReplyLost
+	// Late fails the client's call at once, then delivers the request, after any retries.
+	Late
+	// Twice delivers the request normally, then delivers a copy.
+	Twice
+)
+
+func (f Fault) String() string {
+	return [...]string{"none", "delayed", "reply lost", "late", "twice"}[f]
+}
+
+// ErrCut is returned by Gate.Pass when the client must see a connection failure instead of a reply.
+var ErrCut = errors.New("connection cut by the test")
+
+// A Request is one request of the client under test, as a protocol adapter presents it to a Gate.
+type Request struct {
+	// Name identifies the kind of request in test output, such as "Txn" or "setData".
+	Name string
+	// Write is set if the request can change the store. Reads are only ever Delayed.
+	Write bool
+	// Send delivers the request. With ReplyLost it must not let the reply reach the client, and
+	// returns once the server has processed the request.
+	Send func(Fault)
+	// Replay delivers a copy of a write, discards the reply, and returns once the server has processed
+	// or rejected the copy. It is called after Pass has returned, from another goroutine.
+	Replay func()
+}
+
+// A Gate sits between one client and its server, and applies a fault to one request. It is safe
+// for concurrent use.
+type Gate struct {
+	mu       sync.Mutex
+	armed    bool
+	fault    Fault
+	target   requestID
+	step     int
+	log      []seenRequest
+	counts   map[bool]int // by Request.Write
+	hit      *seenRequest
+	replay   func()
+	stalled  bool
+	finished chan struct{} // closed by finish
+	inFlight int
+	active   time.Time
+}
+
+// A requestID identifies the nth read or the nth write of a scenario.
+type requestID struct {
+	write bool
+	n     int
+}
+
+type seenRequest struct {
+	requestID
+	name string
+	step int // of the scenario
+}
+
+func newGate(fault Fault, target requestID) *Gate {
+	return &Gate{fault: fault, target: target, counts: map[bool]int{}, finished: make(chan struct{})}
+}
+
+// Pass delivers a request, with the fault if it is the chosen one. It returns nil if the client
+// should receive the reply. Otherwise it returns ErrCut or the context's error, and the adapter must
+// fail the client's call as a broken connection would.
+func (g *Gate) Pass(ctx context.Context, r Request) error {
+	fault := g.admit(r)
+	defer g.update(func() { g.inFlight-- })
+	switch fault {
+	case Delayed:
+		if err := g.stall(ctx); err != nil {
+			return err
+		}
+	case ReplyLost:
+		r.Send(fault)
+		_ = g.stall(ctx) // the reply is lost either way
+		return ErrCut
+	case Late:
+		g.update(func() { g.replay = r.Replay })
+		return ErrCut
+	case Twice:
+		defer g.update(func() { g.replay = r.Replay })
+	}
+	r.Send(fault)
+	return nil
+}
+
+// admit counts the request and returns its fault.
+func (g *Gate) admit(r Request) Fault {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.inFlight++
+	g.active = time.Now()
+	if !g.armed {
+		return None
+	}
+	seen := seenRequest{requestID{r.Write, g.counts[r.Write]}, r.Name, g.step}
+	g.counts[r.Write]++
+	g.log = append(g.log, seen)
+	if g.fault == None || seen.requestID != g.target {
+		return None
+	}
+	g.hit = &seen
+	return g.fault
+}
+
+// stall blocks the request until the fault's second half.
+func (g *Gate) stall(ctx context.Context) error {
+	g.update(func() { g.stalled = true })
+	defer g.update(func() { g.stalled = false })
+	select {
+	case <-g.finished:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// begin attributes the following requests to a step. Requests before the first step are not counted.
+func (g *Gate) begin(step int) {
+	g.update(func() { g.armed, g.step = true, step })
+}
+
+// finish runs the second half of the fault, if the first has happened and the second has not.
+func (g *Gate) finish() {
+	g.mu.Lock()
+	replay := g.replay
+	g.replay = nil
+	select {
+	case <-g.finished:
+	default:
+		if g.hit != nil {
+			close(g.finished)
+			g.stalled = false
+		}
+	}
+	g.mu.Unlock()
+	if replay != nil {
+		replay()
+	}
+}
+
+// disarm lets all further requests pass, and completes a pending fault.
+func (g *Gate) disarm() {
+	g.update(func() { g.armed = false })
+	g.finish()
+}
+
+// blocked reports whether the fault is holding up a request.
+func (g *Gate) blocked() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.stalled
+}
+
+// idle reports whether the client has had no request in flight for the duration.
+func (g *Gate) idle(d time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.inFlight == 0 && time.Since(g.active) >= d
+}
+
+// requests returns the counted requests, and the one that got the fault or nil.
+func (g *Gate) requests() (all []seenRequest, hit *seenRequest) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return append(all, g.log...), g.hit
+}
+
+func (g *Gate) update(change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	change()
+	g.active = time.Now()
+}
