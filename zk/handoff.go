@@ -3,6 +3,7 @@ package zk
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -36,8 +37,9 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 
 // An ownNode is the Handle of an entry that this engine has made.
 type ownNode struct {
-	path  string
-	watch *watch // nil unless the session takes turns there and has one ahead
+	path    string
+	version atomic.Int32 // the last known version of the node's data
+	watch   *watch       // nil unless the session takes turns there and has one ahead
 }
 
 // watchOwn watches the own node, which has one ahead, if that may save a listing. It does not wait for the answer.

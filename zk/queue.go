@@ -63,7 +63,7 @@ const mostAbsent = 3
 // create makes a node at the end of a queue, exactly one however many answers
 // are lost. On error there is none and will be none, or it is noted as unsettled.
 func (s *session) create(ctx context.Context, dir string, value []byte) (creation, error) {
-	a := &attempt{dir: dir, prefix: newPrefix()}
+	a := &attempt{dir: dir}
 	absent := 0 // how often there was nothing to make the node in, although that was made
 	backoff := retry.Backoff{Last: lastPause}
 	for {
@@ -120,7 +120,9 @@ type creation struct {
 // request asks the server to make the node. Its error says that the answer was
 // not awaited.
 func (s *session) request(ctx context.Context, a *attempt, value []byte) (creation, error) {
-	path := a.dir + "/" + a.prefix
+	prefix := newPrefix()
+	a.prefixes = append(a.prefixes, prefix)
+	path := a.dir + "/" + prefix
 	if p := s.zk.conn.dialer.pipeline(); p != nil { // the listing need not wait for the answer
 		create, list := createRequest(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), readRequest(opGetChildren2, a.dir)
 		if err := s.zk.await(ctx, p.send(&s.zk.conn.calls, create, list)); err != nil {
@@ -345,23 +347,32 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 	return s.nearest(ctx, own.Queue, dir, queue[:i])
 }
 
-// Update implements driver.Session. The name of a node is never used twice, so the
-// data can't be another's.
+// Update implements driver.Session. A canceled write may still be in flight, so each write is
+// conditional on the node's version. Update writes even if the node already has the value: only a new
+// version keeps the earlier writes from being applied afterward.
 func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
-	dir, err := s.store.dir(own.Queue)
-	if err != nil {
-		return own, err
+	node, ok := own.Handle.(*ownNode)
+	if !ok {
+		return own, invalid("entry", "was not returned by Enter")
 	}
-	path := dir + "/" + own.ID
-	stat, err := s.zk.set(ctx, path, value)
-	switch {
-	case errors.Is(err, gozk.ErrNoNode):
-		return own, driver.ErrGone
-	case err != nil:
-		return own, at("write", path, declined(err))
+	for {
+		stat, err := s.zk.set(ctx, node.path, value, node.version.Load())
+		written := err == nil
+		if errors.Is(err, gozk.ErrBadVersion) { // an earlier write was applied, and its reply was lost or not awaited
+			stat, err = s.zk.stat(ctx, node.path)
+		}
+		switch {
+		case errors.Is(err, gozk.ErrNoNode):
+			return own, driver.ErrGone
+		case err != nil:
+			return own, err
+		}
+		node.version.Store(stat.Version)
+		if written {
+			own.Value, own.Version = value, uint64(stat.Mzxid)
+			return own, nil
+		}
 	}
-	own.Value, own.Version = value, uint64(stat.Mzxid)
-	return own, nil
 }
 
 // Leave implements driver.Session. The name of a node is never used twice, so

@@ -30,43 +30,49 @@ type queueReader struct {
 // A seenEntry is an entry as it was read, with the watch that fires when it is so
 // no more.
 type seenEntry struct {
-	entry driver.Entry
-	watch *watch      // nil if the reader does not watch
-	stop  func() bool // the watch may outlast the reader, and then says nothing to it
+	entry  driver.Entry
+	denied bool        // its value may not be read
+	watch  *watch      // nil if the reader does not watch
+	stop   func() bool // the watch may outlast the reader, and then says nothing to it
 }
 
 func newQueueReader(z *zkSession, q driver.Queue, dir string) *queueReader {
 	return &queueReader{zk: z, queue: q, dir: dir, seen: map[string]seenEntry{}}
 }
 
-// read returns the entries of the queue in order and, if the reader watches, a channel that is
-// closed when there are others. That one of them has changed is told by fired.
+// read returns the entries of the queue in order. If the reader watches, it also returns a channel
+// that is closed when an entry is added or removed; fired reports changed values.
 //
-// It returns them as they were at one moment: while entries go away between the listing and the
-// reading it lists again, so a value that is replaced is never not there. After a few times it
-// leaves it at that; what it returns then existed, if not all at once.
+// ZooKeeper can't list a node and read its children atomically, so read provides the property that
+// grants depend on: every value is read after the listing, and after each entry behind it that the
+// result omits was gone. An RWMutex reader that no longer sees a waiting writer therefore sees the
+// Upgrade that relied on that writer to keep readers out.
+//
+// If listed entries have disappeared, a short queue is listed again a few times, which usually yields
+// the members of one moment. A long queue seldom stands still for long enough. The result is empty only
+// if a listing was, so a register that is being replaced never appears to have no value.
 func (r *queueReader) read(ctx context.Context) ([]driver.Entry, <-chan struct{}, error) {
-	for try := 0; ; try++ {
-		entries, changed, whole, err := r.readOnce(ctx)
-		if err != nil || whole || try >= 3 && len(entries) > 0 {
+	for try := 1; ; try++ {
+		entries, changed, listed, err := r.readOnce(ctx)
+		if err != nil || len(entries) == listed || len(entries) > 0 && (try >= mostReads || listed > readers) {
 			return entries, changed, err
 		}
 		if changed == nil {
 			continue
 		}
 		select {
-		case <-changed: // it will be, by what has gone
+		case <-changed: // the removal closes it
 		case <-ctx.Done():
 			return nil, nil, ctx.Err()
 		}
 	}
 }
 
-// readOnce lists and reads. It reports whether all that was listed is there.
-func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, changed <-chan struct{}, whole bool, err error) {
+// readOnce lists the queue and reads its entries. listed also counts the entries that have disappeared since.
+func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, changed <-chan struct{}, listed int, err error) {
 	names, changed, err := r.list(ctx)
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, 0, err
 	}
 	queue := contenders(names, r.queue.IsRegister())
 	if r.first && !ambiguous(queue) {
@@ -79,7 +85,7 @@ func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, cha
 	var unread []string
 	for _, c := range queue {
 		present[c.name] = true
-		if s, ok := r.seen[c.name]; !ok || s.watch != nil && s.watch.over.Err() != nil {
+		if w := r.seen[c.name].watch; w == nil || w.over.Err() != nil { // only a watch keeps a cached value valid
 			unread = append(unread, c.name)
 		}
 	}
@@ -88,15 +94,48 @@ func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, cha
 			r.forget(name)
 		}
 	}
-	if err := r.readEntries(ctx, unread); err != nil {
-		return nil, nil, false, err
+	if err := r.readBackward(ctx, unread, !ambiguous(queue)); err != nil {
+		return nil, nil, 0, err
 	}
-	entries = r.entries(queue)
-	return entries, changed, len(entries) == len(queue), nil
+	return r.entries(queue), changed, len(queue), nil
 }
 
-// entries are those of the queue that were there when they were to be read. Of one that may not be read
-// the service may not tell when it was made: after the one before it, at least.
+// readBackward reads entries in concurrent batches, from the end of the queue to its front. If an
+// entry is gone, the entries of its batch that are ahead of it are read again. Each repetition has one
+// entry fewer, so a busy queue can't starve the caller. Unless ordered is set, any entry may be ahead
+// of any other.
+func (r *queueReader) readBackward(ctx context.Context, names []string, ordered bool) error {
+	gone := func(name string) bool {
+		_, ok := r.seen[name]
+		return !ok
+	}
+	for len(names) > 0 {
+		start := 0
+		if ordered {
+			start = max(0, len(names)-readers)
+		}
+		batch := names[start:]
+		if err := r.readEntries(ctx, batch); err != nil {
+			return err
+		}
+		stale := 0
+		for i, name := range batch {
+			switch {
+			case !gone(name):
+			case ordered:
+				stale = i
+			default:
+				stale = len(batch)
+			}
+		}
+		names = names[:start+len(slices.DeleteFunc(batch[:stale], gone))]
+	}
+	return nil
+}
+
+// entries returns the entries that still existed when they were read. The server may withhold the
+// revision of an entry that may not be read; it is larger than its predecessor's. Such an entry is reported
+// as modified, because Upgrade assumes that an unmodified entry that is not shared is a waiting writer.
 func (r *queueReader) entries(queue []contender) []driver.Entry {
 	entries := make([]driver.Entry, 0, len(queue))
 	last := uint64(0)
@@ -110,6 +149,9 @@ func (r *queueReader) entries(queue []contender) []driver.Entry {
 			r.seen[c.name] = s
 		}
 		last = s.entry.Revision
+		if s.denied {
+			s.entry.Version = max(s.entry.Version, last+1)
+		}
 		entries = append(entries, s.entry)
 	}
 	slices.SortFunc(entries, func(a, b driver.Entry) int { return cmp.Compare(a.Revision, b.Revision) })
@@ -158,6 +200,7 @@ func (r *queueReader) readEntry(ctx context.Context, name string) (s seenEntry, 
 		n, s.watch, err = r.zk.watches.entry(ctx, path)
 	}
 	if errors.Is(err, driver.ErrDenied) && !r.queue.IsRegister() {
+		s.denied = true
 		n, err = r.zk.closed(ctx, path)
 		if r.fired != nil {
 			s.watch = newWatch(watchKey{})

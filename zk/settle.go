@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,12 +16,13 @@ import (
 
 // What becomes of a node whose creation was not answered, or that the server does not show.
 
-// An attempt is a series of requests to make one node. All carry the same
-// prefix, by which the node is found if an answer was lost.
+// An attempt is a series of requests to create one node, which is found by its prefix if a reply
+// is lost. Each request has its own prefix: sequence numbers restart with a queue's container, so a retry
+// could otherwise get the name of a node that was removed, and a late delete could hit the new node.
 type attempt struct {
-	dir     string
-	prefix  string
-	pending chan creation // of the last request, if its answer was not awaited
+	dir      string
+	prefixes []string
+	pending  chan creation // of the last request, if its answer was not awaited
 }
 
 // settle finds out whether a request whose answer was lost, or can't be relied on, has made
@@ -64,7 +66,7 @@ func (z *zkSession) madeBy(ctx context.Context, a *attempt) ([]string, error) {
 	list, err := z.children(ctx, a.dir)
 	var paths []string
 	for _, name := range list.names {
-		if strings.HasPrefix(name, a.prefix) {
+		if slices.ContainsFunc(a.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			paths = append(paths, a.dir+"/"+name)
 		}
 	}

@@ -349,7 +349,9 @@ func (z *zkSession) delete(ctx context.Context, path string) error {
 	return at("delete", path, err)
 }
 
-func (z *zkSession) set(ctx context.Context, path string, data []byte) (*gozk.Stat, error) {
-	e := &exchange{op: opSetData, body: appendInt32(appendData(appendString(nil, path), data), anyVersion)}
-	return ask(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, anyVersion) })
+// set writes a node's data if the node has the given version, and returns gozk.ErrBadVersion otherwise.
+func (z *zkSession) set(ctx context.Context, path string, data []byte, version int32) (*gozk.Stat, error) {
+	e := &exchange{op: opSetData, body: appendInt32(appendData(appendString(nil, path), data), version)}
+	stat, err := ask(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, version) })
+	return stat, at("write", path, declined(err))
 }

@@ -1,0 +1,270 @@
+package zk
+
+import (
+	"context"
+	"encoding/binary"
+	"math"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/locktest"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// These tests change a queue between two requests of a client, or apply a request late.
+
+// beforeRequests returns the address of a proxy that calls before with each request for a node at or
+// below dir, and then forwards the request. rest is the request after the path, and may be modified.
+func beforeRequests(t *testing.T, s *zkserver.Server, dir string, before func(op int32, path string, rest []byte)) string {
+	return inFront(t, s.Addrs()[0], func(request []byte) {
+		f := fields{rest: request}
+		if _, op, path := f.int32(), f.int32(), f.string(); !f.bad && strings.HasPrefix(path, dir) {
+			before(op, path, f.rest)
+		}
+	})
+}
+
+// eachConnection runs a test with clients from Dial, and with clients on a user's connection.
+func eachConnection(t *testing.T, test func(t *testing.T, open func(addr string, o Options) *recipes.Client)) {
+	t.Run("Dial", func(t *testing.T) {
+		t.Parallel()
+		test(t, func(addr string, o Options) *recipes.Client { return dial(t, "zk://"+addr, &o) })
+	})
+	t.Run("Open", func(t *testing.T) {
+		t.Parallel()
+		test(t, func(addr string, o Options) *recipes.Client {
+			o.TTL = 20 * time.Second
+			c, err := Open(within(t), connect(t, []string{addr}, o.TTL), patient(&o))
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, c.Close()) })
+			return c
+		})
+	})
+}
+
+func rwMutexOf(t *testing.T, c *recipes.Client) *recipes.RWMutex {
+	t.Helper()
+	m, err := c.RWMutex("job", nil)
+	require.NoError(t, err)
+	return m
+}
+
+func awaitQueued(t *testing.T, c *recipes.Client, n int) {
+	t.Helper()
+	eventually(t, strconv.Itoa(n)+" entries", func() bool {
+		l, err := c.Inspect(within(t), "job")
+		return err == nil && len(l.Entries) == n
+	})
+}
+
+// testReaderSeesUpgrade upgrades a hold between two listings of a new reader. The writer that made
+// the Upgrade possible, by standing between the two, leaves before the second listing.
+func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	near := dial(t, urlFor(s, root), nil)
+	holder := rwMutexOf(t, near)
+	hold := locktest.Lock(t, holder.RLock)
+	writing, cancelWriter := context.WithCancel(within(t))
+	defer cancelWriter()
+	locktest.Aside(writing, rwMutexOf(t, dial(t, urlFor(s, root), nil)).Lock)
+	awaitQueued(t, near, 2)
+	reading, cancelReader := context.WithCancel(within(t))
+	defer cancelReader()
+	locktest.Aside(reading, rwMutexOf(t, dial(t, urlFor(s, root), nil)).RLock)
+	awaitQueued(t, near, 3)
+
+	listings, stops := 0, 0
+	stopped, resume := make(chan struct{}, 3), make(chan struct{})
+	proxy := beforeRequests(t, s, queueDir(root, "job"), func(op int32, _ string, rest []byte) {
+		if op == opGetChildren2 {
+			listings++ // the first is that of Enter
+		}
+		read := op == opGetData
+		if stops == 0 && listings == 2 && read || stops == 1 && listings == 3 || stops == 2 && read && rest[0] == 1 {
+			stops++
+			stopped <- struct{}{}
+			<-resume
+		}
+	})
+	far := locktest.Aside(within(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
+	defer close(resume)
+
+	testwait.Await(t, stopped, "the reader to read the entries")
+	cancelReader()
+	awaitQueued(t, near, 3)
+	resume <- struct{}{}
+
+	testwait.Await(t, stopped, "the reader to list again")
+	require.NoError(t, holder.Upgrade(within(t), hold))
+	cancelWriter()
+	awaitQueued(t, near, 2)
+	resume <- struct{}{}
+
+	select {
+	case <-stopped: // it sets a watch
+		resume <- struct{}{}
+	case <-far.Done():
+		t.Fatalf("RLock returned while a writer holds the lock: %v", far.Err)
+	}
+	require.NoError(t, holder.Downgrade(within(t), hold))
+	locktest.Unlock(t, far.Granted(t))
+}
+
+// testListBusyQueue lists a queue in which every entry but the first disappears just before it is read,
+// and the first changes each time. List must return, and with the first entry's latest value.
+func testListBusyQueue(t *testing.T, s *zkserver.Server) {
+	for name, tc := range map[string]struct {
+		behind int
+		suffix string // for a sequence number that does not order the entries
+	}{"short": {behind: 5}, "long": {behind: 3 * readers}, "same number": {behind: 2 * readers, suffix: "2147483647"}} {
+		t.Run(name, func(t *testing.T) {
+			root := rootFor(t)
+			dir := queueDir(root, "job")
+			admin := connect(t, s.Addrs(), 20*time.Second)
+			makeAll(t, admin, nil, dir)
+			add := func(prefix string) string {
+				flags := int32(gozk.FlagEphemeralSequential)
+				if tc.suffix != "" {
+					flags = gozk.FlagEphemeral
+				}
+				path, err := admin.Create(dir+"/"+prefix+tc.suffix, nil, flags, gozk.WorldACL(gozk.PermAll))
+				assert.NoError(t, err)
+				return path
+			}
+			first := add("_c_8" + marker) // in the middle, if sorted by name
+			var writes atomic.Int64
+			proxy := beforeRequests(t, s, dir, func(op int32, path string, _ []byte) {
+				switch {
+				case op == opGetChildren2:
+					for range tc.behind {
+						add(newPrefix())
+					}
+				case op == opGetData && path != first:
+					_, err := admin.Set(first, strconv.AppendInt(nil, writes.Add(1), 10), anyVersion)
+					assert.NoError(t, err)
+					assert.NoError(t, admin.Delete(path, anyVersion))
+				}
+			})
+			st := newSessionAt(t, []string{proxy}, root, patience).store
+			entries, err := st.List(within(t), driver.Scope{Space: driver.SpaceLock, Name: "job"})
+			require.NoError(t, err)
+			require.Len(t, entries, 1)
+			require.Equal(t, strconv.FormatInt(writes.Load(), 10), string(entries[0].Value))
+		})
+	}
+}
+
+// testLateDowngrade delivers the write of a canceled Downgrade after the next Upgrade has returned. That
+// Upgrade writes the value that the node already has.
+func testLateDowngrade(t *testing.T, s *zkserver.Server) {
+	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
+		root := rootFor(t)
+		downgrading, cancel := context.WithCancel(within(t))
+		defer cancel()
+		withheld, returned := make(chan gozk.SetDataRequest, 1), make(chan struct{})
+		proxy := beforeRequests(t, s, root, func(op int32, path string, rest []byte) {
+			if op != opSetData || downgrading.Err() != nil {
+				return
+			}
+			f := fields{rest: rest}
+			withheld <- gozk.SetDataRequest{Path: path, Data: f.bytes(), Version: f.int32()}
+			binary.BigEndian.PutUint32(rest[len(rest)-4:], math.MaxInt32) // so that it has no effect now
+			cancel()
+			<-returned
+		})
+		writer, reader := rwMutexOf(t, open(proxy, Options{Root: root})), rwMutexOf(t, dial(t, urlFor(s, root), nil))
+		hold := locktest.Lock(t, writer.Lock)
+		err := writer.Downgrade(downgrading, hold)
+		close(returned)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NoError(t, writer.Upgrade(within(t), hold))
+
+		late := <-withheld
+		_, _ = connect(t, s.Addrs(), 20*time.Second).Set(late.Path, late.Data, late.Version)
+		_, err = reader.TryRLock(within(t))
+		require.ErrorIs(t, err, recipes.ErrHeld, "a reader holds the lock beside a writer")
+
+		require.NoError(t, writer.Downgrade(within(t), hold))
+		locktest.Unlock(t, locktest.Lock(t, reader.TryRLock))
+	})
+}
+
+// testUpdateAfterUnknownWrite updates an entry whose version a write without a reply has changed.
+func testUpdateAfterUnknownWrite(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	sess, admin := newSession(t, s, root, patience), connect(t, s.Addrs(), 20*time.Second)
+	own, _, err := sess.Enter(within(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, []byte("old"))
+	require.NoError(t, err)
+	path := queueDir(root, "job") + "/" + own.ID
+	for _, value := range []string{"same", "other"} {
+		unknown, err := admin.Set(path, []byte("same"), anyVersion)
+		require.NoError(t, err)
+		own, err = sess.Update(within(t), own, []byte(value))
+		require.NoError(t, err)
+		data, stat, err := admin.Get(path)
+		require.NoError(t, err)
+		require.Equal(t, value, string(data))
+		require.Equal(t, unknown.Version+1, stat.Version)
+		require.Equal(t, uint64(stat.Mzxid), own.Version)
+	}
+	require.NoError(t, admin.Delete(path, anyVersion))
+	_, err = sess.Update(within(t), own, nil)
+	require.ErrorIs(t, err, driver.ErrGone)
+}
+
+// testUpgradeBesideUnreadable upgrades while a reader whose entry may not be read holds the lock too.
+func testUpgradeBesideUnreadable(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	anonymous := rwMutexOf(t, dial(t, urlFor(s, root), nil))
+	hold := locktest.Lock(t, anonymous.RLock)
+	other := locktest.Lock(t, rwMutexOf(t, dial(t, urlFor(s, root), &Options{User: "ann", Password: "secret"})).RLock)
+	require.ErrorIs(t, anonymous.Upgrade(within(t), hold), recipes.ErrHeld)
+	locktest.Unlock(t, other)
+	require.NoError(t, anonymous.Upgrade(within(t), hold))
+}
+
+// testNameNotReused removes an entry and its queue's container while the reply to the create is lost. The
+// sequence numbers restart, and a late copy of that delete must not hit the entry that Enter creates next.
+func testNameNotReused(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	dir := queueDir(root, "job")
+	admin := connect(t, s.Addrs(), 20*time.Second)
+	makeAll(t, admin, nil, dir)
+	removed := make(chan string, 1)
+	proxy := beforeRequests(t, s, root, func(op int32, _ string, _ []byte) {
+		if op != opSync || len(removed) > 0 {
+			return
+		}
+		if names, _, _ := admin.Children(dir); len(names) == 1 {
+			assert.NoError(t, admin.Delete(dir+"/"+names[0], anyVersion))
+			assert.NoError(t, admin.Delete(dir, anyVersion))
+			removed <- names[0]
+		}
+	})
+	link := linkTo(t, proxy)
+	sess := newSessionAt(t, []string{link.Addr()}, root, patience)
+	link.LoseReply()
+	own, _, err := sess.Enter(within(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
+	require.NoError(t, err)
+	require.Len(t, removed, 1)
+	require.NotEqual(t, <-removed, own.ID)
+}
+
+func linkTo(t *testing.T, addr string) *faultlink.Link {
+	t.Helper()
+	link, err := faultlink.New(addr)
+	require.NoError(t, err)
+	t.Cleanup(link.Close)
+	return link
+}
