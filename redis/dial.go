@@ -2,11 +2,13 @@ package redis
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -29,7 +31,7 @@ const (
 	defaultSentinelPort = "26379"
 
 	defaultConnectTimeout = 5 * time.Second
-	readTimeout           = 3 * time.Second // of requests whose context has no deadline
+	leastReadTimeout      = defaultConnectTimeout
 )
 
 // Dial connects to Redis by a URL:
@@ -63,12 +65,8 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	t.warn(o.Warn)
-	redisClient := t.client()
-	var direct *conns
-	if t.master == "" && !t.cluster {
-		direct = t.conns(t.Servers[0])
-	}
-	client, err := open(redisClient, &o, true, direct)
+	redisClient := t.client(readTimeout(o.Lease.Client.ConnectTimeout))
+	client, err := open(redisClient, &o, true)
 	if err != nil {
 		return nil, oneline.Join(err, redisClient.Close())
 	}
@@ -184,9 +182,13 @@ func (t *target) warn(warn func(problem string)) {
 	}
 }
 
-// client makes one of Redis, which repeats nothing by itself: recipes does that, and knows
-// when it is too late.
-func (t *target) client() redis.UniversalClient {
+// readTimeout is how long go-redis waits for a reply, even if the context allows more. It must not cut short the
+// timeout that the options set for a request.
+func readTimeout(configured time.Duration) time.Duration { return max(leastReadTimeout, configured) }
+
+// client returns a go-redis client with retries disabled. Package recipes retries, because it knows when
+// that is too late.
+func (t *target) client(timeout time.Duration) redis.UniversalClient {
 	switch {
 	case t.master != "":
 		var sentinel string
@@ -196,55 +198,55 @@ func (t *target) client() redis.UniversalClient {
 		return redis.NewFailoverClient(&redis.FailoverOptions{
 			MasterName: t.master, SentinelAddrs: t.Servers, DB: t.db, CredentialsProvider: t.credentials(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
 			SentinelUsername: t.More[sentinelUser], SentinelPassword: sentinel,
-			MaxRetries: -1, DialerRetries: 1, ReadTimeout: readTimeout, ContextTimeoutEnabled: true,
+			MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
 		})
 	case t.cluster:
 		return redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs: t.Servers, CredentialsProvider: t.credentials(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
-			MaxRetries: -1, DialerRetries: 1, ReadTimeout: readTimeout, ContextTimeoutEnabled: true,
+			MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
 		})
 	default:
-		return t.server(t.Servers[0])
+		return t.server(t.Servers[0], timeout)
 	}
 }
 
-func (t *target) server(addr string) *redis.Client {
+// server returns a client for one address. RESP2 and DisableIdentity keep the handshake short, which matters
+// because a reconnect counts against the timeout of a request.
+func (t *target) server(addr string, timeout time.Duration) *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: addr, DB: t.db, CredentialsProvider: t.credentials(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
-		MaxRetries: -1, DialerRetries: 1, ReadTimeout: readTimeout, ContextTimeoutEnabled: true,
+		Addr: addr, DB: t.db, CredentialsProvider: t.credentials(), Dialer: peekable(t.dialer()), TLSConfig: t.tls.Config(),
+		MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
+		Protocol: 2, DisableIdentity: true,
 	})
 }
 
-// conns are connections for scripts to a server.
-func (t *target) conns(addr string) *conns {
-	connect, credentials := t.dialer(), t.credentials()
-	if connect == nil {
-		connect = (&net.Dialer{Timeout: defaultConnectTimeout}).DialContext
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// peekable exposes the socket under each TLS connection. go-redis peeks at it to discard idle connections that
+// the server has closed; otherwise the next request would fail. This is only safe with RESP2, in which
+// go-redis expects no unsolicited data.
+func peekable(dial dialFunc) dialFunc {
+	if dial == nil {
+		return nil
 	}
-	return newConns(func(ctx context.Context) (*conn, error) {
-		raw, err := connect(ctx, "tcp", addr)
-		if err != nil {
-			return nil, err
-		}
-		c := newConn(raw)
-		if credentials != nil {
-			auth := []string{"auth"}
-			user, password := credentials()
-			if user != "" {
-				auth = append(auth, user)
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if secure, ok := conn.(*tls.Conn); ok {
+			if socket, ok := secure.NetConn().(syscall.Conn); ok {
+				return peekableConn{secure, socket}, nil
 			}
-			_, err = c.ask(ctx, append(auth, password))
 		}
-		if err == nil && t.db != 0 {
-			_, err = c.ask(ctx, []string{"select", strconv.Itoa(t.db)})
-		}
-		if err != nil {
-			_ = raw.Close() // the first error is the one to report
-			return nil, err
-		}
-		return c, nil
-	})
+		return conn, err
+	}
 }
+
+type peekableConn struct {
+	net.Conn
+	socket syscall.Conn
+}
+
+// SyscallConn implements syscall.Conn.
+func (c peekableConn) SyscallConn() (syscall.RawConn, error) { return c.socket.SyscallConn() }
 
 // credentials are what each connection proves itself by: the password may be a renewed one. The
 // default user goes without a name, which Redis before 6 does not take.
@@ -261,7 +263,7 @@ func (t *target) credentials() func() (user, password string) {
 
 // dialer makes connections whose certificates may be renewed ones. It is nil without TLS. The
 // library's TLSConfig then only says that there is TLS.
-func (t *target) dialer() func(ctx context.Context, network, addr string) (net.Conn, error) {
+func (t *target) dialer() dialFunc {
 	if t.tls == nil {
 		return nil
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -23,7 +26,6 @@ import (
 // methods may be called at the same time.
 type node struct {
 	client   redis.UniversalClient
-	direct   *conns // for scripts; nil for those of the client
 	layout   layout
 	listener *listener
 	owned    bool // the client is closed with the node
@@ -34,17 +36,20 @@ type node struct {
 	served   sync.Map  // the slots in which a script has run, by their tags
 	last     atomic.Pointer[lockKeys]
 
-	mu     sync.Mutex
-	closed bool
-	wg     sync.WaitGroup // of requests
+	mu      sync.Mutex
+	closed  bool
+	done    chan struct{}  // closed by close
+	workers *lifetime.Pool // run requests
+	wg      sync.WaitGroup // of workers
 }
 
-func newNode(client redis.UniversalClient, o *Options, owned bool, direct *conns) *node {
-	return &node{client: client, direct: direct, layout: layout{o.Prefix}, listener: newListener(client), owned: owned, warn: o.Warn}
+func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
+	n := &node{client: client, layout: layout{o.Prefix}, listener: newListener(client), owned: owned, warn: o.Warn, done: make(chan struct{})}
+	n.workers = lifetime.NewPool(&n.wg, n.done)
+	return n
 }
 
-// close waits for requests that are on their way, which the client's own timeouts
-// bound.
+// close waits for requests in flight, which the client's own timeouts bound.
 func (n *node) close() error {
 	n.mu.Lock()
 	closed := n.closed
@@ -53,30 +58,28 @@ func (n *node) close() error {
 	if closed {
 		return nil
 	}
+	close(n.done)
 	n.listener.close()
 	var err error
 	if n.owned {
 		err = n.client.Close()
 	}
 	n.wg.Wait()
-	if n.direct != nil {
-		n.direct.close()
-	}
 	return err
 }
 
-// begin notes a request that close waits for, until n.wg.Done. It reports false if the node is closed.
-func (n *node) begin() bool {
+// start runs f in a worker that close waits for. It reports false if the node is closed.
+func (n *node) start(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.closed {
-		n.wg.Add(1)
+		n.workers.Go(f)
 	}
 	return !n.closed
 }
 
-// ask carries out a request, and returns when there is a reply or the context ends: the
-// client itself looks at the deadlines of contexts at the most.
+// ask runs a request and returns when it completes or the context ends. The request runs in another goroutine
+// because go-redis ignores cancellation, and by default also deadlines.
 func ask[T any](ctx context.Context, n *node, request func(ctx context.Context) (T, error)) (T, error) {
 	type outcome struct {
 		reply T
@@ -87,16 +90,17 @@ func ask[T any](ctx context.Context, n *node, request func(ctx context.Context) 
 		return none, err
 	}
 	done := make(chan outcome, 1)
-	if !n.begin() {
-		return none, driver.ErrClosed
-	}
-	go func() {
-		defer n.wg.Done()
+	if !n.start(func() {
 		reply, err := request(ctx)
 		done <- outcome{reply, n.failed(err)}
-	}()
+	}) {
+		return none, driver.ErrClosed
+	}
 	select {
 	case o := <-done:
+		if deadline, ok := ctx.Deadline(); ok && errors.Is(o.err, os.ErrDeadlineExceeded) && !time.Now().Before(deadline) {
+			return none, context.DeadlineExceeded // the socket's timer fired before the context's
+		}
 		return o.reply, o.err
 	case <-ctx.Done():
 		return none, ctx.Err()
@@ -168,18 +172,13 @@ type once struct{ *redis.Cmd }
 // NoRetry tells the client so.
 func (once) NoRetry() bool { return true }
 
-// run runs a script, which is sent in full to a server that does not have it yet. While a
-// cluster moves the slot of a lock to another server, neither of the two has all of its keys.
-// Then it is run again and again. A server that had the slot before, and has not any more, may
-// have been replaced in a failover: that passes.
+// run runs a script. It retries while a cluster migrates the lock's slot, because neither server has all
+// of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced it.
 func (n *node) run(ctx context.Context, s script, keys []string, args ...string) (any, error) {
 	slot, _, _ := strings.Cut(keys[1], "}")
-	request := func(ctx context.Context) (any, error) {
+	return ask(ctx, n, func(ctx context.Context) (any, error) {
 		for pause := firstMovingPause; ; pause = min(2*pause, lastMovingPause) {
-			reply, err := n.eval(ctx, "evalsha", s.sum, keys, args)
-			if err != nil && redis.HasErrorPrefix(err, "NOSCRIPT") {
-				reply, err = n.eval(ctx, "eval", s.source, keys, args)
-			}
+			reply, err := n.evalOnMaster(ctx, s, keys, args)
 			switch _, served := n.served.Load(slot); {
 			case err == nil || errors.Is(err, redis.Nil):
 				if !served {
@@ -198,16 +197,7 @@ func (n *node) run(ctx context.Context, s script, keys []string, args ...string)
 				return nil, fmt.Errorf("the cluster is moving the slot of the lock to another server: %w", err)
 			}
 		}
-	}
-	if n.direct == nil {
-		return ask(ctx, n, request)
-	}
-	if !n.begin() {
-		return nil, driver.ErrClosed
-	}
-	defer n.wg.Done()
-	reply, err := request(ctx)
-	return reply, n.failed(err)
+	})
 }
 
 const (
@@ -224,21 +214,39 @@ func (n *node) tellMoving() {
 	}
 }
 
-// eval runs a script once: what recipes makes of the reply to a release depends on
-// whether it was the first one.
-func (n *node) eval(ctx context.Context, command, script string, keys, args []string) (any, error) {
-	request := append(make([]string, 0, 9), command, script, strconv.Itoa(len(keys))) // on the stack
-	request = append(append(request, keys...), args...)
-	if n.direct != nil {
-		return n.direct.ask(ctx, request)
+// evalOnMaster is eval for an address that may have moved in a failover, leaving pooled connections on a replica.
+// go-redis closes each connection that returns READONLY, and the script has changed nothing then. So it is
+// retried until the pool has had to dial the address again.
+func (n *node) evalOnMaster(ctx context.Context, s script, keys, args []string) (any, error) {
+	reply, err := n.eval(ctx, s, keys, args)
+	client, single := n.client.(*redis.Client) // a cluster client finds the new master by itself
+	if !single || !redis.IsReadOnlyError(err) {
+		return reply, err
 	}
-	all := make([]any, len(request))
-	for i, text := range request {
-		all[i] = text
+	n.listener.reset()
+	for stale := int(client.PoolStats().TotalConns); stale >= 0 && redis.IsReadOnlyError(err); stale-- {
+		reply, err = n.eval(ctx, s, keys, args)
 	}
-	cmd := redis.NewCmd(ctx, all...)
-	err := n.client.Process(ctx, once{cmd})
-	return cmd.Val(), err
+	return reply, err
+}
+
+// eval runs a script at most once, because recipes interprets the reply to a release differently after a retry. It
+// sends the source to a server that has not cached it.
+func (n *node) eval(ctx context.Context, s script, keys, args []string) (any, error) {
+	send := func(command, script string) (any, error) {
+		request := append(make([]any, 0, 3+len(keys)+len(args)), command, script, strconv.Itoa(len(keys)))
+		for _, text := range slices.Concat(keys, args) {
+			request = append(request, text)
+		}
+		cmd := redis.NewCmd(ctx, request...)
+		err := n.client.Process(ctx, once{cmd})
+		return cmd.Val(), err
+	}
+	reply, err := send("evalsha", s.sum)
+	if err != nil && redis.HasErrorPrefix(err, "NOSCRIPT") {
+		return send("eval", s.source)
+	}
+	return reply, err
 }
 
 // milliseconds of a TTL, rounded up: what the server keeps is never less.

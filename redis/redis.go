@@ -34,10 +34,10 @@ type Options struct {
 // Set ContextTimeoutEnabled in the client's options: otherwise a request that was given
 // up keeps its connection for the client's ReadTimeout.
 func Open(client redis.UniversalClient, opts *Options) (*recipes.LeaseClient, error) {
-	return open(client, opts, false, nil)
+	return open(client, opts, false)
 }
 
-func open(client redis.UniversalClient, opts *Options, owned bool, direct *conns) (*recipes.LeaseClient, error) {
+func open(client redis.UniversalClient, opts *Options, owned bool) (*recipes.LeaseClient, error) {
 	var o Options
 	if opts != nil {
 		o = *opts
@@ -54,7 +54,7 @@ func open(client redis.UniversalClient, opts *Options, owned bool, direct *conns
 	default:
 		return nil, &recipes.InvalidError{Field: "client", Problem: "is neither a *redis.Client nor a *redis.ClusterClient"}
 	}
-	return recipes.NewLeaseClient(&store{newNode(client, &o, owned, direct)}, &o.Lease)
+	return recipes.NewLeaseClient(&store{newNode(client, &o, owned)}, &o.Lease)
 }
 
 // A store implements driver.Leaser, driver.ReleaseWatcher and driver.Prompt.
@@ -68,7 +68,7 @@ var (
 
 func (s *store) Engine() string { return "redis" }
 func (s *store) Close() error   { return s.node.close() }
-func (s *store) Prompt() bool   { return s.node.direct != nil }
+func (s *store) Prompt() bool   { return true }
 
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	return s.node.take(ctx, acquire, want, ttl)

@@ -67,11 +67,11 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 // lost its data stays away for the longest TTL. Many don't agree that these can be relied
 // on: read docs/redlock.md before you choose it.
 func OpenRedlock(clients []*redis.Client, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
-	_, client, err := openRedlock(clients, opts, false, func(int) *conns { return nil })
+	_, client, err := openRedlock(clients, opts, false)
 	return client, err
 }
 
-func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool, direct func(i int) *conns) (*redlock, *recipes.UnfencedClient, error) {
+func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*redlock, *recipes.UnfencedClient, error) {
 	o, err := opts.withDefaults()
 	if err != nil {
 		return nil, nil, err
@@ -84,7 +84,7 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool, dire
 		if c == nil || slices.Contains(clients[:i], c) {
 			return nil, nil, &recipes.InvalidError{Field: "clients", Problem: "have one that is nil, or there twice"}
 		}
-		nodes[i] = newNode(c, &o.Options, owned, direct(i))
+		nodes[i] = newNode(c, &o.Options, owned)
 		nodes[i].redlock = true
 	}
 	leaser := newRedlock(nodes, o.Drift, o.NodeTimeout)
@@ -116,9 +116,9 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 	t.warn(o.Warn)
 	clients := make([]*redis.Client, len(t.Servers))
 	for i, addr := range t.Servers {
-		clients[i] = t.server(addr)
+		clients[i] = t.server(addr, readTimeout(max(o.Lease.Client.ConnectTimeout, o.NodeTimeout)))
 	}
-	leaser, client, err := openRedlock(clients, &o, true, func(i int) *conns { return t.conns(t.Servers[i]) })
+	leaser, client, err := openRedlock(clients, &o, true)
 	if err != nil {
 		for _, c := range clients {
 			err = oneline.Join(err, c.Close())

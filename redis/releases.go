@@ -295,6 +295,16 @@ func (l *listener) end(now *listening) {
 	}
 }
 
+// reset closes the connection, so that the next waiter dials again. Current waiters fall back to polling.
+func (l *listener) reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.live != nil {
+		l.live.stop()
+		l.live = nil
+	}
+}
+
 // close ends the connection, and waits until it has ended.
 func (l *listener) close() {
 	l.mu.Lock()

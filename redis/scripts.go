@@ -34,6 +34,13 @@ local other = mistyped(holder)
 if type(holder) == 'table' and not other then return holder end -- denied
 `
 
+// masterOnly ends a script with READONLY on a replica, whose data may be stale. It follows opening on paths that
+// would otherwise decide without writing. Its SET never changes anything.
+const masterOnly = `
+local probe = redis.pcall('SET', KEYS[1], '', holder and 'NX' or 'XX', 'PX', 1)
+if probe and probe.err and string.find(probe.err, 'READONLY', 1, true) then return probe end
+`
+
 const telling = `
 -- noted is the holder's note, if there is one.
 local function noted()
@@ -104,6 +111,8 @@ if set and set.ok then
 		return now
 	end
 	redis.call('DEL', KEYS[1])
+elseif set and string.find(set.err, 'READONLY', 1, true) then
+	return set
 end
 ` + opening + number + keep + `
 local function grant(token, since)
@@ -154,7 +163,7 @@ local function grant()
 	return {ARGV[1], tonumber(ARGV[2]), 1, '0', since, ''}
 end
 if not holder or holder == ARGV[1] then return grant() end
-` + number + telling + `
+` + masterOnly + number + telling + `
 if other then return told() end
 local own, old = string.match(ARGV[1], '^(.*):(%d+)$'), nil
 if string.sub(holder, 1, #own + 1) == own .. ':' then
@@ -165,7 +174,7 @@ return grant()`)
 
 	// renew is given id, ttl, value and token.
 	renew = newScript(opening + keep + `
-if other or holder ~= ARGV[1] then return 0 end
+if other or holder ~= ARGV[1] then` + masterOnly + `return 0 end
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
 keep('id', ARGV[1], 'token', ARGV[4], 'value', ARGV[3])
 return 1`)
@@ -179,7 +188,7 @@ if redis.pcall('GET', KEYS[1]) == ARGV[1] and (ARGV[3] == '2' or redis.call('PTT
 	redis.pcall('PUBLISH', ARGV[2], '')
 	return 1
 end
-` + opening + `
+` + opening + masterOnly + `
 if not holder then return 0 end
 ` + telling + `
 if lasting() or other then

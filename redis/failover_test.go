@@ -1,0 +1,232 @@
+package redis_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/internal/tlsfront"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/redis"
+)
+
+// A movingAddress leads to one server until a failover, and to another after it.
+type movingAddress struct {
+	*faultlink.Link
+	old, next *redisserver.Server
+}
+
+func newMovingAddress(t *testing.T) *movingAddress {
+	t.Helper()
+	a := &movingAddress{old: redisserver.StartEmpty(t), next: redisserver.StartEmpty(t)}
+	var err error
+	a.Link, err = faultlink.New(a.old.Addr())
+	require.NoError(t, err)
+	t.Cleanup(a.Close)
+	return a
+}
+
+// failOver demotes the old master and moves the address. Existing connections stay open. The old master
+// never synchronizes, so it keeps its stale data and relays no messages.
+func (a *movingAddress) failOver(t *testing.T) {
+	t.Helper()
+	unreachable, err := faultlink.New(a.next.Addr())
+	require.NoError(t, err)
+	t.Cleanup(unreachable.Close)
+	unreachable.Stall(faultlink.Both)
+	host, port, err := net.SplitHostPort(unreachable.Addr())
+	require.NoError(t, err)
+	require.NoError(t, a.old.Client(t).Do(within(t), "replicaof", host, port).Err())
+	a.Retarget(a.next.Addr())
+}
+
+// fillPool makes the client open several connections.
+func (a *movingAddress) fillPool(t *testing.T, c *recipes.LeaseClient) {
+	t.Helper()
+	const connections = 5
+	a.Stall(faultlink.Replies)
+	var wg sync.WaitGroup
+	for i := range 2 * connections {
+		wg.Go(func() {
+			_, err := c.Inspect(within(t), fmt.Sprint("filler ", i))
+			assert.NoError(t, err)
+		})
+	}
+	admin := a.old.Client(t)
+	eventually(t, "the client to open connections", func() bool {
+		return strings.Count(admin.ClientList(within(t)).Val(), "\n") > connections
+	})
+	a.Resume()
+	wg.Wait()
+}
+
+// TestDemotedMaster checks that the first request after a failover reaches the new master, and that
+// the stale data of the old one decides nothing.
+func TestDemotedMaster(t *testing.T) {
+	t.Parallel()
+	o := &redis.Options{Lease: recipes.LeaseOptions{TTL: time.Hour}}
+	clients := map[string]func(t *testing.T, addr string) *recipes.LeaseClient{
+		"Dial": func(t *testing.T, addr string) *recipes.LeaseClient { return dial(t, "redis://"+addr, o) },
+		"Open": func(t *testing.T, addr string) *recipes.LeaseClient {
+			own := goredis.NewClient(&goredis.Options{Addr: addr})
+			c, err := redis.Open(own, o)
+			require.NoError(t, err)
+			t.Cleanup(func() { _, _ = c.Close(), own.Close() })
+			return c
+		},
+	}
+	// Each prepares the servers, and returns the first request after the failover.
+	requests := map[string]func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error{
+		"free lock": func(t *testing.T, _ *movingAddress, c *recipes.LeaseClient) func() error {
+			return func() error { return tryOnce(t, c, "job") }
+		},
+		"lock held only on the old master": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
+			require.NoError(t, a.old.Client(t).Set(within(t), "job", "stale", time.Hour).Err())
+			return func() error { return tryOnce(t, c, "job") }
+		},
+		"renewal": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
+			h := a.heldOnNext(t, c)
+			return func() error { return h.Publish(within(t), "renewed") }
+		},
+		"release": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
+			h := a.heldOnNext(t, c)
+			return func() error { return h.Unlock(within(t)) }
+		},
+	}
+	for client, open := range clients {
+		for request, prepare := range requests {
+			t.Run(client+"/"+request, func(t *testing.T) {
+				t.Parallel()
+				a := newMovingAddress(t)
+				c := open(t, a.Addr())
+				a.fillPool(t, c)
+				first := prepare(t, a, c)
+				a.failOver(t)
+				require.NoError(t, first())
+			})
+		}
+	}
+}
+
+// heldOnNext returns a hold that only the new master knows.
+func (a *movingAddress) heldOnNext(t *testing.T, c *recipes.LeaseClient) *recipes.Hold {
+	t.Helper()
+	h := fencedLock(t, c, "job")
+	require.NoError(t, a.next.Client(t).Set(within(t), "job", h.SessionID(), time.Hour).Err())
+	require.NoError(t, a.old.Client(t).Del(within(t), "job").Err())
+	return h
+}
+
+func tryOnce(t *testing.T, c *recipes.LeaseClient, name string) error {
+	t.Helper()
+	m, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	h, err := m.TryLock(within(t))
+	if err != nil {
+		return err
+	}
+	return h.Unlock(within(t))
+}
+
+// TestReplicaIsUnavailable checks the error for an address that leads to a replica.
+func TestReplicaIsUnavailable(t *testing.T) {
+	t.Parallel()
+	a := newMovingAddress(t)
+	c := dial(t, "redis://"+a.old.Addr(), nil)
+	a.failOver(t)
+	err := tryOnce(t, c, "job")
+	require.ErrorIs(t, err, recipes.ErrUnavailable)
+	require.ErrorContains(t, err, "READONLY")
+}
+
+// TestDemotedRedlockNodes moves the addresses of a majority.
+func TestDemotedRedlockNodes(t *testing.T) {
+	t.Parallel()
+	a, b := newMovingAddress(t), newMovingAddress(t)
+	c, err := redis.DialRedlock(within(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEmpty(t).Addr()+"?ttl=1m", nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	for _, name := range []string{"before", "after"} {
+		m, err := c.Mutex(name, nil)
+		require.NoError(t, err)
+		h, err := m.TryLock(within(t))
+		require.NoError(t, err)
+		require.NoError(t, h.Unlock(within(t)))
+		for _, node := range []*movingAddress{a, b} {
+			if name == "before" {
+				require.NoError(t, node.old.Client(t).Set(within(t), "after", "stale", time.Hour).Err())
+				node.failOver(t)
+			}
+		}
+	}
+}
+
+// TestSubscriptionLeavesDemotedMaster checks that waiters are notified by the new master, even though an
+// earlier waiter kept the subscription to the old one in use.
+func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
+	t.Parallel()
+	a := newMovingAddress(t)
+	c := dial(t, "redis://"+a.Addr()+"?poll=1h&ttl=1h", nil)
+	wait := func(name string, server *redisserver.Server) <-chan error {
+		m, err := c.Mutex(name, nil)
+		require.NoError(t, err)
+		done := make(chan error, 1)
+		go func() { done <- m.Do(within(t), func(context.Context, *recipes.Hold) error { return nil }) }()
+		admin, channel := server.Client(t), "lockctl:released:"+name
+		eventually(t, "the subscription", func() bool { return admin.PubSubNumSub(within(t), channel).Val()[channel] == 1 })
+		return done
+	}
+	for _, server := range []*redisserver.Server{a.old, a.next} {
+		require.NoError(t, server.Client(t).Set(within(t), "early", "another", time.Hour).Err())
+	}
+	wait("early", a.old)
+	a.failOver(t)
+	require.NoError(t, tryOnce(t, c, "other"))
+
+	h := fencedLock(t, dial(t, "redis://"+a.next.Addr()+"?ttl=1h", nil), "late")
+	late := wait("late", a.next)
+	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, <-late)
+}
+
+// TestIdleConnectionClosed checks that no request fails because the server closed an idle connection, as its
+// timeout setting does.
+func TestIdleConnectionClosed(t *testing.T) {
+	t.Parallel()
+	server := redisserver.StartEmpty(t)
+	front, admin := tlsfront.Start(t, server.Addr()), server.Client(t)
+	for _, url := range []string{
+		"redis://" + server.Addr(),
+		"rediss://" + front.Addr() + "?cacert=" + front.CA + "&cert=" + front.Cert + "&key=" + front.Key,
+	} {
+		c := dial(t, url, nil)
+		require.NoError(t, tryOnce(t, c, "job"))
+		require.NoError(t, admin.ClientKillByFilter(within(t), "type", "normal", "skipme", "yes").Err())
+		time.Sleep(250 * time.Millisecond) // the client cannot be asked whether the close has reached its socket
+		require.NoError(t, tryOnce(t, c, "job"), url)
+	}
+}
+
+// TestFlushAll checks that the holder learns of the loss at a renewal, and that tokens keep increasing.
+func TestFlushAll(t *testing.T) {
+	t.Parallel()
+	server := redisserver.StartEmpty(t)
+	c := dial(t, "redis://"+server.Addr()+"?ttl=4s", nil)
+	h := fencedLock(t, c, "job")
+	require.NoError(t, server.Client(t).FlushAll(within(t)).Err())
+	require.Greater(t, fencedLock(t, c, "job").Token(), h.Token())
+	eventually(t, "the hold to end", func() bool { return h.Context().Err() != nil })
+	var lost *recipes.LostError
+	require.ErrorAs(t, context.Cause(h.Context()), &lost)
+	require.Equal(t, recipes.LostUnknown, lost.Reason)
+}
