@@ -59,7 +59,8 @@ type Gate struct {
 	hit      *seenRequest
 	replay   func()
 	stalled  bool
-	finished chan struct{} // closed by finish
+	released bool
+	finished chan struct{} // closed when released is set
 	inFlight int
 	active   time.Time
 }
@@ -126,7 +127,7 @@ func (g *Gate) admit(r Request) Fault {
 
 // stall blocks the request until the fault's second half.
 func (g *Gate) stall(ctx context.Context) error {
-	g.update(func() { g.stalled = true })
+	g.update(func() { g.stalled = !g.released })
 	defer g.update(func() { g.stalled = false })
 	select {
 	case <-g.finished:
@@ -141,18 +142,21 @@ func (g *Gate) begin(step int) {
 	g.update(func() { g.armed, g.step = true, step })
 }
 
-// finish runs the second half of the fault, if the first has happened and the second has not.
+// unfinished reports whether the first half of the fault has happened and the second has not.
+func (g *Gate) unfinished() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.hit != nil && (g.replay != nil || !g.released)
+}
+
+// finish runs the second half of the fault, if that is due.
 func (g *Gate) finish() {
 	g.mu.Lock()
 	replay := g.replay
 	g.replay = nil
-	select {
-	case <-g.finished:
-	default:
-		if g.hit != nil {
-			close(g.finished)
-			g.stalled = false
-		}
+	if g.hit != nil && !g.released {
+		g.released, g.stalled, g.active = true, false, time.Now()
+		close(g.finished)
 	}
 	g.mu.Unlock()
 	if replay != nil {

@@ -1,0 +1,203 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// An actor is one client of a scenario. It takes its steps in order, in its own goroutine, so that the
+// other actors continue while it is stalled. It has at most one hold or wait at a time.
+type actor struct {
+	run      *run
+	name     string
+	client   client
+	steps    chan step
+	busy     atomic.Int32 // steps that are queued or running
+	renewals atomic.Int32 // that succeeded
+	current  atomic.Pointer[acquisition]
+}
+
+// An acquisition is a call that acquires a hold. It runs in the background.
+type acquisition struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	claim  *claim // set before done is closed; nil after an error
+}
+
+func (q *acquisition) pending() bool {
+	if q == nil {
+		return false
+	}
+	select {
+	case <-q.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// verbs are what a step can do.
+var verbs = map[string]func(a *actor, arg string){
+	"lock":       func(a *actor, _ string) { a.acquire(exclusive, a.client.lock) },
+	"trylock":    func(a *actor, _ string) { a.try(exclusive, a.client.tryLock) },
+	"rlock":      func(a *actor, _ string) { a.acquire(shared, held(a.recipes().rw.RLock)) },
+	"tryrlock":   func(a *actor, _ string) { a.try(shared, held(a.recipes().rw.TryRLock)) },
+	"acquire":    func(a *actor, _ string) { a.acquire(permit, held(a.recipes().semaphore.Lock)) },
+	"tryacquire": func(a *actor, _ string) { a.try(permit, held(a.recipes().semaphore.TryLock)) },
+	"take":       func(a *actor, _ string) { a.acquire(exclusive, a.recipes().take) },
+	"unlock":     func(a *actor, _ string) { a.unlock() }, // or cancel the wait
+	"ack":        func(a *actor, _ string) { a.unlock() },
+	"return":     func(a *actor, _ string) { a.returnItem() },
+	"put":        func(a *actor, _ string) { a.put() },
+	"upgrade":    func(a *actor, _ string) { a.upgrade() },
+	"downgrade":  func(a *actor, _ string) { a.downgrade() },
+	"renew":      func(a *actor, _ string) { a.awaitRenewal() },
+	"break":      (*actor).breakEntry,
+	"exit":       func(a *actor, _ string) { a.report("exit", a.client.Close()) },
+}
+
+type acquireFunc func(context.Context) (recipes.Held, error)
+
+func held(f func(context.Context) (*recipes.Hold, error)) acquireFunc {
+	return func(ctx context.Context) (recipes.Held, error) { return f(ctx) }
+}
+
+func (a *actor) recipes() *queueClient { return a.client.(*queueClient) }
+
+// serve takes steps until the channel is closed.
+func (a *actor) serve() {
+	for s := range a.steps {
+		verbs[s.verb](a, s.arg)
+		a.busy.Add(-1)
+	}
+}
+
+func (a *actor) enqueue(s step) {
+	a.busy.Add(1)
+	a.steps <- s
+}
+
+// report logs the outcome of a call. Unless the error is one of the expected ones, it fails the run. The subject
+// may always find the store unavailable, and with a short TTL it may lose its hold on a busy machine.
+func (a *actor) report(call string, err error, expected ...error) {
+	a.run.logf("    %s %s: %v", a.name, call, err)
+	if a.name == subject {
+		expected = append(expected, recipes.ErrUnavailable)
+	}
+	if a.run.mayLose(a.name) {
+		expected = append(expected, recipes.ErrLost)
+	}
+	if err != nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+		a.run.t.Errorf("%s %s: %v", a.name, call, err)
+	}
+}
+
+// claim returns the actor's hold, or nil.
+func (a *actor) claim() *claim {
+	if q := a.current.Load(); q != nil && !q.pending() {
+		return q.claim
+	}
+	return nil
+}
+
+// acquire gives up the previous hold or wait, and starts a new one.
+func (a *actor) acquire(m mode, f acquireFunc, expected ...error) {
+	a.unlock()
+	ctx, cancel := context.WithCancel(a.run.ctx)
+	q := &acquisition{cancel: cancel, done: make(chan struct{})}
+	a.current.Store(q)
+	a.run.goroutines.Go(func() {
+		defer close(q.done)
+		hold, err := f(ctx)
+		if err == nil {
+			q.claim, err = a.run.oracle.grant(a.name, hold, m)
+		}
+		a.report("acquire", err, append(expected, context.Canceled)...)
+	})
+}
+
+// try is acquire for a call that does not wait.
+func (a *actor) try(m mode, f acquireFunc) {
+	a.acquire(m, f, recipes.ErrHeld)
+	<-a.current.Load().done
+}
+
+// giveUp cancels a wait, or returns the hold, which the caller must release.
+func (a *actor) giveUp() *claim {
+	q := a.current.Swap(nil)
+	if q == nil {
+		return nil
+	}
+	q.cancel()
+	<-q.done
+	if q.claim != nil {
+		a.run.oracle.release(q.claim)
+	}
+	return q.claim
+}
+
+func (a *actor) unlock() {
+	if c := a.giveUp(); c != nil {
+		a.report("release", c.Unlock(a.run.ctx))
+	}
+}
+
+func (a *actor) returnItem() {
+	if c := a.giveUp(); c != nil {
+		a.report("return", c.Held.(claimedItem).Return(a.run.ctx, 0))
+	}
+}
+
+func (a *actor) put() {
+	id, err := a.recipes().queue.Put(a.run.ctx, "work", nil)
+	a.report("put", err)
+	if err == nil {
+		a.run.noteItem(id)
+	}
+}
+
+func (a *actor) upgrade() {
+	if c := a.claim(); c != nil {
+		err := a.recipes().rw.Upgrade(a.run.ctx, c.Held.(*recipes.Hold))
+		if err == nil {
+			err = a.run.oracle.setMode(c, exclusive)
+		}
+		a.report("upgrade", err, recipes.ErrHeld)
+	}
+}
+
+func (a *actor) downgrade() {
+	if c := a.claim(); c != nil {
+		err := a.run.oracle.setMode(c, shared)
+		if err == nil {
+			err = a.recipes().rw.Downgrade(a.run.ctx, c.Held.(*recipes.Hold))
+		}
+		a.report("downgrade", err)
+	}
+}
+
+// awaitRenewal returns after the next successful renewal, or after a TTL if the actor has nothing to renew.
+func (a *actor) awaitRenewal() {
+	ctx, cancel := context.WithTimeout(a.run.ctx, a.run.ttl(a.name))
+	defer cancel()
+	for before := a.renewals.Load(); a.renewals.Load() == before && ctx.Err() == nil; {
+		retry.Sleep(ctx, time.Millisecond)
+	}
+}
+
+// breakEntry breaks the hold or wait of another actor, if it has one.
+func (a *actor) breakEntry(victim string) {
+	object, err := a.client.inspect(a.run.ctx)
+	i := slices.IndexFunc(object.Entries, func(e recipes.Entry) bool { return e.Owner.Label == victim })
+	if i >= 0 {
+		a.run.oracle.breaking(object.Entries[i])
+		err = a.client.breakEntry(a.run.ctx, object.Entries[i])
+	}
+	a.report("break", err, recipes.ErrConflict)
+}

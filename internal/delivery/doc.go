@@ -1,0 +1,21 @@
+// Package delivery is the conformance test for requests that arrive late, twice, or without a reply.
+//
+// Random faults rarely hit the one request that matters, so this test is systematic. A scenario is a
+// short script for a few clients. The client under test, S, reaches the real server through a [Gate].
+// The scenario runs once without a fault to record S's requests. It then runs again for each request,
+// each [Fault], and each later step after which the fault can complete:
+//
+//	step     1: S lock    2: A lock    3: S unlock    4: A unlock
+//	late     Enter is cut, S retries . . . . . . . . . ^ the original arrives
+//
+// Every run checks that
+//
+//   - no two clients have conflicting holds at the same time (exclusion),
+//   - fencing tokens increase (token order),
+//   - every waiter is granted the lock and every item is processed in the end (progress), and
+//   - nothing stays in the store, although all sessions are still alive (leftovers).
+//
+// A driver provides a protocol adapter that presents each request to the gate, and calls [Run], or
+// [RunLeases] for a lease store. "make test" tries every write with every fault, at the steps most
+// likely to matter. "make soak" tries every step.
+package delivery

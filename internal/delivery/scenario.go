@@ -1,0 +1,121 @@
+package delivery
+
+import (
+	"strings"
+	"time"
+)
+
+const (
+	// subject is the name of the client under test.
+	subject = "S"
+	// witness is the name of the client that inspects the store. It has no steps.
+	witness = "witness"
+)
+
+// A scenario is a script for a few clients that share one lock, semaphore or work queue.
+type scenario struct {
+	name string
+	// script has steps separated by semicolons. A step is a client's name, a key of verbs, and for some verbs an
+	// argument. A step never fails a run because of its outcome: the fault may change that.
+	script string
+	// grants are the clients in the order in which they get holds in a run without a fault. This proves that
+	// the script does what its name claims.
+	grants string
+	// ttl is the subject's TTL, for scripts that wait for renewals. The default never needs a renewal.
+	ttl time.Duration
+	// reads also delays each read. It is set where a grant depends on several reads.
+	reads bool
+}
+
+// scenarios are those of stores with sessions and wait queues.
+var scenarios = []scenario{
+	{
+		name:   "lock and release",
+		script: "S lock; A trylock; S unlock; A lock; S trylock; B trylock; A unlock; S lock; B trylock; S unlock",
+		grants: "S A S",
+	},
+	{
+		name:   "wait",
+		script: "A lock; S lock; B lock; A unlock; A trylock; S unlock; S lock; B unlock; S unlock",
+		grants: "A S B S",
+	},
+	{
+		name:   "cancel a wait",
+		script: "A lock; S lock; B lock; S unlock; A unlock; A trylock; B unlock",
+		grants: "A B",
+	},
+	{
+		name:   "renew",
+		script: "S lock; S renew; A trylock; S unlock; A lock; S renew; A unlock",
+		grants: "S A",
+		ttl:    4 * time.Second,
+	},
+	{
+		name:   "upgrade and downgrade",
+		script: "S rlock; S upgrade; A tryrlock; S downgrade; A tryrlock; A unlock; S upgrade; B tryrlock; S unlock",
+		grants: "S A",
+	},
+	{
+		name:   "read beside an upgrade",
+		script: "A rlock; B lock; C rlock; S rlock; C unlock; A upgrade; B unlock; A unlock; S unlock",
+		grants: "A S",
+		reads:  true,
+	},
+	{
+		name:   "upgrade beside a reader",
+		script: "S rlock; S upgrade; A rlock; B lock; B unlock; S unlock; A unlock",
+		grants: "S A",
+		reads:  true,
+	},
+	{
+		name:   "break",
+		script: "A lock; B lock; S break A; A lock; C trylock; B unlock; C trylock; A unlock",
+		grants: "A B A",
+	},
+	{
+		name:   "broken while holding",
+		script: "S lock; A lock; B break S; B exit; S lock; A unlock; A trylock; S unlock",
+		grants: "S A S",
+	},
+	{
+		// With eight waiters, etcd's holders notify their successors instead of letting them read the queue.
+		name: "broken while waiting in a long queue",
+		script: "A lock; B lock; S lock; C lock; D lock; E lock; F lock; G lock; H lock; I lock; " +
+			"A unlock; A break S; A exit; B unlock; I unlock; C unlock",
+		grants: "A B C D E F G H",
+	},
+	{
+		name:   "semaphore",
+		script: "S acquire; A acquire; B acquire; S unlock; S acquire; C acquire; A unlock; A tryacquire; B unlock; S unlock",
+		grants: "S A B S C",
+	},
+	{
+		name:   "take and ack",
+		script: "A put; S take; B take; S ack; A put; B ack",
+		grants: "S B",
+	},
+	{
+		name:   "take and return",
+		script: "A put; S take; S return; B take; S take; B return; S ack",
+		grants: "S B S",
+	},
+	{
+		name:   "put",
+		script: "S put; A take; B take; A ack; B unlock",
+		grants: "A",
+	},
+}
+
+// A step is one line of a script.
+type step struct{ actor, verb, arg string }
+
+func (s step) String() string { return strings.TrimSpace(s.actor + " " + s.verb + " " + s.arg) }
+
+func (sc scenario) steps() []step {
+	var steps []step
+	for line := range strings.SplitSeq(sc.script, ";") {
+		words := append(strings.Fields(line), "")
+		steps = append(steps, step{words[0], words[1], words[2]})
+	}
+	return steps
+}

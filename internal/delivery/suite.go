@@ -1,0 +1,172 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// concurrentRuns is how many runs share the server at a time. A run mostly waits.
+const concurrentRuns = 12
+
+// Options describe a client that the suite needs. The suite closes the client.
+type Options struct {
+	// Namespace is unique to a run, such as "d1a2b3c4d5e6f". The lock's name contains it too.
+	Namespace string
+	// TTL is the TTL of the client's session or leases.
+	TTL time.Duration
+	// Gate is nil for a direct connection. Otherwise each request must go through Gate.Pass.
+	Gate *Gate
+	// Client has the options that all drivers share.
+	Client recipes.ClientOptions
+}
+
+// A Store is a running server with sessions and wait queues.
+type Store interface {
+	// OpenGated creates a client.
+	OpenGated(t testing.TB, o Options) *recipes.Client
+	// Leftovers lists the keys or nodes in the namespace that belong to a session.
+	Leftovers(t testing.TB, namespace string) []string
+}
+
+// Run tests a store with sessions and wait queues.
+func Run(t *testing.T, store Store) {
+	runAll(t, scenarios, target{
+		ttl:       time.Minute,
+		leftovers: store.Leftovers,
+		open: func(t testing.TB, name string, o Options) client {
+			return newQueueClient(t, store.OpenGated(t, o), name)
+		},
+	})
+}
+
+// A target is a store as a run uses it.
+type target struct {
+	ttl       time.Duration // unless the scenario has its own
+	open      func(t testing.TB, name string, o Options) client
+	leftovers func(t testing.TB, namespace string) []string // nil if the store has no sessions
+}
+
+// A client is what the verbs need from every store. The other verbs need a *queueClient.
+type client interface {
+	lock(ctx context.Context) (recipes.Held, error)
+	tryLock(ctx context.Context) (recipes.Held, error)
+	// inspect returns the scenario's lock or queue. It has no entries if it does not exist.
+	inspect(ctx context.Context) (recipes.Object, error)
+	// blocked reports whether the owner with that label has nothing to do but wait, given the object.
+	blocked(o recipes.Object, label string) bool
+	breakEntry(ctx context.Context, entry recipes.Entry) error
+	Close() error
+}
+
+// A plan applies a fault to one request, and completes the fault after a step.
+type plan struct {
+	fault   Fault
+	request seenRequest
+	finish  int
+}
+
+func (p plan) String() string {
+	kind := "read"
+	if p.request.write {
+		kind = "write"
+	}
+	return fmt.Sprintf("%s %d %s,%s until step %d", kind, p.request.n+1, p.request.name, p.fault, p.finish+1)
+}
+
+func runAll(t *testing.T, scenarios []scenario, target target) {
+	slots := make(chan struct{}, concurrentRuns)
+	var all sync.WaitGroup
+	for _, sc := range scenarios {
+		all.Go(func() { t.Run(sc.name, func(t *testing.T) { runScenario(t, sc, target, slots) }) })
+	}
+	all.Wait()
+}
+
+// runScenario records the subject's requests in a run without a fault, and then tries each plan.
+func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) {
+	try := func(name string, p plan, check func(*testing.T, *run)) bool {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		return t.Run(name, func(t *testing.T) {
+			r := newRun(t, sc, target, p)
+			r.play()
+			check(t, r)
+		})
+	}
+	var requests []seenRequest
+	passed := try("no fault", plan{}, func(t *testing.T, r *run) {
+		require.Equal(t, sc.grants, strings.Join(r.oracle.grants(), " "), "the order of grants")
+		requests, _ = r.gate.requests()
+		require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
+	})
+	if !passed {
+		return
+	}
+	var all sync.WaitGroup
+	for _, p := range plans(sc, requests) {
+		all.Go(func() {
+			try(p.String(), p, func(t *testing.T, r *run) {
+				if _, hit := r.gate.requests(); hit == nil { // background requests vary between runs
+					t.Skip("the client did not send that request this time")
+				}
+			})
+		})
+	}
+	all.Wait()
+}
+
+// plans lists the runs for a scenario in which the subject sends these requests.
+func plans(sc scenario, requests []seenRequest) []plan {
+	var plans []plan
+	steps := sc.steps()
+	for _, request := range requests {
+		faults := []Fault{ReplyLost, Late, Twice}
+		switch {
+		case request.write && (sc.reads || soak.On()):
+			faults = append(faults, Delayed)
+		case !request.write && sc.reads:
+			faults = []Fault{Delayed}
+		case !request.write:
+			continue
+		}
+		for _, fault := range faults {
+			for finish := request.step; finish < len(steps); finish++ {
+				if soak.On() || likely(steps, fault, request.step, finish) {
+					plans = append(plans, plan{fault, request, finish})
+				}
+			}
+		}
+	}
+	return plans
+}
+
+// likely reports whether a fault that starts in one step is worth completing after another in a quick run.
+func likely(steps []step, fault Fault, start, finish int) bool {
+	if finish == len(steps)-1 && fault != Delayed && fault != ReplyLost {
+		return true
+	}
+	// The subject's state changes in its own steps, and when another client breaks its entry.
+	changesSubject := func(s step) bool { return s.actor == subject || s.verb == "exit" }
+	if fault == Late || fault == Twice {
+		return finish > start && changesSubject(steps[finish])
+	}
+	// A stalled subject takes no further steps, so the others get as far as they can without it.
+	next := start + 1
+	for next < len(steps) && !changesSubject(steps[next]) {
+		next++
+	}
+	if next < len(steps) && steps[next].verb == "exit" {
+		return finish == next
+	}
+	return finish == next-1 || finish == next-2
+}
