@@ -192,9 +192,9 @@ func (l *Limiter) ReserveN(ctx context.Context, key string, n int64) (*Reservati
 		l.trace.tell(ctx, key, n, time.Since(begun), Decision{}, err)
 		return nil, err
 	}
-	r.settle = func(d Decision, err error) {
+	r.settle = new(func(d Decision, err error) {
 		l.trace.tell(ctx, key, n, r.waited(begun), d, err)
-	}
+	})
 	return r, nil
 }
 

@@ -25,7 +25,7 @@ type Reservation struct {
 	came       time.Time // when the tokens were there; zero before
 
 	settled sync.Once
-	settle  func(d Decision, err error) // tells a Trace; nil for none
+	settle  *func(d Decision, err error) // reports to a Trace, nil for none; a pointer keeps Reservation comparable
 }
 
 // Ready is closed when the tokens are there, or never will be.
@@ -79,7 +79,7 @@ func (r *Reservation) waitOrCancel(ctx context.Context) (Decision, error) {
 // tell tells a Trace what has become of the reservation, once.
 func (r *Reservation) tell(d Decision, err error) {
 	if r.settle != nil {
-		r.settled.Do(func() { r.settle(d, err) })
+		r.settled.Do(func() { (*r.settle)(d, err) })
 	}
 }
 
