@@ -36,7 +36,7 @@ FUZZ     ?= 3600
 # The seed of the runs with faults in "make soak".
 SOAK_SEED ?= 7
 
-.PHONY: all build release test soak fuzz setup kubernetes vet lint generate generated table bench chaos cluster-up cluster-down clean
+.PHONY: all build release test soak fuzz setup kubernetes vet lint api generate generated table bench chaos cluster-up cluster-down clean
 
 all: build test
 
@@ -46,7 +46,7 @@ build: ## the commands as they are released, into bin/
 release: ## archives, packages and the image of the changelog's first version, or of VERSION, into dist/
 	$(GO) -C tools/release run . -version '$(VERSION)'
 
-test: setup lint generated ## every behaviour once, on real servers: what CI runs
+test: setup lint generated api ## every behaviour once, on real servers: what CI runs
 	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
 	$(TESTS) $(RACE) $(RECIPES)
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
@@ -73,6 +73,11 @@ vet: # the libraries must also compile where an int has 32 bits
 lint:
 	$(TOOL) golangci-lint run ./...
 	lint=$$($(TOOL) -n golangci-lint) && cd tools/release && "$$lint" run ./...
+	lint=$$($(TOOL) -n golangci-lint) && cd tools && "$$lint" run ./...
+
+api: ## fails if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
+	$(GO) -C tools test ./apigate
+	$(GO) -C tools run ./apigate
 
 generate: ## the Go files made from templates
 	$(GO) generate ./...
