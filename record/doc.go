@@ -4,7 +4,8 @@
 // A Record is in a database, SQLite or PostgreSQL, that any driver of package database/sql opens. Its Follow writes what
 // a client hears, about once a second, and goes on from where the record has come to. Several processes may record one
 // service at the same time, also when one of them lags behind: nothing stands twice. What is exact stays when another has
-// seen less, and so does an end. What is older than the limits of Options is removed, but nothing that has not ended.
+// seen less, and so does an end. Follow deletes what exceeds the limits of Options, oldest first, and reports
+// it to Options.Log. It never deletes a hold that has not ended.
 //
 // A million holds take about 115 MB in SQLite and 160 MB in PostgreSQL, and each process that has held something about
 // 120 bytes more.

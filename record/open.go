@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -13,15 +14,20 @@ import (
 
 // Options adjust a Record. A nil *Options means all defaults.
 type Options struct {
-	// Keep is for how long holds are kept after their end, and acts. Defaults to 30 days.
+	// Keep is how long holds are kept after they end, and how long acts are kept. Defaults to 30 days.
 	Keep time.Duration
-	// Size is how many bytes the record may take, of which the oldest go first. Defaults to 1 GiB.
+	// Size limits the live data, in bytes. Follow deletes the oldest ended holds to stay within it, but always leaves them
+	// half of Size, and keeps the newest 100. It must be at least MinSize. Defaults to 1 GiB.
 	Size int64
-	// ReadOnly has Open make nothing: a record that is not there is an error, recipes.ErrNoStore.
+	// ReadOnly prevents Open from creating tables. If they are missing, Open returns recipes.ErrNoStore.
 	ReadOnly bool
-	// Trouble is called by Follow when the database can't be written, or what is old not removed, and with nil when that is
-	// over. Defaults to nil.
+	// Trouble is called by Follow when it cannot write to the database or delete old history, and with nil when it has
+	// recovered. Defaults to nil.
 	Trouble func(error)
+	// Log receives one-line messages for an operator: what Keep and Size have deleted, why a limit is not being enforced, and
+	// whether another PostgreSQL schema contains a separate history. Open and Follow call it, never concurrently. Defaults
+	// to nil, which discards the messages.
+	Log func(message string)
 }
 
 // The defaults of Options.
@@ -29,6 +35,9 @@ const (
 	DefaultKeep = 30 * 24 * time.Hour
 	DefaultSize = 1 << 30
 )
+
+// MinSize is the smallest valid Options.Size. The empty tables alone take at least that much.
+const MinSize = 64 << 10
 
 // A Record is one in a database. Its methods may be called at the same time.
 type Record struct {
@@ -55,6 +64,8 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 		return nil, &recipes.InvalidError{Field: "Dialect", Problem: "is not SQLite or PostgreSQL"}
 	case o.Keep < 0 || o.Size < 0:
 		return nil, &recipes.InvalidError{Field: "Options", Problem: "has a negative limit"}
+	case o.Size > 0 && o.Size < MinSize && !o.ReadOnly:
+		return nil, &recipes.InvalidError{Field: "Size", Problem: fmt.Sprintf("is %d bytes, too small to hold any history: use at least %d", o.Size, MinSize)}
 	}
 	if o.Keep == 0 {
 		o.Keep = DefaultKeep
@@ -62,18 +73,35 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 	if o.Size == 0 {
 		o.Size = DefaultSize
 	}
-	err := check(ctx, db, d)
-	if errors.Is(err, errNone) && !o.ReadOnly {
-		if err = migrate(ctx, db, d); err != nil {
-			err = fmt.Errorf("make the tables: %w", err)
-		}
-	}
-	if err != nil {
+	if err := prepare(ctx, db, d, &o); err != nil {
 		return nil, oneline.Error(err)
 	}
 	r := &Record{db: db, dialect: d, options: o, few: fewHolds[d]}
-	r.trimmer.turn = make(chan struct{}, 1)
+	r.trimmer.opened, r.trimmer.log = time.Now(), newTrimLog(&o)
 	return r, nil
+}
+
+// prepare checks the tables, and creates them if they are missing and o allows it.
+func prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
+	err := check(ctx, db, d)
+	missing := errors.Is(err, errNone)
+	if err != nil && !missing {
+		return err
+	}
+	if missing && !o.ReadOnly {
+		if err = migrate(ctx, db, d); err != nil {
+			err = fmt.Errorf("create the tables: %w", err)
+		}
+	}
+	// This follows migrate, so that of two logins that start concurrently, the second sees the tables of the first.
+	others, othersErr := describeOthers(ctx, db, d)
+	switch {
+	case others != "" && err != nil:
+		return fmt.Errorf("%w; %s", err, others)
+	case others != "" && o.Log != nil:
+		o.Log(others)
+	}
+	return cmp.Or(err, othersErr)
 }
 
 var _ Source = (*Record)(nil)

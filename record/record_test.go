@@ -35,6 +35,8 @@ var suite = map[string]func(t *testing.T, d database){
 	"Stored": testStored, "Stats": testStats, "GoesOn": testGoesOn, "WrittenMeanwhile": testWrittenMeanwhile, "Writers": testWriters, "Rubbish": testRubbish,
 	"Limits": testLimits, "Away": testAway, "Names": testNames, "Queries": testQueries,
 	"Services": testServices, "Later": testLater, "Failover": testFailover,
+	"SmallerSize": testSmallerSize, "DeadSpace": testDeadSpace, "TinySize": testTinySize, "ConcurrentTrim": testConcurrentTrim,
+	"CachedOwner": testCachedOwner, "ClockJump": testClockJump, "LogRate": testLogRate, "MeasurementSchedule": testMeasurementSchedule,
 }
 
 func (d database) run(t *testing.T) {
@@ -55,6 +57,10 @@ func TestPostgreSQL(t *testing.T) {
 	t.Run("Rights", func(t *testing.T) {
 		t.Parallel()
 		testRights(t, server.Database(t))
+	})
+	t.Run("Schemas", func(t *testing.T) {
+		t.Parallel()
+		testSchemas(t, server.Database(t))
 	})
 }
 

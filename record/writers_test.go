@@ -174,7 +174,7 @@ func testLimits(t *testing.T, d database) {
 	if d.dialect == record.SQLite {
 		var bytes int64
 		require.NoError(t, db.QueryRow("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size").Scan(&bytes))
-		require.LessOrEqual(t, bytes, int64(size))
+		require.LessOrEqual(t, bytes, int64(size)*6/5, "the limit, and partly empty pages")
 	}
 }
 

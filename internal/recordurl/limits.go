@@ -3,31 +3,53 @@ package recordurl
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/record"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// readLimits takes keep and size out of a URL.
+// readLimits takes keep and size out of a URL. It rejects values that are probably mistakes, because they would delete the
+// history. A reader deletes nothing, so it accepts them.
 func readLimits(source *sqldb.Source, o *record.Options) error {
 	if text := source.Take("keep"); text != "" {
 		keep, ok := when.Duration(text)
-		if !ok {
-			return invalid(fmt.Sprintf("has a bad keep %.60q: write 30d, or 12h", text))
+		switch {
+		case !ok:
+			return invalid(fmt.Sprintf("has a bad keep %.60q: use days or hours, such as 30d or 12h; six months are 180d, and a year is 365d", text))
+		case o.ReadOnly:
+		case keep < time.Second:
+			return invalid(fmt.Sprintf("has keep=%.60s, which is less than a second: use days or hours, such as 180d or 12h", text))
+		case mayMeanMonths(text, keep):
+			return invalid(fmt.Sprintf("has an ambiguous keep=%.60s: for %g months write keep=%.0fd, and for %[2]g minutes write keep=%[4]gs",
+				text, keep.Minutes(), math.Ceil(30*keep.Minutes()), keep.Seconds()))
 		}
 		o.Keep = keep
 	}
 	if text := source.Take("size"); text != "" {
 		size, ok := readSize(text)
-		if !ok {
-			return invalid(fmt.Sprintf("has a bad size %.60q: write 500MiB, or 2GiB", text))
+		switch {
+		case !ok:
+			return invalid(fmt.Sprintf("has a bad size %.60q: use a number and a unit, such as 500MiB or 2GiB", text))
+		case size < record.MinSize && !o.ReadOnly:
+			return invalid(fmt.Sprintf("has size=%.60s, which is too small to hold any history: use at least %dKiB, such as 500MiB", text, record.MinSize>>10))
 		}
 		o.Size = size
 	}
 	return nil
+}
+
+var onlyMinutes = regexp.MustCompile(`^[\d.]+m$`)
+
+// mayMeanMonths reports whether a duration in minutes is plausible as months: any number below 60, and whole years up to 9.
+// 60m, 90m and 120m are common ways to write hours.
+func mayMeanMonths(text string, keep time.Duration) bool {
+	wholeYears := keep%(12*time.Minute) == 0 && keep > time.Hour && keep < 2*time.Hour
+	return onlyMinutes.MatchString(text) && (keep < time.Hour || wholeYears)
 }
 
 // units are those of sizes, in bytes.

@@ -24,7 +24,8 @@ import (
 // Options adjust Open. A nil *Options means all defaults. Limits that the URL has go before those here.
 type Options struct {
 	record.Options
-	// Warn is called if the URL has a password go to another machine without TLS. The text is for people. Defaults to nil.
+	// Warn receives messages for an operator: that the URL sends a password to another machine without TLS, and those of
+	// record.Options.Log if Log is nil. Defaults to nil.
 	Warn func(problem string)
 }
 
@@ -44,6 +45,9 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	var o Options
 	if opts != nil {
 		o = *opts
+	}
+	if o.Log == nil {
+		o.Log = o.Warn
 	}
 	scheme, _, _ := strings.Cut(rawURL, ":")
 	source, unused, err := sqldb.ReadURL(rawURL, nil, "sqlite", "postgres", "postgresql")

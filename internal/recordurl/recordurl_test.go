@@ -1,20 +1,25 @@
 package recordurl_test
 
 import (
+	"context"
 	"crypto/sha256"
 	"database/sql"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/internal/pgserver"
 	"github.com/lockctl/lockctl/internal/recordurl"
+	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/record"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/sqlite"
@@ -113,6 +118,17 @@ func TestRefuses(t *testing.T) {
 		"sqlite:a.db?keep=0d":               "bad keep",
 		"sqlite:a.db?keep=NaNd":             "bad keep",
 		"sqlite:a.db?keep=99999999d":        "bad keep",
+		"sqlite:a.db?keep=6m":               "for 6 months write keep=180d, and for 6 minutes write keep=360s",
+		"sqlite:a.db?keep=1.5m":             "ambiguous keep",
+		"sqlite:a.db?keep=36m":              "ambiguous keep",
+		"sqlite:a.db?keep=84m":              "ambiguous keep",
+		"sqlite:a.db?keep=6ms":              "less than a second",
+		"sqlite:a.db?keep=6M":               "six months are 180d",
+		"sqlite:a.db?keep=6mo":              "six months are 180d",
+		"sqlite:a.db?keep=1y":               "a year is 365d",
+		"sqlite:a.db?size=1m":               "bad size",
+		"sqlite:a.db?size=1K":               "too small to hold any history",
+		"sqlite:a.db?size=0.0001K":          "too small to hold any history",
 		"sqlite:a.db?size=5":                "bad size",
 		"sqlite:a.db?size=-5GiB":            "bad size",
 		"sqlite:a.db?size=9999999TiB":       "bad size",
@@ -129,6 +145,47 @@ func TestRefuses(t *testing.T) {
 		require.NotContains(t, err.Error(), "hunter2")
 	}
 	require.Empty(t, listing(t, dir))
+}
+
+// TestAcceptedLimits covers unambiguous limits, and readers, which accept the others too because they delete nothing.
+func TestAcceptedLimits(t *testing.T) {
+	t.Parallel()
+	address := "sqlite:" + t.TempDir() + "/history.db?"
+	open := func(readOnly bool, limits ...string) {
+		for _, limit := range limits {
+			r, err := recordurl.Open(t.Context(), address+limit, &recordurl.Options{Options: record.Options{ReadOnly: readOnly}})
+			require.NoError(t, err, limit)
+			require.NoError(t, r.Close())
+		}
+	}
+	open(false, "keep=180d", "keep=2w", "keep=12h", "keep=1h30m", "keep=60m", "keep=90m", "keep=120m", "keep=1440m", "keep=6m0s", "keep=360s",
+		"size=64KiB", "size=500KB", "size=1M", "size=0.5G")
+	open(true, "keep=6m", "keep=6ms", "size=1K")
+}
+
+// TestDeletionIsLogged checks that a deletion by a running recorder reaches Warn, which the console prints.
+func TestDeletionIsLogged(t *testing.T) {
+	t.Parallel()
+	logged := make(chan string, 10)
+	r, err := recordurl.Open(t.Context(), "sqlite:"+t.TempDir()+"/history.db?keep=1s", &recordurl.Options{Warn: func(m string) { logged <- m }})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, r.Close()) }()
+	require.NoError(t, r.Note(t.Context(), "prod", recipes.Act{Do: recipes.ActBreak, At: time.Now()}))
+	client, err := memory.Open(memory.NewServer(), nil)
+	require.NoError(t, err)
+	defer client.Close()
+
+	ctx, cancel := context.WithCancel(testwait.Within(t))
+	var following sync.WaitGroup
+	defer following.Wait()
+	defer cancel()
+	following.Go(func() { _ = r.Follow(ctx, "prod", client) }) // it returns the context's error
+	select {
+	case message := <-logged:
+		require.Contains(t, message, "deleted 1 audit entry older than keep=1s")
+	case <-ctx.Done():
+		t.Fatal("nothing was logged")
+	}
 }
 
 // TestPostgreSQL makes a record in a database by its URL, which another may not read.
