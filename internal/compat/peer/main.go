@@ -1,10 +1,16 @@
-// Command peer uses what the packages had when format version 1 was fixed, the way that users'
-// programs do. It is compiled against that version and against today's code: so it must not
-// change, but for more of what that version had.
+// Command peer uses the packages the way that users' programs do. It is compiled against each released commit and against
+// the working tree, so it may use only the API of 33a9585, and in later.go that of 292d0c5.
 //
-//	peer store URL        stores one of each kind, and keeps it until its input ends
-//	peer check URL        looks whether it finds that
-//	peer work URL DIR     takes part in everything with others until its input ends
+//	peer store URL                  stores one object of each kind, and holds it until stdin is closed
+//	peer check URL                  verifies what store has stored
+//	peer work URL DIR               competes with other peers until stdin is closed
+//
+// These commands are missing with the build tag firstrelease:
+//
+//	peer store-later URL            stores the data that 292d0c5 added
+//	peer check-later URL            verifies what store-later has stored
+//	peer record URL HISTORY NAME    records the history until stdin is closed
+//	peer history URL HISTORY        prints the history
 package main
 
 import (
@@ -43,6 +49,8 @@ func main() {
 		err = s.check(context.Background())
 	case "work":
 		err = s.work(ctx, os.Args[3])
+	default:
+		err = s.later(ctx, os.Args[1], os.Args[3:])
 	}
 	if err != nil {
 		log.Fatal(err)

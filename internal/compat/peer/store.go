@@ -19,8 +19,11 @@ type settings struct {
 
 var wanted = settings{"grün", 3}
 
-// budget can't be refilled while a test runs.
-var budget = &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 10, Mode: ratelimit.Exact}}
+// budget does not refill during a test. With the default timeout, a busy machine would cause decisions without the store.
+var budget = &ratelimit.Options{
+	Config:  ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 10, Mode: ratelimit.Exact},
+	Timeout: time.Minute,
+}
 
 // A step is one thing to do; its name is for errors.
 type step struct {

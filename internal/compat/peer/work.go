@@ -98,6 +98,11 @@ func (s *service) passOn(dir string) func(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if os.Mkdir(filepath.Join(dir, "seeded"), 0o700) == nil { // only the first peer succeeds
+			if _, err := q.Put(ctx, 0, nil); err != nil {
+				return err
+			}
+		}
 		item, err := q.Take(ctx)
 		if err != nil {
 			return err
@@ -116,9 +121,12 @@ func (s *service) spend(dir string) func(ctx context.Context) error {
 		if newErr != nil {
 			return newErr
 		}
-		d, err := limiter.Allow(ctx, "")
+		d, err := limiter.Allow(context.WithoutCancel(ctx), "") // a canceled call could spend a token without a file
 		if err != nil {
 			return err
+		}
+		if d.Degraded {
+			return errors.New("the limiter decided without the store")
 		}
 		if !d.OK {
 			<-ctx.Done()

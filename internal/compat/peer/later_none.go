@@ -1,0 +1,12 @@
+//go:build firstrelease
+
+package main
+
+import (
+	"context"
+	"fmt"
+)
+
+func (s *service) later(_ context.Context, command string, _ []string) error {
+	return fmt.Errorf("33a9585 has no command %q", command)
+}
