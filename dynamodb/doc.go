@@ -22,6 +22,9 @@
 // A lock whose holder has died is therefore free after up to its TTL from when somebody first
 // looked at it, and is listed as held until then.
 //
+// Versions sort in the order of their creation, and a write applies only to an item with an older
+// version. A late or duplicated renewal therefore can't restore a version that a waiter has seen.
+//
 // # Non-guarantees
 //
 //   - Who waits gets the lock in any order, and finds that it is free by asking; those of one
@@ -37,7 +40,7 @@
 //	key                  the name of the lock
 //	ownerName            the lease's ID
 //	leaseDuration        for how long it is, in milliseconds, as text
-//	recordVersionNumber  another with each write; behind @, the writer's time in milliseconds
+//	recordVersionNumber  increases with each write; after @, the writer's time in milliseconds
 //	isReleased           "1" when the lock is free
 //	data                 who holds it, as JSON in bytes
 //	fencingToken         the last token, a number
@@ -70,7 +73,8 @@
 // Acquiring, renewing and releasing cost one write each. An attempt that finds the lock held is one
 // consistent read, after the first one, which is a write that is refused and costs the same. Who
 // waits asks after LeaseOptions.Poll, a second by default, each process once for all its
-// waiters. Listing, and Watch, which does so after each Poll, scans the table.
+// waiters. Listing, and Watch, which does so after each Poll, scans the table. A client whose clock
+// is behind that of the item's last writer can need one more write.
 //
 // Requests that are throttled are repeated by the AWS library, with backoff, within a quarter of
 // the TTL; then Lock goes on, and TryLock returns ErrUnavailable. Neither takes it for a lock

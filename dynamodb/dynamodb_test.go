@@ -39,6 +39,7 @@ func TestItems(t *testing.T) {
 		"Item": testItem, "ForeignHolder": testForeignHolder, "ForeignRelease": testForeignRelease, "ForeignTakeover": testForeignTakeover,
 		"TryLockFindsTheDead": testTryLockFindsTheDead, "Cost": testCost, "Throttled": testThrottled, "Invalid": testInvalid, "Fence": testFence,
 		"ForeignItem": testForeignItem, "ForeignTokens": testForeignTokens, "Rights": testRights,
+		"LateWrites": testLateWrites, "VersionAhead": testVersionAhead, "LateAcquireAfterBreak": testLateAcquireAfterBreak,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -1,7 +1,6 @@
 package dynamodb
 
 import (
-	"crypto/rand"
 	"strconv"
 	"strings"
 	"time"
@@ -90,9 +89,8 @@ func (i item) toLease(left time.Duration) driver.Lease {
 	return driver.Lease{Name: i.name, ID: i.owner, Token: i.token, Value: i.data, Left: left, Due: i.due()}
 }
 
-// newVersion is the version of one write. It has the time in it, which in an attribute of its own
-// would be left behind by clients that don't know it.
-func newVersion() string { return rand.Text() + "@" + strconv.FormatInt(time.Now().UnixMilli(), 10) }
+// heldBy reports whether the lease with this ID has the lock.
+func (i item) heldBy(id string) bool { return i.owner == id && !i.released && !i.foreign }
 
 // due is when the lease expires by its holder's clock, or zero if the version doesn't tell.
 func (i item) due() time.Time {

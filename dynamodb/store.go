@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -21,11 +20,12 @@ import (
 
 // A store implements driver.Leaser.
 type store struct {
-	client *dynamodb.Client
-	table  string
-	seen   sightings
-	looks  *looks
-	free   func() // what was opened with the store
+	client   *dynamodb.Client
+	table    string
+	seen     sightings
+	looks    *looks
+	versions versionClock
+	free     func() // what was opened with the store
 }
 
 var _ driver.Leaser = (*store)(nil)
@@ -66,27 +66,39 @@ func (s *store) failed(err error) error {
 	return err
 }
 
-// A change is an update of one item, on a condition.
+// A change is a conditional update of one item. The expressions can use :version, the item's new
+// version, and #data. The update must set the version.
 type change struct {
 	update, condition string
-	names             map[string]string
 	values            attributes
+	replaces          string // the version that the item must have; if empty, any older version
+	creates           bool   // the change also applies if there is no item
 }
 
-// errCondition says that an item is not as a change demands.
+// errCondition reports that an item does not meet the condition of a change.
 var errCondition = errors.New("the condition is not met")
 
-// update carries out a change and returns the item as it is then. If that is not as the
-// condition demands, it returns errCondition and the item as it was right after that, or as
-// the service told with its refusal.
+// update applies a change at most once, however often the request is delivered, and returns the
+// resulting item. If the condition is not met, it returns errCondition and the current item.
 func (s *store) update(ctx context.Context, name string, c change, opts ...func(*dynamodb.Options)) (item, error) {
+	version := s.versions.next()
+	names, values := map[string]string{"#data": attrData}, attributes{":version": text(version)}
+	maps.Copy(values, c.values)
+	order := attrVersion + " < :version"
+	if c.replaces != "" {
+		order, values[":replaces"] = attrVersion+" = :replaces", text(c.replaces)
+	}
+	condition := c.condition + " AND " + order
+	if c.creates {
+		condition, names["#key"] = "attribute_not_exists(#key) OR "+condition, attrKey
+	}
 	out, err := s.client.UpdateItem(ctx, &dynamodb.UpdateItemInput{
 		TableName:                           &s.table,
 		Key:                                 attributes{attrKey: text(name)},
 		UpdateExpression:                    &c.update,
-		ConditionExpression:                 &c.condition,
-		ExpressionAttributeNames:            c.names,
-		ExpressionAttributeValues:           c.values,
+		ConditionExpression:                 &condition,
+		ExpressionAttributeNames:            names,
+		ExpressionAttributeValues:           values,
 		ReturnValues:                        types.ReturnValueAllNew,
 		ReturnValuesOnConditionCheckFailure: types.ReturnValuesOnConditionCheckFailureAllOld,
 	}, opts...)
@@ -106,6 +118,10 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 		}
 		i = now.item
 	}
+	if i.version == version { // an earlier delivery of this request was applied
+		return i, nil
+	}
+	s.versions.observe(i.version)
 	return i, errCondition
 }
 
@@ -118,47 +134,54 @@ func (s *store) get(ctx context.Context, name string) (item, bool, error) {
 		return item{}, false, s.failed(err)
 	}
 	i, ok := readItem(out.Item)
+	s.versions.observe(i.version)
 	return i, ok, nil
 }
 
-// taking is the change that gives the lease to its ID, on that condition. A token is one
-// more than the last; where none is known, it begins with the time, so that it is larger
-// than what may have been there before another library replaced the item.
-func taking(want driver.Lease, ttl time.Duration, condition string, values attributes) change {
-	all := attributes{
-		":owner": text(want.ID), ":lease": text(milliseconds(ttl)), ":version": text(newVersion()),
-		":data": &types.AttributeValueMemberB{Value: want.Value}, ":now": number(time.Now().UnixMicro()), ":one": number(1),
-	}
-	maps.Copy(all, values)
+// Expressions for the next fencing token. Without a usable predecessor, tokens restart from the time,
+// which exceeds the tokens that were issued before another client replaced the item.
+const (
+	nextToken  = "if_not_exists(" + attrToken + ", :now) + :one"
+	firstToken = ":now + :one"
+)
+
+// taking returns the change that grants the lease with the given token expression.
+func taking(want driver.Lease, ttl time.Duration, token string) change {
 	return change{
 		update: "SET " + attrOwner + " = :owner, " + attrLease + " = :lease, " + attrVersion + " = :version, #data = :data, " +
-			attrToken + " = if_not_exists(" + attrToken + ", :now) + :one REMOVE " + attrReleased,
-		condition: condition,
-		names:     map[string]string{"#data": attrData},
-		values:    all,
+			attrToken + " = " + token + " REMOVE " + attrReleased,
+		values: attributes{
+			":owner": text(want.ID), ":lease": text(milliseconds(ttl)), ":data": &types.AttributeValueMemberB{Value: want.Value},
+			":now": number(time.Now().UnixMicro()), ":one": number(1), ":released": text(released),
+		},
 	}
 }
 
-// grab carries out the change that takes a lock. If the item has a token that is none, or can't grow, tokens
-// begin with the time again.
-func (s *store) grab(ctx context.Context, want driver.Lease, c change) (item, error) {
+// takeFree takes a lock that is released or has no item, without reading it first.
+func (s *store) takeFree(ctx context.Context, want driver.Lease, ttl time.Duration) (item, error) {
+	c := taking(want, ttl, nextToken)
+	c.condition, c.creates = isReleased, true
 	found, err := s.update(ctx, want.Name, c)
-	begin := change{
-		update: "SET " + attrToken + " = :now", condition: attrOwner + " = :owner",
-		values: attributes{":now": number(time.Now().UnixMicro()), ":owner": text(want.ID)},
-	}
-	var refused smithy.APIError
-	switch {
-	case err == nil && found.token == 0:
-		return s.update(ctx, want.Name, begin)
-	case errors.As(err, &refused) && refused.ErrorCode() == "ValidationException":
-		begin.condition = "attribute_exists(" + attrToken + ") AND (NOT attribute_type(" + attrToken + ", :type) OR " + attrToken + " > :most)"
-		begin.values = attributes{":now": begin.values[":now"], ":type": text("N"), ":most": number(math.MaxInt64)}
-		if _, again := s.update(ctx, want.Name, begin); again == nil {
-			return s.update(ctx, want.Name, c)
+	if refused := smithy.APIError(nil); errors.As(err, &refused) && refused.ErrorCode() == "ValidationException" {
+		if found, ok, _ := s.get(ctx, want.Name); ok && found.token == 0 { // the stored token can't be incremented
+			return found, errCondition
 		}
 	}
 	return found, err
+}
+
+// takeOver takes a lock if its item is still as it was read. It replaces an unusable token.
+func (s *store) takeOver(ctx context.Context, want driver.Lease, ttl time.Duration, seen item) (item, error) {
+	token := nextToken
+	if seen.token == 0 {
+		token = firstToken
+	}
+	c := taking(want, ttl, token)
+	c.condition, c.replaces = isReleased, seen.version
+	if !seen.released { // the AWS lock client releases without changing the version
+		c.condition, c.values[":seenOwner"] = attrOwner+" = :seenOwner AND "+unreleased, text(seen.owner)
+	}
+	return s.update(ctx, want.Name, c)
 }
 
 // Acquire implements driver.Leaser. Where another was seen to have the lock it reads before
@@ -193,91 +216,88 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 	return got, err
 }
 
-// take gets the lock if it is free or its lease has expired: as it was just seen, or,
-// without a look, as the refusal of a first request tells.
+// takeOvers limits the writes of one Acquire after its first: one takes the lock, one repairs the token.
+const takeOvers = 2
+
+// take gets the lock if it is free or its lease has expired. now is a recent read, or nil.
 func (s *store) take(ctx context.Context, want driver.Lease, ttl time.Duration, now *look) (driver.Lease, error) {
+	var found item
+	err := errCondition // nil if this call has written found
 	if now == nil || !now.found || now.item.released {
-		free := taking(want, ttl, "attribute_not_exists(#key) OR "+attrReleased+" = :released AND attribute_exists("+attrVersion+")", attributes{":released": text(released)})
-		free.names["#key"] = attrKey
-		found, err := s.grab(ctx, want, free)
-		if !errors.Is(err, errCondition) {
-			return s.took(want, found, ttl, err)
+		found, err = s.takeFree(ctx, want, ttl)
+	} else {
+		found = now.item
+	}
+	for n := 0; err == nil || errors.Is(err, errCondition); n++ {
+		switch {
+		case found.heldBy(want.ID) && found.token != 0:
+			return s.granted(ctx, want, found, ttl, err == nil)
+		case found.name == "" || found.released && found.version == "": // just deleted, or not a lock
+			s.seen.forget(want.Name)
+			return driver.Lease{Name: want.Name}, driver.ErrTaken
+		case !found.released && !found.heldBy(want.ID):
+			if left := s.seen.left(found); left > 0 {
+				return found.toLease(left), driver.ErrTaken
+			}
 		}
-		if lease, err := s.refused(ctx, want, found, ttl); !errors.Is(err, errExpired) {
-			return lease, err
+		if n == takeOvers {
+			if found.heldBy(want.ID) {
+				return want, fmt.Errorf("another client keeps invalidating %s in table %s", attrToken, s.table)
+			}
+			return driver.Lease{Name: want.Name}, driver.ErrTaken // other contenders were faster each time
 		}
-		now = &look{item: found}
-	} else if lease, err := s.refused(ctx, want, now.item, ttl); !errors.Is(err, errExpired) {
-		return lease, err
+		found, err = s.takeOver(ctx, want, ttl, found)
 	}
-	expired := taking(want, ttl, attrOwner+" = :seenOwner AND "+attrVersion+" = :seenVersion AND "+unreleased,
-		attributes{":seenOwner": text(now.item.owner), ":seenVersion": text(now.item.version), ":released": text(released)})
-	found, err := s.grab(ctx, want, expired)
-	if !errors.Is(err, errCondition) {
-		return s.took(want, found, ttl, err)
-	}
-	lease, err := s.refused(ctx, want, found, ttl)
-	if errors.Is(err, errExpired) {
-		err = driver.ErrTaken // it was, an instant ago
-	}
-	return lease, err
+	return want, err
 }
 
-// took is the outcome of a change that was not refused.
-func (s *store) took(want driver.Lease, found item, ttl time.Duration, err error) (driver.Lease, error) {
-	if err != nil {
-		return want, err
-	}
-	s.seen.forget(want.Name)
-	return found.toLease(ttl), nil
-}
-
-// errExpired says that a lock can be taken over.
-var errExpired = errors.New("expired")
-
-// refused is what an item means to who wants the lock: that it is theirs, by a request
-// whose reply was lost; that another has it; or errExpired.
-func (s *store) refused(ctx context.Context, want driver.Lease, found item, ttl time.Duration) (driver.Lease, error) {
-	switch {
-	case found.name == "" || found.released: // by now
-		s.seen.forget(want.Name)
-		return driver.Lease{Name: want.Name}, driver.ErrTaken
-	case found.owner == want.ID:
+// granted returns the lease that the item grants to the caller. Unless the current call has written the
+// item, an earlier request whose reply was lost has, and the TTL must start again.
+func (s *store) granted(ctx context.Context, want driver.Lease, found item, ttl time.Duration, written bool) (driver.Lease, error) {
+	if !written {
+		want.Token = found.token
 		if err := s.Renew(ctx, want, ttl); errors.Is(err, driver.ErrGone) {
 			return driver.Lease{Name: want.Name}, driver.ErrTaken
 		} else if err != nil {
 			return want, err
 		}
-		return found.toLease(ttl), nil
 	}
-	if left := s.seen.left(found); left > 0 {
-		return found.toLease(left), driver.ErrTaken
-	}
-	return found.toLease(0), errExpired
+	s.seen.forget(want.Name)
+	return found.toLease(ttl), nil
 }
 
-// unreleased is the condition that a lock was not released, and held that the owner has it.
+// Conditions on the state of a lock.
 const (
+	isReleased = attrReleased + " = :released"
 	unreleased = "(attribute_not_exists(" + attrReleased + ") OR " + attrReleased + " <> :released)"
-	held       = attrOwner + " = :owner AND attribute_exists(" + attrVersion + ") AND " + unreleased
+	held       = attrOwner + " = :owner AND " + unreleased
 )
 
-// Renew implements driver.Leaser. To repeat it after a lost reply is harmless, since the
-// condition is about the owner, not about the version that the lost one may have replaced.
-func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	_, err := s.update(ctx, l.Name, change{
-		update:    "SET " + attrLease + " = :lease, " + attrVersion + " = :version, #data = :data",
-		condition: held,
-		names:     map[string]string{"#data": attrData},
-		values: attributes{
-			":owner": text(l.ID), ":lease": text(milliseconds(ttl)), ":version": text(newVersion()), ":data": &types.AttributeValueMemberB{Value: l.Value},
-			":released": text(released),
-		},
-	})
-	if errors.Is(err, errCondition) {
-		return driver.ErrGone
+// whileHeld applies a change to the item of a lease, or returns ErrGone. A token of 0 matches any token.
+func (s *store) whileHeld(ctx context.Context, l driver.Lease, c change, opts ...func(*dynamodb.Options)) error {
+	c.condition, c.values[":owner"], c.values[":released"] = held, text(l.ID), text(released)
+	if l.Token != 0 {
+		c.condition, c.values[":token"] = held+" AND "+attrToken+" = :token", number(int64(l.Token))
 	}
-	return err
+	for {
+		found, err := s.update(ctx, l.Name, c, opts...)
+		if !errors.Is(err, errCondition) {
+			return err
+		}
+		if !found.heldBy(l.ID) || l.Token != 0 && found.token != l.Token {
+			return driver.ErrGone
+		}
+		c.replaces = found.version // which was written by a clock that is ahead
+	}
+}
+
+// Renew implements driver.Leaser. It checks the token, because a late request can grant a broken
+// lease to the same ID again.
+func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
+	return s.whileHeld(ctx, l, change{
+		update: "SET " + attrLease + " = :lease, " + attrVersion + " = :version, #data = :data",
+		values: attributes{":lease": text(milliseconds(ttl)), ":data": &types.AttributeValueMemberB{Value: l.Value}},
+	})
 }
 
 // Release implements driver.Leaser. The item stays, for its token. The AWS library does not
@@ -290,16 +310,10 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 		}
 		return &recipes.InvalidError{Field: "name", Problem: "is that of an item that is no lock: only its own program can remove it"}
 	}
-	_, err := s.update(ctx, l.Name, change{
-		update:    "SET " + attrReleased + " = :released, " + attrVersion + " = :version REMOVE #data",
-		condition: held,
-		names:     map[string]string{"#data": attrData},
-		values:    attributes{":owner": text(l.ID), ":released": text(released), ":version": text(newVersion())},
+	return s.whileHeld(ctx, l, change{
+		update: "SET " + attrReleased + " = :released, " + attrVersion + " = :version REMOVE #data",
+		values: attributes{},
 	}, once)
-	if errors.Is(err, errCondition) {
-		return driver.ErrGone
-	}
-	return err
 }
 
 // once has the AWS library send a request once.

@@ -1,0 +1,170 @@
+package dynamodb_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	neturl "net/url"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/dynaserver"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A recorder is a proxy that keeps a client's writes, so that a test can deliver them again.
+type recorder struct {
+	addr   string
+	server http.Handler
+
+	mu     sync.Mutex
+	writes []func(http.ResponseWriter)
+	faults map[int]fault // by index in writes
+}
+
+type fault int
+
+const (
+	dropRequest fault = iota + 1
+	dropReply
+)
+
+func newRecorder(t *testing.T, server *dynaserver.Server, faults map[int]fault) *recorder {
+	proxy := httputil.NewSingleHostReverseProxy(&neturl.URL{Scheme: "http", Host: server.Addr()})
+	proxy.Transport = &http.Transport{DisableKeepAlives: true}
+	rec := &recorder{server: proxy, faults: faults}
+	front := httptest.NewServer(rec)
+	t.Cleanup(front.Close)
+	rec.addr = front.Listener.Addr().String()
+	return rec
+}
+
+func (rec *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body) // the server rejects a truncated request
+	header := r.Header.Clone()
+	deliver := func(w http.ResponseWriter) {
+		request := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body))
+		request.Header = header
+		rec.server.ServeHTTP(w, request)
+	}
+	var f fault
+	if header.Get("X-Amz-Target") == "DynamoDB_20120810.UpdateItem" {
+		rec.mu.Lock()
+		f, rec.writes = rec.faults[len(rec.writes)], append(rec.writes, deliver)
+		rec.mu.Unlock()
+	}
+	switch f {
+	case dropReply:
+		deliver(httptest.NewRecorder())
+		fallthrough
+	case dropRequest:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	default:
+		deliver(w)
+	}
+}
+
+func (rec *recorder) recorded() []func(http.ResponseWriter) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	return slices.Clone(rec.writes)
+}
+
+// requireInert delivers every recorded write again, and requires that none changes the item.
+func (rec *recorder) requireInert(t *testing.T, server *dynaserver.Server, name string) {
+	t.Helper()
+	client := direct(t, server.Addr())
+	want := get(t, client, name)
+	for i, deliver := range rec.recorded() {
+		deliver(httptest.NewRecorder())
+		require.Equal(t, want, get(t, client, name), "after another delivery of write %d", i)
+	}
+}
+
+// noRenewals is a TTL within which a test sees only the writes that it causes.
+const noRenewals = "&ttl=1h&poll=20ms"
+
+// testLateWrites delivers each write of a hold late and twice. A version that came back would look
+// unchanged to every contender, including the AWS lock client and earlier releases.
+func testLateWrites(t *testing.T, server *dynaserver.Server) {
+	for start, item := range map[string]attributes{
+		"new":            nil,
+		"released":       {"isReleased": text("1"), "fencingToken": number("7")},
+		"expired":        {"leaseDuration": text("1"), "fencingToken": number("7")},
+		"negative token": {"isReleased": text("1"), "fencingToken": number("-5")},
+		"text token":     {"isReleased": text("1"), "fencingToken": text("x")},
+	} {
+		for loss, faults := range map[string]map[int]fault{
+			"no loss": nil, "first request lost": {0: dropRequest}, "second request lost": {1: dropRequest},
+			"first reply lost": {0: dropReply}, "second reply lost": {1: dropReply},
+		} {
+			name := start + ", " + loss
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				rec := newRecorder(t, server, faults)
+				c, other := dial(t, url(rec.addr)+noRenewals), dial(t, url(server.Addr())+noRenewals)
+				if item != nil {
+					_, err := direct(t, server.Addr()).PutItem(within(t), foreign(name, "1", item))
+					require.NoError(t, err)
+				}
+				h := lock(t, c, name)
+				require.NotZero(t, h.Token())
+				for value := range 2 { // each is a renewal
+					require.NoError(t, h.Publish(within(t), value))
+				}
+				rec.requireInert(t, server, name)
+				require.NoError(t, h.Unlock(within(t)))
+				next := lock(t, other, name)
+				require.Greater(t, next.Token(), h.Token())
+				require.NoError(t, next.Unlock(within(t)))
+				rec.requireInert(t, server, name)
+			})
+		}
+	}
+}
+
+// testVersionAhead has items whose versions sort after the client's own, as after a write by a host
+// whose clock is ahead. They can still be locked, renewed, broken and released.
+func testVersionAhead(t *testing.T, server *dynaserver.Server) {
+	client := direct(t, server.Addr())
+	future := fmt.Sprintf("v%016xX@1", time.Now().Add(24*time.Hour).UnixMicro())
+	for _, version := range []string{future, "v7fffffffffffffff", "vffffffffffffffff", "zzz"} {
+		name := "ahead " + version
+		c, operator := dial(t, url(server.Addr())+noRenewals), dial(t, url(server.Addr()))
+		_, err := client.PutItem(within(t), foreign(name, version, attributes{"isReleased": text("1")}))
+		require.NoError(t, err)
+		h, err := mutex(t, c, name).TryLock(within(t))
+		require.NoError(t, err, version)
+		if version == future {
+			require.Greater(t, fmt.Sprint(get(t, client, name)["recordVersionNumber"]), fmt.Sprint(text(version)))
+		}
+		require.NoError(t, h.Publish(within(t), "renewed"))
+		require.NoError(t, h.Unlock(within(t)))
+
+		_, err = client.PutItem(within(t), foreign(name, version, nil))
+		require.NoError(t, err)
+		require.NoError(t, operator.Break(within(t), name, recipes.Entry{ID: "java"}))
+		require.Equal(t, text("1"), get(t, client, name)["isReleased"])
+	}
+}
+
+// testLateAcquireAfterBreak duplicates an acquire after another client has replaced the item. The
+// item names the former holder again, whose lock must stay lost.
+func testLateAcquireAfterBreak(t *testing.T, server *dynaserver.Server) {
+	const name = "regranted"
+	rec, client := newRecorder(t, server, nil), direct(t, server.Addr())
+	require.NoError(t, lock(t, dial(t, url(server.Addr())), name).Unlock(within(t)))
+	h := lock(t, dial(t, url(rec.addr)+noRenewals), name)
+	_, err := client.PutItem(within(t), foreign(name, "1", attributes{"isReleased": text("1")}))
+	require.NoError(t, err)
+	rec.recorded()[0](httptest.NewRecorder())
+	require.Equal(t, text(h.SessionID()), get(t, client, name)["ownerName"])
+	require.ErrorIs(t, h.Publish(within(t), "renewed"), recipes.ErrLost)
+}
