@@ -34,6 +34,7 @@ func TestLeases(t *testing.T) {
 		"Stored": testStored, "Deleted": testDeleted, "OfOthers": testOfOthers, "Cost": testCost, "WatchWakes": testWatchWakes,
 		"RenewTime": testRenewTime, "ClientGoSeesRenewals": testClientGoSeesRenewals, "DeadConnection": testDeadConnection, "ForeignLeader": testForeignLeader,
 		"Rights": testRights, "Plugin": testPlugin, "Dial": testDial, "Pages": testPages, "WithClientGo": testWithClientGo,
+		"LateCreation": testLateCreation,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

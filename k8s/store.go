@@ -24,6 +24,7 @@ type store struct {
 	seen     sightings
 	attempts attempts
 	watches  sync.WaitGroup
+	granted  sync.Map // the UID of the Lease of each hold, by the hold's ID
 }
 
 var (
@@ -84,13 +85,18 @@ func (s *store) take(ctx context.Context, l lease, want driver.Lease, ttl time.D
 	case got.id() != want.ID || got.token() == 0:
 		return want, &recipes.InvalidError{Field: "cluster", Problem: "does not keep the annotations of Leases, or has resource versions that are no tokens"}
 	}
+	s.granted.Store(want.ID, got.UID)
 	return got.toDriver(want.Name, ttl), nil
 }
 
-// Renew implements driver.Leaser.
+// Renew implements driver.Leaser. Creation is the only write without a precondition, so a late one can
+// bring back a Lease that was deleted. That Lease has the hold's ID, but a new UID.
 func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration) error {
 	defer s.reconnectIfLate(ctx)
 	return s.whileHeld(ctx, hold, func(l lease) error {
+		if uid, _ := s.granted.Load(hold.ID); uid != l.UID {
+			return driver.ErrGone
+		}
 		_, err := s.put(ctx, l.heldBy(hold, ttl, time.Now()))
 		return err
 	})
@@ -99,7 +105,7 @@ func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration)
 // Release implements driver.Leaser. It deletes the Lease if it can: locks with ever new names would
 // fill the cluster's etcd.
 func (s *store) Release(ctx context.Context, hold driver.Lease) error {
-	return s.whileHeld(ctx, hold, func(l lease) error {
+	err := s.whileHeld(ctx, hold, func(l lease) error {
 		if l.disposable() {
 			if err := s.delete(ctx, l); !errors.Is(err, driver.ErrDenied) {
 				return err
@@ -108,6 +114,10 @@ func (s *store) Release(ctx context.Context, hold driver.Lease) error {
 		_, err := s.put(ctx, l.released())
 		return err
 	})
+	if err == nil || errors.Is(err, driver.ErrGone) {
+		s.granted.Delete(hold.ID)
+	}
+	return err
 }
 
 // whileHeld calls write with the Lease as it was last seen, and then as it is, until that meets no
