@@ -32,9 +32,11 @@
 //
 // # The table
 //
-// A lock has a row from its first use on, which stays when it is released: it has the
-// last token. To delete rows of locks in use lets tokens begin anew. Where "id" is empty
-// or "expires_at" has passed, the lock is free.
+// A lock has a row from its first use on, which stays after a release and keeps the last token.
+// A new token exceeds that one and is at least the database's time in microseconds, so tokens keep
+// increasing after the table is truncated, dropped or restored, unless the clock was set back. A holder
+// whose row is gone learns of the loss at its next renewal. If "id" is empty or "expires_at" has passed,
+// the lock is free.
 //
 // # Costs
 //

@@ -3,11 +3,9 @@ package sqldb
 import (
 	"context"
 	"database/sql"
-	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
@@ -31,8 +29,9 @@ type Options struct {
 	// Existing has Dial functions make nothing: a table, or the file of SQLite, that is
 	// not there is an error, recipes.ErrNoStore.
 	Existing bool
-	// Warn is called once by Dial functions, before they connect, if the URL has a password go to
-	// another machine without TLS. The text is for people. Defaults to nil.
+	// Warn is called by Dial functions, before they connect, if a password would go to another machine
+	// without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified Table matches a lock
+	// table in another schema. The text is for people. Defaults to nil.
 	Warn func(problem string)
 	// Lease has the options that all clients of leases share.
 	Lease recipes.LeaseOptions
@@ -71,6 +70,10 @@ type Dialect struct {
 	Engine string
 	// DDL are the statements that make the table, unless it is there.
 	DDL func(table string) []string
+	// Create is called instead of executing DDL. It may be nil.
+	Create func(ctx context.Context, db *sql.DB, table string) error
+	// Check is called before each request with its connection. An error fails the request. It may be nil.
+	Check func(ctx context.Context, conn *sql.Conn) error
 	// Acquire is given name, id, value and the TTL in microseconds. It returns the row as
 	// it is then: id, token, value, microseconds from 1970 until it was locked, and
 	// microseconds until it expires; or no row if another has it that can't be seen. None
@@ -105,9 +108,10 @@ type Dialect struct {
 	// without it, and may be nil.
 	Index   func(table string) []string
 	Indexed func(table string) string
-	// ReadOnly reports whether an error says that the server takes no writes, as one that was
-	// replaced by another. It may be nil.
+	// ReadOnly reports whether an error says that the server is read-only, as a demoted primary is. The store
+	// then closes the connection, calls Demoted, and retries on another. Both may be nil.
 	ReadOnly func(err error) bool
+	Demoted  func()
 	// Conflict reports whether an error says that the statement did nothing because of another
 	// transaction, and is to be repeated. It may be nil.
 	Conflict func(err error) bool
@@ -171,17 +175,27 @@ func Migrate(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 	if err != nil {
 		return err
 	}
-	for _, statement := range d.DDL(table) {
-		_, err := db.ExecContext(ctx, statement)
-		if err != nil { // PostgreSQL refuses it when another has just made the table, which is there then
-			_, err = db.ExecContext(ctx, statement)
-		}
-		if err != nil {
-			return fmt.Errorf("make table %s: %w", table, err)
-		}
+	err = create(ctx, db, d, table)
+	if err != nil { // PostgreSQL fails if another client has just created the table, which exists then
+		err = create(ctx, db, d, table)
+	}
+	if err != nil {
+		return fmt.Errorf("create table %s: %w", table, err)
 	}
 	if d.Index != nil {
 		addIndex(ctx, db, d, table)
+	}
+	return nil
+}
+
+func create(ctx context.Context, db *sql.DB, d Dialect, table string) error {
+	if d.Create != nil {
+		return d.Create(ctx, db, table)
+	}
+	for _, statement := range d.DDL(table) {
+		if _, err := db.ExecContext(ctx, statement); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -203,7 +217,7 @@ func addIndex(ctx context.Context, db *sql.DB, d Dialect, table string) {
 			break
 		}
 	}
-	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // which has it closed
+	discard(conn)
 }
 
 // maxConns is how many connections a client has that was dialled: for requests, none of
@@ -278,16 +292,15 @@ func (s *Store) Close() error {
 
 // failed is the driver's error for one of the database.
 func (s *Store) failed(err error) error {
+	if errors.Is(err, driver.ErrTaken) || errors.Is(err, driver.ErrGone) {
+		return err
+	}
 	err = oneline.Error(err)
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if known := s.dialect.Classify(err); known != nil {
 		return known
-	}
-	if s.owned && s.dialect.ReadOnly != nil && s.dialect.ReadOnly(err) {
-		s.db.SetMaxIdleConns(0) // closes them: after a failover new ones find the server that writes
-		s.db.SetMaxIdleConns(maxConns)
 	}
 	if err.Error() == closedDB {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
@@ -298,48 +311,27 @@ func (s *Store) failed(err error) error {
 // closedDB is what package sql says of a DB that was closed, by an error of no name.
 const closedDB = "sql: database is closed"
 
-// The pauses between repetitions after conflicts.
-const (
-	firstPause = time.Millisecond
-	lastPause  = 50 * time.Millisecond
-)
-
-// settle does a request again while it conflicts with other transactions, as it can above the
-// isolation level READ COMMITTED and on clusters.
-func (s *Store) settle(ctx context.Context, request func() error) error {
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
-		err := request()
-		if err == nil || s.dialect.Conflict == nil || !s.dialect.Conflict(err) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(rand.N(pause)):
-		}
-	}
-}
-
 // Acquire implements driver.Leaser.
-func (s *Store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (got driver.Lease, err error) {
-	err = s.settle(ctx, func() error {
-		got, err = s.acquireOnce(ctx, want, ttl)
+func (s *Store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	got := want
+	err := s.do(ctx, func(conn *sql.Conn) (err error) {
+		got, err = s.acquireOn(ctx, conn, want, ttl)
 		return err
 	})
 	return got, err
 }
 
-func (s *Store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+func (s *Store) acquireOn(ctx context.Context, conn *sql.Conn, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	if s.dialect.Take != nil {
-		result, err := s.db.ExecContext(ctx, s.dialect.Take(s.table), string(want.Value), want.ID, ttl.Microseconds(), want.Name)
+		result, err := conn.ExecContext(ctx, s.dialect.Take(s.table), string(want.Value), want.ID, ttl.Microseconds(), want.Name)
 		if err != nil {
-			return want, s.failed(err)
+			return want, err
 		}
 		taken, err := result.RowsAffected()
 		if err != nil {
-			return want, s.failed(err)
+			return want, err
 		}
-		got, err := s.acquired(ctx, want, want.Name)
+		got, err := s.acquired(ctx, conn, want, want.Name)
 		if taken > 0 || got.ID != "" && got.ID != want.ID || err != nil && !errors.Is(err, driver.ErrTaken) {
 			return got, err
 		}
@@ -347,36 +339,31 @@ func (s *Store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Dur
 	args := []any{want.Name, want.ID, string(want.Value), ttl.Microseconds()}
 	if s.dialect.Held != nil {
 		var one int
-		err := s.db.QueryRowContext(ctx, s.dialect.Held(s.table), want.Name, want.ID).Scan(&one)
+		err := conn.QueryRowContext(ctx, s.dialect.Held(s.table), want.Name, want.ID).Scan(&one)
 		switch {
 		case err == nil:
-			return s.acquired(ctx, want, want.Name)
+			return s.acquired(ctx, conn, want, want.Name)
 		case !errors.Is(err, sql.ErrNoRows):
-			return want, s.failed(err)
+			return want, err
 		}
 	}
 	if s.dialect.Prepare != nil {
-		if _, err := s.db.ExecContext(ctx, s.dialect.Prepare(s.table), args...); err != nil {
-			return want, s.failed(err)
+		if _, err := conn.ExecContext(ctx, s.dialect.Prepare(s.table), args...); err != nil {
+			return want, err
 		}
 		args = args[:1]
 	}
-	return s.acquired(ctx, want, args...)
+	return s.acquired(ctx, conn, want, args...)
 }
 
 // acquired returns the lease as it is after an attempt to get it, and ErrTaken if it is another.
-func (s *Store) acquired(ctx context.Context, want driver.Lease, args ...any) (driver.Lease, error) {
+func (s *Store) acquired(ctx context.Context, conn *sql.Conn, want driver.Lease, args ...any) (driver.Lease, error) {
 	got := driver.Lease{Name: want.Name}
-	err := scan(s.db.QueryRowContext(ctx, s.acquire(), args...), &got)
-	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return got, driver.ErrTaken
-	case err != nil:
-		return got, s.failed(err)
-	case got.ID != want.ID:
+	err := scan(conn.QueryRowContext(ctx, s.acquire(), args...), &got)
+	if errors.Is(err, sql.ErrNoRows) || err == nil && got.ID != want.ID {
 		return got, driver.ErrTaken
 	}
-	return got, nil
+	return got, err
 }
 
 // LongestValue is how many characters of a lock's value dialects return. None that this project writes is
@@ -398,7 +385,11 @@ func scan(row interface{ Scan(...any) error }, l *driver.Lease, first ...any) er
 
 // Renew implements driver.Leaser.
 func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	return s.change(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
+	err := s.change(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
+	if errors.Is(err, recipes.ErrNoStore) { // ErrSessionOver makes the hold's error include the text
+		return &reach.Error{Text: "table " + s.table + " no longer exists", Kind: driver.ErrSessionOver, Cause: driver.ErrGone}
+	}
+	return err
 }
 
 // Release implements driver.Leaser.
@@ -406,29 +397,27 @@ func (s *Store) Release(ctx context.Context, l driver.Lease) error {
 	return s.change(ctx, s.release(), l.Name, l.ID, int64(l.Token))
 }
 
-// change executes a statement that does something to one row, or returns ErrGone.
+// change executes a statement that changes one row, or returns ErrGone.
 func (s *Store) change(ctx context.Context, statement string, args ...any) error {
-	return s.settle(ctx, func() error { return s.changeOnce(ctx, statement, args...) })
-}
-
-func (s *Store) changeOnce(ctx context.Context, statement string, args ...any) error {
-	if s.dialect.Queried {
-		var done any
-		err := s.db.QueryRowContext(ctx, statement, args...).Scan(&done)
-		if errors.Is(err, sql.ErrNoRows) {
+	return s.do(ctx, func(conn *sql.Conn) error {
+		if s.dialect.Queried {
+			var done any
+			err := conn.QueryRowContext(ctx, statement, args...).Scan(&done)
+			if errors.Is(err, sql.ErrNoRows) {
+				return driver.ErrGone
+			}
+			return err
+		}
+		result, err := conn.ExecContext(ctx, statement, args...)
+		if err != nil {
+			return err
+		}
+		changed, err := result.RowsAffected()
+		if err == nil && changed == 0 {
 			return driver.ErrGone
 		}
-		return s.failed(err)
-	}
-	result, err := s.db.ExecContext(ctx, statement, args...)
-	if err != nil {
-		return s.failed(err)
-	}
-	changed, err := result.RowsAffected()
-	if err == nil && changed == 0 {
-		return driver.ErrGone
-	}
-	return s.failed(err)
+		return err
+	})
 }
 
 // List implements driver.Leaser.
@@ -437,18 +426,22 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 	if scope.Prefix {
 		statement = s.dialect.List
 	}
-	rows, err := s.db.QueryContext(ctx, statement(s.table), scope.Name)
-	if err != nil {
-		return nil, s.failed(err)
-	}
-	defer rows.Close()
 	var leases []driver.Lease
-	for rows.Next() {
-		var l driver.Lease
-		if err := scan(rows, &l, &l.Name); err != nil {
-			return nil, err
+	err := s.do(ctx, func(conn *sql.Conn) error {
+		leases = nil
+		rows, err := conn.QueryContext(ctx, statement(s.table), scope.Name)
+		if err != nil {
+			return err
 		}
-		leases = append(leases, l)
-	}
-	return leases, s.failed(rows.Err())
+		defer rows.Close()
+		for rows.Next() {
+			var l driver.Lease
+			if err := scan(rows, &l, &l.Name); err != nil {
+				return err
+			}
+			leases = append(leases, l)
+		}
+		return rows.Err()
+	})
+	return leases, err
 }

@@ -69,17 +69,20 @@ WHERE table_schema = %s AND table_name = '%s' AND index_name = 'holder' LIMIT 1`
 // empty is a text without characters in every sql_mode: with EMPTY_STRING_IS_NULL the literal is NULL.
 const empty = `LEFT('-', 0)`
 
+// clockToken is the lower bound of a new token, so that tokens keep increasing after rows are lost or restored.
+const clockToken = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`
+
 // take reads no column that it assigns before: depending on sql_mode, such a column has its
 // old value or the new one.
 func take(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET token = IF(token >= 0, token + 1, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))), locked_at = UTC_TIMESTAMP(6), locked_by = ?, id = ?,
+	return fmt.Sprintf(`UPDATE %s SET token = GREATEST(COALESCE(token, 0) + 1, `+clockToken+`), locked_at = UTC_TIMESTAMP(6), locked_by = ?, id = ?,
 	expires_at = DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)
 WHERE name = ? AND (id = `+empty+` OR id IS NULL OR expires_at <= UTC_TIMESTAMP(6))`, table)
 }
 
 func prepare(table string) string {
 	return fmt.Sprintf(`INSERT INTO %s (name, id, token, locked_by, locked_at, expires_at)
-VALUES (?, ?, 1, ?, UTC_TIMESTAMP(6), DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND))
+VALUES (?, ?, `+clockToken+`, ?, UTC_TIMESTAMP(6), DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND))
 ON DUPLICATE KEY UPDATE expires_at = IF(id = VALUES(id), VALUES(expires_at), expires_at)`, table)
 }
 

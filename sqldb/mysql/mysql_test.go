@@ -3,6 +3,7 @@ package mysql_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -143,6 +144,14 @@ func TestFailover(t *testing.T) {
 			c, err := mysql.Dial(testwait.Within(t), "mysql://ann@"+addr+"/"+name, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
+			return c
+		},
+		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
+			db, err := sql.Open("mysql", "ann@tcp("+addr+")/"+name)
+			require.NoError(t, err)
+			c, err := mysql.Open(db, nil)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, errors.Join(c.Close(), db.Close())) })
 			return c
 		},
 		Demote: func(t testing.TB) { exec(t, former, "SET GLOBAL read_only = ON") },

@@ -114,9 +114,13 @@ func (p preferring) Connect(ctx context.Context) (driver.Conn, error) {
 	return conn, err
 }
 
-// connect makes a connection of its own.
+// connect opens a connection for LISTEN. Only the primary sends notifications.
 func (c *connector) connect(ctx context.Context) (*pgx.Conn, error) {
-	return pgx.ConnectConfig(ctx, c.config())
+	config := c.config()
+	if config.ValidateConnect == nil {
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	return pgx.ConnectConfig(ctx, config)
 }
 
 // service is what the URL names, for errors.

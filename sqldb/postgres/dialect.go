@@ -24,6 +24,9 @@ import (
 
 const micros = " * INTERVAL '1 microsecond'"
 
+// clockToken is the lower bound of a new token, so that tokens keep increasing after rows are lost or restored.
+const clockToken = "(EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint"
+
 // epoch is a time in seconds from 1970, which for others' rows can be infinite, or out of the range of those
 // that JSON has.
 func epoch(column string) string {
@@ -41,6 +44,7 @@ func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:   "postgres",
 		DDL:      ddl,
+		Create:   create,
 		Acquire:  acquire,
 		Renew:    renew,
 		Release:  release,
@@ -91,11 +95,10 @@ WHERE i.indrelid = to_regclass('%s') AND a.attname = 'token' AND i.indisunique A
 func plainAcquire(table string) string {
 	return strings.NewReplacer("{table}", table, "{columns}", columns).Replace(`WITH taken AS (
 	INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
-	VALUES ($1, $2, 1, $3, clock_timestamp(), clock_timestamp() + $4::bigint` + micros + `)
+	VALUES ($1, $2, ` + clockToken + `, $3, clock_timestamp(), clock_timestamp() + $4::bigint` + micros + `)
 	ON CONFLICT (name) DO UPDATE SET
 		id = excluded.id,
-		token = CASE WHEN l.id = excluded.id AND l.token > 0 THEN l.token WHEN l.token >= 0 THEN l.token + 1
-			ELSE (EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint END, -- another program's is no token
+		token = CASE WHEN l.id = excluded.id AND l.token > 0 THEN l.token ELSE GREATEST(l.token + 1, excluded.token) END,
 		locked_by = excluded.locked_by,
 		locked_at = CASE WHEN l.id = excluded.id THEN l.locked_at ELSE clock_timestamp() END,
 		expires_at = clock_timestamp() + $4::bigint` + micros + `

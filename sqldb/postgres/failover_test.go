@@ -1,15 +1,21 @@
 package postgres_test
 
 import (
+	"context"
 	"database/sql"
+	"errors"
 	"net/url"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/pgserver"
 	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/postgres"
 	"github.com/lockctl/lockctl/sqldb/sqldbtest"
 )
 
@@ -27,25 +33,75 @@ func TestFailover(t *testing.T) {
 	sqldbtest.Failover{
 		Old: former.Addr(), New: next.Addr(),
 		Dial: func(_ testing.TB, addr string) *recipes.LeaseClient { return dial(t, through(addr)) },
-		Demote: func(t testing.TB) {
-			db, err := sql.Open("pgx", direct)
+		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
+			db, err := sql.Open("pgx", through(addr))
 			require.NoError(t, err)
-			defer db.Close()
-			for _, statement := range []string{"ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()"} {
-				_, err = db.Exec(statement)
-				require.NoError(t, err)
-			}
-			testwait.Eventually(t, "the server to take no writes", func() bool {
-				var readOnly string
-				require.NoError(t, db.QueryRow("SHOW default_transaction_read_only").Scan(&readOnly))
-				return readOnly == "on"
-			})
+			c, err := postgres.Open(db, nil)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, errors.Join(c.Close(), db.Close())) })
+			return c
 		},
+		Demote: func(t testing.TB) { demote(t, direct) },
 	}.Run(t)
 
 	// Of several servers, those that take locks find the one that writes.
 	h := lock(t, dial(t, through(former.Addr()+","+next.Addr())), "several")
 	require.NoError(t, h.Unlock(testwait.Within(t)))
+}
+
+// demote makes the server read-only without closing its connections.
+func demote(t testing.TB, url string) {
+	t.Helper()
+	db, err := sql.Open("pgx", url)
+	require.NoError(t, err)
+	defer db.Close()
+	for _, statement := range []string{"ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()"} {
+		_, err = db.Exec(statement)
+		require.NoError(t, err)
+	}
+	db.SetMaxIdleConns(0) // a new session inherits the setting only after the server has signaled the others
+	testwait.Eventually(t, "the server to take no writes", func() bool {
+		var readOnly string
+		require.NoError(t, db.QueryRow("SHOW default_transaction_read_only").Scan(&readOnly))
+		return readOnly == "on"
+	})
+}
+
+// TestListenerLeavesDemotedPrimary checks that waiters listen on the new primary, even though an earlier waiter
+// kept the connection to the old one in use, and the URL names the old one first.
+func TestListenerLeavesDemotedPrimary(t *testing.T) {
+	t.Parallel()
+	former, next := pgserver.Start(t), pgserver.Start(t)
+	formerURL, nextURL := former.Database(t), next.Database(t)
+	c := dial(t, strings.Replace(formerURL, former.Addr(), former.Addr()+","+next.Addr(), 1)+"&poll=1h")
+	wait := func(name, server string) <-chan error {
+		m, err := c.Mutex(name, nil)
+		require.NoError(t, err)
+		done := make(chan error, 1)
+		go func() { done <- m.Do(testwait.Within(t), func(context.Context, *recipes.Hold) error { return nil }) }()
+		db, err := sql.Open("pgx", server)
+		require.NoError(t, err)
+		defer db.Close()
+		testwait.Eventually(t, "the waiter to listen", func() (listening bool) {
+			require.NoError(t, db.QueryRow("SELECT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN%')").Scan(&listening))
+			return listening
+		})
+		return done
+	}
+	other := dial(t, nextURL+"&ttl=1h")
+	lock(t, other, "early")
+	quickClose := recipes.LeaseOptions{Client: recipes.ClientOptions{CloseTimeout: 100 * time.Millisecond}}
+	early, err := postgres.Dial(testwait.Within(t), formerURL+"&ttl=1h", &postgres.Options{Options: sqldb.Options{Lease: quickClose}})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = early.Close() }) // it cannot release its lock on a read-only server
+	lock(t, early, "early")
+	wait("early", formerURL)
+	demote(t, formerURL)
+
+	h := lock(t, other, "late")
+	late := wait("late", nextURL)
+	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, <-late)
 }
 
 // TestIsolation has databases in which transactions that conflict fail.

@@ -179,6 +179,16 @@ func (l *listener) run(ctx context.Context, now *listening) error {
 	}
 }
 
+// reset closes the connection, so that the next waiter connects again. Current waiters fall back to polling.
+func (l *listener) reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.live != nil {
+		l.live.stop()
+		l.live = nil
+	}
+}
+
 // close ends the connection, and waits until it has ended.
 func (l *listener) close() {
 	l.mu.Lock()

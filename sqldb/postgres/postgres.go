@@ -33,9 +33,17 @@ func (o *Options) common() *sqldb.Options {
 	return &o.Options
 }
 
-// Migrate makes the table unless it is there.
+// Migrate creates the table unless it exists.
+//
+// Locks in different tables do not exclude each other. So if the table's name is unqualified and only a schema
+// outside the search_path has such a table, Migrate returns ErrInvalid, unless the client set search_path itself.
+// If several schemas have one, it calls Options.Warn. A qualified Options.Table disables both checks.
 func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
-	return sqldb.Migrate(ctx, db, dialect(), opts.common())
+	if err := sqldb.Migrate(ctx, db, dialect(), opts.common()); err != nil {
+		return err
+	}
+	warnOfOtherTables(ctx, db, opts.common())
+	return nil
 }
 
 // DDL is what Migrate executes, for a table of that name.
@@ -65,13 +73,23 @@ func connectTo(url string) connect {
 
 // open makes a client. It does not listen if listen is nil.
 func open(db *sql.DB, o Options, listen connect, owned bool) (*recipes.LeaseClient, error) {
-	store, err := newStore(db, &o.Options, owned)
+	table, err := o.TableName()
+	if err != nil {
+		return nil, err
+	}
+	d := dialect()
+	var releases *listener
+	if listen != nil {
+		releases = newListener(listen, channel(table))
+		d.Demoted = releases.reset
+	}
+	store, err := newStore(db, d, &o.Options, owned)
 	if err != nil {
 		return nil, err
 	}
 	var leaser driver.Leaser = store
-	if listen != nil {
-		leaser = &listeningStore{store, newListener(listen, channel(store.Table()))}
+	if releases != nil {
+		leaser = &listeningStore{store, releases}
 	}
 	return recipes.NewLeaseClient(leaser, &o.Lease)
 }
@@ -83,8 +101,8 @@ type store struct {
 	denied atomic.Bool
 }
 
-func newStore(db *sql.DB, o *sqldb.Options, owned bool) (s *store, err error) {
-	s, d := &store{}, dialect()
+func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *store, err error) {
+	s = &store{}
 	if s.Store, err = sqldb.NewStore(db, d, o, owned); err != nil {
 		return nil, err
 	}
@@ -106,7 +124,7 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 }
 
 // Dial connects to a database by its URL, such as
-// "postgres://user@host:5432/database?ttl=15s", makes the table unless it is there, and
+// "postgres://user@host:5432/database?ttl=15s", creates the table as Migrate does, and
 // listens for releases, unless the URL says listen=false, as it must where a pooler shares
 // connections between transactions. Other parameters than that and those of sqldb.ParseURL are
 // pgx's. It returns ErrInvalid for a URL or options that are out of range, ErrDenied or
@@ -143,7 +161,11 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, oneline.Join(err, db.Close())
 	}
 	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return connector.explained(sqldb.Prepare(ctx, db, dialect(), &o.Options))
+		err := sqldb.Prepare(ctx, db, dialect(), &o.Options)
+		if err == nil || o.Existing && errors.Is(err, recipes.ErrNoStore) {
+			warnOfOtherTables(ctx, db, &o.Options)
+		}
+		return connector.explained(err)
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())

@@ -96,7 +96,7 @@ func TestWithoutSetConfig(t *testing.T) {
 	_, err = db.ExecContext(ctx, `REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC;
 		CREATE ROLE app; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO app; SET ROLE app`)
 	require.NoError(t, err)
-	s, err := newStore(db, nil, false)
+	s, err := newStore(db, dialect(), nil, false)
 	require.NoError(t, err)
 	_, err = s.Acquire(ctx, driver.Lease{Name: "a", ID: "first"}, time.Hour)
 	require.NoError(t, err)

@@ -15,6 +15,8 @@ type Failover struct {
 	Old, New string // their addresses
 	// Dial makes a client by an address.
 	Dial func(t testing.TB, addr string) *recipes.LeaseClient
+	// Open makes a client over a pool that the caller owns, with its driver's defaults. It may be nil.
+	Open func(t testing.TB, addr string) *recipes.LeaseClient
 	// Demote has the old server take no writes any more.
 	Demote func(t testing.TB)
 }
@@ -36,9 +38,19 @@ func (f Failover) Run(t *testing.T) {
 	}
 	require.NoError(t, take(c, "before").Unlock(testwait.Within(t)))
 	kept := take(c, "kept")
+	clients := []*recipes.LeaseClient{c}
+	if f.Open != nil {
+		opened := f.Open(t, link.Addr())
+		require.NoError(t, take(opened, "before").Unlock(testwait.Within(t)))
+		clients = append(clients, opened)
+	}
 	f.Demote(t)
 	link.Retarget(f.New)
-	require.NoError(t, take(c, "after").Unlock(testwait.Within(t)))
+	for i, c := range clients {
+		h, err := mutex(t, c, "after").TryLock(testwait.Within(t))
+		require.NoError(t, err, "the first request of client %d reaches the new server", i)
+		require.NoError(t, h.Unlock(testwait.Within(t)))
+	}
 
 	reader := f.Dial(t, f.Old)
 	objects, err := reader.Objects(testwait.Within(t), recipes.Filter{})

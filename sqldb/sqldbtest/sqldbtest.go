@@ -68,6 +68,7 @@ func Run(t *testing.T, d Database, names ...string) {
 		"leases": func(t *testing.T, _ Database) { leasetest.RunOnly(t, start, names...) },
 		"Guard":  testGuard, "GuardTx": testGuardTx, "GuardLasts": testGuardLasts, "GuardOldTable": testGuardOldTable, "MadeTogether": testTogether, "TableIsMissing": testMissing,
 		"Rubbish": testRubbish, "Rights": testRights, "SmallPool": testSmallPool, "PoolIsTaken": testPoolIsTaken, "Invalid": testInvalid,
+		"DataLoss": testDataLoss,
 	}
 	t.Run("shared", func(t *testing.T) {
 		for name, test := range tests {

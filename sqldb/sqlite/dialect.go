@@ -9,6 +9,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
+const engine = "sqlite"
+
 // now and later are texts in UTC, to the millisecond, which are ordered as the times
 // are. The time of "now" is the same all through a statement.
 const (
@@ -18,10 +20,12 @@ const (
 	CAST(substr(COALESCE(locked_by, ''), 1, ` + sqldb.LongestValue + `) AS TEXT),
 	COALESCE(CAST((julianday(locked_at) - 2440587.5) * 86400000000 AS INTEGER), 0),
 	COALESCE(CAST((julianday(expires_at) - julianday('now')) * 86400000000 AS INTEGER), 250000000000000000)`
-	// next is the token after that of a row. What is none is replaced by the time, and abs fails where there
-	// is no larger one.
-	next = `CASE WHEN typeof(l.token) <> 'integer' OR l.token < 0 THEN CAST((julianday('now') - 2440587.5) * 86400000000 AS INTEGER)
-		WHEN l.token < 9223372036854775807 THEN l.token + 1 ELSE abs(-9223372036854775807 - 1) END`
+	// clockToken is the lower bound of a new token, so that tokens keep increasing after rows or the file are lost. It
+	// is in microseconds, although SQLite's clock has milliseconds.
+	clockToken = `(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) * 1000)`
+	// next is the token after that of a row. abs fails if there is no larger one.
+	next = `CASE WHEN typeof(l.token) <> 'integer' THEN excluded.token
+		WHEN l.token < 9223372036854775807 THEN max(l.token + 1, excluded.token) ELSE abs(-9223372036854775807 - 1) END`
 )
 
 // later is the time after as many microseconds as the parameter says.
@@ -32,7 +36,7 @@ func later(parameter string) string {
 // dialect is that of SQLite 3.35 and later.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
-		Engine:   "sqlite",
+		Engine:   engine,
 		DDL:      ddl,
 		Held:     held,
 		Prepare:  prepare,
@@ -65,7 +69,7 @@ func held(table string) string {
 func prepare(table string) string {
 	return strings.NewReplacer("{table}", table, "{now}", now, "{later}", later("?4"), "{next}", next).Replace(
 		`INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
-VALUES (?1, ?2, 1, ?3, {now}, {later})
+VALUES (?1, ?2, ` + clockToken + `, ?3, {now}, {later})
 ON CONFLICT (name) DO UPDATE SET
 	id = excluded.id,
 	token = CASE WHEN l.id = excluded.id AND typeof(l.token) = 'integer' AND l.token > 0 THEN l.token ELSE {next} END,

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"database/sql"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/pgserver"
+	"github.com/lockctl/lockctl/sqldb/postgres"
+)
+
+// TestPostgresSchemas checks what a user sees when another login's schema has a lock table.
+func TestPostgresSchemas(t *testing.T) {
+	t.Parallel()
+	database := pgserver.Start(t).Database(t)
+	db, err := sql.Open("pgx", database)
+	require.NoError(t, err)
+	defer db.Close()
+	_, err = db.Exec("CREATE ROLE batch LOGIN; CREATE SCHEMA AUTHORIZATION batch; CREATE SCHEMA web; " + postgres.DDL("web.distributed_locks"))
+	require.NoError(t, err)
+	batch := strings.Replace(database, "://postgres@", "://batch@", 1)
+	hold := []string{"hold", "deploy", "--", "true"}
+
+	code, errs := runAlone(t, batch, hold...)
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, errs, "table=web.distributed_locks")
+
+	code, errs = runAlone(t, batch+"&table=batch.distributed_locks", hold...)
+	require.Equal(t, exitOK, code)
+	require.Empty(t, errs)
+
+	for _, args := range [][]string{hold, {"ls"}} {
+		code, errs = runAlone(t, batch, args...)
+		require.Equal(t, exitOK, code)
+		require.Contains(t, errs, "locks in batch.distributed_locks do not exclude locks in web.distributed_locks")
+	}
+}

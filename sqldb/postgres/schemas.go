@@ -1,0 +1,104 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
+// A layout describes where the tables of one unqualified name are. The name resolves through each
+// login's search_path, so two logins can use different tables and both acquire the same lock.
+type layout struct {
+	own      string // the qualified table that the name resolves to, or that CREATE TABLE would create
+	exists   bool   // own exists
+	view     bool   // own is no table, and presumably leads to one of the others
+	other    string // a lock table in another schema, or ""
+	more     int    // further lock tables
+	explicit bool   // the client set search_path itself
+}
+
+// layoutQuery reads the catalogs, which also list tables that the login has no rights on. Unlike to_regclass, it
+// bypasses the session's caches. A table of another library has other columns.
+const layoutQuery = `WITH named AS (
+	SELECT c.oid, c.relkind, c.relpersistence, format('%I.%I', n.nspname, c.relname) AS name,
+		array_position(current_schemas(true), n.nspname) AS rank
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relname = lower($1::text)::name
+), own AS (
+	SELECT * FROM named WHERE rank IS NOT NULL ORDER BY rank LIMIT 1
+), others AS (
+	SELECT name FROM named WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND oid NOT IN (SELECT oid FROM own)
+		AND 3 = (SELECT count(*) FROM pg_attribute WHERE attrelid = named.oid AND attname IN ('token', 'locked_by', 'expires_at'))
+)
+SELECT COALESCE((SELECT name FROM own), COALESCE(quote_ident(current_schema()), 'SCHEMA') || '.' || lower($1::text)),
+	EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE relkind IN ('v', 'f')),
+	COALESCE((SELECT min(name) FROM others), ''), (SELECT GREATEST(count(*) - 1, 0) FROM others),
+	EXISTS (SELECT FROM pg_settings WHERE name = 'search_path' AND source IN ('client', 'session'))`
+
+type querier interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+func readLayout(ctx context.Context, q querier, table string) (l layout, err error) {
+	err = q.QueryRowContext(ctx, layoutQuery, table).Scan(&l.own, &l.exists, &l.view, &l.other, &l.more, &l.explicit)
+	return l, err
+}
+
+// problem names both tables and says what to do.
+func (l layout) problem() string {
+	others := l.other
+	if l.more > 0 {
+		others = fmt.Sprintf("%s (and %d more)", l.other, l.more)
+	}
+	state := "locks in " + l.own + " do not exclude locks in " + others
+	if !l.exists {
+		state = "the lock table " + others + " is outside this login's search_path, and locks in a new table would not exclude its locks"
+	}
+	return fmt.Sprintf("%s: to share locks, grant access and set table=%s in every client's URL (Options.Table); "+
+		"to keep them separate, set table=%s", state, l.other, l.own)
+}
+
+// creationLock is the key of the advisory lock that serializes creation: "lockctl" in ASCII.
+const creationLock = "30521770278876268"
+
+// create creates the table unless it exists. For an unqualified name it never shadows a table later in the
+// search_path, and it refuses to create a second table unless the client chose its schema by setting search_path.
+func create(ctx context.Context, db *sql.DB, table string) error {
+	// At a stricter level, the snapshot would predate the wait for the advisory lock.
+	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // it fails after Commit
+	if !strings.Contains(table, ".") {
+		if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock("+creationLock+")"); err != nil {
+			return err
+		}
+		l, err := readLayout(ctx, tx, table)
+		switch {
+		case err != nil || l.exists:
+			return err
+		case l.other != "" && !l.explicit:
+			return fmt.Errorf("%w: %s", recipes.ErrInvalid, l.problem())
+		}
+	}
+	if _, err := tx.ExecContext(ctx, DDL(table)); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// warnOfOtherTables calls Options.Warn if an unqualified name also matches a lock table in another schema.
+func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) {
+	table, err := o.TableName()
+	if err != nil || o == nil || o.Warn == nil || strings.Contains(table, ".") {
+		return
+	}
+	// A login that cannot read the catalogs can still use its table.
+	if l, err := readLayout(ctx, db, table); err == nil && l.other != "" && !l.view {
+		o.Warn(l.problem())
+	}
+}
