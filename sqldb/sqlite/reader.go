@@ -20,25 +20,21 @@ import (
 // A reader is a store that lists locks without a change to the file or its directory. What changes a lock
 // opens the file as usual.
 type reader struct {
-	*sqldb.Store
+	store
 	file    string
 	options *sqldb.Options
 }
 
 // openExisting is Dial for a client that makes nothing.
 func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-	db, err := sqlitefile.DB(file, "mode=rw")
+	source, err := newDialed(file, o)
 	if err != nil {
 		return nil, err
 	}
-	store, err := sqldb.NewStore(db, dialect(), o, true)
+	r := &reader{store{source}, source.path, o}
+	client, err := newClient(r, o)
 	if err != nil {
-		return nil, oneline.Join(err, db.Close())
-	}
-	r := &reader{store, file, o}
-	client, err := recipes.NewLeaseClient(r, &o.Lease)
-	if err != nil {
-		return nil, oneline.Join(err, db.Close())
+		return nil, err
 	}
 	if _, err := r.List(ctx, driver.Scope{}); err != nil {
 		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
@@ -56,7 +52,7 @@ func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, 
 	for range attempts {
 		before, err := stateOf(r.file)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, missing("there is no such file", recipes.ErrUnavailable, err)
+			return nil, missing(errNoFile.Error(), recipes.ErrUnavailable, err)
 		}
 		if err != nil || before.log {
 			break

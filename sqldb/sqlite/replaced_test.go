@@ -1,0 +1,275 @@
+package sqlite_test
+
+import (
+	"context"
+	"database/sql"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
+)
+
+// mishaps are what can happen to the files of an open database.
+var mishaps = map[string]func(t *testing.T, file string){
+	"all deleted":      func(t *testing.T, file string) { remove(t, file, "", "-wal", "-shm") },
+	"database deleted": func(t *testing.T, file string) { remove(t, file, "") },
+	"log deleted":      func(t *testing.T, file string) { remove(t, file, "-wal") },
+	"index deleted":    func(t *testing.T, file string) { remove(t, file, "-shm") },
+	"replaced": func(t *testing.T, file string) {
+		other := filepath.Join(t.TempDir(), "other.db")
+		require.NoError(t, dial(t, other, nil).Close())
+		remove(t, file, "-wal", "-shm")
+		require.NoError(t, os.Rename(other, file))
+	},
+	"directory recreated": func(t *testing.T, file string) {
+		require.NoError(t, os.RemoveAll(filepath.Dir(file)))
+		require.NoError(t, os.Mkdir(filepath.Dir(file), 0o700))
+	},
+}
+
+func eachMishap(t *testing.T, test func(t *testing.T, file string, happen func())) {
+	for name, mishap := range mishaps {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			file := filepath.Join(t.TempDir(), "locks.db")
+			test(t, file, func() { mishap(t, file) })
+		})
+	}
+}
+
+func remove(t *testing.T, file string, suffixes ...string) {
+	t.Helper()
+	for _, suffix := range suffixes {
+		require.NoError(t, os.Remove(file+suffix))
+	}
+}
+
+func withTTL(ttl time.Duration) *sqldb.Options {
+	return &sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl}}
+}
+
+func dial(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
+	t.Helper()
+	c, err := sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+// pool opens the file as an application would.
+func pool(t *testing.T, file, journal string) *sql.DB {
+	t.Helper()
+	db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=busy_timeout(10000)")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() }) // SQLite may fail to checkpoint a deleted log
+	_, err = db.ExecContext(testwait.Within(t), "PRAGMA journal_mode = "+journal)
+	require.NoError(t, err)
+	require.NoError(t, sqlite.Migrate(testwait.Within(t), db, nil))
+	return db
+}
+
+func open(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.LeaseClient {
+	t.Helper()
+	c, err := sqlite.Open(db, o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+func try(t *testing.T, c *recipes.LeaseClient, name string) (*recipes.Hold, error) {
+	t.Helper()
+	m, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	return m.TryLock(testwait.Within(t))
+}
+
+func take(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
+	t.Helper()
+	hold, err := try(t, c, name)
+	require.NoError(t, err)
+	return hold
+}
+
+func guard(t *testing.T, db *sql.DB, hold *recipes.Hold) error {
+	t.Helper()
+	tx, err := db.BeginTx(testwait.Within(t), nil)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback()) }()
+	return sqlite.Guard(testwait.Within(t), tx, hold, nil)
+}
+
+// requireLost requires that a renewal ends the hold, and says why.
+func requireLost(t *testing.T, hold *recipes.Hold) {
+	t.Helper()
+	select {
+	case <-hold.Context().Done():
+	case <-time.After(2 * time.Until(hold.Deadline())):
+		t.Fatal("the hold is still being renewed")
+	}
+	var lost *recipes.LostError
+	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
+	require.Equal(t, recipes.LostSession, lost.Reason)
+	require.ErrorContains(t, lost, "deleted or replaced")
+}
+
+func TestFileLostWhileHeld(t *testing.T) {
+	t.Parallel()
+	clients := map[string]func(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient{
+		"Dial": dial,
+		"Existing": func(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
+			require.NoError(t, dial(t, file, nil).Close())
+			o.Existing = true
+			return dial(t, file, o)
+		},
+		"Open": func(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
+			return open(t, pool(t, file, "WAL"), o)
+		},
+	}
+	for name, client := range clients {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachMishap(t, func(t *testing.T, file string, happen func()) {
+				hold := take(t, client(t, file, withTTL(4*time.Second)), "job")
+				happen()
+				requireLost(t, hold)
+			})
+		})
+	}
+}
+
+// TestDialRecovers checks that a long-lived client's next lock is in the file that other clients see.
+func TestDialRecovers(t *testing.T) {
+	t.Parallel()
+	eachMishap(t, func(t *testing.T, file string, happen func()) {
+		c := dial(t, file, withTTL(time.Hour))
+		before, kept := take(t, c, "job"), take(t, c, "kept")
+		require.NoError(t, before.Unlock(testwait.Within(t)))
+		happen()
+		after := take(t, c, "job")
+		require.Greater(t, after.Token(), before.Token())
+		_, err := try(t, dial(t, file, nil), "job")
+		require.ErrorIs(t, err, recipes.ErrHeld)
+		require.NoError(t, after.Publish(testwait.Within(t), "renewed"))
+		require.Error(t, kept.Publish(testwait.Within(t), "renewed"), "reopening the file revives no hold")
+		require.NoError(t, guard(t, pool(t, file, "WAL"), after))
+		require.NoError(t, after.Unlock(testwait.Within(t)))
+	})
+}
+
+// TestIdleClientLetsGo checks that an idle client closes a deleted database. While it has the leftover -shm file
+// open, other processes cannot use the new one.
+func TestIdleClientLetsGo(t *testing.T) {
+	t.Parallel()
+	if _, err := os.Stat("/proc/self/fd"); err != nil {
+		t.Skip("open files cannot be listed")
+	}
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	require.NoError(t, err)
+	file := filepath.Join(dir, "locks.db")
+	dial(t, file, nil)
+	closed := func() bool {
+		descriptors, err := filepath.Glob("/proc/self/fd/*")
+		require.NoError(t, err)
+		for _, descriptor := range descriptors {
+			if target, _ := os.Readlink(descriptor); target == file+"-shm" {
+				return false
+			}
+		}
+		return true
+	}
+	require.False(t, closed())
+	remove(t, file, "")
+	require.Eventually(t, closed, 20*time.Second, 20*time.Millisecond)
+	require.NoFileExists(t, file)
+}
+
+// TestOpenRefusesLostFile checks that no client acquires a lock through a pool whose file is gone.
+func TestOpenRefusesLostFile(t *testing.T) {
+	t.Parallel()
+	eachMishap(t, func(t *testing.T, file string, happen func()) {
+		db := pool(t, file, "WAL")
+		used, unused := open(t, db, nil), open(t, db, nil)
+		require.NoError(t, take(t, used, "job").Unlock(testwait.Within(t)))
+		happen()
+		for _, c := range []*recipes.LeaseClient{used, unused} {
+			_, err := try(t, c, "job")
+			require.ErrorIs(t, err, recipes.ErrInvalid)
+			require.ErrorContains(t, err, "deleted or replaced")
+		}
+		_ = db.Close() // SQLite may fail to checkpoint a deleted log
+		take(t, open(t, pool(t, file, "WAL"), nil), "job")
+	})
+}
+
+// TestGuardOnLostFile checks Guard before any renewal has noticed the loss.
+func TestGuardOnLostFile(t *testing.T) {
+	t.Parallel()
+	eachMishap(t, func(t *testing.T, file string, happen func()) {
+		db, o := pool(t, file, "WAL"), withTTL(time.Hour)
+		holds := []*recipes.Hold{take(t, dial(t, file, o), "dialed"), take(t, open(t, db, o), "opened")}
+		for _, hold := range holds {
+			require.NoError(t, guard(t, db, hold))
+		}
+		happen()
+		for _, hold := range holds {
+			require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost, hold.Name())
+		}
+		require.ErrorIs(t, holds[1].Unlock(testwait.Within(t)), recipes.ErrLost)
+		_ = db.Close() // its stale files would keep the dialed client from releasing its lock
+	})
+}
+
+func TestRollbackJournalLost(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "locks.db")
+	db := pool(t, file, "DELETE")
+	hold := take(t, open(t, db, withTTL(4*time.Second)), "job")
+	remove(t, file, "")
+	require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost)
+	requireLost(t, hold)
+}
+
+func TestSymlinkRetargeted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	link := filepath.Join(dir, "current")
+	require.NoError(t, os.Symlink(t.TempDir(), link))
+	hold := take(t, dial(t, filepath.Join(link, "locks.db"), withTTL(4*time.Second)), "job")
+	require.NoError(t, hold.Publish(testwait.Within(t), "renewed"))
+	require.NoError(t, os.Remove(link))
+	require.NoError(t, os.Symlink(t.TempDir(), link))
+	requireLost(t, hold)
+}
+
+// TestRoutineFileChanges checks that SQLite's own handling of its files costs no lock.
+func TestRoutineFileChanges(t *testing.T) {
+	t.Parallel()
+	ctx, file, o := testwait.Within(t), filepath.Join(t.TempDir(), "locks.db"), withTTL(time.Hour)
+	db := pool(t, file, "DELETE")
+	holds := []*recipes.Hold{take(t, open(t, db, o), "opened")}
+	renew := func() {
+		t.Helper()
+		for _, hold := range holds {
+			require.NoError(t, hold.Publish(ctx, time.Now()))
+			require.NoError(t, guard(t, db, hold))
+		}
+	}
+	require.NoError(t, dial(t, file, nil).Close()) // switches to a write-ahead log
+	renew()
+	db.SetMaxIdleConns(0) // SQLite now deletes the log after each request
+	renew()
+	require.NoFileExists(t, file+"-wal")
+	holds = append(holds, take(t, dial(t, file, o), "dialed"))
+	for _, statement := range []string{"VACUUM", "PRAGMA wal_checkpoint(TRUNCATE)"} {
+		_, err := db.ExecContext(ctx, statement)
+		require.NoError(t, err)
+		renew()
+	}
+}
