@@ -268,7 +268,7 @@ type request struct {
 	place *place
 	quota quota // as the entry says
 	since time.Time
-	alone bool // nothing was ahead when it entered
+	alone bool // it was the only entry, so no waiter behind it takes it for a waiter
 	vague bool // whether the entry says what quota says is not known
 
 	// What was seen last.
@@ -289,7 +289,7 @@ func (r *request) possible(limit int) error {
 
 func (r *request) enter(ctx context.Context) (err error) {
 	r.place, err = r.sem.enter(ctx, r.note())
-	r.alone = err == nil && r.place.ahead == nil
+	r.alone = err == nil && r.place.own().Alone
 	return err
 }
 

@@ -174,7 +174,7 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made
 	if czxid == 0 && len(queue) == 1 {
 		czxid = uint64(list.stat.Pzxid)
 	}
-	own.Revision, own.Version = czxid, czxid
+	own.Revision, own.Version, own.Alone = czxid, czxid, len(queue) == 1
 	switch {
 	case i < 0:
 		return nil, driver.ErrGone

@@ -280,6 +280,10 @@ type Entry struct {
 	// Created is when the service made the entry, by its clock, where it tells.
 	Created time.Time
 
+	// Alone may be set by Enter, if the new entry was the only one in its queue at some moment.
+	// It saves a semaphore a List. That nothing is ahead is not enough: entries ahead may
+	// have left, and others entered, while the reply was on its way.
+	Alone bool
 	// Handle is for the engine that made the value; nobody else looks at it.
 	Handle any
 }

@@ -206,6 +206,7 @@ func (s *Server) enter(r *record, at place, id string, value []byte) (driver.Ent
 		s.tell(e, driver.Put)
 	}
 	own := l.entries[i].Entry
+	own.Alone = len(l.entries) == 1
 	if i == 0 {
 		return own, nil, nil
 	}
