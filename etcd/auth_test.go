@@ -27,7 +27,13 @@ func startAuth(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) 
 	o.TokenTTL = tokenTTL
 	o.GRPC = more
 	server := etcdtest.StartWith(t, o)
-	c := server.Client(t)
+	enableAuth(t, server.Client(t))
+	return server
+}
+
+// enableAuth creates the users of startAuth.
+func enableAuth(t testing.TB, c *clientv3.Client) {
+	t.Helper()
 	ctx := context.Background()
 	steps := []func() error{
 		func() error { _, err := c.RoleAdd(ctx, "team"); return err },
@@ -45,7 +51,6 @@ func startAuth(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) 
 	for _, step := range steps {
 		require.NoError(t, step())
 	}
-	return server
 }
 
 // teamOptions are the credentials that the server knows.
@@ -100,7 +105,7 @@ func TestAuthWithPermissionOnOneRoot(t *testing.T) {
 	require.NoError(t, a.Close())
 	left, err := rootClient(t, server).Get(context.Background(), "/team/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	require.NoError(t, err)
-	require.LessOrEqual(t, left.Count, int64(1), "at most b's session")
+	require.LessOrEqual(t, left.Count, int64(2), "at most b's session key and deduplication key")
 }
 
 func TestAuthRefusals(t *testing.T) {
@@ -163,13 +168,23 @@ func TestAuthTokensExpire(t *testing.T) {
 	t.Parallel()
 	t.Run("today", func(t *testing.T) {
 		t.Parallel()
-		testTokensExpire(t)
+		testTokensExpire(t, startAuth(t, time.Second).Addr())
+	})
+	t.Run("installed", func(t *testing.T) { // 3.4 on Debian 12
+		t.Parallel()
+		addr := etcdtest.StartInstalled(t, "--auth-token-ttl=1", "--bcrypt-cost=4")
+		admin, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
+		require.NoError(t, err)
+		defer admin.Close()
+		enableAuth(t, admin)
+		testTokensExpire(t, addr)
 	})
 	t.Run("3.5.5", func(t *testing.T) {
 		t.Parallel()
-		testTokensExpire(t, grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+		server := startAuth(t, time.Second, grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
 			return h(srv, oldStream{s})
 		}))
+		testTokensExpire(t, server.Addr())
 	})
 }
 
@@ -183,16 +198,18 @@ func (o oldStream) SendMsg(m any) error {
 	return o.ServerStream.SendMsg(m)
 }
 
-func testTokensExpire(t *testing.T, more ...grpc.ServerOption) {
-	server := startAuth(t, time.Second, more...)
-	url := "etcd://" + server.Addr()
+func testTokensExpire(t *testing.T, addr string) {
+	url := "etcd://" + addr
 	opts := teamOptions()
-	opts.TTL = 10 * time.Second
+	opts.TTL = patience // so that no renewal fetches a token in the meantime
 	a, b := dial(t, url, opts), dial(t, url, opts)
-	unlock(t, lock(t, mutex(t, a, "job")))
-	unlock(t, lock(t, mutex(t, b, "job"))) // both have a session, with a watch of its own
+	held := lock(t, mutex(t, a, "job"))
+	waiting := lockAside(context.Background(), mutex(t, b, "job"))
+	queued(t, a, 2)
 	start := time.Now()
 	eventually(t, "tokens to expire", func() bool { return time.Since(start) > 4*time.Second })
+	unlock(t, held)
+	unlock(t, waiting.Granted(t))
 	for range 3 {
 		hold := lock(t, mutex(t, a, "job"))
 		waiter := lockAside(context.Background(), mutex(t, b, "job"))

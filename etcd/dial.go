@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/reload"
 )
 
 // The pauses between attempts to connect. The library's own grow to 2 min, and an
@@ -40,8 +38,9 @@ const window = 16 << 20
 func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	base, stop := context.WithCancel(context.Background())
 	defer context.AfterFunc(ctx, stop)() // with a user, New talks to the service
+	auth := &authenticator{password: o.password}
 	options := []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(s.noteError, renewPassword(o.password)),
+		grpc.WithChainUnaryInterceptor(s.noteError, auth.intercept), grpc.WithPerRPCCredentials(auth),
 		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: firstReconnect, Multiplier: 1.6, Jitter: 0.2, MaxDelay: lastReconnect},
@@ -94,17 +93,6 @@ func (s *store) noteError(ctx context.Context, method string, req, reply any, co
 		s.address.judge(err)
 	}
 	return err
-}
-
-// renewPassword has requests for a token use the password that its file has by then. The client
-// library goes on with the one that it was made with.
-func renewPassword(password *reload.Password) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if ask, ok := req.(*etcdserverpb.AuthenticateRequest); ok {
-			req = &etcdserverpb.AuthenticateRequest{Name: ask.Name, Password: password.Now()}
-		}
-		return invoke(ctx, method, req, reply, conn, opts...)
-	}
 }
 
 // noted is the last error of a request, or nil.

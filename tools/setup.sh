@@ -29,6 +29,7 @@ need jq command -v jq
 need nodejs command -v node
 need npm command -v npm
 need etcd-client command -v etcdctl
+need etcd-server test -x /usr/bin/etcd
 need python3-kazoo kazoo
 need libcurator-recipes-java has_jar curator-recipes
 
