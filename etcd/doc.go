@@ -9,7 +9,7 @@
 //	<root>/inbox/<lease>/<lease>-<n>         a notice: to a session, bound to its writer's lease
 //	<root>/register/<escaped name>/value     a value: JSON, bound to nothing
 //	<root>/session/<lease>                   a session, bound to its lease; which of its entries was last told to be the first
-//	<root>/void/<lease>-<n>                  a tombstone: a late request does not make this entry
+//	<root>/dedup/<lease>.<n>                 bound to the lease; its version keeps a request from creating an entry twice
 //	<root>/tail/lock/<escaped name>          the last entry of a long or crowded queue
 //
 // Other recipes have prefixes of their own beside lock and register, in the same forms.
@@ -46,6 +46,9 @@
 // from the others when it has noticed: after three election timeouts. While the
 // service has no space left, new entries are refused and old ones can be released.
 //
+// A session ends when it finds that etcd has lost confirmed writes, as in a restore from a backup. It checks
+// when it reconnects. Until then a holder whose entry is not in the backup can overlap with another.
+//
 // # Access
 //
 // Without authentication, everybody who can connect may do everything. With it, a user
@@ -62,14 +65,16 @@ package etcd
 
 // Where things are:
 //
-//	etcd.go       Open and Dial; dial.go connects, with credentials.go for TLS
+//	etcd.go       Open and Dial; dial.go connects, with credentials.go for TLS and auth.go for passwords
 //	  address.go  leaves a member that is cut off, where a load balancer hides the others
 //	queue.go      a session's part in a queue, from Enter to Leave
+//	  dedup.go    makes Enter idempotent
 //	  names.go    saves Enter reading what the session has removed
 //	  tail.go     saves Enter reading a long queue
 //	  handoff.go  saves making watches, and reads, where sessions take turns
 //	  successor.go  saves the read where many do
 //	session.go    what else a driver.Session does; renew.go keeps its lease
+//	  restore.go  ends a session whose writes a restore has undone
 //	store.go      what needs no session, with register.go and watch.go
 //
 // layout.go has the names of keys, and errors.go says what an error means for the caller.

@@ -29,7 +29,7 @@ func TestForeignKeysBesideOurs(t *testing.T) {
 	for _, key := range []string{
 		"", "/", "//", "//lock/1", "//lock/job/1", "/lock", "/lock/", "/lock//", "/lock//1", "/lock/job", "/lock/job/", "/lock/job//1",
 		"/lock/job/-1", "/lock/job/1/2", "/lock/job/ü", "/lock/%zz/1", "/lock/%41/1", "/lock/a b/1", "/lock/\xff\x00/1", "/lock/../1",
-		"/tail", "/tail/lock", "/tail/lock/other", "/void/1", "/void/lock/job/1", "/session/1", "/session/1/1", "/strange/job/1",
+		"/tail", "/tail/lock", "/tail/lock/other", "/dedup/1.1", "/dedup/lock/job/1", "/void/1", "/void/lock/job/1", "/session/1", "/session/1/1", "/strange/job/1",
 		"/register/job/1", "/register/job/value/1",
 	} {
 		put(key, "\xff{rubbish", clientv3.WithLease(lease.ID))

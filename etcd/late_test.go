@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/etcdtest"
@@ -119,7 +121,6 @@ func TestLateEnter(t *testing.T) {
 	require.Len(t, keys(t, w.server, "/test/lock/"), 1)
 	w.leave(t, own)
 	require.Empty(t, keys(t, w.server, "/test/lock/"))
-	require.Equal(t, []string{"/test/void/" + own.ID}, keys(t, w.server, "/test/void/"))
 	w.deliver(t)
 	require.Empty(t, keys(t, w.server, "/test/lock/"), "a ghost")
 
@@ -127,8 +128,23 @@ func TestLateEnter(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, ahead)
 	w.leave(t, next)
+	require.Len(t, keys(t, w.server, "/test/dedup/"), 1, "the session reuses its key")
 	require.NoError(t, w.session.Close(context.Background()))
-	require.Empty(t, keys(t, w.server, "/test/"), "the void key goes with the session")
+	require.Empty(t, keys(t, w.server, "/test/"), "the deduplication key goes with the session")
+}
+
+// TestLateEnterAfterRemoval delivers it after another client has removed the entry, without the owner's knowledge.
+func TestLateEnterAfterRemoval(t *testing.T) {
+	t.Parallel()
+	w := newLateWorld(t)
+	var own driver.Entry
+	w.holdBack(t, func() { own = w.enter(t) })
+	_, err := w.server.Client(t).Delete(context.Background(), "/test/lock/job/"+own.ID)
+	require.NoError(t, err)
+	w.deliver(t)
+	require.Empty(t, keys(t, w.server, "/test/lock/"), "a ghost")
+	require.ErrorIs(t, w.session.Leave(context.Background(), own), driver.ErrGone)
+	require.NoError(t, w.session.Close(context.Background()))
 }
 
 // TestLateEnterWithoutSpace fills the service up before the entry is left: it can be,
@@ -141,7 +157,6 @@ func TestLateEnterWithoutSpace(t *testing.T) {
 	fill(t, w.server.Client(t))
 	require.NoError(t, w.session.Leave(context.Background(), own))
 	require.Empty(t, keys(t, w.server, "/test/lock/"))
-	require.Empty(t, keys(t, w.server, "/test/void/"), "there is no space for it")
 	require.ErrorIs(t, w.session.Leave(context.Background(), own), driver.ErrGone)
 	w.deliver(t)
 	require.Empty(t, keys(t, w.server, "/test/lock/"), "a ghost")
@@ -235,4 +250,41 @@ func TestLateUpdate(t *testing.T) {
 	_, err = w.session.Update(ctx, own, []byte(`"late"`))
 	require.ErrorIs(t, err, driver.ErrGone)
 	require.NoError(t, w.session.Close(ctx))
+}
+
+// TestLateUpdateOfAnUnknownVersion has an update find the value that it wants already stored, by a request whose
+// reply was lost. It must write all the same, because a request to replace that version is still in flight.
+func TestLateUpdateOfAnUnknownVersion(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	server := etcdtest.Start(t)
+	var sent int
+	var late func() error
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{server.Addr()}, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if txn, ok := req.(*pb.TxnRequest); ok && string(txn.Success[0].GetRequestPut().GetValue()) == "shared" {
+				if sent++; sent == 2 { // the first one has only learned the version
+					late = func() error { return invoke(context.Background(), method, req, &pb.TxnResponse{}, conn) }
+					return errors.New("no reply")
+				}
+			}
+			return invoke(ctx, method, req, reply, conn, opts...)
+		})},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	session := connect(t, client)
+	own, _ := enter(t, session)
+
+	_, err = session.Update(ctx, own, []byte("exclusive")) // own keeps its version, as after a lost reply
+	require.NoError(t, err)
+	_, err = session.Update(ctx, own, []byte("shared"))
+	require.Error(t, err)
+	_, err = session.Update(ctx, own, []byte("exclusive"))
+	require.NoError(t, err)
+	require.NoError(t, late())
+	resp, err := client.Get(ctx, "/test/lock/job/"+own.ID)
+	require.NoError(t, err)
+	require.Equal(t, "exclusive", string(resp.Kvs[0].Value))
 }

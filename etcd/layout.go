@@ -3,6 +3,7 @@ package etcd
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -15,10 +16,9 @@ import (
 type handle struct {
 	key     string
 	created int64
-	number  uint64    // of an entry that this session has made and not removed, see entryNames
 	asked   time.Time // when Enter began
-	// unsettled says that a request to make the key may still be on its way.
-	unsettled bool
+	// replacing is the latest version that Update has sent a request to replace.
+	replacing atomic.Uint64
 	// ahead has the keys ahead as of the revision created, if all of them were read.
 	ahead      []string
 	knowsAhead bool
@@ -36,15 +36,17 @@ func (s *store) prefix(q driver.Queue) string {
 
 // tail is the key that tells of a long queue who was the last to enter it, see tail.go.
 func (s *store) tail(q driver.Queue) string {
-	return s.root + "/tail/" + q.Space + "/" + driver.Escape(q.Name)
+	return s.tails() + q.Space + "/" + driver.Escape(q.Name)
 }
+
+func (s *store) tails() string { return s.root + "/tail/" }
 
 // sessionKey is the key of the session with that ID.
 func (s *store) sessionKey(id string) string { return s.root + "/session/" + id }
 
-// tombstone is the key whose existence keeps a late request from making the entry. Its stored
-// name, void, has to stay: processes of other versions look for it.
-func (s *store) tombstone(id string) string { return s.root + "/void/" + id }
+// dedupPrefix is where the deduplication keys of the session with that ID begin, see dedup.go. The keys have
+// one element too few for an entry, so that every version ignores them when it lists the root.
+func (s *store) dedupPrefix(id string) string { return s.root + "/dedup/" + id + "." }
 
 // scopePrefix is the shortest prefix that covers a scope.
 func (s *store) scopePrefix(scope driver.Scope) string {

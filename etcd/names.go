@@ -2,7 +2,9 @@ package etcd
 
 import (
 	"fmt"
+	"path"
 	"strconv"
+	"strings"
 	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,6 +21,7 @@ type entryNames struct {
 	mu      sync.Mutex
 	last    uint64
 	present map[string]presentEntries // by the prefixes of their queues
+	ids     map[string]struct{}       // of all of those
 }
 
 // presentEntries are those of a session in one queue, also those that are only asked for.
@@ -27,8 +30,8 @@ type presentEntries struct {
 	first uint64 // none with a smaller number is there
 }
 
-// next returns the number of a new entry, and the smallest number of those that may be in the queue.
-func (n *entryNames) next(prefix string) (number, first uint64) {
+// next returns the ID of a new entry, and the smallest number of those that may be in the queue.
+func (n *entryNames) next(prefix string) (id string, first uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.last++
@@ -38,23 +41,34 @@ func (n *entryNames) next(prefix string) (number, first uint64) {
 	}
 	p.count++
 	n.present[prefix] = p
-	return n.last, p.first
+	id = n.id(n.last)
+	n.ids[id] = struct{}{}
+	return id, p.first
 }
 
-// gone notes that an entry is not there, and never will be. It can be told again.
-func (n *entryNames) gone(prefix string, h *handle) {
+// gone notes that an entry is not there, and never will be. It is idempotent, and ignores entries of other sessions.
+func (n *entryNames) gone(prefix, id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if h.number == 0 {
+	if _, ok := n.ids[id]; !ok {
 		return
 	}
-	h.number = 0
+	delete(n.ids, id)
 	p := n.present[prefix]
 	if p.count--; p.count == 0 {
 		delete(n.present, prefix)
 		return
 	}
 	n.present[prefix] = p
+}
+
+// removed reports whether the key is that of one of the session's entries, and the entry is known to be gone.
+func (n *entryNames) removed(key string) bool {
+	id := path.Base(key)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, present := n.ids[id]
+	return !present && strings.HasPrefix(id, sessionID(n.lease)+"-")
 }
 
 // none reports whether all entries are gone.

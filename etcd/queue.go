@@ -29,9 +29,8 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 		return driver.Entry{}, nil, err
 	}
 	prefix := s.store.prefix(q)
-	number, first := s.names.next(prefix)
-	h := &handle{key: prefix + s.names.id(number), number: number, asked: time.Now()}
-	id := h.key[len(prefix):]
+	id, first := s.names.next(prefix)
+	h := &handle{key: prefix + id, asked: time.Now()}
 	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
 	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
 	crowded := q.Raw == "" && s.wasCrowded(prefix)
@@ -47,52 +46,72 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 	if !s.hasKey.Load() {
 		ops = append(ops, s.putKey())
 	}
-	var backoff retry.Backoff
-	for {
+	resp, err := s.commitOnce(ctx, h.key, ops)
+	if err != nil {
+		return own, nil, err
+	}
+	own, ahead, err := s.entered(ctx, own, resp, crowded)
+	if errors.Is(err, driver.ErrGone) {
+		s.names.gone(prefix, id)
+	}
+	return own, ahead, err
+}
+
+// commitOnce applies the operations that create an entry exactly once, see dedup.go. It retries until the outcome is
+// known. If an earlier attempt has applied them, the reply has not Succeeded, and starts with a read of the entry.
+func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op) (*clientv3.TxnResponse, error) {
+	dedup, seen := s.dedup.take(), s.store.seen.Load()
+	commit := func(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+		return s.store.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
+			Then(ops...).Else(clientv3.OpGet(key), clientv3.OpGet(dedup.key)).Commit()
+	}
+	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
+	unsettled := false // an earlier attempt may have been applied, or may still be
+	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
 		start := time.Now()
 		attempt, cancel := s.store.attempt(ctx)
-		resp, err := s.store.client.Txn(attempt).If(
-			clientv3.Compare(clientv3.CreateRevision(h.key), "=", 0),
-			clientv3.Compare(clientv3.CreateRevision(s.store.tombstone(id)), "=", 0),
-		).Then(ops...).Else(clientv3.OpGet(h.key)).Commit()
+		resp, err := commit(attempt, ops...)
 		cancel()
 		err = s.store.failed(err)
-		full := isAny(err, rpctypes.ErrNoSpace)
-		if (err == nil || full) && time.Since(start) > s.store.requestTimeout/2 {
-			h.unsettled = true // the client library may have repeated a request that was about to time out
-		}
-		if full {
-			resp, err = s.madeAllTheSame(ctx, h, err)
+		if isAny(err, rpctypes.ErrNoSpace) {
+			// The client library may have repeated a request that was about to time out.
+			unsettled = unsettled || time.Since(start) > s.store.requestTimeout/2
+			// etcd both applies and refuses a transaction that is under way when its space runs out.
+			check := s.store.untilAnswered(ctx, func(ctx context.Context) (err error) {
+				resp, err = commit(ctx)
+				return err
+			})
+			if check != nil || !resp.Succeeded {
+				err, unsettled = check, true
+			}
 		}
 		switch {
 		case err == nil:
-			h.unsettled = h.unsettled || !resp.Succeeded
-			return s.entered(ctx, own, resp, crowded)
-		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), permanent(err) && !h.unsettled, ctx.Err() != nil:
-			return own, nil, err
+			return resp, s.committed(dedup, seen, resp)
+		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), permanent(err) && !unsettled, ctx.Err() != nil:
+			return nil, err
 		}
-		h.unsettled = true // this attempt may have made the entry, or make it yet
-		backoff.Pause(ctx)
+		unsettled = true
 	}
 }
 
-// madeAllTheSame looks whether the entry was made although the service says that it has no space:
-// a transaction that was under way when the space ran out is done and refused. If so it
-// returns the reply that entered takes for that of a repeated attempt, if not the refusal.
-func (s *session) madeAllTheSame(ctx context.Context, h *handle, refusal error) (resp *clientv3.TxnResponse, err error) {
-	err = s.store.untilAnswered(ctx, func(ctx context.Context) (err error) {
-		resp, err = s.store.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", 0)).
-			Else(clientv3.OpGet(h.key)).Commit()
-		return err
-	})
-	switch {
-	case err != nil:
-		h.unsettled = true // it may be there
-		return nil, err
-	case resp.Succeeded:
-		return nil, refusal
+// committed checks the reply of commitOnce against the revision that was seen before the request.
+func (s *session) committed(dedup dedupKey, seen int64, resp *clientv3.TxnResponse) error {
+	if resp.Succeeded {
+		s.dedup.applied(dedup)
+		return s.store.checkRevision(seen, resp.Header.Revision-1) // the transaction has added one
 	}
-	return resp, nil
+	kvs := resp.Responses[1].GetResponseRange().Kvs
+	switch err := s.store.checkRevision(seen, resp.Header.Revision); {
+	case err != nil:
+		return err
+	case len(kvs) == 0:
+		return driver.ErrSessionOver // the key went with the lease
+	case kvs[0].Version != dedup.version+1:
+		return errRestored
+	}
+	s.dedup.applied(dedup)
+	return nil
 }
 
 // entered reads the reply to the transaction that made the entry. If an earlier
@@ -124,6 +143,7 @@ func (s *session) entered(ctx context.Context, own driver.Entry, resp *clientv3.
 	switch {
 	case !read.More && !rest.More:
 		h.ahead, h.knowsAhead, h.dropTail = known, true, ahead == nil && last != nil
+		own.Alone = ahead == nil
 		return own, ahead, nil
 	case last != nil && ahead != nil: // or else the queue may be long by foreign keys alone
 		return own, last, nil
@@ -293,16 +313,16 @@ func (s *session) whyGone(key []*mvccpb.KeyValue) error {
 	return driver.ErrGone
 }
 
-// Update puts the key again, if it is still the one that Enter made. It compares
-// the version too, so that a request that is delivered late can't undo a newer one.
-// Only this session writes the key: another version is that of an earlier request
-// whose reply was lost, or that was done and refused for want of space, see madeAllTheSame.
+// Update puts the key again, if it is still the one that Enter made. It compares the version too, so that a
+// request that arrives late cannot undo a newer one. Only this session writes the key: another version comes from
+// an earlier request whose reply was lost, or that etcd both applied and refused when its space ran out.
 func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
 	h := own.Handle.(*handle)
 	ctx, cancel := s.store.attempt(ctx)
 	defer cancel()
 	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
 	for {
+		h.replacing.Store(max(h.replacing.Load(), own.Version))
 		resp, err := s.ifUnchanged(ctx, own, put)
 		refusal := err
 		if isAny(err, rpctypes.ErrNoSpace) {
@@ -322,7 +342,8 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 			return own, s.whyGone(resp.Responses[0].GetResponseRange().Kvs)
 		}
 		own.Version = uint64(present[0].ModRevision)
-		if bytes.Equal(present[0].Value, value) {
+		// The right value is not enough while an earlier request that would replace this version may be in flight.
+		if bytes.Equal(present[0].Value, value) && own.Version > h.replacing.Load() {
 			own.Value = value
 			return own, nil
 		}
@@ -350,7 +371,7 @@ func (s *session) ifUnchanged(ctx context.Context, own driver.Entry, ops ...clie
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	err := s.remove(ctx, own)
 	if err == nil || errors.Is(err, driver.ErrGone) {
-		s.names.gone(s.store.prefix(own.Queue), own.Handle.(*handle))
+		s.names.gone(s.store.prefix(own.Queue), own.ID)
 	}
 	return err
 }
@@ -360,7 +381,7 @@ func (s *session) remove(ctx context.Context, own driver.Entry) error {
 	ctx, cancel := s.store.attempt(ctx)
 	defer cancel()
 	switch {
-	case h.unsettled || h.dropTail || own.Session != s.ID():
+	case h.dropTail || own.Session != s.ID():
 		return s.leaveIfSame(ctx, own)
 	case s.worthTelling(h):
 		return s.leaveAndTell(ctx, own)
@@ -386,41 +407,21 @@ func (s *session) left(ctx context.Context, revision, deleted int64) error {
 	return nil
 }
 
-// leaveIfSame deletes the key if it is still the one that is meant. Where a request
-// to make it may still be on its way, the same transaction leaves a tombstone that
-// such a request checks; it goes with the lease. A service without space refuses
-// that, and for as long as it has none the late request too.
+// leaveIfSame deletes the key if it is still the one that is meant, and the queue's tail if that is no longer needed.
 func (s *session) leaveIfSame(ctx context.Context, own driver.Entry) error {
 	h := own.Handle.(*handle)
 	ops := []clientv3.Op{clientv3.OpDelete(h.key)}
 	if h.dropTail {
 		ops = append(ops, clientv3.OpDelete(s.store.tail(own.Queue)))
 	}
-	if !h.unsettled {
-		return s.leaveBy(ctx, own, ops)
-	}
-	tombstone := clientv3.OpPut(s.store.tombstone(own.ID), "", clientv3.WithLease(s.lease))
-	err := s.leaveBy(ctx, own, append(ops, tombstone))
-	if isAny(err, rpctypes.ErrNoSpace) {
-		err = s.leaveBy(ctx, own, ops)
-	}
-	return err
-}
-
-// leaveBy does what leaves the queue. The tombstone tells of an earlier request that
-// has done it, which the service may have refused all the same, see madeAllTheSame.
-func (s *session) leaveBy(ctx context.Context, own driver.Entry, ops []clientv3.Op) error {
-	h := own.Handle.(*handle)
 	resp, err := s.store.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
-		Then(ops...).
-		Else(clientv3.OpGet(s.key(), clientv3.WithKeysOnly()), clientv3.OpGet(s.store.tombstone(own.ID), clientv3.WithKeysOnly())).
-		Commit()
+		Then(ops...).Else(clientv3.OpGet(s.key(), clientv3.WithKeysOnly())).Commit()
 	if err != nil {
 		return s.store.failed(err)
 	}
 	s.store.see(resp.Header.Revision)
-	if resp.Succeeded || len(resp.Responses[1].GetResponseRange().Kvs) > 0 {
+	if resp.Succeeded {
 		return nil
 	}
 	return s.whyGone(resp.Responses[0].GetResponseRange().Kvs)

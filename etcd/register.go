@@ -46,7 +46,7 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (drive
 }
 
 // notSwapped tells whether a refusal for want of space means that nothing was written,
-// see madeAllTheSame: if the key is as it was.
+// see commitOnce: if the key is as it was.
 func (s *store) notSwapped(ctx context.Context, key string, old driver.Entry, refusal error) error {
 	if !isAny(refusal, rpctypes.ErrNoSpace) {
 		return refusal

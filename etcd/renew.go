@@ -20,6 +20,8 @@ type renewer struct {
 	turn   chan struct{}   // has a value while one renewal is under way
 	stream pb.Lease_LeaseKeepAliveClient
 	cancel context.CancelFunc
+	failed bool  // a stream has failed since the last renewal
+	seen   int64 // the store's latest revision at the last renewal
 }
 
 // Renew asks for one renewal. If the stream turns out to have ended since it was
@@ -34,13 +36,19 @@ func (s *session) Renew(ctx context.Context) error {
 	}
 	conn := s.store.client.ActiveConnection()
 	used := r.stream != nil
-	ttl, err := r.ask(ctx, conn, s.lease)
+	resp, err := r.ask(ctx, conn, s.lease)
 	if err != nil && used && ctx.Err() == nil {
-		ttl, err = r.ask(ctx, conn, s.lease)
+		resp, err = r.ask(ctx, conn, s.lease)
 	}
 	switch {
-	case err == nil && ttl <= 0:
+	case err == nil && resp.TTL <= 0:
 		err = rpctypes.ErrLeaseNotFound
+	case err == nil:
+		// Behind a proxy, only these show a restore. A member may lag, but rarely by a whole renewal interval.
+		if r.failed || resp.Header.GetRevision() < r.seen {
+			s.verifySoon()
+		}
+		r.failed, r.seen = false, s.store.seen.Load()
 	case err != nil && ctx.Err() != nil:
 		err = ctx.Err()
 	}
@@ -50,22 +58,19 @@ func (s *session) Renew(ctx context.Context) error {
 
 // ask sends one request and waits for its reply. After a failure the stream is
 // given up: a late reply must not be taken for the next one's.
-func (r *renewer) ask(ctx context.Context, conn grpc.ClientConnInterface, lease clientv3.LeaseID) (int64, error) {
+func (r *renewer) ask(ctx context.Context, conn grpc.ClientConnInterface, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	if r.stream == nil {
 		if err := r.open(ctx, conn); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
 	stop := context.AfterFunc(ctx, r.cancel)
 	resp, err := r.exchange(&pb.LeaseKeepAliveRequest{ID: int64(lease)})
 	if !stop() || err != nil {
 		r.cancel()
-		r.stream = nil
+		r.stream, r.failed = nil, true
 	}
-	if err != nil {
-		return 0, err
-	}
-	return resp.TTL, nil
+	return resp, err
 }
 
 func (r *renewer) open(ctx context.Context, conn grpc.ClientConnInterface) error {

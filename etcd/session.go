@@ -25,7 +25,9 @@ type session struct {
 	lease clientv3.LeaseID
 	ttl   time.Duration
 	done  chan struct{}
+	end   func() // closes done, once
 	names entryNames
+	dedup dedupKeys
 
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
@@ -38,13 +40,17 @@ type session struct {
 	short  atomic.Pointer[string] // prefix of the queue that it entered last, if that was short, see wasShort
 	crowd  atomic.Pointer[crowd]  // see wasCrowded
 
+	verifications atomic.Int64 // requested and not completed, see verifySoon
+
 	mu      sync.Mutex
 	rewatch context.CancelFunc // has watchEnd watch anew
 }
 
 func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
 	sess := &session{store: s, lease: lease, ttl: ttl, done: make(chan struct{})}
-	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}}
+	sess.end = sync.OnceFunc(func() { close(sess.done) })
+	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}, ids: map[string]struct{}{}}
+	sess.dedup = dedupKeys{prefix: s.dedupPrefix(sess.ID()), idle: map[string]int64{}}
 	sess.waiters.byKey = map[string]*waiter{}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
 	sess.renewer = renewer{ctx: sess.ctx, turn: make(chan struct{}, 1)}
@@ -106,6 +112,7 @@ func (s *session) putKey() clientv3.Op {
 func (s *session) keyExists(revision int64) {
 	if s.hasKey.CompareAndSwap(false, true) {
 		s.running.Go(func() { s.watchEnd(revision) })
+		s.running.Go(s.verifyAfterReconnects)
 	}
 }
 
@@ -119,7 +126,7 @@ func (s *session) watchEnd(revision int64) {
 		var err error
 		revision, err = s.watchKey(revision)
 		if errors.Is(err, driver.ErrSessionOver) {
-			close(s.done)
+			s.end()
 		}
 		if permanent(err) {
 			return

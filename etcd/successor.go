@@ -22,8 +22,9 @@ import (
 //	a  leaves, and in the same transaction writes "b c d" to the key of b's session, if b is still there
 //	b  hears that by the watch that each session has, and is the first without a read. It leaves, and writes "c d" to c
 //
-// That is safe because entries are only added at the end: once a was the first and b the second, b is the first as soon as a is
-// gone. Where the chain breaks, because an entry has gone early or is of a version that doesn't tell, the next waiter reads.
+// That is safe because entries are only added at the end, and never under an ID that was used before (dedup.go): once a was the
+// first and b the second, b is the first as soon as a is gone. Where the chain breaks, because an entry has gone early
+// or its version does not notify successors, the next waiter reads.
 
 const (
 	// mostSuccessors is for how many entries behind its own a waiter reads.
@@ -158,7 +159,7 @@ func (s *session) leaveAndTell(ctx context.Context, own driver.Entry) error {
 		if err := s.leaveAlone(ctx, h); !errors.Is(err, driver.ErrGone) {
 			return err
 		}
-		return nil // by the request that was refused, see madeAllTheSame
+		return nil // etcd applied the request that it refused, see commitOnce
 	case err != nil:
 		return err
 	}

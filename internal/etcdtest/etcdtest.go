@@ -5,6 +5,7 @@ package etcdtest
 import (
 	"context"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -111,6 +112,21 @@ func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.Stop()
 	s.Start(t)
+}
+
+// Backup restarts the server and copies its data in between. The returned function restarts the server with that copy.
+func (s *Server) Backup(t testing.TB) (restore func()) {
+	t.Helper()
+	backup := t.TempDir()
+	s.Stop()
+	require.NoError(t, os.CopyFS(backup, os.DirFS(s.options.Dir)))
+	s.Start(t)
+	return func() {
+		s.Stop()
+		require.NoError(t, os.RemoveAll(s.options.Dir))
+		require.NoError(t, os.CopyFS(s.options.Dir, os.DirFS(backup)))
+		s.Start(t)
+	}
 }
 
 // Client makes a client that is closed when the test ends.

@@ -1,0 +1,100 @@
+package etcd_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// TestRestoreBringsAnEntryBack restores a backup in which a client holds a lock that it has released since. The
+// client's next Lock succeeds in a new session, long before a renewal.
+func TestRestoreBringsAnEntryBack(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	url := "etcd://" + server.Addr()
+	client := dial(t, url, &etcd.Options{TTL: time.Hour})
+	hold := lock(t, mutex(t, client, "job"))
+	restore := server.Backup(t)
+	unlock(t, hold)
+	restore()
+
+	again := lock(t, mutex(t, client, "job"))
+	require.NotEqual(t, hold.SessionID(), again.SessionID())
+	unlock(t, again)
+	unlock(t, lock(t, mutex(t, dial(t, url, nil), "job")))
+}
+
+// TestRestoreEndsTheSession has a session stay idle after the restore. It must end if its own writes were
+// lost, even when other writes have raised the revision again.
+func TestRestoreEndsTheSession(t *testing.T) {
+	t.Parallel()
+	leave := func(t *testing.T, s driver.Session, own driver.Entry) {
+		eventually(t, "the entry to be removed", func() bool { return s.Leave(t.Context(), own) == nil })
+	}
+	enterAgain := func(t *testing.T, s driver.Session, _ driver.Entry) { enter(t, s) }
+	for _, c := range []struct {
+		name   string
+		lost   func(*testing.T, driver.Session, driver.Entry) // after the backup
+		writes int                                            // after the restore
+	}{
+		{"release", leave, 0},
+		{"release, higher revision", leave, 10},
+		{"acquire", enterAgain, 0},
+		{"acquire, higher revision", enterAgain, 10},
+		{"update", func(t *testing.T, s driver.Session, own driver.Entry) {
+			eventually(t, "the update", func() bool { _, err := s.Update(t.Context(), own, []byte("{ }")); return err == nil })
+		}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			server := etcdtest.Start(t)
+			link := newLink(t, server)
+			session := connect(t, server.ClientAt(t, link.Addr()))
+			own, _ := enter(t, session)
+			restore := server.Backup(t)
+			c.lost(t, session, own)
+			link.Stall(faultlink.Both)
+			restore()
+			other := server.Client(t)
+			for range c.writes {
+				_, err := other.Put(t.Context(), "/other", "")
+				require.NoError(t, err)
+			}
+			link.Resume()
+			testwait.Await(t, session.Done(), "the session to end")
+		})
+	}
+}
+
+// TestReconnectKeepsTheSession is the other direction: a session that enters and leaves all the time is verified
+// after each reconnect, and never ends.
+func TestReconnectKeepsTheSession(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	link := newLink(t, server)
+	session := connect(t, server.ClientAt(t, link.Addr()))
+	ctx := testwait.Within(t)
+	for range 10 {
+		verified := server.Calls()["LeaseTimeToLive"]
+		enter(t, session) // stays
+		link.Cut()
+		eventually(t, "a renewal", func() bool { return session.Renew(ctx) == nil })
+		eventually(t, "a verification", func() bool {
+			own, _ := enter(t, session)
+			require.NoError(t, session.Leave(ctx, own))
+			return server.Calls()["LeaseTimeToLive"] > verified
+		})
+	}
+	select {
+	case <-session.Done():
+		t.Fatal("the session has ended")
+	default:
+	}
+}
