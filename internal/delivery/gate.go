@@ -38,6 +38,11 @@ type Request struct {
 	Name string
 	// Write is set if the request can change the store. Reads are only ever Delayed.
 	Write bool
+	// AtMostOnce is set for a write that neither the network nor the client library can duplicate.
+	AtMostOnce bool
+	// Routine is set for a write that stores nothing of a recipe, such as the creation of a parent node. Only the
+	// soak applies faults to it.
+	Routine bool
 	// Send delivers the request. With ReplyLost it must not let the reply reach the client, and
 	// returns once the server has processed the request.
 	Send func(Fault)
@@ -73,8 +78,10 @@ type requestID struct {
 
 type seenRequest struct {
 	requestID
-	name string
-	step int // of the scenario
+	name       string
+	step       int // of the scenario
+	atMostOnce bool
+	routine    bool
 }
 
 func newGate(fault Fault, target requestID) *Gate {
@@ -115,10 +122,10 @@ func (g *Gate) admit(r Request) Fault {
 	if !g.armed {
 		return None
 	}
-	seen := seenRequest{requestID{r.Write, g.counts[r.Write]}, r.Name, g.step}
+	seen := seenRequest{requestID{r.Write, g.counts[r.Write]}, r.Name, g.step, r.AtMostOnce, r.Routine}
 	g.counts[r.Write]++
 	g.log = append(g.log, seen)
-	if g.fault == None || seen.requestID != g.target {
+	if g.fault == None || seen.requestID != g.target || g.fault == Twice && r.AtMostOnce {
 		return None
 	}
 	g.hit = &seen

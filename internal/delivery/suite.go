@@ -16,7 +16,7 @@ import (
 )
 
 // concurrentRuns is how many runs share the server at a time. A run mostly waits.
-const concurrentRuns = 12
+const concurrentRuns = 16
 
 // Options describe a client that the suite needs. The suite closes the client.
 type Options struct {
@@ -130,8 +130,13 @@ func plans(sc scenario, requests []seenRequest) []plan {
 	var plans []plan
 	steps := sc.steps()
 	for _, request := range requests {
-		faults := []Fault{ReplyLost, Late, Twice}
+		faults := []Fault{ReplyLost, Late}
+		if !request.atMostOnce {
+			faults = append(faults, Twice)
+		}
 		switch {
+		case request.routine && !soak.On():
+			continue
 		case request.write && (sc.reads || soak.On()):
 			faults = append(faults, Delayed)
 		case !request.write && sc.reads:
@@ -152,21 +157,17 @@ func plans(sc scenario, requests []seenRequest) []plan {
 
 // likely reports whether a fault that starts in one step is worth completing after another in a quick run.
 func likely(steps []step, fault Fault, start, finish int) bool {
-	if finish == len(steps)-1 && fault != Delayed && fault != ReplyLost {
-		return true
-	}
-	// The subject's state changes in its own steps, and when another client breaks its entry.
-	changesSubject := func(s step) bool { return s.actor == subject || s.verb == "exit" }
-	if fault == Late || fault == Twice {
-		return finish > start && changesSubject(steps[finish])
-	}
-	// A stalled subject takes no further steps, so the others get as far as they can without it.
+	// The subject's state next changes in its own step, or when the client that broke its entry has exited.
 	next := start + 1
-	for next < len(steps) && !changesSubject(steps[next]) {
+	for next < len(steps) && steps[next].actor != subject && steps[next].verb != "exit" {
 		next++
 	}
-	if next < len(steps) && steps[next].verb == "exit" {
+	switch {
+	case fault == Late || fault == Twice:
+		return finish == next || finish == len(steps)-1
+	case next < len(steps) && steps[next].verb == "exit":
 		return finish == next
 	}
-	return finish == next-1 || finish == next-2
+	// A stalled subject takes no further steps, so the others get as far as they can without it.
+	return finish == next-1 || fault == Delayed && finish == next-2
 }
