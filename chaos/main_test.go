@@ -86,7 +86,7 @@ func TestShortRun(t *testing.T) {
 	o := options(t, "etcd")
 	o.Seed = 1
 	o.Workers = 2
-	o.Loops = []worker.Loop{{Kind: history.Mutex, Name: "hot"}, {Kind: history.Queue, Name: "work"}}
+	o.Loops = []worker.Loop{{Kind: history.Mutex, Name: "crowded", Times: 6, Apart: true}, {Kind: history.Queue, Name: "work"}}
 	o.Faults, o.Each = []string{"kill-leader", "pause-client", "rubbish"}, true
 	o.Margin = 2 * time.Minute // it does not have the machine for itself
 	out := runAll(t, o)

@@ -88,7 +88,7 @@ var spaces = []string{
 	driver.SpaceLock, driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLimit, driver.SpaceLatch, driver.SpaceBarrier,
 	driver.SpaceGroup, driver.SpaceOnce, driver.SpaceResult, driver.SpaceJob, driver.SpaceRate, driver.SpaceRefused, driver.SpaceItem, driver.SpaceClaim,
 	driver.SpaceTurn, driver.SpaceInbox, driver.SpaceDoubleBarrier, driver.SpaceRound, driver.SpacePartition, driver.SpaceShard,
-	"tail", "void", "nobody-knows-this",
+	"tail", "dedup", "void", "nobody-knows-this",
 }
 
 // wild is something that no client has written. What workers would rightly take for a member, say, or

@@ -60,6 +60,9 @@ const (
 // activity is how many grants of each kind there must be before the first fault.
 const activity = 10
 
+// crowd is how many contenders keep a queue at the 8 entries that make it a crowded one on etcd.
+const crowd = 12
+
 // An Outcome is what came of a run.
 type Outcome struct {
 	Options   Options
@@ -102,12 +105,13 @@ func (o *Options) validate() error {
 
 // loops are what each worker does, if nothing else was said. Two goroutines share a
 // mutex, so that holds are passed on inside a process too; another stays with a process
-// until someone else wants it.
+// until someone else wants it. A third has enough waiters for etcd's holders to notify their successors.
 func loops() []worker.Loop {
 	return []worker.Loop{
 		{Kind: history.Mutex, Name: "hot", Times: 2},
 		{Kind: history.Mutex, Name: "cool"},
 		{Kind: history.Mutex, Name: "kept", Retain: 200 * time.Millisecond},
+		{Kind: history.Mutex, Name: "crowded", Times: 3, Apart: true},
 		{Kind: history.Writer, Name: "rw", Times: 2},
 		{Kind: history.Semaphore, Name: "sem"},
 		{Kind: history.Election, Name: "lead"},
@@ -262,21 +266,33 @@ func (r *run) warmUp(ctx context.Context) error {
 	begin := history.Now()
 	for {
 		idle := r.log.below(r.crew.loops(), warmGrants, activity)
+		missed := r.crowded() && !r.cluster.NotifiesSuccessors(ctx, worker.Root)
 		now := history.Now()
 		switch {
-		case len(idle) == 0 && now-begin > warmUp:
+		case len(idle) == 0 && !missed && now-begin > warmUp:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case now-begin > tooBusy:
 			return errBusy
 		case now-r.log.calm(begin) > warmUpLimit+r.options.Margin:
+			if len(idle) == 0 {
+				r.log.wrong("activity", "no holder of a crowded lock has notified its successor")
+				return nil
+			}
 			// Not an error of the run: the locks don't work.
 			r.log.wrong("liveness", "without any fault these were granted too little: %v", idle)
 			return nil
 		}
 		r.awaitEvent(ctx, time.Second)
 	}
+}
+
+// crowded reports whether a lock has so many contenders that etcd's holders must notify their successors.
+func (r *run) crowded() bool {
+	return r.options.Engine == "etcd" && r.options.Mutant == "" && slices.ContainsFunc(r.options.Loops, func(l worker.Loop) bool {
+		return l.Apart && l.Times*r.options.Workers >= crowd
+	})
 }
 
 // disturb has faults for as long as the run is to last.

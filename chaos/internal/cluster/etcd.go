@@ -12,10 +12,12 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
@@ -175,6 +177,16 @@ func (e *etcdEngine) left(ctx context.Context, root string) ([]string, error) {
 		left = append(left, fmt.Sprintf("lease %x", int64(l.ID)))
 	}
 	return left, nil
+}
+
+// NotifiesSuccessors reports whether a holder on etcd has notified a successor, by writing to its session's key.
+func (c *Cluster) NotifiesSuccessors(ctx context.Context, root string) bool {
+	e, ok := c.engine.(*etcdEngine)
+	if !ok {
+		return false
+	}
+	sessions, err := e.admin.Get(ctx, root+"/session/", clientv3.WithPrefix())
+	return err == nil && slices.ContainsFunc(sessions.Kvs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) > 0 })
 }
 
 func (e *etcdEngine) close() error { return e.admin.Close() }

@@ -49,6 +49,8 @@ type Loop struct {
 	Kind  string // one of history's kinds
 	Name  string // of the object
 	Times int    // so many goroutines, which share the object; defaults to 1
+	// Apart gives each goroutine its own object, and so its own queue entry, as separate processes would have.
+	Apart bool
 	// Retain is for how long a mutex stays with the process, see recipes.MutexOptions.
 	Retain time.Duration
 }
@@ -224,12 +226,15 @@ func (p *process) start(ctx context.Context, loops *sync.WaitGroup) error {
 		if l.Kind == Drain {
 			return p.drain(ctx, l.Name)
 		}
-		act, err := p.actor(ctx, l, loops)
-		if err != nil {
-			return fmt.Errorf("%s %q: %w", l.Kind, l.Name, err)
-		}
+		var shared action
 		for i := range max(1, l.Times) {
-			loop := newLoop(p, l, i)
+			if i == 0 || l.Apart {
+				var err error
+				if shared, err = p.actor(ctx, l, loops); err != nil {
+					return fmt.Errorf("%s %q: %w", l.Kind, l.Name, err)
+				}
+			}
+			loop, act := newLoop(p, l, i), shared
 			loops.Go(func() { loop.run(ctx, act) })
 		}
 	}
