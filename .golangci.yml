@@ -404,7 +404,7 @@ linters:
               desc: examples are for people to copy
         tests-only:
           list-mode: lax
-          files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/suite/*.go", "!**/internal/delivery/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/etcdtest/*.go", "!**/internal/zkserver/*.go", "!**/internal/locktest/*.go", "!**/internal/testcert/*.go", "!**/internal/tlsfront/*.go", "!**/pausetest/*.go"]
+          files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/suite/*.go", "!**/internal/delivery/*.go", "!**/internal/stress/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/etcdtest/*.go", "!**/internal/zkserver/*.go", "!**/internal/locktest/*.go", "!**/internal/testcert/*.go", "!**/internal/tlsfront/*.go", "!**/pausetest/*.go"]
           deny:
             - pkg: github.com/stretchr/testify
               desc: only tests use testify
