@@ -42,8 +42,12 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 const askPause = time.Second
 
 // Ask asks those who hold a lock to release it, and waits until they have: see recipes.Client.Ask. A request that was lost,
-// because the service was away, is made again if one of the holders that were seen still holds the lock. lost is told so.
+// because the service was away, is made again if one of the holders that were seen still holds the lock. If lost is not nil,
+// it is called for each lost request.
 func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lost func(*recipes.LostError)) error {
+	if err := c.needRecipes("release requests"); err != nil {
+		return err
+	}
 	holds := func(e recipes.Entry) bool {
 		return slices.ContainsFunc(seen.Holders(), func(asked recipes.Entry) bool { return asked.ID == e.ID })
 	}
@@ -60,7 +64,7 @@ func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lo
 		if !again || ctx.Err() != nil || !Passing(err) {
 			return err
 		}
-		if request != nil {
+		if request != nil && lost != nil {
 			lost(request)
 		}
 	}
@@ -76,6 +80,9 @@ func Passing(err error) bool {
 
 // SetPermits changes how many can hold a semaphore: see recipes.Semaphore.SetLimit.
 func (c *Client) SetPermits(ctx context.Context, name string, limit int, reason string) error {
+	if err := c.needRecipes("semaphores"); err != nil {
+		return err
+	}
 	s, err := c.Recipes.Semaphore(name, 0, nil)
 	if err != nil {
 		return err

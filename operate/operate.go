@@ -9,6 +9,7 @@ package operate
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -26,7 +27,8 @@ type Service interface {
 	Close() error
 }
 
-// A Client changes objects of one service. All methods but Break need a *recipes.Client.
+// A Client changes objects of one backend. All methods but Break need a *recipes.Client, and return recipes.ErrInvalid on a
+// backend that has locks only.
 type Client struct {
 	Service
 	// Recipes is the service if it has more than locks, else nil.
@@ -46,9 +48,24 @@ func New(s Service) *Client {
 	return c
 }
 
-// Note notes what was done. That is so also where this fails, and if ctx has ended since.
+// needRecipes returns recipes.ErrInvalid if the backend has locks only.
+func (c *Client) needRecipes(feature string) error {
+	if c.Recipes != nil {
+		return nil
+	}
+	return &recipes.InvalidError{
+		Field: "backend", Problem: fmt.Sprintf("has locks only and does not support %s; use etcd or ZooKeeper", feature),
+	}
+}
+
+// Note adds an entry to the audit log, even if ctx is canceled. It reports a failure to Unnoted.
 func (c *Client) Note(ctx context.Context, act recipes.Act) {
-	c.note(ctx, func(ctx context.Context) error { return c.Recipes.NoteAct(ctx, act) })
+	c.note(ctx, func(ctx context.Context) error {
+		if err := c.needRecipes("an audit log"); err != nil {
+			return err
+		}
+		return c.Recipes.NoteAct(ctx, act)
+	})
 }
 
 func (c *Client) note(ctx context.Context, write func(context.Context) error) {

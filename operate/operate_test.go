@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path/filepath"
+	"reflect"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
 // operator is a client of a service of its own.
@@ -102,4 +105,49 @@ func TestItems(t *testing.T) {
 	all := noted(t, c)
 	require.Len(t, all, 2)
 	require.Contains(t, all[1], "and 93 more|||full")
+}
+
+// TestLocksOnly calls every method on a lease store. All but Break must fail with ErrInvalid instead of panicking.
+func TestLocksOnly(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	client, err := sqlite.Dial(ctx, "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)
+	require.NoError(t, err)
+	c := operate.New(client)
+	defer c.Close()
+	mutex, err := client.Mutex("deploy", nil)
+	require.NoError(t, err)
+	_, err = mutex.Lock(ctx)
+	require.NoError(t, err)
+	lock, err := c.Inspect(ctx, "deploy")
+	require.NoError(t, err)
+
+	unsupported := map[string]func() error{
+		"Ask":   func() error { return c.Ask(ctx, lock, "why", nil) },
+		"Items": func() error { _, err := c.Items(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
+		"Note": func() (err error) {
+			c.Unnoted = func(e error) { err = e }
+			c.Note(ctx, recipes.Act{Name: "x"})
+			return err
+		},
+		"Pause":       func() error { return c.Pause(ctx, "q", recipes.PauseOptions{}) },
+		"Remove":      func() error { return c.Remove(ctx, lock, "") },
+		"RemoveLatch": func() error { return c.RemoveLatch(ctx, "l", "") },
+		"Resume":      func() error { _, err := c.Resume(ctx, "q", ""); return err },
+		"SetBarrier":  func() error { return c.SetBarrier(ctx, "b", true, "") },
+		"SetLimit":    func() error { _, _, err := c.SetLimit(ctx, "api", nil, ""); return err },
+		"SetPermits":  func() error { return c.SetPermits(ctx, "s", 2, "") },
+		"SetValue":    func() error { _, err := c.SetValue(ctx, "r", json.RawMessage("1"), nil, ""); return err },
+		"Sweep":       func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
+	}
+	for method := range reflect.TypeOf(c).Methods() {
+		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" {
+			continue
+		}
+		require.Contains(t, unsupported, method.Name, "add the method to this test")
+		require.NotPanics(t, func() { err = unsupported[method.Name]() }, method.Name)
+		require.ErrorIs(t, err, recipes.ErrInvalid, method.Name)
+		require.ErrorContains(t, err, "has locks only", method.Name)
+	}
+	require.NoError(t, c.Break(ctx, "deploy", lock.Entries[0], "stuck"))
 }

@@ -21,6 +21,9 @@ const (
 type queue = recipes.Queue[json.RawMessage]
 
 func (c *Client) queue(name string) (*queue, error) {
+	if err := c.needRecipes("work queues"); err != nil {
+		return nil, err
+	}
 	return recipes.NewQueue[json.RawMessage](c.Recipes, name, nil)
 }
 

@@ -14,6 +14,9 @@ import (
 
 // Remove removes what is stored of an object, as it was seen: see recipes.Client.Remove.
 func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string) error {
+	if err := c.needRecipes("stored objects"); err != nil {
+		return err
+	}
 	if err := c.Recipes.Remove(ctx, seen.Kind.Family(), seen.Name); err != nil {
 		return err
 	}
@@ -25,6 +28,9 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 
 // RemoveLatch removes a latch if it is open: see recipes.Latch.Remove.
 func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
+	if err := c.needRecipes("latches"); err != nil {
+		return err
+	}
 	latch, err := c.Recipes.Latch(name, 1) // the count does not matter for that
 	if err != nil {
 		return err
@@ -38,6 +44,9 @@ func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
 
 // SetBarrier sets a barrier, or lifts it. One that is so already stays as it is.
 func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason string) error {
+	if err := c.needRecipes("barriers"); err != nil {
+		return err
+	}
 	barrier, err := c.Recipes.Barrier(name)
 	if err != nil {
 		return err
@@ -61,6 +70,9 @@ func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason s
 func (c *Client) SetLimit(
 	ctx context.Context, name string, next func(ratelimit.State) (ratelimit.Config, error), reason string,
 ) (before, after ratelimit.State, err error) {
+	if err := c.needRecipes("rate limits"); err != nil {
+		return before, after, err
+	}
 	if before, err = ratelimit.Look(ctx, c.Recipes, name); err != nil {
 		return before, after, err
 	}
@@ -96,6 +108,9 @@ func Allows(c ratelimit.Config) string {
 func (c *Client) SetValue(
 	ctx context.Context, name string, value json.RawMessage, version *uint64, reason string,
 ) (written recipes.Versioned[json.RawMessage], err error) {
+	if err := c.needRecipes("registers"); err != nil {
+		return written, err
+	}
 	r, err := recipes.NewRegister[json.RawMessage](c.Recipes, name)
 	if err != nil {
 		return written, err
