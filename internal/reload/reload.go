@@ -18,13 +18,17 @@ import (
 // /dev/stdin, is read once.
 type File struct {
 	name string
+	once bool // it is a pipe or a device
 
 	mu   sync.Mutex
 	last []byte // nil until it was read
 }
 
 // NewFile returns the file of that name, which Read opens.
-func NewFile(name string) *File { return &File{name: name} }
+func NewFile(name string) *File {
+	info, err := os.Stat(name)
+	return &File{name: name, once: err == nil && !info.Mode().IsRegular()}
+}
 
 // Read returns what the file has. While it is missing, can't be read, or is empty as it is
 // being written, that is what it had before.
@@ -43,6 +47,16 @@ func (f *File) Read() ([]byte, error) {
 		f.last = data
 	}
 	return data, err
+}
+
+// Withdrawn reports whether the file is missing, unreadable or empty now, so that Read returns its earlier content. A file
+// that can be read only once is never withdrawn.
+func (f *File) Withdrawn() bool {
+	if f.once {
+		return false
+	}
+	data, err := os.ReadFile(f.name)
+	return err != nil || len(bytes.TrimSpace(data)) == 0
 }
 
 // A Password is one that a file has, or a fixed one.
@@ -73,6 +87,9 @@ func (p *Password) Now() string {
 	data, _ := p.file.Read() // which has been read before
 	return string(bytes.TrimRight(bytes.TrimPrefix(data, []byte("\uFEFF")), "\r\n"))
 }
+
+// Withdrawn reports whether the password's file is missing, unreadable or empty now.
+func (p *Password) Withdrawn() bool { return p.file != nil && p.file.Withdrawn() }
 
 // TLS has the configurations of connections whose certificates are renewed.
 type TLS struct {

@@ -224,6 +224,12 @@ func (r *receiver) name() string {
 
 // send makes one request, which was taken if there is no error.
 func (r *receiver) send(ctx context.Context, batch []*pending) error {
+	switch { // removing a file revokes the receiver; a file that is only being rewritten is back for the retry
+	case r.url.Withdrawn():
+		return errors.New("its url-file is missing or empty")
+	case r.secret.Withdrawn():
+		return errors.New("its secret-file is missing or empty")
+	}
 	address, err := r.address()
 	if err != nil {
 		return err

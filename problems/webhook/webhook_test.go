@@ -129,6 +129,36 @@ func TestSender(t *testing.T) {
 	require.Contains(t, next(t, got).body, "last", "what was taken is not sent again")
 }
 
+// TestWithdrawnFiles checks that a receiver gets nothing while its url-file or secret-file is missing or empty, and gets
+// what it has missed when the file is back.
+func TestWithdrawnFiles(t *testing.T) {
+	t.Parallel()
+	for _, field := range []string{"url-file", "secret-file"} {
+		for _, withdraw := range []func(string) error{os.Remove, func(name string) error { return os.Truncate(name, 0) }} {
+			address, got := receive(t, takes)
+			dir, warned := t.TempDir(), make(chan string, 100)
+			write := func(name string) string {
+				require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(address), 0o600))
+				return filepath.Join(dir, name)
+			}
+			s := start(t, Options{
+				Webhooks: []problems.Webhook{{URLFile: write("url-file"), SecretFile: write("secret-file")}},
+				Warn:     func(problem string) { warned <- problem },
+			})
+			require.NoError(t, withdraw(filepath.Join(dir, field)))
+			s.Tell(begins("jobs/a"))
+			select {
+			case warning := <-warned:
+				require.Contains(t, warning, field+" is missing or empty")
+			case <-got:
+				t.Fatalf("a request was sent without the %s", field)
+			}
+			write(field)
+			require.Contains(t, next(t, got).body, "jobs/a")
+		}
+	}
+}
+
 // TestReceiversAlone has one that never answers, one that sends elsewhere and one that works.
 func TestReceiversAlone(t *testing.T) {
 	t.Parallel()
