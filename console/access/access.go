@@ -13,7 +13,7 @@ type Verb string
 // The verbs. Whoever may do anything to an object may also see it.
 const (
 	See       Verb = "see"        // that objects exist, who holds them and who waits
-	SeeValues Verb = "see-values" // what is stored in registers, what members say of themselves, and why work has failed
+	SeeValues Verb = "see-values" // stored values, metadata, why work has failed, and rate-limit keys
 	Ask       Verb = "ask"        // ask a holder to release a lock, and acknowledge problems
 	Break     Verb = "break"      // take a lock from its holder
 	Requeue   Verb = "requeue"    // hand dead letters out again

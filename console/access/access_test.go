@@ -143,6 +143,33 @@ func TestTokenFile(t *testing.T) {
 	}
 }
 
+// TestRemovingTheLastEntry checks that every list that grants access can be emptied, and then grants nothing.
+func TestRemovingTheLastEntry(t *testing.T) {
+	t.Parallel()
+	hash := sha256.Sum256([]byte("s3cret"))
+	const rule = "rules:\n  - may: see\n    groups: sre\n"
+	token := "tokens:\n  - name: bot\n    sha256: " + hex.EncodeToString(hash[:]) + "\n    groups:"
+	admitted := func(text string) bool {
+		p, r := read(t, text), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("Authorization", "Bearer s3cret")
+		who, err := p.Identify(r, false)
+		return err == nil && p.Rights(who).MayIn(access.See, "prod")
+	}
+	require.True(t, admitted(rule+token+" sre"))
+	for _, empty := range []string{"", " []", "\n      # - removed"} {
+		for _, text := range []string{
+			rule + "tokens:" + empty,
+			rule + token + empty,
+			token + " sre\nrules:" + empty,
+			token + " sre\nrules:\n  - may: see\n    groups:" + empty,
+			token + " sre\nrules:\n  - may: see\n    users:" + empty,
+			token + " sre\nrules:\n  - groups: sre\n    may:" + empty,
+		} {
+			require.False(t, admitted(text), text)
+		}
+	}
+}
+
 func TestReadErrors(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{

@@ -101,6 +101,9 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 }
 
 // Read reads a policy from a file in YAML. Its errors say what is wrong, and in which line.
+//
+// An empty list of rules, tokens, groups, users or verbs is valid and grants nothing, so that removing the last entry of a
+// list revokes that entry. A file without a "rules" field is an error.
 func Read(file string, data []byte) (*Policy, error) {
 	p := reader{Reader: yamlfile.Reader{File: file}}
 	err := p.Read(data, yamlfile.Fields{
@@ -112,8 +115,8 @@ func Read(file string, data []byte) (*Policy, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case len(p.Rules) == 0:
-		return nil, &yamlfile.Error{File: file, Problem: "has no rules, so that nobody may do anything"}
+	case !p.hasRules:
+		return nil, &yamlfile.Error{File: file, Problem: `has no rules: add some, or write "rules: []" to refuse every request`}
 	}
 	return &p.Policy, nil
 }
@@ -122,24 +125,27 @@ func Read(file string, data []byte) (*Policy, error) {
 type reader struct {
 	yamlfile.Reader
 	Policy
+	hasRules bool // the file has the field, which may be empty
 }
 
 func (r *reader) rules(node *yaml.Node) error {
+	r.hasRules = true
 	return r.List(node, "each rule", func(item *yaml.Node) error {
-		rule := Rule{}
+		var rule Rule
+		var hasWho, hasMay bool // the rule has the field, which may be empty
 		err := r.Fields(item, yamlfile.Fields{
-			"groups":   func(n *yaml.Node) error { return r.Texts(n, &rule.Groups) },
-			"users":    func(n *yaml.Node) error { return r.Texts(n, &rule.Users) },
+			"groups":   func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Groups) },
+			"users":    func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Users) },
 			"clusters": func(n *yaml.Node) error { return r.some(n, &rule.Clusters) },
 			"names":    func(n *yaml.Node) error { return r.names(n, &rule.Names) },
-			"may":      func(n *yaml.Node) error { return r.verbs(n, &rule.May) },
+			"may":      func(n *yaml.Node) error { hasMay = true; return r.verbs(n, &rule.May) },
 		})
 		switch {
 		case err != nil:
 			return err
-		case len(rule.Groups)+len(rule.Users) == 0:
+		case !hasWho:
 			return r.Errorf(item, "is for nobody: name groups or users")
-		case len(rule.May) == 0:
+		case !hasMay:
 			return r.Errorf(item, "allows nothing: say what they may, such as [see, ask], or all")
 		}
 		r.Rules = append(r.Rules, rule)
@@ -147,9 +153,17 @@ func (r *reader) rules(node *yaml.Node) error {
 	})
 }
 
+// grants reads a list in which each item grants access. The list may be empty.
+func (r *reader) grants(node *yaml.Node, to *[]string) error {
+	if yamlfile.Blank(node) {
+		return nil
+	}
+	return r.Texts(node, to)
+}
+
 // some reads a list that narrows a rule. A Rule takes an empty one for all, which nobody means who removes its last item.
 func (r *reader) some(node *yaml.Node, to *[]string) error {
-	if err := r.Texts(node, to); err != nil {
+	if err := r.grants(node, to); err != nil {
 		return err
 	}
 	if len(*to) == 0 {
@@ -172,7 +186,7 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 
 func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
 	var words []string
-	if err := r.Texts(node, &words); err != nil {
+	if err := r.grants(node, &words); err != nil {
 		return err
 	}
 	if slices.Equal(words, []string{"all"}) {
@@ -193,7 +207,7 @@ func (r *reader) tokens(node *yaml.Node) error {
 		t, hash := Token{}, ""
 		err := r.Fields(item, yamlfile.Fields{
 			"name":   func(n *yaml.Node) error { return r.Text(n, &t.Name) },
-			"groups": func(n *yaml.Node) error { return r.Texts(n, &t.Groups) },
+			"groups": func(n *yaml.Node) error { return r.grants(n, &t.Groups) },
 			"file":   func(n *yaml.Node) error { return r.Path(n, &t.File) },
 			"sha256": func(n *yaml.Node) error { return r.Text(n, &hash) },
 		})

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"os"
 	"sync"
@@ -15,8 +17,13 @@ import (
 	"github.com/lockctl/lockctl/internal/retry"
 )
 
-// accessPause is the time between two looks at the file of --access.
-const accessPause = time.Second
+const (
+	// accessPause is the polling interval for the file of --access.
+	accessPause = time.Second
+	// accessGrace is for how many polls the earlier rules outlive a change that can't be applied. It covers a file that is
+	// being rewritten or replaced.
+	accessGrace = 5
+)
 
 // accessOptions are the flags of console that are about who may do what.
 type accessOptions struct {
@@ -82,26 +89,77 @@ func (o *accessOptions) follow(ctx context.Context, a *app, site *console.Consol
 	}
 }
 
-// reload reads the file again and again. A change counts when it is read twice: half of a rule can allow more than all of it.
+// reload polls the file until the context is canceled.
 func (o *accessOptions) reload(ctx context.Context, a *app, site *console.Console) {
-	last, said := o.text, ""
+	r := accessReloader{accessOptions: o, last: o.text, apply: site.SetAccess, say: a.say}
 	for retry.Sleep(ctx, accessPause) == nil {
-		text, err := os.ReadFile(o.file)
-		if !bytes.Equal(text, last) || bytes.Equal(text, o.text) {
-			last, said = text, ""
-			continue
-		}
-		if err == nil {
-			err = o.parse(text)
-		}
-		if err == nil {
-			err = site.SetAccess(o.policy)
-		}
-		if err == nil {
-			a.say("%s has changed, and its new rules apply", o.file)
-		} else if said != err.Error() {
-			said = err.Error()
-			a.say("the earlier rules of --access still apply: %s", said)
-		}
+		r.poll()
 	}
+}
+
+// An accessReloader keeps the console's policy in step with the file. It fails closed: any edit may be a revocation, so a
+// file that stays empty, missing or invalid leads to a policy that refuses every request.
+type accessReloader struct {
+	*accessOptions
+	apply func(*access.Policy) error
+	say   func(format string, args ...any)
+
+	last   []byte // what the previous poll read
+	behind int    // consecutive polls at which the file was not the policy in effect
+	logged string // the problem that was logged last
+}
+
+var errAccessUnsettled = errors.New("the file keeps changing")
+
+// poll reads the file once.
+func (r *accessReloader) poll() {
+	changed, err := r.load()
+	if err == nil {
+		if changed {
+			r.say("%s has changed, and its new rules apply", r.file)
+		}
+		r.behind, r.logged = 0, ""
+		return
+	}
+	r.behind++
+	if r.behind == accessGrace {
+		closed := *r.policy // with its headers, so that users are still identified
+		closed.Rules, closed.Tokens = nil, nil
+		err, r.logged = cmp.Or(r.apply(&closed), err), ""
+	} else if errors.Is(err, errAccessUnsettled) {
+		return
+	}
+	if r.logged == err.Error() {
+		return
+	}
+	r.logged = err.Error()
+	if r.closed() {
+		r.say("the console refuses every request until the file of --access is fixed: %s", r.logged)
+	} else {
+		r.say("the earlier rules of --access still apply: %s; fix the file within %v, or the console refuses every request",
+			r.logged, time.Duration(accessGrace-r.behind)*accessPause)
+	}
+}
+
+// closed reports whether the console refuses every request.
+func (r *accessReloader) closed() bool { return r.behind >= accessGrace }
+
+// load applies the file if it has changed. A change counts only when two polls read the same text, because half of a rule
+// can allow more than the whole rule.
+func (r *accessReloader) load() (changed bool, err error) {
+	text, err := os.ReadFile(r.file)
+	settled := bytes.Equal(text, r.last)
+	r.last = text
+	switch {
+	case err != nil:
+		return false, err
+	case bytes.Equal(text, r.text) && !r.closed():
+		return false, nil
+	case !settled:
+		return false, errAccessUnsettled
+	}
+	if err := r.parse(text); err != nil {
+		return false, err
+	}
+	return true, r.apply(r.policy)
 }

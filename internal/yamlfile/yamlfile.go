@@ -92,8 +92,14 @@ func (r *Reader) Each(node *yaml.Node, do func(key, value *yaml.Node) error) err
 	return nil
 }
 
-// List reads a list. Errors call each of its items so: "each rule".
+// Blank reports whether a field has no value, which is what remains after the last item of a list is removed.
+func Blank(node *yaml.Node) bool { return node.Tag == "!!null" && node.Value == "" }
+
+// List reads a list; a field without a value is an empty list. Errors use each to refer to an item: "each rule".
 func (r *Reader) List(node *yaml.Node, each string, do func(*yaml.Node) error) error {
+	if node.Tag == "!!null" {
+		return nil
+	}
 	if node.Kind != yaml.SequenceNode {
 		return r.Errorf(node, `is no list: %s begins with "- "`, each)
 	}
