@@ -171,7 +171,11 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 		return finding{}, false
 	}
 	text := func() string {
-		return fmt.Sprintf("the run of %s %s: %s", moment(last.Tick), last.Outcome, clip(last.Error))
+		text := fmt.Sprintf("the run of %s %s", moment(last.Tick), last.Outcome)
+		if last.Error != "" {
+			text += ": " + clip(last.Error)
+		}
+		return text
 	}
 	retried := s.Current != nil && s.Current.Tick.Equal(last.Tick)
 	switch {

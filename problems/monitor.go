@@ -174,6 +174,28 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	m.judge(p, now)
 }
 
+// RememberLoss reports a hold that ended before the monitor was watching. It ignores holds that did not end with their
+// session. Holds can be reported in any order, and more than once.
+func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Time) {
+	if !Matters(h) || h.End != recipes.EndSession {
+		return
+	}
+	p := m.place(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
+	if p.lost == nil || p.lost.ID != h.ID && h.Ended.At.After(p.lost.Ended.At) {
+		p.lost = &h
+	}
+	m.judge(p, now)
+}
+
+// Subject returns the object that a problem is about, as it was last reported to the monitor. It returns the zero Object if
+// the monitor has none.
+func (m *Monitor) Subject(p Problem) recipes.Object {
+	if known := m.places[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]; known != nil {
+		return known.object
+	}
+	return recipes.Object{}
+}
+
 // Anew takes in all objects that there are, of which tell tells the monitor. Those that it doesn't tell of are gone.
 func (m *Monitor) Anew(now time.Time, tell func()) {
 	m.round++
