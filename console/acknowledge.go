@@ -39,7 +39,9 @@ func matterOf(p problems.Problem) matter {
 // acknowledged is what is known of a matter: the latest that somebody has said of it.
 type acknowledged struct {
 	problems.Acknowledgement
-	over bool // it was taken back, or the problem has ended
+	causes    []string // the IDs of what caused the problem then
+	confirmed bool     // it is for the problem that is open now, see covers
+	over      bool     // it was taken back, or the problem has ended
 }
 
 // heardActs takes in what people have done on a backend, in any order, also what was told before.
@@ -60,7 +62,9 @@ func (j *judge) heardActs(backend string, acts []recipes.Act) {
 		if until.After(latest) {
 			until = latest
 		}
-		j.acks[m] = acknowledged{problems.Acknowledgement{By: a.By, Reason: a.Reason, At: a.At, Until: until}, err != nil}
+		j.acks[m] = &acknowledged{
+			Acknowledgement: problems.Acknowledgement{By: a.By, Reason: a.Reason, At: a.At, Until: until}, causes: readCauses(a.Before), over: err != nil,
+		}
 		news = true
 	}
 	if news {
@@ -75,10 +79,10 @@ func (j *judge) heardActs(backend string, acts []recipes.Act) {
 func (j *judge) review(found []problems.Problem, now time.Time) (next time.Time) {
 	for i, p := range found {
 		a, ok := j.acks[matterOf(p)]
-		if !ok || a.over || !a.Until.After(now) || j.anew(p, a.At) {
+		if !ok || a.over || !a.Until.After(now) || !j.covers(a, p) {
 			continue
 		}
-		found[i].Acknowledged = &a.Acknowledgement
+		found[i].Acknowledged = new(a.Acknowledgement)
 		if next.IsZero() || a.Until.Before(next) {
 			next = a.Until
 		}
@@ -86,25 +90,19 @@ func (j *judge) review(found []problems.Problem, now time.Time) (next time.Time)
 	return next
 }
 
-// anew reports whether a problem has begun after a moment. One that was there when the console began to look may be older
-// than it seems.
-func (j *judge) anew(p problems.Problem, at time.Time) bool {
-	if j.when[p.Rule] == problems.Held && p.Since.After(at.Add(clockSlack)) {
-		return true // another hold
-	}
-	since := p.Since
-	if since.IsZero() {
-		since = p.Begun
-	}
-	return p.Begun.After(at.Add(clockSlack)) && since.After(j.looks[p.Backend].Add(clockSlack))
-}
-
 // close has acknowledgements end with their problems, and forgets those whose time is over.
 func (j *judge) close(changes []problems.Change, now time.Time) {
 	for _, c := range changes {
-		if a, ok := j.acks[matterOf(c.Problem)]; ok && !c.Over.IsZero() {
-			a.over = true
-			j.acks[matterOf(c.Problem)] = a
+		m := matterOf(c.Problem)
+		if c.Over.IsZero() {
+			j.opened[m] = now
+			continue
+		}
+		delete(j.opened, m)
+		if a, ok := j.acks[m]; ok && !a.over {
+			if a.over = true; a.Until.After(now) {
+				j.queueResolution(c, a.At)
+			}
 		}
 	}
 	for m, a := range j.acks {
@@ -221,6 +219,9 @@ func (c *Console) acknowledge(ec echo.Context) error {
 	defer cancel()
 	for _, p := range all {
 		act.Kind, act.Name, act.Part = recipes.Kind(p.Kind), p.Name, p.Rule
+		if act.Do == recipes.ActAcknowledge {
+			act.Before = c.judge.causes(p)
+		}
 		if a := p.Acknowledged; a != nil && !act.At.After(a.At) { // by another console's clock
 			act.At = a.At.Add(time.Millisecond)
 		}
@@ -259,17 +260,20 @@ type noter interface {
 func (c *Console) noteAct(ctx context.Context, backend string, act recipes.Act) error {
 	service := c.services[backend]
 	record, recorded := c.opts.Record.(noter)
-	switch {
-	case act.Name == "": // a backend that is away
+	if act.Name == "" { // an unreachable backend
 		return nil
-	case service.Act != nil && !service.LocksOnly:
-		client, err := service.Act(ctx, act.By)
+	}
+	if service.Act != nil && !service.LocksOnly {
+		client, err := service.open(ctx, act.By)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = client.Close() }() // what was noted stays so
-		return client.Recipes.NoteAct(ctx, act)
-	case recorded:
+		if client.Recipes != nil {
+			return client.Recipes.NoteAct(ctx, act)
+		}
+	}
+	if recorded {
 		return record.Note(ctx, c.recorded(backend), act)
 	}
 	return nil

@@ -40,7 +40,7 @@ func (d *actRequest) get(field string) string { return d.form.Get(field) }
 // found takes an object as the service has it now, without what the visitor may not see.
 func (d *actRequest) found(o recipes.Object) {
 	if d.object = o; !d.visitor.may(access.SeeValues, d.backend.Name, o.Name) {
-		d.object = withoutValues(o)
+		d.object = redactObject(o)
 	}
 }
 
@@ -246,11 +246,20 @@ func (c *Console) perform(d *actRequest) (outcome, error) {
 // changeable reports whether there are people who may change something.
 func (c *Console) changeable() bool { return c.opts.AllowChanges || c.opts.Access != nil }
 
-// connect opens a client to the service in the name of the visitor.
+// connect opens a client to the backend in the name of the visitor. It fails if that client does not support the action.
 func (c *Console) connect(ctx context.Context, d *actRequest) (*operate.Client, error) {
-	client, err := d.service.Act(ctx, d.visitor.owner())
-	if err == nil && client.Unnoted == nil {
+	client, err := d.service.open(ctx, d.visitor.owner())
+	if err != nil {
+		return nil, err
+	}
+	if client.Recipes == nil && !d.worksOnLeases() {
+		client.Close()
+		return nil, &problem{
+			code: http.StatusBadRequest, word: "invalid", text: "This backend has locks only, so the only available action is to break a lock.",
+		}
+	}
+	if client.Unnoted == nil {
 		client.Unnoted = func(err error) { c.opts.Warn("something was done by hand and not noted: " + err.Error()) }
 	}
-	return client, err
+	return client, nil
 }

@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/retry"
 )
 
 const (
@@ -93,18 +94,33 @@ func (c *Console) ask(ctx context.Context, d *actRequest, over func()) (err erro
 	}
 	background = true
 	asked := make(chan error, 1)
-	go func() { // until the release, or the end of the time or of the console
+	go func() { // until the release, the timeout, a revocation or the end of the console
 		defer over()
 		defer client.Close()
 		defer c.acting.asks.Add(-1)
 		ctx, cancel := context.WithTimeout(ctx, length)
-		defer cancel()
-		asked <- client.Ask(ctx, lock, d.reason(), func(*recipes.LostError) {})
+		var checking sync.WaitGroup
+		checking.Go(func() {
+			defer cancel()
+			c.whileAllowed(ctx, d.visitor, d.backend.Name, lock.Name)
+		})
+		asked <- client.Ask(ctx, lock, d.reason(), nil)
+		cancel()
+		checking.Wait()
 	}()
 	select {
 	case err := <-asked:
 		return err
 	case <-time.After(askGlance):
 		return nil
+	}
+}
+
+// whileAllowed returns when the visitor may no longer ask for the lock, or the context is canceled.
+func (c *Console) whileAllowed(ctx context.Context, v visitor, backend, name string) {
+	for retry.Sleep(ctx, c.pace.beat) == nil {
+		if !v.again().may(access.Ask, backend, name) {
+			return
+		}
 	}
 }

@@ -55,9 +55,12 @@ func acts() []act {
 	}
 }
 
+// worksOnLeases reports whether a backend that has locks only supports the action.
+func (a act) worksOnLeases() bool { return a.do == "break" }
+
 // fits reports whether it can be done to objects of a kind on a backend.
 func (a act) fits(kind recipes.Kind, b Backend) bool {
-	if b.LocksOnly && a.do != "break" {
+	if b.LocksOnly && !a.worksOnLeases() {
 		return false
 	}
 	return slices.Contains(a.kinds, kind) || kind.Family() == recipes.KindLock && slices.Contains(a.kinds, recipes.KindLock)

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net/http"
 	"net/netip"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -72,8 +73,37 @@ type Backend struct {
 	// Act opens a client that changes objects in the name of a person, who is shown as the one who did it. The console closes
 	// it after the act. Nil: the console can't change anything there.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)
-	// LocksOnly says that the service is a store of leases: its locks can be broken, and nothing else.
+	// LocksOnly marks a lease store, on which breaking a lock is the only action. New sets it if Client is a
+	// *recipes.LeaseClient or a *recipes.UnfencedClient. Set it for other clients of a lease store, or pages offer actions
+	// that then fail.
 	LocksOnly bool
+}
+
+// withDefaults fills in what follows from the client's type.
+func (b Backend) withDefaults() Backend {
+	switch b.Client.(type) {
+	case *recipes.LeaseClient, *recipes.UnfencedClient:
+		b.LocksOnly = true
+	}
+	return b
+}
+
+// open calls Act and checks the result, so that an incomplete client causes an error instead of a panic.
+func (b Backend) open(ctx context.Context, by recipes.Owner) (*operate.Client, error) {
+	client, err := b.Act(ctx, by)
+	switch {
+	case err != nil:
+		return nil, err
+	case client == nil || isNil(client.Service):
+		return nil, fmt.Errorf("the Act function of backend %q returned no client; it must return operate.New(client)", b.Name)
+	}
+	return client, nil
+}
+
+// isNil reports whether v is nil or holds a nil pointer.
+func isNil(v any) bool {
+	value := reflect.ValueOf(v)
+	return !value.IsValid() || value.Kind() == reflect.Pointer && value.IsNil()
 }
 
 func (b Backend) recorded() string { return cmp.Or(b.Recorded, b.Name) }
@@ -115,7 +145,7 @@ type Options struct {
 	Rules []problems.Rule
 	// OnProblem is called when problems begin or are over, one call after the other. It must return soon. Those that
 	// go on when a console starts begin anew, with the same ID, and so do those that are acknowledged, which they say then,
-	// and those that are so no more.
+	// and those that are so no more. With Access, the texts omit the errors of jobs and work items.
 	OnProblem func([]problems.Change)
 	// Record keeps what has happened, for pages and programs to look back. The console writes into it while it runs, and
 	// does not close it. Defaults to none.
@@ -186,7 +216,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	c.scopes = newScopes(c.hub, c.judge)
 	c.writers = newRecordings(backends, o.Record)
 	for _, b := range backends {
-		c.recordNames[b.Name], c.services[b.Name] = b.recorded(), b
+		c.recordNames[b.Name], c.services[b.Name] = b.recorded(), b.withDefaults()
 	}
 	for _, b := range backends {
 		if b.Former == "" {
@@ -215,6 +245,10 @@ func (o *Options) withDefaults() (Options, error) {
 	if opts.MaxViewers < 0 {
 		return opts, &recipes.InvalidError{Field: "Options.MaxViewers", Problem: "is negative"}
 	}
+	if opts.Record != nil && isNil(opts.Record) {
+		return opts, &recipes.InvalidError{Field: "Options.Record", Problem: "is a nil pointer; leave it unset to keep no history"}
+	}
+	opts.Version = strings.ToValidUTF8(opts.Version, "\uFFFD") // it becomes a metric label
 	if opts.MaxViewers == 0 {
 		opts.MaxViewers = defaultMaxViewers
 	}
@@ -269,7 +303,7 @@ func validateBackends(backends []Backend) error {
 		if problem != "" {
 			return &recipes.InvalidError{Field: fmt.Sprintf("backends[%d].Name", i), Problem: problem}
 		}
-		if b.Client == nil {
+		if isNil(b.Client) {
 			return &recipes.InvalidError{Field: fmt.Sprintf("backends[%d].Client", i), Problem: "is nil"}
 		}
 		seen[b.Name] = true
@@ -305,9 +339,10 @@ func (c *Console) Run(ctx context.Context) error {
 	}
 	var beside sync.WaitGroup
 	beside.Go(func() { c.judge.run(ctx) })
+	beside.Go(func() { c.storeResolutions(ctx) })
 	beside.Go(func() { c.recall(ctx) })
 	for _, w := range c.writers {
-		beside.Go(func() { w.run(ctx, c.opts.Record, c.opts.Warn) })
+		beside.Go(func() { w.run(ctx, c.opts.Record, c.judge, c.opts.Warn) })
 	}
 	c.hub.run(ctx)
 	c.acting.end()

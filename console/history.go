@@ -35,11 +35,10 @@ var errNoRecord = echo.NewHTTPError(http.StatusNotFound, "This console keeps no 
 
 // history is the handler of /api/history. It answers with a statejson.History.
 func (c *Console) history(ec echo.Context) error {
-	source := c.opts.Record
-	if source == nil {
+	if c.opts.Record == nil {
 		return errNoRecord
 	}
-	values := ec.QueryParams()
+	source, values := c.historyFor(c.visitor(ec)), ec.QueryParams()
 	q, err := c.recordQuery(ec, "limit", "cursor", "acts")
 	if err != nil {
 		return err
@@ -102,7 +101,7 @@ func (c *Console) stats(ec echo.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), recordPatience)
 	defer cancel()
-	stats, err := c.opts.Record.Stats(ctx, q)
+	stats, err := c.historyFor(c.visitor(ec)).Stats(ctx, q)
 	if err != nil {
 		return unreadable(err)
 	}
@@ -159,10 +158,10 @@ func (v visitor) mayRecall(backend string, q record.Query) bool {
 func (c *Console) named(name string) string {
 	for shown, recorded := range c.recordNames {
 		if recorded == name && c.recordNames[name] == "" {
-			return shown
+			return c.hub.canonical(shown)
 		}
 	}
-	return name
+	return c.hub.canonical(name)
 }
 
 // recorded is what the record calls a backend that the console calls so.

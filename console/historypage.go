@@ -97,7 +97,7 @@ func (c *Console) historyPage(ec echo.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), recordPatience)
 	defer cancel()
-	if err := m.read(ctx, c.opts.Record, q, from, now); err != nil {
+	if err := m.read(ctx, c.historyFor(c.visitor(ec)), q, from, now); err != nil {
 		return unreadable(err)
 	}
 	address := c.hub.site.history(v.backend.Name, v.object)

@@ -13,6 +13,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -40,6 +41,8 @@ type hub struct {
 	// discreet has the hub forget at once why attempts at work have failed: it can be as private as the work, and there are
 	// viewers of whom nobody knows who they are.
 	discreet bool
+	// quoting are the rules whose problems reach the hub without the error that they quote, see withError.
+	quoting []problems.Rule
 	// heardActs is told what people have done on a backend; nil for nobody.
 	heardActs func(backend string, acts []recipes.Act)
 	// sees reports whether pages may show an object of a backend, or with no name that backend; nil for all.
@@ -235,20 +238,6 @@ func (h *hub) set(b *backend, o recipes.Object) {
 		record.flow = record.flow.add(o, h.now())
 	}
 	h.put(b, o, record, false)
-}
-
-// forgetErrors takes out of a queue's items why attempts at them have failed. The watch made them, and shares them with
-// nobody but the hub.
-func forgetErrors(o recipes.Object) {
-	s, _ := o.State.(recipes.QueueState)
-	for _, item := range s.Items {
-		if item.LastError == "" && item.Dead == "" {
-			continue
-		}
-		if quiet := item.WithoutError(); quiet != *item { // what was shown before is not written to
-			*item = quiet
-		}
-	}
 }
 
 // synced notes that the watch is up to date.

@@ -167,7 +167,7 @@ type needView struct {
 }
 
 func newNeedView(s site, n need, c *card) needView {
-	p := n.first()
+	p := withError(n.first(), c)
 	ids := url.Values{}
 	for _, p := range n.problems {
 		ids.Add("id", p.ID)

@@ -144,7 +144,7 @@ func (c *Console) objectPage(ec echo.Context) error {
 	u := hub.current(v)
 	name := newText(v.object.Name)
 	m := objectModel{pageModel: c.page(ec, name.Shown), Backend: v.backend, Acts: c.newActBar(ec, v)}
-	m.Hint = c.hintFor(ec.Request().Context(), hub, v)
+	m.Hint = c.hintFor(ec.Request().Context(), c.visitor(ec), v)
 	if c.opts.Record != nil {
 		m.History = c.hub.site.history(v.backend.Name, v.object)
 	}

@@ -36,11 +36,13 @@ type judge struct {
 	rules []problems.Rule
 	tell  func([]problems.Change)
 	pause time.Duration
-	// discreet has texts of problems not say why work has failed: not all who see them may know.
+	// discreet has the monitor see redacted objects only, because all visitors and receivers share its problems. See withError.
 	discreet bool
 	// patience is for how long it lets the record catch up, see recallAfter.
 	patience time.Duration
 	heard    chan struct{} // says that there is something to look at that the hub does not know
+
+	resolve chan struct{} // says that there are resolutions to store
 
 	when map[string]problems.Condition // of the rules
 
@@ -51,8 +53,11 @@ type judge struct {
 	revision uint64                          // of the monitor's list in the verdict
 	looks    map[string]time.Time            // by backend, since when it was looked at
 	terms    map[string][]recipes.HoldRecord // by backend, the latest of elections from before, until it was looked at
-	expects  bool                            // the monitor knows what is to exist
-	acks     map[matter]acknowledged
+	elected  map[matter]time.Time            // when those terms began; the keys have no rule
+	expected time.Time                       // since when the monitor knows what is to exist; zero before
+	opened   map[matter]time.Time            // since when this console has seen each problem
+	acks     map[matter]*acknowledged
+	resolved []resolution    // acknowledgements that have ended with their problems, until that is stored
 	stirred  bool            // acks have changed
 	expires  time.Time       // when the first of the acknowledgements in the verdict does; zero for none
 	quiet    map[string]bool // the IDs of the problems that it has as acknowledged
@@ -61,12 +66,16 @@ type judge struct {
 func newJudge(h *hub, o Options) *judge {
 	j := &judge{
 		hub: h, rules: o.Rules, tell: o.OnProblem, pause: judgePause, patience: recallAfter, heard: make(chan struct{}, 1), when: map[string]problems.Condition{},
-		monitor: problems.NewMonitor(o.Rules), looks: map[string]time.Time{}, terms: map[string][]recipes.HoldRecord{}, acks: map[matter]acknowledged{},
+		monitor: problems.NewMonitor(o.Rules), looks: map[string]time.Time{}, terms: map[string][]recipes.HoldRecord{},
+		acks: map[matter]*acknowledged{}, opened: map[matter]time.Time{}, elected: map[matter]time.Time{}, resolve: make(chan struct{}, 1),
 	}
 	for _, r := range o.Rules {
 		j.when[r.ID] = r.When
 	}
 	j.verdict.blind, j.discreet, h.heardActs = true, o.Access != nil, j.heardActs
+	if j.discreet {
+		h.quoting = quotingRules(o.Rules)
+	}
 	j.join(h)
 	return j
 }
@@ -136,8 +145,8 @@ func (j *judge) look(n news) []problems.Change {
 	objects := func() {
 		for _, c := range n.cards {
 			o := c.object
-			if j.discreet && o.Kind == recipes.KindQueue {
-				o = withoutValues(o)
+			if j.discreet {
+				o = redactObject(o)
 			}
 			j.monitor.Object(source(*c.backend), o, c.stale, now)
 		}
@@ -173,8 +182,8 @@ func (j *judge) remind(backends []backendView, now time.Time) {
 			delete(j.terms, b.Name)
 		}
 	}
-	if !j.expects && len(j.looks) == len(backends) {
-		j.expects = true
+	if j.expected.IsZero() && len(j.looks) == len(backends) {
+		j.expected = now
 		j.monitor.Expect(source(backends[0]), now)
 	}
 }
@@ -184,6 +193,10 @@ func (j *judge) remember(backend string, terms []recipes.HoldRecord) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.terms[backend] = terms
+	for _, h := range terms {
+		j.elected[matter{backend, h.Name, "", recipes.KindLock}] = h.Granted.At
+	}
+	j.stirred = true
 	j.wake()
 }
 
@@ -253,6 +266,16 @@ func (h *hub) news(revision uint64, wanted func(recipes.Object) bool) news {
 	return n
 }
 
+// cardOf returns the card of a problem's object, nil if the hub has none.
+func (h *hub) cardOf(p problems.Problem) *card {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s := h.slots[cardKey(p.Backend, recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name})]; s != nil {
+		return s.card
+	}
+	return nil
+}
+
 // problems is the handler of /api/problems.
 func (c *Console) problems(ec echo.Context) error {
 	prefix := ec.QueryParam("prefix")
@@ -260,7 +283,7 @@ func (c *Console) problems(ec echo.Context) error {
 	answer := Problems{Now: hub.now().UTC(), Backends: statuses(hub.states()), Problems: []problems.Problem{}}
 	for _, p := range c.judge.found() {
 		if strings.HasPrefix(p.Name, prefix) && hub.shows(p) {
-			answer.Problems = append(answer.Problems, p)
+			answer.Problems = append(answer.Problems, withError(p, hub.cardOf(p)))
 		}
 	}
 	if _, pretty := ec.QueryParams()["pretty"]; pretty {

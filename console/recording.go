@@ -40,12 +40,12 @@ func newRecordings(backends []Backend, into Recorder) []*recording {
 }
 
 // run writes until the context ends, also when the record can't be written to for a while, which it tells once.
-func (r *recording) run(ctx context.Context, into Recorder, warn func(problem string)) {
+func (r *recording) run(ctx context.Context, into Recorder, j *judge, warn func(problem string)) {
 	said := ""
 	for ctx.Err() == nil {
 		r.works.Store(true)
 		begun := time.Now()
-		err := into.Follow(ctx, r.backend.recorded(), r.client)
+		err := into.Follow(ctx, r.backend.recorded(), catchingUp{r.client, r.backend.Name, j})
 		if ctx.Err() != nil || errors.Is(err, recipes.ErrClosed) {
 			return
 		}

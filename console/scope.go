@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -35,6 +34,7 @@ type scope struct {
 	hub    *hub
 	rights access.Rights
 	at     uint64    // the revision of the whole that it has
+	known  int       // how many backends had been synced at that revision
 	asked  time.Time // for the last time
 }
 
@@ -62,7 +62,7 @@ func (s *scopes) of(r access.Rights) *hub {
 	seen := s.hubs[key]
 	if seen == nil {
 		seen = &scope{hub: newHub(backends, s.whole.site, s.whole.now), rights: r}
-		seen.hub.linger = s.whole.linger
+		seen.hub.linger, seen.hub.quoting = s.whole.linger, s.whole.quoting
 		seen.hub.sees = func(backend, name string) bool {
 			return name == "" && r.MayIn(access.See, backend) || name != "" && r.May(access.See, backend, name)
 		}
@@ -114,37 +114,55 @@ func (s *scopes) end() {
 
 // copy takes in what has changed in the whole. The channel that it returns is closed with the next change there.
 func (s *scope) copy(whole *hub) (changed <-chan struct{}) {
-	n := whole.news(s.at, func(recipes.Object) bool { return true })
-	s.hub.copy(n, func(b backendView, o recipes.Object) (seen recipes.Object, ok bool) {
-		if !s.rights.May(access.See, b.Name, o.Name) {
-			return o, false
-		}
-		if !s.rights.May(access.SeeValues, b.Name, o.Name) {
-			o = withoutValues(o)
-		}
-		return o, true
-	})
+	all := func(recipes.Object) bool { return true }
+	n := whole.news(s.at, all)
+	if known := knownBackends(n.backends); known != s.known { // some limiters were withheld until now, see isLimiterKey
+		s.known, n = known, whole.news(0, all)
+	}
+	var seen []visibleCard
+	for _, c := range slices.Backward(n.cards) {
+		o, past, ok := whole.redactedCard(c, s.rights)
+		seen = append(seen, visibleCard{c, o, past, !ok})
+	}
+	s.hub.copy(n, seen)
 	s.at = n.revision
 	return n.changed
 }
 
-// copy takes in the news of another hub, as far as visible lets it through.
-func (h *hub) copy(n news, visible func(backendView, recipes.Object) (recipes.Object, bool)) {
+func knownBackends(all []backendView) (n int) {
+	for _, b := range all {
+		if b.Known {
+			n++
+		}
+	}
+	return n
+}
+
+// A visibleCard is what a scope may have of a card of the whole.
+type visibleCard struct {
+	of     *card
+	object recipes.Object
+	holds  holds
+	hidden bool
+}
+
+// copy takes in the news of another hub, of whose cards it may have only what is visible.
+func (h *hub) copy(n news, visible []visibleCard) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.busy = n.whole // all at once takes less
 	there := map[string]bool{}
-	for _, c := range slices.Backward(n.cards) {
-		b := h.backendOf(c.backend.Name)
-		if b == nil {
-			continue
+	for _, v := range visible {
+		c := v.of
+		b, s := h.backendOf(c.backend.Name), h.slots[c.key]
+		if v.hidden { // if it was visible before, it goes
+			v.object = recipes.Object{Kind: c.object.Kind, Name: c.object.Name}
 		}
-		o, ok := visible(*c.backend, c.object)
-		if !ok || o.Gone() && h.slots[c.key] == nil {
+		if b == nil || v.object.Gone() && s == nil {
 			continue
 		}
 		there[c.key] = true
-		h.put(b, o, c.holds, c.stale)
+		h.put(b, v.object, v.holds, c.stale)
 	}
 	if n.whole {
 		for key, s := range h.slots {
@@ -175,35 +193,4 @@ func (h *hub) backendOf(name string) *backend {
 		}
 	}
 	return nil
-}
-
-// withoutValues is an object for those who may see that it is there and who uses it, but nothing that is stored for
-// others to read.
-func withoutValues(o recipes.Object) recipes.Object {
-	o = election.WithoutValue(o)
-	switch s := o.State.(type) {
-	case recipes.RegisterState:
-		if o.Kind != recipes.KindCounter {
-			s.Value, s.Hidden = nil, true
-			o.State = s
-		}
-	case recipes.LimiterState:
-		s.Refused = nil // keys can be people
-		o.State = s
-	case recipes.QueueState:
-		s.Items = slices.Clone(s.Items)
-		for i, item := range s.Items {
-			if item.LastError != "" || item.Dead != "" {
-				s.Items[i] = new(item.WithoutError())
-			}
-		}
-		o.State = s
-	}
-	if o.Kind == recipes.KindGroup {
-		o.Entries = slices.Clone(o.Entries)
-		for i := range o.Entries {
-			o.Entries[i].Published = nil
-		}
-	}
-	return o
 }

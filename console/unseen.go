@@ -48,7 +48,8 @@ type hint struct {
 }
 
 // hintFor looks for what may be meant; nil if there is something of the name.
-func (c *Console) hintFor(ctx context.Context, h *hub, v view) *hint {
+func (c *Console) hintFor(ctx context.Context, who visitor, v view) *hint {
+	h := who.hub
 	h.mu.Lock()
 	_, unseen := h.unseen(v)
 	var all []*card
@@ -71,7 +72,7 @@ func (c *Console) hintFor(ctx context.Context, h *hub, v view) *hint {
 	ctx, cancel := context.WithTimeout(ctx, pastPatience)
 	defer cancel()
 	q := record.Query{Name: v.object.Name, Kinds: []recipes.Kind{v.object.Kind.Family()}, Backend: c.recorded(v.backend.Name), Limit: 1}
-	for last, err := range c.opts.Record.Holds(ctx, q) {
+	for last, err := range c.historyFor(who).Holds(ctx, q) {
 		if err == nil && !last.Granted.IsZero() {
 			by := recipes.Entry{Kind: last.Kind, Owner: last.Owner}
 			hint.Last = sentence{}.say("It was last held by ").owner(by).say(", from ").ago(last.Granted.At).say(".")

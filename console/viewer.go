@@ -106,7 +106,7 @@ func (c *Console) socket(ec echo.Context) error {
 		return echo.NewHTTPError(http.StatusForbidden, "The stream is for pages of this console"+c.guard.hint(r))
 	}
 	who := c.visitor(ec)
-	v := viewer{hub: who.hub, pace: c.pace, allowed: func() bool { return who.seesTheSame(r) }}
+	v := viewer{hub: who.hub, pace: c.pace, allowed: who.seesTheSame}
 	if who.policy == nil {
 		v.pace.renewal = 0
 	}
@@ -252,6 +252,8 @@ func (v *viewer) stream(ctx context.Context, assets string) {
 	for fresh := true; err == nil; fresh = false {
 		n, changed := v.feed.next()
 		switch {
+		case n != nil && !v.allowed():
+			return
 		case n != nil:
 			err = v.tell(n)
 		case fresh:

@@ -19,10 +19,13 @@ type visitor struct {
 	name    string         // "" where nobody is asked for it
 	policy  *access.Policy // that the request goes by; nil where nobody is asked
 	rights  access.Rights
+	header  http.Header // of the request, to authenticate it again later
+	proxied bool        // the request came from a trusted proxy
 }
 
-// SetAccess replaces Options.Access for all requests from now on. Within 5 seconds it ends the streams of those who may no
-// longer see the same. The policy must not be changed afterwards.
+// SetAccess replaces Options.Access for all requests from now on. The stream of a user whose view has changed receives no
+// further update. Within 5 seconds that stream is closed, and pending release requests of users who lost the right to ask are
+// withdrawn. A policy without rules refuses every request. The policy must not be changed afterwards.
 //
 // It returns recipes.ErrInvalid for nil, and for a console that was made without Options.Access.
 func (c *Console) SetAccess(policy *access.Policy) error {
@@ -36,7 +39,10 @@ func (c *Console) SetAccess(policy *access.Policy) error {
 	return nil
 }
 
-const visitorKey = "visitor"
+const (
+	visitorKey = "visitor"
+	noRules    = "No access rules are in effect, so this console refuses every request. Check its access file and its log."
+)
 
 // visitor says who sends a request.
 func (c *Console) visitor(ec echo.Context) visitor {
@@ -54,8 +60,14 @@ func (c *Console) meet(next echo.HandlerFunc) echo.HandlerFunc {
 		}
 		v := visitor{console: c, hub: c.hub, policy: c.policy.Load()}
 		if v.policy != nil {
-			who, err := v.policy.Identify(ec.Request(), c.guard.proxied(ec.Request()))
+			v.header, v.proxied = ec.Request().Header, c.guard.proxied(ec.Request())
+			who, err := v.policy.Identify(ec.Request(), v.proxied)
 			switch {
+			case len(v.policy.Rules) == 0 && err == nil:
+				return echo.NewHTTPError(http.StatusForbidden, noRules)
+			case len(v.policy.Rules) == 0:
+				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
+				return echo.NewHTTPError(http.StatusUnauthorized, noRules)
 			case errors.Is(err, access.ErrUnknown):
 				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
 				return echo.NewHTTPError(http.StatusUnauthorized, "This console has to know who you are: people come through a proxy "+
@@ -109,16 +121,21 @@ func (v visitor) mayAll(do access.Verb, backend, prefix string) bool {
 	return v.may(do, backend, prefix)
 }
 
-// seesTheSame reports whether the visitor's request, if it came now, would be shown the same: rules and tokens change
-// while a stream is open.
-func (v visitor) seesTheSame(r *http.Request) bool {
-	policy := v.console.policy.Load()
-	if policy == nil {
-		return true
+// again returns the visitor with the rights that the same request would have now. Rules and tokens change while a stream is
+// open or an action is pending.
+func (v visitor) again() visitor {
+	if v.policy == nil {
+		return v
 	}
-	who, err := policy.Identify(r, v.console.guard.proxied(r))
-	return err == nil && policy.Rights(who).Scope() == v.rights.Scope()
+	v.policy, v.rights = v.console.policy.Load(), access.Rights{}
+	if who, err := v.policy.Identify(&http.Request{Header: v.header}, v.proxied); err == nil {
+		v.rights = v.policy.Rights(who)
+	}
+	return v
 }
+
+// seesTheSame reports whether the visitor's request would be shown the same now.
+func (v visitor) seesTheSame() bool { return v.again().rights.Scope() == v.rights.Scope() }
 
 // refusal says, in a sentence, why the visitor may not do that, and who may.
 func (v visitor) refusal(do access.Verb, backend, name string) string {

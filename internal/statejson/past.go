@@ -129,7 +129,7 @@ func Between(from, to recipes.Moment) Span {
 // Change says for people what an act has changed, such as "5 to 8". It has texts of another process as that wrote them.
 func Change(a recipes.Act) string {
 	switch {
-	case a.Before == "":
+	case a.Before == "", a.Do == recipes.ActAcknowledge: // whose Before identifies the problem for consoles
 		return a.After
 	case a.After == "":
 		return "was " + a.Before

@@ -1,0 +1,117 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
+)
+
+// onLeases runs a console on SQLite, where the lock "deploy" is held. adjust can change the backend, which lacks LocksOnly.
+func onLeases(t *testing.T, adjust func(*Backend)) (stage, recipes.Entry) {
+	file := "sqlite:" + filepath.Join(t.TempDir(), "locks.db")
+	client := must(sqlite.Dial(t.Context(), file, nil))
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	must(must(client.Mutex("deploy", nil)).Lock(t.Context()))
+	backend := Backend{Name: "db", Client: client, Act: func(ctx context.Context, _ recipes.Owner) (*operate.Client, error) {
+		client, err := sqlite.Dial(ctx, file, nil)
+		return operate.New(client), err
+	}}
+	adjust(&backend)
+	opts := only(problems.Held)
+	opts.Record = &shelf{}
+	s := stage{t: t, c: must(New([]Backend{backend}, &opts))}
+	s.url = serve(t, s.c)
+	eventually(t, "the lock should be a problem", func() bool { return len(s.c.judge.found()) == 1 })
+	return s, must(client.Inspect(t.Context(), "deploy")).Entries[0]
+}
+
+// filledIn is a form that is valid for every action.
+func filledIn(do, backend string, o recipes.Object) url.Values {
+	return url.Values{
+		"do": {do}, "backend": {backend}, "kind": {string(o.Kind)}, "name": {o.Name}, "reason": {"why"}, "typed": {o.Name},
+		"permits": {"2"}, "rate": {"1/s"}, "version": {"0"}, "value": {"1"},
+	}
+}
+
+// TestLocksOnly tries every page and every action on a lease store whose Backend does not set LocksOnly.
+func TestLocksOnly(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]struct {
+		adjust func(*Backend)
+		code   int
+	}{
+		"lease client":   {func(*Backend) {}, http.StatusNotFound},
+		"wrapped client": {func(b *Backend) { b.Client = struct{ Watcher }{b.Client} }, http.StatusBadRequest},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, holder := onLeases(t, want.adjust)
+			for _, a := range acts() {
+				if a.do != "break" {
+					form := filledIn(a.do, "db", recipes.Object{Kind: a.kinds[0], Name: "deploy"})
+					if a.kinds[0] == recipes.KindSemaphore { // which shares its names with locks
+						form.Set("name", "pool")
+					}
+					for _, path := range []string{"/act", "/api/act"} {
+						response, page := s.send(path, form)
+						require.Equal(t, want.code, response.code, "%s: %s", a.do, page)
+					}
+				}
+			}
+			for _, route := range s.c.echo.Routes() {
+				for _, kind := range recipes.Kinds() {
+					for _, a := range acts() {
+						if route.Method == http.MethodGet && (route.Path == actPath || a.do == "break") {
+							response, page := get(t, s.url+route.Path+"?id=1&"+filledIn(a.do, "db", recipes.Object{Kind: kind, Name: "deploy"}).Encode())
+							require.Less(t, response.code, http.StatusInternalServerError, "%s: %s", route.Path, page)
+						}
+					}
+				}
+			}
+			_, page := get(t, s.url+"/object?backend=db&name=deploy")
+			require.Equal(t, want.code != http.StatusNotFound, strings.Contains(page, "do=ask"))
+
+			response, page := s.send("/acknowledge", url.Values{"id": {s.c.judge.found()[0].ID}, "reason": {"known"}})
+			require.Equal(t, http.StatusSeeOther, response.code, page)
+			require.NotNil(t, s.c.judge.found()[0].Acknowledged)
+			form := filledIn("break", "db", recipes.Object{Kind: recipes.KindLock, Name: "deploy"})
+			form.Set("entry", holder.ID+" "+statejson.Token(holder.Token))
+			response, page = s.send("/api/act", form)
+			require.Equal(t, http.StatusOK, response.code, page)
+		})
+	}
+}
+
+// TestIncompleteConfiguration checks that what an embedding program leaves out causes an error, not a panic.
+func TestIncompleteConfiguration(t *testing.T) {
+	t.Parallel()
+	_, err := New([]Backend{{Name: "a", Client: (*recipes.Client)(nil)}}, nil)
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	_, err = New([]Backend{{Name: "a", Client: client(t, newScript("etcd"))}}, &Options{Record: (*record.Record)(nil)})
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+
+	for _, incomplete := range []*operate.Client{nil, {}, operate.New((*recipes.Client)(nil))} {
+		s, _ := onLeases(t, func(b *Backend) {
+			b.Client = struct{ Watcher }{b.Client}
+			b.Act = func(context.Context, recipes.Owner) (*operate.Client, error) { return incomplete, nil }
+		})
+		for _, do := range []string{"ask", "break"} {
+			_, page := s.send("/api/act", filledIn(do, "db", recipes.Object{Kind: recipes.KindLock, Name: "deploy"}))
+			require.Contains(t, page, "returned no client")
+		}
+		_, page := s.send("/acknowledge", url.Values{"id": {s.c.judge.found()[0].ID}, "reason": {"known"}})
+		require.Contains(t, page, "returned no client")
+	}
+}

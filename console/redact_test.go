@@ -1,0 +1,442 @@
+package console
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// Every field that an application or an operator fills in gets a canary. One that starts with "secret-" needs see-values, one
+// that starts with "open-" needs see, and one that starts with "never-" is on no page.
+var canary = regexp.MustCompile(`(secret|open|never)-[a-z]+`)
+
+func canariesIn(text, prefix string) []string {
+	text = strings.ReplaceAll(text, base64.StdEncoding.EncodeToString([]byte("secret-foreign")), "secret-foreign") // as JSON has it
+	all := slices.DeleteFunc(canary.FindAllString(text, -1), func(c string) bool { return !strings.HasPrefix(c, prefix) })
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func (d *deployment) publish(hold *recipes.Hold, value string) {
+	require.NoError(d.t, hold.Publish(d.t.Context(), value))
+}
+
+// malformed stores what the recipe of a space can't read.
+func (d *deployment) malformed(space, name, value string) {
+	must(must(recipes.NewRegisterIn[string](d.client, space, name)).CompareAndSwap(d.t.Context(), 0, value))
+}
+
+// planters create objects of each kind with the real recipes.
+var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
+	recipes.KindLock: func(ctx context.Context, d *deployment) {
+		d.publish(must(must(d.client.Mutex("custom", &recipes.MutexOptions{Kind: "custom"})).Lock(ctx)), "secret-custom")
+	},
+	recipes.KindMutex: func(ctx context.Context, d *deployment) {
+		d.publish(must(must(d.client.Mutex("mutex", nil)).Lock(ctx)), "secret-mutex")
+		must(must(d.client.Mutex("broken", nil)).Lock(ctx))
+		require.NoError(d.t, d.client.Break(ctx, "broken", must(d.client.Inspect(ctx, "broken")).Entries[0], "open-break"))
+	},
+	recipes.KindRWMutex: func(ctx context.Context, d *deployment) {
+		d.publish(must(must(d.client.RWMutex("rwmutex", nil)).RLock(ctx)), "secret-rwmutex")
+	},
+	recipes.KindSemaphore: func(ctx context.Context, d *deployment) {
+		d.publish(must(must(d.client.Semaphore("semaphore", 2, nil)).Lock(ctx)), "secret-semaphore")
+		d.malformed(driver.SpaceLimit, "bad-semaphore", "secret-badlimit")
+	},
+	recipes.KindElection: func(ctx context.Context, d *deployment) {
+		must(must(election.New(d.client, "election", nil)).Campaign(ctx, "secret-leader"))
+	},
+	recipes.KindJob: func(_ context.Context, d *deployment) {
+		d.runJob(errors.New("secret-job"))
+		d.malformed(driver.SpaceJob, "bad-job", "secret-badjob")
+	},
+	recipes.KindGroup: func(ctx context.Context, d *deployment) {
+		must(must(d.client.Group("group")).Join(ctx, "secret-member"))
+	},
+	recipes.KindPartition: func(_ context.Context, d *deployment) {
+		p := must(d.client.Partition("partition", 1, &recipes.PartitionOptions{Member: "open-member"}))
+		d.background(func(ctx context.Context) error {
+			return p.Run(ctx, func(ctx context.Context, _ *recipes.Shard) error { <-ctx.Done(); return nil })
+		})
+	},
+	recipes.KindQueue: func(ctx context.Context, d *deployment) {
+		must(d.mails().Put(ctx, "secret-undecodable", &recipes.PutOptions{ID: "undecodable"}))
+		stop := d.background(func(ctx context.Context) error {
+			_, err := must(recipes.NewQueue[time.Time](d.client, "mails", nil)).Take(ctx) // whose decoding error quotes the value
+			return err
+		})
+		eventually(d.t, "the item should be a dead letter", func() bool { return len(must(d.mails().DeadLetters(ctx))) == 1 })
+		stop()
+		must(d.mails().Put(ctx, "secret-item", &recipes.PutOptions{ID: "open-item"}))
+		require.NoError(d.t, must(d.mails().Take(ctx)).Fail(ctx, 0, recipes.Failure{Error: "secret-failure", Output: "secret-output"}))
+		require.NoError(d.t, operate.New(d.client).Pause(ctx, "mails", recipes.PauseOptions{Reason: "open-pause"}))
+	},
+	recipes.KindRegister: func(ctx context.Context, d *deployment) {
+		c := operate.New(d.client)
+		must(c.SetValue(ctx, "register", json.RawMessage(`"secret-removed"`), nil, "open-reason"))
+		require.NoError(d.t, c.Remove(ctx, must(d.client.Objects(ctx, recipes.Filter{Name: "register"}))[0], ""))
+		must(c.SetValue(ctx, "register", json.RawMessage(`"secret-register"`), nil, ""))
+		c.Note(ctx, recipes.Act{Do: "rotate", Kind: recipes.KindRegister, Name: "register", Before: "secret-before", After: "secret-after"})
+	},
+	recipes.KindCounter: func(ctx context.Context, d *deployment) {
+		must(must(d.client.Counter("counter")).Add(ctx, 1))
+		d.malformed(driver.SpaceCounter, "bad-counter", "secret-badcounter")
+	},
+	recipes.KindLatch: func(ctx context.Context, d *deployment) {
+		must(must(d.client.Latch("latch", 2)).CountDown(ctx))
+		d.malformed(driver.SpaceLatch, "bad-latch", "secret-badlatch")
+	},
+	recipes.KindBarrier: func(ctx context.Context, d *deployment) {
+		require.NoError(d.t, operate.New(d.client).SetBarrier(ctx, "barrier", true, "open-barrier"))
+	},
+	recipes.KindDoubleBarrier: func(ctx context.Context, d *deployment) {
+		must(must(d.client.DoubleBarrier("round", 1)).Enter(ctx))
+		d.malformed(driver.SpaceRound, "bad-round", "secret-badround")
+	},
+	recipes.KindOnce: func(ctx context.Context, d *deployment) {
+		once := must(recipes.NewOnce[string](d.client, "once", nil))
+		must(once.Do(ctx, "open-key", func(context.Context, *recipes.Hold) (string, error) { return "never-result", nil }))
+		d.malformed(driver.SpaceResult, "bad-once", "secret-badonce")
+	},
+	recipes.KindLimiter: func(ctx context.Context, d *deployment) {
+		config := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 1}
+		set := func(name string) {
+			_, _, err := operate.New(d.client).SetLimit(ctx, name, func(ratelimit.State) (ratelimit.Config, error) { return config, nil }, "")
+			require.NoError(d.t, err)
+		}
+		set("api")
+		set("api/secret-handset")
+		set("team/open-limiter")
+		limiter := must(ratelimit.New(d.client, "api", &ratelimit.Options{Config: config}))
+		d.t.Cleanup(func() { _ = limiter.Close(context.Background()) }) // the client may be closed already
+		for range 3 {
+			must(limiter.Allow(ctx, "secret-key"))
+		}
+		eventually(d.t, "the refused key should be stored", func() bool { return len(must(ratelimit.LookRefused(ctx, d.client, "api"))) > 0 })
+		d.malformed(driver.SpaceRate, "bad-limiter", "secret-badlimiter")
+	},
+}
+
+// The canaries that the planters and planted leave.
+const (
+	secrets = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
+		"key leader member mutex output register removed rwmutex semaphore undecodable"
+	opens = "ack barrier break host item key label limiter link member pause program reason user"
+)
+
+func prefixed(prefix, words string) (all []string) {
+	for word := range strings.FieldsSeq(words) {
+		all = append(all, prefix+word)
+	}
+	return all
+}
+
+// A crawler requests pages as a member of one group.
+type crawler struct {
+	*deployment
+	group   string
+	objects []recipes.Object // whose names are public
+}
+
+func (c crawler) get(path string) string {
+	response, page := fetch(c.t, http.MethodGet, c.url+path, as("ann", c.group))
+	require.Less(c.t, response.code, http.StatusInternalServerError, "%s: %s", path, page)
+	return page
+}
+
+func (c crawler) post(path string, form url.Values) string {
+	_, page := c.send(path, form, "X-Forwarded-User", "ann", "X-Forwarded-Groups", c.group)
+	return page
+}
+
+// socket returns the messages of a stream up to the end of its first delivery.
+func (c crawler) socket(query string) (all string) {
+	conn, response, err := websocket.DefaultDialer.Dial("ws"+strings.TrimPrefix(c.url, "http")+"/socket?"+query, as("ann", c.group))
+	require.NoError(c.t, err)
+	require.NoError(c.t, response.Body.Close())
+	defer func() { require.NoError(c.t, conn.Close()) }()
+	require.NoError(c.t, conn.SetReadDeadline(time.Now().Add(patience)))
+	for range 2 { // the greeting and the snapshot
+		_, data, err := conn.ReadMessage()
+		require.NoError(c.t, err)
+		all += string(data)
+	}
+	return all
+}
+
+// each joins what a request returns for every object.
+func (c crawler) each(request func(o recipes.Object, query string) string) (all string) {
+	for _, o := range c.objects {
+		all += request(o, objectQuery("prod", o))
+	}
+	return all
+}
+
+// eachAct joins what a request returns for every action on every object.
+func (c crawler) eachAct(request func(form url.Values) string) string {
+	return c.each(func(o recipes.Object, _ string) (all string) {
+		for _, a := range acts() {
+			if a.fits(o.Kind, Backend{}) {
+				all += request(filledIn(a.do, "prod", o))
+			}
+		}
+		return all
+	})
+}
+
+// conflicts submits the forms that fail because the object has changed, and whose answers show its present state.
+func (c crawler) conflicts(path string) string {
+	return c.eachAct(func(form url.Values) string {
+		if !slices.Contains([]string{"break", "value", "delete"}, form.Get("do")) {
+			form.Del("reason") // so that nothing changes
+		}
+		return c.post(path, form)
+	})
+}
+
+func (c crawler) eachProblem(request func(id string) string) (all string) {
+	for _, p := range c.problems() {
+		all += request(p.ID)
+	}
+	return all
+}
+
+// history reads all pages of a query, with one row on each.
+func (c crawler) history(query string) (all string) {
+	for cursor := ""; ; {
+		var page statejson.History
+		text := c.get("/api/history?limit=1&" + query + "&cursor=" + cursor)
+		require.NoError(c.t, json.Unmarshal([]byte(text), &page), text)
+		if all, cursor = all+text, page.Next; cursor == "" {
+			return all
+		}
+	}
+}
+
+// A probe reads all that a route can return.
+type probe struct {
+	read  func(c crawler) string
+	shows string // some of the secrets that the route shows with see-values
+}
+
+func plainly(path string) func(crawler) string { return func(c crawler) string { return c.get(path) } }
+
+func perObject(path string) func(crawler) string {
+	return func(c crawler) string {
+		return c.each(func(_ recipes.Object, query string) string {
+			return c.get(path+"?"+query) + c.get(path+"?show=all&"+query)
+		})
+	}
+}
+
+var probes = map[string]probe{
+	"GET /": {plainly("/?show=all"), "job failure register leader key foreign"},
+	"GET /object": {func(c crawler) string {
+		return perObject("/object")(c) + c.get("/object?backend=prod&kind=limiter&name=api/s")
+	}, "job failure register leader key member"},
+	"GET /lock":         {perObject("/lock"), "job leader"},
+	"GET /history":      {perObject("/history"), "removed before after"},
+	"GET /item":         {plainly("/item?backend=prod&name=mails&id=open-item"), "item failure output"},
+	"GET /problems":     {plainly("/problems"), "job failure"},
+	"GET /api/locks":    {plainly("/api/locks"), "job leader mutex rwmutex semaphore custom foreign"},
+	"GET /api/objects":  {plainly("/api/objects"), "job failure undecodable register member key handset badjob badlimiter badcounter"},
+	"GET /api/problems": {plainly("/api/problems"), "job failure"},
+	"GET /api/stats":    {plainly("/api/stats"), ""},
+	"GET /metrics":      {plainly("/metrics"), ""},
+	"GET /healthz":      {plainly("/healthz"), ""},
+	"GET /readyz":       {plainly("/readyz"), ""},
+	"GET /assets/:name": {func(c crawler) string { return c.get(assetPath + c.c.assets.names["icon.svg"]) }, ""},
+	"POST /act":         {func(c crawler) string { return c.conflicts("/act") }, "register failure"},
+	"POST /api/act":     {func(c crawler) string { return c.conflicts("/api/act") }, ""},
+	"GET /act": {func(c crawler) string {
+		return c.eachAct(func(form url.Values) string { form.Del("value"); return c.get("/act?" + form.Encode()) })
+	}, "register failure"},
+	"GET /api/history": {func(c crawler) string {
+		return c.history("backend=prod") + c.history("backend=prod&acts=true") + c.get("/api/history") + c.get("/api/history?acts=true")
+	}, "job removed handset"},
+	"GET /acknowledge": {func(c crawler) string {
+		return c.eachProblem(func(id string) string { return c.get("/acknowledge?id=" + id) })
+	}, "job failure"},
+	"POST /acknowledge": {func(c crawler) string {
+		return c.eachProblem(func(id string) string { return c.post("/acknowledge", url.Values{"id": {id}}) })
+	}, "job failure"},
+	"GET /socket": {func(c crawler) string {
+		return c.socket("view=list") + c.socket("view=problems") + c.socket("view=rows&count=100") +
+			c.each(func(_ recipes.Object, query string) string { return c.socket("view=object&" + query) })
+	}, "job failure register leader key member"},
+}
+
+// planted returns a console with objects of every kind, and what it has passed to Options.OnProblem.
+func planted(t *testing.T) (d *deployment, objects []recipes.Object, notified func() string) {
+	var mu sync.Mutex
+	var texts string
+	rules := problems.Defaults()
+	for i := range rules {
+		rules[i].LongerThan, rules[i].Off = time.Millisecond, rules[i].When == problems.JobLate || rules[i].When == problems.BackendAway
+	}
+	server := etcdtest.Start(t)
+	d = deploy(t, server, "canary", Options{Rules: rules, Access: policyOf(`
+rules:
+  - {groups: sre, may: all}
+  - {groups: prod, clusters: prod, may: all}
+  - {groups: [operators, jobs], may: [see, ask, break, requeue, delete, configure]}
+  - {groups: jobs, names: nightly, may: see-values}`),
+		OnProblem: func(changes []problems.Change) {
+			mu.Lock()
+			defer mu.Unlock()
+			texts += fmt.Sprint(changes)
+		},
+	})
+	d.client = d.dial(recipes.Owner{Program: "open-program", Host: "open-host", User: "open-user", Label: "open-label", Link: "https://example.com/open-link"})
+	d.start()
+	crawler{deployment: d, group: "operators"}.get("/") // this role's hub follows the changes; the others start from a copy
+	for _, kind := range recipes.Kinds() {
+		require.Contains(t, planters, kind, "add a planter with canaries for the new kind")
+		planters[kind](t.Context(), d)
+	}
+	plantForeign(t, server)
+	objects = slices.DeleteFunc(must(d.client.Objects(t.Context(), recipes.Filter{})), func(o recipes.Object) bool { return strings.Contains(o.Name, "secret-") })
+	objects = append(objects, recipes.Object{Kind: recipes.KindMutex, Name: "broken"})
+	crawler{deployment: d, group: "sre"}.post("/acknowledge", url.Values{"id": {d.problems()[0].ID}, "reason": {"open-ack"}})
+	eventually(t, "the history should have everything", func() bool {
+		return strings.Contains(crawler{deployment: d, group: "sre"}.get("/api/history?acts=true"), "open-ack")
+	})
+	return d, objects, func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		return texts
+	}
+}
+
+// plantForeign stores a lock entry as another program would: beside that of the lock "mutex", with a value of its own.
+func plantForeign(t *testing.T, server *etcdtest.Server) {
+	raw := server.Client(t)
+	for _, kv := range must(raw.Get(t.Context(), "\x00", clientv3.WithFromKey())).Kvs {
+		if strings.Contains(string(kv.Value), "secret-mutex") {
+			must(raw.Put(t.Context(), strings.Replace(string(kv.Key), "mutex", "foreign", 1), "secret-foreign", clientv3.WithLease(clientv3.LeaseID(kv.Lease))))
+		}
+	}
+}
+
+// TestRedaction checks every route against objects of every kind, in both directions.
+func TestRedaction(t *testing.T) {
+	t.Parallel()
+	d, objects, notified := planted(t)
+	for _, route := range d.c.echo.Routes() {
+		if route.Method != http.MethodHead { // which has the handler of GET
+			require.Contains(t, slices.Collect(maps.Keys(probes)), route.Method+" "+route.Path, "add a probe for the new route")
+		}
+	}
+	for group, want := range map[string]string{"sre": secrets, "prod": secrets, "operators": "", "jobs": "job"} {
+		t.Run(group, func(t *testing.T) {
+			c, all := crawler{d, group, objects}, ""
+			for route, p := range probes {
+				text := p.read(c)
+				all += text
+				found, allowed := canariesIn(text, "secret-"), prefixed("secret-", want)
+				assert.Subset(t, allowed, found, "%s leaks", route)
+				shown := slices.DeleteFunc(prefixed("secret-", p.shows), func(c string) bool { return !slices.Contains(allowed, c) })
+				assert.Subset(t, found, shown, "%s hides too much", route)
+			}
+			assert.Equal(t, fmt.Sprint(prefixed("secret-", want)), fmt.Sprint(canariesIn(all, "secret-")))
+			assert.Equal(t, fmt.Sprint(prefixed("open-", opens)), fmt.Sprint(canariesIn(all, "open-")))
+			assert.Empty(t, canariesIn(all, "never-"))
+		})
+	}
+	t.Run("filters", func(t *testing.T) { checkFilters(t, d) })
+	assert.Contains(t, notified(), "nightly")
+	assert.Empty(t, canariesIn(notified(), "secret-"), "webhooks have no role")
+}
+
+// checkFilters checks that a right guess at a secret has the same result as a wrong one.
+func checkFilters(t *testing.T, d *deployment) {
+	volatile := regexp.MustCompile(`nonce="[^"]*"|[0-9]+`)
+	telling := map[string]bool{}
+	for _, request := range []string{
+		"/?q=%s", "/api/objects?q=%s", "/api/locks?q=%s", "view=rows&count=100&q=%s", "/api/problems?prefix=api/%s",
+		"/api/history?acts=true&prefix=api/%s", "/api/history?acts=true&name=api/%s", "/api/stats?prefix=api/%s",
+		"/object?backend=prod&kind=limiter&name=api/%s", "/history?backend=prod&kind=limiter&name=api/%s",
+		"/act?do=limit&backend=prod&kind=limiter&name=api/%s", "/object?backend=prod&kind=queue&name=mails&error=%s:+secret-output",
+		"/act?do=requeue&backend=prod&kind=queue&name=mails&error=%s:+secret-output",
+	} {
+		for _, group := range []string{"operators", "sre"} {
+			c := crawler{deployment: d, group: group}
+			result := func(guess string) []string {
+				read := c.get
+				if strings.HasPrefix(request, "view=") {
+					read = c.socket
+				}
+				text := volatile.ReplaceAllString(strings.ReplaceAll(read(fmt.Sprintf(request, guess)), guess, ""), "")
+				return slices.Sorted(strings.SplitSeq(text, "<")) // forms order their hidden fields at random
+			}
+			for _, secret := range prefixed("secret-", "job failure register leader member key handset foreign mutex") {
+				wrong := strings.Repeat("z", len(secret))
+				if same := slices.Equal(result(secret), result(wrong)); group == "sre" {
+					telling[secret] = telling[secret] || !same
+				} else {
+					assert.True(t, same, "%s confirms %s", request, secret)
+				}
+			}
+		}
+	}
+	for _, secret := range prefixed("secret-", "failure key handset foreign") {
+		assert.True(t, telling[secret], "a role with see-values should find %s", secret)
+	}
+}
+
+// TestRedactionKnowsEveryField fails when a type that pages show gets a new text field. Decide in redact.go whether the field
+// needs see-values, plant a canary in it, and list it here.
+func TestRedactionKnowsEveryField(t *testing.T) {
+	t.Parallel()
+	for want, value := range map[string]any{
+		"ID Session Kind Part Published Value":           recipes.Entry{},
+		"Program Host User Label Link":                   recipes.Owner{},
+		"ID Dead LastError":                              recipes.ItemInfo{},
+		"Kind Name Part ID Session End Reason":           recipes.HoldRecord{},
+		"Do Kind Name Part Before After Reason":          recipes.Act{},
+		"Session Outcome Error":                          job.Attempt{},
+		"Record":                                         recipes.JobState{},
+		"Record Refused":                                 recipes.LimiterState{},
+		"Keys":                                           recipes.OnceState{},
+		"ID Rule Severity Backend Engine Kind Name Text": problems.Problem{},
+	} {
+		var texts []string
+		for _, field := range exported(value) {
+			kind := field.Type.Kind()
+			if kind == reflect.Slice {
+				kind = field.Type.Elem().Kind()
+			}
+			if kind == reflect.String || kind == reflect.Uint8 {
+				texts = append(texts, field.Name)
+			}
+		}
+		require.ElementsMatch(t, strings.Fields(want), texts, "%T", value)
+	}
+}

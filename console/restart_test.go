@@ -1,0 +1,318 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/record"
+)
+
+func only(when problems.Condition) Options {
+	return Options{AllowChanges: true, Rules: []problems.Rule{{ID: "rule", When: when, LongerThan: time.Millisecond, Severity: problems.Warning}}}
+}
+
+// problem waits until there is one problem.
+func (d *deployment) problem() (p problems.Problem) {
+	d.t.Helper()
+	eventually(d.t, "the problem should be reported", func() bool {
+		all := d.problems()
+		if len(all) == 1 {
+			p = all[0]
+		}
+		return len(all) == 1
+	})
+	return p
+}
+
+func (d *deployment) acknowledge() {
+	d.t.Helper()
+	response, page := d.send("/acknowledge", url.Values{"id": {d.problem().ID}, "reason": {"known"}, "for": {"24h"}})
+	require.Equal(d.t, http.StatusSeeOther, response.code, page)
+	require.NotNil(d.t, d.problem().Acknowledged)
+}
+
+// restart starts the console again, and waits until it has read the audit log.
+func (d *deployment) restart(adjust ...func(*Console)) {
+	d.stop()
+	d.start(adjust...)
+	eventually(d.t, "the audit log should be read", func() bool {
+		d.c.hub.mu.Lock()
+		defer d.c.hub.mu.Unlock()
+		return len(d.c.hub.backends[0].acts) > 0
+	})
+}
+
+// recorded waits until the history has a hold that meets the condition.
+func (d *deployment) recorded(is func(record.Hold) bool) {
+	d.t.Helper()
+	eventually(d.t, "the hold should be in the history", func() bool {
+		for h, err := range d.opts.Record.Holds(d.t.Context(), record.Query{}) {
+			if err == nil && is(h) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// fail makes the next item of the queue "mails" a dead letter.
+func (d *deployment) fail() {
+	item := must(d.mails().Take(d.t.Context()))
+	require.NoError(d.t, item.Fail(d.t.Context(), 0, recipes.Failure{Error: "bounced"}))
+}
+
+func (d *deployment) mails() *recipes.Queue[string] {
+	return must(recipes.NewQueue[string](d.client, "mails", &recipes.QueueOptions{MaxAttempts: 1}))
+}
+
+func (d *deployment) put(id string) {
+	must(d.mails().Put(d.t.Context(), "", &recipes.PutOptions{ID: id}))
+}
+
+// await waits until the store has so many entries for the lock "deploy".
+func (d *deployment) await(entries int) {
+	eventually(d.t, "the lock should have its entries", func() bool {
+		return len(must(d.client.Inspect(d.t.Context(), "deploy")).Entries) == entries
+	})
+}
+
+// contend holds the lock "deploy" or waits for it, until the returned function is called.
+func (d *deployment) contend() (stop func()) {
+	mutex := must(d.client.Mutex("deploy", nil))
+	return d.background(func(ctx context.Context) error {
+		return mutex.Do(ctx, func(ctx context.Context, _ *recipes.Hold) error { <-ctx.Done(); return nil })
+	})
+}
+
+// lose has a holder's session end, and returns the hold's fencing token.
+func (d *deployment) lose(meanwhile func(token uint64)) uint64 {
+	client := d.dial(app("web-2"))
+	token := must(must(client.Mutex("deploy", nil)).Lock(d.t.Context())).Token()
+	meanwhile(token)
+	require.NoError(d.t, client.Close())
+	return token
+}
+
+// runJob runs a job until one of its runs has ended with the result.
+func (d *deployment) runJob(result error) {
+	j := must(job.New(d.client, "nightly", &job.Options{Every: time.Second, MaxAttempts: 1}))
+	var ran atomic.Bool
+	since := time.Now()
+	stop := d.background(func(ctx context.Context) error {
+		return j.Run(ctx, func(context.Context, *job.Run) error { ran.Store(true); return result })
+	})
+	eventually(d.t, "the job should run", func() bool {
+		s := must(j.State(d.t.Context()))
+		return ran.Load() && s.Current == nil && s.Last != nil && s.Last.Started.After(since)
+	})
+	stop()
+}
+
+// occurrences raise a problem for each condition. They return what keeps that problem going, and what replaces it with a
+// new one. Where possible, the cause of the new one already exists at the time of the acknowledgement.
+var occurrences = map[problems.Condition]func(d *deployment) (prolong, replace func()){
+	problems.DeadLetters: func(d *deployment) (func(), func()) {
+		d.put("first")
+		d.put("second")
+		d.put("third")
+		d.fail()
+		return func() { d.fail() }, func() {
+			require.NoError(d.t, d.mails().Remove(d.t.Context(), "first"))
+			require.NoError(d.t, d.mails().Remove(d.t.Context(), "second"))
+			d.fail()
+		}
+	},
+	problems.Held: func(d *deployment) (func(), func()) {
+		release := d.contend()
+		d.await(1)
+		d.contend()
+		d.await(2)
+		return func() {}, release
+	},
+	problems.Waiting: func(d *deployment) (func(), func()) {
+		d.contend()
+		d.await(1)
+		giveUp := d.contend()
+		return func() {}, func() { giveUp(); d.await(1); d.contend(); d.await(2) }
+	},
+	problems.ItemWaiting: func(d *deployment) (func(), func()) {
+		d.put("first")
+		return func() { d.put("second") }, func() { require.NoError(d.t, d.mails().Remove(d.t.Context(), "first")) }
+	},
+	problems.JobFailed: func(d *deployment) (func(), func()) {
+		fail := func() { d.runJob(errors.New("failed")) }
+		fail()
+		return fail, func() { d.runJob(nil); fail() }
+	},
+	problems.JobLate: func(d *deployment) (func(), func()) {
+		d.runJob(nil)
+		return func() {}, func() { d.runJob(nil) }
+	},
+}
+
+// TestAcknowledgementAcrossRestarts checks that an acknowledgement survives a restart while its problem continues, and does
+// not apply to a problem that began while no console was running.
+func TestAcknowledgementAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	for when, raise := range occurrences {
+		t.Run(string(when), func(t *testing.T) {
+			t.Parallel()
+			d := deploy(t, server, string(when), only(when))
+			prolong, replace := raise(d)
+			d.start()
+			d.acknowledge()
+
+			d.stop()
+			prolong()
+			d.restart()
+			require.NotNil(t, d.problem().Acknowledged, "the problem continues")
+
+			d.stop()
+			replace()
+			d.restart()
+			require.Nil(t, d.problem().Acknowledged, "the problem is a new one")
+			d.acknowledge()
+		})
+	}
+}
+
+// TestAcknowledgementEndsWithItsProblem has the same item fail again after the console saw the problem end.
+func TestAcknowledgementEndsWithItsProblem(t *testing.T) {
+	t.Parallel()
+	var resolved atomic.Bool
+	opts := only(problems.DeadLetters)
+	opts.OnProblem = func(changes []problems.Change) {
+		if slices.ContainsFunc(changes, func(c problems.Change) bool { return !c.Over.IsZero() }) {
+			resolved.Store(true)
+		}
+	}
+	d := deploy(t, etcdtest.Start(t), "ends", opts)
+	d.put("first")
+	d.fail()
+	d.start()
+	d.acknowledge()
+	require.NoError(t, d.mails().Revive(t.Context(), "first"))
+	eventually(t, "the problem should be gone", func() bool { return len(d.problems()) == 0 })
+	d.ahead.Add(int64(2 * time.Minute))
+	d.c.judge.wake()
+	eventually(t, "the problem should be resolved", resolved.Load)
+	d.fail()
+	require.Nil(t, d.problem().Acknowledged)
+	eventually(t, "the end should be in the audit log", func() bool { return must(d.client.Acts(t.Context()))[0].Do == recipes.ActUnacknowledge })
+
+	d.restart()
+	require.Nil(t, d.problem().Acknowledged)
+	d.acknowledge()
+	d.restart()
+	require.NotNil(t, d.problem().Acknowledged)
+}
+
+// TestAcknowledgementOfEarlierVersion reads an acknowledgement that lists no causes.
+func TestAcknowledgementOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, etcdtest.Start(t), "earlier", only(problems.DeadLetters))
+	d.put("first")
+	d.fail()
+	require.NoError(t, d.client.NoteAct(t.Context(), recipes.Act{
+		Do: recipes.ActAcknowledge, Kind: recipes.KindQueue, Name: "mails", Part: "rule", After: time.Now().Add(time.Hour).Format(time.RFC3339),
+	}))
+	d.start()
+	d.restart()
+	require.NotNil(t, d.problem().Acknowledged)
+	d.stop()
+	require.NoError(t, d.mails().Remove(t.Context(), "first"))
+	d.put("second")
+	d.fail()
+	d.restart()
+	require.Nil(t, d.problem().Acknowledged)
+}
+
+// TestAcknowledgedElectionAcrossRestarts has a leader come and go while no console is running.
+func TestAcknowledgedElectionAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	opts := only(problems.Leaderless)
+	opts.Rules[0].Names = []string{"boss"}
+	d := deploy(t, etcdtest.Start(t), "election", opts)
+	lead := func(meanwhile func()) {
+		client := d.dial(app("ctl-1"))
+		must(must(election.New(client, "boss", nil)).Campaign(t.Context(), ""))
+		meanwhile()
+		require.NoError(t, client.Close())
+	}
+	d.start()
+	lead(func() { d.recorded(func(record.Hold) bool { return true }) })
+	d.recorded(func(h record.Hold) bool { return !h.Ended.IsZero() })
+	d.acknowledge()
+	acknowledged := time.Now()
+	soon := func(c *Console) { c.judge.patience = time.Millisecond }
+	d.restart(soon)
+	require.NotNil(t, d.problem().Acknowledged)
+
+	d.stop()
+	lead(func() {})
+	d.restart()
+	d.recorded(func(h record.Hold) bool { return h.Since.After(acknowledged) })
+	d.restart(soon)
+	eventually(t, "the acknowledgement should end", func() bool { return d.problem().Acknowledged == nil })
+}
+
+// TestLockLostAcrossRestarts checks that a loss is reported whether or not a console was running at the time, and that a
+// release is not.
+func TestLockLostAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, etcdtest.Start(t), "lost", only(problems.Lost))
+	d.start()
+	released := must(must(d.client.Mutex("released", nil)).Lock(t.Context()))
+	first := d.lose(func(token uint64) {
+		d.recorded(func(h record.Hold) bool { return h.Token == token })
+		d.stop()
+		require.NoError(t, released.Unlock(t.Context()))
+	})
+	d.start()
+	require.Equal(t, "deploy", d.problem().Name)
+	d.recorded(func(h record.Hold) bool { return h.Token == first && h.End == recipes.EndSession })
+	d.acknowledge()
+
+	d.restart()
+	require.NotNil(t, d.problem().Acknowledged, "the loss is still reported, and still acknowledged")
+
+	d.stop()
+	d.lose(func(uint64) {})
+	d.restart()
+	eventually(t, "a second loss is a new problem", func() bool { return d.problem().Acknowledged == nil })
+}
+
+// TestRecallRetries starts a console while its history database is unreachable.
+func TestRecallRetries(t *testing.T) {
+	t.Parallel()
+	now, history := time.Now(), &shelf{}
+	for i, ago := range []time.Duration{time.Minute, problems.LostFor + time.Minute} {
+		history.AllHolds = append(history.AllHolds, record.Hold{Backend: "etcd", HoldRecord: recipes.HoldRecord{
+			Kind: recipes.KindMutex, Name: fmt.Sprint("lock-", i), ID: "1", End: recipes.EndSession,
+			Since: now.Add(-time.Hour), Granted: recipes.Moment{At: now.Add(-time.Hour)}, Ended: recipes.Moment{At: now.Add(-ago)},
+		}})
+	}
+	history.problem.Store(new(errors.New("connection refused")))
+	s := newScript("etcd")
+	c, _ := start(t, &Options{Record: history, Warn: func(string) { history.problem.Store(nil) }}, s)
+	s.say(t, event(driver.Reset), event(driver.Synced))
+	eventually(t, "the recent loss should be reported", func() bool { return len(c.judge.found()) > 0 })
+	require.Len(t, c.judge.found(), 1)
+	require.Equal(t, "lock-0", c.judge.found()[0].Name)
+}

@@ -1,0 +1,53 @@
+package console
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// TestRevokedStreamGetsNoUpdate checks that a stream does not deliver changes between a revocation and the next heartbeat.
+func TestRevokedStreamGetsNoUpdate(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, etcdtest.Start(t), "stream", Options{Access: policyOf("rules: [{groups: sre, may: all}]")})
+	d.start(func(c *Console) { c.pace.beat, c.pace.pong = time.Hour, time.Hour })
+	conn := stream(t, d.url, as("ann", "sre"))
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, d.c.SetAccess(&access.Policy{}))
+	must(must(d.client.Mutex("after-revocation", nil)).Lock(t.Context()))
+	for {
+		_, data, err := conn.ReadMessage()
+		if err != nil {
+			require.ErrorContains(t, err, "going away")
+			break
+		}
+		require.NotContains(t, string(data), "after-revocation")
+	}
+	response, page := fetch(t, http.MethodGet, d.url+"/", as("ann", "sre"))
+	require.Equal(t, http.StatusForbidden, response.code)
+	require.Contains(t, page, "No access rules are in effect")
+}
+
+// TestRevocationWithdrawsRequests checks that the console stops asking for a lock on behalf of a user who lost that right.
+func TestRevocationWithdrawsRequests(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, etcdtest.Start(t), "ask", Options{Access: policyOf("rules: [{users: [ann, bob], may: ask}]")})
+	d.start(func(c *Console) { c.pace.beat = 10 * time.Millisecond })
+	holds := map[string]*recipes.Hold{}
+	for _, user := range []string{"ann", "bob"} {
+		holds[user] = must(must(d.client.Mutex(user, nil)).Lock(t.Context()))
+		response, page := d.send("/api/act", filledIn("ask", "prod", recipes.Object{Kind: recipes.KindLock, Name: user}), "X-Forwarded-User", user)
+		require.Equal(t, http.StatusOK, response.code, page)
+	}
+	require.EqualValues(t, 2, d.c.acting.asks.Load())
+	require.NoError(t, d.c.SetAccess(policyOf("rules: [{users: ann, may: ask}, {users: bob, may: see}]")))
+	eventually(t, "one request should be withdrawn", func() bool { return d.c.acting.asks.Load() == 1 })
+	require.NoError(t, holds["ann"].Unlock(t.Context()))
+	eventually(t, "the remaining request should be ann's", func() bool { return d.c.acting.asks.Load() == 0 })
+}
