@@ -21,6 +21,9 @@ type actor struct {
 	busy     atomic.Int32 // steps that are queued or running
 	renewals atomic.Int32 // that succeeded
 	current  atomic.Pointer[acquisition]
+
+	published   atomic.Pointer[publication]
+	brokenToken atomic.Uint64 // of the last entry whose break was confirmed
 }
 
 // An acquisition is a call that acquires a hold. It runs in the background.
@@ -58,6 +61,10 @@ var verbs = map[string]func(a *actor, arg string){
 	"upgrade":    func(a *actor, _ string) { a.upgrade() },
 	"downgrade":  func(a *actor, _ string) { a.downgrade() },
 	"renew":      func(a *actor, _ string) { a.awaitRenewal() },
+	"publish":    func(a *actor, _ string) { a.publish() },
+	"read":       (*actor).read,
+	"outlast":    func(a *actor, _ string) { a.outlast() },
+	"disconnect": func(a *actor, _ string) { a.run.isolation.disconnect() },
 	"break":      (*actor).breakEntry,
 	"exit":       func(a *actor, _ string) { a.report("exit", a.client.Close()) },
 }
@@ -197,7 +204,9 @@ func (a *actor) breakEntry(victim string) {
 	i := slices.IndexFunc(object.Entries, func(e recipes.Entry) bool { return e.Owner.Label == victim })
 	if i >= 0 {
 		a.run.oracle.breaking(object.Entries[i])
-		err = a.client.breakEntry(a.run.ctx, object.Entries[i])
+		if err = a.client.breakEntry(a.run.ctx, object.Entries[i]); err == nil {
+			a.run.actors[victim].brokenToken.Store(object.Entries[i].Token)
+		}
 	}
 	a.report("break", err, recipes.ErrConflict)
 }

@@ -64,6 +64,7 @@ type Gate struct {
 	hit      *seenRequest
 	replay   func()
 	stalled  bool
+	down     bool // all requests are cut
 	released bool
 	finished chan struct{} // closed when released is set
 	inFlight int
@@ -92,6 +93,9 @@ func newGate(fault Fault, target requestID) *Gate {
 // should receive the reply. Otherwise it returns ErrCut or the context's error, and the adapter must
 // fail the client's call as a broken connection would.
 func (g *Gate) Pass(ctx context.Context, r Request) error {
+	if g.disconnected() {
+		return ErrCut
+	}
 	fault := g.admit(r)
 	defer g.update(func() { g.inFlight-- })
 	switch fault {
@@ -173,8 +177,17 @@ func (g *Gate) finish() {
 
 // disarm lets all further requests pass, and completes a pending fault.
 func (g *Gate) disarm() {
-	g.update(func() { g.armed = false })
+	g.update(func() { g.armed, g.down = false, false })
 	g.finish()
+}
+
+// disconnect cuts all requests until the gate is disarmed.
+func (g *Gate) disconnect() { g.update(func() { g.down = true }) }
+
+func (g *Gate) disconnected() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.down
 }
 
 // blocked reports whether the fault is holding up a request.

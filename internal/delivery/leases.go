@@ -2,42 +2,92 @@ package delivery
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
 
-// leaseTTL is short because a late acquire can block a lock until the lease expires.
-const leaseTTL = 4 * time.Second
+const (
+	// leaseTTL is the TTL of the subject and the isolated client. It is short because a late acquire can block
+	// a lock until the lease expires. The other clients never lose a lease, however busy the machine is.
+	leaseTTL = 2 * time.Second
+	// leasePoll keeps hand-offs quick on stores that do not notify waiters.
+	leasePoll = 400 * time.Millisecond
+	// leaseRuns is how many runs share the server at a time. Many of them wait for a TTL.
+	leaseRuns = 24
+)
 
 // leaseScenarios are those of lease stores.
 var leaseScenarios = []scenario{
 	{
 		name:   "lock and release",
-		script: "S lock; A trylock; S unlock; A lock; S trylock; B trylock; A unlock; S lock; B trylock; S unlock",
+		script: "S lock; A trylock; S unlock; A lock; S trylock; A unlock; S lock; A trylock; S unlock",
 		grants: "S A S",
 	},
 	{
+		name:   "wait",
+		script: "A lock; S lock; A unlock; A trylock; S unlock; A lock; A unlock",
+		grants: "A S A",
+	},
+	{
+		name:   "cancel a wait",
+		script: "A lock; S lock; S unlock; A unlock; A lock; A unlock",
+		grants: "A A",
+	},
+	{
+		// Publishing renews the lease. If that renewal arrives again a TTL later, A must not conclude
+		// that the lease has not changed since its first attempt.
 		name:   "renew",
-		script: "S lock; S renew; A trylock; S renew; A trylock; S unlock; A lock; A unlock",
-		grants: "S A",
+		script: "S lock; S publish; A trylock; S outlast; A trylock; S unlock",
+		grants: "S",
+	},
+	{
+		name:   "publish",
+		script: "S lock; S publish; A read S; S publish; A read S; S unlock",
+		grants: "S",
+	},
+	{
+		name:   "take over",
+		script: "X lock; X disconnect; S trylock; X outlast; S trylock; A trylock; S unlock; A lock; A unlock",
+		grants: "X S A",
 	},
 	{
 		name:   "break",
-		script: "A lock; S break A; B lock; C trylock; B unlock",
+		script: "A lock; S break A; B lock; A publish; A trylock; B unlock",
 		grants: "A B",
 	},
+	{
+		name:   "broken while holding",
+		script: "S lock; A break S; A trylock; A unlock; A exit; S publish; S unlock",
+		grants: "S A",
+	},
+}
+
+// Lease returns the options as lease drivers take them.
+func (o Options) Lease() recipes.LeaseOptions {
+	return recipes.LeaseOptions{TTL: o.TTL, Poll: leasePoll, Client: o.Client}
 }
 
 // RunLeases tests a lease store. open creates a client, which the suite closes.
 func RunLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) {
-	runAll(t, leaseScenarios, target{
-		ttl: leaseTTL,
+	all := slices.Clone(leaseScenarios)
+	for i := range all {
+		all[i].ttl, all[i].writesPerStep = leaseTTL, soak.Or(2, 6)
+	}
+	runAll(t, all, target{
+		ttl:  testwait.Patience,
+		runs: leaseRuns,
 		open: func(t testing.TB, name string, o Options) client {
 			c := open(t, o)
 			mutex, err := c.Mutex(name, nil)
@@ -69,3 +119,49 @@ func (c *leaseClient) breakEntry(ctx context.Context, entry recipes.Entry) error
 func (c *leaseClient) blocked(o recipes.Object, label string) bool {
 	return slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Label != label })
 }
+
+// A publication is a number that a hold has published, with the store's confirmation.
+type publication struct {
+	claim *claim
+	n     int
+}
+
+// publish publishes the next number, which renews the lease. That must fail after a confirmed break.
+func (a *actor) publish() {
+	c := a.claim()
+	if c == nil {
+		return
+	}
+	next := &publication{c, 1}
+	if last := a.published.Load(); last != nil {
+		next.n = last.n + 1
+	}
+	broken := c.token != 0 && c.token == a.brokenToken.Load()
+	err := c.Held.(leasetest.Hold).Publish(a.run.ctx, next.n)
+	if err == nil {
+		a.published.Store(next)
+		if broken {
+			err = errors.New("a broken lease was renewed")
+		}
+	}
+	a.report("publish", err)
+}
+
+// read requires that the lease of another actor shows nothing older than its last confirmed publication.
+func (a *actor) read(holder string) {
+	want := a.run.actors[holder].published.Load()
+	if want == nil {
+		return
+	}
+	object, err := a.client.inspect(a.run.ctx)
+	for _, e := range object.Entries {
+		n, _ := strconv.Atoi(string(e.Published)) // 0 if nothing is published
+		if e.ID == want.claim.Held.(leasetest.Hold).SessionID() && e.Token == want.claim.token && n < want.n {
+			err = fmt.Errorf("the lease shows %q after %s published %d", e.Published, holder, want.n)
+		}
+	}
+	a.report("read", err)
+}
+
+// outlast waits until a lease that the actor did not renew would have expired.
+func (a *actor) outlast() { retry.Sleep(a.run.ctx, a.run.ttl(a.name)) }

@@ -35,6 +35,7 @@ type run struct {
 	plan      plan
 	namespace string
 	gate      *Gate
+	isolation *Gate // of the isolated client
 	witness   client
 	actors    map[string]*actor
 	oracle    oracle
@@ -51,7 +52,7 @@ func newRun(t *testing.T, sc scenario, target target, p plan) *run {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &run{
 		t: t, scenario: sc, target: target, plan: p, ctx: ctx, namespace: fmt.Sprintf("d%012x", rand.Uint64()>>16),
-		gate: newGate(p.fault, p.request.requestID), actors: map[string]*actor{},
+		gate: newGate(p.fault, p.request.requestID), isolation: newGate(None, requestID{}), actors: map[string]*actor{},
 	}
 	r.witness = r.open(witness, nil)
 	for _, s := range sc.steps() {
@@ -71,6 +72,7 @@ func newRun(t *testing.T, sc scenario, target target, p plan) *run {
 	}
 	t.Cleanup(func() { // before the clients are closed
 		r.gate.disarm()
+		r.isolation.disarm()
 		cancel()
 		for _, a := range r.actors {
 			close(a.steps)
@@ -88,8 +90,11 @@ func (r *run) open(label string, trace *recipes.Trace) client {
 		Owner: recipes.Owner{Label: label}, Trace: trace,
 		BreakGrace: breakGrace, ConnectTimeout: testwait.Patience, CloseTimeout: testwait.Patience,
 	}}
-	if label == subject {
+	switch label {
+	case subject:
 		o.Gate = r.gate
+	case isolated:
+		o.Gate = r.isolation
 	}
 	c := r.target.open(r.t, "job-"+r.namespace, o)
 	r.t.Cleanup(func() { _ = c.Close() }) // checkLeftovers has checked that, unless the run failed earlier
@@ -97,7 +102,7 @@ func (r *run) open(label string, trace *recipes.Trace) client {
 }
 
 func (r *run) ttl(actor string) time.Duration {
-	if actor == subject && r.scenario.ttl != 0 {
+	if (actor == subject || actor == isolated) && r.scenario.ttl != 0 {
 		return r.scenario.ttl
 	}
 	return r.target.ttl
@@ -123,6 +128,7 @@ func (r *run) play() {
 	}
 	r.logf("end of the script")
 	r.gate.disarm()
+	r.isolation.disarm()
 	r.drain()
 	r.checkLeftovers()
 }

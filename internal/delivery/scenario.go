@@ -8,6 +8,8 @@ import (
 const (
 	// subject is the name of the client under test.
 	subject = "S"
+	// isolated is the name of the client that can be disconnected, so that its lease expires.
+	isolated = "X"
 	// witness is the name of the client that inspects the store. It has no steps.
 	witness = "witness"
 )
@@ -21,10 +23,13 @@ type scenario struct {
 	// grants are the clients in the order in which they get holds in a run without a fault. This proves that
 	// the script does what its name claims.
 	grants string
-	// ttl is the subject's TTL, for scripts that wait for renewals. The default never needs a renewal.
+	// ttl is the TTL of the subject and the isolated client, for scripts that wait for renewals or expiry. The
+	// default never needs a renewal.
 	ttl time.Duration
 	// reads also delays each read. It is set where a grant depends on several reads.
 	reads bool
+	// writesPerStep limits the writes of one step that get faults, because polls and retries repeat. 0 means all.
+	writesPerStep int
 }
 
 // scenarios are those of stores with sessions and wait queues.

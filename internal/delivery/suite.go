@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -52,6 +54,7 @@ func Run(t *testing.T, store Store) {
 // A target is a store as a run uses it.
 type target struct {
 	ttl       time.Duration // unless the scenario has its own
+	runs      int           // at a time, if not concurrentRuns
 	open      func(t testing.TB, name string, o Options) client
 	leftovers func(t testing.TB, namespace string) []string // nil if the store has no sessions
 }
@@ -84,7 +87,7 @@ func (p plan) String() string {
 }
 
 func runAll(t *testing.T, scenarios []scenario, target target) {
-	slots := make(chan struct{}, concurrentRuns)
+	slots := make(chan struct{}, cmp.Or(target.runs, concurrentRuns))
 	var all sync.WaitGroup
 	for _, sc := range scenarios {
 		all.Go(func() { t.Run(sc.name, func(t *testing.T) { runScenario(t, sc, target, slots) }) })
@@ -104,13 +107,21 @@ func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) 
 		})
 	}
 	var requests []seenRequest
-	passed := try("no fault", plan{}, func(t *testing.T, r *run) {
-		require.Equal(t, sc.grants, strings.Join(r.oracle.grants(), " "), "the order of grants")
-		requests, _ = r.gate.requests()
-		require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
-	})
-	if !passed {
-		return
+	for again := true; again; {
+		again = false
+		passed := try("no fault", plan{}, func(t *testing.T, r *run) {
+			grants := strings.Join(r.oracle.grants(), " ")
+			if grants != sc.grants && sc.ttl != 0 && 4*sc.ttl < testwait.Patience {
+				sc.ttl, again = 2*sc.ttl, true
+				t.Skipf("grants were %q; repeating with a TTL of %v, in case the machine is busy", grants, sc.ttl)
+			}
+			require.Equal(t, sc.grants, grants, "the order of grants")
+			requests, _ = r.gate.requests()
+			require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
+		})
+		if !passed {
+			return
+		}
 	}
 	var all sync.WaitGroup
 	for _, p := range plans(sc, requests) {
@@ -129,7 +140,13 @@ func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) 
 func plans(sc scenario, requests []seenRequest) []plan {
 	var plans []plan
 	steps := sc.steps()
+	writes := map[int]int{} // by step
 	for _, request := range requests {
+		if request.write {
+			if writes[request.step]++; sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
+				continue
+			}
+		}
 		faults := []Fault{ReplyLost, Late}
 		if !request.atMostOnce {
 			faults = append(faults, Twice)
