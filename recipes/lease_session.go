@@ -26,10 +26,11 @@ type leaseSession struct {
 
 	renewing chan struct{} // has a value while a request renews the lease
 
-	mu      sync.Mutex
-	lease   driver.Lease
-	leaving bool // it is being released, so that it is not to be renewed
-	left    bool // it was released, or is gone
+	mu       sync.Mutex
+	lease    driver.Lease
+	revision uint64 // of lease.Value
+	leaving  bool   // it is being released, so that it is not to be renewed
+	left     bool   // it was released, or is gone
 }
 
 func (s *leaseSession) ID() string            { return s.lease.ID }
@@ -58,8 +59,8 @@ func (s *leaseSession) Renew(ctx context.Context) error {
 	return err
 }
 
-// renew renews the lease as it then is. One such request at a time is under way, so that
-// none brings back the value that another has replaced.
+// renew renews the lease as it then is. Calls take turns, so that the store receives values in order,
+// except for requests that were abandoned.
 func (s *leaseSession) renew(ctx context.Context, lease func() driver.Lease) error {
 	ctx, cancel := context.WithTimeout(ctx, s.core.ttl/renewPart)
 	defer cancel()
@@ -78,14 +79,16 @@ func (s *leaseSession) isLeaving() bool {
 	return s.leaving
 }
 
-// Update renews the lease with another value.
+// Update renews the lease with another value, a note. It adds a revision, by which the store recognizes
+// the value of an abandoned request as older.
 func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
 	own.Value = value
 	own.Version++
 	return own, s.renew(ctx, func() driver.Lease {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.lease.Value = value // also for later renewals
+		s.revision++
+		s.lease.Value = fmt.Appendf(nil, `%s%012d",%s`, driver.RevisionPrefix, s.revision, value[1:]) // also for later renewals
 		return s.lease
 	})
 }

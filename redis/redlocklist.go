@@ -55,7 +55,7 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 			for _, l := range answer.leases {
 				k := key{l.Name, l.ID}
 				count[k]++
-				if before, ok := seen[k]; !ok || before.Left < l.Left {
+				if before, ok := seen[k]; !ok || fresher(l, before) {
 					seen[k] = l
 				}
 			}
@@ -75,4 +75,10 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 		leases = append(leases, l)
 	}
 	return leases, nil
+}
+
+// fresher compares a lease on two nodes. The value decides first: a late request extends a lease on a node that
+// has missed a newer value.
+func fresher(a, b driver.Lease) bool {
+	return driver.Supersedes(a.Value, b.Value) || !driver.Supersedes(b.Value, a.Value) && a.Left > b.Left
 }

@@ -3,6 +3,8 @@ package redis
 import (
 	"crypto/sha1" // it is how Redis names scripts
 	"encoding/hex"
+
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A script runs on the server as one step.
@@ -91,6 +93,18 @@ local function keep(...)
 end
 `
 
+// newest returns the value to store for the caller's lease, and the stored token, if any. A late request must not
+// restore an older value: see driver.Supersedes.
+const newest = `
+local function newest()
+	local note = redis.pcall('HMGET', KEYS[2], 'id', 'token', 'value')
+	if note[1] ~= ARGV[1] then return ARGV[3] end
+	local revision = '^` + driver.RevisionPrefix + `(%d+)"'
+	local stored, own = string.match(note[3] or '', revision), string.match(ARGV[3], revision)
+	return stored and stored > (own or '') and note[3] or ARGV[3], note[2]
+end
+`
+
 // The keys of all scripts are those of the lock and its note; of acquire also that of
 // the counter. What tells of a lock is its holder's ID, what is left in milliseconds, 1 if there is
 // a note of that holder's, and token, since and value of the note; the value is left out for who has
@@ -114,7 +128,7 @@ if set and set.ok then
 elseif set and string.find(set.err, 'READONLY', 1, true) then
 	return set
 end
-` + opening + number + keep + `
+` + opening + number + keep + newest + `
 local function grant(token, since)
 	if token == '0' then
 		local now = time[1] * 1000000 + time[2]
@@ -133,7 +147,7 @@ local function grant(token, since)
 		redis.call('SET', KEYS[3], token)
 	end
 	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-	keep('id', ARGV[1], 'token', token, 'since', since, 'value', ARGV[3])
+	keep('id', ARGV[1], 'token', token, 'since', since, 'value', (newest()))
 	return {ARGV[1], tonumber(ARGV[2]), 1, token, since, ''}
 end
 if not holder then return grant('0') end
@@ -154,12 +168,12 @@ if not redis.pcall('GET', KEYS[1]) then
 		return now
 	end
 end
-` + opening + keep + `
+` + opening + keep + newest + `
 local function grant()
 	local time = redis.call('TIME')
 	local since = string.format('%.0f', time[1] * 1000000 + time[2])
 	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-	keep('id', ARGV[1], 'token', '0', 'since', since, 'value', ARGV[3])
+	keep('id', ARGV[1], 'token', '0', 'since', since, 'value', (newest()))
 	return {ARGV[1], tonumber(ARGV[2]), 1, '0', since, ''}
 end
 if not holder or holder == ARGV[1] then return grant() end
@@ -172,11 +186,14 @@ end
 if not old or old > tonumber(string.match(ARGV[1], '%d+$')) then return told() end
 return grant()`)
 
-	// renew is given id, ttl, value and token.
-	renew = newScript(opening + keep + `
+	// renew is given id, ttl, value and token. Another token in the note means that a late request has
+	// granted the lock to the same id again, after a break.
+	renew = newScript(opening + number + keep + newest + `
 if other or holder ~= ARGV[1] then` + masterOnly + `return 0 end
+local value, token = newest()
+if ARGV[4] ~= '0' and number(token) ~= '0' and token ~= ARGV[4] then return 0 end
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
-keep('id', ARGV[1], 'token', ARGV[4], 'value', ARGV[3])
+keep('id', ARGV[1], 'token', ARGV[4], 'value', value)
 return 1`)
 
 	// release is given id, the channel to tell it in, and 1 if an id with a number of an

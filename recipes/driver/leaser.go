@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -23,14 +24,18 @@ type Leaser interface {
 
 	// Acquire gives the lease to its ID for the TTL from now on, if nobody has it or
 	// whoever had it has let it expire. If that ID has it already, it is renewed, and
-	// keeps its token. It returns the lease with its token, or ErrTaken with the lease
-	// as it is, as far as the store tells. The ID that it returns names the lease from then
-	// on; it may have more behind the one that was asked for. Release takes either.
+	// keeps its token and a newer Value (see Supersedes). It returns the lease with its token,
+	// or ErrTaken with the lease as it is, as far as the store tells. The ID that it returns names
+	// the lease from then on; it may have more behind the one that was asked for. Release takes either.
 	Acquire(ctx context.Context, lease Lease, ttl time.Duration) (Lease, error)
 
 	// Renew lets the lease last for the TTL from now on, and replaces its Value. It
 	// returns ErrGone, and changes nothing, if that ID does not have it any more. It
 	// may renew a lease that has expired and that nobody has taken since.
+	//
+	// A late or duplicated renewal must not restore an older Value (see Supersedes). A late
+	// Acquire can grant a broken lease to its ID again, with a new token: Renew with the
+	// old token returns ErrGone.
 	Renew(ctx context.Context, lease Lease, ttl time.Duration) error
 
 	// Release gives the lease up if that ID has it, and never another's. It returns
@@ -43,6 +48,16 @@ type Leaser interface {
 
 	// Close frees what the Leaser itself has opened.
 	Close() error
+}
+
+// RevisionPrefix starts each Value that replaces a lease's first one. A counter of fixed width follows,
+// so later values sort after earlier ones, bytewise.
+const RevisionPrefix = `{"revision":"`
+
+// Supersedes reports whether a is a newer Value of a lease than b. A store that can't reject late requests
+// keeps the stored value if it supersedes that of the request.
+func Supersedes(a, b []byte) bool {
+	return bytes.HasPrefix(a, []byte(RevisionPrefix)) && bytes.Compare(a, b) > 0
 }
 
 // A ReleaseWatcher is a Leaser that tells of releases. With others, and for leases that

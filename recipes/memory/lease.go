@@ -109,10 +109,14 @@ func (s *LeaseServer) held(lease driver.Lease) (*leasedName, error) {
 func (l *leaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) error {
 	return l.ask(ctx, func(s *LeaseServer, now time.Time) error {
 		t, err := s.held(lease)
-		if err == nil {
-			t.until, t.Value = now.Add(ttl), lease.Value
+		if err != nil || t.Token != lease.Token {
+			return driver.ErrGone
 		}
-		return err
+		t.until = now.Add(ttl)
+		if !driver.Supersedes(t.Value, lease.Value) {
+			t.Value = lease.Value
+		}
+		return nil
 	})
 }
 

@@ -1,0 +1,30 @@
+package memory
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/leasetest"
+)
+
+func TestDelivery(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for leases to expire")
+	}
+	t.Parallel()
+	var server LeaseServer
+	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
+		var store driver.Leaser = &leaser{&server, &Link{}}
+		if o.Gate != nil {
+			store = delivery.Leaser(o.Gate, store)
+		}
+		options := o.Lease()
+		c, err := recipes.NewLeaseClient(store, &options)
+		require.NoError(t, err)
+		return leasetest.Fenced(c)
+	})
+}

@@ -1,0 +1,63 @@
+package redis_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/recipes/leasetest"
+	"github.com/lockctl/lockctl/redis"
+)
+
+// gated returns the address at which a client of the delivery suite reaches the server.
+func gated(t testing.TB, o delivery.Options, server *redisserver.Server) string {
+	if o.Gate == nil {
+		return server.Addr()
+	}
+	return delivery.TCPProxy(t, o.Gate, delivery.Redis, server.Addr())
+}
+
+func TestDelivery(t *testing.T) {
+	t.Parallel()
+	server := redisserver.Start(t)
+	open := func(t testing.TB, o delivery.Options) leasetest.Client {
+		c, err := redis.Dial(t.Context(), "redis://"+gated(t, o, server), &redis.Options{Lease: o.Lease()})
+		require.NoError(t, err)
+		return leasetest.Fenced(c)
+	}
+	loadScripts(t, open(t, delivery.Options{}))
+	delivery.RunLeases(t, open)
+}
+
+func TestDeliveryRedlock(t *testing.T) {
+	t.Parallel()
+	servers := []*redisserver.Server{redisserver.Start(t), redisserver.Start(t), redisserver.Start(t)}
+	open := func(t testing.TB, o delivery.Options) leasetest.Client {
+		var addrs []string
+		for _, server := range servers {
+			addrs = append(addrs, gated(t, o, server))
+		}
+		c, err := redis.DialRedlock(t.Context(), "redlock://"+strings.Join(addrs, ","), &redis.RedlockOptions{
+			Options: redis.Options{Lease: o.Lease()}, NodeTimeout: o.TTL / 4,
+		})
+		require.NoError(t, err)
+		return leasetest.Unfenced(c)
+	}
+	loadScripts(t, open(t, delivery.Options{}))
+	delivery.RunLeases(t, open)
+}
+
+// loadScripts uses each script once and closes the client, so that no run spends its fault on a NOSCRIPT error.
+func loadScripts(t *testing.T, c leasetest.Client) {
+	m, err := c.Mutex("warm-up", nil)
+	require.NoError(t, err)
+	hold, err := m.Lock(testwait.Within(t))
+	require.NoError(t, err)
+	require.NoError(t, hold.Publish(testwait.Within(t), 1))
+	require.NoError(t, hold.Unlock(testwait.Within(t)))
+	require.NoError(t, c.Close())
+}
