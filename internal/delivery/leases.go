@@ -34,16 +34,19 @@ var leaseScenarios = []scenario{
 		name:   "lock and release",
 		script: "S lock; A trylock; S unlock; A lock; S trylock; A unlock; S lock; A trylock; S unlock",
 		grants: "S A S",
+		ttl:    leaseTTL,
 	},
 	{
 		name:   "wait",
 		script: "A lock; S lock; A unlock; A trylock; S unlock; A lock; A unlock",
 		grants: "A S A",
+		ttl:    leaseTTL,
 	},
 	{
 		name:   "cancel a wait",
 		script: "A lock; S lock; S unlock; A unlock; A lock; A unlock",
 		grants: "A A",
+		ttl:    leaseTTL,
 	},
 	{
 		// Publishing renews the lease. If that renewal arrives again a TTL later, A must not conclude
@@ -51,16 +54,19 @@ var leaseScenarios = []scenario{
 		name:   "renew",
 		script: "S lock; S publish; A trylock; S outlast; A trylock; S unlock",
 		grants: "S",
+		ttl:    leaseTTL,
 	},
 	{
+		// With the default TTL, no periodic renewal repairs a wrong value before A reads it.
 		name:   "publish",
-		script: "S lock; S publish; A read S; S publish; A read S; S unlock",
+		script: "S lock; S publish; A read S; S publish; A read S",
 		grants: "S",
 	},
 	{
 		name:   "take over",
 		script: "X lock; X disconnect; S trylock; X outlast; S trylock; A trylock; S unlock; A lock; A unlock",
 		grants: "X S A",
+		ttl:    leaseTTL,
 	},
 	{
 		name:   "break",
@@ -71,6 +77,7 @@ var leaseScenarios = []scenario{
 		name:   "broken while holding",
 		script: "S lock; A break S; A trylock; A unlock; A exit; S publish; S unlock",
 		grants: "S A",
+		ttl:    leaseTTL,
 	},
 }
 
@@ -83,7 +90,7 @@ func (o Options) Lease() recipes.LeaseOptions {
 func RunLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) {
 	all := slices.Clone(leaseScenarios)
 	for i := range all {
-		all[i].ttl, all[i].writesPerStep = leaseTTL, soak.Or(2, 6)
+		all[i].writesPerStep = soak.Or(2, 6)
 	}
 	runAll(t, all, target{
 		ttl:  testwait.Patience,
