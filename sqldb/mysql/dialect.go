@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
@@ -80,10 +81,15 @@ func take(table string) string {
 WHERE name = ? AND (id = `+empty+` OR id IS NULL OR expires_at <= UTC_TIMESTAMP(6))`, table)
 }
 
+// leastExpiry is the lower bound of a renewed lease's expiry. UTC_TIMESTAMP is the time at which a statement started,
+// so one that was blocked would shorten a lease that a later one has extended. The microsecond makes the
+// row count as changed.
+const leastExpiry = `COALESCE(expires_at + INTERVAL 1 MICROSECOND, UTC_TIMESTAMP(6))`
+
 func prepare(table string) string {
 	return fmt.Sprintf(`INSERT INTO %s (name, id, token, locked_by, locked_at, expires_at)
 VALUES (?, ?, `+clockToken+`, ?, UTC_TIMESTAMP(6), DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND))
-ON DUPLICATE KEY UPDATE expires_at = IF(id = VALUES(id), VALUES(expires_at), expires_at)`, table)
+ON DUPLICATE KEY UPDATE expires_at = IF(id = VALUES(id), GREATEST(`+leastExpiry+`, VALUES(expires_at)), expires_at)`, table)
 }
 
 // acquired locks the row so that proxies which send reads to replicas send this one to the server
@@ -92,8 +98,10 @@ func acquired(table string) string {
 	return fmt.Sprintf("SELECT %s FROM %s WHERE name = ? FOR UPDATE", columns, table)
 }
 
+// renew keeps a newer value, in case the request is late: see driver.Supersedes.
 func renew(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET expires_at = DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND), locked_by = ?
+	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(`+leastExpiry+`, DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)),
+	locked_by = GREATEST(IF(INSTR(locked_by, '`+driver.RevisionPrefix+`') = 1, locked_by, `+empty+`), ?)
 WHERE name = ? AND id = ? AND token = ?`, table)
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
@@ -99,7 +100,7 @@ func plainAcquire(table string) string {
 	ON CONFLICT (name) DO UPDATE SET
 		id = excluded.id,
 		token = CASE WHEN l.id = excluded.id AND l.token > 0 THEN l.token ELSE GREATEST(l.token + 1, excluded.token) END,
-		locked_by = excluded.locked_by,
+		locked_by = CASE WHEN l.id = excluded.id THEN l.locked_by ELSE excluded.locked_by END,
 		locked_at = CASE WHEN l.id = excluded.id THEN l.locked_at ELSE clock_timestamp() END,
 		expires_at = clock_timestamp() + $4::bigint` + micros + `
 	WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= clock_timestamp()
@@ -117,8 +118,10 @@ func acquire(table string) string {
 	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`
 }
 
+// renew keeps a newer value, in case the request is late: see driver.Supersedes.
 func renew(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET expires_at = clock_timestamp() + $1::bigint`+micros+`, locked_by = $2
+	return fmt.Sprintf(`UPDATE %s SET expires_at = clock_timestamp() + $1::bigint`+micros+`,
+	locked_by = CASE WHEN starts_with(locked_by, '`+driver.RevisionPrefix+`') AND locked_by COLLATE "C" > $2 THEN locked_by ELSE $2 END
 WHERE name = $3 AND id = $4 AND token = $5 RETURNING 1`, table)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
@@ -73,14 +74,16 @@ VALUES (?1, ?2, ` + clockToken + `, ?3, {now}, {later})
 ON CONFLICT (name) DO UPDATE SET
 	id = excluded.id,
 	token = CASE WHEN l.id = excluded.id AND typeof(l.token) = 'integer' AND l.token > 0 THEN l.token ELSE {next} END,
-	locked_by = excluded.locked_by,
+	locked_by = CASE WHEN l.id = excluded.id THEN l.locked_by ELSE excluded.locked_by END,
 	locked_at = CASE WHEN l.id = excluded.id THEN l.locked_at ELSE {now} END,
 	expires_at = {later}
 WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= {now}`)
 }
 
+// renew keeps a newer value, in case the request is late: see driver.Supersedes.
 func renew(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET expires_at = %s, locked_by = ?2
+	return fmt.Sprintf(`UPDATE %s SET expires_at = %s,
+	locked_by = CASE WHEN instr(locked_by, '`+driver.RevisionPrefix+`') = 1 AND locked_by > ?2 THEN locked_by ELSE ?2 END
 WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, later("?1"))
 }
 

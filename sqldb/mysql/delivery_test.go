@@ -1,0 +1,91 @@
+package mysql_test
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/locktest"
+	"github.com/lockctl/lockctl/internal/mariaserver"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/recipes/leasetest"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/mysql"
+)
+
+func TestDelivery(t *testing.T) {
+	t.Parallel()
+	server := mariaserver.Start(t)
+	database := server.Database(t)
+	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
+		addr := server.Addr()
+		if o.Gate != nil {
+			addr = delivery.TCPProxy(t, o.Gate, delivery.MySQL, addr)
+		}
+		c, err := mysql.Dial(t.Context(), "mysql://root@"+addr+"/"+database, &sqldb.Options{Lease: o.Lease()})
+		require.NoError(t, err)
+		return leasetest.Fenced(c)
+	})
+}
+
+// TestOvertakenRenewal blocks a renewal while a later one commits. MySQL evaluates the time when a
+// statement starts, so the blocked renewal carries an earlier expiry, which must not shorten the lease.
+func TestOvertakenRenewal(t *testing.T) {
+	t.Parallel()
+	server, ctx := mariaserver.Start(t), testwait.Within(t)
+	database := server.Database(t)
+	c, err := mysql.Dial(ctx, "mysql://root@"+server.Addr()+"/"+database+"?ttl=1h", nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	m, err := c.Mutex("job", nil)
+	require.NoError(t, err)
+	hold := locktest.Lock(t, m.Lock)
+
+	db, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+database)
+	require.NoError(t, err)
+	defer db.Close()
+	later, err := db.BeginTx(ctx, nil)
+	require.NoError(t, err)
+	const expiry = "SELECT expires_at FROM distributed_locks FOR UPDATE"
+	var want, got string
+	require.NoError(t, later.QueryRowContext(ctx, expiry).Scan(&want))
+	renewed := make(chan error, 1)
+	go func() { renewed <- hold.Publish(ctx, "renewed") }()
+	testwait.Eventually(t, "the renewal to start", func() bool {
+		return db.QueryRowContext(ctx, "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%'").Scan(new(int)) == nil
+	})
+	_, err = later.ExecContext(ctx, "UPDATE distributed_locks SET expires_at = UTC_TIMESTAMP(6) + INTERVAL 1 HOUR")
+	require.NoError(t, err)
+	require.NoError(t, later.QueryRowContext(ctx, expiry).Scan(&want))
+	require.NoError(t, later.Commit())
+
+	require.NoError(t, <-renewed)
+	require.NoError(t, db.QueryRowContext(ctx, expiry).Scan(&got))
+	require.GreaterOrEqual(t, got, want)
+}
+
+// TestPublishInEveryMode checks the comparison of values, which depends on the SQL mode and the character set.
+func TestPublishInEveryMode(t *testing.T) {
+	t.Parallel()
+	server := mariaserver.Start(t)
+	for _, params := range []string{
+		"sql_mode=%27ORACLE%27", "sql_mode=%27EMPTY_STRING_IS_NULL%27", "sql_mode=%27ANSI%27", "sql_mode=%27TRADITIONAL%27",
+		"charset=latin1", "collation=utf8mb4_bin",
+	} {
+		ctx := testwait.Within(t)
+		c, err := mysql.Dial(ctx, "mysql://root@"+server.Addr()+"/"+server.Database(t)+"?ttl=1h&"+params, nil)
+		require.NoError(t, err, params)
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		m, err := c.Mutex("job", nil)
+		require.NoError(t, err)
+		hold := locktest.Lock(t, m.Lock)
+		for _, value := range []string{"z", "é", "a"} {
+			require.NoError(t, hold.Publish(ctx, value), params)
+			object, err := c.Inspect(ctx, "job")
+			require.NoError(t, err)
+			require.JSONEq(t, `"`+value+`"`, string(object.Entries[0].Published), params)
+		}
+	}
+}
