@@ -15,6 +15,9 @@
 //   - every waiter is granted the lock and every item is processed in the end (progress), and
 //   - nothing stays in the store, although all sessions are still alive (leftovers).
 //
+// Lease scenarios also check that a published value is never replaced by an older one, and that a broken
+// lease is never renewed. A late acquire may block a lease store's lock, but only for one TTL.
+//
 // A driver provides a protocol adapter that presents each request to the gate, and calls [Run], or
 // [RunLeases] for a lease store. "make test" tries every write with every fault, at the steps most
 // likely to matter. "make soak" tries every step.
