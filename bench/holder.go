@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	fewLocks  = 10
-	manyLocks = 100_000
+	fewLocks    = 10
+	manyLocks   = 100_000
+	manyLocksZK = 8_000 // fits into zk.DefaultMaxSessionBytes
 )
 
 // The figures of a holder.
@@ -144,9 +145,8 @@ func (h *holder) account(ctx context.Context, client *recipes.Client, at site, n
 	return err
 }
 
-// hold takes locks and keeps them until close, which gives them up one by one: a
-// server of ZooKeeper would remove those of a session in one transaction, which may be
-// larger than it can send to another.
+// hold takes locks and keeps them until close. That releases them one by one, because
+// the end of the session would remove them all in one large transaction.
 func (h *holder) hold(ctx context.Context, client *recipes.Client, at site, holds []*recipes.Hold) error {
 	h.closers = append(h.closers, func() error {
 		var g errgroup.Group

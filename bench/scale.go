@@ -16,7 +16,7 @@ func etcdScale() []scenario {
 		}, report.AtMostCount(3, msToEnter, oursFewWaiting), report.Costs(report.Count{What: eventsEach, Each: 2})), // both for the next one
 		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialEtcdClient, etcdURL, etcdWatchers)}),
 		browsing(contender{ours, report.Ours, browsedOf(browsedObjects, browsedViewers, dialEtcdClient, etcdURL)}),
-		held(dialEtcdClient, etcdSessions),
+		held("100,000", manyLocks, dialEtcdClient, etcdSessions),
 	}
 }
 
@@ -27,7 +27,7 @@ func zkScale() []scenario {
 			{oursFewWaiting, report.Floor, crowdOf(fewWaiters, eachItsOwn, zkEvents(), nil)},
 		}, report.Costs(report.Count{What: eventsEach, Each: 1})),
 		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialZKClient, zkURL, zkWatches)}),
-		held(dialZKClient, zkSessions),
+		held("8,000", manyLocksZK, dialZKClient, zkSessions),
 	}
 }
 
@@ -64,10 +64,10 @@ func waiters(many string, contenders []contender, goals ...report.Goal) scenario
 
 // held is what it costs to hold many locks. That is the same whatever the size of the
 // service.
-func held(dial dialer, sessions sessionCounter) scenario {
+func held(many string, n int, dial dialer, sessions sessionCounter) scenario {
 	return scenario{
-		"held-100000", "a process locks and unlocks while it holds 100,000 other locks", "cycle", 1,
-		[]contender{{ours, report.Ours, holderOf(manyLocks, dial, &sessions)}, {oursHoldingFew, report.Floor, holderOf(fewLocks, dial, nil)}},
+		"held-" + strings.ReplaceAll(many, ",", ""), "a process locks and unlocks while it holds " + many + " other locks", "cycle", 1,
+		[]contender{{ours, report.Ours, holderOf(n, dial, &sessions)}, {oursHoldingFew, report.Floor, holderOf(fewLocks, dial, nil)}},
 		[]report.Goal{report.Costs(report.Count{What: holdsSessions, Each: 1}), report.Costs(report.Count{What: bytesPerLock, Each: 1536}),
 			report.NoMore(renewalsMany, renewalsFew, 1)},
 	}

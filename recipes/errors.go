@@ -38,6 +38,12 @@ var (
 	// Lock is derived from the hold's. The call would wait for itself.
 	ErrDeadlock = errors.New("would wait for itself")
 
+	// ErrSessionFull says that the client's session has no room for another hold, wait, claim,
+	// membership or shard. Nothing was stored, and existing holds are unaffected. No recipe retries
+	// it: release something, or use more clients. Only ZooKeeper has such a limit; see
+	// zk.Options.MaxSessionBytes.
+	ErrSessionFull = driver.ErrSessionFull
+
 	// ErrClosed says that the client was closed.
 	ErrClosed = errors.New("client closed")
 )
@@ -193,7 +199,7 @@ func fault(err error) error {
 		return nil
 	case errors.Is(err, ErrInvalid), errors.Is(err, ErrConflict): // such as a path that the engine refuses
 		return err
-	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed): // it is one already
+	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed), errors.Is(err, ErrSessionFull): // it is one already
 		return err
 	case errors.Is(err, driver.ErrClosed):
 		return fmt.Errorf("%w: %w", ErrClosed, err)
@@ -212,13 +218,13 @@ func fault(err error) error {
 func permanent(err error) bool {
 	return errors.Is(err, driver.ErrClosed) || errors.Is(err, driver.ErrDenied) ||
 		errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrGone) ||
-		errors.Is(err, driver.ErrRefused) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrConflict)
+		errors.Is(err, driver.ErrRefused) || errors.Is(err, ErrSessionFull) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrConflict)
 }
 
 // Retryable reports whether a call that failed with this error may well work when it is made
 // again: the service was away, the session was lost, or another held the lock. Wait a moment
 // before, as the reason may last. It is false for nil, and for what will fail again until
-// something else changes, such as ErrDenied, ErrInvalid, ErrConflict and ErrClosed.
+// something else changes, such as ErrDenied, ErrInvalid, ErrConflict, ErrSessionFull and ErrClosed.
 //
 // After ErrUnavailable the first call may have been carried out: the call's documentation says
 // what that means.

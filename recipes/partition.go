@@ -219,7 +219,7 @@ func (s *Shard) Deadline() time.Time { return s.hold.Deadline() }
 // them. When all work has stopped, Run joins again, and goes on. It rides out that
 // the service can't be reached. It returns only errors that trying again can't help:
 // ErrConflict if a member that joined earlier has another number of shards, ErrDenied,
-// ErrInvalid and ErrClosed. Closing the client loses its shards at once, whatever
+// ErrInvalid, ErrSessionFull and ErrClosed. Closing the client loses its shards at once, whatever
 // still drains: end Run before.
 //
 // Run may be called more than once, also at the same time: each call is a member.

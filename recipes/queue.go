@@ -155,7 +155,7 @@ func (q *Queue[T]) scope(space string) driver.Scope {
 //
 // Waiting rides out failures of the service and the loss of the session. Errors
 // are the context's, ErrUnavailable when no session can be opened or the item's
-// state can't be read, ErrDenied and ErrClosed.
+// state can't be read, ErrDenied, ErrSessionFull and ErrClosed.
 func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
 	t := q.client.opts.Trace
 	if t == nil {

@@ -22,7 +22,8 @@ import (
 // user's connection lasts is up to that.
 type conn struct {
 	lib    *gozk.Conn
-	dialer *dialer       // nil for a user's connection
+	dialer *dialer // nil for a user's connection
+	budget *budget
 	ended  chan struct{} // closed when the library's loop has ended; nil for a user's connection
 
 	authorized bool // used by who opens a session
@@ -44,7 +45,7 @@ func dialConn(servers []string, timeout time.Duration, secure *reload.TLS) (*con
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{lib: lib, dialer: d, ended: make(chan struct{})}
+	c := &conn{lib: lib, dialer: d, budget: newBudget(lib), ended: make(chan struct{})}
 	go func() { // ends with the library's loop, which close waits for
 		defer close(c.ended)
 		for range events {
@@ -74,6 +75,7 @@ func (c *conn) unconnected(err error) error {
 // detach gives up the user's connection. Calls that it has not answered within a
 // moment are left to it.
 func (c *conn) detach() {
+	defer c.budget.leave()
 	select {
 	case <-c.calls.Close():
 	case <-time.After(closeWait):

@@ -46,6 +46,11 @@
 //     the first time change the list of all, which is read again after 10 ms and, with many locks, 5 µs for each of
 //     them.
 //
+// # Limits
+//
+// A session has room for about 10,000 entries, and fewer if the root or the names are long. Beyond that,
+// calls fail with recipes.ErrSessionFull; see Options.MaxSessionBytes.
+//
 // # Time
 //
 // The TTL is three quarters of the session timeout that the server has granted,
@@ -97,6 +102,7 @@ package zk
 //	zk.go         Open and Dial
 //	queue.go      a session's part in a queue, from Enter to Leave
 //	  settle.go   when an answer is lost
+//	  budget.go   limits the size of a session's ephemeral paths
 //	  handoff.go  saves a listing where sessions take turns, and for a new leader
 //	session.go    what else a driver.Session does; renew.go has the proof that it is alive
 //	store.go      opens ZooKeeper sessions, and closes those that nobody has taken

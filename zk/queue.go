@@ -34,6 +34,9 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 	backoff := retry.Backoff{Last: lastPause}
 	for {
 		made, err := s.create(ctx, dir, value)
+		if errors.Is(err, driver.ErrSessionFull) {
+			return none, nil, err
+		}
 		if err != nil {
 			return none, nil, fmt.Errorf("enter queue: %w", err)
 		}
@@ -63,7 +66,10 @@ const mostAbsent = 3
 // create makes a node at the end of a queue, exactly one however many answers
 // are lost. On error there is none and will be none, or it is noted as unsettled.
 func (s *session) create(ctx context.Context, dir string, value []byte) (creation, error) {
-	a := &attempt{dir: dir}
+	a, budget := &attempt{dir: dir}, s.zk.conn.budget
+	if err := budget.reserve(a, s.store.opts.MaxSessionBytes); err != nil {
+		return creation{}, err
+	}
 	absent := 0 // how often there was nothing to make the node in, although that was made
 	backoff := retry.Backoff{Last: lastPause}
 	for {
@@ -76,7 +82,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (creatio
 			s.noteUnsettled(a)
 			return creation{}, err
 		case err == nil && c.err == nil:
-			s.noteNode(c.path)
+			budget.commit(a, s, c.path)
 			return c, nil
 		case errors.Is(c.err, gozk.ErrNoNode) && absent == mostAbsent:
 			absent = 0 // someone removes it all the time, or this server does not have what others have
@@ -90,9 +96,11 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (creatio
 				absent++ // it may have been empty, and removed
 				continue
 			case permanent(err) || ctx.Err() != nil:
+				budget.cancel(a)
 				return creation{}, err
 			}
 		case refused(c.err):
+			budget.cancel(a)
 			return creation{}, at("create in", dir, translate(c.err))
 		}
 		backoff.Pause(ctx)
@@ -102,7 +110,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (creatio
 			s.noteUnsettled(a)
 			return creation{}, err
 		case path != "":
-			s.noteNode(path)
+			budget.commit(a, s, path)
 			return creation{path: path}, nil
 		}
 	}
@@ -339,6 +347,7 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 		if err := s.zk.sync(ctx); err != nil {
 			return nil, err
 		}
+		s.zk.conn.budget.release(dir + "/" + own.ID)
 		return nil, driver.ErrGone
 	}
 	if i == 0 {
@@ -363,6 +372,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 		}
 		switch {
 		case errors.Is(err, gozk.ErrNoNode):
+			s.zk.conn.budget.release(node.path)
 			return own, driver.ErrGone
 		case err != nil:
 			return own, err
@@ -389,9 +399,7 @@ func (s *session) remove(ctx context.Context, path string) error {
 	err := s.zk.delete(ctx, path)
 	gone := errors.Is(err, gozk.ErrNoNode)
 	if err == nil || gone {
-		s.mu.Lock()
-		delete(s.nodes, path)
-		s.mu.Unlock()
+		s.zk.conn.budget.release(path)
 	}
 	if gone {
 		return driver.ErrGone

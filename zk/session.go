@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,11 +20,10 @@ type session struct {
 
 	entering lifetime.Group // calls to Enter, which Close waits for
 
-	// What Close has to remove on the user's connection. The end of a session of our own
-	// removes all that it has.
+	// On the user's connection, Close removes what these attempts may have created, and the nodes in the
+	// budget. The end of a session of our own removes all of its nodes.
 	mu        sync.Mutex
-	nodes     map[string]struct{} // paths of the nodes that were made and not removed
-	unsettled []*attempt          // to make nodes of which it is not known whether they exist
+	unsettled []*attempt
 }
 
 // ID implements driver.Session.
@@ -41,18 +38,8 @@ func (s *session) Done() <-chan struct{} { return s.zk.ctx.Done() }
 // Prompt implements driver.Prompt: what may block goes on in goroutines of the connection.
 func (s *session) Prompt() bool { return true }
 
-// noteNode notes a node for Close to remove.
-func (s *session) noteNode(path string) {
-	if s.store.user == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.nodes[path] = struct{}{}
-}
-
-// noteUnsettled leaves an attempt for Close to clear up. The end of the session would not do,
-// because a request that waited through an expiry is done in the connection's next session.
+// noteUnsettled leaves an attempt for Close to clear up, and its reservation in the budget. The end of the
+// session would not do, because a request that waited through an expiry is done in the connection's next session.
 func (s *session) noteUnsettled(a *attempt) {
 	if s.store.user == nil {
 		return
@@ -73,14 +60,11 @@ func (s *session) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("wait for who enters a queue: %w", ctx.Err())
 	}
-	s.mu.Lock()
-	nodes := slices.Collect(maps.Keys(s.nodes))
-	s.mu.Unlock()
 	if s.zk.ctx.Err() != nil {
 		s.sweepLater()
 		return nil
 	}
-	for _, node := range nodes {
+	for _, node := range s.zk.conn.budget.nodesOf(s) {
 		err := untilAnswered(ctx, func() error { return s.remove(ctx, node) })
 		switch {
 		case err == nil, errors.Is(err, driver.ErrGone):

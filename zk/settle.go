@@ -132,5 +132,6 @@ func (s *store) sweep(ctx context.Context, a *attempt) error {
 			return err
 		}
 	}
+	z.conn.budget.cancel(a)
 	return nil
 }

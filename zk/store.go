@@ -32,6 +32,9 @@ var errRefused = errors.New("no server accepts connections")
 
 func newStore(user *conn, servers []string, o Options) *store {
 	s := &store{opts: o, user: user, servers: servers, order: shuffled, opening: make(chan struct{}, 1)}
+	if user != nil {
+		user.budget = joinBudget(user.lib) // until Close
+	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -60,7 +63,7 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 		err = z.prove(ctx, began)
 		switch {
 		case err == nil:
-			return &session{store: s, zk: z, nodes: map[string]struct{}{}}, nil
+			return &session{store: s, zk: z}, nil
 		case s.user == nil:
 			s.discard(z)
 		}

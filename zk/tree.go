@@ -21,6 +21,8 @@ const (
 	readFirst    = 16
 	readTogether = 256
 	answerSize   = 1 << 20
+	// requestSize bounds the paths of one request: a server drops the connection of one above jute.maxbuffer.
+	requestSize = 128 << 10
 	// mostReads is how often nodes are read again that change meanwhile, before what is known is told.
 	mostReads = 4
 	// auditEvery is how often everything is listed again. From ZooKeeper 3.8.4 on a watch says nothing of
@@ -272,7 +274,7 @@ func (t *tree) children(dirs []string) ([][]string, error) {
 // read fills in the answers to all, of which some may be that there is no such node.
 func (t *tree) read(ops []readOp) error {
 	for next := readFirst; len(ops) > 0; {
-		some := ops[:min(next, len(ops))]
+		some := fitting(ops[:min(next, len(ops))])
 		ops = ops[len(some):]
 		if err := t.conn.readMany(some); err != nil {
 			return err
@@ -285,6 +287,17 @@ func (t *tree) read(ops []readOp) error {
 		next = max(1, min(2*next, readTogether, answerSize*len(some)/len(t.conn.buf)))
 	}
 	return nil
+}
+
+// fitting returns the first operations whose paths fit into requestSize, and at least one.
+func fitting(ops []readOp) []readOp {
+	size := 0
+	for i, o := range ops {
+		if size += len(o.path); size > requestSize && i > 0 {
+			return ops[:i]
+		}
+	}
+	return ops
 }
 
 // update reads what has changed and tells the sink.

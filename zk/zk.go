@@ -1,9 +1,11 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +26,13 @@ const (
 	// DefaultOpenTTL is the session timeout that Open assumes if none is named: the
 	// shortest that a server grants which ticks every 2 s, as it does by default.
 	DefaultOpenTTL = 4 * time.Second
+	// DefaultMaxSessionBytes is the default of Options.MaxSessionBytes: about 10,000 entries with
+	// 25-byte names below DefaultRoot. It is less than the default jute.maxbuffer.
+	DefaultMaxSessionBytes = 1_000_000
+
+	sessionBytesParameter = "max-session-bytes"
+	// longestRoot keeps every request below jute.maxbuffer: a server drops the connection of a larger one.
+	longestRoot = 64 << 10
 
 	scheme         = "zk"
 	defaultPort    = "2181"
@@ -60,6 +69,15 @@ type Options struct {
 	// connection breaks. It is for Dial. Defaults to false: holds are kept until
 	// their deadline, and survive if a server is found before that.
 	DisconnectIsLoss bool
+	// MaxSessionBytes limits the total size of the session's ephemeral paths. Each hold, wait, claim,
+	// membership and shard has one, which takes the length of the root, the space and the escaped name,
+	// plus 62 bytes. A call that would exceed the limit fails at once with recipes.ErrSessionFull.
+	//
+	// ZooKeeper lists all of these paths in the transaction that ends the session, and one that is too
+	// large stops the whole ensemble. Keep the limit below the jute.maxbuffer of every server. With Open,
+	// the entries of all clients on the connection count, but not the nodes that the caller creates.
+	// Defaults to the URL's max-session-bytes, and then to DefaultMaxSessionBytes.
+	MaxSessionBytes int
 	// Warn is called once by Dial, before it connects, if a password would go to another machine
 	// without TLS. The text is for people. Defaults to nil.
 	Warn func(problem string)
@@ -87,6 +105,10 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 	if opts.TTL < shortestTTL || opts.TTL > longestTTL {
 		return opts, invalid("Options.TTL", "is not between 100 ms and 24 h")
 	}
+	if opts.MaxSessionBytes < 0 {
+		return opts, invalid("Options.MaxSessionBytes", "is negative")
+	}
+	opts.MaxSessionBytes = cmp.Or(opts.MaxSessionBytes, DefaultMaxSessionBytes)
 	if problem := opts.userProblem(); problem != "" {
 		return opts, invalid("Options.User", problem)
 	}
@@ -126,6 +148,9 @@ func rootProblem(root string) string {
 	if problem := backendurl.RootProblem(root); problem != "" {
 		return problem
 	}
+	if len(root) > longestRoot {
+		return "is longer than 64 KiB"
+	}
 	if root == "/zookeeper" || strings.HasPrefix(root, "/zookeeper/") {
 		return "is ZooKeeper's own"
 	}
@@ -153,14 +178,14 @@ func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client,
 }
 
 // Dial makes a client from a URL: zk://host:port,host:port/root?ttl=15s, with
-// the parameters user, password-file, tls, cacert, cert, key and server-name.
+// the parameters user, password-file, tls, cacert, cert, key, server-name and max-session-bytes.
 // The servers are tried in random order. What opts sets goes before what the URL
 // says. User and password can stand in front of the servers, as in zk://user:password@host;
 // otherwise the password is read from password-file or from the environment's
 // LOCKCTL_PASSWORD. Certificates are read anew for each connection, and the password
 // for each session. Errors are those of Open, within ClientOptions.ConnectTimeout.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
-	u, err := backendurl.Parse(url, scheme, defaultPort)
+	u, err := backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
 	if err != nil {
 		return nil, err
 	}
@@ -185,6 +210,13 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	if o.TTL == 0 {
 		o.TTL = u.TTL
+	}
+	if text, ok := u.More[sessionBytesParameter]; ok {
+		n, err := strconv.Atoi(text)
+		if err != nil || n <= 0 {
+			return o, invalid("backend URL", "has a bad "+sessionBytesParameter+": it must be a positive number of bytes")
+		}
+		o.MaxSessionBytes = cmp.Or(o.MaxSessionBytes, n)
 	}
 	var err error
 	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {

@@ -118,7 +118,8 @@ func exitCode(err error) int {
 		return e.code
 	case errors.As(err, &i):
 		return exitSignal + supervise.Number(i.signal)
-	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDeadlock):
+	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDeadlock),
+		errors.Is(err, recipes.ErrSessionFull):
 		return exitUsage
 	case errors.Is(err, recipes.ErrDenied):
 		return exitDenied

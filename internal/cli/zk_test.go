@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -43,4 +44,18 @@ func TestPathOnZooKeeper(t *testing.T) {
 	require.Equal(t, exitOK, code, stderr)
 	code, _ = lockctl("hold", "daily", "--path", "jobs/daily", "--", "true")
 	require.Equal(t, exitUsage, code)
+}
+
+// TestFullSessionOnZooKeeper checks that commands report a full session in one line and don't retry.
+func TestFullSessionOnZooKeeper(t *testing.T) {
+	t.Parallel()
+	url := "zk://" + zkserver.Start(t, 1).Addrs()[0] + "?max-session-bytes=50"
+	for _, command := range []string{
+		"hold job -- true", "elect leader -- true", "queue take mail -- true", "group join fleet -- true",
+		"job report --every 1h -- true",
+	} {
+		code, stderr := runAlone(t, url, strings.Fields(command)...)
+		require.Equal(t, exitUsage, code, "%s: %s", command, stderr)
+		require.Regexp(t, `^lockctl: .*session is full: .*the limit is 50; .*max-session-bytes.*\n$`, stderr, command)
+	}
 }

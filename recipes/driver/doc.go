@@ -39,6 +39,6 @@
 // # Errors
 //
 // An engine reports [ErrGone], [ErrSessionOver], [ErrDenied], [ErrRefused],
-// [ErrConflict] and [ErrClosed] by wrapping them. Every other error that is not the
-// context's own means that the service could not be reached or did not answer.
+// [ErrSessionFull], [ErrConflict] and [ErrClosed] by wrapping them. Every other error that is
+// not the context's own means that the service could not be reached or did not answer.
 package driver

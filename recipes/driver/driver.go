@@ -26,6 +26,10 @@ var (
 	// not help until something else changes. Swap and Update return it.
 	ErrRefused = errors.New("refused")
 
+	// ErrSessionFull says that the session has as many entries as the store can safely keep for one
+	// session. Enter returns it without creating an entry.
+	ErrSessionFull = errors.New("session is full")
+
 	// ErrConflict says that a register is not as the caller of Swap believed.
 	ErrConflict = errors.New("register has changed")
 
@@ -48,7 +52,9 @@ type Store interface {
 
 	// List returns the entries in scope, each queue's in order of revision, the
 	// queues in any order. It is linearizable: what a call to Enter or Leave that
-	// returned before List began has done is seen.
+	// returned before List began has done is seen. It need not be a snapshot, but if it
+	// omits an entry that was removed meanwhile, the values ahead of that entry are
+	// no older than the removal. RWMutex depends on that.
 	List(ctx context.Context, scope Scope) ([]Entry, error)
 
 	// Watch reports the entries in scope and each change to them until the
@@ -139,7 +145,8 @@ type Line interface {
 
 	// Update replaces the value of the own entry, which keeps its place and its
 	// Revision. It returns the entry as it is now, ErrGone, or ErrRefused. When the reply
-	// was lost it may return that error; doing it again does no harm.
+	// was lost it may return that error; doing it again does no harm. Once an Update has
+	// succeeded, no earlier Update takes effect, even if it was canceled and is still in flight.
 	Update(ctx context.Context, own Entry, value []byte) (Entry, error)
 
 	// Leave removes own if it is still the entry that Enter made, and never

@@ -1,0 +1,280 @@
+package zk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/locktest"
+	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// TestFullSessionEnds takes as many locks as a client allows by default, and ends the session. The
+// servers must keep serving, and must be able to load their logs. The quick run uses a long root.
+func TestFullSessionEnds(t *testing.T) {
+	t.Parallel()
+	s := zkserver.Start(t, soak.Or(1, 3))
+	root := soak.Or("/"+strings.Repeat("r", 10_000), DefaultRoot)
+	c := dial(t, urlFor(s, root), nil)
+	var next, held atomic.Int64
+	var workers sync.WaitGroup
+	for range readers {
+		workers.Go(func() {
+			for held.Load() < 3*DefaultMaxSessionBytes { // which ZooKeeper does not survive
+				name := fmt.Sprint("payments/", next.Add(1))
+				if _, err := lockNamed(t, c, name); err != nil {
+					assert.ErrorIs(t, err, recipes.ErrSessionFull)
+					return
+				}
+				held.Add(int64(sizeOf(root, name)))
+			}
+		})
+	}
+	workers.Wait()
+	assert.InDelta(t, DefaultMaxSessionBytes, held.Load(), float64(sizeOf(root, "payments/10000")))
+	require.NoError(t, c.Close())
+
+	s.Restart(t)
+	locktest.Unlock(t, lock(t, dial(t, urlFor(s, root), nil), "payments/1"))
+}
+
+// sizeOf is what a lock takes in a session's budget, as Options.MaxSessionBytes documents it.
+func sizeOf(root, name string) int {
+	return len(root) + len(driver.SpaceLock) + len(driver.Escape(name)) + 62
+}
+
+func lockNamed(t *testing.T, c *recipes.Client, name string) (*recipes.Hold, error) {
+	m, err := c.Mutex(name, nil)
+	if err != nil {
+		return nil, err
+	}
+	return m.Lock(within(t))
+}
+
+// requireRoom checks that a client has room for exactly n more locks with three-letter names.
+func requireRoom(t *testing.T, c *recipes.Client, n int) {
+	t.Helper()
+	var holds []*recipes.Hold
+	for i := range n {
+		eventually(t, "room for a lock", func() bool { // removals may run in the background
+			hold, err := lockNamed(t, c, fmt.Sprintf("%03d", i))
+			if err == nil {
+				holds = append(holds, hold)
+			}
+			return err == nil
+		})
+	}
+	_, err := lockNamed(t, c, "max")
+	require.ErrorIs(t, err, recipes.ErrSessionFull)
+	for _, hold := range holds {
+		locktest.Unlock(t, hold)
+	}
+}
+
+// testFullInEveryRecipe has every recipe enter a queue in a session that is full.
+func testFullInEveryRecipe(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", sizeOf(root, "own")), nil)
+	own := lock(t, c, "own")
+	lock(t, dial(t, urlFor(s, root), nil), "other")
+	ctx := within(t)
+	mutex, err1 := c.Mutex("job", nil)
+	semaphore, err2 := c.Semaphore("pool", 2, nil)
+	group, err3 := c.Group("fleet")
+	barrier, err4 := c.DoubleBarrier("phase", 2)
+	partition, err5 := c.Partition("orders", 4, nil)
+	once, err6 := recipes.NewOnce[int](c, "charges", nil)
+	queue, err7 := recipes.NewQueue[int](c, "mail", nil)
+	leader, err8 := election.New(c, "leader", nil)
+	require.NoError(t, errors.Join(err1, err2, err3, err4, err5, err6, err7, err8))
+	_, err := queue.Put(ctx, 1, nil)
+	require.NoError(t, err, "an item belongs to no session")
+	errOf := func(_ any, err error) error { return err }
+	for name, err := range map[string]error{
+		"Lock":      errOf(mutex.Lock(ctx)),
+		"TryLock":   errOf(mutex.TryLock(ctx)),
+		"RLock":     errOf(rwMutexOf(t, c).RLock(ctx)),
+		"Semaphore": errOf(semaphore.Lock(ctx)),
+		"Group":     errOf(group.Join(ctx, nil)),
+		"Barrier":   errOf(barrier.Enter(ctx)),
+		"Partition": partition.Run(ctx, func(context.Context, *recipes.Shard) error { return nil }),
+		"Once":      errOf(once.Do(ctx, "key", func(context.Context, *recipes.Hold) (int, error) { return 0, nil })),
+		"Queue":     errOf(queue.Take(ctx)),
+		"Election":  election.Run(ctx, leader, func(context.Context, *election.Lead) error { return nil }, nil),
+		"Ask":       c.Ask(ctx, "other", "maintenance"),
+	} {
+		require.ErrorIs(t, err, recipes.ErrSessionFull, name)
+		require.ErrorContains(t, err, "max-session-bytes", name)
+		require.NotErrorIs(t, err, recipes.ErrUnavailable, name)
+		require.False(t, recipes.Retryable(err), name)
+	}
+	require.NoError(t, ctx.Err(), "no recipe has retried until its context ended")
+	locktest.Unlock(t, own)
+	requireRoom(t, c, 1)
+}
+
+// testFullAfterJoining has room for a worker's first entry, but not for its claim or all of its shards.
+func testFullAfterJoining(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	c := dial(t, urlFor(s, root), &Options{MaxSessionBytes: 3 * sizeOf(root, "job")})
+	partition, err := c.Partition("orders", 8, nil)
+	require.NoError(t, err)
+	ctx := within(t)
+	require.ErrorIs(t, partition.Run(ctx, func(context.Context, *recipes.Shard) error { return nil }), recipes.ErrSessionFull)
+	requireRoom(t, c, 3)
+
+	queue, err := recipes.NewQueue[int](c, "q", nil)
+	require.NoError(t, err)
+	_, err = queue.Put(ctx, 1, nil)
+	require.NoError(t, err)
+	first := lock(t, c, "one")
+	second := lock(t, c, "two")
+	_, err = queue.Take(ctx)
+	require.ErrorIs(t, err, recipes.ErrSessionFull)
+	locktest.Unlock(t, first)
+	locktest.Unlock(t, second)
+	item, err := queue.Take(ctx)
+	require.NoError(t, err)
+	require.NoError(t, item.Ack(ctx))
+	requireRoom(t, c, 3)
+}
+
+// testBudgetStaysExact ends entries in every way but a plain Unlock, and checks the room after each.
+func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
+	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
+		root, link := rootFor(t), linkTo(t, s.Addrs()[0])
+		admin, other := connect(t, s.Addrs(), 20*time.Second), dial(t, urlFor(s, root), nil)
+		c := open(link.Addr(), Options{Root: root, MaxSessionBytes: 2 * sizeOf(root, "job")})
+		remove := func(i int) {
+			l, err := other.Inspect(within(t), "job")
+			require.NoError(t, err)
+			require.NoError(t, admin.Delete(queueDir(root, "job")+"/"+l.Entries[i].ID, anyVersion))
+		}
+		locktest.Unlock(t, lock(t, c, "job"))
+
+		link.LoseReply()
+		hold := lock(t, c, "job")
+		requireRoom(t, c, 1)
+		link.LoseReply()
+		locktest.Unlock(t, hold)
+		requireRoom(t, c, 2)
+
+		hold = lock(t, c, "job") // a holder is removed
+		remove(0)
+		require.ErrorIs(t, hold.Publish(within(t), 1), recipes.ErrLost)
+		requireRoom(t, c, 2)
+
+		for _, wait := range []func(context.Context) (*recipes.Hold, error){rwMutexOf(t, c).Lock, rwMutexOf(t, c).RLock} {
+			hold = lock(t, other, "job") // a waiter is removed, and never sends a delete
+			waiter := locktest.Aside(within(t), wait)
+			awaitQueued(t, other, 2)
+			eventually(t, "the waiter to watch", func() bool { return watchedBy(t, s, c.SessionID(), queueDir(root, "job")) })
+			requireRoom(t, c, 1)
+			remove(1)
+			locktest.Unlock(t, hold)
+			require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrLost)
+			requireRoom(t, c, 2)
+		}
+
+		_, err := admin.Create(queueDir(root, "ban"), nil, 0, gozk.WorldACL(gozk.PermRead)) // a create is refused
+		require.NoError(t, err)
+		_, err = lockNamed(t, c, "ban")
+		require.ErrorIs(t, err, recipes.ErrDenied)
+		requireRoom(t, c, 2)
+	})
+}
+
+// watchedBy reports whether a session watches a node below dir.
+func watchedBy(t *testing.T, s *zkserver.Server, session, dir string) bool {
+	ours := false
+	for line := range strings.Lines(s.Word(t, 0, "wchc")) {
+		if !strings.HasPrefix(line, "\t") {
+			ours = strings.TrimSpace(line) == session
+		} else if ours && strings.HasPrefix(line, "\t"+dir+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// testBudgetOfNewSession expires a full session. Its successor has all the room.
+func testBudgetOfNewSession(t *testing.T, s *zkserver.Server) {
+	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
+		root := rootFor(t)
+		h := &harness{Server: s, sessions: map[int64]greeting{}}
+		c := open(h.link(t, s.Addrs()[0]).Addr(), Options{Root: root, MaxSessionBytes: sizeOf(root, "job")})
+		hold := lock(t, c, "job")
+		requireRoom(t, c, 0)
+		h.Expire(t, hold.SessionID())
+		testwait.Await(t, hold.Context().Done(), "the hold to be lost")
+		fresh := lock(t, c, "new")
+		require.ErrorIs(t, hold.Unlock(within(t)), recipes.ErrLost)
+		requireRoom(t, c, 0)
+		locktest.Unlock(t, fresh)
+		requireRoom(t, c, 1)
+	})
+}
+
+// testBudgetOfSharedConnection opens two clients on one connection, which has one session for both.
+func testBudgetOfSharedConnection(t *testing.T, s *zkserver.Server) {
+	root, conn := rootFor(t), connect(t, s.Addrs(), 20*time.Second)
+	opts := patient(&Options{Root: root, TTL: 20 * time.Second, MaxSessionBytes: 3 * sizeOf(root, "job")})
+	a, err := Open(within(t), conn, opts)
+	require.NoError(t, err)
+	b, err := Open(within(t), conn, opts)
+	require.NoError(t, err)
+	lock(t, a, "one")
+	kept := lock(t, b, "two")
+	requireRoom(t, b, 1)
+	require.NoError(t, a.Close())
+	requireRoom(t, b, 2)
+	locktest.Unlock(t, kept)
+	require.NoError(t, b.Close())
+	userBudgets.Lock()
+	defer userBudgets.Unlock()
+	require.Nil(t, userBudgets.byConn[conn], "the connection can be garbage collected")
+}
+
+// testTreeLongPaths watches so many long paths that one request for all of them would exceed jute.maxbuffer.
+func testTreeLongPaths(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t) + strings.Repeat("r", 40_000)
+	c := dial(t, urlFor(s, root), nil)
+	for i := range 50 {
+		locktest.Unlock(t, lock(t, c, fmt.Sprint(i)))
+	}
+	lock(t, c, "job")
+	shows(t, c, 1)
+}
+
+func TestSessionBytesOption(t *testing.T) {
+	t.Parallel()
+	for _, value := range []string{"0", "-1", "1MB", "99999999999999999999"} {
+		_, err := Dial(context.Background(), "zk://127.0.0.1:1?max-session-bytes="+value, nil)
+		requireInvalid(t, err, "backend URL")
+	}
+	_, err := Open(context.Background(), new(gozk.Conn), &Options{MaxSessionBytes: -1})
+	requireInvalid(t, err, "Options.MaxSessionBytes")
+	_, err = Open(context.Background(), new(gozk.Conn), &Options{Root: "/" + strings.Repeat("r", longestRoot)})
+	requireInvalid(t, err, "Options.Root")
+
+	u, err := backendurl.Parse("zk://a?max-session-bytes=5000", scheme, defaultPort, sessionBytesParameter)
+	require.NoError(t, err)
+	o, err := fromURL(u, &Options{MaxSessionBytes: 7000})
+	require.NoError(t, err)
+	require.Equal(t, 7000, o.MaxSessionBytes, "options override the URL")
+}
