@@ -50,6 +50,9 @@ type Hold struct {
 	asked   chan Request  // made when first needed
 	writing chan struct{} // has a value while someone changes the entry's value; made when first needed
 
+	// changingMode is set from the start of a Downgrade or Upgrade until an Upgrade has succeeded.
+	changingMode atomic.Bool
+
 	values context.Context // that the lock was taken with
 	ctx    context.Context
 	cancel context.CancelCauseFunc

@@ -92,8 +92,11 @@ func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 // *HeldError that names one of them, and the hold is a reader's still. So two
 // readers that upgrade at the same time don't wait for each other; both may be
 // refused. Errors are those of Downgrade otherwise; after ErrUnavailable the hold
-// may be either, and keeps other writers out in any case.
+// may be either, and keeps other writers out in any case. It does nothing to a writer's hold.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
+	if m.owns(hold) && hold.isWriter() { // a waiting reader would make the attempt fail, and be let in
+		return nil
+	}
 	// Once the entry says that it is a writer's, no reader that comes later passes
 	// it. Those that came earlier are seen in the list.
 	if err := m.rewrite(ctx, hold, ""); err != nil {
@@ -101,6 +104,7 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	}
 	other, err := m.otherReader(ctx, hold)
 	if err == nil && other == nil {
+		hold.changingMode.Store(false)
 		return nil
 	}
 	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
@@ -138,8 +142,20 @@ func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, e
 
 // rewrite gives the hold's entry another mode.
 func (m *RWMutex) rewrite(ctx context.Context, hold *Hold, mode string) error {
-	if hold == nil || hold.lock.queue != m.queue || hold.lock.client != m.client {
+	if !m.owns(hold) {
 		return &InvalidError{Field: "hold", Problem: "is not one of this lock"}
 	}
+	hold.changingMode.Store(true)
 	return hold.rewrite(ctx, "change the mode of", func(n *note) { n.Mode = mode })
+}
+
+// owns reports whether the hold is one of this lock.
+func (m *RWMutex) owns(hold *Hold) bool {
+	return hold != nil && hold.lock.queue == m.queue && hold.lock.client == m.client
+}
+
+// isWriter reports whether the hold is certainly exclusive, and has not ended.
+func (h *Hold) isWriter() bool {
+	entry := readEntry(h.place.own())
+	return !h.changingMode.Load() && !entry.Shared && entry.Permits == 0 && h.ctx.Err() == nil
 }

@@ -235,7 +235,10 @@ func testRWUpgrade(t *testing.T, w *world) {
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	unlock(t, mine)
 	require.NoError(t, waiter.Wait(t).Err)
+	require.NoError(t, mb.Upgrade(ctx, waiter.Hold), "a writer stays a writer, although a reader waits")
+	require.False(t, w.queue(t, a, "up")[0].Shared)
 	unlock(t, waiter.Hold)
+	require.ErrorIs(t, mb.Upgrade(ctx, waiter.Hold), recipes.ErrLost)
 	require.NoError(t, late.Wait(t).Err)
 	unlock(t, late.Hold)
 }
