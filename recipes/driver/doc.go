@@ -32,7 +32,7 @@
 // # What an engine must not do
 //
 // It must not retry beyond its context, grant anything by itself, keep
-// package-level state, or turn an error of the service into a silent success.
+// package-level state that separate connections share, or turn an error of the service into a silent success.
 // It does not compute deadlines and does not schedule renewals: package recipes
 // does both, the same way for every engine.
 //

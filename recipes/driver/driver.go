@@ -291,6 +291,7 @@ type Entry struct {
 	// It saves a semaphore a List. That nothing is ahead is not enough: entries ahead may
 	// have left, and others entered, while the reply was on its way.
 	Alone bool
+
 	// Handle is for the engine that made the value; nobody else looks at it.
 	Handle any
 }
