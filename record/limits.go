@@ -72,7 +72,7 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 	defer r.trimmer.log.flushDue()
 	err := r.enforceKeep(ctx, now, uptime)
 	if err == nil {
-		err = r.deleteAll(ctx, &r.trimmer.log.surplusActs, deleteSurplusActs, maxActs)
+		err = r.deleteAll(ctx, &r.trimmer.log.surplusActs, surplusActs, maxActs)
 	}
 	if err == nil {
 		err = r.sweep(ctx)
@@ -89,20 +89,37 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 	return nil
 }
 
-// Statements that delete a batch of rows. The last parameter is the size of the batch.
-const (
-	someHolds = `DELETE FROM lockctl_holds WHERE (since, id) IN (SELECT since, id FROM lockctl_holds WHERE ended IS NOT NULL AND `
-	someActs  = `DELETE FROM lockctl_acts WHERE (at, id) IN (SELECT at, id FROM lockctl_acts WHERE `
+// A selection is the rows of one table that exceed a limit.
+type selection struct {
+	table  string
+	column string // the time in the primary key
+	logged string // an expression for the time that the log reports
+	where  string
+}
 
-	deleteSurplusActs = someActs + `at < (SELECT at FROM lockctl_acts ORDER BY at DESC LIMIT 1 OFFSET $1) ORDER BY at LIMIT $2) RETURNING at`
-)
+func endedHolds(where string) selection {
+	return selection{"lockctl_holds", "since", "since + ended", "ended IS NOT NULL AND " + where}
+}
+
+func actsWhere(where string) selection { return selection{"lockctl_acts", "at", "at", where} }
+
+var surplusActs = actsWhere("at < (SELECT at FROM lockctl_acts ORDER BY at DESC LIMIT 1 OFFSET $1)")
 
 // maxActs is how many acts are kept. The size limit deletes only holds, because acts are few and stay useful for longer.
 const maxActs = 100_000
 
-// deleteAll repeats a statement until it has deleted all matching rows. The statement returns the time of each row.
-func (r *Record) deleteAll(ctx context.Context, into *deletions, statement string, args ...any) error {
-	args = append(args, step)
+// deleteAll deletes the selected rows in batches. It announces the first deletion of a kind beforehand, because the process
+// may be killed before it can log a total.
+func (r *Record) deleteAll(ctx context.Context, into *deletions, s selection, args ...any) error {
+	rows := fmt.Sprintf("SELECT %s, id FROM %s WHERE %s ORDER BY %[1]s LIMIT ", s.column, s.table, s.where)
+	if !into.announced {
+		var found int
+		if err := r.ask(ctx, "SELECT count(*) FROM ("+rows+"1) AS found", args, &found); err != nil || found == 0 {
+			return err
+		}
+		r.trimmer.log.announce(into, "deleting %s %s", into.many, into.why)
+	}
+	statement := fmt.Sprintf("DELETE FROM %s WHERE (%s, id) IN (%s%d) RETURNING %s", s.table, s.column, rows, step, s.logged)
 	for {
 		if deleted, err := r.deleteRows(ctx, statement, args, into.add); err != nil || deleted < step {
 			return err

@@ -3,13 +3,22 @@ package record
 import (
 	"context"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
-const (
-	deleteExpiredHolds = someHolds + `since < $1 AND since + ended < $1 ORDER BY since LIMIT $2) RETURNING since`
-	// deleteSkewedHolds covers owners whose clocks were ahead.
-	deleteSkewedHolds = someHolds + `since > $1 AND since + ended < $2 ORDER BY since LIMIT $3) RETURNING since + ended`
-	deleteExpiredActs = someActs + `at < $1 ORDER BY at LIMIT $2) RETURNING at`
+// longestAcknowledgement is the longest time for which a console honors an acknowledgement.
+const longestAcknowledgement = 30 * 24 * time.Hour
+
+var (
+	expiredHolds = endedHolds("since < $1 AND since + ended < $1")
+	// skewedHolds covers owners whose clocks were ahead.
+	skewedHolds = endedHolds("since > $1 AND since + ended < $2")
+	// expiredActs spares an acknowledgement until it expires, because the history may hold its only copy. The other entries
+	// for the same problem stay too: deleting one that withdraws or shortens the acknowledgement would restore it. The column
+	// after holds the expiry in RFC 3339 and UTC, which sorts as text.
+	expiredActs = actsWhere(`at < $1 AND NOT (at >= $2 AND action IN ($3, $4) AND (name, part) IN (
+	SELECT name, part FROM lockctl_acts WHERE at >= $2 AND at < $1 AND action = $3 AND after > $5))`)
 )
 
 // enforceKeep deletes the holds and acts that are older than Options.Keep, unless the clock is in doubt.
@@ -18,13 +27,14 @@ func (r *Record) enforceKeep(ctx context.Context, now time.Time, uptime time.Dur
 	if trusted, err := r.trustClock(ctx, now, uptime); err != nil || !trusted {
 		return err
 	}
-	if err := r.deleteAll(ctx, &log.expiredHolds, deleteExpiredHolds, cutoff); err != nil {
+	if err := r.deleteAll(ctx, &log.expiredHolds, expiredHolds, cutoff); err != nil {
 		return err
 	}
-	if err := r.deleteAll(ctx, &log.expiredHolds, deleteSkewedHolds, micros(now.Add(24*time.Hour)), cutoff); err != nil {
+	if err := r.deleteAll(ctx, &log.expiredHolds, skewedHolds, micros(now.Add(24*time.Hour)), cutoff); err != nil {
 		return err
 	}
-	return r.deleteAll(ctx, &log.expiredActs, deleteExpiredActs, cutoff)
+	return r.deleteAll(ctx, &log.expiredActs, expiredActs, cutoff, micros(now.Add(-longestAcknowledgement)),
+		[]byte(recipes.ActAcknowledge), []byte(recipes.ActUnacknowledge), []byte(timeText(now)))
 }
 
 const (

@@ -11,15 +11,15 @@ import (
 // logEvery limits how often a message repeats. A full history deletes something in almost every pass.
 const logEvery = time.Hour
 
-// A trimLog reports what the limits delete. It logs the first deletion of each kind at once, and then hourly totals.
+// A trimLog reports what the limits delete. It announces the first deletion of each kind, logs its total, and then logs hourly
+// totals.
 type trimLog struct {
 	log    func(message string) // nil discards the messages
 	uptime time.Duration        // at the start of the current pass
 
 	expiredHolds, expiredActs, surplusHolds, surplusActs deletions
 
-	reachedSize bool                     // whether the first excess over the size limit was logged
-	quietUntil  map[string]time.Duration // the uptime before which a warning is not repeated, by topic
+	quietUntil map[string]time.Duration // the uptime before which a warning is not repeated, by topic
 }
 
 func newTrimLog(o *Options) trimLog {
@@ -37,6 +37,7 @@ func newTrimLog(o *Options) trimLog {
 // A deletions value counts the rows of one kind that were deleted for one reason and are not logged yet.
 type deletions struct {
 	one, many, why string
+	announced      bool
 	rows           int
 	first, last    int64
 	quietUntil     time.Duration
@@ -52,6 +53,14 @@ func (t *deletions) add(at int64) {
 func (l *trimLog) printf(format string, args ...any) {
 	if l.log != nil {
 		l.log(fmt.Sprintf(format, args...))
+	}
+}
+
+// announce logs a message before the first deletion of a kind.
+func (l *trimLog) announce(kind *deletions, format string, args ...any) {
+	if !kind.announced {
+		kind.announced = true
+		l.printf(format, args...)
 	}
 }
 

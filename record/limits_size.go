@@ -16,8 +16,8 @@ const (
 	freePages = 1000
 )
 
-// deleteSurplusHolds deletes up to a key rather than a number of rows, so concurrent processes delete the same holds.
-const deleteSurplusHolds = someHolds + `(since, id) <= ($1, $2) ORDER BY since LIMIT $3) RETURNING since`
+// surplusHolds selects up to an end time and ID rather than a number of rows, so concurrent processes delete the same holds.
+var surplusHolds = endedHolds("since <= $1 AND (" + holdEnd + ", id) <= ($1, $2)")
 
 // allocatedBytes selects an upper bound of the live data that is cheap to read. It includes dead space: unreferenced rows,
 // partly empty pages, and on PostgreSQL the space of all deleted rows.
@@ -27,7 +27,7 @@ var allocatedBytes = map[Dialect]string{
 	pg_total_relation_size('lockctl_owners') + pg_total_relation_size('lockctl_acts') + pg_total_relation_size('lockctl_backends')`,
 }
 
-// enforceSize deletes the oldest ended holds until the live data fits into Options.Size.
+// enforceSize deletes the holds that ended first until the live data fits into Options.Size.
 func (r *Record) enforceSize(ctx context.Context, now time.Time, uptime time.Duration) error {
 	var allocated int64
 	if err := r.ask(ctx, allocatedBytes[r.dialect], nil, &allocated); err != nil || allocated <= r.options.Size {
@@ -44,7 +44,7 @@ func (r *Record) enforceSize(ctx context.Context, now time.Time, uptime time.Dur
 	elapsed := time.Since(start)
 	if u.exceeded {
 		r.announceExcess(u)
-		if err := r.deleteAll(ctx, &r.trimmer.log.surplusHolds, deleteSurplusHolds, u.cutoff.time, u.cutoff.id); err != nil {
+		if err := r.deleteAll(ctx, &r.trimmer.log.surplusHolds, surplusHolds, u.cutoff.time, u.cutoff.id); err != nil {
 			return err
 		}
 	}
@@ -72,10 +72,8 @@ func (r *Record) measurementDue(ctx context.Context, uptime time.Duration) (bool
 // announceExcess logs that the limit is exceeded. It precedes the deletion, which can take minutes.
 func (r *Record) announceExcess(u usage) {
 	log, size := &r.trimmer.log, sizeText(r.options.Size)
-	if !log.reachedSize {
-		log.reachedSize = true
-		log.printf("the history exceeds size=%s: keeping the newest %d holds and deleting the holds up to %s", size, u.holds, timeText(timeOf(u.cutoff.time)))
-	}
+	log.announce(&log.surplusHolds, "the history exceeds size=%s: keeping about %d holds and deleting the holds that ended by %s",
+		size, u.holds, timeText(timeOf(u.cutoff.time)))
 	if kept := u.permanent + u.bytes; kept > r.options.Size {
 		log.warn("size", "size=%s is too small: the history keeps about %s, of which the audit log, open holds and empty tables take %s; increase size",
 			size, sizeText(kept), sizeText(u.permanent))

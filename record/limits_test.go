@@ -3,6 +3,7 @@ package record_test
 import (
 	"database/sql"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -147,7 +148,7 @@ func testSmallerSize(t *testing.T, d database) {
 			t.Logf("%d of %d holds remain", left, c.holds)
 			require.InDelta(t, 0.5, float64(left)/float64(c.holds), 0.15)
 			require.Len(t, h.log, 2)
-			require.Contains(t, h.log[0], fmt.Sprintf("keeping the newest %d holds", left))
+			require.Contains(t, h.log[0], fmt.Sprintf("keeping about %d holds", left))
 			require.Regexp(t, fmt.Sprintf(`^deleted %d holds to stay within size=\S+ \(from 2026-03-04T12:00:01Z to %s\)$`,
 				c.holds-left, at(float64(c.holds-left)).Format(time.RFC3339)), h.log[1])
 
@@ -171,6 +172,91 @@ func testSmallerSize(t *testing.T, d database) {
 			}
 		})
 	}
+}
+
+// testSizeByEnd halves the size limit of histories whose holds end in another order than they start. The holds that ended
+// last must remain, and they must count toward the limit.
+func testSizeByEnd(t *testing.T, d database) {
+	const total = 6000 // more than one page of a measurement
+	for name, end := range map[string]func(n int) float64{
+		"OneLongHold": func(n int) float64 {
+			if n == 1 {
+				return total + 60
+			}
+			return float64(n)
+		},
+		"Reversed":     func(n int) float64 { return float64(2*total - n) },
+		"Shuffled":     func(n int) float64 { return float64(n + n*7919%3000) },
+		"Simultaneous": func(int) float64 { return total },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := d.history(t)
+			h.add(t, 1, total, time.Second, func(h *recipes.HoldRecord, n int) { h.Ended = exactly(end(n)) })
+			h.restart(t, record.Options{Size: h.bytes(t) / 2})
+			require.NoError(t, h.Trim(t.Context(), noon))
+			kept, earliest := map[int]bool{}, math.Inf(1)
+			for _, hold := range holds(t, h, record.Query{Limit: -1}) {
+				kept[int(hold.Token)], earliest = true, min(earliest, end(int(hold.Token)))
+			}
+			require.InDelta(t, 0.5, float64(len(kept))/total, 0.15)
+			for n := 1; n <= total; n++ {
+				require.True(t, kept[n] || end(n) <= earliest, "hold %d was deleted, but one that ended earlier remains", n)
+			}
+		})
+	}
+}
+
+// testLogFirst checks that a deletion is logged while all rows still exist, so that a killed process leaves a trace.
+func testLogFirst(t *testing.T, d database) {
+	h := d.history(t)
+	h.add(t, 1, 1200, time.Second, sameOwner)
+	tell(t, h.Record, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: noon}})
+	var log []string
+	r := d.record(t, h.db, &record.Options{Keep: day, Log: func(message string) {
+		log = append(log, fmt.Sprint(message, ": ", len(holds(t, h, record.Query{Limit: -1})), " ", len(acts(t, h, record.Query{}))))
+	}})
+	require.NoError(t, r.Trim(t.Context(), noon))
+	require.Empty(t, log, "nothing has expired")
+	require.NoError(t, r.Trim(t.Context(), noon.Add(2*day)))
+	require.Equal(t, []string{"deleting holds older than keep=1d: 1200 1", "deleting audit entries older than keep=1d: 0 1"}, log[:2])
+}
+
+// testAcknowledgements checks that Keep spares an acknowledgement until it expires, together with the entries that override it.
+func testAcknowledgements(t *testing.T, d database) {
+	h := d.history(t)
+	h.restart(t, record.Options{Keep: day})
+	for i, a := range []struct {
+		do           recipes.Action
+		name, reason string
+		lasts        time.Duration
+	}{
+		{recipes.ActAcknowledge, "a", "in force", 7 * day},
+		{recipes.ActBreak, "a", "another action", 7 * day},
+		{recipes.ActAcknowledge, "b", "expired", time.Hour},
+		{recipes.ActUnacknowledge, "b", "withdraws the expired one", 0},
+		{recipes.ActAcknowledge, "c", "withdrawn", 7 * day},
+		{recipes.ActUnacknowledge, "c", "withdraws", 0},
+		{recipes.ActAcknowledge, "d", "shortened", 7 * day},
+		{recipes.ActAcknowledge, "d", "shortens", time.Hour},
+		{recipes.ActAcknowledge, "e", "too long", 365 * day},
+	} {
+		act := recipes.Act{Do: a.do, Kind: recipes.KindMutex, Name: a.name, Part: "held-long", Reason: a.reason, At: at(float64(i))}
+		if a.lasts > 0 {
+			act.After = noon.Add(a.lasts).UTC().Format(time.RFC3339)
+		}
+		require.NoError(t, h.Note(t.Context(), "prod", act))
+	}
+	after := func(age time.Duration) (reasons []string) {
+		require.NoError(t, h.Trim(t.Context(), noon.Add(age)))
+		for _, a := range acts(t, h, record.Query{}) {
+			reasons = append(reasons, a.Reason)
+		}
+		return reasons
+	}
+	require.ElementsMatch(t, []string{"in force", "withdrawn", "withdraws", "shortened", "shortens", "too long"}, after(7*day-time.Second))
+	require.Equal(t, []string{"too long"}, after(7*day))
+	require.Empty(t, after(31*day))
 }
 
 // testMeasurementSchedule has a full history grow. It is measured again after 1% of growth, or after an hour.
@@ -198,7 +284,10 @@ func testDeadSpace(t *testing.T, d database) {
 	h.restart(t, record.Options{Size: h.bytes(t) / 2, Keep: 1000 * time.Minute})
 	require.NoError(t, h.Trim(t.Context(), noon.Add(4001*time.Minute)))
 	require.Equal(t, 1000, h.remaining(t, 4000))
-	require.Equal(t, []string{"deleted 3000 holds older than keep=16h40m0s (from 2026-03-04T12:01:00Z to 2026-03-06T14:00:00Z)"}, h.log)
+	require.Equal(t, []string{
+		"deleting holds older than keep=16h40m0s",
+		"deleted 3000 holds older than keep=16h40m0s (from 2026-03-04T12:01:00Z to 2026-03-06T14:00:00Z)",
+	}, h.log)
 }
 
 // testTinySize sets limits that the history cannot meet.
@@ -316,6 +405,7 @@ func testLogRate(t *testing.T, d database) {
 	}
 	require.NoError(t, h.Follow(t.Context(), "prod", traffic(0)))
 	require.Equal(t, []string{
+		"deleting holds older than keep=3h20m0s",
 		"deleted 10 holds older than keep=3h20m0s (from 2026-03-04T12:01:00Z to 2026-03-04T12:10:00Z)",
 		"deleted 60 holds older than keep=3h20m0s (from 2026-03-04T12:11:00Z to 2026-03-04T13:10:00Z)",
 		"deleted 10 holds older than keep=3h20m0s (from 2026-03-04T13:11:00Z to 2026-03-04T13:20:00Z)", // when Follow returns

@@ -12,40 +12,36 @@ import (
 // measurePage is how many holds one statement reads. Short statements do not hold up checkpoints or vacuuming.
 const measurePage = 5000
 
+// holdEnd is the time by which the size limit orders holds. It never precedes the start, even if the owner's clock was ahead.
+const holdEnd = "since + {greatest}(COALESCE(ended, 0), 0)"
+
 // A usage is the live data that fits into the size limit.
 type usage struct {
 	permanent int64 // the bytes that the limit cannot delete: empty tables, acts, backends and open holds
-	bytes     int64 // the bytes of the newest ended holds that fit
-	holds     int   // the number of those holds
-	exceeded  bool  // whether there are older holds
-	cutoff    key   // the newest of the older holds
+	fit
 }
 
-// measure adds up the live data from the newest hold to the oldest, until the limit is reached. An object or owner counts
-// with its newest hold. Dead space and unreferenced rows do not count, because deleting holds cannot reduce them.
+// measure adds up the live data, and finds the ended holds that fit. An object or owner counts with the hold that started
+// last. Dead space and unreferenced rows do not count, because deleting holds cannot reduce them.
 func (r *Record) measure(ctx context.Context) (u usage, err error) {
 	others := fmt.Sprintf("SELECT %d + %s + %s", emptyBytes[r.dialect], actsTable.totalBytes(r.dialect), backendsTable.totalBytes(r.dialect))
 	if err := r.ask(ctx, others, nil, &u.permanent); err != nil {
 		return u, err
 	}
 	m := meter{record: r, objects: newReferences(objectsTable), owners: newReferences(ownersTable)}
-	err = m.walk(ctx, "{lasting} AND ended IS NULL", func(_ key, bytes int64) bool {
-		u.permanent += bytes
-		return true
+	err = m.walk(ctx, "{lasting} AND ended IS NULL", func(page []measuredHold) {
+		for _, h := range page {
+			u.permanent += h.bytes
+		}
 	})
 	if err != nil {
 		return u, err
 	}
 	// Ended holds always get half of the limit, so that permanent data cannot displace them all.
-	room := max(r.options.Size-u.permanent, r.options.Size/2)
-	err = m.walk(ctx, "ended IS NOT NULL", func(k key, bytes int64) bool {
-		if u.bytes+bytes > room && u.holds >= minHolds {
-			u.exceeded, u.cutoff = true, k
-			return false
-		}
-		u.bytes, u.holds = u.bytes+bytes, u.holds+1
-		return true
-	})
+	ended := ranking{room: max(r.options.Size-u.permanent, r.options.Size/2)}
+	err = m.walk(ctx, "ended IS NOT NULL", ended.add)
+	ended.cut()
+	u.fit = ended.fit
 	return u, err
 }
 
@@ -57,28 +53,31 @@ type meter struct {
 
 type measuredHold struct {
 	key
+	end                  int64
 	bytes, object, owner int64
 	breaker              sql.NullInt64
 }
 
-// walk calls yield for the holds that match a condition, newest first, until yield returns false. bytes includes the objects
-// and owners that no hold before has referred to.
-func (m *meter) walk(ctx context.Context, condition string, yield func(k key, bytes int64) bool) error {
+// endKey orders holds by their end.
+func (h *measuredHold) endKey() key { return key{h.end, h.id} }
+
+// walk calls yield for each page of the holds that match a condition, latest start first. The bytes of a hold include the
+// objects and owners that no hold before has referred to.
+func (m *meter) walk(ctx context.Context, condition string, yield func(page []measuredHold)) error {
 	for before := (key{math.MaxInt64, math.MaxInt64}); ; {
 		holds, err := m.readPage(ctx, condition, before)
 		if err != nil {
 			return err
 		}
-		for _, h := range holds {
-			bytes := h.bytes + m.objects.take(h.object) + m.owners.take(h.owner)
+		for i := range holds {
+			h := &holds[i]
+			h.bytes += m.objects.take(h.object) + m.owners.take(h.owner)
 			if h.breaker.Valid {
-				bytes += m.owners.take(h.breaker.Int64)
-			}
-			if !yield(h.key, bytes) {
-				return nil
+				h.bytes += m.owners.take(h.breaker.Int64)
 			}
 			before = h.key
 		}
+		yield(holds)
 		if len(holds) < measurePage {
 			return nil
 		}
@@ -88,10 +87,10 @@ func (m *meter) walk(ctx context.Context, condition string, yield func(k key, by
 // readPage reads a page of holds and the sizes of the rows that they refer to.
 func (m *meter) readPage(ctx context.Context, condition string, before key) (holds []measuredHold, err error) {
 	r := m.record
-	statement := fmt.Sprintf("SELECT since, id, %s, object, owner, breaker FROM lockctl_holds AS t WHERE %s AND (since, id) < ($1, $2) "+
-		"ORDER BY since DESC, id DESC LIMIT %d", holdsTable.rowBytes(r.dialect), condition, measurePage)
+	statement := fmt.Sprintf("SELECT since, id, %s, %s, object, owner, breaker FROM lockctl_holds AS t WHERE %s AND (since, id) < ($1, $2) "+
+		"ORDER BY since DESC, id DESC LIMIT %d", holdEnd, holdsTable.rowBytes(r.dialect), condition, measurePage)
 	var h measuredHold
-	err = r.eachRow(ctx, statement, []any{before.time, before.id}, []any{&h.time, &h.id, &h.bytes, &h.object, &h.owner, &h.breaker}, func() {
+	err = r.eachRow(ctx, statement, []any{before.time, before.id}, []any{&h.time, &h.id, &h.end, &h.bytes, &h.object, &h.owner, &h.breaker}, func() {
 		h.bytes = withOverflow(r.dialect, h.bytes)
 		holds = append(holds, h)
 		m.objects.note(h.object)

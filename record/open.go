@@ -14,10 +14,11 @@ import (
 
 // Options adjust a Record. A nil *Options means all defaults.
 type Options struct {
-	// Keep is how long holds are kept after they end, and how long acts are kept. Defaults to 30 days.
+	// Keep is how long holds are kept after they end, and how long acts are kept. An acknowledgement is kept at least until
+	// it expires. Defaults to 30 days.
 	Keep time.Duration
-	// Size limits the live data, in bytes. Follow deletes the oldest ended holds to stay within it, but always leaves them
-	// half of Size, and keeps the newest 100. It must be at least MinSize. Defaults to 1 GiB.
+	// Size limits the live data, in bytes. Follow deletes the holds that ended first to stay within it, but always leaves
+	// ended holds half of Size, and keeps the newest 100. It must be at least MinSize. Defaults to 1 GiB.
 	Size int64
 	// ReadOnly prevents Open from creating tables. If they are missing, Open returns recipes.ErrNoStore.
 	ReadOnly bool

@@ -37,6 +37,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"Services": testServices, "Later": testLater, "Failover": testFailover,
 	"SmallerSize": testSmallerSize, "DeadSpace": testDeadSpace, "TinySize": testTinySize, "ConcurrentTrim": testConcurrentTrim,
 	"CachedOwner": testCachedOwner, "ClockJump": testClockJump, "LogRate": testLogRate, "MeasurementSchedule": testMeasurementSchedule,
+	"SizeByEnd": testSizeByEnd, "LogFirst": testLogFirst, "Acknowledgements": testAcknowledgements,
 }
 
 func (d database) run(t *testing.T) {

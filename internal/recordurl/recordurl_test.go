@@ -180,11 +180,13 @@ func TestDeletionIsLogged(t *testing.T) {
 	defer following.Wait()
 	defer cancel()
 	following.Go(func() { _ = r.Follow(ctx, "prod", client) }) // it returns the context's error
-	select {
-	case message := <-logged:
-		require.Contains(t, message, "deleted 1 audit entry older than keep=1s")
-	case <-ctx.Done():
-		t.Fatal("nothing was logged")
+	for _, want := range []string{"deleting audit entries older than keep=1s", "deleted 1 audit entry older than keep=1s"} {
+		select {
+		case message := <-logged:
+			require.Contains(t, message, want)
+		case <-ctx.Done():
+			t.Fatal("not logged:", want)
+		}
 	}
 }
 
