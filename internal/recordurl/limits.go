@@ -16,6 +16,11 @@ import (
 // readLimits takes keep and size out of a URL. It rejects values that are probably mistakes, because they would delete the
 // history. A reader deletes nothing, so it accepts them.
 func readLimits(source *sqldb.Source, o *record.Options) error {
+	if !o.ReadOnly {
+		if err := checkAmbiguous(source.URL().Query()); err != nil {
+			return err
+		}
+	}
 	if text := source.Take("keep"); text != "" {
 		keep, ok := when.Duration(text)
 		switch {

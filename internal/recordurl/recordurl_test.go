@@ -147,6 +147,51 @@ func TestRefuses(t *testing.T) {
 	require.Empty(t, listing(t, dir))
 }
 
+// TestAmbiguousLimits covers limits that have two readings. A writer rejects them without creating a file.
+func TestAmbiguousLimits(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := "sqlite:" + dir + "/history.db"
+	for address, message := range map[string]string{
+		file + "?size=5MiB&size=1GiB":         `both size="5MiB" and size="1GiB"`,
+		file + "?keep=60s&keep=365d":          `both keep="60s" and keep="365d"`,
+		file + "?keep=365d&keep=365d&keep=1d": `both keep="365d" and keep="1d"`,
+		file + "?keep=&keep=365d":             `both keep="" and keep="365d"`,
+		file + "?size=1GiB&size=all":          `both size="1GiB" and size="all"`,
+		file + "?size=1.000MiB":               "write 1000 without the period, or 1 if",
+		file + "?size=12.500GB":               "write 12500 without the period, or 12.5 if",
+		file + "?size=1.125GiB":               "or 1.1250 if",
+		file + "?keep=8.760h":                 "ambiguous keep=8.760h: write 8760 without",
+		file + "&keep=365d":                   `"&keep=" in its file name: write ?keep=`,
+		file + ";size=5GiB":                   `";size=" in its file name: write ?size=`,
+		file + "&keep=365d?size=5GiB":         `"&keep=" in its file name`,
+	} {
+		_, err := recordurl.Open(t.Context(), address, nil)
+		require.ErrorIs(t, err, recipes.ErrInvalid, address)
+		require.ErrorContains(t, err, message, address)
+		require.NotContains(t, err.Error(), "\n")
+	}
+	require.Empty(t, listing(t, dir))
+}
+
+// TestLimitInFileName opens a file that an earlier version created from a mistyped URL.
+func TestLimitInFileName(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	open := func(name string) (warnings []string) {
+		r, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/"+name, &recordurl.Options{Warn: func(m string) { warnings = append(warnings, m) }})
+		require.NoError(t, err)
+		require.NoError(t, r.Close())
+		return warnings
+	}
+	require.Empty(t, open("h.db%26keep=365d"), "an escaped name is deliberate")
+	require.FileExists(t, dir+"/h.db&keep=365d")
+	warnings := open("h.db&keep=365d")
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0], "sets no limit")
+	require.Empty(t, open("r&d.db"))
+}
+
 // TestAcceptedLimits covers unambiguous limits, and readers, which accept the others too because they delete nothing.
 func TestAcceptedLimits(t *testing.T) {
 	t.Parallel()
@@ -159,8 +204,9 @@ func TestAcceptedLimits(t *testing.T) {
 		}
 	}
 	open(false, "keep=180d", "keep=2w", "keep=12h", "keep=1h30m", "keep=60m", "keep=90m", "keep=120m", "keep=1440m", "keep=6m0s", "keep=360s",
-		"size=64KiB", "size=500KB", "size=1M", "size=0.5G")
-	open(true, "keep=6m", "keep=6ms", "size=1K")
+		"size=64KiB", "size=500KB", "size=1M", "size=0.5G", "size=0.125GiB", "size=1.25GiB", "size=1.1250GiB", "size=1000.000MiB", "keep=1.5h",
+		"keep=90d&keep=90d", "keep=1d&keep=24h", "size=1GiB&size=1024MiB", "keep=&keep=")
+	open(true, "keep=6m", "keep=6ms", "size=1K", "size=5MiB&size=1GiB", "keep=60s&keep=365d", "size=1.000MiB", "keep=8.760h")
 }
 
 // TestDeletionIsLogged checks that a deletion by a running recorder reaches Warn, which the console prints.
@@ -197,6 +243,8 @@ func TestPostgreSQL(t *testing.T) {
 	onlyRead := &recordurl.Options{Options: record.Options{ReadOnly: true}}
 	_, err := recordurl.Open(t.Context(), address, onlyRead)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
+	_, err = recordurl.Open(t.Context(), address+"&search_path=public?keep=365d", nil)
+	require.ErrorContains(t, err, `"?keep=" in the value of another parameter: write &keep=`)
 	r, err := recordurl.Open(t.Context(), address+"&keep=1d&size=5MB", nil)
 	require.NoError(t, err)
 	require.NoError(t, r.Close())

@@ -37,6 +37,11 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	case file == sqlitefile.Memory:
 		return nil, invalid("must name a file: what is in memory is no record")
 	}
+	if !o.ReadOnly {
+		if err := checkFileName(u, file, o.Warn); err != nil {
+			return nil, err
+		}
+	}
 	how, err := examine(ctx, file, o.ReadOnly)
 	if err != nil {
 		return nil, err
