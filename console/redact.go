@@ -154,14 +154,10 @@ func (h *hub) isLimiterKey(backend string, o recipes.Object) bool {
 		}
 		return s, ok
 	}
-	var key struct {
-		Of string `json:"of"`
-	}
-	s, ok := stored(o.Name)
-	if !ok || !h.backendOf(backend).known || json.Unmarshal(s.Record, &key) != nil || key.Of != "" {
+	if s, ok := stored(o.Name); !ok || !h.backendOf(backend).known || !usedAsLimiter(s.Record) {
 		return true
 	}
-	for i, r := range o.Name { // a key that was set by hand and never used does not name its limiter
+	for i, r := range o.Name { // a command can address a key by its full name, as if it were a limiter
 		if r == '/' {
 			if _, ok := stored(o.Name[:i]); ok {
 				return true
@@ -169,6 +165,19 @@ func (h *hub) isLimiterKey(backend string, o recipes.Object) bool {
 		}
 	}
 	return false
+}
+
+// usedAsLimiter reports whether a stored record proves that a process has opened its name as a limiter. A record that was only
+// set by an operator proves nothing: it is the same for a limiter and for a key, whose limiter may be removed or not yet created.
+func usedAsLimiter(stored json.RawMessage) bool {
+	var r struct {
+		Of       string                     `json:"of"`  // every process that uses a key writes it
+		Own      bool                       `json:"own"` // an operator has set the configuration
+		Procs    map[string]json.RawMessage `json:"procs"`
+		Admitted int64                      `json:"admitted"`
+		Denied   int64                      `json:"denied"`
+	}
+	return json.Unmarshal(stored, &r) == nil && r.Of == "" && (!r.Own || len(r.Procs) > 0 || r.Admitted > 0 || r.Denied > 0)
 }
 
 // redactHold removes why work failed. The reason for a break is an operator's message to other users, and stays.

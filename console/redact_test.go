@@ -134,6 +134,12 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 		set("api")
 		set("api/secret-handset")
 		set("team/open-limiter")
+		own := must(ratelimit.New(d.client, "team/open-limiter", &ratelimit.Options{Config: config}))
+		must(own.Allow(ctx, ""))
+		require.NoError(d.t, own.Close(ctx))
+		set("removed")
+		set("removed/secret-orphan")
+		require.NoError(d.t, ratelimit.Remove(ctx, d.client, "removed"))
 		limiter := must(ratelimit.New(d.client, "api", &ratelimit.Options{Config: config}))
 		d.t.Cleanup(func() { _ = limiter.Close(context.Background()) }) // the client may be closed already
 		for range 3 {
@@ -147,7 +153,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 // The canaries that the planters and planted leave.
 const (
 	secrets = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
-		"key leader member mutex output register removed rwmutex semaphore undecodable"
+		"key leader member mutex orphan output register removed rwmutex semaphore undecodable"
 	opens = "ack barrier break host item key label limiter link member pause program reason user"
 )
 
@@ -266,7 +272,7 @@ var probes = map[string]probe{
 	"GET /item":         {plainly("/item?backend=prod&name=mails&id=open-item"), "item failure output"},
 	"GET /problems":     {plainly("/problems"), "job failure"},
 	"GET /api/locks":    {plainly("/api/locks"), "job leader mutex rwmutex semaphore custom foreign"},
-	"GET /api/objects":  {plainly("/api/objects"), "job failure undecodable register member key handset badjob badlimiter badcounter"},
+	"GET /api/objects":  {plainly("/api/objects"), "job failure undecodable register member key handset orphan badjob badlimiter badcounter"},
 	"GET /api/problems": {plainly("/api/problems"), "job failure"},
 	"GET /api/stats":    {plainly("/api/stats"), ""},
 	"GET /metrics":      {plainly("/metrics"), ""},
@@ -280,7 +286,7 @@ var probes = map[string]probe{
 	}, "register failure"},
 	"GET /api/history": {func(c crawler) string {
 		return c.history("backend=prod") + c.history("backend=prod&acts=true") + c.get("/api/history") + c.get("/api/history?acts=true")
-	}, "job removed handset"},
+	}, "job removed handset orphan"},
 	"GET /acknowledge": {func(c crawler) string {
 		return c.eachProblem(func(id string) string { return c.get("/acknowledge?id=" + id) })
 	}, "job failure"},
