@@ -214,7 +214,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	c.hub.discreet = o.Access == nil && !o.AllowChanges
 	c.judge = newJudge(c.hub, o)
 	c.scopes = newScopes(c.hub, c.judge)
-	c.writers = newRecordings(backends, o.Record)
+	c.writers = newRecordings(backends, o.Record, c.judge)
 	for _, b := range backends {
 		c.recordNames[b.Name], c.services[b.Name] = b.recorded(), b.withDefaults()
 	}
@@ -342,7 +342,7 @@ func (c *Console) Run(ctx context.Context) error {
 	beside.Go(func() { c.storeResolutions(ctx) })
 	beside.Go(func() { c.recall(ctx) })
 	for _, w := range c.writers {
-		beside.Go(func() { w.run(ctx, c.opts.Record, c.judge, c.opts.Warn) })
+		beside.Go(func() { w.run(ctx, c.opts.Record, c.opts.Warn) })
 	}
 	c.hub.run(ctx)
 	c.acting.end()

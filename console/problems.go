@@ -19,6 +19,8 @@ import (
 const (
 	// judgePause is the shortest time between two looks at what has changed.
 	judgePause = time.Second
+	// judgeFirstPause replaces it until a backend has been read, because the list of problems is unknown until then.
+	judgeFirstPause = 10 * time.Millisecond
 	// judgeEvery is the longest: a timer stands still while the machine sleeps, and does not know when its clock is set.
 	judgeEvery = time.Minute
 )
@@ -28,6 +30,9 @@ type Problems struct {
 	Now      time.Time          `json:"now"` // by the console's clock
 	Backends []BackendStatus    `json:"backends"`
 	Problems []problems.Problem `json:"problems"` // the most urgent first
+	// Unknown explains why Problems may be incomplete, as just after a start. Unless it is empty and all Backends are live, an
+	// empty list of problems does not mean that nothing is wrong.
+	Unknown []string `json:"unknown,omitempty"`
 }
 
 // A judge holds the main hub's picture against the rules, and tells all hubs.
@@ -61,6 +66,8 @@ type judge struct {
 	stirred  bool            // acks have changed
 	expires  time.Time       // when the first of the acknowledgements in the verdict does; zero for none
 	quiet    map[string]bool // the IDs of the problems that it has as acknowledged
+
+	restoring map[string]bool // the backends whose history the monitor has not received yet
 }
 
 func newJudge(h *hub, o Options) *judge {
@@ -71,6 +78,12 @@ func newJudge(h *hub, o Options) *judge {
 	}
 	for _, r := range o.Rules {
 		j.when[r.ID] = r.When
+	}
+	j.restoring = map[string]bool{}
+	if o.Record != nil && slices.ContainsFunc(o.Rules, needsHistory) {
+		for _, b := range h.backends {
+			j.restoring[b.name] = true
+		}
 	}
 	j.verdict.blind, j.discreet, h.heardActs = true, o.Access != nil, j.heardActs
 	if j.discreet {
@@ -106,7 +119,11 @@ func (j *judge) run(ctx context.Context) {
 		if changes := j.look(news); len(changes) > 0 && j.tell != nil {
 			j.tell(changes)
 		}
-		if j.await(ctx, news.changed); retry.Sleep(ctx, j.pause) != nil {
+		pause := j.pause
+		if knownBackends(news.backends) == 0 {
+			pause = min(pause, judgeFirstPause)
+		}
+		if j.await(ctx, news.changed); retry.Sleep(ctx, pause) != nil {
 			return
 		}
 	}
@@ -169,17 +186,18 @@ func (j *judge) look(n news) []problems.Change {
 	j.remind(n.backends, now)
 	changes := j.monitor.Advance(now)
 	j.close(changes, now)
-	return j.inform(changes, len(unknown(n.backends)) > 0, now)
+	return j.inform(changes, len(unknown(n.backends)) > 0 || len(j.restoring) > 0 || len(j.monitor.Undecided(now)) > 0, now)
 }
 
 // remind tells the monitor of what the picture lacks, when it has seen what there is.
 func (j *judge) remind(backends []backendView, now time.Time) {
 	for _, b := range backends {
-		if !j.looks[b.Name].IsZero() {
-			for _, h := range j.terms[b.Name] {
+		if terms, ok := j.terms[b.Name]; ok && !j.looks[b.Name].IsZero() {
+			for _, h := range terms {
 				j.monitor.Remember(source(b), h, now)
 			}
 			delete(j.terms, b.Name)
+			delete(j.restoring, b.Name)
 		}
 	}
 	if j.expected.IsZero() && len(j.looks) == len(backends) {
@@ -224,13 +242,7 @@ func (j *judge) show(blind bool, now time.Time) []problems.Problem {
 func source(b backendView) problems.Source { return problems.Source{Name: b.Name, Engine: b.Engine} }
 
 // found is what is wrong now.
-func (j *judge) found() []problems.Problem {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	all := j.monitor.Problems()
-	j.review(all, j.hub.now())
-	return all
-}
+func (j *judge) found() []problems.Problem { return j.assess().found }
 
 // wake has the judge look.
 func (j *judge) wake() {
@@ -281,7 +293,9 @@ func (c *Console) problems(ec echo.Context) error {
 	prefix := ec.QueryParam("prefix")
 	hub := c.visitor(ec).hub
 	answer := Problems{Now: hub.now().UTC(), Backends: statuses(hub.states()), Problems: []problems.Problem{}}
-	for _, p := range c.judge.found() {
+	now := c.judge.assess()
+	answer.Unknown = now.unknown(hub, prefix)
+	for _, p := range now.found {
 		if strings.HasPrefix(p.Name, prefix) && hub.shows(p) {
 			answer.Problems = append(answer.Problems, withError(p, hub.cardOf(p)))
 		}
@@ -302,15 +316,15 @@ func (j *judge) Describe(ch chan<- *prometheus.Desc) { ch <- problemsMetric }
 // Collect implements prometheus.Collector.
 func (j *judge) Collect(ch chan<- prometheus.Metric) {
 	type series struct{ backend, rule, severity string }
-	counts := map[series]int{}
+	counts, now := map[series]int{}, j.assess()
 	for _, b := range j.hub.states() {
 		for _, r := range j.rules {
-			if !r.Off {
+			if !r.Off && now.complete(b.Name, r) {
 				counts[series{b.Name, r.ID, string(r.Severity)}] = 0
 			}
 		}
 	}
-	for _, p := range j.found() {
+	for _, p := range now.found {
 		if p.Acknowledged == nil {
 			counts[series{p.Backend, p.Rule, string(p.Severity)}]++
 		}

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,10 +15,7 @@ import (
 
 // followAll hears from all backends that can tell how holds end, until the context ends.
 func (j *judge) followAll(ctx context.Context) {
-	wanted := false
-	for _, r := range j.rules {
-		wanted = wanted || !r.Off && (r.When == problems.Lost || r.When == problems.Leaderless)
-	}
+	wanted := slices.ContainsFunc(j.rules, needsHistory)
 	var wg sync.WaitGroup
 	for _, b := range j.hub.backends {
 		if client, ok := b.client.(record.Follower); ok && wanted {

@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -16,7 +15,7 @@ import (
 )
 
 const (
-	// recallAfter is when a console that was started reads its record: by then it has caught up with the service.
+	// recallAfter is for how long a console waits for the history to catch up with a backend.
 	recallAfter = 15 * time.Second
 	// recalledFor is for how long elections are missed, see problems.Monitor.
 	recalledFor = 24 * time.Hour
@@ -36,10 +35,11 @@ func (c *Console) recall(ctx context.Context) {
 		wg.Go(func() {
 			c.restore(ctx, "acknowledgements", b.name, func() error { return c.recallActs(ctx, b.name, start) })
 			c.restore(ctx, "lost locks", b.name, func() error { return c.recallLosses(ctx, b.name, start.Add(-problems.LostFor)) })
-			if retry.Sleep(ctx, c.judge.patience) != nil {
-				return
-			}
-			c.restore(ctx, "elections", b.name, func() error { return c.recallTerms(ctx, b.name) })
+			waiting, cancel := context.WithTimeout(ctx, c.judge.patience)
+			defer cancel()
+			missed := c.missedTerms(waiting, b.name)
+			c.restore(ctx, "elections", b.name, func() error { return c.recallTerms(ctx, b.name, missed) })
+			<-waiting.Done()
 			// Another console that shares the history may have written a loss just after the first read.
 			c.restore(ctx, "lost locks", b.name, func() error { return c.recallLosses(ctx, b.name, start.Add(-clockSlack)) })
 		})
@@ -89,42 +89,35 @@ func (c *Console) recallLosses(ctx context.Context, backend string, since time.T
 	return nil
 }
 
-// recallTerms reads the latest term of each election.
-func (c *Console) recallTerms(ctx context.Context, backend string) error {
-	last := map[string]recipes.HoldRecord{}
+// missedTerms waits until the history's feed of a backend has caught up, and returns the terms that it has replayed.
+func (c *Console) missedTerms(ctx context.Context, backend string) latestTerms {
+	for _, w := range c.writers {
+		if w.backend.Name == backend {
+			select {
+			case <-w.client.synced:
+			case <-ctx.Done():
+			}
+			return w.client.terms()
+		}
+	}
+	return nil
+}
+
+// recallTerms reads the latest term of each election. The missed terms may not have been written yet.
+func (c *Console) recallTerms(ctx context.Context, backend string, missed latestTerms) error {
+	last := latestTerms{}
 	q := record.Query{Backend: c.recorded(backend), Kinds: []recipes.Kind{recipes.KindElection}, Since: c.hub.now().Add(-recalledFor), Limit: maxRecalled}
 	for h, err := range c.opts.Record.Holds(ctx, q) {
 		if err != nil {
 			return err
 		}
-		if h.Granted.At.After(last[h.Name].Granted.At) {
-			last[h.Name] = h.HoldRecord
-		}
+		last.add(h.HoldRecord)
+	}
+	for _, h := range missed {
+		last.add(h)
 	}
 	c.judge.remember(backend, slices.Collect(maps.Values(last)))
 	return nil
-}
-
-// catchingUp is the client that the history follows. The history resumes where it stopped, so only its feed has the holds
-// that ended while no console was running. The judge receives those as well, whenever the backend becomes reachable.
-type catchingUp struct {
-	record.Follower
-	backend string
-	judge   *judge
-}
-
-// Follow implements record.Follower.
-func (c catchingUp) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
-	return func(yield func(recipes.Event, error) bool) {
-		for event, err := range c.Follower.Follow(ctx, from) {
-			if event.Type == recipes.EventHold && !event.Hold.Ended.Exact() {
-				c.judge.rememberLoss(c.backend, event.Hold)
-			}
-			if !yield(event, err) {
-				return
-			}
-		}
-	}
 }
 
 // rememberLoss passes a past hold to the monitor if the hold ended with its session.

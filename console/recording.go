@@ -25,27 +25,27 @@ func recordProblem(r Recorder) error {
 // A recording writes what happens on one backend into the record.
 type recording struct {
 	backend Backend
-	client  record.Follower
+	client  *catchUp
 	works   atomic.Bool
 }
 
-func newRecordings(backends []Backend, into Recorder) []*recording {
+func newRecordings(backends []Backend, into Recorder, j *judge) []*recording {
 	var all []*recording
 	for _, b := range backends {
 		if client, ok := b.Client.(record.Follower); ok && into != nil {
-			all = append(all, &recording{backend: b, client: client})
+			all = append(all, &recording{backend: b, client: newCatchUp(client, b.Name, j)})
 		}
 	}
 	return all
 }
 
 // run writes until the context ends, also when the record can't be written to for a while, which it tells once.
-func (r *recording) run(ctx context.Context, into Recorder, j *judge, warn func(problem string)) {
+func (r *recording) run(ctx context.Context, into Recorder, warn func(problem string)) {
 	said := ""
 	for ctx.Err() == nil {
 		r.works.Store(true)
 		begun := time.Now()
-		err := into.Follow(ctx, r.backend.recorded(), catchingUp{r.client, r.backend.Name, j})
+		err := into.Follow(ctx, r.backend.recorded(), r.client)
 		if ctx.Err() != nil || errors.Is(err, recipes.ErrClosed) {
 			return
 		}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -286,6 +287,7 @@ func TestLockLostAcrossRestarts(t *testing.T) {
 	})
 	d.start()
 	require.Equal(t, "deploy", d.problem().Name)
+	require.Regexp(t, `session ended between \S+ and \S+$`, d.problem().Text, "no console saw the moment")
 	d.recorded(func(h record.Hold) bool { return h.Token == first && h.End == recipes.EndSession })
 	d.acknowledge()
 
@@ -315,4 +317,63 @@ func TestRecallRetries(t *testing.T) {
 	eventually(t, "the recent loss should be reported", func() bool { return len(c.judge.found()) > 0 })
 	require.Len(t, c.judge.found(), 1)
 	require.Equal(t, "lock-0", c.judge.found()[0].Name)
+}
+
+// assessment returns the problems that the console reports, and whether it claims that the list is complete.
+func (d *deployment) assessment(prefix string) (found int, complete bool) {
+	var answer struct {
+		Problems []problems.Problem
+		Unknown  []string
+	}
+	_, text := get(d.t, d.url+"/api/problems?prefix="+prefix)
+	require.NoError(d.t, json.Unmarshal([]byte(text), &answer), text)
+	return len(answer.Problems), len(answer.Unknown) == 0
+}
+
+// TestNoFalseRecoveryAfterRestart checks that a restarted console never reports a leaderless election as healthy, and never
+// reports an election that was ended on purpose while no console was running.
+func TestNoFalseRecoveryAfterRestart(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, etcdtest.Start(t), "recovery", only(problems.Leaderless))
+	d.start()
+	client := d.dial(app("ctl-1"))
+	must(must(election.New(client, "boss", nil)).Campaign(t.Context(), ""))
+	d.recorded(func(record.Hold) bool { return true })
+	require.NoError(t, client.Close())
+	d.recorded(func(h record.Hold) bool { return !h.Ended.IsZero() })
+	d.problem()
+	first := func() (found int) {
+		d.start(func(c *Console) { c.judge.patience = time.Hour }) // catching up must not depend on a timer
+		eventually(t, "the list should become complete", func() (complete bool) {
+			found, complete = d.assessment("")
+			return complete
+		})
+		return found
+	}
+	d.stop()
+	require.Equal(t, 1, first())
+
+	d.stop()
+	require.NoError(t, must(must(election.New(d.client, "boss", nil)).Campaign(t.Context(), "")).Resign(t.Context()))
+	d.opts.OnProblem = func(changes []problems.Change) { t.Errorf("false alert: %v", changes) }
+	require.Zero(t, first())
+}
+
+// TestMissingSinceUnknown starts a console that can't know for how long a required election has been missing.
+func TestMissingSinceUnknown(t *testing.T) {
+	t.Parallel()
+	opts := only(problems.Leaderless)
+	opts.Rules[0].Names, opts.Rules[0].LongerThan = []string{"boss"}, time.Hour
+	d := deploy(t, etcdtest.Start(t), "missing", opts)
+	d.start(func(c *Console) { c.judge.patience = time.Millisecond })
+	eventually(t, "other names should be known", func() bool { _, complete := d.assessment("other"); return complete })
+	const series = `lockctl_problems{backend="prod",rule="rule",severity="warning"}`
+	found, complete := d.assessment("")
+	require.Zero(t, found)
+	require.False(t, complete)
+	require.NotContains(t, metrics(t, d.url), series)
+
+	must(must(election.New(d.client, "boss", nil)).Campaign(t.Context(), ""))
+	eventually(t, "a leader should settle it", func() bool { _, complete := d.assessment(""); return complete })
+	require.Contains(t, metrics(t, d.url), series)
 }

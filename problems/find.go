@@ -232,9 +232,20 @@ func (r Rule) lost(h *recipes.HoldRecord) (finding, bool) {
 	return finding{
 		rule: r, kind: h.Kind, name: h.Name, since: at, from: at, until: at.Add(LostFor),
 		text: func() string {
-			return fmt.Sprintf("lost by %s: its session has ended at %s", clip(h.Owner.String()), moment(at))
+			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), ended(h.Ended))
 		},
 	}, ok
+}
+
+// ended describes the end of a session, with bounds if no process observed it.
+func ended(m recipes.Moment) string {
+	switch {
+	case m.Exact():
+		return "has ended at " + moment(m.At)
+	case m.After.Unix() <= 0: // there is no lower bound
+		return "ended before " + moment(m.At)
+	}
+	return "ended between " + moment(m.After) + " and " + moment(m.At)
 }
 
 // away looks at a backend that can't be reached since then; a zero time is one that can.

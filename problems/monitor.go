@@ -43,6 +43,8 @@ type Monitor struct {
 	deserted int               // elections, see place.deserted
 	expected map[string]*place // what is to exist, by the keys of the objects: see Expect
 	away     map[string]bool   // the names of the backends that can't be reached
+
+	unobserved map[*place]recipes.Moment // vacancies that began while the monitor was not watching, see Undecided
 }
 
 // A place is what is known of one object, or of a backend.
@@ -83,6 +85,7 @@ type problem struct {
 func NewMonitor(rules []Rule) *Monitor {
 	return &Monitor{
 		rules: rules, places: map[string]*place{}, found: map[*problem]bool{}, expected: map[string]*place{}, away: map[string]bool{},
+		unobserved: map[*place]recipes.Moment{},
 	}
 }
 
@@ -139,6 +142,7 @@ func (m *Monitor) Expect(home Source, now time.Time) {
 			if p == nil {
 				p = m.place(home, o.Key())
 				p.object, p.vacant = o, now
+				m.unobserved[p] = recipes.Moment{At: now}
 			}
 			p.expected, m.expected[o.Key()] = o.Kind, p
 			m.judge(p, now)
@@ -171,6 +175,12 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 			p.vacant = at
 		}
 	})
+	switch delete(m.unobserved, p); {
+	case h.Ended.IsZero():
+		m.unobserved[p] = recipes.Moment{At: p.vacant, After: h.Granted.At}
+	case !h.Ended.Exact():
+		m.unobserved[p] = recipes.Moment{At: p.vacant, After: h.Ended.After}
+	}
 	m.judge(p, now)
 }
 
@@ -308,6 +318,22 @@ func (m *Monitor) Problems() []Problem {
 	return all
 }
 
+// Undecided returns what may be a problem already, although Problems does not list it yet: an election or a job that went
+// missing before the monitor was watching, and has not been observed to be missing for as long as its rule requires.
+func (m *Monitor) Undecided(now time.Time) []Problem {
+	var all []Problem
+	for p, began := range m.unobserved {
+		for _, rule := range m.rules {
+			f, ok := p.find(rule)
+			if ok && f.since.Equal(began.At) && p.open[rule.ID] == nil && !began.After.Add(f.rule.LongerThan).After(now) {
+				all = append(all, f.problem(p.source, now))
+			}
+		}
+	}
+	Sort(all)
+	return all
+}
+
 // Revision is another one whenever Problems returns something else.
 func (m *Monitor) Revision() uint64 { return m.revision }
 
@@ -412,6 +438,9 @@ func (m *Monitor) schedule(p *place, now time.Time) {
 		} else if p.next.IsZero() { // no rule looks at it
 			p.next = until
 		}
+	}
+	if began, ok := m.unobserved[p]; ok && (!began.At.Equal(p.vacant) || !p.object.Gone() || !p.deserted() && p.expected == "") {
+		delete(m.unobserved, p)
 	}
 	if p.lost != nil && !p.lost.Ended.At.Add(LostFor).After(now) {
 		p.lost = nil

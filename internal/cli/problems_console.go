@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/problems"
 )
 
@@ -56,6 +57,13 @@ func (a *app) askConsole(ctx context.Context, address, prefix string) ([]problem
 	}
 	if len(unknown) > 0 {
 		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console can't reach %s", strings.Join(unknown, ", "))}
+	}
+	if n := len(answer.Unknown); n > 0 {
+		reason := answer.Unknown[0]
+		if n > 1 {
+			reason += fmt.Sprintf(" (and %d more)", n-1)
+		}
+		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console's list may be incomplete, try again later: %s", oneline.Text(reason))}
 	}
 	return answer.Problems, nil
 }
