@@ -210,3 +210,33 @@ func TestManual(t *testing.T) {
 		require.Contains(t, string(data), "| `"+string(verb)+"` |")
 	}
 }
+
+func TestWarnings(t *testing.T) {
+	t.Parallel()
+	sum := sha256.Sum256([]byte("s3cret"))
+	hash, token := hex.EncodeToString(sum[:]), filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("s3cret\n"), 0o600))
+	const rule = "rules:\n  - may: see\n    users: ann\n"
+	tokens := rule + "tokens:\n  - {name: a, sha256: " + hash + "}\n"
+	const shared = `access.yml:6: token "b" has the same secret as token "a" in line 5`
+	for text, want := range map[string]string{
+		rule + "    groups: viewers, pay":                                    `access.yml:4: "viewers, pay" is read as one item: write [viewers, pay] for a list`,
+		rule + "    names: pay/, conf":                                       `access.yml:4: "pay/, conf" is read as one item: write [pay/, conf]`,
+		rule + "    names:\n      - a\n      - b,c":                          `access.yml:6: "b,c" is read as one item: put each item on its own line`,
+		rule + "    clusters: [prod, prdo]":                                  `access.yml:4: clusters: no backend is named "prdo": use one of "prod", "test"`,
+		tokens + "  - {name: b, sha256: " + strings.ToUpper(hash) + "}":      shared,
+		tokens + "  - {name: b, file: " + token + "}":                        shared,
+		tokens + "  - {name: a, sha256: " + strings.Repeat("0", 64) + "}":    "", // a rotation
+		rule + "    groups: 'cn=sre,dc=example'\n    clusters: [prod, test]": "",
+	} {
+		warnings := read(t, text).Warnings([]string{"prod", "test"})
+		if want == "" {
+			require.Empty(t, warnings, text)
+		} else {
+			require.Len(t, warnings, 1, text)
+			require.Contains(t, warnings[0], want)
+		}
+	}
+	_, err := access.Read("access.yml", []byte("rules:\n  - users: ann\n    may: see, see-values"))
+	require.ErrorContains(t, err, "access.yml:3: rules: may: \"see, see-values\" is read as one item: write [see, see-values]")
+}

@@ -31,6 +31,9 @@ type Policy struct {
 	UserHeader, GroupsHeader string
 	// GroupsSeparator is what the header has between groups. Defaults to a comma.
 	GroupsSeparator string
+
+	warnings []string      // see Warnings
+	clusters []clusterName // that the file's rules name
 }
 
 // A Token is what a program says to be known, as "Authorization: Bearer …".
@@ -55,15 +58,19 @@ func (t Token) secret() string {
 	return strings.TrimSpace(strings.TrimPrefix(string(data), "\uFEFF"))
 }
 
+// hash returns the SHA-256 of the token as it is now.
+func (t Token) hash() []byte {
+	if t.File == "" {
+		return t.Hash
+	}
+	sum := sha256.Sum256([]byte(t.secret()))
+	return sum[:]
+}
+
 // is reports whether a text is the token. An empty one never is, also if somebody has hashed a variable that was not set.
 func (t Token) is(text string) bool {
-	want := t.Hash
-	if t.File != "" {
-		sum := sha256.Sum256([]byte(t.secret()))
-		want = sum[:]
-	}
 	sum := sha256.Sum256([]byte(text))
-	return text != "" && subtle.ConstantTimeCompare(sum[:], want) == 1
+	return text != "" && subtle.ConstantTimeCompare(sum[:], t.hash()) == 1
 }
 
 // ErrUnknown says that a request does not tell who sends it.
@@ -103,9 +110,9 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 // Read reads a policy from a file in YAML. Its errors say what is wrong, and in which line.
 //
 // An empty list of rules, tokens, groups, users or verbs is valid and grants nothing, so that removing the last entry of a
-// list revokes that entry. A file without a "rules" field is an error.
+// list revokes that entry. A file without a "rules" field is an error. Show Policy.Warnings to the operator.
 func Read(file string, data []byte) (*Policy, error) {
-	p := reader{Reader: yamlfile.Reader{File: file}}
+	p := reader{Reader: yamlfile.Reader{File: file}, secrets: map[[sha256.Size]byte]tokenUse{}}
 	err := p.Read(data, yamlfile.Fields{
 		"rules": p.rules, "tokens": p.tokens,
 		"user-header":      func(n *yaml.Node) error { return p.header(n, &p.UserHeader) },
@@ -118,6 +125,7 @@ func Read(file string, data []byte) (*Policy, error) {
 	case !p.hasRules:
 		return nil, &yamlfile.Error{File: file, Problem: `has no rules: add some, or write "rules: []" to refuse every request`}
 	}
+	p.warnings = p.Reader.Warnings
 	return &p.Policy, nil
 }
 
@@ -126,6 +134,7 @@ type reader struct {
 	yamlfile.Reader
 	Policy
 	hasRules bool // the file has the field, which may be empty
+	secrets  map[[sha256.Size]byte]tokenUse
 }
 
 func (r *reader) rules(node *yaml.Node) error {
@@ -136,7 +145,7 @@ func (r *reader) rules(node *yaml.Node) error {
 		err := r.Fields(item, yamlfile.Fields{
 			"groups":   func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Groups) },
 			"users":    func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Users) },
-			"clusters": func(n *yaml.Node) error { return r.some(n, &rule.Clusters) },
+			"clusters": func(n *yaml.Node) error { return r.backends(n, &rule.Clusters) },
 			"names":    func(n *yaml.Node) error { return r.names(n, &rule.Names) },
 			"may":      func(n *yaml.Node) error { hasMay = true; return r.verbs(n, &rule.May) },
 		})
@@ -172,12 +181,25 @@ func (r *reader) some(node *yaml.Node, to *[]string) error {
 	return nil
 }
 
+func (r *reader) backends(node *yaml.Node, to *[]string) error {
+	if err := r.some(node, to); err != nil {
+		return err
+	}
+	for _, name := range *to {
+		r.clusters = append(r.clusters, clusterName{name, fmt.Sprintf("%s:%d", r.File, node.Line)})
+	}
+	return nil
+}
+
 func (r *reader) names(node *yaml.Node, to *[]string) error {
 	if err := r.some(node, to); err != nil {
 		return err
 	}
 	for _, name := range *to {
 		if i := strings.IndexByte(name, '*'); i >= 0 && i < len(name)-1 {
+			if hint := yamlfile.Unbracketed(node); hint != "" {
+				return r.Errorf(node, "%s", hint)
+			}
 			return r.Errorf(node, `%q has a "*" before its end`, name)
 		}
 	}
@@ -185,6 +207,9 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 }
 
 func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
+	if hint := yamlfile.Unbracketed(node); hint != "" {
+		return r.Errorf(node, "%s", hint)
+	}
 	var words []string
 	if err := r.grants(node, &words); err != nil {
 		return err
@@ -227,6 +252,7 @@ func (r *reader) tokens(node *yaml.Node) error {
 				return r.Errorf(item, "its sha256 is not one of 64 hexadecimal digits")
 			}
 		}
+		r.checkUnique(item, t)
 		r.Tokens = append(r.Tokens, t)
 		return nil
 	})

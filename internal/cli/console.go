@@ -96,8 +96,9 @@ func (a *app) console(ctx context.Context, o consoleOptions) (err error) {
 			b.Name, b.Former = backends[i].given, b.Name
 		}
 		o.changes.set(&b, backends[i], kept)
-		shown = append(shown, b)
+		shown, o.access.backends = append(shown, b), append(o.access.backends, b.Name)
 	}
+	o.access.warn(a.say)
 	site, err := a.newSite(shown, o, kept)
 	if err != nil {
 		return err

@@ -33,6 +33,7 @@ type accessOptions struct {
 	policy   *access.Policy // nil if nobody is asked who they are
 	text     []byte         // that the policy was read from
 	networks []netip.Prefix // of the proxies
+	backends []string // as the console names them
 }
 
 func (o *accessOptions) add(flags *pflag.FlagSet) {
@@ -76,6 +77,16 @@ func (o *accessOptions) parse(text []byte) error {
 	return nil
 }
 
+// warn logs the likely mistakes in the file.
+func (o *accessOptions) warn(say func(format string, args ...any)) {
+	if o.policy == nil {
+		return
+	}
+	for _, warning := range o.policy.Warnings(o.backends) {
+		say("warning: %s", warning)
+	}
+}
+
 // follow has the console go by the file as it changes, until stop is called.
 func (o *accessOptions) follow(ctx context.Context, a *app, site *console.Console) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -117,6 +128,7 @@ func (r *accessReloader) poll() {
 	if err == nil {
 		if changed {
 			r.say("%s has changed, and its new rules apply", r.file)
+			r.warn(r.say)
 		}
 		r.behind, r.logged = 0, ""
 		return

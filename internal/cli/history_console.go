@@ -176,6 +176,13 @@ func (r *remoteConsole) refused(response *http.Response) error {
 		line, _ := bufio.NewReader(io.LimitReader(response.Body, maxProblem)).ReadString('\n') // a part of it is better than nothing
 		problem = cmp.Or(strings.TrimSpace(oneline.Text(line)), problem)
 	}
+	if response.StatusCode == http.StatusUnauthorized {
+		if r.token == "" {
+			problem += " (set " + consoleTokenVariable + " to an API token of this console)"
+		} else {
+			problem += " (the API token is from " + consoleTokenVariable + ")"
+		}
+	}
 	code := exitUnavailable
 	switch response.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden:

@@ -17,7 +17,10 @@ import (
 const maxFile = 1 << 20
 
 // A Reader reads a file. Its errors are *Error.
-type Reader struct{ File string }
+type Reader struct {
+	File     string
+	Warnings []string // likely mistakes that are valid nonetheless, each with its line
+}
 
 // Read reads what the file has, which are some of the fields. An empty file has none.
 func (r *Reader) Read(data []byte, known Fields) error {
@@ -48,6 +51,25 @@ type Fields map[string]func(*yaml.Node) error
 // Errorf is an error at a node's line.
 func (r *Reader) Errorf(at *yaml.Node, format string, args ...any) error {
 	return &Error{r.File, at.Line, fmt.Sprintf(format, args...)}
+}
+
+// Warnf adds a warning at a node's line.
+func (r *Reader) Warnf(at *yaml.Node, format string, args ...any) {
+	if text := r.Errorf(at, format, args...).Error(); !slices.Contains(r.Warnings, text) { // aliases repeat a node
+		r.Warnings = append(r.Warnings, text)
+	}
+}
+
+// Unbracketed returns a hint if the node looks like a list without brackets, or "".
+func Unbracketed(node *yaml.Node) string {
+	if !hasBareComma(node) {
+		return ""
+	}
+	return fmt.Sprintf("%q is read as one item: write [%s] for a list", node.Value, node.Value)
+}
+
+func hasBareComma(node *yaml.Node) bool {
+	return node.Kind == yaml.ScalarNode && node.Style == 0 && strings.Contains(node.Value, ",")
 }
 
 // Fields reads a mapping that can have some fields.
@@ -149,7 +171,7 @@ func (r *Reader) Path(node *yaml.Node, to *string) error {
 	return nil
 }
 
-// Texts reads one text or a list.
+// Texts reads one text or a list. It warns of a comma in an unquoted text.
 func (r *Reader) Texts(node *yaml.Node, to *[]string) error {
 	all := []*yaml.Node{node}
 	if node.Kind == yaml.SequenceNode {
@@ -160,6 +182,11 @@ func (r *Reader) Texts(node *yaml.Node, to *[]string) error {
 		text := ""
 		if err := r.Text(Resolved(n), &text); err != nil {
 			return err
+		}
+		if hint := Unbracketed(node); hint != "" {
+			r.Warnf(n, "%s, or quote it if the comma is part of the name", hint)
+		} else if hasBareComma(Resolved(n)) {
+			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
 		}
 		*to = append(*to, text)
 	}
