@@ -246,10 +246,7 @@ func (b *browsed) look(ctx context.Context, d time.Duration) ([]time.Duration, e
 			return nil, err
 		}
 	}
-	if err := retry.Sleep(ctx, time.Second); err != nil {
-		return nil, err
-	}
-	painted, err := chromedp.Run(b.tab, chromedp.Evaluate[map[string]float64]("painted"))
+	painted, err := b.awaitPainted(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -262,6 +259,21 @@ func (b *browsed) look(ctx context.Context, d time.Duration) ([]time.Duration, e
 		}
 	}
 	return spans, nil
+}
+
+// awaitPainted returns when each token was painted, once the browser has painted every probe's last one or the
+// wait has timed out.
+func (b *browsed) awaitPainted(ctx context.Context) (map[string]float64, error) {
+	for deadline := time.Now().Add(patience); ; {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return nil, err
+		}
+		painted, err := chromedp.Run(b.tab, chromedp.Evaluate[map[string]float64]("painted"))
+		missing := slices.ContainsFunc(b.probes, func(p *watchedLock) bool { return painted[strconv.FormatUint(p.hold.Token(), 10)] == 0 })
+		if err != nil || !missing || time.Now().After(deadline) {
+			return painted, err
+		}
+	}
 }
 
 // last reports whether a probe has this token now.
