@@ -272,6 +272,15 @@ func TestSessionBytesOption(t *testing.T) {
 	_, err = Open(context.Background(), new(gozk.Conn), &Options{Root: "/" + strings.Repeat("r", longestRoot)})
 	requireInvalid(t, err, "Options.Root")
 
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()
+	for value, want := range map[int]int{DefaultMaxSessionBytes: 0, DefaultMaxSessionBytes + 1: 1} {
+		warnings := 0
+		_, err = Dial(canceled, fmt.Sprint("zk://127.0.0.1:1?max-session-bytes=", value), &Options{Warn: func(string) { warnings++ }})
+		require.Error(t, err)
+		require.Equal(t, want, warnings, "warnings for %d", value)
+	}
+
 	u, err := backendurl.Parse("zk://a?max-session-bytes=5000", scheme, defaultPort, sessionBytesParameter)
 	require.NoError(t, err)
 	o, err := fromURL(u, &Options{MaxSessionBytes: 7000})

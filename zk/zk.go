@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,8 +79,8 @@ type Options struct {
 	// the entries of all clients on the connection count, but not the nodes that the caller creates.
 	// Defaults to the URL's max-session-bytes, and then to DefaultMaxSessionBytes.
 	MaxSessionBytes int
-	// Warn is called once by Dial, before it connects, if a password would go to another machine
-	// without TLS. The text is for people. Defaults to nil.
+	// Warn is called by Dial, before it connects, if a password would go to another machine without
+	// TLS, or MaxSessionBytes exceeds the default. The text is for people. Defaults to nil.
 	Warn func(problem string)
 	// Client has the options that all engines share.
 	Client recipes.ClientOptions
@@ -196,6 +197,10 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	if o.User != "" && o.tls == nil {
 		backendurl.WarnUnprotected(o.Warn, u.Servers, "tls=true")
 	}
+	if o.Warn != nil && o.MaxSessionBytes > DefaultMaxSessionBytes {
+		o.Warn(fmt.Sprintf("%s is %d: unless jute.maxbuffer is larger on every server, a full session leaves ZooKeeper unable to restart",
+			sessionBytesParameter, o.MaxSessionBytes))
+	}
 	return open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"})
 }
 
@@ -214,7 +219,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if text, ok := u.More[sessionBytesParameter]; ok {
 		n, err := strconv.Atoi(text)
 		if err != nil || n <= 0 {
-			return o, invalid("backend URL", "has a bad "+sessionBytesParameter+": it must be a positive number of bytes")
+			return o, invalid("backend URL", "has a bad "+sessionBytesParameter+": it must be a positive number of bytes in digits only, such as 500000")
 		}
 		o.MaxSessionBytes = cmp.Or(o.MaxSessionBytes, n)
 	}
