@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -121,7 +122,7 @@ func TestAuthRefusals(t *testing.T) {
 		{"wrong password", url + "/team", &etcd.Options{User: "team", Password: "wrong"}, "invalid user ID or password"},
 		{"unknown user", url + "/team", &etcd.Options{User: "nobody", Password: "secret"}, "invalid user ID or password"},
 		{"no credentials", url + "/team", nil, "user name is empty"},
-		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied"},
+		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied: the user needs permission for the prefix /other/"},
 	}
 	for _, c := range cases {
 		start := time.Now()
@@ -178,6 +179,19 @@ func TestAuthTokensExpire(t *testing.T) {
 		defer admin.Close()
 		enableAuth(t, admin)
 		testTokensExpire(t, addr)
+
+		status, err := admin.Status(context.Background(), addr)
+		if err != nil || !strings.HasPrefix(status.Version, "3.4.") {
+			return // later versions answer only a user who has logged in
+		}
+		own, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Username: "team", Password: "secret", Logger: zap.NewNop()})
+		require.NoError(t, err)
+		defer own.Close()
+		var warning string
+		c, err := etcd.Open(context.Background(), own, &etcd.Options{Root: "/team", Warn: func(problem string) { warning = problem }})
+		require.NoError(t, err)
+		require.NoError(t, c.Close())
+		require.Contains(t, warning, "use etcd.Dial")
 	})
 	t.Run("3.5.5", func(t *testing.T) {
 		t.Parallel()

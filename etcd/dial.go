@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -108,6 +109,9 @@ func (s *store) noted() error {
 func (s *store) explained(err error) error {
 	if errors.Is(err, rpctypes.ErrUserEmpty) {
 		return reach.Denied(err, err.Error()+": name one in the URL, and "+backendurl.GivePassword)
+	}
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))
 	}
 	if why := s.whyNoConnection(); why != "" && errors.Is(err, context.DeadlineExceeded) {
 		return &reach.Error{Text: why, Kind: context.DeadlineExceeded, Cause: err}

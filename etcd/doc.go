@@ -53,8 +53,8 @@
 //
 // Without authentication, everybody who can connect may do everything. With it, a user
 // needs permission to read and write below <root>/, and below the prefix of each
-// MutexOptions.Path: the manual's page on etcd has the commands. When tokens expire, new
-// ones are fetched. A user whose permission is taken away can neither renew nor release:
+// MutexOptions.Path: the manual's page on etcd has the commands. Dial replaces auth tokens
+// that have expired; see Open for its limits. A user whose permission is taken away can neither renew nor release:
 // locks go with the TTL.
 //
 // # Compatibility

@@ -50,7 +50,7 @@ type Options struct {
 	// Defaults to trying until Client.ConnectTimeout, because the service may be being started.
 	FailFast bool
 	// Warn is called once by Dial, before it connects, if a password would go to another machine
-	// without TLS. The text is for people. Defaults to nil.
+	// without TLS, and by Open for a client with a password on etcd 3.4. The text is for people. Defaults to nil.
 	Warn func(problem string)
 	// Client has the options that all engines share.
 	Client recipes.ClientOptions
@@ -97,6 +97,9 @@ func (o *Options) withDefaults() (Options, error) {
 // Give the etcd client a DialKeepAliveTime: without it, a connection that has
 // died silently can keep a waiter waiting although the lock is free, for as long
 // as the session can be renewed through other connections.
+//
+// Use Dial if the cluster requires a password. etcd's client cannot replace an expired auth token on
+// etcd 3.4, nor a token from before a restore, and its calls then time out as if the cluster were unreachable.
 func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes.Client, error) {
 	if problem := clientProblem(client); problem != "" {
 		return nil, &recipes.InvalidError{Field: "client", Problem: problem}
@@ -107,7 +110,11 @@ func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes
 	}
 	s := newStore(o)
 	s.client = client
-	return open(ctx, s, o, reach.Service{Servers: client.Endpoints(), Given: true}, func(context.Context) error { return nil })
+	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), Given: true}, func(context.Context) error { return nil })
+	if err == nil {
+		warnOfOldServer(ctx, client, o.Warn)
+	}
+	return c, err
 }
 
 // clientProblem says why a client can't be used, or "".

@@ -17,8 +17,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/etcdtest"
@@ -129,25 +127,22 @@ func misreported(t testing.TB, server *etcdtest.Server) (*clientv3.Client, *atom
 	return client, &instead
 }
 
-// TestNoSpaceWhileLeaving leaves an entry that may have a late request, as the space runs
-// out: that it was left is known, although the service says that it has no space.
-func TestNoSpaceWhileLeaving(t *testing.T) {
+// TestEnterAppliedAndRefused has etcd create an entry and report that it has no space, as it does for a transaction
+// that is under way when the space runs out.
+func TestEnterAppliedAndRefused(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client, instead := misreported(t, server)
 	ctx := context.Background()
 	session, err := etcd.NewStore(client, "/test", time.Minute, time.Minute).Connect(ctx)
 	require.NoError(t, err)
-	lost := status.Error(codes.Unavailable, "the reply is lost")
-	instead.Store(&lost)
+	full := rpctypes.ErrGRPCNoSpace
+	instead.Store(&full)
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
 	require.NoError(t, err)
 	require.Nil(t, instead.Load())
-
-	full := rpctypes.ErrGRPCNoSpace
-	instead.Store(&full)
+	require.Equal(t, []string{"/test/lock/job/" + own.ID}, keys(t, server, "/test/lock/"))
 	require.NoError(t, session.Leave(ctx, own))
-	require.Nil(t, instead.Load())
 	require.Empty(t, keys(t, server, "/test/lock/"))
 	require.NoError(t, session.Close(ctx))
 }

@@ -98,3 +98,20 @@ func TestReconnectKeepsTheSession(t *testing.T) {
 	default:
 	}
 }
+
+// TestRestoreWithPasswords has a client whose auth token is newer than the backup. etcd holds its calls instead
+// of rejecting them.
+func TestRestoreWithPasswords(t *testing.T) {
+	t.Parallel()
+	server := startAuth(t, 0)
+	restore := server.Backup(t)
+	admin := rootClient(t, server)
+	for range 200 {
+		_, err := admin.Put(t.Context(), "/other", "")
+		require.NoError(t, err)
+	}
+	client := dial(t, "etcd://"+server.Addr(), teamOptions())
+	restore()
+	_, err := client.Inspect(testwait.Within(t), "job")
+	require.NoError(t, err)
+}
