@@ -16,7 +16,7 @@ type layout struct {
 	own      string // the qualified table that the name resolves to, or that CREATE TABLE would create
 	exists   bool   // own exists
 	view     bool   // own is no table, and presumably leads to one of the others
-	other    string // a lock table in another schema, or ""
+	other    string // the first by name of the lock tables in other schemas, or ""
 	more     int    // further lock tables
 	explicit bool   // the client set search_path itself
 }
@@ -35,7 +35,7 @@ const layoutQuery = `WITH named AS (
 )
 SELECT COALESCE((SELECT name FROM own), COALESCE(quote_ident(current_schema()), 'SCHEMA') || '.' || lower($1::text)),
 	EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE relkind IN ('v', 'f')),
-	COALESCE((SELECT min(name) FROM others), ''), (SELECT GREATEST(count(*) - 1, 0) FROM others),
+	COALESCE((SELECT min(name COLLATE "C") FROM others), ''), (SELECT GREATEST(count(*) - 1, 0) FROM others),
 	EXISTS (SELECT FROM pg_settings WHERE name = 'search_path' AND source IN ('client', 'session'))`
 
 type querier interface {
@@ -47,6 +47,17 @@ func readLayout(ctx context.Context, q querier, table string) (l layout, err err
 	return l, err
 }
 
+// shared returns the table to share. Every login must arrive at the same one, or those that follow the advice swap tables.
+func (l layout) shared() string {
+	if l.exists {
+		return min(l.own, l.other)
+	}
+	return l.other
+}
+
+// refused reports whether create refuses to add a table beside the others.
+func (l layout) refused() bool { return !l.exists && l.other != "" && !l.explicit }
+
 // problem names both tables and says what to do.
 func (l layout) problem() string {
 	others := l.other
@@ -57,8 +68,12 @@ func (l layout) problem() string {
 	if !l.exists {
 		state = "the lock table " + others + " is outside this login's search_path, and locks in a new table would not exclude its locks"
 	}
-	return fmt.Sprintf("%s: to share locks, grant access and set table=%s in every client's URL (Options.Table); "+
-		"to keep them separate, set table=%s", state, l.other, l.own)
+	first := "grant access to " + l.shared()
+	if l.exists || l.more > 0 {
+		first = "stop all clients that do not use " + l.shared() + ", grant them access to it,"
+	}
+	return fmt.Sprintf("%s: to share locks, %s and set table=%s in every client's URL (Options.Table); "+
+		"to keep them separate, set table=%s", state, first, l.shared(), l.own)
 }
 
 // creationLock is the key of the advisory lock that serializes creation: "lockctl" in ASCII.
@@ -81,7 +96,7 @@ func create(ctx context.Context, db *sql.DB, table string) error {
 		switch {
 		case err != nil || l.exists:
 			return err
-		case l.other != "" && !l.explicit:
+		case l.refused():
 			return fmt.Errorf("%w: %s", recipes.ErrInvalid, l.problem())
 		}
 	}

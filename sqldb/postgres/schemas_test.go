@@ -140,7 +140,8 @@ func existingTables(s twoSchemas) {
 		require.NoError(s, postgres.Migrate(testwait.Within(s), s.open(user), &postgres.Options{Options: o}))
 		for _, warning := range []string{dialed, migrated} {
 			require.Contains(s, warning, "web.distributed_locks")
-			require.Contains(s, warning, "batch.distributed_locks")
+			require.Regexp(s, `to share locks, stop [^;]* set table=batch\.distributed_locks in every`, warning, "both logins get the same advice")
+			require.Contains(s, warning, "separate, set table="+user+".distributed_locks")
 		}
 		s.quiet(user, "&table="+user+".distributed_locks")
 	}
