@@ -8,6 +8,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -130,6 +131,9 @@ type Store struct {
 	table   string
 	owned   bool // the db is closed with the store
 
+	existing bool        // Options.Existing
+	listed   atomic.Bool // List has seen the table
+
 	acquire, release func() string // the statements that each lock needs, made when first used
 }
 
@@ -151,7 +155,7 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	}
 	acquire := sync.OnceValue(func() string { return d.Acquire(table) })
 	release := sync.OnceValue(func() string { return d.Release(table) })
-	return &Store{db, d, table, owned, acquire, release}, nil
+	return &Store{db: db, dialect: d, table: table, owned: owned, existing: o != nil && o.Existing, acquire: acquire, release: release}, nil
 }
 
 // Open makes a client over NewStore's store. The packages of databases whose stores can't
@@ -443,5 +447,11 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 		}
 		return rows.Err()
 	})
+	switch {
+	case err == nil:
+		s.listed.Store(true)
+	case s.existing && s.listed.Load() && errors.Is(err, recipes.ErrNoStore): // a watch continues until the table is recreated
+		return nil, &reach.Error{Text: "table " + s.table + " no longer exists", Kind: recipes.ErrUnavailable, Cause: recipes.ErrNoStore}
+	}
 	return leases, err
 }

@@ -172,9 +172,17 @@ func testTogether(t *testing.T, d Database) {
 // testMissing has a table that was dropped be told of as such, at once.
 func testMissing(t *testing.T, d Database) {
 	o := &sqldb.Options{Table: "dropped"}
-	c := dial(t, d, o)
-	_, err := d.Open(t).ExecContext(t.Context(), "DROP TABLE dropped")
+	c, viewer := dial(t, d, o), dial(t, d, &sqldb.Options{Table: o.Table, Existing: true})
+	_, err := viewer.Objects(t.Context(), recipes.Filter{})
 	require.NoError(t, err)
+	_, err = d.Open(t).ExecContext(t.Context(), "DROP TABLE dropped")
+	require.NoError(t, err)
+	for change, err := range viewer.Watch(t.Context(), recipes.Filter{}) {
+		require.NoError(t, err, "a watch outlasts its table")
+		require.Equal(t, recipes.WatchLost, change.Kind)
+		require.ErrorContains(t, change.Err, "no longer")
+		break
+	}
 	m, err := c.Mutex("a", nil)
 	require.NoError(t, err)
 	_, err = m.Lock(t.Context())

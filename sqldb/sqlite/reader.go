@@ -36,7 +36,7 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 	if err != nil {
 		return nil, err
 	}
-	if _, err := r.List(ctx, driver.Scope{}); err != nil {
+	if _, err := r.list(ctx, driver.Scope{}); err != nil {
 		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
 	}
 	return client, nil
@@ -45,10 +45,21 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 // attempts is how often a file without a log is read that changes meanwhile, before it is read with one.
 const attempts = 5
 
-// List implements driver.Leaser. While nobody has a file open that uses a write-ahead log, the log is not there,
+// List implements driver.Leaser. Dial saw the table, so a file without one is new, and the next lock creates it.
+func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
+	leases, err := r.list(ctx, scope)
+	if errors.Is(err, recipes.ErrNoStore) && errors.Is(err, recipes.ErrInvalid) {
+		return nil, missing(errNoTable.Error(), recipes.ErrUnavailable, errNoTable)
+	}
+	return leases, err
+}
+
+var errNoTable = errors.New("the file no longer has a lock table")
+
+// list reads the file. While nobody has a file open that uses a write-ahead log, the log is not there,
 // and SQLite would make one to read the file. So it is told that the file can't change, and what it has read
 // counts if the file has not.
-func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
+func (r *reader) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	for range attempts {
 		before, err := stateOf(r.file)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -273,3 +273,44 @@ func TestRoutineFileChanges(t *testing.T) {
 		renew()
 	}
 }
+
+// TestWatchSurvivesEmptyFile replaces the file by one without a table, which is also how a new file begins.
+func TestWatchSurvivesEmptyFile(t *testing.T) {
+	t.Parallel()
+	file, o := filepath.Join(t.TempDir(), "locks.db"), &sqldb.Options{Existing: true}
+	require.NoError(t, dial(t, file, nil).Close())
+	emptied, lost := false, false
+	for change, err := range dial(t, file, o).Watch(testwait.Within(t), recipes.Filter{}) {
+		require.NoError(t, err)
+		switch {
+		case change.Kind == recipes.WatchSynced && !emptied:
+			emptied = true
+			require.NoError(t, os.WriteFile(file+".new", nil, 0o600))
+			require.NoError(t, os.Rename(file+".new", file))
+		case change.Kind == recipes.WatchLost && !lost:
+			lost = true
+			require.ErrorIs(t, change.Err, recipes.ErrUnavailable)
+			_, err = sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), o)
+			require.ErrorIs(t, err, recipes.ErrInvalid, "a new client still refuses the file")
+			take(t, dial(t, file, nil), "job")
+		case change.Kind == recipes.ObjectChanged:
+			require.Equal(t, "job", change.Object.Name)
+			return
+		}
+	}
+	t.Fatal("the watch ended")
+}
+
+func TestMissingDirectoryIsNamed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "locks.db")
+	c := dial(t, file, nil)
+	require.NoError(t, os.RemoveAll(dir))
+	_, locked := try(t, c, "job")
+	_, dialed := sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), nil)
+	for _, err := range []error{locked, dialed} {
+		require.ErrorIs(t, err, recipes.ErrUnavailable)
+		require.ErrorContains(t, err, "directory "+dir+" does not exist")
+	}
+}
