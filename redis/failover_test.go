@@ -36,9 +36,15 @@ func newMovingAddress(t *testing.T) *movingAddress {
 	return a
 }
 
-// failOver demotes the old master and moves the address. Existing connections stay open. The old master
-// never synchronizes, so it keeps its stale data and relays no messages.
+// failOver demotes the old master and moves the address. Existing connections stay open.
 func (a *movingAddress) failOver(t *testing.T) {
+	t.Helper()
+	a.demote(t)
+	a.Retarget(a.next.Addr())
+}
+
+// demote makes the old master a replica that never synchronizes, so it keeps its stale data and relays no messages.
+func (a *movingAddress) demote(t *testing.T) {
 	t.Helper()
 	unreachable, err := faultlink.New(a.next.Addr())
 	require.NoError(t, err)
@@ -47,7 +53,6 @@ func (a *movingAddress) failOver(t *testing.T) {
 	host, port, err := net.SplitHostPort(unreachable.Addr())
 	require.NoError(t, err)
 	require.NoError(t, a.old.Client(t).Do(within(t), "replicaof", host, port).Err())
-	a.Retarget(a.next.Addr())
 }
 
 // fillPool makes the client open several connections.
@@ -105,16 +110,85 @@ func TestDemotedMaster(t *testing.T) {
 	}
 	for client, open := range clients {
 		for request, prepare := range requests {
-			t.Run(client+"/"+request, func(t *testing.T) {
+			for _, stale := range []string{"yes", "no"} { // with "no", the old master answers MASTERDOWN
+				t.Run(client+"/"+request+"/stale data "+stale, func(t *testing.T) {
+					t.Parallel()
+					a := newMovingAddress(t)
+					require.NoError(t, a.old.Client(t).ConfigSet(within(t), "replica-serve-stale-data", stale).Err())
+					c := open(t, a.Addr())
+					a.fillPool(t, c)
+					first := prepare(t, a, c)
+					a.failOver(t)
+					require.NoError(t, first())
+				})
+			}
+		}
+	}
+}
+
+// lists are the two ways to read locks. Each returns how many holders the lock "job" has.
+var lists = map[string]func(t *testing.T, c *recipes.LeaseClient) int{
+	"Inspect": func(t *testing.T, c *recipes.LeaseClient) int {
+		lock, err := c.Inspect(within(t), "job")
+		require.NoError(t, err)
+		return len(lock.Holders())
+	},
+	"Objects": func(t *testing.T, c *recipes.LeaseClient) int {
+		locks, err := c.Objects(within(t), recipes.Filter{})
+		require.NoError(t, err)
+		return len(locks)
+	},
+}
+
+// TestListingLeavesDemotedMaster checks the first listing after a failover, by a user who may neither write nor run INFO.
+func TestListingLeavesDemotedMaster(t *testing.T) {
+	t.Parallel()
+	for name, list := range lists {
+		for _, stale := range []string{"yes", "no"} {
+			t.Run(name+"/stale data "+stale, func(t *testing.T) {
 				t.Parallel()
 				a := newMovingAddress(t)
-				c := open(t, a.Addr())
-				a.fillPool(t, c)
-				first := prepare(t, a, c)
+				require.NoError(t, a.old.Client(t).ConfigSet(within(t), "replica-serve-stale-data", stale).Err())
+				for _, server := range []*redisserver.Server{a.old, a.next} {
+					allow(t, server, "viewer", "~* +@read +@scripting +ping")
+				}
+				own := goredis.NewClient(&goredis.Options{Addr: a.Addr(), Username: "viewer", Password: "secret", PoolFIFO: true})
+				opened, err := redis.Open(own, nil)
+				require.NoError(t, err)
+				t.Cleanup(func() { _, _ = opened.Close(), own.Close() })
+				dialed := dial(t, "redis://viewer:secret@"+a.Addr(), &redis.Options{Warn: func(problem string) { t.Error(problem) }})
+				a.fillPool(t, dialed)
+				require.Zero(t, list(t, opened))
+				fencedLock(t, dial(t, "redis://"+a.next.Addr()+"?ttl=1h", nil), "job")
 				a.failOver(t)
-				require.NoError(t, first())
+				require.Equal(t, 1, list(t, dialed))
+				require.Equal(t, 1, list(t, opened))
 			})
 		}
+	}
+}
+
+// TestListingOnReplica checks an address that still leads to the demoted server, and moves later.
+func TestListingOnReplica(t *testing.T) {
+	t.Parallel()
+	for name, list := range lists {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, warnings := newMovingAddress(t), make(chan string, 100)
+			c := dial(t, "redis://"+a.Addr()+"?prefix=locks:", &redis.Options{Warn: func(problem string) { warnings <- problem }})
+			require.NoError(t, a.old.Client(t).Set(within(t), "locks:job", "another", time.Hour).Err())
+			require.Equal(t, 1, list(t, c))
+			a.demote(t)
+			deliberate := dial(t, "redis://"+a.old.Addr()+"?prefix=locks:", &redis.Options{Warn: func(problem string) { t.Error(problem) }})
+			for range 3 {
+				require.Equal(t, 1, list(t, c))
+				require.Equal(t, 1, list(t, deliberate))
+			}
+			require.Len(t, warnings, 1)
+			require.Contains(t, <-warnings, "replica")
+			a.Retarget(a.next.Addr())
+			eventually(t, "the client to follow the address", func() bool { return list(t, c) == 0 })
+		})
 	}
 }
 

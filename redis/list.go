@@ -17,7 +17,14 @@ func (n *node) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, er
 	if scope.Prefix {
 		return ask(ctx, n, func(ctx context.Context) ([]driver.Lease, error) { return n.scan(ctx, scope.Name) })
 	}
-	reply, err := n.run(ctx, look, n.layout.keys(scope.Name)[:2])
+	keys := n.layout.keys(scope.Name)[:2]
+	reply, err := n.inSlot(ctx, keys, func(ctx context.Context) (reply any, err error) {
+		err = n.preferMaster(ctx, func(server commander) error {
+			reply, err = eval(ctx, server, look, keys, nil)
+			return err
+		})
+		return reply, err
+	})
 	if err != nil || reply == nil {
 		return nil, err
 	}
@@ -34,7 +41,7 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 	}
 	var mu sync.Mutex
 	found := map[string]driver.Lease{} // by name: a scan may show a key twice
-	visit := func(ctx context.Context, server *redis.Client) error {
+	visit := func(ctx context.Context, server commander) error {
 		if err := server.ScriptLoad(ctx, look.source).Err(); err != nil {
 			return err
 		}
@@ -64,11 +71,13 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 		}
 	}
 	var err error
-	switch client := n.client.(type) {
-	case *redis.ClusterClient:
-		err = client.ForEachMaster(ctx, visit)
-	case *redis.Client:
-		err = visit(ctx, client)
+	if cluster, ok := n.client.(*redis.ClusterClient); ok {
+		err = cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, server) })
+	} else {
+		err = n.preferMaster(ctx, func(server commander) error {
+			clear(found) // of an attempt on another server
+			return visit(ctx, server)
+		})
 	}
 	leases := make([]driver.Lease, 0, len(found))
 	for _, l := range found {
@@ -79,7 +88,7 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 
 // lookAt reads those of the names that are of locks, in one round trip. A key without an expiry is
 // none, though it is in the way of one.
-func (n *node) lookAt(ctx context.Context, server *redis.Client, names []string) ([]driver.Lease, error) {
+func (n *node) lookAt(ctx context.Context, server commander, names []string) ([]driver.Lease, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}

@@ -36,6 +36,9 @@ type node struct {
 	served   sync.Map  // the slots in which a script has run, by their tags
 	last     atomic.Pointer[lockKeys]
 
+	sawMaster    atomic.Bool               // the last listing was served by a master
+	foundReplica atomic.Pointer[time.Time] // when a new connection last led to a replica
+
 	mu      sync.Mutex
 	closed  bool
 	done    chan struct{}  // closed by close
@@ -172,13 +175,18 @@ type once struct{ *redis.Cmd }
 // NoRetry tells the client so.
 func (once) NoRetry() bool { return true }
 
-// run runs a script. It retries while a cluster migrates the lock's slot, because neither server has all
-// of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced it.
+// run runs a script that may write.
 func (n *node) run(ctx context.Context, s script, keys []string, args ...string) (any, error) {
+	return n.inSlot(ctx, keys, func(ctx context.Context) (any, error) { return n.evalOnMaster(ctx, s, keys, args) })
+}
+
+// inSlot runs a request for a lock's keys. It retries while a cluster migrates the lock's slot, because neither server has
+// all of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced it.
+func (n *node) inSlot(ctx context.Context, keys []string, request func(context.Context) (any, error)) (any, error) {
 	slot, _, _ := strings.Cut(keys[1], "}")
 	return ask(ctx, n, func(ctx context.Context) (any, error) {
 		for pause := firstMovingPause; ; pause = min(2*pause, lastMovingPause) {
-			reply, err := n.evalOnMaster(ctx, s, keys, args)
+			reply, err := request(ctx)
 			switch _, served := n.served.Load(slot); {
 			case err == nil || errors.Is(err, redis.Nil):
 				if !served {
@@ -214,32 +222,16 @@ func (n *node) tellMoving() {
 	}
 }
 
-// evalOnMaster is eval for an address that may have moved in a failover, leaving pooled connections on a replica.
-// go-redis closes each connection that returns READONLY, and the script has changed nothing then. So it is
-// retried until the pool has had to dial the address again.
-func (n *node) evalOnMaster(ctx context.Context, s script, keys, args []string) (any, error) {
-	reply, err := n.eval(ctx, s, keys, args)
-	client, single := n.client.(*redis.Client) // a cluster client finds the new master by itself
-	if !single || !redis.IsReadOnlyError(err) {
-		return reply, err
-	}
-	n.listener.reset()
-	for stale := int(client.PoolStats().TotalConns); stale >= 0 && redis.IsReadOnlyError(err); stale-- {
-		reply, err = n.eval(ctx, s, keys, args)
-	}
-	return reply, err
-}
-
 // eval runs a script at most once, because recipes interprets the reply to a release differently after a retry. It
 // sends the source to a server that has not cached it.
-func (n *node) eval(ctx context.Context, s script, keys, args []string) (any, error) {
+func eval(ctx context.Context, server commander, s script, keys, args []string) (any, error) {
 	send := func(command, script string) (any, error) {
 		request := append(make([]any, 0, 3+len(keys)+len(args)), command, script, strconv.Itoa(len(keys)))
 		for _, text := range slices.Concat(keys, args) {
 			request = append(request, text)
 		}
 		cmd := redis.NewCmd(ctx, request...)
-		err := n.client.Process(ctx, once{cmd})
+		err := server.Process(ctx, once{cmd})
 		return cmd.Val(), err
 	}
 	reply, err := send("evalsha", s.sum)

@@ -19,7 +19,8 @@ type Options struct {
 	// can be lost while they are held: if its maxmemory-policy is not noeviction. Without Warn
 	// the server is not asked. It is also called once when a lock can't be taken because the
 	// cluster moves its slot to another server, and by Dial and DialRedlock, before they connect, if
-	// a password would go to another machine without TLS. The text is for people. Defaults to nil.
+	// a password would go to another machine without TLS. It is called when the server from which
+	// locks are listed becomes a replica, and its address leads to no master. The text is for people. Defaults to nil.
 	Warn func(problem string)
 	// Lease has the options that all clients of leases share.
 	Lease recipes.LeaseOptions

@@ -1,0 +1,112 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A failover can move an address to a new master while pooled connections stay on the demoted one. This file leaves
+// them. A cluster client finds the new master by itself.
+
+// redialEvery limits how often listings reconnect to an address that leads to a replica, as it may on purpose.
+const redialEvery = time.Second
+
+// A commander is a client, or one of its connections.
+type commander interface {
+	redis.Cmdable
+	Process(ctx context.Context, cmd redis.Cmder) error
+}
+
+// refusedByReplica reports whether a replica refused a request, which has then changed nothing.
+func refusedByReplica(err error) bool {
+	return redis.IsReadOnlyError(err) || redis.IsMasterDownError(err)
+}
+
+// evalOnMaster is eval, retried on a new connection if a replica refuses it.
+func (n *node) evalOnMaster(ctx context.Context, s script, keys, args []string) (any, error) {
+	reply, err := eval(ctx, n.client, s, keys, args)
+	if client, single := n.client.(*redis.Client); single && refusedByReplica(err) {
+		n.redial(ctx, client, func(bool) bool {
+			reply, err = eval(ctx, client, s, keys, args)
+			return refusedByReplica(err)
+		})
+	}
+	return reply, err
+}
+
+// preferMaster runs a read, which a replica would answer with stale data. It uses a replica only if the address
+// still leads to one.
+func (n *node) preferMaster(ctx context.Context, read func(commander) error) error {
+	client, single := n.client.(*redis.Client)
+	if !single {
+		return read(n.client)
+	}
+	var err error
+	attempt := func(acceptReplica bool) (replica bool) {
+		conn := client.Conn()               // the pool can have connections to both servers
+		defer func() { _ = conn.Close() }() // returns it to the pool
+		if replica, err = isReplica(ctx, conn); err != nil || replica && !acceptReplica {
+			return replica
+		}
+		if err = read(conn); err == nil || errors.Is(err, redis.Nil) {
+			n.noteRole(replica)
+		}
+		return replica || refusedByReplica(err)
+	}
+	found := n.foundReplica.Load()
+	recent := found != nil && time.Since(*found) < redialEvery
+	if attempt(recent) && !recent && n.redial(ctx, client, attempt) {
+		now := time.Now()
+		n.foundReplica.Store(&now)
+	}
+	return err
+}
+
+// noteRole warns when listings change from a master to a replica.
+func (n *node) noteRole(replica bool) {
+	if n.sawMaster.Swap(!replica) && replica && n.warn != nil {
+		n.warn("the server has become a replica, so listed locks may be out of date: point the address at the new master")
+	}
+}
+
+// redial closes idle connections and retries until an attempt does not report a replica, or the pool has had to dial
+// the address again: connections that were in use come back to it. It returns the last attempt's report.
+func (n *node) redial(ctx context.Context, client *redis.Client, attempt func(last bool) (replica bool)) bool {
+	n.listener.reset()
+	closeIdle(ctx, client)
+	for left := client.PoolStats().TotalConns; attempt(left == 0); left-- {
+		if left == 0 {
+			return true
+		}
+		closeIdle(ctx, client)
+	}
+	return false
+}
+
+// closeIdle closes the pool's idle connections. go-redis itself closes only one that has returned READONLY.
+func closeIdle(ctx context.Context, client *redis.Client) {
+	for range client.PoolStats().IdleConns {
+		conn := client.EphemeralConn()
+		_ = conn.Ping(ctx) // takes a connection from the pool, whatever the reply
+		_ = conn.Close()   // the retry reports a lasting error
+	}
+}
+
+// isReplica asks by HELLO, which every user may run, and before Redis 6.2 by INFO. A server that refuses both counts
+// as a master.
+func isReplica(ctx context.Context, server commander) (bool, error) {
+	var refusal redis.Error
+	hello := redis.NewMapStringInterfaceCmd(ctx, "hello")
+	if err := server.Process(ctx, hello); !errors.As(err, &refusal) {
+		return hello.Val()["role"] == "replica", err
+	}
+	info, err := server.Info(ctx, "replication").Result()
+	if errors.As(err, &refusal) {
+		return false, nil
+	}
+	return strings.Contains(info, "role:slave"), err
+}
