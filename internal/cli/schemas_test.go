@@ -27,6 +27,28 @@ func TestPostgresSchemas(t *testing.T) {
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, errs, "table=web.distributed_locks")
 
+	code, errs = runAlone(t, batch, "ls")
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, errs, "table=web.distributed_locks")
+	require.NotContains(t, errs, "the first lock", "which is refused")
+
+	_, errs = runAlone(t, batch+"&search_path=batch", "ls")
+	require.Contains(t, errs, "the first lock")
+
+	code, errs = runAlone(t, batch+"&table=web.other", hold...)
+	require.Equal(t, exitDenied, code)
+	require.Contains(t, errs, "permission denied for schema web")
+
+	_, err = db.Exec("REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE TABLE batch.orders (id int); GRANT ALL ON batch.orders TO batch")
+	require.NoError(t, err)
+	code, errs = runAlone(t, batch+"&table=public.locks", hold...)
+	require.Equal(t, exitDenied, code)
+	require.Regexp(t, `cannot create the lock table public\.locks: permission denied for schema public: .*Migrate.*DDL`, errs)
+
+	code, errs = runAlone(t, batch+"&table=batch.orders", "ls")
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, errs, "not a lock table")
+
 	code, errs = runAlone(t, batch+"&table=batch.distributed_locks", hold...)
 	require.Equal(t, exitOK, code)
 	require.Empty(t, errs)

@@ -2,10 +2,15 @@
 package sqlitefile
 
 import (
+	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
+	"os"
+	"path/filepath"
 
 	"modernc.org/sqlite"
 
@@ -50,5 +55,23 @@ func Connector(file, parameters string) (driver.Connector, error) {
 	if err != nil {
 		return nil, fmt.Errorf("sqlite file %s: %w", file, err)
 	}
-	return connector, nil
+	return explaining{connector, filepath.Dir(file)}, nil
+}
+
+// explaining names a missing directory, for which SQLite only reports "unable to open database file".
+type explaining struct {
+	driver.Connector
+	dir string
+}
+
+// Connect implements driver.Connector.
+func (c explaining) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := c.Connector.Connect(ctx)
+	if err == nil {
+		return conn, nil
+	}
+	if _, stat := os.Stat(c.dir); errors.Is(stat, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: directory %s does not exist: create it, or correct the path", err, c.dir)
+	}
+	return nil, err
 }

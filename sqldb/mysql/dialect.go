@@ -188,8 +188,10 @@ func classify(err error) error {
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
 	}
 	switch number {
-	case noSuchTable, noSuchColumn:
+	case noSuchTable:
 		return invalid("make the table with Migrate")
+	case noSuchColumn:
+		return invalid("the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates")
 	case outOfRange:
 		return invalid("the token in the lock's row can't grow any more: delete that row")
 	case noDatabase:

@@ -168,6 +168,8 @@ func (c *connector) explained(err error) error {
 		return reach.Denied(err, fmt.Sprintf("user %q needs a password: %s", config.User, backendurl.GivePassword))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("user %q has another password, or does not exist", config.User))
+	case code == "42501": // insufficient privilege: the text says what for
+		return reach.Answered(err, err.Error())
 	case code != "":
 		return reach.Answered(err, message(err))
 	}

@@ -186,8 +186,10 @@ func classify(err error) error {
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
 	}
 	switch {
-	case code == "42P01", code == "42703": // no such table, no such column
+	case code == "42P01":
 		return invalid("make the table with Migrate")
+	case code == "42703": // no such column
+		return invalid("the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates")
 	case code == "3D000":
 		return invalid("make the database, or name another in the URL")
 	case code == "3F000":

@@ -161,11 +161,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, oneline.Join(err, db.Close())
 	}
 	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		err := sqldb.Prepare(ctx, db, dialect(), &o.Options)
-		if err == nil || o.Existing && errors.Is(err, recipes.ErrNoStore) {
-			warnOfOtherTables(ctx, db, &o.Options)
-		}
-		return connector.explained(err)
+		return connector.explained(prepare(ctx, db, &o.Options))
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())

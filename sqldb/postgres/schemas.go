@@ -3,9 +3,11 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -106,14 +108,31 @@ func create(ctx context.Context, db *sql.DB, table string) error {
 	return tx.Commit()
 }
 
-// warnOfOtherTables calls Options.Warn if an unqualified name also matches a lock table in another schema.
-func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) {
+// warnOfOtherTables calls Options.Warn if an unqualified name also matches a lock table in another schema. It returns
+// the layout if it did.
+func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) layout {
 	table, err := o.TableName()
 	if err != nil || o == nil || o.Warn == nil || strings.Contains(table, ".") {
-		return
+		return layout{}
 	}
 	// A login that cannot read the catalogs can still use its table.
-	if l, err := readLayout(ctx, db, table); err == nil && l.other != "" && !l.view {
-		o.Warn(l.problem())
+	l, err := readLayout(ctx, db, table)
+	if err != nil || l.other == "" || l.view {
+		return layout{}
 	}
+	o.Warn(l.problem())
+	return l
+}
+
+// prepare is sqldb.Prepare with the check for other tables.
+func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+	err := sqldb.Prepare(ctx, db, dialect(), o)
+	if err != nil && (!o.Existing || !errors.Is(err, recipes.ErrNoStore)) {
+		return err
+	}
+	if l := warnOfOtherTables(ctx, db, o); err != nil && l.refused() { // err advises creating the table
+		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.shared())
+		return &reach.Error{Text: text, Kind: recipes.ErrInvalid, Cause: err}
+	}
+	return err
 }

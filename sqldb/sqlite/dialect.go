@@ -106,7 +106,8 @@ func classify(err error) error {
 	case strings.Contains(text, "no such table"):
 		return missing(fmt.Sprintf("%v: %v: make the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
 	case strings.Contains(text, "no such column"):
-		return fmt.Errorf("%w: %w: make the table with Migrate", recipes.ErrInvalid, err)
+		return fmt.Errorf("%w: %w: the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates",
+			recipes.ErrInvalid, err)
 	}
 	if strings.Contains(err.Error(), "integer overflow") {
 		return fmt.Errorf("%w: the token in the lock's row can't grow any more: delete that row", recipes.ErrInvalid)
