@@ -170,7 +170,7 @@ func (c *Console) askForReason(ec echo.Context, code int, all []problems.Problem
 	if at, ok := hub.backend(need.first().Backend); ok && need.first().Name != "" {
 		about = hub.card(view{backend: at, object: need.object()})
 	}
-	m.Need = newNeedView(hub.site, need, about)
+	m.Need = newNeedView(hub, need, about)
 	for _, p := range all {
 		m.IDs = append(m.IDs, p.ID)
 		m.Refusal = cmp.Or(m.Refusal, c.visitor(ec).refusalToAcknowledge(p))
@@ -178,9 +178,17 @@ func (c *Console) askForReason(ec echo.Context, code int, all []problems.Problem
 	return answer(ec, code, acknowledgePage(m))
 }
 
+// mayAcknowledge reports whether the rights cover a problem. A backend's problem needs rights for all of its objects.
+func mayAcknowledge(r access.Rights, p problems.Problem) bool {
+	if p.Name == "" {
+		return r.MayAll(access.Ask, p.Backend, "")
+	}
+	return r.May(access.Ask, p.Backend, p.Name)
+}
+
 // refusalToAcknowledge says why the visitor may not acknowledge a problem, or "".
 func (v visitor) refusalToAcknowledge(p problems.Problem) string {
-	if p.Name == "" && v.mayAll(access.Ask, p.Backend, "") || p.Name != "" && v.may(access.Ask, p.Backend, p.Name) {
+	if v.policy == nil && v.console.opts.AllowChanges || mayAcknowledge(v.rights, p) {
 		return ""
 	}
 	return v.refusal(access.Ask, p.Backend, p.Name)

@@ -212,6 +212,9 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	c.acting.ctx, c.acting.stop = context.WithCancel(context.Background())
 	c.hub = newHub(backends, site{base: o.BasePath}, o.Now)
 	c.hub.discreet = o.Access == nil && !o.AllowChanges
+	if c.hub.discreet {
+		c.hub.acknowledges = func(problems.Problem) bool { return false }
+	}
 	c.judge = newJudge(c.hub, o)
 	c.scopes = newScopes(c.hub, c.judge)
 	c.writers = newRecordings(backends, o.Record, c.judge)

@@ -198,6 +198,9 @@ func newPastHold(h recipes.HoldRecord, now time.Time) pastHold {
 func newPastAct(a recipes.Act) pastAct {
 	note := a.Reason
 	if change := statejson.Change(a); change != "" {
+		if a.Do == recipes.ActAcknowledge {
+			change = "until " + change
+		}
 		note = strings.TrimSuffix(change+": "+a.Reason, ": ")
 	}
 	return pastAct{When: a.At, Do: newText(string(a.Do)), By: ownerText(a.By), Note: escape(note, maxTitle)}

@@ -47,6 +47,8 @@ type hub struct {
 	heardActs func(backend string, acts []recipes.Act)
 	// sees reports whether pages may show an object of a backend, or with no name that backend; nil for all.
 	sees func(backend, name string) bool
+	// acknowledges reports whether the readers of its pages may acknowledge a problem; nil for all.
+	acknowledges func(problems.Problem) bool
 
 	ctx  context.Context // ends with the console, after the watches
 	stop context.CancelFunc

@@ -104,10 +104,10 @@ func (h *hub) needPart(id string, most int) part {
 	if all := slices.Concat(cards, theirs); !ok || !slices.Equal(all, made.cards) {
 		m := needsModel{Site: h.site, Page: id == problemsPart, Blind: h.verdict.blind, More: more, Unseen: unseen}
 		for i, n := range needs {
-			m.Needs = append(m.Needs, newNeedView(h.site, n, cards[i]))
+			m.Needs = append(m.Needs, newNeedView(h, n, cards[i]))
 		}
 		for i, n := range known {
-			m.Known = append(m.Known, newNeedView(h.site, n, theirs[i]))
+			m.Known = append(m.Known, newNeedView(h, n, theirs[i]))
 		}
 		made = needList{newPart(h.revision, id, needsOf(m)), all}
 		h.needs[id] = made
@@ -162,25 +162,25 @@ type needView struct {
 	Stale    bool // its backend is lost
 	Backend  backendView
 
-	Acknowledge string // the address of the page where one can
+	Acknowledge string // the address of the form; "" if the reader may not acknowledge
 	Known       *problems.Acknowledgement
 }
 
-func newNeedView(s site, n need, c *card) needView {
+func newNeedView(h *hub, n need, c *card) needView {
 	p := withError(n.first(), c)
 	ids := url.Values{}
 	for _, p := range n.problems {
 		ids.Add("id", p.ID)
 	}
-	v := needView{
-		Key: p.ID, Severity: string(p.Severity), Name: newText(cmp.Or(p.Name, p.Backend)),
-		Acknowledge: s.acknowledge() + "?" + ids.Encode(),
+	v := needView{Key: p.ID, Severity: string(p.Severity), Name: newText(cmp.Or(p.Name, p.Backend))}
+	if h.acknowledges == nil || h.acknowledges(p) {
+		v.Acknowledge = h.site.acknowledge() + "?" + ids.Encode()
 	}
 	if n.known() {
 		v.Known = p.Acknowledged
 	}
 	if p.Name != "" {
-		v.Href = s.object(p.Backend, n.object())
+		v.Href = h.site.object(p.Backend, n.object())
 	}
 	if c != nil {
 		v.Stale, v.Backend = c.stale, *c.backend

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/etcdtest"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -370,7 +371,8 @@ func TestBrowserProblems(t *testing.T) {
 	page.open(listen(t, c))
 	page.until("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader, and no candidate is left')")
 	page.isReadable("a problem")
-	page.open(page.eval("document.querySelector('#needs .act').href")) // which is not shown where nobody may
+	page.until("!document.querySelector('#needs .act')") // the console is read-only
+	page.open(page.eval("location.origin") + "/acknowledge?id=" + c.judge.found()[0].ID)
 	page.until("document.querySelector('[data-tomorrow]')?.checkVisibility() && document.querySelector('fieldset').disabled")
 	page.isReadable("a form")
 	page.back()
@@ -418,4 +420,42 @@ func TestAcknowledgementsAreShared(t *testing.T) {
 			return len(found) == 1 && found[0].Acknowledged != nil && found[0].Acknowledged.Reason == "on purpose"
 		})
 	}
+}
+
+// TestAcknowledgeLinks checks that a page offers the link for exactly the problems that its reader may acknowledge.
+func TestAcknowledgeLinks(t *testing.T) {
+	t.Parallel()
+	opts := only(problems.Held)
+	opts.AllowChanges, opts.Access = false, policyOf(`
+rules:
+  - {groups: sre, may: all}
+  - {groups: [viewers, deployers], may: see}
+  - {groups: auditors, may: see-values}
+  - {groups: deployers, names: deploy, may: ask}`)
+	d := deploy(t, etcdtest.Start(t), "links", opts)
+	for _, name := range []string{"deploy", "other"} {
+		must(must(d.client.Mutex(name, nil)).Lock(t.Context()))
+	}
+	links := func(group string) int {
+		var page string
+		eventually(t, "both problems should be listed", func() bool {
+			page = crawler{deployment: d, group: group}.get("/problems")
+			return strings.Count(page, `class="need"`) == 2
+		})
+		return strings.Count(page, "/acknowledge?id=")
+	}
+	d.start()
+	for group, want := range map[string]int{"sre": 2, "deployers": 1, "viewers": 0, "auditors": 0} {
+		require.Equal(t, want, links(group), group)
+	}
+	d.stop()
+	d.opts.Access = nil
+	d.start()
+	require.Zero(t, links(""), "a read-only console")
+}
+
+func TestAcknowledgementInHistory(t *testing.T) {
+	t.Parallel()
+	a := recipes.Act{Do: recipes.ActAcknowledge, Before: "causes 1", After: "2026-03-01T03:00:00Z", Reason: "known"}
+	require.Equal(t, "until 2026-03-01T03:00:00Z: known", newPastAct(a).Note)
 }

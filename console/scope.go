@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -18,8 +19,8 @@ const (
 	scopeIdle = 15 * time.Minute
 )
 
-// scopes are the pictures for people who may not see everything: all who may see the same share a hub, which follows that
-// of the whole. So no page has to ask what its reader may see.
+// scopes are the pictures for people who may not see and acknowledge everything: all who have the same view share a hub, which
+// follows that of the whole. So no page has to ask what its reader may see.
 type scopes struct {
 	whole *hub
 	judge *judge
@@ -44,7 +45,7 @@ func newScopes(whole *hub, j *judge) *scopes {
 
 // of returns the picture for people who have these rights, nil if they may see nothing.
 func (s *scopes) of(r access.Rights) *hub {
-	if r.MayAll(access.See, "", "") && r.MayAll(access.SeeValues, "", "") {
+	if r.MayAll(access.See, "", "") && r.MayAll(access.SeeValues, "", "") && r.MayAll(access.Ask, "", "") {
 		return s.whole
 	}
 	var backends []Backend
@@ -66,6 +67,7 @@ func (s *scopes) of(r access.Rights) *hub {
 		seen.hub.sees = func(backend, name string) bool {
 			return name == "" && r.MayIn(access.See, backend) || name != "" && r.May(access.See, backend, name)
 		}
+		seen.hub.acknowledges = func(p problems.Problem) bool { return mayAcknowledge(r, p) }
 		changed := seen.copy(s.whole)
 		if !s.ended {
 			s.hubs[key] = seen

@@ -20,7 +20,8 @@ import (
 type Config struct {
 	Rules    []Rule // all that are in force: the defaults as they were changed, then those that were added
 	Webhooks []Webhook
-	Console  string // the address under which people reach the console, for links; "" if it is not given
+	Console  string   // the address under which people reach the console, for links; "" if it is not given
+	Warnings []string // likely mistakes in the file, each with its line and a fix
 }
 
 // A Webhook is a receiver that a file names. Package webhook sends to it.
@@ -53,6 +54,7 @@ func Read(file string, data []byte) (Config, error) {
 	if err := r.Read(data, yamlfile.Fields{"rules": r.rules, "webhooks": r.webhooks, "console": r.console}); err != nil {
 		return Config{}, err
 	}
+	r.Config.Warnings = r.Reader.Warnings
 	return r.Config, nil
 }
 

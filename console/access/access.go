@@ -102,17 +102,19 @@ func (r Rights) MayIn(do Verb, cluster string) bool {
 	})
 }
 
-// Scope is a text that is the same for rights that let people see the same.
+// Scope is a text that is the same for rights that let people see the same, including which problems they may acknowledge.
 func (r Rights) Scope() string {
 	var all []string
 	for _, rule := range r.rules {
 		if len(rule.May) > 0 {
 			clusters, names := slices.Sorted(slices.Values(rule.Clusters)), slices.Sorted(slices.Values(rule.Names))
-			values := ""
-			if slices.Contains(rule.May, SeeValues) {
-				values = "values"
+			shown := ""
+			for _, verb := range []Verb{SeeValues, Ask} {
+				if slices.Contains(rule.May, verb) {
+					shown += string(verb)
+				}
 			}
-			all = append(all, strings.Join([]string{values, strings.Join(clusters, "\x01"), strings.Join(names, "\x01")}, "\x02"))
+			all = append(all, strings.Join([]string{shown, strings.Join(clusters, "\x01"), strings.Join(names, "\x01")}, "\x02"))
 		}
 	}
 	slices.Sort(all)

@@ -34,7 +34,7 @@ func (o *watchOptions) add(flags *pflag.FlagSet) {
 
 // read reads the files that the flags name, and makes a sender.
 func (o *watchOptions) read(a *app) (err error) {
-	if o.config, err = readRules(o.rules); err != nil {
+	if o.config, err = a.readRules(o.rules); err != nil {
 		return err
 	}
 	receivers := o.config.Webhooks

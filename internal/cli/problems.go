@@ -89,7 +89,7 @@ func (a *app) writeRules(o problemsOptions) error {
 	if _, err := a.consoleOf(o); err != nil {
 		return err
 	}
-	config, err := readRules(o.rules)
+	config, err := a.readRules(o.rules)
 	if err != nil {
 		return err
 	}
@@ -106,15 +106,15 @@ func (a *app) findProblems(ctx context.Context, o problemsOptions) ([]problems.P
 	if address != "" {
 		return a.askConsole(ctx, address, o.prefix)
 	}
-	config, err := readRules(o.rules)
+	config, err := a.readRules(o.rules)
 	if err != nil {
 		return nil, err
 	}
 	return a.lookForProblems(ctx, config.Rules, o.prefix)
 }
 
-// readRules reads a file of rules; "" is none.
-func readRules(file string) (problems.Config, error) {
+// readRules reads a file of rules and logs its warnings; "" is none.
+func (a *app) readRules(file string) (problems.Config, error) {
 	if file == "" {
 		return problems.Config{Rules: problems.Defaults()}, nil
 	}
@@ -125,6 +125,9 @@ func readRules(file string) (problems.Config, error) {
 	config, err := problems.Read(file, data)
 	if err != nil {
 		return problems.Config{}, &exit{exitUsage, err}
+	}
+	for _, warning := range config.Warnings {
+		a.say("warning: %s", warning)
 	}
 	return config, nil
 }
