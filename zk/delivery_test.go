@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"slices"
@@ -184,11 +185,14 @@ func (c *gatedConn) forwardReplies() {
 	}
 }
 
-// readWhole reads one packet of any size.
+// readWhole reads one packet. It rejects a four-letter command, which Dial sends when a server is slow.
 func readWhole(conn io.Reader) ([]byte, error) {
 	var size uint32
 	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
 		return nil, err
+	}
+	if size > 1<<20 {
+		return nil, errors.New("not a packet")
 	}
 	body := make([]byte, size)
 	_, err := io.ReadFull(conn, body)

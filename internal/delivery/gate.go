@@ -41,7 +41,7 @@ type Request struct {
 	// AtMostOnce is set for a write that neither the network nor the client library can duplicate.
 	AtMostOnce bool
 	// Routine is set for a write that stores nothing of a recipe, such as the creation of a parent node. Only the
-	// soak applies faults to it.
+	// soak applies faults to it, at the likely steps.
 	Routine bool
 	// Send delivers the request. With ReplyLost it must not let the reply reach the client, and
 	// returns once the server has processed the request.

@@ -163,7 +163,7 @@ func plans(sc scenario, requests []seenRequest) []plan {
 		}
 		for _, fault := range faults {
 			for finish := request.step; finish < len(steps); finish++ {
-				if soak.On() || likely(steps, fault, request.step, finish) {
+				if soak.On() && !request.routine || likely(steps, fault, request.step, finish) {
 					plans = append(plans, plan{fault, request, finish})
 				}
 			}
