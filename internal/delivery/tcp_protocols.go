@@ -118,6 +118,9 @@ func MySQL(client *bufio.Reader) func() (Frame, error) {
 
 // read appends the next n bytes to the frame, and returns them.
 func (f *Frame) read(r io.Reader, n int) ([]byte, error) {
+	if n < 0 || n > 1<<20 { // Dial probes a slow server with other protocols
+		return nil, fmt.Errorf("implausible length %d", n)
+	}
 	data := make([]byte, n)
 	_, err := io.ReadFull(r, data)
 	f.data = append(f.data, data...)
