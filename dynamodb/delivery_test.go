@@ -9,11 +9,12 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/delivery"
 	"github.com/lockctl/lockctl/internal/dynaserver"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	server, transport := dynaserver.Start(t), &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
 	dial(t, url(server.Addr())) // creates the table

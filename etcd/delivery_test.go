@@ -17,11 +17,12 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	delivery.Run(t, startHarness(t).(*harness))
 }
 

@@ -22,14 +22,14 @@ import (
 )
 
 func TestStressLocks(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	store, audit := startStressed(t)
 	stress.Locks(t, store)
 	require.Positive(t, audit.notifications.Load(), "holders that notified a successor")
 }
 
 func TestStressQueue(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	store, _ := startStressed(t)
 	stress.Queue(t, store)
 }

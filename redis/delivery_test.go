@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/delivery"
 	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
@@ -22,7 +23,7 @@ func gated(t testing.TB, o delivery.Options, server *redisserver.Server) string 
 }
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	server := redisserver.Start(t)
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
 		c, err := redis.Dial(t.Context(), "redis://"+gated(t, o, server), &redis.Options{Lease: o.Lease()})
@@ -34,7 +35,7 @@ func TestDelivery(t *testing.T) {
 }
 
 func TestDeliveryRedlock(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	servers := []*redisserver.Server{redisserver.Start(t), redisserver.Start(t), redisserver.Start(t)}
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
 		var addrs []string

@@ -27,7 +27,7 @@ import (
 // TestFullSessionEnds takes as many locks as a client allows by default, and ends the session. The
 // servers must keep serving, and must be able to load their logs. The quick run uses a long root.
 func TestFullSessionEnds(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	s := zkserver.Start(t, soak.Or(1, 3))
 	root := soak.Or("/"+strings.Repeat("r", 10_000), DefaultRoot)
 	c := dial(t, urlFor(s, root), nil)

@@ -14,11 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	delivery.Run(t, newHarness(t, 1))
 }
 

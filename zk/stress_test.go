@@ -11,12 +11,12 @@ import (
 )
 
 func TestStressLocks(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	stress.Locks(t, startStressed(t))
 }
 
 func TestStressQueue(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	stress.Queue(t, startStressed(t))
 }
 

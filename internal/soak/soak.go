@@ -29,3 +29,11 @@ func Or[T any](quick, full T) T {
 	}
 	return quick
 }
+
+// Heavy marks a test that keeps the processors busy. It runs in parallel with others, except in a soak: there it
+// is larger, and with the race detector it would starve tests that have short timeouts.
+func Heavy(t *testing.T) {
+	if !On() {
+		t.Parallel()
+	}
+}

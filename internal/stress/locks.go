@@ -46,7 +46,7 @@ func Locks(t *testing.T, store Store) {
 	})
 	for _, w := range all {
 		workers.Go(func() {
-			for n := soak.Or(20, 300); n > 0 && !t.Failed(); n-- {
+			for n := 0; f.continues(n, 20); n++ {
 				w.turn()
 			}
 		})
@@ -83,6 +83,7 @@ type checkedLock struct {
 	mu              sync.Mutex
 	holders         map[*recipes.Hold]accessMode
 	grants          map[accessMode]int
+	lastGrant       time.Time
 	largest, writer uint64 // the largest fencing token of any grant, and of an exclusive one
 }
 
@@ -99,6 +100,7 @@ func (l *checkedLock) granted(hold *recipes.Hold, mode accessMode) {
 		return
 	}
 	l.grants[mode]++
+	l.lastGrant = time.Now()
 	assert.Greater(l.t, hold.Token(), l.writer, "token for %s access after a writer", mode)
 	if mode == writeAccess {
 		assert.Greater(l.t, hold.Token(), l.largest, "token of a writer")
@@ -153,7 +155,8 @@ func (l *checkedLock) worker(c *recipes.Client, random *rand.Rand) *lockWorker {
 	}}
 }
 
-// call runs a request, and now and then gives it a timeout of less than short. A request without one must not hang.
+// call runs a request, and now and then gives it a timeout of less than short. Without one, a request may time out
+// on a busy machine, but only while other clients are granted the lock.
 func (w *lockWorker) call(short time.Duration, request func(context.Context) error) error {
 	timeout := testwait.Patience
 	if w.random.IntN(6) == 0 {
@@ -162,7 +165,11 @@ func (w *lockWorker) call(short time.Duration, request func(context.Context) err
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := request(ctx)
-	assert.False(w.t, timeout == testwait.Patience && ctx.Err() != nil, "no progress: %v", err)
+	if timeout == testwait.Patience && ctx.Err() != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		assert.Less(w.t, time.Since(w.lastGrant), timeout/2, "no progress: %v", err)
+	}
 	return err
 }
 

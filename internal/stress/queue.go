@@ -35,9 +35,9 @@ func Queue(t *testing.T, store Store) {
 		q, random := open(f.client()), f.random()
 		workers.Go(func() { l.work(ctx, q, random) })
 	}
-	for i := range 4 {
-		q, random := open(f.client()), f.random()
-		producers.Go(func() { l.produce(q, i, random) })
+	var sources []*recipes.Queue[int]
+	for range 4 {
+		sources = append(sources, open(f.client()))
 	}
 	operator := open(f.operator())
 	stop := f.disturb(func(random *rand.Rand) {
@@ -45,6 +45,10 @@ func Queue(t *testing.T, store Store) {
 			assert.NoError(t, operator.Pause(testwait.Within(t), &recipes.PauseOptions{For: 300 * time.Millisecond}))
 		}
 	})
+	for i, q := range sources {
+		random := f.random()
+		producers.Go(func() { l.produce(f, q, i, random) })
+	}
 	producers.Wait()
 	stop()
 	testwait.Eventually(t, "the queue to be empty", func() bool {
@@ -84,8 +88,8 @@ func (l *ledger) update(id string, change func(*itemRecord)) {
 	change(l.items[id])
 }
 
-func (l *ledger) produce(q *recipes.Queue[int], producer int, random *rand.Rand) {
-	for n := 1; n <= soak.Or(40, 1000) && !l.t.Failed(); n++ {
+func (l *ledger) produce(f *fleet, q *recipes.Queue[int], producer int, random *rand.Rand) {
+	for n := 1; f.continues(n, 40); n++ {
 		var opts *recipes.PutOptions
 		if n%4 != 0 {
 			opts = &recipes.PutOptions{ID: fmt.Sprintf("replaced-%d-%d", producer, random.IntN(2)), Replace: true}

@@ -40,6 +40,7 @@ type fleet struct {
 	seed    uint64
 	links   []*faultlink.Link
 	streams uint64
+	started time.Time // when the faults began
 }
 
 func newFleet(t *testing.T, store Store) *fleet {
@@ -51,6 +52,14 @@ func newFleet(t *testing.T, store Store) *fleet {
 	}
 	t.Log("seed", f.seed)
 	return f
+}
+
+// soakTime is how long the clients of a soak keep working.
+const soakTime = 45 * time.Second
+
+// continues reports whether a client that has taken so many turns takes another.
+func (f *fleet) continues(turns, least int) bool {
+	return !f.t.Failed() && (turns < least || soak.On() && time.Since(f.started) < soakTime)
 }
 
 // random returns a new source, which depends only on the seed and the order of calls.
@@ -76,6 +85,7 @@ func (f *fleet) operator() *recipes.Client { return f.store.Open(f.t, 1, f.store
 func (f *fleet) disturb(own func(*rand.Rand)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	random := f.random()
+	f.started = time.Now()
 	var injector sync.WaitGroup
 	injector.Go(func() {
 		for retry.Sleep(ctx, 100*time.Millisecond) == nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/leasetest"
@@ -15,7 +16,7 @@ func TestDelivery(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for leases to expire")
 	}
-	t.Parallel()
+	soak.Heavy(t)
 	var server LeaseServer
 	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
 		var store driver.Leaser = &leaser{&server, &Link{}}

@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/internal/delivery"
 	"github.com/lockctl/lockctl/internal/locktest"
 	"github.com/lockctl/lockctl/internal/mariaserver"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/sqldb"
@@ -16,7 +17,7 @@ import (
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	server := mariaserver.Start(t)
 	database := server.Database(t)
 	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {

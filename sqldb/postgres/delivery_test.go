@@ -8,13 +8,14 @@ import (
 
 	"github.com/lockctl/lockctl/internal/delivery"
 	"github.com/lockctl/lockctl/internal/pgserver"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	server := pgserver.Start(t)
 	direct := server.Database(t)
 	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {

@@ -7,13 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/delivery"
+	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
 func TestDelivery(t *testing.T) {
-	t.Parallel()
+	soak.Heavy(t)
 	dir := t.TempDir()
 	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
 		options := &sqldb.Options{Lease: o.Lease()}
