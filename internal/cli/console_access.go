@@ -33,7 +33,7 @@ type accessOptions struct {
 	policy   *access.Policy // nil if nobody is asked who they are
 	text     []byte         // that the policy was read from
 	networks []netip.Prefix // of the proxies
-	backends []string // as the console names them
+	backends []string       // as the console names them
 }
 
 func (o *accessOptions) add(flags *pflag.FlagSet) {
