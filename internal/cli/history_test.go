@@ -199,7 +199,7 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 		{serve(200, "application/json", `{"holds":[{"back`), exitUnavailable, ": unexpected EOF\n"},
 		{serve(404, "text/html", "<html>"), exitUsage, " is no console, such as http://host:8700, or one of an earlier version\n"},
 		{serve(404, "text/plain", "There is no record."), exitUsage, ": There is no record.\n"},
-		{serve(401, "text/plain", "log in\x1b[31m\nfirst"), exitDenied, `: log in\x1b[31m` + "\n"},
+		{serve(401, "text/plain", "log in\x1b[31m\nfirst"), exitDenied, `: log in\x1b[31m` + " (set LOCKCTL_CONSOLE_TOKEN to an API token of this console)\n"},
 		{serve(502, "text/plain", ""), exitUnavailable, ": 502 Bad Gateway\n"},
 	} {
 		for _, command := range []string{"history", "stats"} {

@@ -151,6 +151,7 @@ func testLocalBrokenHeir(t *testing.T, w *world) {
 	ctx, cancel := context.WithCancel(context.Background())
 	gaveUp := lockAside(ctx, m)
 	w.queued(t, a, "broken", 2)
+	w.entered(t, b) // a call that is canceled before its reply leaves no entry to the others
 	place := w.queue(t, a, "broken")[1]
 	var heirs []*attempt
 	for range 2 {
