@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,12 +12,20 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // listed is a page with the list of a scripted service that has some locks.
 func listed(t *testing.T, path string, locks ...driver.Event) (*tab, string, *script) {
+	t.Helper()
+	_, page, url, s := listedBy(t, path, locks...)
+	return page, url, s
+}
+
+// listedBy is listed, and also returns the console.
+func listedBy(t *testing.T, path string, locks ...driver.Event) (*Console, *tab, string, *script) {
 	t.Helper()
 	browser := startBrowser(t)
 	s := newScript("etcd")
@@ -28,7 +37,7 @@ func listed(t *testing.T, path string, locks ...driver.Event) (*tab, string, *sc
 	page := openTab(browser, t)
 	page.open(url + path)
 	page.until(isLive)
-	return page, url, s
+	return c, page, url, s
 }
 
 // TestBrowserUsesABusyRow selects text in a row and clicks on it while it changes.
@@ -63,8 +72,18 @@ func TestBrowserUsesABusyRow(t *testing.T) {
 // TestBrowserKeepsRowsInPlace has the mouse on the rows while their order changes.
 func TestBrowserKeepsRowsInPlace(t *testing.T) {
 	t.Parallel()
-	page, _, s := listed(t, "/?sort=queue", put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), put("c", "3", 3, program("p")))
+	c, page, _, s := listedBy(t, "/?sort=queue", put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), put("c", "3", 3, program("p")))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, row("etcd/lock/b"))
+	testwait.Eventually(t, "the server to learn that the pointer is over the table", func() bool {
+		c.hub.mu.Lock()
+		defer c.hub.mu.Unlock()
+		for _, list := range c.hub.listings {
+			if slices.ContainsFunc(list.panes, func(p *pane) bool { return p.still }) {
+				return true
+			}
+		}
+		return false
+	})
 	s.say(t, put("c", "4", 4, program("q")), gone("a", "1"), put("0", "5", 5, program("p")))
 	page.until(row("etcd/lock/0") + " && " + row("etcd/lock/c") + ".dataset.depth === '1'")
 	page.until(row("etcd/lock/a") + ".innerText.includes('free')")
