@@ -47,8 +47,8 @@ func (n *node) preferMaster(ctx context.Context, read func(commander) error) err
 	}
 	var err error
 	attempt := func(acceptReplica bool) (replica bool) {
-		conn := client.Conn()               // the pool can have connections to both servers
-		defer func() { _ = conn.Close() }() // returns it to the pool
+		conn := withOwnOptions(client).Conn() // the pool can have connections to both servers
+		defer func() { _ = conn.Close() }()   // returns it to the pool
 		if replica, err = isReplica(ctx, conn); err != nil || replica && !acceptReplica {
 			return replica
 		}
@@ -90,10 +90,16 @@ func (n *node) redial(ctx context.Context, client *redis.Client, attempt func(la
 // closeIdle closes the pool's idle connections. go-redis itself closes only one that has returned READONLY.
 func closeIdle(ctx context.Context, client *redis.Client) {
 	for range client.PoolStats().IdleConns {
-		conn := client.EphemeralConn()
+		conn := withOwnOptions(client).EphemeralConn()
 		_ = conn.Ping(ctx) // takes a connection from the pool, whatever the reply
 		_ = conn.Close()   // the retry reports a lasting error
 	}
+}
+
+// withOwnOptions returns a client that shares the pool but has a copy of the options. A go-redis Conn updates its
+// client's options during the handshake without holding the client's lock, which is a data race.
+func withOwnOptions(client *redis.Client) *redis.Client {
+	return client.WithTimeout(client.Options().ReadTimeout)
 }
 
 // isReplica asks by HELLO, which every user may run, and before Redis 6.2 by INFO. A server that refuses both counts
