@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"github.com/labstack/echo/v4/middleware"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -29,10 +30,10 @@ func TestMiddleware(t *testing.T) {
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close(context.Background())) }()
-	middleware, err := echolimit.New(l, &httplimit.Options{Key: httplimit.Together})
+	limit, err := echolimit.New(l, &httplimit.Options{Key: httplimit.Together})
 	require.NoError(t, err)
 	e := echo.New()
-	e.Use(middleware)
+	e.Use(limit)
 	e.GET("/", func(c echo.Context) error { return c.String(http.StatusOK, "hello") })
 	for _, want := range []int{200, 200, 429} {
 		w := httptest.NewRecorder()
@@ -42,4 +43,63 @@ func TestMiddleware(t *testing.T) {
 	}
 	_, err = echolimit.New(nil, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+}
+
+// TestExempt probes a real server while the store is unreachable, while tokens remain, after they
+// are spent, and after the limiter is closed. One probe matches Skipper and the other Exempt.
+func TestExempt(t *testing.T) {
+	t.Parallel()
+	link := &memory.Link{}
+	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
+	require.NoError(t, err)
+	defer client.Close()
+	l, err := ratelimit.New(client, "api", &ratelimit.Options{
+		Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 2}, Timeout: time.Minute,
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	limit, err := echolimit.NewWithConfig(l, echolimit.Config{
+		// Only the echo.Context knows the route pattern.
+		Skipper: middleware.Skipper(func(c echo.Context) bool { return c.Path() == "/health/:check" }),
+		Options: httplimit.Options{Exempt: func(r *http.Request) bool { return r.URL.Path == "/metrics" }},
+	})
+	require.NoError(t, err)
+	e := echo.New()
+	e.Use(limit)
+	for _, route := range []string{"/", "/health/:check", "/metrics"} {
+		e.GET(route, func(c echo.Context) error { return c.NoContent(http.StatusNoContent) })
+	}
+	server := httptest.NewServer(e)
+	defer server.Close()
+	server.Client().Timeout = 20 * time.Second
+	get := func(path string, want int) http.Header {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+path, nil)
+		require.NoError(t, err)
+		resp, err := server.Client().Do(r)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, want, resp.StatusCode, path)
+		return resp.Header
+	}
+	probe := func() {
+		for _, path := range []string{"/health/live", "/metrics"} {
+			header := get(path, http.StatusNoContent)
+			for _, name := range []string{"RateLimit", "RateLimit-Policy", "Retry-After"} {
+				require.Empty(t, header.Values(name), "%s of %s", name, path)
+			}
+		}
+	}
+
+	func() {
+		link.StallBoth()
+		defer link.Resume()
+		probe()
+	}()
+	for _, want := range []int{http.StatusNoContent, http.StatusNoContent, http.StatusTooManyRequests} {
+		probe()
+		require.NotEmpty(t, get("/", want).Get("RateLimit"))
+	}
+	require.NoError(t, l.Close(t.Context()))
+	get("/", http.StatusServiceUnavailable)
+	probe()
 }

@@ -1,19 +1,26 @@
-// Package httplimit limits requests to an http.Handler by a limiter that all processes share.
+// Package httplimit rate-limits an http.Handler with a limiter that all processes share.
 //
 //	limiter, err := ratelimit.New(client, "api", &ratelimit.Options{…})
 //	…
-//	handler, err := httplimit.New(mux, limiter, &httplimit.Options{Key: byTenant})
+//	handler, err := httplimit.New(mux, limiter, &httplimit.Options{
+//		Key:    byTenant,
+//		Exempt: func(r *http.Request) bool { return r.URL.Path == "/healthz" },
+//	})
 //
-// A request that is refused is answered with 429, Retry-After, and a problem of RFC 9457. All
-// answers have the fields RateLimit and RateLimit-Policy of the IETF's draft
-// (draft-ietf-httpapi-ratelimit-headers, as of its tenth version): lists of structured fields, such as
+// A refused request receives status 429, a Retry-After header, and an RFC 9457 problem details
+// body. Responses to admitted and refused requests carry the RateLimit and RateLimit-Policy
+// headers of the IETF draft (draft-ietf-httpapi-ratelimit-headers, version 10). Both are lists
+// of structured fields, such as
 //
 //	RateLimit-Policy: "api";q=100;w=1
 //	RateLimit: "api";r=73;t=1
 //
-// where q is the quota, w its window in seconds, r what remains and t the seconds until it is
-// all there again. For a bucket the quota is the rate's, and the burst is not in it.
+// where q is the quota, w is its window in seconds, r is the remaining quota, and t is the number
+// of seconds until the quota is fully restored. For a token bucket, the quota is the rate and does
+// not include the burst.
 //
-// What remains is what this process knows: other processes may have more, or be about to
-// take it.
+// The remaining quota is this process's estimate: other processes may hold more tokens, or may be
+// about to take the remaining ones.
+//
+// Exempt requests bypass the limiter and receive none of these headers; see [Options].
 package httplimit

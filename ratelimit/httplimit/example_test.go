@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// Each tenant may send 5 requests at once, and 10 in a second.
+// Each tenant may send a burst of 5 requests, and 10 requests per second. Health checks are exempt.
 func ExampleNew() {
 	client, err := memory.Open(memory.NewServer(), nil) // or etcd.Dial, zk.Dial
 	if err != nil {
@@ -30,7 +30,8 @@ func ExampleNew() {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })
 	handler, err := httplimit.New(mux, limiter, &httplimit.Options{
-		Key: func(r *http.Request) string { return r.Header.Get("X-Tenant") }, // that was authenticated
+		Key:    func(r *http.Request) string { return r.Header.Get("X-Tenant") }, // set by authentication middleware
+		Exempt: func(r *http.Request) bool { return r.URL.Path == "/healthz" },
 	})
 	if err != nil {
 		log.Fatal(err)

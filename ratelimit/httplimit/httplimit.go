@@ -14,29 +14,37 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Options say what is limited. nil means all defaults.
+// Options configure the middleware. A nil *Options selects all defaults. The functions are called
+// concurrently, from the goroutines that serve requests.
 type Options struct {
-	// Key is whose budget a request is taken from: a tenant, a route. "" is that of the limiter
-	// itself. Defaults to ByAddress.
+	// Key returns the key whose budget a request is charged to, such as a tenant or a route. The
+	// key "" is the limiter's own budget. Defaults to ByAddress.
 	Key func(*http.Request) string
-	// Tokens is what a request costs; what costs 0 or less is not limited. Defaults to 1 for
-	// each.
+	// Tokens returns the cost of a request. A request that costs 0 or less is exempt. Defaults to
+	// 1 token per request.
 	Tokens func(*http.Request) int64
-	// Policy is the name of the policy in the header fields: letters, digits, "-", "_", "." and "/".
-	// Defaults to the limiter's name, without other characters.
+	// Policy is the policy name in the response headers. It may contain letters, digits, "-", "_",
+	// "." and "/". Defaults to the limiter's name, with any other character replaced by "-".
 	Policy string
-	// Refuse answers a request that is refused; the header fields are set. The decision's Err is
-	// ratelimit.ErrTooMany for a request that costs more than there can be at once, which has
-	// no Retry-After: no waiting helps. Defaults to Problem.
+	// Refuse writes the response to a refused request. The rate-limit headers are already set. If
+	// the request costs more than the limiter's capacity, the decision's Err is
+	// ratelimit.ErrTooMany and there is no Retry-After header, because a retry cannot succeed.
+	// Defaults to Problem.
 	Refuse func(http.ResponseWriter, *http.Request, ratelimit.Decision)
-	// OnError is told of requests about which nothing could be decided: the limiter is closed
-	// or not set up, access to the store is denied, or the request's context has ended. They
-	// are answered with 503. That the store can't be reached is none: see
-	// ratelimit.Options.OnUnavailable. Defaults to none.
+	// OnError is called when the limiter returns an error instead of a decision: the limiter is
+	// closed or has no configuration, the store denies access, or the request's context is done.
+	// The request then receives status 503. An unreachable store is not an error; see
+	// ratelimit.Options.OnUnavailable. Optional.
 	OnError func(*http.Request, error)
+	// Exempt reports whether a request, such as a health check, bypasses the limiter. An exempt
+	// request takes no token, receives no rate-limit headers, and is served even if the limiter is
+	// closed or the store is unreachable. Key and Tokens are not called for it. By default, no
+	// request is exempt.
+	Exempt func(*http.Request) bool
 }
 
-// A Limit decides about requests, for middleware. Make it with NewLimit.
+// A Limit admits or refuses HTTP requests on behalf of middleware. Create one with NewLimit. It is
+// safe for concurrent use.
 type Limit struct {
 	limiter *ratelimit.Limiter
 	o       Options
@@ -44,8 +52,8 @@ type Limit struct {
 
 const policyLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./"
 
-// NewLimit makes what New uses, for frameworks that have handlers of their own. It returns
-// ErrInvalid for a bad Policy.
+// NewLimit returns a Limit, for frameworks that have their own handler type. It returns
+// recipes.ErrInvalid if limiter is nil or Options.Policy is invalid.
 func NewLimit(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 	l := &Limit{limiter: limiter}
 	if opts != nil {
@@ -55,7 +63,7 @@ func NewLimit(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 		return nil, &recipes.InvalidError{Field: "limiter", Problem: "is nil"}
 	}
 	if strings.Trim(l.o.Policy, policyLetters) != "" {
-		return nil, &recipes.InvalidError{Field: "Options.Policy", Problem: "has other characters than letters, digits and -_./"}
+		return nil, &recipes.InvalidError{Field: "Options.Policy", Problem: "may contain only letters, digits and -_./"}
 	}
 	if l.o.Policy == "" {
 		l.o.Policy = strings.Map(func(r rune) rune {
@@ -77,8 +85,8 @@ func NewLimit(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 	return l, nil
 }
 
-// New makes a handler that has next answer the requests that the limiter admits. It returns
-// ErrInvalid for a bad option.
+// New returns a handler that passes admitted and exempt requests to next and rejects all others.
+// It returns recipes.ErrInvalid if limiter is nil or an option is invalid.
 func New(next http.Handler, limiter *ratelimit.Limiter, opts *Options) (http.Handler, error) {
 	l, err := NewLimit(limiter, opts)
 	if err != nil {
@@ -91,9 +99,12 @@ func New(next http.Handler, limiter *ratelimit.Limiter, opts *Options) (http.Han
 	}), nil
 }
 
-// Admit reports whether a request may go on. It sets the header fields; a request that may
-// not go on is answered.
+// Admit reports whether a request may proceed, and sets the rate-limit headers unless the request
+// is exempt. If Admit returns false, it has already written the response.
 func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
+	if l.o.Exempt != nil && l.o.Exempt(r) {
+		return true
+	}
 	n := l.o.Tokens(r)
 	if n <= 0 {
 		return true
@@ -103,7 +114,7 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 		if l.o.OnError != nil {
 			l.o.OnError(r, err)
 		}
-		// Also when the context has ended: that may be a deadline of ours, for which the client waits.
+		// Respond even if the context is done: after a server-side deadline, the client is still waiting.
 		writeProblem(w, problem{Title: "Service unavailable", Status: http.StatusServiceUnavailable, Detail: "The rate limit can't be checked."})
 		return false
 	}
@@ -114,9 +125,10 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 	return d.OK
 }
 
-// SetHeader sets the fields that tell of a decision.
+// SetHeader adds the RateLimit and RateLimit-Policy headers for a decision. It also sets
+// Retry-After if the request was refused and a retry can succeed.
 func (l *Limit) SetHeader(h http.Header, d ratelimit.Decision) {
-	// The list of all that limits a request, of which there may be others.
+	// Add instead of Set: the headers list every policy that applies to the request.
 	h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.o.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
 	h.Add("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", l.o.Policy, d.Remaining, seconds(d.ResetAfter)))
 	if !d.OK && d.RetryAfter != ratelimit.Never {
@@ -124,10 +136,10 @@ func (l *Limit) SetHeader(h http.Header, d ratelimit.Decision) {
 	}
 }
 
-// seconds are whole seconds, rounded up.
+// seconds returns d in whole seconds, rounded up.
 func seconds(d time.Duration) int64 { return int64(math.Ceil(d.Seconds())) }
 
-// problem is a problem of RFC 9457.
+// problem is an RFC 9457 problem details object.
 type problem struct {
 	Type     string   `json:"type,omitempty"`
 	Title    string   `json:"title"`
@@ -136,9 +148,10 @@ type problem struct {
 	Violated []string `json:"violated-policies,omitempty"`
 }
 
-// Problem answers with 429 and a problem of the draft's type quota-exceeded.
+// Problem responds with status 429 and RFC 9457 problem details of the IETF draft's type
+// quota-exceeded. It is the default for Options.Refuse.
 func Problem(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
-	detail := "The request costs more than there ever is."
+	detail := "The request costs more tokens than the rate limit allows at once."
 	if d.RetryAfter != ratelimit.Never {
 		detail = fmt.Sprintf("Try again after %d s.", max(seconds(d.RetryAfter), 1))
 	}
@@ -146,7 +159,7 @@ func Problem(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
 		Type:  "https://iana.org/assignments/http-problem-types#quota-exceeded",
 		Title: "Too many requests", Status: http.StatusTooManyRequests, Detail: detail,
 	}
-	// The last is that of who refuses: those before it have let the request go on.
+	// The last policy refused the request; the earlier ones admitted it.
 	if fields := w.Header().Values("RateLimit-Policy"); len(fields) > 0 {
 		name, _, _ := strings.Cut(fields[len(fields)-1], ";")
 		p.Violated = []string{strings.Trim(name, `"`)}
@@ -162,12 +175,12 @@ func writeProblem(w http.ResponseWriter, p problem) {
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(p.Status)
-	_, _ = w.Write(append(body, '\n')) // whoever asked may be gone
+	_, _ = w.Write(append(body, '\n')) // the client may have disconnected
 }
 
-// ByAddress is the key of who has sent a request: the address of the connection, without the
-// port; of IPv6 the network of 64 bits, of which one customer has many addresses. Behind a
-// proxy that is the proxy's.
+// ByAddress keys a request by the remote address of its connection, without the port. For IPv6 it
+// returns the /64 prefix, because one customer typically controls a whole /64. Behind a proxy, the
+// remote address is the proxy's, so use a different key there.
 func ByAddress(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
@@ -181,5 +194,5 @@ func ByAddress(r *http.Request) string {
 	return ip.Mask(net.CIDRMask(64, 128)).String() + "/64"
 }
 
-// Together is the key of all requests: they share one budget.
+// Together returns the same key for every request, so that all requests share one budget.
 func Together(*http.Request) string { return "" }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -70,7 +71,7 @@ func TestHandler(t *testing.T) {
 	require.Equal(t, http.StatusOK, serve(t, h, "10.0.0.2:1", "/").Code, "another address has its own")
 }
 
-// TestWindow has a client told to wait until what it has spent leaves the window.
+// TestWindow checks that Retry-After lasts until the spent tokens leave the window.
 func TestWindow(t *testing.T) {
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		c := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 2, Per: time.Hour}, Policy: ratelimit.Window, Mode: mode}
@@ -92,7 +93,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// TestTwoPolicies has one limiter admit what the next refuses.
+// TestTwoPolicies nests two limiters. The outer one admits a request that the inner one refuses.
 func TestTwoPolicies(t *testing.T) {
 	inner, err := httplimit.New(http.NotFoundHandler(), limiter(t, hourly), &httplimit.Options{Policy: "inner"})
 	require.NoError(t, err)
@@ -149,7 +150,7 @@ func TestOptions(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// TestDeadline has a request whose context ends while its limit is asked for.
+// TestDeadline lets a request's context expire while the limiter waits for the store.
 func TestDeadline(t *testing.T) {
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler was called") })
 	link := &memory.Link{}
@@ -169,6 +170,63 @@ func TestDeadline(t *testing.T) {
 	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
 	require.Equal(t, http.StatusServiceUnavailable, w.Code)
 	require.Contains(t, w.Body.String(), "can't be checked")
+}
+
+// TestExempt probes a real server while the store is unreachable, while tokens remain, after they
+// are spent, and after the limiter is closed.
+func TestExempt(t *testing.T) {
+	t.Parallel()
+	link := &memory.Link{}
+	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
+	require.NoError(t, err)
+	defer client.Close()
+	l, err := ratelimit.New(client, "api", &ratelimit.Options{Config: hourly, Timeout: time.Minute})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	isProbe := func(r *http.Request) bool { return r.URL.Path == "/healthz" }
+	h, err := httplimit.New(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), l, &httplimit.Options{
+		Exempt: isProbe,
+		Key: func(r *http.Request) string {
+			assert.False(t, isProbe(r), "Key was called for an exempt request")
+			return ""
+		},
+		Tokens: func(r *http.Request) int64 {
+			assert.False(t, isProbe(r), "Tokens was called for an exempt request")
+			return 1
+		},
+	})
+	require.NoError(t, err)
+	server := httptest.NewServer(h)
+	defer server.Close()
+	server.Client().Timeout = 20 * time.Second
+	get := func(path string, want int) http.Header {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+path, nil)
+		require.NoError(t, err)
+		resp, err := server.Client().Do(r)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, want, resp.StatusCode, path)
+		return resp.Header
+	}
+	probe := func() {
+		header := get("/healthz", http.StatusOK)
+		for _, name := range []string{"RateLimit", "RateLimit-Policy", "Retry-After"} {
+			require.Empty(t, header.Values(name), name)
+		}
+	}
+
+	func() {
+		link.StallBoth()
+		defer link.Resume()
+		probe()
+	}()
+	for _, want := range []int{http.StatusOK, http.StatusOK, http.StatusTooManyRequests} {
+		probe()
+		require.NotEmpty(t, get("/", want).Get("RateLimit"))
+	}
+	require.NoError(t, l.Close(t.Context()))
+	get("/", http.StatusServiceUnavailable)
+	probe()
 }
 
 func TestByAddress(t *testing.T) {
