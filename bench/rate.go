@@ -29,26 +29,33 @@ type rateScenario struct {
 	processes   []int
 	contenders  []string
 	zk          bool // lockctl on ZooKeeper too
-	// The goals, for lockctl on etcd with 8 processes.
+	// load is the evenly paced traffic, in percent of the rate; 0 for an overload scenario.
+	load int64
+	// falsePercent is the goal for paced traffic: false refusals stay below this percentage of
+	// the requests. 0 allows none.
+	falsePercent int64
+	// The goals under overload, for lockctl on etcd with 8 processes.
 	utilisation float64
 	p99         time.Duration // 0 for none
 }
 
-// rateScenarios are all of them.
-var rateScenarios = []rateScenario{
+func (s *rateScenario) paced() bool { return s.load > 0 }
+
+// rateScenarios lists the overload scenarios, followed by the paced ones.
+var rateScenarios = append([]rateScenario{
 	{
-		name: "million", title: "1,000,000 a second, with a slack",
+		name: "million", title: "Overload at 1,000,000 per second, with slack",
 		limit:     rateLimit{Rate: 1_000_000, Burst: 1_000_000, Slack: 1_000_000, Period: 500 * time.Millisecond},
 		processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateLocal, rateRedis, rateEtcdCAS}, zk: true,
 		utilisation: 0.99, p99: 10 * time.Microsecond,
 	},
 	{
-		name: "strict", title: "5,000 a second, nothing above burst and rate",
+		name: "strict", title: "Overload at 5,000 per second, without slack",
 		limit:     rateLimit{Rate: 5_000, Burst: 5_000, Period: time.Second},
 		processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateExact, rateLocal, rateRedis, rateEtcdCAS}, zk: true,
 		utilisation: 0.98,
 	},
-}
+}, pacedScenarios()...)
 
 // A rateRow is what one contender has done in a scenario, with so many processes.
 type rateRow struct {
@@ -63,16 +70,18 @@ type rateRow struct {
 	commits          float64 // a second; negative if they are not counted
 	p50, p99         time.Duration
 	absent           string
+
+	falseRefusals, skipped int64 // only for paced traffic
 }
 
 // rates runs the scenarios.
 func rates(ctx context.Context, args []string, out, progress io.Writer) (err error) {
 	flags := flag.NewFlagSet("bench "+ratesCommand, flag.ContinueOnError)
-	measure := flags.Duration("duration", 20*time.Second, "how long each is measured")
-	warm := flags.Duration("warm", 4*time.Second, "how long each warms up, so that the burst is spent")
-	only := flags.String("run", "", "only scenarios and contenders that match `REGEXP`, as million/8/redis_rate")
+	measure := flags.Duration("duration", 20*time.Second, "measurement time per row")
+	warm := flags.Duration("warm", 4*time.Second, "warm-up time per overload row, which spends the burst")
+	only := flags.String("run", "", "run only the rows that match `REGEXP`, such as million/8/redis_rate or paced-100-90/32/lockctl")
 	file := flags.String("o", "", "write the page to `FILE`")
-	dir := flags.String("dir", "", "`DIR` for the servers' data (default: the system's for temporary files)")
+	dir := flags.String("dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -110,8 +119,10 @@ func rates(ctx context.Context, args []string, out, progress io.Writer) (err err
 			}
 		}
 	}
-	command := strings.Join(append([]string{"go run ./bench", ratesCommand}, args...), " ")
-	page := ratePage{command: command, facts: append(facts, b.versions(ctx)...), rows: rows, measure: *measure, warm: *warm}
+	page := ratePage{
+		command: command(append([]string{ratesCommand}, args...)),
+		facts:   append(facts, b.versions(ctx)...), rows: rows, measure: *measure, warm: *warm,
+	}
 	if *file == "" {
 		return page.write(out)
 	}
@@ -163,7 +174,10 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 	b.runs++
 	work := rateWork{
 		Contender: strings.TrimSuffix(contender, onZooKeeper), Name: fmt.Sprint("rate-", b.runs), Processes: n, Limit: s.limit,
-		Warm: b.warm, Measure: b.measure,
+		Load: s.load, Measure: b.measure,
+	}
+	if !s.paced() {
+		work.Warm = b.warm
 	}
 	url, on, err := b.service(ctx, contender)
 	var lacking missing
@@ -181,7 +195,11 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 		return row, fmt.Errorf("%s, %d, %s: %w", s.name, n, contender, err)
 	}
 	row.commits = commits
-	row.evaluate(results)
+	if s.paced() {
+		row.evaluatePaced(results)
+	} else {
+		row.evaluate(results)
+	}
 	fmt.Fprintf(b.progress, "%s, %d, %s: %s\n", s.name, n, contender, strings.Join(row.cells()[2:], " "))
 	return row, nil
 }
@@ -243,17 +261,18 @@ func (b *rateBench) run(ctx context.Context, work rateWork, on service) (results
 	if err != nil {
 		return nil, 0, err
 	}
-	text, err := json.Marshal(work)
-	if err != nil {
-		return nil, 0, err
-	}
 	var processes []*process
 	defer func() {
 		for _, p := range processes {
 			err = errors.Join(err, p.end())
 		}
 	}()
-	for range work.Processes {
+	for i := range work.Processes {
+		work.Index = i
+		text, err := json.Marshal(work)
+		if err != nil {
+			return nil, 0, err
+		}
 		p, err := startProcess(exec.Command(self, rateWorkerCommand, string(text)))
 		if err != nil {
 			return nil, 0, err
@@ -308,7 +327,7 @@ func commitsBetween(ctx context.Context, on service, from time.Time, d time.Dura
 	return (after[0].Each - before[0].Each) / time.Since(begun).Seconds(), nil
 }
 
-// evaluate makes figures of what the processes did.
+// evaluate computes the figures of an overload row from the results of all processes.
 func (r *rateRow) evaluate(results []rateResult) {
 	var times histogram
 	var sure, both []int64

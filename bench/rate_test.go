@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -21,12 +23,20 @@ func TestRates(t *testing.T) {
 	defer cancel()
 	// Goals are about lockctl in 8 processes.
 	run := soak.Or("strict/(8/"+rateLeased+"|1/.*)$", "strict/8/|million/1/lockctl$")
+	run += "|paced-100-90/" + soak.Or("8/lockctl$", "8/")
 	err := rates(ctx, []string{"-dir", t.TempDir(), "-duration", "300ms", "-warm", "200ms", "-run", run}, &out, &progress)
 	require.NoError(t, err, "%s", &progress)
 	for _, contender := range []string{rateLeased, rateExact, rateLocal, rateRedis, rateEtcdCAS} {
 		require.Regexp(t, `\| `+contender+` \| `+soak.Or("1", "8")+` \| `, out.String())
 	}
 	require.Contains(t, out.String(), "| strict | overshoot ≤ 0 in every window | 0 | met |")
+	// 90 requests per second for 300 ms are 27, whether they were sent or skipped.
+	paced := regexp.MustCompile(`(?s)\| false refusals \| commits/s .*?\| lockctl \| 8 \| (\d+) \| (\d+) \|`).FindStringSubmatch(out.String())
+	require.NotNil(t, paced, "%s", &out)
+	sent, _ := strconv.Atoi(paced[1])
+	skipped, _ := strconv.Atoi(paced[2])
+	require.Equal(t, 27, sent+skipped)
+	require.Contains(t, out.String(), "| paced-100-90 | lockctl | false refusals under 1 % | 8 | ")
 	require.Error(t, rates(ctx, []string{"-run", "("}, &out, &progress))
 	require.Error(t, rateWorker("{", nil, nil))
 }

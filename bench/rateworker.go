@@ -21,7 +21,9 @@ type rateWork struct {
 	URL       string // of the service
 	Name      string // of the limiter
 	Processes int
+	Index     int // of this process, from 0
 	Limit     rateLimit
+	Load      int64         // evenly paced traffic, in percent of the rate; 0 for overload
 	Warm      time.Duration // with which to begin, at a multiple of the rate
 	Measure   time.Duration
 }
@@ -42,6 +44,10 @@ type rateResult struct {
 	// decision came back.
 	Sure, Unsure []int64
 	Times        histogram
+	// Trace lists the paced requests that were sent, and Skipped counts the overdue ones that were
+	// not. With paced traffic, they replace all other fields except Times.
+	Trace   []pacedRequest
+	Skipped int64
 }
 
 // offered is how much is asked for, as a multiple of the rate: while it warms up, so that the
@@ -75,7 +81,11 @@ func rateWorker(text string, stdin io.Reader, stdout io.Writer) error {
 	if _, err := fmt.Sscan(line, &begin); err != nil {
 		return err
 	}
-	result, err := w.run(ctx, begin, allow)
+	run := w.run
+	if w.Load > 0 {
+		run = w.runPaced
+	}
+	result, err := run(ctx, begin, allow)
 	if err := errors.Join(err, end()); err != nil {
 		return err
 	}
