@@ -23,7 +23,8 @@ import (
 // entry itself. If it has not done so within ClientOptions.BreakGrace, Break
 // removes the entry. An owner that could not be told, because it is paused or cut
 // off, may go on working until it looks: only a resource that checks the token
-// refuses such late work.
+// refuses such late work. A waiter that missed the notification gets its error when the
+// entry ahead of it leaves.
 //
 // Break returns nil when the entry is gone by the word of the service. It returns
 // ErrConflict, and touches nothing, if the entry is not in the queue any more when

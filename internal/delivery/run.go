@@ -163,7 +163,17 @@ func (r *run) settled(stalled bool) bool {
 		return true
 	}
 	object, err := r.witness.inspect(r.ctx)
-	return err == nil && !slices.ContainsFunc(waiting, func(name string) bool { return !r.witness.blocked(object, name) })
+	return err == nil && !slices.ContainsFunc(waiting, func(name string) bool {
+		return !r.witness.blocked(object, name) && !r.missedBreak(object, name)
+	})
+}
+
+// missedBreak reports whether the fault may have kept a waiter from seeing that it was broken. It then finds out when the
+// entry ahead of it leaves.
+func (r *run) missedBreak(object recipes.Object, actor string) bool {
+	_, hit := r.gate.requests()
+	return hit != nil && actor == subject && strings.Contains(r.scenario.script, "break "+actor) && len(object.Entries) > 0 &&
+		!slices.ContainsFunc(object.Entries, func(e recipes.Entry) bool { return e.Owner.Label == actor })
 }
 
 // drain releases holds until every waiter has had its turn. Workers wait for items forever, so they are canceled.
