@@ -9,37 +9,36 @@ import (
 	"time"
 )
 
-// A bucket is the budget of a key, as this process uses it. Allow does the first of these that it
-// can:
+// A bucket is one key's budget, as this process uses it. Allow does the first of these that applies:
 //
-//  1. Spend a token that this process has: one atomic operation, and all that most calls do. If
-//     few are left, the service is asked for more meanwhile.
-//  2. Ask the service for more, and wait for the answer. If it was asked lately, it is too early.
-//  3. Refuse.
+//  1. Spend a leased token. This is one atomic operation, and all that most calls on a busy key do. When few tokens are
+//     left, a round renews the lease in the background.
+//  2. Refuse locally, if the store has just run short of tokens (grant.go).
+//  3. Have the store decide (calls.go).
 //
-// Wait stands in line instead, and the service is asked again until there are enough tokens. In
-// mode Exact the service is asked for each decision (exact.go). While it can't be reached,
-// Options.OnUnavailable decides (unavailable.go).
+// Wait queues instead, and rounds repeat until there are enough tokens (reservation.go). While the store is
+// unreachable, Options.OnUnavailable decides (unavailable.go).
 type bucket struct {
 	l    *Limiter
 	key  string
-	name string // of the limiter that the key is
+	name string // of the key's register
 
-	tokens   tokens               // what this process has
-	view     atomic.Pointer[view] // what it knows of the rest
-	rounds   rounds               // when the service is asked
-	syncer   syncer               // what it is asked
-	asked    atomic.Int64         // moment when some were asked for last that were not here
-	denied   atomic.Int64         // tokens, since the last report
-	admitted atomic.Int64         // tokens without the service, since the last report
-	refused  atomic.Int64         // tokens, since that was noted; see refused.go
+	tokens      tokens               // leased by this process
+	usage       usage                // sizes the lease
+	view        atomic.Pointer[view] // of the record
+	rounds      rounds               // schedules requests to the store
+	syncer      syncer               // makes them
+	asked       atomic.Int64         // the moment of the last request that the lease did not cover
+	denied      atomic.Int64         // tokens refused since the last write
+	admitted    atomic.Int64         // tokens admitted without the store since the last write
+	refused     atomic.Int64         // tokens refused and not yet published; see refused.go
+	prunedAfter atomic.Int64         // the record needs no pruning unless the key is used at this moment or later
 
-	mu     sync.Mutex
-	ended  bool
-	line   []*Reservation // who waits for tokens, in order
-	calls  []*call        // decisions that wait for a commit, in mode Exact
-	local  localRate      // for while the service is away
-	pruned bool           // the record was removed, or is not to be, since the last use
+	mu    sync.Mutex
+	ended bool
+	line  []*Reservation // waiters, in order
+	calls []*call        // Allow calls that wait for a round
+	local localRate      // for while the store is unreachable
 }
 
 // Allow is AllowN for one token.
@@ -47,16 +46,13 @@ func (l *Limiter) Allow(ctx context.Context, key string) (Decision, error) {
 	return l.AllowN(ctx, key, 1)
 }
 
-// AllowN takes n tokens of a key's budget if they are there. Whether they are is in the
-// decision, whose zero value refuses; Decision.Err makes an error of it. It asks the store, for
-// at most Options.Timeout, when the tokens of this process are spent and there may be more; in
-// mode Exact always. In mode Leased it may refuse although tokens are there: they are another
-// process's, or this one has asked within the last period.
+// AllowN takes n tokens from a key's budget if they are available. The decision reports whether they were; its zero
+// value is a refusal, and Decision.Err converts it to an error. A busy key is usually decided in memory. Otherwise
+// AllowN waits for the store, as Options.Timeout describes.
 //
-// It returns ErrInvalid if n is less than 1, ErrUnset, recipes.ErrDenied, recipes.ErrClosed,
-// recipes.ErrConflict if what is stored is not a limiter's, or the context's error, with which
-// in mode Exact the tokens may be spent. That the store can't be reached is not an error: see
-// Options.OnUnavailable and Decision.Degraded.
+// It returns ErrInvalid if n is less than 1, ErrUnset, recipes.ErrDenied, recipes.ErrClosed, recipes.ErrConflict if the
+// stored value is not a limiter, or the context's error, in which case the tokens may have been spent. An unreachable
+// store is not an error: see Options.OnUnavailable and Decision.Degraded.
 func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, err error) {
 	if l.trace != nil {
 		begun := time.Now()
@@ -82,77 +78,58 @@ func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, 
 	}
 }
 
-// spend spends tokens that are here, and has the service asked for more before the last are gone.
+// spend spends leased tokens, and renews the lease before they run out.
 func (b *bucket) spend(n int64) (left, now int64, ok bool) {
 	left, now, ok = b.tokens.spend(n, b.l.start)
 	if ok && b.rounds.due(left, now) {
-		b.rounds.begin(0)
+		b.rounds.begin()
 	}
 	return left, now, ok
 }
 
-// ask is for a decision for which not enough tokens are here: it asks the service for more if
-// that may help.
+// ask decides a request that the lease does not cover.
 func (b *bucket) ask(ctx context.Context, n int64) (Decision, error) {
-	for try := 0; ; try++ {
-		v, now := b.view.Load(), b.l.now()
-		b.asked.Store(now)
-		early := now < b.rounds.next.Load()
-		lasting := b.rounds.lasting()
-		switch {
-		case b.l.ctx.Err() != nil:
-			return Decision{}, b.l.errClosed()
-		case lasting != nil:
-			return Decision{}, lasting
-		case v.known && n > v.config.Limit() && now-v.seen < int64(tendEvery): // there are never so many
-			d := v.decision(false, b.tokens.free.Load(), now)
-			d.RetryAfter = Never
-			return d, nil
-		case b.rounds.away.Load():
-			if !early {
-				b.rounds.begin(n) // nobody waits for that
-			}
-			return b.decideAlone(n), nil
-		case v.known && v.config.Mode == Exact:
-			if d, err := b.decide(ctx, n); !errors.Is(err, errLeased) {
-				return d, err
-			}
-			continue
-		case v.known && (early || try > 1):
-			return b.refuse(n), nil
-		}
-		b.l.tendToIt()
-		if err := b.wait(ctx, b.rounds.begin(n), nil); err != nil {
-			return Decision{}, err
-		}
-		if left, now, ok := b.spend(n); ok {
-			return b.view.Load().decision(true, left, now), nil
-		}
+	v, now := b.view.Load(), b.l.now()
+	b.asked.Store(now)
+	lasting := b.rounds.lasting()
+	switch {
+	case b.l.ctx.Err() != nil:
+		return Decision{}, b.l.errClosed()
+	case lasting != nil:
+		return Decision{}, lasting
+	case v.known && n > v.config.Limit() && now-v.seen < int64(tendEvery):
+		d := v.decision(false, b.tokens.free.Load(), now)
+		d.RetryAfter = Never
+		return d, nil
 	}
+	b.usage.miss(n)
+	switch {
+	case b.rounds.unreachable(now):
+		if now >= b.rounds.next.Load() {
+			b.rounds.begin() // a probe, for which no caller waits
+		}
+		return b.decideAlone(n), nil
+	case b.holdsOff(now):
+		return b.refuse(n), nil
+	}
+	return b.decide(ctx, n)
 }
 
-// wait waits for a round, or until it has waited enough. It returns the context's error, and that
-// of the round if it lasts.
-func (b *bucket) wait(ctx context.Context, r *round, enough <-chan time.Time) error {
-	select {
-	case <-r.done:
-	case <-enough:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("limiter %q: %w", b.name, context.Cause(ctx))
-	}
-	if r.err != nil && !temporary(r.err) {
-		return r.err
-	}
-	return nil
+// holdsOff reports whether calls are refused locally: the store has just run short for this process or for its waiters,
+// who come first.
+func (b *bucket) holdsOff(now int64) bool {
+	return now < b.rounds.holdOff.Load() || b.tokens.inLine.Load() && now < b.rounds.next.Load()
 }
 
-// refuse is the decision when there are not enough tokens.
+// refuse refuses a call without asking the store.
 func (b *bucket) refuse(n int64) Decision {
 	b.denied.Add(n)
 	v, now := b.view.Load(), b.l.now()
 	d := v.decision(false, b.tokens.free.Load(), now)
-	d.RetryAfter = max(v.comes(n-d.Remaining, now), time.Duration(b.rounds.next.Load()-now), time.Millisecond)
+	d.RetryAfter = b.l.opts.Timeout
+	if v.known {
+		d.RetryAfter = v.retryAfter(n, now)
+	}
 	return d
 }
 
@@ -216,12 +193,8 @@ func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservatio
 
 // reserve takes tokens that are here, or has the caller wait in line for some.
 func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
-	if v := b.view.Load(); !v.known || n > v.config.Limit() { // find out what the limit is, but not for long
-		if err := b.rounds.lasting(); err != nil {
-			return nil, err
-		}
-		b.l.tendToIt()
-		if err := b.wait(ctx, b.rounds.begin(n), time.After(b.l.opts.Timeout)); err != nil {
+	if v := b.view.Load(); !v.known || n > v.config.Limit() {
+		if err := b.learnLimit(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -241,13 +214,35 @@ func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 		return nil, err
 	}
 	b.line = append(b.line, r)
-	b.serve()
+	if b.serve(); !r.granted {
+		b.usage.miss(n)
+	}
 	b.rounds.schedule()
 	if b.rounds.due(b.tokens.free.Load(), b.l.now()) {
-		b.rounds.beginLocked(0)
+		b.rounds.beginLocked()
 	}
 	b.l.tendToIt()
 	return r, nil
+}
+
+// learnLimit reads the stored configuration, waiting no longer than Options.Timeout.
+func (b *bucket) learnLimit(ctx context.Context) error {
+	if err := b.rounds.lasting(); err != nil {
+		return err
+	}
+	b.asked.Store(b.l.now())
+	b.l.tendToIt()
+	r := b.rounds.begin()
+	select {
+	case <-r.done:
+		if !temporary(r.err) {
+			return r.err
+		}
+	case <-time.After(b.l.opts.Timeout):
+	case <-ctx.Done():
+		return fmt.Errorf("limiter %q: %w", b.name, context.Cause(ctx))
+	}
+	return nil
 }
 
 func (b *bucket) errTooMany(v *view) error {

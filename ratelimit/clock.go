@@ -2,67 +2,49 @@ package ratelimit
 
 import "math"
 
-// unknown is a lag of which nothing is known.
+// unknown is the value of a lag that has no bound.
 const unknown = -1
 
-// A clock estimates the logical time of a limiter, which is what the stored T is: the
-// time, in nanoseconds, for which tokens were minted. Nobody's time of day is in it.
+// A clock estimates a record's logical time T, the time for which its tokens have been refilled. Usually wall clocks
+// supply T (see epoch.go). The clock is what remains when they can't be used: with Options.Strict, after they were
+// found to disagree, and beside older releases. It relies only on monotonic clocks that run at the same speed, and may
+// fall behind, which loses tokens but never adds any. A "moment" is a reading of the process's monotonic clock.
 //
-// Moments here are of the process's own monotonic clock, and for the proof of a time
-// that all share; clocks of all processes are taken to run equally fast.
+// # T is never ahead
 //
-// # Logical time is never ahead
+// A base is a version whose T is exact by definition. Let d be the moment at which it was computed, minus its T. The
+// exact time at moment m is then m - d. A version is received after it was computed, so off = received - T is at
+// least d for every version of the base. The process keeps the smallest off that it has seen and writes T = m - off.
 //
-// A version i of the register is computed at a moment m_i, committed at some t_i ≥ m_i,
-// and received by another process at some r_i ≥ t_i. Let base be the version that began
-// the present count (see below), and d = m_base - T_base. A process that has received i
-// writes, at a later moment m, T = m - off with off = min (r_i - T_i) over what it has
-// received since base. Then T ≤ m - d for each version: it holds for base, and if it holds
-// for i then off ≥ r_i - T_i ≥ m_i - T_i ≥ d for what is computed from i. So logical time
-// runs at most as fast as true time does since base, and no process's clock, delay or
-// pause makes it run faster. Taking the least of what was seen has it catch up when one
-// process, whose replies were slow, has written a T that was behind.
+// # Catching up is safe only within the lag
 //
-// # What may be caught up with
+// A T that is behind by lag = off - d is caught up by the next better-informed writer. That refill is too large if
+// tokens were spent meanwhile from a bucket that was really full, because a full bucket discards its refill. So a
+// writer that spends must bound its lag. If the bound is unknown, or large enough to overfill the bucket, it starts a
+// new base (record.spend), and the time lost before is never caught up.
 //
-// A bucket in true time discards the tokens that come while it is full. If version k has
-// a T that is behind, it may find the bucket not quite full and count tokens off that
-// were spent; what the next version catches up with is then more than the bucket would
-// have had. So a version that counts tokens off must know by how much its T can be behind
-// at most: its lag, which is off - d. If that much more would have overfilled the bucket,
-// the version becomes the new base, and what was before is never caught up with.
-//
-// The lag is bounded by a bound on d, which does not change while base is the same. For a
-// version i with a known lag, d ≥ m_i - T_i - lag_i. Of m_i a process knows that it is
-// no earlier than when it computed its own version o, if o came before i: i was computed
-// from what was there. So d ≥ m_o - T_i - lag_i. The record has T and the lag of the last
-// version of each process, not only those of the present one; and of who made the base,
-// the lag is 0. A process that has not written yet knows nothing of d: if it takes tokens it
-// makes a base.
-//
-// A monotonic clock stands still while its machine is suspended: what was concluded from
-// earlier moments no longer holds then. Where the wall clock tells, it is forgotten; off
-// stays, as the moments after it are too early rather than too late.
-//
-// A lease ends when logical time has passed what it was when the tokens were taken, and the
-// lag, and the length of the lease: so it lasts in true time too, whoever catches up.
+// The bound comes from causality. A version that follows this process's own write was computed after it, so
+// d ≥ sent - T - lag for that version's T and lag. The record has both for the last write of every listed process.
 type clock struct {
-	born  string // of the register's value that the rest is about
+	born  string // of the record that the other fields refer to
 	base  uint64
 	off   int64
-	least int64 // a bound on d, from below; unbounded if nothing is known
-	sent  int64 // when the own version was computed that was written last; unknown if there is none
-	sentT int64 // its T
+	least int64 // a lower bound on d, or unbounded
+	sent  int64 // the moment at which the process's last write was computed, or unknown
+	sentT int64 // that write's T
 }
 
 const unbounded = math.MinInt64
 
-// begin is for who makes the register's value, at that moment.
+// begin starts the clock of the process that creates the record.
 func (c *clock) begin(s *record, moment int64) {
 	*c = clock{born: s.Born, base: s.Base, off: moment - s.T, least: moment - s.T, sent: unknown}
 }
 
-// observe takes in a version that was received at that moment.
+// follows reports whether the clock refers to the record's base.
+func (c *clock) follows(s *record) bool { return c.born == s.Born && c.base == s.Base }
+
+// observe updates the clock with a version that was received at the given moment.
 func (c *clock) observe(s *record, received int64) {
 	switch off := received - s.T; {
 	case c.born != s.Born:
@@ -88,23 +70,26 @@ func (c *clock) observe(s *record, received int64) {
 	}
 }
 
-// wrote takes in that a version was written which was computed at that moment.
+// wrote updates the clock with the process's own write.
 func (c *clock) wrote(s *record, computed, received int64) {
-	if c.born == s.Born && c.base != s.Base { // it is the new base, and this is the clock that it was made by
-		c.base, c.off, c.least = s.Base, computed-s.T, computed-s.T
+	if c.born == s.Born && c.base != s.Base {
+		c.base = s.Base
+		c.set(s.T, computed)
 	}
 	c.sent, c.sentT = computed, s.T
 	c.observe(s, received)
 }
 
-// doubt is for when the process's monotonic clock has stood still: the bound on d does not hold
-// any more.
+// set declares that the exact logical time is t at the given moment.
+func (c *clock) set(t, moment int64) { c.off, c.least = moment-t, moment-t }
+
+// doubt forgets the bound on the lag, for example because the monotonic clock stood still during a suspend.
 func (c *clock) doubt() { c.least, c.sent = unbounded, unknown }
 
-// at is the logical time of a version that is computed at that moment, and replaces s.
+// at is the logical time of a version that replaces s and is computed at the given moment.
 func (c *clock) at(moment int64, s *record) int64 { return max(s.T, moment-c.off) }
 
-// lag is a bound on how far that is behind.
+// lag bounds how far at is behind.
 func (c *clock) lag() int64 {
 	if c.least == unbounded {
 		return unknown
@@ -112,10 +97,9 @@ func (c *clock) lag() int64 {
 	return max(c.off-c.least, 0)
 }
 
-// credit takes in, from another clock, that so much time has passed since a version was
-// computed, at the least, when it was received.
-func (c *clock) credit(s *record, passed, received int64) {
-	if off := received - s.T - passed; passed > 0 && off < c.off {
+// credit accepts from another clock that a version was at least age old at the given moment.
+func (c *clock) credit(s *record, age, moment int64) {
+	if off := moment - s.T - age; age > 0 && off < c.off {
 		c.off, c.least = off, unbounded
 	}
 }

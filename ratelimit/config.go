@@ -151,9 +151,8 @@ const (
 	// rate: "17 per 30 s" with a burst of 17 admits 34 in some window of 30 s. For "never
 	// more than 17 in any 30 s" use Window.
 	Bucket Policy = "bucket"
-	// Window admits up to Rate.Tokens in any window of length Rate.Per, wherever it
-	// begins. There is no burst. It admits a little less than a bucket in the long run:
-	// what was used is counted for up to a sixteenth of Per longer than need be.
+	// Window is a sliding window: it admits up to Rate.Tokens in any interval of length Rate.Per, and has no burst.
+	// In Leased mode, a busy key's tokens stay in the window for about one Period longer than necessary.
 	Window Policy = "window"
 )
 
@@ -162,10 +161,9 @@ type Mode string
 
 // The modes.
 const (
-	// Leased: each process takes tokens for the time to come, and spends them in memory.
+	// Leased mode decides busy keys in memory, from tokens that each process leases ahead. The store decides quiet keys.
 	Leased Mode = "leased"
-	// Exact: each decision is made by a commit to the store. Calls of one process that
-	// wait at the same time share one.
+	// Exact mode has the store decide every request. Concurrent calls in one process share a commit.
 	Exact Mode = "exact"
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/ratetrace"
 	"github.com/lockctl/lockctl/internal/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -26,14 +27,27 @@ type crew struct {
 	until  time.Duration
 
 	mu    sync.Mutex
-	spent []spending
+	spent []ratetrace.Result
 	wg    sync.WaitGroup
 }
 
-func (c *crew) note(n int64) {
+// note records tokens that were spent just now.
+func (c *crew) note(n int64) { c.noteSince(time.Now(), n) }
+
+// noteSince records tokens that were spent during a call.
+func (c *crew) noteSince(called time.Time, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.spent = append(c.spent, spending{int64(time.Since(c.begun)), n})
+	c.spent = append(c.spent, ratetrace.Result{Request: ratetrace.Request{N: n}, Sent: called.Sub(c.begun), Answered: time.Since(c.begun), OK: true})
+}
+
+func (c *crew) overshoot(config Config) float64 { return ratetrace.Overshoot(c.spent, idealOf(config)) }
+
+func (c *crew) total() (n int64) {
+	for _, r := range c.spent {
+		n += r.N
+	}
+	return n
 }
 
 func (c *crew) over() bool { return time.Since(c.begun) >= c.until }
@@ -92,15 +106,17 @@ func (c *crew) use(rnd *rand.Rand, l *Limiter) {
 	switch rnd.IntN(4) {
 	case 0: // all that is to be had
 		for range 1000 {
+			called := time.Now()
 			d, err := l.AllowN(ctx, "", n)
 			if err != nil || !d.OK {
 				return
 			}
-			c.note(n)
+			c.noteSince(called, n)
 		}
 	case 1:
+		called := time.Now()
 		if d, err := l.AllowN(ctx, "", n); err == nil && d.OK {
-			c.note(n)
+			c.noteSince(called, n)
 		}
 	case 2:
 		if d, err := l.WaitN(ctx, "", n); err == nil && d.OK {
@@ -154,9 +170,10 @@ func TestForgottenKeys(t *testing.T) {
 							if rnd.IntN(3) == 0 {
 								use = l.WaitN
 							}
+							called := time.Now()
 							d, err := use(t.Context(), key, n)
 							if assert.NoError(t, err, "seed %d", seed) && d.OK {
-								crews[key].note(n)
+								crews[key].noteSince(called, n)
 							}
 							time.Sleep(time.Duration(rnd.Int64N(int64(30 * time.Millisecond))))
 						}
@@ -165,15 +182,14 @@ func TestForgottenKeys(t *testing.T) {
 			}
 			wg.Wait()
 			for key, c := range crews {
-				require.LessOrEqual(t, overshoot(c.spent, config), 1e-6, "seed %d, key %s", seed, key)
+				require.LessOrEqual(t, c.overshoot(config), 1e-6, "seed %d, key %s", seed, key)
 				require.NotEmpty(t, c.spent)
 			}
 		})
 	}
 }
 
-// TestCrew looks at every window of what a crew spends. In mode Exact a decision counts when
-// it is committed, and its caller learns of it later, so there only the sum is looked at.
+// TestCrew checks the upper bound on every interval, under faults.
 func TestCrew(t *testing.T) {
 	seeds := soak.Or(8, 25)
 	if testing.Short() {
@@ -192,15 +208,10 @@ func TestCrew(t *testing.T) {
 						c.wg.Go(func() { c.member(rand.New(rand.NewPCG(seed, uint64(i+1)))) })
 					}
 					c.wg.Wait()
-					total := int64(0)
-					for _, s := range c.spent {
-						total += s.n
-					}
+					total := c.total()
 					allowed := config.Burst + int64(config.Rate.perSecond()*60)
 					t.Logf("seed %d: %v burst %d: spent %d of %d", seed, config.Rate, config.Burst, total, allowed)
-					if mode == Leased {
-						require.LessOrEqual(t, overshoot(c.spent, config), 1e-6, "seed %d", seed)
-					}
+					require.LessOrEqual(t, c.overshoot(config), 1e-6, "seed %d", seed)
 					require.LessOrEqual(t, total, allowed)
 					require.Positive(t, total, "seed %d", seed)
 				})

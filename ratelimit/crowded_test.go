@@ -29,7 +29,7 @@ func TestNoRoomInTheRecord(t *testing.T) {
 		_, err = reg.Update(t.Context(), func(s record) (record, error) {
 			s = *newRecord(config, "test")
 			s.Procs = map[string]proc{}
-			for i := range mostProcs {
+			for i := range maxProcs {
 				s.Procs[fmt.Sprint(i)] = proc{Seq: 1, Demand: 1, Until: int64(6 * time.Second)}
 			}
 			return s, nil
@@ -64,15 +64,12 @@ func TestNoRoomInTheRecord(t *testing.T) {
 		}
 		wg.Wait()
 		for _, s := range c.spent {
-			if s.at < int64(5*time.Second) {
+			if s.Answered < 5*time.Second {
 				atFirst++
 			}
 		}
 		require.Greater(t, atFirst, 10, "seed %d", seed)
-		total := int64(0)
-		for _, s := range c.spent {
-			total += s.n
-		}
+		total := c.total()
 		for _, l := range limiters {
 			require.NoError(t, l.Close(t.Context()))
 		}

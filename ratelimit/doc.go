@@ -1,5 +1,5 @@
-// Package ratelimit limits how often something happens across a fleet: all processes share
-// one budget, kept by the service, at the speed of memory.
+// Package ratelimit is a distributed rate limiter: all processes share one budget in the store, and busy keys are
+// decided in memory.
 //
 //	limiter, err := ratelimit.New(client, "api", &ratelimit.Options{
 //		Config: ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 20},
@@ -9,89 +9,80 @@
 //	d, err := limiter.Allow(ctx, tenant)
 //	if err == nil && !d.OK { … d.RetryAfter … }
 //
-// In mode Leased each process takes tokens for the time to come, and spends them by one
-// atomic operation each; the service sees about one commit per process and period, whatever
-// the rate, and four reads a second while the limiter is used. In mode Exact each decision is
-// made by a commit. Subpackages httplimit, echolimit and grpclimit are middleware.
+// In Leased mode, a process that uses a key heavily leases tokens ahead and spends each with one atomic operation. That
+// costs about one commit per process and period, whatever the rate. Other requests, and all requests in Exact mode, are
+// decided by the store: a commit to admit, a read to refuse. A limiter in use also reads its configuration four times
+// per second. The subpackages httplimit, echolimit and grpclimit provide middleware.
 //
-// # Guarantees
+// # Upper bound
 //
-//   - In every window of length w the tokens spent are at most Burst + Rate·w + Slack; with
-//     Policy Window, at most Rate.Tokens + Slack in each window of length Rate.Per. With
-//     Slack 0 that is so although processes have tokens that are not spent yet: those occupy
-//     the bucket until their process says that they are spent. In mode Exact a token is
-//     spent when the service commits the decision, of which the caller learns later. The
-//     same holds in mode Leased for a process that uses a key beside a thousand others.
-//   - No process's clock, pause, delay or crash adds tokens. Of wall clocks, only those of
-//     processes that start count, see Time.
-//   - Tokens of a process that crashes are lost: they are void a second or three periods
-//     after it took them. Those of one that closes, or does not use them for a second, go
-//     back.
-//   - A reply of the service that was lost spends no token twice. What was taken by a
-//     request whose reply was lost is found again; in mode Exact unless sixteen other
-//     processes have written since, or the decision could not wait for that.
-//   - Each process that wants tokens gets at least an even part of what comes, if it wants
-//     that much. What others don't want is added.
-//   - A decision waits for at most one request to the service, no longer than Options.Timeout;
-//     while the service is away, for none. It is then made as Options.OnUnavailable says, and
-//     says so.
-//   - A changed configuration is used by every process that is in use within a second, if the
-//     service answers. What had been taken under the old one, and is more than is due under
-//     the new, is given back.
+// In any interval of length w, at most Burst + Rate·w + Slack tokens are spent. With the Window policy, at most
+// Rate.Tokens + Slack are spent in any interval of length Rate.Per. A token counts as spent at some instant during the
+// call that takes it. Pauses, delays, crashes and lost replies never add tokens. For clock errors, see Clocks.
 //
-// # Non-guarantees
+// # Lower bound
 //
-//   - In mode Leased a decision may refuse although tokens are there: another process has
-//     them, or this one has asked within the last period and was given its part.
-//   - In mode Leased, tokens come to a process in portions, a period's at a time. Between two
-//     of them WaitN may wait where a bucket of its own would admit.
-//   - Processes are not admitted in order across the fleet; those that wait in one process
-//     are.
-//   - With OnUnavailable FailOpen or Decay, what is admitted without the service is above
-//     the limit.
-//   - Clocks of machines are taken to run equally fast, to a part in twenty. That a machine was
-//     suspended is seen by its wall clock; if that was set back meanwhile it is not, and what
-//     fills the bucket once may be admitted too much.
-//   - A reservation whose tokens were there and became void, because nobody waited for it
-//     for about a lease, waits again.
-//   - What is stored of a key is removed when a process that uses the key leaves it alone
-//     until all of its tokens are there. If all such processes crash or close before, or
-//     have dropped the key because of Options.MaxKeys, and after Take, it stays until somebody
-//     calls Prune.
+// The reference is an ideal central limiter that receives the same requests. While the store is reachable:
 //
-// # Time
+//   - A client that stays within half the rate and half the burst (or half the window's tokens) is never refused,
+//     however its requests are spread over processes.
+//   - Exact mode matches the ideal limiter, within one token and the store's latency. A window that spans more than 256
+//     commits may count tokens for up to 1% of its length too long.
+//   - A lone client that waits for Decision.RetryAfter is admitted, by any process.
+//   - Under sustained overload, a bucket admits at least 99% of the ideal. A busy window in Leased mode loses about
+//     Period/Rate.Per, so set Period to 1% of the window or less where that matters.
 //
-// The record of a limiter has a logical time, the time for which tokens were minted. A process
-// moves it on by what its monotonic clock says has passed since it received an earlier record;
-// so it never runs faster than true time, whoever is slow or wrong. The comment of the type
-// clock has the proof.
+// These hold if wall clocks are synchronized, Options.Strict is off, and the burst is at least what the rate delivers
+// during one decision. A process that crashes forfeits its lease, which is about what it used in its last period.
 //
-// A process that has just started has seen no time pass. It takes in how long nobody has
-// written, by the wall clock of who wrote last and its own. Where the service tells when a
-// value was made (ZooKeeper), for at most one commit more, that must say so too: its clock is
-// that of whoever leads it. On other services (etcd) 50 ms are deducted. Wrong wall clocks can
-// add what fills the bucket once, for each process that starts; on ZooKeeper only if the
-// service's is wrong as well. Options.Strict leaves this out.
+// # Other guarantees
 //
-// # Slack, burst and period
+//   - Under overload, busy processes and waiters get max-min fair shares of the rate. Waiters in one process are served
+//     in order.
+//   - A process returns its unused tokens within a few periods, and when it closes.
+//   - A write whose reply was lost is recognized afterward, unless sixteen other processes have written since or the
+//     decision timed out. Its tokens are then lost, never spent twice.
+//   - A process in use follows a new configuration within a second, and returns tokens beyond its new share.
 //
-// A process takes tokens for Period, or for the time in which a third of Burst + Slack comes
-// if that is less; so the commits a second are about 1.2 for each process and period. Where
-// that is too much, allow a Slack. As a rule: Burst + Slack of three periods' tokens for the
-// full Period; below that, the service is asked more often, down to a round trip.
+// # Limitations
 //
-// # Failure
+//   - In Leased mode, a request beyond half the limit may be refused while another process holds unspent tokens. After a
+//     shortage, a busy process refuses locally for up to a period, and its waiters receive tokens in batches.
+//   - Requests are not ordered across processes.
+//   - With FailOpen or Decay, requests admitted without the store are on top of the limit.
+//   - A reservation that is ready but not waited for expires after about a second, and then waits again.
+//   - A key's record is removed by the processes that used it, once its budget is full again. If they all exit or evict
+//     the key first, and after Take, it stays until Prune is called.
 //
-// Errors are those of package recipes. That the service can't be reached is not among them
-// but in Decision.Degraded. Denied access, a closed limiter and one that is not set up are
-// errors. recipes.ClientOptions.Trace is told of each decision, also how long it took.
+// # Clocks
 //
-// More tokens than there can be at once never come. Wait and Reserve return ErrTooMany then, and
-// the Decision of Allow and Take refuses with a RetryAfter of Never. Its Err is ErrTooMany too.
+// Processes measure the time between each other's writes with their wall clocks, because no limiter can meet the lower
+// bound without a shared clock. If the clocks differ by δ, an interval can receive the tokens of δ more, but at most
+// one burst. The error does not accumulate.
+//
+// A process that sees evidence of clocks more than 50 ms (or half a token) apart, or of its own clock jumping, sets
+// State.ClockSkew. For ten minutes the key then behaves as with Options.Strict, except that a process that is new to it
+// estimates its age by the wall clock. A wrong clock can therefore refill a bucket once when a process first uses the
+// key. On ZooKeeper, the server's timestamps guard against that, at the cost of one more commit per process.
+//
+// With Options.Strict, only monotonic clocks are used. They must run at the same speed, within 5%. A suspended machine
+// is detected by its wall clock; if that was also set back, one extra burst may be admitted.
+//
+// # Burst, slack and period
+//
+// Leased tokens occupy the bucket until they are reported as spent. A process therefore leases for Period or for the
+// time in which a third of Burst + Slack arrives, whichever is shorter. To reduce commits with a small burst, add Slack.
+//
+// # Errors
+//
+// Errors are those of package recipes. An unreachable store is not an error; see Decision.Degraded. Denied access, a
+// closed limiter and a limiter without a configuration are errors. recipes.ClientOptions.Trace receives every decision.
+//
+// A request for more tokens than the limit holds can never succeed. Wait and Reserve return ErrTooMany. Allow and Take
+// return a refusal whose RetryAfter is Never and whose Err is ErrTooMany.
 //
 // # Compatibility
 //
-// A limiter is a register in the space "rate", with fields of its own that grow and are not
-// renamed. Processes with other options share it: what is stored counts, see Options.Config, and
-// Options.OnChange tells those whose own differ.
+// A limiter is a register in the space "rate". Its fields are only ever added to, and processes of different releases
+// can share it. The upper bound holds throughout a rolling update; the lower bound holds once it is complete.
 package ratelimit

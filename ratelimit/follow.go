@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"slices"
 
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -67,21 +66,10 @@ func (l *Limiter) refresh() {
 	for _, b := range l.all() {
 		if b.holds() {
 			b.rounds.next.Store(l.now())
+			b.rounds.holdOff.Store(0)
 			b.rounds.do(refit)
 		}
 	}
-}
-
-// saw takes in what a record says.
-func (b *bucket) saw(s *record, share float64, moment int64) {
-	b.see(func(v *view) {
-		v.config, v.free, v.share, v.seen, v.known = s.Config, s.free(), share, moment, true
-		v.even = s.Rate.perSecond() / float64(max(len(s.Procs), 1))
-		v.slots = slices.Clone(s.Slots)
-		for i := range v.slots {
-			v.slots[i].At = (v.slots[i].At+1)*s.slotLength() + int64(s.Rate.Per) - s.T + moment
-		}
-	})
 }
 
 // see changes the view, and has another configuration told. It may be called with the mutex.

@@ -132,7 +132,7 @@ func (b *bucket) retire() {
 	if r := b.rounds.running.Load(); r != nil {
 		<-r.done
 	}
-	if b.holds() {
+	if b.holds() || b.unreported() {
 		_ = b.giveAllBack(b.l.ctx) // otherwise it is void when its lease is over
 	}
 }
@@ -140,9 +140,16 @@ func (b *bucket) retire() {
 // holds reports whether there may be tokens to give back.
 func (b *bucket) holds() bool { return b.syncer.outstanding.Load() || b.tokens.free.Load() > 0 }
 
+// unreported reports whether refusals are missing from the record's counter, and could be written.
+func (b *bucket) unreported() bool {
+	return b.denied.Load() > 0 && !b.rounds.away.Load() && b.rounds.failed.Load() == nil
+}
+
 // giveAllBack is for when no round runs, and none begins any more.
 func (b *bucket) giveAllBack(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, b.l.opts.Timeout)
-	defer cancel()
-	return b.syncer.round(ctx, giveBack, 0)
+	if b.holds() {
+		return b.syncer.round(ctx, giveBack, b.l.opts.Timeout)
+	}
+	_ = b.syncer.round(ctx, giveBack, b.l.opts.Timeout) // only counters are lost
+	return nil
 }

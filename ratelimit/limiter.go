@@ -33,8 +33,10 @@ type Limiter struct {
 	opts   Options
 	who    string
 	start  time.Time        // moments are counted from here
-	wall   func() time.Time // the wall clock
+	wall   func() time.Time // replaces the wall clock; nil for the system's
 	trace  *tracer          // nil for none
+
+	storeOffset atomic.Int64 // the store's Unix time minus the moment; 0 if unknown
 
 	base    *bucket  // of the key ""
 	buckets sync.Map // *bucket by key, without base
@@ -64,11 +66,8 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("limiter %q: %w", name, err)
 	}
-	l := &Limiter{client: c, name: name, opts: o, who: c.Owner().String(), start: time.Now(), wall: time.Now, over: make(chan struct{})}
+	l := &Limiter{client: c, name: name, opts: o, who: c.Owner().String(), start: time.Now(), wall: o.Clock, over: make(chan struct{})}
 	l.trace = newTracer(c, name)
-	if o.Clock != nil {
-		l.wall = o.Clock
-	}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	if l.base, err = l.newBucket(""); err != nil {
 		return nil, err
@@ -167,7 +166,7 @@ func (l *Limiter) close(ctx context.Context) error {
 	room := make(chan struct{}, 16)
 	for _, b := range l.all() {
 		b.end()
-		if !b.holds() {
+		if !b.holds() && !b.unreported() {
 			continue
 		}
 		room <- struct{}{}

@@ -161,11 +161,12 @@ func (p *swimmer) write() {
 	p.seq++
 	t := take{
 		id: p.id, seq: p.seq, unspent: p.unspent, spentAt: min(p.spentAt, moment), need: s.rnd.Int64N(1 + s.rnd.Int64N(s.config.capacity())),
-		demand: s.rnd.Int64N(int64(3*s.config.Rate.perSecond()) + 1), lead: time.Duration(s.rnd.Int64N(1e8)),
+		demand: s.rnd.Int64N(int64(3*s.config.Rate.perSecond()) + 1), lease: s.rnd.Int64N(s.config.capacity()),
 	}
+	t.queued = t.need
 	switch s.rnd.IntN(20) {
-	case 0:
-		t.leave, t.back, t.unspent = true, p.unspent, 0
+	case 0: // leaves
+		t = take{id: t.id, seq: t.seq, back: p.unspent, spentAt: t.spentAt}
 		p.unspent = 0
 	case 1:
 		t.back = s.rnd.Int64N(p.unspent + 1)
@@ -197,10 +198,8 @@ func (p *swimmer) write() {
 				p.unspent = 0
 			}
 			p.clock.wrote(next, moment, p.local())
-			if !t.leave {
-				p.unspent += g.tokens
-				p.stop = moment + int64(next.lease())*19/20
-			}
+			p.unspent += g.tokens
+			p.stop = moment + int64(next.lease())*19/20
 			s.after(pause, p.read)
 		})
 	})

@@ -50,13 +50,10 @@ func TestLargeNeeds(t *testing.T) {
 						})
 					}
 					wg.Wait()
-					total := int64(0)
-					for _, s := range c.spent {
-						total += s.n
-					}
+					total := c.total()
 					took := time.Since(c.begun).Seconds()
 					t.Logf("seed %d: %v burst %d, %d processes: used %.2f", seed, config.Rate, config.Burst, len(limiters), float64(total)/(float64(config.Limit())+took*config.Rate.perSecond()))
-					require.LessOrEqual(t, overshoot(c.spent, config), float64(config.Slack)+1e-6, "seed %d", seed)
+					require.LessOrEqual(t, c.overshoot(config), float64(config.Slack)+1e-6, "seed %d", seed)
 				})
 			}
 		})

@@ -10,23 +10,21 @@ const (
 	defaultMaxKeys = 10_000
 )
 
-// An Unavailable says what becomes of decisions while the store can't be reached, when the
-// tokens that the process has are spent or void.
+// Unavailable is the policy for decisions while the store is unreachable and the process has no leased tokens left.
 type Unavailable int
 
-// The policies for when the store is away.
+// The policies for an unreachable store.
 const (
-	// FailClosed refuses.
+	// FailClosed refuses every request.
 	FailClosed Unavailable = iota + 1
-	// FailOpen admits everything.
+	// FailOpen admits every request.
 	FailOpen
-	// Decay admits at the rate that was this process's part last, which goes over to an
-	// even part of the whole within some ten seconds. A process that has not reached the
-	// store before refuses.
+	// Decay admits requests at the process's last share of the rate, which moves toward an equal share over about ten
+	// seconds. A process that has never reached the store refuses.
 	Decay
 )
 
-// Other names of policies.
+// Former names of the policies.
 const (
 	// Closed is FailClosed.
 	//
@@ -38,37 +36,32 @@ const (
 	Open Unavailable = FailOpen
 )
 
-// Options say what a limiter allows, and how a process uses it. nil means all defaults.
+// Options configure a Limiter. A nil *Options selects all defaults.
 type Options struct {
-	// Config is stored by the first who uses the limiter. Later what is stored counts,
-	// also if it differs: OnChange tells. Without a Rate it must be stored already, and
-	// decisions return ErrUnset if it is not.
+	// Config is stored by the first process that uses the limiter. After that the stored configuration applies, and
+	// OnChange reports a difference. Without a Rate, a configuration must already be stored, or decisions return ErrUnset.
 	Config Config
-	// OnUnavailable says how decisions are made while the store is away. Defaults to FailClosed.
+	// OnUnavailable decides requests while the store is unreachable. Defaults to FailClosed.
 	OnUnavailable Unavailable
-	// Timeout bounds a request to the store, and so what a decision waits: 1 ms to 1 m.
-	// After a request that failed, decisions are made at once until one succeeds.
-	// Defaults to 250 ms.
+	// Timeout is how long a decision waits for a store that does not respond: 1 ms to 1 minute. After a timeout,
+	// decisions on that key are immediate until the store responds again, or until the key has been idle for two seconds.
+	// A decision that keeps losing write conflicts retries for up to 20 times as long. Defaults to 250 ms.
 	Timeout time.Duration
-	// MaxKeys is how many keys a Limiter remembers: 1 to 10^6. When there are more, the
-	// tokens of those that were not used for longest are given back. Defaults to 10,000.
+	// MaxKeys is the number of keys that a Limiter keeps in memory: 1 to 10^6. Beyond it, the least recently used keys
+	// are evicted and their tokens returned. Defaults to 10,000.
 	MaxKeys int
-	// Strict has a process that starts count only the time that it has seen pass itself.
-	// Otherwise it takes in how long nobody has written, by wall clocks and by the service's
-	// clock, where that tells: the shorter time counts. One that is wrong then adds at most what fills the bucket once,
-	// for each start of a process.
+	// Strict makes the process ignore wall clocks and count only time that it has observed itself. If all processes are
+	// strict, no clock error can add tokens. The price is the lower bound: a key whose requests are sparse and spread over
+	// several processes refills too slowly.
 	Strict bool
-	// Clock is the wall clock, for how long nobody has written: see Strict. Nothing else
-	// depends on it. Defaults to time.Now.
+	// Clock replaces the wall clock. Defaults to time.Now.
 	//
 	// Deprecated: leave it nil.
 	Clock func() time.Time
-	// OnChange is told the configuration in force when it is first seen to differ from
-	// Config, and whenever it changes: log it, to learn that a number was changed in the program
-	// and not in the store. key is "" for the limiter's own, which is told also if only keys are
-	// used, and otherwise the key of the decision. It is called from a goroutine of the limiter,
-	// one call after the other, and Close waits for it: it may use the limiter, but not close it.
-	// Defaults to none.
+	// OnChange is called when the stored configuration is first seen to differ from Config, and on every later change.
+	// Log it, to notice a limit that was changed in the program but not in the store. key is "" for the limiter's own
+	// configuration, which is reported even if only keys are used. Calls are sequential, on a goroutine that Close waits
+	// for: OnChange may use the limiter but must not close it.
 	OnChange func(key string, c Config)
 }
 

@@ -109,7 +109,7 @@ func (p *pruning) needless(s *record, written time.Time) bool {
 		s.configure(p.base, false)
 	}
 	to := s.T + int64(min(since-p.unused, mostPassed))
-	s.expire(to, unknown)
+	s.expire(to)
 	s.advance(to)
 	return s.whole()
 }

@@ -5,45 +5,37 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A replica is the record of a key as this process has seen it last, and its clock. Only the
-// present round uses it.
+// A replica is the process's copy of a key's record, with its estimate of the record's logical time. Only the current
+// round uses it.
 type replica struct {
 	l     *Limiter
-	reg   *recipes.Register[record] // for all goroutines
-	known recipes.Snapshot[record]  // the latest value
-	own   uint64                    // the version that this process has written last
-	alone bool                      // the last read has found that version: known is likely to be the present value
+	reg   *recipes.Register[record] // safe for all goroutines
+	known recipes.Snapshot[record]  // the latest version
+	seen  int64                     // the moment when it was received
+	own   uint64                    // the version that this process wrote last
+	alone bool                      // the last read found that version, so known is probably current
 
-	told   *recipes.Snapshot[record] // the present value, if the answer to a write that came too late had it
-	toldAt int64                     // moment of that answer
+	conflict   *recipes.Snapshot[record] // the current version, if a failed write returned it
+	conflictAt int64                     // the moment of that reply
 
 	clock  clock
-	moment int64 // the present one when it was asked for last
-	wall   int64 // and the wall clock then; 0 if it never was
+	trust  trust
+	moment int64 // at the last call to now
+	wall   int64 // the Unix time then; 0 before the first call
 
-	met     bool                      // the register was read before
-	first   *recipes.Snapshot[record] // the value that was there first, until its age is known
-	learned bool                      // its age was learned, and nothing written since
+	skewed   int64 // the record's Skewed, as last seen
+	skewedAt int64 // the moment when that value was first seen
+
+	met       bool                     // the age of the first version has been estimated
+	first     recipes.Snapshot[record] // the version to estimate, until then
+	rewritten bool                     // the last write reset the record's age without advancing its time
 }
 
-// now is the present moment. If by the wall clock more time has passed since the last one, the
-// machine may have been suspended, in which the monotonic clock stands still.
-func (r *replica) now() int64 {
-	moment, wall := r.l.now(), time.Now().UnixNano()
-	if r.wall != 0 && wall-r.wall-(moment-r.moment) > int64(wallError) {
-		r.clock.doubt()
-	}
-	r.moment, r.wall = moment, wall
-	return moment
-}
-
-// read gets the present value. If there is none it makes one, which is stored by the next
-// replace.
+// read gets the current version. If there is none, it makes a record for the next replace to store.
 func (r *replica) read(ctx context.Context, config func(context.Context) (Config, error)) error {
 	snap, received, err := r.get(ctx)
 	if err = native(snap, err); err != nil {
@@ -57,29 +49,34 @@ func (r *replica) read(ctx context.Context, config func(context.Context) (Config
 		}
 		snap.Value = *newRecord(c, rand.Text()[:8])
 		r.clock.begin(&snap.Value, received)
+		r.met, r.trust = true, trusted
 	} else {
-		r.clock.observe(&snap.Value, received)
-		if !r.met && !r.l.opts.Strict {
-			r.meet(&snap, received)
+		if r.met && !r.clock.follows(&snap.Value) {
+			r.checkBase(&snap.Value)
 		}
+		r.clock.observe(&snap.Value, received)
 	}
-	r.met, r.known = true, snap
+	if r.met = r.met || r.l.opts.Strict; !r.met {
+		r.first = snap
+	}
+	r.known, r.seen = snap, received
 	return nil
 }
 
 func (r *replica) get(ctx context.Context) (snap recipes.Snapshot[record], received int64, err error) {
-	if told := r.told; told != nil {
-		r.told = nil
-		return *told, r.toldAt, nil
+	if conflict := r.conflict; conflict != nil {
+		r.conflict = nil
+		r.now()
+		return *conflict, r.conflictAt, nil
 	}
 	snap, err = r.reg.Snapshot(ctx)
 	return snap, r.now(), err
 }
 
-// errForeign says that another program uses the register.
+// errForeign means that another program uses the register.
 var errForeign = errors.New("what is stored is not a limiter's")
 
-// native is the error of a read, or that what was read is not a limiter's.
+// native returns the error of a read, or errForeign if the value is not a limiter's record.
 func native(snap recipes.Snapshot[record], err error) error {
 	switch {
 	case errors.Is(err, recipes.ErrConflict):
@@ -90,87 +87,31 @@ func native(snap recipes.Snapshot[record], err error) error {
 	return err
 }
 
-// replace writes a record that was computed from the known one at that moment. It fails with
-// ErrConflict if another process was first.
+// replace writes a record that was computed from the known version at the given moment. It returns ErrConflict if
+// another process wrote first.
 func (r *replica) replace(ctx context.Context, s *record, moment int64) error {
 	snap, err := r.known.Swap(ctx, *s)
 	received := r.l.now()
 	if err != nil {
-		r.alone = false // whether it was written, and by whom, is seen when it is read
+		r.alone = false // the next read shows who wrote
 		if errors.Is(err, recipes.ErrConflict) && snap.Known() {
-			r.told, r.toldAt = &snap, received
+			r.conflict, r.conflictAt = &snap, received
 		}
 		return err
 	}
+	if !snap.Stored.IsZero() {
+		r.l.storeOffset.Store(snap.Stored.UnixNano() - received)
+	}
+	if !r.clock.follows(s) {
+		r.trust = trusted
+	}
 	r.clock.wrote(s, moment, received)
-	r.known, r.own, r.learned = snap, snap.Version, false
-	r.age(received)
+	r.known, r.seen, r.own, r.rewritten = snap, received, snap.Version, false
 	return nil
 }
 
-// remove removes the record, unless another process has written since it was read.
+// remove deletes the record, unless another process has written since it was read.
 func (r *replica) remove(ctx context.Context) error {
 	r.alone = false
 	return r.known.Delete(ctx)
-}
-
-// A process that has just started has seen no time pass. What follows is how it learns for how long
-// nobody had written: where the service tells when it made a value, from that of the first value
-// that was there and that of the first one that this process writes; otherwise from wall clocks.
-
-const (
-	// wallError is what is deducted from the time that passed by wall clocks, for what they
-	// differ by and what a commit takes. Times of a service's clock are to a millisecond.
-	wallError  = 50 * time.Millisecond
-	storeError = time.Millisecond
-	// soon is how long nobody may have written for it not to matter.
-	soon = 100 * time.Millisecond
-)
-
-// meet takes in the age of the value that was read first, or notes to ask the service for it.
-func (r *replica) meet(first *recipes.Snapshot[record], received int64) {
-	if !first.Stored.IsZero() {
-		r.first = first
-		return
-	}
-	r.credit(&first.Value, r.l.wall().Sub(first.At)-wallError, received)
-}
-
-func (r *replica) credit(s *record, passed time.Duration, received int64) {
-	useful := max(s.Rate.lasts(s.capacity()), s.lease(), s.Rate.Per) // more makes no difference
-	r.clock.credit(s, int64(min(passed, 2*min(useful, mostPer))), received)
-}
-
-// age takes in how old the first value was when this process wrote for the first time, which it
-// has just done.
-func (r *replica) age(received int64) {
-	first := r.first
-	if first == nil || r.known.Stored.IsZero() {
-		return
-	}
-	r.first = nil
-	if first.Value.Born != r.known.Value.Born || first.Value.Base != r.known.Value.Base {
-		return // what was before a base is never caught up with
-	}
-	// The service's clock is that of whoever leads it, and another's can be far ahead: so no more
-	// than by the wall clocks of who wrote.
-	passed := min(r.known.Stored.Sub(first.Stored)-storeError, r.known.At.Sub(first.At))
-	r.credit(&first.Value, passed, received)
-}
-
-// recent reports whether somebody had just written when this process came.
-func (r *replica) recent() bool {
-	passed := r.l.wall().Sub(r.first.At)
-	return passed >= 0 && passed < soon
-}
-
-// learn writes the record as it is, to learn the age of the first value.
-func (r *replica) learn(ctx context.Context, s *record) error {
-	same := s.clone()
-	same.Lag = unknown // by now
-	if err := r.replace(ctx, same, r.now()); err != nil {
-		return err
-	}
-	r.learned = true
-	return nil
 }

@@ -154,6 +154,10 @@ func (r *Reservation) take() (Decision, bool, error) {
 		return Decision{}, false, nil
 	}
 	r.over = true
+	if b.tokens.free.Load() == 0 {
+		b.rounds.reportWithin(b.view.Load().config.period() / 8)
+		b.rounds.schedule()
+	}
 	d := b.view.Load().decision(true, b.tokens.free.Load(), now)
 	d.Degraded = r.degraded
 	return d, true, nil
@@ -213,19 +217,6 @@ func (b *bucket) serveFirst(r *Reservation) (served bool) {
 		close(r.ready)
 	}
 	return r.granted
-}
-
-// lineNeeds is how many tokens who is first in line needs, and how many all do.
-func (b *bucket) lineNeeds() (first, all int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i, r := range b.line {
-		if i == 0 {
-			first = r.n
-		}
-		all += r.n
-	}
-	return first, all
 }
 
 // finish ends a reservation that can't be granted. Called with the mutex.

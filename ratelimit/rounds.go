@@ -2,78 +2,81 @@ package ratelimit
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
-
-	"github.com/lockctl/lockctl/recipes"
 )
 
-// rounds say when a bucket asks the service. There is one round at a time, and all who wait share
-// it. It begins when a caller needs it; if somebody still waits at its end, the next one begins by
-// itself.
+// rounds schedules a bucket's requests to the store. There is one round at a time, shared by all callers. If callers
+// still wait when it ends, the next one is scheduled.
 type rounds struct {
 	b       *bucket
-	running atomic.Pointer[round] // nil while there is none; written with the bucket's mutex
-	next    atomic.Int64          // moment before which none begins for more tokens
-	low     atomic.Int64          // with fewer tokens left, one begins before they are needed
-	away    atomic.Bool           // the last one did not reach the service
-	failed  atomic.Pointer[error] // of the last one, if it is what decisions return
+	running atomic.Pointer[round] // nil between rounds; written with the bucket's mutex
+	next    atomic.Int64          // the earliest moment to ask for waiters or for the lease
+	holdOff atomic.Int64          // the moment until which calls are refused locally
+	low     atomic.Int64          // with fewer leased tokens left, the lease is renewed
+	away    atomic.Bool           // the last round did not reach the store
+	failed  atomic.Pointer[error] // the last round's error, if decisions return it
 
-	// With the bucket's mutex.
-	task   task // of the next one
-	timer  *time.Timer
-	pause  time.Duration // after the last one, if it has failed
-	grace  time.Duration // what one may take beyond Options.Timeout; 0 unless away
-	absent error         // why the last one did not reach the service; only if away
+	// Guarded by the bucket's mutex.
+	task     task  // of the next round
+	reportAt int64 // the moment by which a round should report spent tokens; 0 for none
+	timer    *time.Timer
+	pause    time.Duration // the backoff after a failed round
+	grace    time.Duration // added to Options.Timeout while the store is unreachable
+	absent   error         // why the store is unreachable
 }
 
-// A round is some requests to the service.
+// A round is one update of the record, including its retries.
 type round struct {
 	task task
-	need int64         // tokens that a decision is short of which waits for it
 	done chan struct{} // closed when err is set
 	err  error
 }
 
-// A task is what a round does. The more important has the larger number.
+// A task is what a round does. A larger value takes precedence.
 type task int
 
 const (
 	takeTokens   task = iota
-	refit             // takeTokens, but keep no more than is due by a new configuration
-	giveBack          // give all back
-	removeRecord      // if it says no more than the configuration does
-	decideCalls       // those that wait, whatever the mode
+	refit             // takeTokens, but shrink the lease to fit a new configuration
+	giveBack          // return the lease
+	removeRecord      // if it is equivalent to a new one
 )
 
 const (
-	// mostGrace is what a round may take, beyond Options.Timeout, where the service is slow.
+	// mostGrace bounds how much longer than Options.Timeout a round may wait for a slow store.
 	mostGrace = time.Second
-	// mostPause is the longest pause after rounds that have failed.
+	// mostPause is the longest backoff after failed rounds.
 	mostPause = time.Second
-	// decayStep is how often a line is looked at that Options.OnUnavailable lets go on.
+	// decayStep is how often waiters are served under the Decay policy.
 	decayStep = 20 * time.Millisecond
 )
+
+// unreachable reports whether the store has failed recently. An old failure says nothing: a quiet key has had no round
+// since.
+func (r *rounds) unreachable(now int64) bool {
+	return r.away.Load() && (now < r.next.Load()+int64(mostPause) || r.running.Load() != nil)
+}
 
 // due reports whether to ask for more tokens, with so many left.
 func (r *rounds) due(left, now int64) bool {
 	return left < r.low.Load() && now >= r.next.Load() && r.running.Load() == nil
 }
 
-// begin begins a round, or joins the one that is under way. need is what the caller is short of.
-func (r *rounds) begin(need int64) *round {
+// begin starts a round, or returns the one in progress.
+func (r *rounds) begin() *round {
 	r.b.mu.Lock()
 	defer r.b.mu.Unlock()
-	return r.beginLocked(need)
+	return r.beginLocked()
 }
 
-func (r *rounds) beginLocked(need int64) *round {
+func (r *rounds) beginLocked() *round {
 	if running := r.running.Load(); running != nil {
 		return running
 	}
-	next := &round{task: r.task, need: need, done: make(chan struct{})}
+	next := &round{task: r.task, done: make(chan struct{})}
 	timeout := r.b.l.opts.Timeout + r.grace
 	if r.b.ended || !r.b.l.run(func() { r.run(next, timeout) }) {
 		next.err = r.b.errEnded()
@@ -81,15 +84,14 @@ func (r *rounds) beginLocked(need int64) *round {
 		return next
 	}
 	r.running.Store(next)
+	r.reportAt = 0
 	return next
 }
 
 // run carries out a round, and has what waits go on.
 func (r *rounds) run(now *round, timeout time.Duration) {
 	b := r.b
-	ctx, cancel := context.WithTimeout(b.l.ctx, timeout)
-	defer cancel()
-	now.err = b.syncer.round(ctx, now.task, now.need)
+	now.err = b.syncer.round(b.l.ctx, now.task, timeout)
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -104,16 +106,14 @@ func (r *rounds) run(now *round, timeout time.Duration) {
 		r.failed.Store(nil)
 		r.pause, r.grace = 0, 0
 		b.local = localRate{}
-		if b.view.Load().config.Mode != Exact { // any more
-			for _, c := range b.calls {
-				c.finish(Decision{}, errLeased)
-			}
-			b.calls = nil
+		if b.holds() { // a lease in use is renewed earlier
+			r.reportWithin(b.view.Load().config.period() * 3 / 2)
 		}
 	case b.l.ctx.Err() == nil:
 		r.fail(now.err)
 	}
 	b.serve()
+	b.serveCalls()
 	r.schedule()
 }
 
@@ -134,7 +134,7 @@ func (r *rounds) fail(err error) {
 			w.finish(err)
 		}
 		b.line = nil
-	case errors.Is(err, recipes.ErrConflict) && !errors.Is(err, recipes.ErrUnavailable):
+	case contended(err):
 		r.failed.Store(nil)
 		for _, c := range calls { // others kept writing, so the service is there
 			c.finish(b.refuse(c.n), nil)
@@ -154,12 +154,9 @@ func (r *rounds) fail(err error) {
 	r.next.Store(b.l.now() + int64(jitter(r.pause)))
 }
 
-// temporary reports whether the error says that the service could not be reached in time.
-func temporary(err error) bool {
-	if errors.Is(err, errForeign) {
-		return false
-	}
-	return errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, recipes.ErrConflict)
+// jitter returns d, give or take a fifth.
+func jitter(d time.Duration) time.Duration {
+	return d - d/5 + time.Duration(float64(d)*2/5*rand.Float64())
 }
 
 // unfinished is the error of a call that has waited until its context ended. It tells if the service
@@ -187,11 +184,16 @@ func (r *rounds) lasting() error {
 // Called with the mutex.
 func (r *rounds) schedule() {
 	b, away := r.b, r.away.Load()
-	if b.ended || r.running.Load() != nil || len(b.line)+len(b.calls) == 0 && r.task == takeTokens {
+	if b.ended || r.running.Load() != nil {
 		return
 	}
 	wait := time.Duration(r.next.Load() - b.l.now())
 	switch {
+	case len(b.line)+len(b.calls) == 0 && r.task == takeTokens:
+		if r.reportAt == 0 || away {
+			return
+		}
+		wait = time.Duration(r.reportAt - b.l.now())
 	case away && b.l.opts.OnUnavailable == Decay:
 		wait = min(wait, decayStep)
 	case !away && r.failed.Load() == nil && (len(b.calls) > 0 || r.task != takeTokens):
@@ -199,11 +201,19 @@ func (r *rounds) schedule() {
 	}
 	switch {
 	case wait <= 0:
-		r.beginLocked(0)
+		r.beginLocked()
 	case r.timer == nil:
 		r.timer = time.AfterFunc(wait, r.wake)
 	default:
 		r.timer.Reset(wait)
+	}
+}
+
+// reportWithin schedules a round, unless one starts by then anyway. Leased tokens block the refill until they are
+// reported or returned. It is called with the mutex.
+func (r *rounds) reportWithin(d time.Duration) {
+	if at := r.b.l.now() + int64(d); r.reportAt == 0 || at < r.reportAt {
+		r.reportAt = at
 	}
 }
 
@@ -220,7 +230,7 @@ func (r *rounds) do(t task) {
 	r.b.mu.Lock()
 	defer r.b.mu.Unlock()
 	r.task = max(r.task, t)
-	r.beginLocked(0) // if one is under way, schedule sees to it
+	r.beginLocked() // if one is under way, schedule sees to it
 }
 
 // stop has none begin by itself any more. Called with the mutex.

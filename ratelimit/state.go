@@ -27,6 +27,9 @@ type State struct {
 	// Admitted and Denied count tokens since the limiter was made; what processes have
 	// decided since they last wrote is not in it.
 	Admitted, Denied int64
+	// ClockSkew reports that the wall clocks of the limiter's processes were recently found to disagree. The limiter
+	// then behaves as with Options.Strict.
+	ClockSkew bool
 	// Version is that of the register, which changes with each write. At is when that was,
 	// by the clock of who wrote.
 	Version uint64
@@ -102,6 +105,7 @@ func newState(r *record, w recipes.Written) State {
 	}
 	s := State{
 		Config: r.Config, Set: true, Own: r.Own, Level: r.free(), Admitted: r.Admitted, Denied: r.Denied, Version: w.Version, At: w.At,
+		ClockSkew: r.Skewed > r.T,
 	}
 	for id, p := range r.Procs {
 		s.Processes = append(s.Processes, Process{ID: id, Who: p.Who, Out: p.Out, Demand: p.Demand, Degraded: p.Degraded})
@@ -136,6 +140,9 @@ func Summary(o recipes.Object) string {
 	}
 	if s.Degraded() {
 		text += ", degraded"
+	}
+	if s.ClockSkew {
+		text += ", clock skew"
 	}
 	return text
 }
@@ -218,9 +225,9 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	if err != nil {
 		return Decision{}, err
 	}
-	one := &call{n: n, done: make(chan struct{})}
+	one := newCall(n)
 	b.calls = []*call{one}
-	if err := b.syncer.round(ctx, decideCalls, 0); err != nil {
+	if err := b.syncer.round(ctx, takeTokens, 0); err != nil {
 		return Decision{}, err
 	}
 	return one.decision, one.err

@@ -44,10 +44,11 @@ func TestSuspended(t *testing.T) {
 				limiters[0].start = limiters[0].start.Add(slept) // its monotonic clock has stood still
 				for _, l := range limiters {
 					for range 200 {
+						called := time.Now()
 						d, err := l.Allow(t.Context(), "")
 						require.NoError(t, err)
 						if d.OK {
-							c.note(1)
+							c.noteSince(called, 1)
 						} else {
 							time.Sleep(20 * time.Millisecond)
 						}
@@ -55,7 +56,7 @@ func TestSuspended(t *testing.T) {
 				}
 				t.Logf("seed %d: spent %d times", seed, len(c.spent))
 				require.Greater(t, len(c.spent), 100, "seed %d", seed)
-				require.LessOrEqual(t, overshoot(c.spent, config), 1e-6, "seed %d", seed)
+				require.LessOrEqual(t, c.overshoot(config), 1e-6, "seed %d", seed)
 			})
 		})
 	}

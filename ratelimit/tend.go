@@ -59,43 +59,27 @@ func (l *Limiter) rest(lately int64) bool {
 	return false
 }
 
-// tend sees to a bucket that is idle. It reports whether there will be more to do.
+// tend returns an idle bucket's tokens and prunes its record. It reports whether there will be more to do.
 func (b *bucket) tend(now int64) bool {
-	v := b.view.Load()
+	v, used := b.view.Load(), b.used()
 	if !v.known {
 		return false
 	}
-	idle := time.Duration(now - b.used())
+	idle := time.Duration(now - used)
 	b.mu.Lock()
-	waits, pruned := len(b.line) > 0 || len(b.calls) > 0, b.pruned
-	if idle < idleAfter {
-		b.pruned = false
-	}
+	waits := len(b.line) > 0 || len(b.calls) > 0
 	b.mu.Unlock()
 	switch {
 	case waits || (b.rounds.away.Load() || b.rounds.failed.Load() != nil) && idle < time.Minute:
-		return true
-	case b.holds():
+	case b.holds() || b.unreported():
 		if idle > max(idleAfter, v.config.period()) {
 			b.rounds.do(giveBack)
 		}
-		return true
-	case b.key == "" || pruned:
+	case b.key == "" || b.prunedAfter.Load() > used:
 		return false
-	case idle-idleAfter > v.whole(): // which may be the longest time there is
-		b.mu.Lock()
-		b.pruned = true
-		b.mu.Unlock()
+	// While other processes keep using the key, the interval between attempts doubles.
+	case time.Duration(now-max(v.seen, used))-idleAfter > max(v.whole(), time.Duration(v.seen-used)):
 		b.rounds.do(removeRecord)
-		return false
 	}
-	return idle < time.Hour
-}
-
-// whole is how long it takes until all tokens are there, if nobody takes any.
-func (v *view) whole() time.Duration {
-	if v.config.Policy == Window {
-		return v.config.Rate.Per + v.config.Rate.Per/slotsPerWindow // the last slot was not over
-	}
-	return v.config.Rate.lasts(v.config.Limit() - v.free)
+	return true
 }

@@ -97,6 +97,9 @@ func TestSideBySide(t *testing.T) {
 				t.Run(commit, func(t *testing.T) {
 					t.Parallel()
 					sideBySide(t, backend, commit, p)
+					if url := backend(t); hasAllRecipes(url) && commit == secondRelease {
+						sharesRateLimit(t, url, p)
+					}
 				})
 			}
 		})

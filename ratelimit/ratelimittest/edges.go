@@ -22,7 +22,9 @@ func testClosedTwice(t *testing.T, w *suite.World) {
 	o := options(hourly, 5)
 	o.Timeout = 500 * time.Millisecond
 	l, link := c.linked(o)
-	testwait.Eventually(t, "tokens", func() bool { return c.allow(l, 1).OK })
+	r, err := l.Reserve(testwait.Within(t), "")
+	require.NoError(t, err)
+	testwait.Await(t, r.Ready(), "a token to return")
 	link.StallBoth()
 	errs := make(chan error)
 	for range 2 {

@@ -19,10 +19,14 @@ var alone = []suite.Test{
 	{Name: "CostLeased", Run: testCostLeased},
 	{Name: "CostExact", Run: testCostExact},
 	{Name: "Restart", Run: testRestart},
+	{Name: "GeneratedTraces", Run: testGeneratedTraces},
 }
 
 var tests = []suite.Test{
 	{Name: "EveryWindow", Run: testEveryWindow},
+	{Name: "PageLoad", Run: testPageLoad},
+	{Name: "RoundRobinRefills", Run: testRoundRobinRefills},
+	{Name: "RetryAfter", Run: testRetryAfter},
 	{Name: "HoardThenBurst", Run: testHoardThenBurst},
 	{Name: "CrashLosesTokens", Run: testCrashLosesTokens},
 	{Name: "CutOff", Run: testCutOff},

@@ -4,6 +4,7 @@
 //	peer store URL                  stores one object of each kind, and holds it until stdin is closed
 //	peer check URL                  verifies what store has stored
 //	peer work URL DIR               competes with other peers until stdin is closed
+//	peer limit URL POLICY           overloads a rate limit until stdin is closed, and prints each admitted call
 //
 // These commands are missing with the build tag firstrelease:
 //
@@ -49,6 +50,8 @@ func main() {
 		err = s.check(context.Background())
 	case "work":
 		err = s.work(ctx, os.Args[3])
+	case "limit":
+		err = s.overload(ctx, os.Args[3])
 	default:
 		err = s.later(ctx, os.Args[1], os.Args[3:])
 	}

@@ -1,0 +1,134 @@
+package ratelimit
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/memory"
+)
+
+func TestContentionLongerThanTheTimeoutRefusesNothing(t *testing.T) {
+	for _, mode := range []Mode{Leased, Exact} {
+		synctest.Test(t, func(t *testing.T) {
+			begun := time.Now()
+			var wg sync.WaitGroup
+			for _, l := range fleet(t, memory.NewServer(), 1, 32, 10*time.Millisecond, Config{Rate: PerSecond(1), Burst: 64, Mode: mode}) {
+				wg.Go(func() {
+					d, err := l.Allow(t.Context(), "ann")
+					assert.NoError(t, err)
+					assert.True(t, d.OK)
+				})
+			}
+			wg.Wait()
+			require.Greater(t, time.Since(begun), defaultTimeout)
+		})
+	}
+}
+
+func TestQuietKeyUsesTheStoreAgainAfterAnOutage(t *testing.T) {
+	testCounted(t, &Options{Config: Config{Rate: PerSecond(10)}}, func(t *testing.T, _ *recipes.Client, l *Limiter, store *counted) {
+		store.down.Store(true)
+		for range 2 {
+			d, err := l.Allow(t.Context(), "ann")
+			require.NoError(t, err)
+			require.True(t, d.Degraded)
+			time.Sleep(5 * time.Second)
+		}
+		store.down.Store(false)
+		d, err := l.Allow(t.Context(), "ann")
+		require.NoError(t, err)
+		require.True(t, d.OK)
+	})
+}
+
+func TestAllowIsAdmittedBesideWaitersWhileTokensLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limiters := fleet(t, memory.NewServer(), 1, 2, time.Millisecond, Config{Rate: PerSecond(100), Burst: 20})
+		for i := range 200 {
+			var wg sync.WaitGroup
+			for _, use := range []func(context.Context, string) (Decision, error){limiters[i%2].Wait, limiters[i/2%2].Allow} {
+				wg.Go(func() {
+					d, err := use(t.Context(), "")
+					assert.NoError(t, err)
+					assert.True(t, d.OK)
+				})
+			}
+			wg.Wait()
+			time.Sleep(40 * time.Millisecond)
+		}
+	})
+}
+
+// TestNoProcessStarves overloads a key with every mix of callers that poll and callers that wait.
+func TestNoProcessStarves(t *testing.T) {
+	const processes = 10
+	for config, mixes := range map[Config][]int{
+		{Rate: PerSecond(20), Burst: 5}:              {0, 1, 5, 9, processes},
+		{Rate: PerSecond(20), Burst: 5, Mode: Exact}: {5, 9},
+		{Rate: PerSecond(200), Burst: 100}:           {0, 5, processes},
+		{Rate: PerSecond(5), Burst: 1}:               {processes},
+	} {
+		for _, waiters := range mixes {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+				defer cancel()
+				var admitted [processes]int64
+				var wg sync.WaitGroup
+				for i, l := range fleet(t, memory.NewServer(), 1, processes, 2*time.Millisecond, config) {
+					use, rnd := l.Allow, rand.New(rand.NewPCG(1, uint64(i)))
+					if i < waiters {
+						use = l.Wait
+					}
+					wg.Go(func() {
+						for ctx.Err() == nil {
+							if d, _ := use(ctx, ""); d.OK {
+								admitted[i]++
+							}
+							time.Sleep(time.Duration(rnd.Int64N(int64(40 * time.Millisecond))))
+						}
+					})
+				}
+				wg.Wait()
+				t.Logf("%+v, %d waiters: %v", config, waiters, admitted)
+				total := int64(0)
+				for _, n := range admitted {
+					total += n
+					if config.Burst > 1 { // a single token goes to whoever asks first
+						require.GreaterOrEqual(t, n, 20*config.Rate.Tokens/processes/4, "a quarter of an equal share")
+					}
+				}
+				require.Greater(t, total, 20*config.Rate.Tokens*9/10)
+			})
+		}
+	}
+}
+
+func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
+	for _, config := range []Config{{Rate: PerSecond(1), Burst: 5}, {Rate: Rate{5, 3 * time.Second}, Policy: Window}, {Rate: PerSecond(50), Burst: 50}} {
+		synctest.Test(t, func(t *testing.T) {
+			rnd := rand.New(rand.NewPCG(1, 1))
+			limiters := fleet(t, memory.NewServer(), 1, 3, 2*time.Millisecond, config)
+			for range 300 {
+				l, key := limiters[rnd.IntN(3)], fmt.Sprint(rnd.IntN(50))
+				for range 1 + rnd.IntN(8) {
+					_, err := l.Allow(t.Context(), key)
+					require.NoError(t, err)
+				}
+				time.Sleep(time.Duration(rnd.Int64N(int64(100 * time.Millisecond))))
+			}
+			time.Sleep(time.Minute)
+			keys, err := limiters[0].client.Objects(t.Context(), recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Prefix: "api/"})
+			require.NoError(t, err)
+			require.Zero(t, len(keys), "%+v", config)
+		})
+	}
+}

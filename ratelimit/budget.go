@@ -1,0 +1,134 @@
+package ratelimit
+
+import (
+	"math"
+	"time"
+)
+
+// This file is the token arithmetic of a record. Leased tokens occupy the budget until they are reported as spent, so
+// free + out, the most that can be spent at any instant, never exceeds the capacity and grows at most at the rate.
+
+// never is the wait for more tokens than the limit holds.
+const never = time.Duration(math.MaxInt64)
+
+// out is the number of leased tokens that have not been reported as spent.
+func (s *record) out() int64 {
+	var n int64
+	for _, p := range s.Procs {
+		n += p.Out
+	}
+	return n
+}
+
+// free is the number of tokens available in the store.
+func (s *record) free() int64 {
+	if s.Policy == Bucket {
+		return s.Level
+	}
+	return max(s.capacity()-s.out()-s.logged(), 0)
+}
+
+// full reports whether the refill is stalled until leased tokens are reported as spent.
+func (s *record) full() bool { return s.free()+s.out() >= s.capacity() }
+
+// whole reports whether the record is equivalent to a new one, so that it can be removed.
+func (s *record) whole() bool {
+	return len(s.Procs) == 0 && len(s.Log) == 0 && s.free() >= s.Limit()
+}
+
+// advance moves logical time forward and refills the budget.
+func (s *record) advance(to int64) {
+	if to <= s.T {
+		return
+	}
+	if s.Policy == Bucket {
+		n, part := s.Rate.minted(to-s.T, s.Part)
+		if room := s.room(); n >= room { // the overflow is lost, including the fraction
+			n, part = room, 0
+		}
+		s.Level, s.Part = s.Level+n, part
+	}
+	s.T = to
+	s.trimLog()
+}
+
+// room is the number of tokens that a bucket can still gain.
+func (s *record) room() int64 { return max(min(s.capacity()-s.out(), s.Burst)-s.Level, 0) }
+
+// take removes n free tokens. The caller then spends them or adds them to a lease.
+func (s *record) take(n int64) {
+	if s.Policy == Bucket {
+		s.Level -= n
+	}
+}
+
+// giveBack returns n unspent tokens that were removed from a lease.
+func (s *record) giveBack(n int64) {
+	if s.Policy == Bucket {
+		s.Level = min(s.Level+n, s.Burst)
+	}
+}
+
+// spend accounts for n tokens that were spent by the logical time at and are in no lease. It starts a new base if
+// catching up on the lag later could refill more than a bucket in real time would have gained. See clock.
+func (s *record) spend(n, at int64) {
+	if n <= 0 {
+		return
+	}
+	s.Admitted += n
+	if s.Lag == unknown {
+		s.rebase()
+	}
+	if s.Policy == Window {
+		s.log(n, at+s.Lag)
+		s.trimLog()
+		return
+	}
+	behind, _ := s.Rate.minted(s.Lag, int64(s.Rate.Per)-1) // rounded up
+	if s.Lag > 0 && behind > s.capacity()-(s.Level+s.out()+n) {
+		s.rebase()
+	}
+}
+
+// rebase starts a new base, in which the current T is exact by definition.
+func (s *record) rebase() { s.Base, s.Lag, s.Epoch = s.Base+1, 0, 0 }
+
+// comes is the time until n tokens are free, if none are taken and no lease blocks the refill.
+func (s *record) comes(n int64) time.Duration {
+	if n > s.Limit() {
+		return never
+	}
+	missing := n - s.free()
+	if missing <= 0 {
+		return 0
+	}
+	if s.Policy == Bucket {
+		return max(s.Rate.lasts(missing)-s.sinceLastToken(), 0)
+	}
+	for _, e := range s.Log {
+		if missing -= e.tokens(); missing <= 0 {
+			return time.Duration(e.at() + int64(s.Rate.Per) - s.T)
+		}
+	}
+	return s.Rate.Per
+}
+
+// sinceLastToken is the time that a bucket has accumulated toward its next token.
+func (s *record) sinceLastToken() time.Duration { return time.Duration(s.Part / s.Rate.Tokens) }
+
+// configure changes the limit. Existing leases remain.
+func (s *record) configure(c Config, own bool) {
+	if c.Policy != s.Policy {
+		s.Level, s.Part, s.Log = 0, 0, nil
+		if c.Policy == Window { // earlier spending is unknown, so assume the worst
+			s.log(max(c.Rate.Tokens-s.out(), 0), s.T)
+		}
+	}
+	if c.Rate != s.Rate {
+		s.Part = 0
+	}
+	s.Config, s.Own = c, own
+	if c.Policy == Bucket {
+		s.Level = min(s.Level, c.Burst)
+	}
+}

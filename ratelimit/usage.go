@@ -1,0 +1,65 @@
+package ratelimit
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// busyCalls is the number of calls per period from which a lease saves commits.
+	busyCalls = 4
+	// floodCalls replaces busyCalls where the refill is too slow for that many calls. It keeps a short burst, such as
+	// a page load, from stranding the tokens of a small budget in one process.
+	floodCalls = 32
+)
+
+// usage measures how many tokens a process has been asked for during the last period. It never extrapolates from a
+// shorter time, so a process leases only what it has demonstrably used.
+type usage struct {
+	missed atomic.Int64 // tokens requested since the last measurement that the lease did not cover
+	unit   atomic.Int64 // the size of the last such request
+
+	// Only the current round uses these.
+	recent float64 // tokens in the last period
+	at     int64   // the moment of the last measurement
+	had    int64   // free tokens then, plus those leased for future calls since
+}
+
+// miss counts a request that the lease did not cover.
+func (u *usage) miss(n int64) {
+	u.missed.Add(min(n, mostTokens))
+	if u.unit.Load() != n {
+		u.unit.Store(n)
+	}
+}
+
+// measure updates the estimate. free is what is left of the lease, and idle the time since the last request.
+func (u *usage) measure(moment, free int64, idle, period time.Duration) {
+	used := float64(max(u.had-free, 0) + u.missed.Swap(0))
+	switch periods := float64(moment-u.at) / float64(period); {
+	case idle > period:
+		u.recent = 0
+	case periods >= 1:
+		u.recent = used / periods
+	default:
+		u.recent = used + u.recent*(1-periods)
+	}
+	u.at, u.had = moment, free
+}
+
+// lease returns how many tokens to hold for the next period and the lead time, or 0 if the key is quiet. perPeriod is
+// the expected usage, and trip the duration of a round.
+func (u *usage) lease(c Config, perPeriod float64, lead, trip time.Duration) int64 {
+	unit := float64(max(u.unit.Load(), 1))
+	threshold := busyCalls * unit
+	if c.Rate.perSecond()*c.period().Seconds() < threshold {
+		threshold = floodCalls * unit
+	} else if trip > c.period()/(2*busyCalls) { // contention slows callers down, so they would never look busy
+		threshold = unit
+	}
+	if c.Mode == Exact || perPeriod < threshold {
+		return 0
+	}
+	return int64(min(math.Ceil(1.05*perPeriod*float64(c.period()+lead)/float64(c.period())), mostCount))
+}

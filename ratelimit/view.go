@@ -1,0 +1,128 @@
+package ratelimit
+
+import (
+	"math"
+	"sort"
+	"time"
+)
+
+// A view is an immutable summary of the last record that a bucket saw. Decisions read it without a lock.
+type view struct {
+	config Config
+	known  bool  // a record was seen; otherwise config is that of the options
+	seen   int64 // the moment of the record
+
+	free, out int64         // tokens in the store and in leases
+	phase     time.Duration // of a bucket: the time accumulated toward its next token
+	expiries  []expiry      // of a window, in order
+
+	share float64       // this process's fair share, in tokens per second
+	even  float64       // the share if all were equal
+	trip  time.Duration // the average duration of a round
+}
+
+// An expiry is a moment at which tokens leave a window.
+type expiry struct {
+	at    int64
+	total int64 // the tokens that leave by then
+}
+
+// saw updates the view from a record.
+func (b *bucket) saw(s *record, share float64, moment int64, trip time.Duration) {
+	next := view{
+		config: s.Config, known: true, seen: moment, free: s.free(), out: s.out(), phase: s.sinceLastToken(),
+		share: share, even: s.Rate.perSecond() / float64(max(len(s.Procs), 1)), trip: trip,
+	}
+	total := int64(0)
+	for _, e := range s.Log {
+		total += e.tokens()
+		next.expiries = append(next.expiries, expiry{e.at() + int64(s.Rate.Per) - s.T + moment, total})
+	}
+	b.see(func(v *view) { *v = next })
+}
+
+// decision describes the budget at the moment now. leased is the number of tokens that this process holds.
+func (v *view) decision(ok bool, leased, now int64) Decision {
+	d := Decision{OK: ok, Limit: v.config.Limit(), Rate: v.config.Rate, Policy: v.config.Policy}
+	free := v.free
+	if v.config.Policy == Bucket && v.known {
+		// An estimate is not worth a 128-bit division.
+		free += int64(min(float64(now-v.seen)*float64(v.config.Rate.Tokens)/float64(v.config.Rate.Per), mostTokens))
+	}
+	d.Remaining = max(min(leased+max(free, 0), d.Limit), 0)
+	switch missing := d.Limit - d.Remaining; {
+	case missing <= 0 || v.config.Rate.Tokens <= 0:
+	case v.config.Policy == Window:
+		d.ResetAfter = v.config.Rate.Per // if the tokens were spent since, or are leased
+		if at, ok := v.expired(missing, v.seen); ok {
+			d.ResetAfter = time.Duration(max(at-now, 0))
+		}
+	default:
+		d.ResetAfter = nanoseconds(float64(missing) * float64(v.config.Rate.Per) / float64(v.config.Rate.Tokens))
+	}
+	return d
+}
+
+// expired returns the moment by which n tokens will have left a window after the moment from, if the log has that many.
+func (v *view) expired(n, from int64) (at int64, ok bool) {
+	if i := sort.Search(len(v.expiries), func(i int) bool { return v.expiries[i].at > from }); i > 0 {
+		n += v.expiries[i-1].total
+	}
+	i := sort.Search(len(v.expiries), func(i int) bool { return v.expiries[i].total >= n })
+	if i == len(v.expiries) {
+		return 0, false
+	}
+	return v.expiries[i].at, true
+}
+
+// retryAfter is the wait after which any process will admit a lone client's request for n tokens, on a key with leases.
+//
+// The view may be a period old, so the tokens that have arrived until now may be gone. Other processes may also
+// refuse locally, or lease tokens ahead, for another period; and they return unused leases before those expire.
+func (v *view) retryAfter(n, now int64) time.Duration {
+	c := v.config
+	if n > c.Limit() {
+		return Never
+	}
+	settled := c.period() + c.period()/10 + 2*v.trip
+	returned := settled + c.lease()
+	if c.Policy == Bucket && v.out+n > c.capacity() { // leases block the refill
+		return saturatingAdd(returned, c.Rate.lasts(n))
+	}
+	return min(v.refills(n, now, settled), max(v.refills(n, now, 0), returned))
+}
+
+// refills is the time from now until n more tokens have arrived, not counting those that arrive within skip.
+func (v *view) refills(n, now int64, skip time.Duration) time.Duration {
+	c := v.config
+	if c.Policy == Window {
+		if at, ok := v.expired(n, now+int64(skip)); ok {
+			return time.Duration(at - now)
+		}
+		return skip + c.lease() + c.Rate.Per
+	}
+	head := max(v.phase+time.Duration(now-v.seen), 0)
+	skipped, _ := c.Rate.minted(int64(head+skip), 0)
+	return max(c.Rate.lasts(n+min(skipped, mostCount))-head, skip)
+}
+
+// whole is the time from the record's moment until all tokens are available, if none are taken.
+func (v *view) whole() time.Duration {
+	if v.config.Policy == Bucket {
+		return v.config.Rate.lasts(v.config.Limit() - v.free)
+	}
+	if len(v.expiries) == 0 {
+		return 0
+	}
+	return time.Duration(v.expiries[len(v.expiries)-1].at - v.seen)
+}
+
+func saturatingAdd(a, b time.Duration) time.Duration { return min(a, never-1-b) + b }
+
+// nanoseconds converts an estimate to a duration, saturating at the longest one.
+func nanoseconds(n float64) time.Duration {
+	if n >= math.MaxInt64 {
+		return math.MaxInt64
+	}
+	return time.Duration(n)
+}
