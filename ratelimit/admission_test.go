@@ -132,3 +132,32 @@ func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
 		})
 	}
 }
+
+// TestLargeWaiterIsServedBesideSmallCalls has other processes take each token as soon as it arrives.
+func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
+	for _, mode := range []Mode{Leased, Exact} {
+		synctest.Test(t, func(t *testing.T) {
+			limiters := fleet(t, memory.NewServer(), 1, 4, 2*time.Millisecond, Config{Rate: PerSecond(40), Burst: 20, Mode: mode})
+			ctx, cancel := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer cancel()
+			for _, l := range limiters[1:] {
+				wg.Go(func() {
+					for ctx.Err() == nil {
+						_, _ = l.Allow(ctx, "") // only the load matters
+						time.Sleep(20 * time.Millisecond)
+					}
+				})
+			}
+			for range 10 {
+				time.Sleep(2 * time.Second)
+				begun := time.Now()
+				limited, stop := context.WithTimeout(ctx, 3*time.Second)
+				_, err := limiters[0].WaitN(limited, "", 3)
+				stop()
+				require.NoError(t, err, "%s, after %v", mode, time.Since(begun))
+			}
+		})
+	}
+}
