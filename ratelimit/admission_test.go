@@ -146,7 +146,7 @@ func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
 				wg.Go(func() {
 					for ctx.Err() == nil {
 						_, _ = l.Allow(ctx, "") // only the load matters
-						time.Sleep(20 * time.Millisecond)
+						time.Sleep(8 * time.Millisecond)
 					}
 				})
 			}
@@ -154,7 +154,7 @@ func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				begun := time.Now()
 				limited, stop := context.WithTimeout(ctx, 3*time.Second)
-				_, err := limiters[0].WaitN(limited, "", 3)
+				_, err := limiters[0].WaitN(limited, "", 8)
 				stop()
 				require.NoError(t, err, "%s, after %v", mode, time.Since(begun))
 			}
