@@ -161,3 +161,45 @@ func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
 		})
 	}
 }
+
+func TestRetryAfterOfALargeRequestCountsOnlyTheShortfall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limiters := fleet(t, memory.NewServer(), 1, 3, time.Millisecond, Config{Rate: Rate{600, time.Hour}, Burst: 600})
+		for i := range 301 {
+			d, err := limiters[i%3].Allow(t.Context(), "")
+			require.NoError(t, err)
+			require.True(t, d.OK)
+		}
+		time.Sleep(3 * time.Second) // unused leases are returned
+		for i := range 40 {         // enough to make the key busy
+			_, err := limiters[1].AllowN(t.Context(), "", 400)
+			require.NoError(t, err, i)
+		}
+		d, err := limiters[0].AllowN(t.Context(), "", 300)
+		require.NoError(t, err)
+		require.False(t, d.OK)
+		require.Less(t, d.RetryAfter, 10*time.Second)
+		time.Sleep(d.RetryAfter)
+		d, err = limiters[2].AllowN(t.Context(), "", 300)
+		require.NoError(t, err)
+		require.True(t, d.OK)
+	})
+}
+
+func TestCloseReportsRefusedKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := fleet(t, memory.NewServer(), 1, 1, 0, Config{Rate: Rate{1, time.Hour}})[0]
+		for range 4 {
+			_, err := l.Allow(t.Context(), "ann")
+			require.NoError(t, err)
+		}
+		require.NoError(t, l.Close(t.Context()))
+		refused, err := LookRefused(t.Context(), l.client, "api")
+		require.NoError(t, err)
+		require.Len(t, refused, 1)
+		require.EqualValues(t, 3, refused[0].Tokens)
+		state, err := Look(t.Context(), l.client, KeyName("api", "ann"))
+		require.NoError(t, err)
+		require.EqualValues(t, 3, state.Denied)
+	})
+}

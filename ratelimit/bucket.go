@@ -109,7 +109,7 @@ func (b *bucket) ask(ctx context.Context, n int64) (Decision, error) {
 			b.rounds.begin() // a probe, for which no caller waits
 		}
 		return b.decideAlone(n), nil
-	case b.holdsOff(now):
+	case b.holdsOff(n, now):
 		return b.refuse(n), nil
 	}
 	return b.decide(ctx, n)
@@ -117,8 +117,13 @@ func (b *bucket) ask(ctx context.Context, n int64) (Decision, error) {
 
 // holdsOff reports whether calls are refused locally: the store has just run short for this process or for its waiters,
 // who come first.
-func (b *bucket) holdsOff(now int64) bool {
-	return now < b.rounds.holdOff.Load() || b.tokens.inLine.Load() && now < b.rounds.next.Load()
+func (b *bucket) holdsOff(n, now int64) bool {
+	if b.tokens.inLine.Load() && now < b.rounds.next.Load() {
+		return true
+	}
+	// A local refusal assumes that the store's tokens are gone, which would overstate the wait of a large request.
+	v := b.view.Load()
+	return now < b.rounds.holdOff.Load() && (v.free == 0 || v.config.Rate.lasts(n) <= v.config.lease())
 }
 
 // refuse refuses a call without asking the store.

@@ -116,12 +116,15 @@ func (s *record) comes(n int64) time.Duration {
 // sinceLastToken is the time that a bucket has accumulated toward its next token.
 func (s *record) sinceLastToken() time.Duration { return time.Duration(s.Part / s.Rate.Tokens) }
 
-// configure changes the limit. Existing leases remain.
+// configure changes the limit. Existing leases remain, and a change of policy carries the spent tokens over.
 func (s *record) configure(c Config, own bool) {
 	if c.Policy != s.Policy {
+		spent := max(s.Limit()-s.free()-s.out(), 0)
 		s.Level, s.Part, s.Log = 0, 0, nil
-		if c.Policy == Window { // earlier spending is unknown, so assume the worst
-			s.log(max(c.Rate.Tokens-s.out(), 0), s.T)
+		if c.Policy == Bucket {
+			s.Level = max(c.Burst-spent-s.out(), 0)
+		} else if spent > 0 {
+			s.log(spent, s.T)
 		}
 	}
 	if c.Rate != s.Rate {

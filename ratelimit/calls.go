@@ -76,7 +76,7 @@ func (b *bucket) serveCalls() {
 		switch {
 		case ok:
 			c.finish(b.view.Load().decision(true, left, now), nil)
-		case b.holdsOff(now):
+		case b.holdsOff(c.n, now):
 			c.finish(b.refuse(c.n), nil)
 		default:
 			return false
@@ -116,12 +116,11 @@ func (b *bucket) answer(a *attempt) {
 			return false
 		}
 		d := v.decision(ok, b.tokens.free.Load(), now)
-		switch {
-		case ok:
-		case len(a.record.Procs) == 0: // no process holds tokens or refuses locally
+		if !ok {
 			d.RetryAfter = max(a.record.comes(c.n), time.Millisecond)
-		default:
-			d.RetryAfter = v.retryAfter(c.n, now)
+			if len(a.record.Procs) > 0 {
+				d.RetryAfter = min(v.retryAfter(c.n, now), v.afterLeases(c.n, d.RetryAfter))
+			}
 		}
 		c.finish(d, nil)
 		return true

@@ -208,7 +208,7 @@ func (c Config) complete() (Config, error) {
 	case c.Policy == Window && c.Burst != 0:
 		return c, invalid("Config.Burst", "is for a bucket, and Window has none")
 	case c.Policy == Bucket && c.Burst == 0:
-		c.Burst = min(max(1, int64(c.Rate.perSecond())), mostTokens)
+		c.Burst = c.Limit()
 	}
 	switch {
 	case c.Policy != Bucket && c.Policy != Window:
@@ -225,10 +225,13 @@ func (c Config) complete() (Config, error) {
 	return c, nil
 }
 
-// Limit is how many tokens can be there at once: the burst, or the tokens of a window.
+// Limit is the number of tokens that can be available at once: the burst or its default, or the tokens of a window.
 func (c Config) Limit() int64 {
-	if c.Policy == Window {
+	switch {
+	case c.Policy == Window:
 		return c.Rate.Tokens
+	case c.Burst == 0 && c.Rate.Per > 0:
+		return min(max(1, int64(c.Rate.perSecond())), mostTokens)
 	}
 	return c.Burst
 }

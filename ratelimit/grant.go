@@ -52,7 +52,7 @@ func (s *record) grant(t take) grant {
 	own.Until = s.T + s.Lag + int64(s.lease()) // catching up on the lag must not shorten the lease
 	own.Grant, own.Need, own.Waiting = g.tokens, max(unmet, refused), unmet > 0
 	own.T, own.Base, own.Lag = s.T, s.Base, s.Lag
-	if g.tokens+spent > 0 {
+	if g.tokens+spent > 0 && unmet == 0 { // a waiter keeps its priority until its request is complete
 		own.At = s.T
 	}
 	s.Procs[t.id] = own

@@ -183,6 +183,7 @@ func (l *Limiter) close(ctx context.Context) error {
 	if failed != nil {
 		return fmt.Errorf("limiter %q: give back what is unspent: %w", l.name, failed)
 	}
+	l.noteRefused(ctx, slices.DeleteFunc(l.all(), func(b *bucket) bool { return b.rounds.away.Load() }))
 	return nil
 }
 

@@ -171,7 +171,7 @@ func forgetRefused(ctx context.Context, c *recipes.Client, name string) error {
 }
 
 // noteRefused notes what this process has refused since the last time, of the keys of which that was most.
-func (l *Limiter) noteRefused(all []*bucket) {
+func (l *Limiter) noteRefused(ctx context.Context, all []*bucket) {
 	type count struct {
 		of *bucket
 		n  int64
@@ -191,7 +191,7 @@ func (l *Limiter) noteRefused(all []*bucket) {
 	for _, c := range counts {
 		tokens[c.of.key] = c.n
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, l.opts.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	defer cancel()
 	_ = noteRefused(ctx, l.client, l.name, tokens)
 }

@@ -33,10 +33,13 @@ func (l *Limiter) tend() {
 		now, lately, rest, all := l.now(), int64(0), false, l.all()
 		for _, b := range all {
 			lately = max(lately, b.used())
+			if b.waiting() && !b.rounds.away.Load() {
+				lately = now
+			}
 			rest = b.tend(now) || rest
 		}
 		if now-noted > int64(noteEvery) || now-lately > int64(noteIdle) {
-			l.noteRefused(all)
+			l.noteRefused(l.ctx, all)
 			noted = now
 		}
 		if now-lately < 2*int64(time.Second) {
@@ -59,6 +62,13 @@ func (l *Limiter) rest(lately int64) bool {
 	return false
 }
 
+// waiting reports whether a caller is waiting for tokens or for a decision.
+func (b *bucket) waiting() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.line) > 0 || len(b.calls) > 0
+}
+
 // tend returns an idle bucket's tokens and prunes its record. It reports whether there will be more to do.
 func (b *bucket) tend(now int64) bool {
 	v, used := b.view.Load(), b.used()
@@ -66,11 +76,8 @@ func (b *bucket) tend(now int64) bool {
 		return false
 	}
 	idle := time.Duration(now - used)
-	b.mu.Lock()
-	waits := len(b.line) > 0 || len(b.calls) > 0
-	b.mu.Unlock()
 	switch {
-	case waits || (b.rounds.away.Load() || b.rounds.failed.Load() != nil) && idle < time.Minute:
+	case b.waiting() || (b.rounds.away.Load() || b.rounds.failed.Load() != nil) && idle < time.Minute:
 	case b.holds() || b.unreported():
 		if idle > max(idleAfter, v.config.period()) {
 			b.rounds.do(giveBack)

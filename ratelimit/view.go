@@ -84,12 +84,27 @@ func (v *view) retryAfter(n, now int64) time.Duration {
 	if n > c.Limit() {
 		return Never
 	}
-	settled := c.period() + c.period()/10 + 2*v.trip
-	returned := settled + c.lease()
-	if c.Policy == Bucket && v.out+n > c.capacity() { // leases block the refill
-		return saturatingAdd(returned, c.Rate.lasts(n))
+	if v.blocked(n) {
+		return v.afterLeases(n, c.Rate.lasts(n))
 	}
-	return min(v.refills(n, now, settled), max(v.refills(n, now, 0), returned))
+	return min(v.refills(n, now, v.settled()), v.afterLeases(n, v.refills(n, now, 0)))
+}
+
+// settled is the time after which no process refuses locally or leases ahead, once the requests have stopped.
+func (v *view) settled() time.Duration { return v.config.period()*11/10 + 2*v.trip }
+
+// blocked reports whether leases keep a bucket from refilling to n tokens.
+func (v *view) blocked(n int64) bool {
+	return v.config.Policy == Bucket && v.out+n > v.config.capacity()
+}
+
+// afterLeases extends the time in which a request's missing tokens are refilled until all leases have been returned.
+func (v *view) afterLeases(n int64, refill time.Duration) time.Duration {
+	returned := v.settled() + v.config.lease()
+	if v.blocked(n) {
+		return min(refill, never-1-returned) + returned
+	}
+	return max(refill, returned)
 }
 
 // refills is the time from now until n more tokens have arrived, not counting those that arrive within skip.
@@ -116,8 +131,6 @@ func (v *view) whole() time.Duration {
 	}
 	return time.Duration(v.expiries[len(v.expiries)-1].at - v.seen)
 }
-
-func saturatingAdd(a, b time.Duration) time.Duration { return min(a, never-1-b) + b }
 
 // nanoseconds converts an estimate to a duration, saturating at the longest one.
 func nanoseconds(n float64) time.Duration {
