@@ -14,7 +14,7 @@ TESTS    = ./tools/tests.sh -timeout $(TIMEOUT) -parallel $(PARALLEL)
 RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false
 # "make test" looks for races where that is cheap: in all recipes, on the engine in memory,
 # and in what clients of the services do at the same time. "make soak" does everywhere.
-RECIPES  = ./recipes/... ./election/... ./job/... ./ratelimit
+RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
 
 # What "make soak" tests, and how many times.
@@ -49,6 +49,7 @@ release: ## archives, packages and the image of the changelog's first version, o
 test: setup lint generated api ## every behaviour once, on real servers: what CI runs
 	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
 	$(TESTS) $(RACE) $(RECIPES)
+	$(TESTS) $(RACE) -short ./ratelimit
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
 	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 

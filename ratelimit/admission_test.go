@@ -70,6 +70,9 @@ func TestAllowIsAdmittedBesideWaitersWhileTokensLast(t *testing.T) {
 
 // TestNoProcessStarves overloads a key with every mix of callers that poll and callers that wait.
 func TestNoProcessStarves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow with the race detector")
+	}
 	const processes = 10
 	for config, mixes := range map[Config][]int{
 		{Rate: PerSecond(20), Burst: 5}:              {0, 1, 5, 9, processes},

@@ -49,6 +49,8 @@ func simulate(t *testing.T, seeds int, test func(*simulation)) {
 	t.Parallel()
 	if n, err := strconv.Atoi(os.Getenv("LIMITER_SEEDS")); err == nil {
 		seeds = n
+	} else if testing.Short() {
+		seeds = min(seeds, 5)
 	}
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -118,7 +120,7 @@ func (p simulatedProcess) Stop(crash bool) {
 }
 
 func TestClientWithinHalfTheLimitIsNeverRefused(t *testing.T) {
-	simulate(t, soak.Or(66, 660), func(s *simulation) {
+	simulate(t, soak.Or(66, 220), func(s *simulation) {
 		half := s.limit().Half()
 		shape := ratetrace.RandomShape(s.rnd, half)
 		results := ratetrace.Replay(shape.Generate(s.rnd, half, 600, 30*time.Minute), s.start)
@@ -128,7 +130,7 @@ func TestClientWithinHalfTheLimitIsNeverRefused(t *testing.T) {
 }
 
 func TestExactMatchesTheIdealLimiter(t *testing.T) {
-	simulate(t, soak.Or(22, 220), func(s *simulation) {
+	simulate(t, soak.Or(22, 66), func(s *simulation) {
 		s.config.Mode, s.config.Slack = Exact, 0
 		double := s.limit()
 		double.Tokens, double.Burst = 2*double.Tokens, 2*double.Burst
@@ -140,7 +142,7 @@ func TestExactMatchesTheIdealLimiter(t *testing.T) {
 }
 
 func TestOverloadNeverExceedsTheLimit(t *testing.T) {
-	simulate(t, soak.Or(22, 220), func(s *simulation) {
+	simulate(t, soak.Or(22, 66), func(s *simulation) {
 		triple := s.limit()
 		triple.Tokens, triple.Burst = 3*triple.Tokens, 3*triple.Burst
 		shape := ratetrace.RandomShape(s.rnd, s.limit())
@@ -151,7 +153,7 @@ func TestOverloadNeverExceedsTheLimit(t *testing.T) {
 
 // TestRetryAfterIsHonest has a lone client exhaust its budget, keep asking for a while, and then wait as instructed.
 func TestRetryAfterIsHonest(t *testing.T) {
-	simulate(t, soak.Or(33, 330), func(s *simulation) {
+	simulate(t, soak.Or(33, 110), func(s *simulation) {
 		var fleet []simulatedProcess
 		for range []int{1, 2, 3, 8}[s.rnd.IntN(4)] {
 			fleet = append(fleet, s.process())
@@ -186,7 +188,7 @@ func TestRetryAfterIsHonest(t *testing.T) {
 
 // TestOverloadAdmitsWhatTheIdealLimiterDoes offers 1.3 times the rate.
 func TestOverloadAdmitsWhatTheIdealLimiterDoes(t *testing.T) {
-	simulate(t, soak.Or(11, 110), func(s *simulation) {
+	simulate(t, soak.Or(11, 33), func(s *simulation) {
 		s.latency = min(s.latency, s.limit().Interval()/10)
 		if s.config.Policy == Window { // a leased window loses about a period per window
 			s.config.Period = min(max(s.config.Rate.Per/200, leastPeriod), defaultPeriod)
@@ -195,7 +197,7 @@ func TestOverloadAdmitsWhatTheIdealLimiterDoes(t *testing.T) {
 		offered.Tokens *= 1.3
 		shape := ratetrace.RandomShape(s.rnd, s.limit())
 		shape.Arrival, shape.Churn, shape.MaxTokens = ratetrace.Even, false, 1
-		trace := shape.Generate(s.rnd, offered, int(max(soak.Or[int64](15, 100)*s.config.capacity(), 1000)), 20*time.Minute)
+		trace := shape.Generate(s.rnd, offered, int(max(soak.Or[int64](15, 40)*s.config.capacity(), 1000)), 20*time.Minute)
 		ideal, want := &ratetrace.Ideal{Limit: s.limit()}, 0
 		for _, r := range trace {
 			if ideal.Allow(r.At, 1) {

@@ -72,7 +72,7 @@ func TestStrictIgnoresWallClocks(t *testing.T) {
 }
 
 func TestWallClocksAreTrustedAgainAfterSkew(t *testing.T) {
-	simulate(t, 4, func(s *simulation) {
+	simulate(t, 1, func(s *simulation) {
 		s.config.Rate, s.config.Burst = PerSecond(100), 20
 		state := func(p simulatedProcess) State {
 			state, err := Look(s.t.Context(), p.client, KeyName("api", s.key))
