@@ -36,12 +36,19 @@ func (s *syncer) request(next *record, refit bool) (take, []*call) {
 	if len(calls) > 0 || queued > 0 {
 		idle = 0
 	}
+	retried := b.usage.at >= int64(s.begun.Sub(b.l.start))
+	if retried && len(calls) > 0 {
+		b.usage.blocked(moment)
+	}
 	b.usage.measure(moment, b.tokens.free.Load(), idle, period)
 	expected := b.usage.recent
-	if queued > 0 && next.scarce() { // blocked callers can't show how much they would use
+	switch { // blocked callers can't show how much they would use
+	case queued > 0 && next.scarce():
 		expected = max(2*expected, float64(queued))
+	case len(calls) > 0 && s.contended(next.Config):
+		expected *= contendedGrowth
 	}
-	lease := b.usage.lease(next.Config, expected, s.lead(next.Config), s.trip)
+	lease := b.usage.lease(next.Config, expected, s.lead(next.Config), s.contended(next.Config))
 
 	b.tokens.expire(moment)
 	switch {
@@ -79,6 +86,11 @@ func (s *syncer) report() take {
 		id: s.id, who: b.l.who, seq: s.seq, unspent: unspent, back: back, spentAt: spentAt,
 		denied: b.denied.Load(), admitted: b.admitted.Load(), degraded: b.rounds.away.Load(),
 	}
+}
+
+// contended reports whether rounds take so much of a period that they limit what callers can use.
+func (s *syncer) contended(c Config) bool {
+	return max(s.trip, time.Since(s.begun)) > c.period()/(2*busyCalls)
 }
 
 // lead is how long the remaining tokens should last when the next lease is requested.
@@ -137,6 +149,9 @@ func (s *syncer) adopt(a *attempt) {
 		b.tokens.add(g.tokens, a.moment+lasts, a.wall+lasts, !listed)
 	}
 	b.usage.had += max(g.tokens-t.queued, 0)
+	if len(a.calls) > 0 {
+		b.usage.blocked(b.l.now())
+	}
 	low := int64(0)
 	if t.lease > 0 {
 		low = min(int64(g.share*s.lead(a.record.Config).Seconds()), own.Out/2)

@@ -48,6 +48,7 @@ func (s *record) advance(to int64) {
 		}
 		s.Level, s.Part = s.Level+n, part
 	}
+	s.Excess = max(s.Excess-s.Rate.perSecond()/2*time.Duration(to-s.T).Seconds(), 0)
 	s.T = to
 	s.trimLog()
 }
@@ -76,6 +77,7 @@ func (s *record) spend(n, at int64) {
 		return
 	}
 	s.Admitted += n
+	s.Excess = min(s.Excess+float64(n), 2*float64(s.Limit()))
 	if s.Lag == unknown {
 		s.rebase()
 	}
@@ -134,4 +136,5 @@ func (s *record) configure(c Config, own bool) {
 	if c.Policy == Bucket {
 		s.Level = min(s.Level, c.Burst)
 	}
+	s.summarize()
 }

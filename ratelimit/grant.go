@@ -162,9 +162,15 @@ func (s *record) grantLease(t take, g *grant, shares map[string]float64, spent i
 // Leases of H tokens in total cost at most 2H more: H for spending that is reported late, and H for unspent tokens.
 // With H = Burst/4, that client always finds its tokens in the store. Slack absorbs the late reports, but unspent tokens
 // still come out of the burst. A window leaves a margin for its merged log.
+//
+// A client that has exceeded half the rate by a whole burst is outside the lower bound. Its leases may take half the
+// capacity, which saves commits.
 func (s *record) leaseBudget() int64 {
 	if s.Policy == Window {
 		return s.Limit()/5 + s.Slack/2
+	}
+	if s.Excess > float64(s.Burst) {
+		return min(s.capacity()/2, s.Burst*3/4)
 	}
 	return min(s.Burst/4+s.Slack/2, s.Burst*2/5)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A record is the stored state of one limiter or key. Older releases read and rewrite it too, and drop the fields
-// they don't know (Epoch, Skewed, Scarce, Log and proc.Waiting), so a record must be safe without them.
+// they don't know (Epoch, Skewed, Excess, Scarce, Log and proc.Waiting), so a record must be safe without them.
 type record struct {
 	Config
 	// Own reports that the configuration was set for this key rather than inherited from its limiter.
@@ -33,6 +33,10 @@ type record struct {
 	Part  int64 `json:"part,omitempty"`
 	// Log holds the tokens spent in a sliding window, oldest first.
 	Log []spend `json:"log,omitempty"`
+	// Slots summarizes Log for older releases. It is replaced, never modified.
+	Slots []slot `json:"slots,omitempty"`
+	// Excess is the recent spending beyond half the rate.
+	Excess float64 `json:"excess,omitempty"`
 	// Scarce is the logical time until which demand is known to exceed the limit.
 	Scarce int64 `json:"scarce,omitempty"`
 
@@ -106,24 +110,10 @@ func (s *record) clone() *record {
 	return &c
 }
 
-type (
-	plainRecord record
-	// wireRecord adds the summary of the log that older releases use.
-	wireRecord struct {
-		*plainRecord
-		Slots []slot `json:"slots,omitempty"`
-	}
-)
-
-// MarshalJSON implements json.Marshaler.
-func (s record) MarshalJSON() ([]byte, error) {
-	return json.Marshal(wireRecord{(*plainRecord)(&s), s.slots()})
-}
-
 // UnmarshalJSON rejects values that no limiter writes.
 func (s *record) UnmarshalJSON(data []byte) error {
-	wire := wireRecord{plainRecord: (*plainRecord)(s)}
-	if err := json.Unmarshal(data, &wire); err != nil {
+	type plain record
+	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
 		return err
 	}
 	if c, err := s.complete(); err != nil {
@@ -131,20 +121,20 @@ func (s *record) UnmarshalJSON(data []byte) error {
 	} else if c != s.Config {
 		return errors.New("its configuration is not complete")
 	}
-	if len(wire.Slots) > mostSlots || len(s.Log) > 4*maxLog || len(s.Procs) > mostListed {
-		return fmt.Errorf("it has %d slots, %d log entries and %d processes", len(wire.Slots), len(s.Log), len(s.Procs))
+	if len(s.Slots) > mostSlots || len(s.Log) > 4*maxLog || len(s.Procs) > mostListed {
+		return fmt.Errorf("it has %d slots, %d log entries and %d processes", len(s.Slots), len(s.Log), len(s.Procs))
 	}
 	for id, p := range s.Procs {
 		p.Need, p.Demand = min(p.Need, mostCount), min(p.Demand, mostCount) // callers may ask for any amount
 		s.Procs[id] = p
 	}
-	for _, b := range s.bounds(wire.Slots) {
+	for _, b := range s.bounds() {
 		if b.value < b.least || b.value > b.most {
 			return fmt.Errorf("its %q is %d, not %d to %d", b.field, b.value, b.least, b.most)
 		}
 	}
 	if len(s.Log) == 0 {
-		s.restoreLog(wire.Slots)
+		s.restoreLog()
 	}
 	return nil
 }
@@ -155,11 +145,11 @@ type bound struct {
 	value, least, most int64
 }
 
-func (s *record) bounds(slots []slot) []bound {
+func (s *record) bounds() []bound {
 	all := []bound{
 		{"t", s.T, 0, mostTime}, {"lag", s.Lag, unknown, mostTime}, {"part", s.Part, 0, int64(mostPer)}, {"level", s.Level, 0, mostCount},
 	}
-	for _, slot := range slots {
+	for _, slot := range s.Slots {
 		all = append(all, bound{"slot", slot.At, 0, 2 * mostTime / s.slotLength()}, bound{"spent", slot.Spent, 0, mostCount})
 	}
 	earliest := int64(0)

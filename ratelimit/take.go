@@ -65,6 +65,7 @@ func (s *record) apply(t take, c *clock, moment int64) grant {
 	s.Denied += t.denied
 	g := s.grant(t)
 	g.lost = lost
+	s.summarize()
 	if len(t.calls) > 0 {
 		s.Marks = slices.DeleteFunc(s.Marks, func(m mark) bool { return m.ID == t.id })
 		s.Marks = append(s.Marks, mark{t.id, t.seq})

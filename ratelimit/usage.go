@@ -12,10 +12,12 @@ const (
 	// floodCalls replaces busyCalls where the refill is too slow for that many calls. It keeps a short burst, such as
 	// a page load, from stranding the tokens of a small budget in one process.
 	floodCalls = 32
+	// contendedGrowth multiplies a lease that ran out while rounds are slow, to reach its size in fewer of them.
+	contendedGrowth = 3
 )
 
-// usage measures how many tokens a process has been asked for during the last period. It never extrapolates from a
-// shorter time, so a process leases only what it has demonstrably used.
+// usage measures how many tokens a process has been asked for during the last period. It does not extrapolate from a
+// shorter time, so a lease is proportional to what the process has demonstrably used.
 type usage struct {
 	missed atomic.Int64 // tokens requested since the last measurement that the lease did not cover
 	unit   atomic.Int64 // the size of the last such request
@@ -48,14 +50,18 @@ func (u *usage) measure(moment, free int64, idle, period time.Duration) {
 	u.at, u.had = moment, free
 }
 
+// blocked excludes the time since the last measurement, during which callers waited for the store. Otherwise a slow
+// store would make them look idle, their leases would shrink, and the store would get slower still.
+func (u *usage) blocked(moment int64) { u.at = moment }
+
 // lease returns how many tokens to hold for the next period and the lead time, or 0 if the key is quiet. perPeriod is
-// the expected usage, and trip the duration of a round.
-func (u *usage) lease(c Config, perPeriod float64, lead, trip time.Duration) int64 {
+// the expected usage.
+func (u *usage) lease(c Config, perPeriod float64, lead time.Duration, contended bool) int64 {
 	unit := float64(max(u.unit.Load(), 1))
 	threshold := busyCalls * unit
 	if c.Rate.perSecond()*c.period().Seconds() < threshold {
 		threshold = floodCalls * unit
-	} else if trip > c.period()/(2*busyCalls) { // contention slows callers down, so they would never look busy
+	} else if contended { // contention slows callers down, so they would never look busy
 		threshold = unit
 	}
 	if c.Mode == Exact || perPeriod < threshold {

@@ -67,8 +67,8 @@ type slot struct {
 
 func (s *record) slotLength() int64 { return max(int64(s.Rate.Per)/slotsPerWindow, 1) }
 
-// slots summarizes the log for older releases.
-func (s *record) slots() []slot {
+// summarize updates the slots from the log.
+func (s *record) summarize() {
 	var slots []slot
 	for _, e := range s.Log {
 		at := max(e.at()-1, 0) / s.slotLength() // the inverse of restoreLog
@@ -79,12 +79,12 @@ func (s *record) slots() []slot {
 			slots[last] = slot{at, slots[last].Spent + e.tokens()}
 		}
 	}
-	return slots
+	s.Slots = slots
 }
 
 // restoreLog rebuilds the log that an older release dropped. Tokens count as spent at the end of their slot.
-func (s *record) restoreLog(slots []slot) {
-	for _, slot := range slots {
+func (s *record) restoreLog() {
+	for _, slot := range s.Slots {
 		s.log(slot.Spent, (slot.At+1)*s.slotLength())
 	}
 }

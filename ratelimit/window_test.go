@@ -44,6 +44,7 @@ func TestWindowLogIsExactUntilItIsMerged(t *testing.T) {
 func TestWindowSurvivesRewritesByAnOlderRelease(t *testing.T) {
 	s, times := busyWindow(t, 100)
 	for range 3 {
+		s.summarize()
 		data, err := json.Marshal(s)
 		require.NoError(t, err)
 		var fields map[string]json.RawMessage
