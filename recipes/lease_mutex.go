@@ -257,6 +257,9 @@ func (w *leaseWait) attempt(ctx context.Context) (*Hold, error) {
 		err     error
 	}
 	c, want, again := w.mutex.core, w.want, w.undo != nil
+	if ctx.Err() != nil && !again { // a quick reply could otherwise win the select below
+		return nil, w.gaveUp(ctx)
+	}
 	done := make(chan outcome, 1)
 	start := time.Now()
 	asking, cancel := context.WithTimeout(c.client.ctx, min(c.client.opts.ConnectTimeout, c.ttl/renewPart))
