@@ -29,6 +29,7 @@ type actor struct {
 // An acquisition is a call that acquires a hold. It runs in the background.
 type acquisition struct {
 	cancel context.CancelFunc
+	begun  time.Time
 	done   chan struct{}
 	claim  *claim // set before done is closed; nil after an error
 }
@@ -117,7 +118,7 @@ func (a *actor) claim() *claim {
 func (a *actor) acquire(m mode, f acquireFunc, expected ...error) {
 	a.unlock()
 	ctx, cancel := context.WithCancel(a.run.ctx)
-	q := &acquisition{cancel: cancel, done: make(chan struct{})}
+	q := &acquisition{cancel: cancel, begun: time.Now(), done: make(chan struct{})}
 	a.current.Store(q)
 	a.run.goroutines.Go(func() {
 		defer close(q.done)

@@ -155,6 +155,8 @@ func (r *run) settled(stalled bool) bool {
 		case stalled && a.name == subject:
 		case a.busy.Load() > 0:
 			return false
+		case a.name == subject && r.starting(a.current.Load()):
+			return false
 		case a.current.Load().pending():
 			waiting = append(waiting, a.name)
 		}
@@ -166,6 +168,12 @@ func (r *run) settled(stalled bool) bool {
 	return err == nil && !slices.ContainsFunc(waiting, func(name string) bool {
 		return !r.witness.blocked(object, name) && !r.missedBreak(object, name)
 	})
+}
+
+// starting reports whether the subject's call has yet to send its first request. Lease stores don't list waiters, so on a
+// busy machine it would otherwise count as blocked.
+func (r *run) starting(q *acquisition) bool {
+	return q.pending() && time.Since(q.begun) < 5*stalledTime && r.gate.idle(time.Since(q.begun))
 }
 
 // missedBreak reports whether the fault may have kept a waiter from seeing that it was broken. It then finds out when the
