@@ -105,7 +105,7 @@ func TestNoProcessStarves(t *testing.T) {
 				total := int64(0)
 				for _, n := range admitted {
 					total += n
-					if config.Burst > 1 { // a single token goes to whoever asks first
+					if config.Burst > 1 { // a single token goes to the first caller
 						require.GreaterOrEqual(t, n, 20*config.Rate.Tokens/processes/4, "a quarter of an equal share")
 					}
 				}

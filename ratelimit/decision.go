@@ -8,8 +8,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Decision says whether a call may go on, and what a caller can be told of the limit. What it
-// says of the future is an estimate, made from what this process knows.
+// A Decision reports whether a request is admitted. Remaining and ResetAfter are this process's estimates.
 type Decision struct {
 	// OK says that the tokens were there, and are spent.
 	OK bool
@@ -19,8 +18,8 @@ type Decision struct {
 	Remaining int64
 	// ResetAfter is the time until all are there again, if nobody spends any.
 	ResetAfter time.Duration
-	// RetryAfter is the time until so many tokens may be there; 0 if OK. It is Never if
-	// more were asked for than can be there at once: Err is ErrTooMany then.
+	// RetryAfter is the wait after which a lone client is admitted by any process; 0 if OK. It is Never, and Err is
+	// ErrTooMany, if the request exceeds the limit.
 	RetryAfter time.Duration
 	// Degraded says that the decision was made without the store, by Options.OnUnavailable.
 	Degraded bool

@@ -29,7 +29,7 @@
 //   - Exact mode matches the ideal limiter, within one token and the store's latency. A window that spans more than 256
 //     commits may count tokens for up to 1% of its length too long.
 //   - A lone client that waits for Decision.RetryAfter is admitted, by any process.
-//   - Under sustained overload, a bucket admits at least 99% of the ideal. A busy window in Leased mode loses about
+//   - Under sustained overload, a bucket admits about 99% of the ideal, if the store keeps up. A busy window in Leased mode loses about
 //     Period/Rate.Per, so set Period to 1% of the window or less where that matters.
 //
 // These hold if wall clocks are synchronized, Options.Strict is off, and the burst is at least what the rate delivers
@@ -48,7 +48,8 @@
 //
 //   - In Leased mode, a request beyond half the limit may be refused while another process holds unspent tokens. After a
 //     shortage, a busy process refuses locally for up to a period, and its waiters receive tokens in batches.
-//   - Requests are not ordered across processes.
+//   - Requests are not ordered across processes. With Options.Strict and an overloaded store, a waiter can starve for
+//     tens of seconds.
 //   - With FailOpen or Decay, requests admitted without the store are on top of the limit.
 //   - A reservation that is ready but not waited for expires after about a second, and then waits again.
 //   - A key's record is removed by the processes that used it, once its budget is full again. If they all exit or evict

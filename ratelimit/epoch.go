@@ -3,11 +3,13 @@ package ratelimit
 import (
 	"context"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
-// A process that reads a record can't tell from its own clock how long ago another process wrote it. Requests spread
+// A process that reads a record can't determine from its own clock how long ago another process wrote it. Requests spread
 // evenly over 32 processes look the same to each of them as 32 simultaneous requests. The lower bound therefore needs a
-// shared clock: whoever starts a base stores the wall-clock time of logical time 0, and everyone computes T from it.
+// shared clock: the writer that starts a base stores the wall-clock time of logical time 0, and everyone computes T from it.
 //
 // Wall clocks are trusted only until something contradicts them. The process that notices marks the record as skewed,
 // and for a while every process falls back on the monotonic estimate in clock.go.
@@ -115,8 +117,8 @@ func (r *replica) anchor(s *record) {
 // meet estimates the age of the first version that this process reads, for which it has no earlier moment to go by.
 // A store that timestamps its values, such as ZooKeeper, checks the wall clock.
 func (r *replica) meet() {
-	r.met = true
 	first := r.first
+	r.met, r.first = true, recipes.Snapshot[record]{} // frees the copy
 	age := r.wallTime().Sub(first.At)
 	if offset := r.l.storeOffset.Load(); first.Stored.IsZero() || offset == 0 {
 		age -= wallError

@@ -54,7 +54,7 @@ const (
 	decayStep = 20 * time.Millisecond
 )
 
-// unreachable reports whether the store has failed recently. An old failure says nothing: a quiet key has had no round
+// unreachable reports whether the store has failed recently. An old failure proves nothing: a quiet key has had no round
 // since.
 func (r *rounds) unreachable(now int64) bool {
 	return r.away.Load() && (now < r.next.Load()+int64(mostPause) || r.running.Load() != nil)

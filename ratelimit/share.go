@@ -47,7 +47,7 @@ func (s *record) accruedToOthers(id string, shares map[string]float64) float64 {
 }
 
 // reserved is the number of free tokens that a process must leave to those that have gone without for longer. Otherwise
-// whoever asks most often would take every token. A refused call may never come back, so its claim delays only waiters.
+// the most frequent caller would take every token. A refused call may never come back, so its claim delays only waiters.
 // At most half the limit is reserved, which keeps the bucket from overflowing.
 func (s *record) reserved(id string, shares map[string]float64, forWaiter bool) int64 {
 	served := s.T - int64(s.period())

@@ -198,11 +198,10 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 	}
 }
 
-// Take is one decision for a process that makes no more than that: it takes n tokens of a key
-// of the limiter called name by one commit, or refuses without one. With the key "" they are
-// the limiter's own. Of the time in which nobody has written it knows what Options.Strict says.
-// It returns ErrUnset if nothing is stored, and that the store can't be reached as
-// ErrUnavailable. What is stored of the key stays, see Prune.
+// Take makes a single decision without a Limiter: it takes n tokens from a key of the named limiter with one commit, or
+// refuses without one. On ZooKeeper, checking the wall clock can cost a second commit. The key "" is the limiter's own
+// budget. Take returns ErrUnset if no limit is stored, and ErrUnavailable if the store is unreachable. It leaves the
+// key's record behind; see Prune.
 func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opts *Options) (d Decision, err error) {
 	begun := time.Now()
 	defer func() { newTracer(c, name).tell(ctx, key, n, time.Since(begun), d, err) }()

@@ -154,12 +154,10 @@ func (s *syncer) serve(ctx context.Context, next *record, refit, fresh bool) err
 	a := r.compute(next, t, calls)
 	switch wait := s.postponement(a); {
 	case wait > 0:
-		select {
-		case <-time.After(wait):
-			return errStale
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, wait); err != nil {
+			return err
 		}
+		return errStale
 	case s.changes(a):
 		return s.commit(ctx, a)
 	case !fresh:
@@ -183,8 +181,8 @@ func (s *syncer) leave(ctx context.Context, next *record) error {
 	return s.commit(ctx, r.compute(next, t, nil))
 }
 
-// remove deletes a key's record if it is equivalent to a new one. Otherwise it updates the view, which tells
-// bucket.tend when to try again.
+// remove deletes a key's record if it is equivalent to a new one. Otherwise it updates the view, from which
+// bucket.tend schedules the next attempt.
 func (s *syncer) remove(ctx context.Context, next *record) error {
 	b, r := s.b, &s.replica
 	used, moment := b.used(), r.now()

@@ -14,7 +14,7 @@ type Request struct {
 	Then    Fate // of the process, after this request
 }
 
-// A Fate says whether a process survives a request.
+// A Fate determines whether a process survives a request.
 type Fate int
 
 // The fates.
