@@ -21,7 +21,7 @@ const unknown = -1
 // A T that is behind by lag = off - d is caught up by the next better-informed writer. That refill is too large if
 // tokens were spent meanwhile from a bucket that was really full, because a full bucket discards its refill. So a
 // writer that spends must bound its lag. If the bound is unknown, or large enough to overfill the bucket, it starts a
-// new base (record.spend), and the time lost before is never caught up.
+// new base (record.spend), and the clock never catches up on the time lost before. A floor does, for a bucket.
 //
 // The bound comes from causality. A version that follows this process's own write was computed after it, so
 // d ≥ sent - T - lag for that version's T and lag. The record has both for the last write of every listed process.
@@ -30,8 +30,11 @@ type clock struct {
 	base  uint64
 	off   int64
 	least int64 // a lower bound on d, or unbounded
-	sent  int64 // the moment at which the process's last write was computed, or unknown
-	sentT int64 // that write's T
+	floor floor
+
+	sent     int64 // the moment at which the process's last write was computed, or unknown
+	sentT    int64 // that write's T and base
+	sentBase uint64
 }
 
 const unbounded = math.MinInt64
@@ -54,11 +57,13 @@ func (c *clock) observe(s *record, received int64) {
 	default:
 		c.off = min(c.off, off)
 	}
+	c.floor.observe(s, received)
 	if c.sent == unknown {
 		return
 	}
+	// A later base counts even if T has not moved. Otherwise waiters could take turns starting bases, and stop time.
 	bound := func(t, lag int64) {
-		if lag != unknown && t > c.sentT {
+		if lag != unknown && (t > c.sentT || s.Base > c.sentBase) {
 			c.least = max(c.least, c.sent-t-lag)
 		}
 	}
@@ -76,7 +81,7 @@ func (c *clock) wrote(s *record, computed, received int64) {
 		c.base = s.Base
 		c.set(s.T, computed)
 	}
-	c.sent, c.sentT = computed, s.T
+	c.sent, c.sentT, c.sentBase = computed, s.T, s.Base
 	c.observe(s, received)
 }
 

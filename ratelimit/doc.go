@@ -48,8 +48,7 @@
 //
 //   - In Leased mode, a request beyond half the limit may be refused while another process holds unspent tokens. After a
 //     shortage, a busy process refuses locally for up to a period, and its waiters receive tokens in batches.
-//   - Requests are not ordered across processes. With Options.Strict and an overloaded store, a waiter can starve for
-//     tens of seconds.
+//   - Requests are not ordered across processes.
 //   - With FailOpen or Decay, requests admitted without the store are on top of the limit.
 //   - A reservation that is ready but not waited for expires after about a second, and then waits again.
 //   - A key's record is removed by the processes that used it, once its budget is full again. If they all exit or evict

@@ -61,6 +61,10 @@ func (s *record) apply(t take, c *clock, moment int64) grant {
 		t.unspent, t.back = 0, 0
 	}
 	s.advance(to)
+	if s.Epoch == 0 {
+		level, _ := c.floor.at(s, moment)
+		s.raise(level)
+	}
 	s.Admitted += t.admitted
 	s.Denied += t.denied
 	g := s.grant(t)
