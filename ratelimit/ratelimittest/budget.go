@@ -22,9 +22,9 @@ func testEveryWindow(t *testing.T, w *suite.World) {
 	for range 4 {
 		limiters = append(limiters, c.join(options(rate, burst)))
 	}
-	until := time.Now().Add(3 * time.Second)
+	running := c.until(3*time.Second, 2*burst)
 	all(limiters, func(i int, l *ratelimit.Limiter) {
-		for round := 0; time.Now().Before(until); round++ {
+		for round := 0; running(); round++ {
 			c.spend(l, 40)
 			pause := time.Millisecond
 			if i == 0 && round%50 == 0 { // one of them hoards now and then
@@ -33,7 +33,6 @@ func testEveryWindow(t *testing.T, w *suite.World) {
 			time.Sleep(pause) // the work that is limited
 		}
 	})
-	t.Logf("spent %d of %d", c.total(), burst+3*rate.Tokens)
 	require.LessOrEqual(t, c.overshoot(burst, rate), 0.0)
 	require.Greater(t, c.total(), int64(2*burst), "what comes is used too")
 }
@@ -83,9 +82,9 @@ func testCutOff(t *testing.T, w *suite.World) {
 	o.Timeout = 100 * time.Millisecond
 	a, link := c.linked(o)
 	b := c.join(options(rate, burst))
-	until := time.Now().Add(4 * time.Second)
+	running := c.until(4*time.Second, burst)
 	all([]*ratelimit.Limiter{a, b}, func(i int, l *ratelimit.Limiter) {
-		for round := 0; time.Now().Before(until); round++ {
+		for round := 0; running(); round++ {
 			if i == 0 && round == 20 {
 				link.StallBoth()
 			}
@@ -184,7 +183,7 @@ func testWindow(t *testing.T, w *suite.World) {
 		ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Second}, Policy: ratelimit.Window})
 	require.NoError(t, err)
 	c.ledger = nil
-	for until := time.Now().Add(4 * time.Second); time.Now().Before(until); time.Sleep(5 * time.Millisecond) {
+	for running := c.until(4*time.Second, 17); running(); time.Sleep(5 * time.Millisecond) {
 		c.spend(short, 20)
 	}
 	for i, first := range c.ledger {

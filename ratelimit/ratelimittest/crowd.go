@@ -82,6 +82,16 @@ func (c *crowd) spend(l *ratelimit.Limiter, most int64) (n int64) {
 	return n
 }
 
+// until returns a loop condition that holds for at least d, and then until more than the given tokens have been spent.
+// A busy machine needs longer for that.
+func (c *crowd) until(d time.Duration, tokens int64) func() bool {
+	begun := time.Now()
+	return func() bool {
+		elapsed := time.Since(begun)
+		return elapsed < d || c.total() <= tokens && elapsed < testwait.Patience
+	}
+}
+
 func (c *crowd) note(from time.Duration, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

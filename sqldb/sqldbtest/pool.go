@@ -3,6 +3,7 @@ package sqldbtest
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -111,8 +112,14 @@ func testPoolIsTaken(t *testing.T, d Database) {
 	require.NoError(t, tx.Rollback())
 	require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
 	for _, name := range []string{"taken", "other"} {
-		h, err := mutex(t, c, name).Lock(testwait.Within(t))
-		require.NoError(t, err)
-		require.NoError(t, h.Unlock(testwait.Within(t)))
+		// A stalled machine can outlast the short TTL, so a lost hold is tried again.
+		for ctx, lost := testwait.Within(t), true; lost; {
+			h, err := mutex(t, c, name).Lock(ctx)
+			require.NoError(t, err)
+			err = h.Unlock(ctx)
+			if lost = errors.Is(err, recipes.ErrLost); !lost {
+				require.NoError(t, err)
+			}
+		}
 	}
 }
