@@ -46,7 +46,7 @@ func (s *leaseSession) present() driver.Lease {
 
 // errLeaving is why a lease is not renewed that is being released: what the store says
 // of it then proves nothing.
-var errLeaving = errors.New("being released")
+var errLeaving = errors.New("the release was not confirmed")
 
 func (s *leaseSession) Renew(ctx context.Context) error {
 	if s.isLeaving() {
