@@ -4,7 +4,7 @@
 set -eu
 tool() { go tool -modfile=tools/go.mod gotestsum "$@"; }
 # While the compiler fills the disk cache, one fsync of a test server can outlast a lease. Memory has no such stalls.
-if [ -z "${TMPDIR:-}" ] && findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$1 > 8e9 && $2 !~ /noexec/ { ok = 1 } END { exit !ok }'; then
+if [ -z "${TMPDIR:-}" ] && findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$1 > 8e9 && $2 !~ /noexec|nosuid/ { ok = 1 } END { exit !ok }'; then
 	export TMPDIR=/dev/shm
 fi
 times=$(mktemp)
