@@ -28,6 +28,7 @@ type simulation struct {
 	key        string
 	latency    time.Duration // one way, at most
 	timestamps bool          // the store timestamps its values, as ZooKeeper does
+	strict     bool
 }
 
 var simulatedLimits = []Config{
@@ -95,7 +96,7 @@ func (s *simulation) process() simulatedProcess {
 	}
 	client, err := recipes.NewClient(newFar(store, s.rnd.Uint64(), s.latency), nil)
 	require.NoError(s.t, err)
-	l, err := New(client, "api", &Options{Config: s.config})
+	l, err := New(client, "api", &Options{Config: s.config, Strict: s.strict})
 	require.NoError(s.t, err)
 	p := simulatedProcess{l, s}
 	s.t.Cleanup(func() { p.Stop(true) })

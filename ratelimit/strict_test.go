@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -36,21 +35,14 @@ func TestStrictKeepsRefillingOnASlowStore(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				config, err := tc.config.complete()
 				require.NoError(t, err)
-				server, begun := memory.NewServer(), time.Now()
-				spent := make([]int64, processes)
+				s := &simulation{
+					t: t, rnd: rand.New(rand.NewPCG(0, 1)), server: memory.NewServer(), config: config, latency: latency, strict: true,
+				}
+				begun, spent := time.Now(), make([]int64, processes)
 				var wg sync.WaitGroup
 				for i := range processes {
-					store, err := memory.NewStore(server, nil)
-					require.NoError(t, err)
-					client, err := recipes.NewClient(newFar(silent{store}, uint64(i), latency), nil)
-					require.NoError(t, err)
-					l, err := New(client, "api", &Options{Config: config, Strict: true})
-					require.NoError(t, err)
-					wg.Go(func() {
-						spent[i] = pollAndWait(t, l, rand.New(rand.NewPCG(uint64(i), 38)), begun.Add(duration))
-						assert.NoError(t, l.Close(t.Context()))
-						assert.NoError(t, client.Close())
-					})
+					l, rnd := s.process().Limiter, rand.New(rand.NewPCG(uint64(i), 2))
+					wg.Go(func() { spent[i] = pollAndWait(t, l, rnd, begun.Add(duration)) })
 				}
 				wg.Wait()
 				var total int64
