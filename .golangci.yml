@@ -65,7 +65,7 @@ linters:
         - name: unreachable-code
         - name: redefines-builtin-id
     depguard:
-      # The arrows of docs/architecture.md. Anything not allowed is denied.
+      # The arrows of docs/design/architecture.md. Anything not allowed is denied.
       rules:
         driver:
           list-mode: strict

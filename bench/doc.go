@@ -7,7 +7,7 @@
 //	go run ./bench -run etcd/handoff       some of the scenarios
 //	go run ./bench rates                   limits that processes share, which have a page of their own
 //
-// docs/performance.md has the figures that users need: bring it up to date from a new page.
+// docs/design/performance.md has the figures that users need: bring it up to date from a new page.
 //
 // It starts etcd, ZooKeeper, databases, Redis and dynalite itself, on free ports of the
 // loopback interface, and removes everything afterwards. Servers and peers that are not

@@ -2,7 +2,7 @@
 
 // Command chaos runs a cluster of three servers, has processes use locks on it while
 // servers, clients and links fail, and checks afterwards that nothing happened that the
-// recipes promise not to happen. See docs/testing.md.
+// recipes promise not to happen. See docs/design/testing.md.
 //
 //	go run ./chaos -engine etcd -duration 10m -seed 1 -report chaos.html
 //

@@ -64,7 +64,7 @@ type ObjectStatus struct {
 	Word      string    `json:"state"` // "held" or "free", "open" or "closed", "set", "present"; "unknown" if it can't be shown
 	Summary   string    `json:"summary"`
 
-	statejson.State // what is stored, as docs/json.md has it
+	statejson.State // what is stored, as docs/reference/json.md has it
 }
 
 // Place is one who takes part in an object.

@@ -30,7 +30,7 @@
 //	                             and /object?…&error=E has the dead letters of a queue that have failed for the same reason
 //	/api/objects                 the same picture as JSON, see [Snapshot]; ?q=, ?kind=, ?cluster=
 //	/api/locks                   the locks alone
-//	/api/history, /api/stats     the record as JSON: see docs/history.md
+//	/api/history, /api/stats     the record as JSON: see docs/reference/history.md
 //	/act?do=D&backend=B&kind=K&name=N
 //	                             what would be done to an object, and the command that does it; posted, it is done
 //	/api/act                     the same for programs, which post the fields of the form and get JSON

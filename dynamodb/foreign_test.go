@@ -83,7 +83,7 @@ func testForeignTokens(t *testing.T, server *dynaserver.Server) {
 
 // testRights has a server that lets a user do what the documentation names for each purpose, and no more.
 func testRights(t *testing.T, server *dynaserver.Server) {
-	page, err := os.ReadFile("../docs/stores/dynamodb.md")
+	page, err := os.ReadFile("../docs/reference/stores/dynamodb.md")
 	require.NoError(t, err)
 	paragraph := regexp.MustCompile(`(?s)\*\*Rights:\*\*.*?\n\n`).Find(page)
 	var rights [][]string // to lock, to list, to make the table

@@ -25,7 +25,7 @@ func TestDocumentedRights(t *testing.T) {
 		}
 		t.Skip("etcdctl is not installed")
 	}
-	text, err := os.ReadFile("../docs/stores/etcd.md")
+	text, err := os.ReadFile("../docs/reference/stores/etcd.md")
 	require.NoError(t, err)
 	commands := regexp.MustCompile(`(?m)^    (etcdctl .*)$`).FindAllSubmatch(text, -1)
 	require.Len(t, commands, 7)

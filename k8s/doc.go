@@ -23,5 +23,5 @@
 //
 // Lock, a renewal and Unlock are one request each. Lock takes two more if a free Lease exists, and a
 // Role without create or delete costs further ones. A waiter has a watch, and reads the Lease once in
-// LeaseOptions.Poll. docs/stores/kubernetes.md has the rights, and what is stored.
+// LeaseOptions.Poll. docs/reference/stores/kubernetes.md has the rights, and what is stored.
 package k8s

@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/when"
 )
 
-const manual = "../docs/problems.md"
+const manual = "../docs/reference/problems.md"
 
 // TestManual holds the manual's table to the rules. UPDATE=1 writes it anew.
 func TestManual(t *testing.T) {

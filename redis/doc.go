@@ -35,7 +35,7 @@
 //     maxmemory-policy noeviction for them.
 //   - Who waits gets the lock in any order.
 //   - Redlock has no fencing tokens, and its own conditions: see OpenRedlock and
-//     docs/redlock.md.
+//     docs/reference/stores/redlock.md.
 //
 // # Keys
 //

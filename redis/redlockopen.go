@@ -65,7 +65,7 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 // Its holds have no fencing tokens. It is safe as long as the clocks of nodes and client run
 // at about the same rate, none is set, no client is paused unnoticed, and a node that has
 // lost its data stays away for the longest TTL. Many don't agree that these can be relied
-// on: read docs/redlock.md before you choose it.
+// on: read docs/reference/stores/redlock.md before you choose it.
 func OpenRedlock(clients []*redis.Client, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
 	_, client, err := openRedlock(clients, opts, false)
 	return client, err

@@ -41,7 +41,7 @@ func allow(t testing.TB, server *redisserver.Server, user string, rights ...stri
 func TestRights(t *testing.T) {
 	t.Parallel()
 	rights := documented(t, "doc.go")
-	require.Equal(t, rights, documented(t, "../docs/stores/redis.md"))
+	require.Equal(t, rights, documented(t, "../docs/reference/stores/redis.md"))
 	secret := passwordFile(t, "secret")
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()

@@ -256,7 +256,7 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 		}
 		if err = s.failed(err); errors.Is(err, driver.ErrDenied) {
 			err = reach.Denied(err, fmt.Sprintf("cannot create the lock table %s: %v: have a user who may create tables "+
-				"call %s.Migrate, or run the DDL shown in docs/stores", s.table, err, d.Engine))
+				"call %s.Migrate, or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
 		}
 	}
 	return Fault(err)

@@ -20,7 +20,7 @@ import (
 // testClosing has processes without a user and others with one, as while a service is moved from the one to the
 // other: they exclude each other. Then it closes what is open by the commands of the documentation.
 func testClosing(t *testing.T, s *zkserver.Server) {
-	text, err := os.ReadFile("../docs/stores/zookeeper.md")
+	text, err := os.ReadFile("../docs/reference/stores/zookeeper.md")
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("PASSWORD"), 0o600))

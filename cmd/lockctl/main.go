@@ -1,5 +1,5 @@
 // Command lockctl makes programs take turns from shells, cron and CI, and shows
-// who holds which lock. See docs/cli.md.
+// who holds which lock. See docs/reference/cli.md.
 package main
 
 import (

@@ -200,7 +200,7 @@ func TestReadErrors(t *testing.T) {
 // TestManual reads the rules that the manual shows, and looks for all verbs in it.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	data, err := os.ReadFile("../../docs/access.md")
+	data, err := os.ReadFile("../../docs/reference/access-control.md")
 	require.NoError(t, err)
 	_, rest, found := strings.Cut(string(data), "```yaml\nrules:")
 	require.True(t, found)

@@ -1,6 +1,6 @@
 # Alerts on what the console of lockctl tells. docs/operations.md says what to do for each.
 #
-# Thresholds and severities are those of the default rules of "lockctl problems", whose page is docs/problems.md. Alerts on
+# Thresholds and severities are those of the default rules of "lockctl problems", whose page is docs/reference/problems.md. Alerts on
 # lockctl_problems go by the rules that the console was given.
 #
 # "max by" makes one alert of what several consoles see. To leave out a group of names, such as locks that are

@@ -1,5 +1,5 @@
 // Package migrate has what a program runs while it moves from another library's lock to one of lockctl:
-// it holds both. docs/migrating.md has the steps.
+// it holds both. docs/guides/migrating.md has the steps.
 package migrate
 
 import (

@@ -32,7 +32,7 @@ import (
 //   - Text that another process wrote is escaped before a terminal can see it.
 //   - Colour is used on a terminal only, never with NO_COLOR or TERM=dumb, and never
 //     alone: a word says the same.
-//   - With -o json every line of standard output is one JSON object of docs/json.md.
+//   - With -o json every line of standard output is one JSON object of docs/reference/json.md.
 
 // A Process is what lockctl gets from its surroundings.
 type Process struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// The JSON objects of docs/json.md. The contract: fields are added and never
+// The JSON objects of docs/reference/json.md. The contract: fields are added and never
 // removed, renamed or given another type.
 
 // objectJSON is a lock, or any other object: what ls and show write, and what watch

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,8 +23,10 @@ func TestExamplesOfRates(t *testing.T) {
 	require.NoError(t, err)
 	more, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
+	deeper, err := filepath.Glob("../../docs/*/*/*.md")
+	require.NoError(t, err)
 	examples := 0
-	for _, page := range append(append(pages, more...), "../../README.md", "limit.go") {
+	for _, page := range append(slices.Concat(pages, more, deeper), "../../README.md", "limit.go") {
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		for _, example := range rateExample.FindAllStringSubmatch(string(text), -1) {

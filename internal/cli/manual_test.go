@@ -17,10 +17,10 @@ import (
 // and it names no flag that there isn't.
 func TestManualNamesWhatThereIs(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob("../../docs/cli/*.md")
+	pages, err := filepath.Glob("../../docs/reference/cli/*.md")
 	require.NoError(t, err)
 	var manual strings.Builder
-	for _, page := range append(pages, "../../docs/cli.md") {
+	for _, page := range append(pages, "../../docs/reference/cli.md") {
 		data, err := os.ReadFile(page)
 		require.NoError(t, err)
 		manual.Write(data)

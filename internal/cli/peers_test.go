@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testwait"
 )
 
-// TestRedsync has redsync and "lockctl hold" exclude each other by the same name, as docs/stores.md
+// TestRedsync has redsync and "lockctl hold" exclude each other by the same name, as docs/reference/stores.md
 // says: on one server, and on several as a Redlock.
 func TestRedsync(t *testing.T) {
 	t.Parallel()

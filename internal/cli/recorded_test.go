@@ -26,7 +26,7 @@ import (
 )
 
 // loadVariable says for how long locks change hands in TestRecordMissesNothing, such as 1h for the figures of
-// docs/history.md.
+// docs/reference/history.md.
 const loadVariable = "RECORD_LOAD"
 
 // changeHands has locks change hands so many times a second until the context ends, and returns the tokens of all holds.

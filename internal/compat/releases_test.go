@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The released commits of docs/compatibility.md.
+// The released commits of docs/reference/compatibility.md.
 const (
 	firstRelease  = "33a9585"
 	secondRelease = "292d0c5" // the first with a history database

@@ -16,7 +16,7 @@ func TestCode(t *testing.T) {
 	t.Parallel()
 	code := examples(t)
 	for _, file := range manual(t) {
-		if strings.HasPrefix(file, "docs/stores/") {
+		if strings.HasPrefix(file, "docs/reference/stores/") {
 			continue
 		}
 		p := readPage(t, filepath.Join(checkout, file))

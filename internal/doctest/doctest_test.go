@@ -47,7 +47,7 @@ func TestDocs(t *testing.T) {
 	for _, file := range manual(t) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			testPage(t, user.at(t, server, filepath.Base(file)), readPage(t, filepath.Join(checkout, file)))
+			testPage(t, user.at(t, server, strings.ReplaceAll(file, "/", "-")), readPage(t, filepath.Join(checkout, file)))
 		})
 	}
 }

@@ -18,7 +18,7 @@ var scenarios = []scenario{
 	{part: "lockctl job reports", look: "lockctl ls", shows: `reports +job .* next `},
 	{part: "lockctl queue take mails --follow --finish 30s -- ./send.sh", shows: `\./send\.sh runs`},
 
-	// docs/cli.md, and docs/cli/
+	// docs/reference/cli.md, and docs/cli/
 	{part: "| psql -v token", elsewhere: true}, // examples/fencing/shell, with PostgreSQL
 	{part: "lockctl group join web --meta", look: "lockctl group ls web", shows: `10\.0\.0\.7:8080`},
 	{
@@ -43,7 +43,7 @@ var scenarios = []scenario{
 	{part: "lockctl queue take webhooks", before: []string{`echo '{"a": 1}' >body.json`}, shows: `\./verify\.sh runs`},
 	{part: "lockctl cas builds", look: "lockctl get builds || :", shows: `^1\n$`},
 
-	// docs/history.md
+	// docs/reference/history.md
 	{part: "lockctl console --record", elsewhere: true}, // internal/cli, at a port that is free
 
 	// docs/operations.md

@@ -1,5 +1,5 @@
 // Package statejson is the JSON form of what is stored of an object and of who takes part, the same
-// for the command and for the console. It is part of the contract of docs/json.md: fields are
+// for the command and for the console. It is part of the contract of docs/reference/json.md: fields are
 // added and never removed, renamed or given another type.
 package statejson
 

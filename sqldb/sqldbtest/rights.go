@@ -18,7 +18,7 @@ import (
 
 // Rights says how a database gives rights to a user.
 type Rights struct {
-	Page      string // of the store, in docs/stores
+	Page      string // of the store, in docs/reference/stores
 	User      string // makes a user of a name
 	OnTable   string // is given rights, a table and a user
 	ToMigrate string // is given rights and a user
@@ -28,7 +28,7 @@ type Rights struct {
 // documented are the rights that the page names: on the table, and for Migrate in addition.
 func (r Rights) documented(t testing.TB) (table, migrate string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "stores", r.Page))
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", r.Page))
 	require.NoError(t, err)
 	found := regexp.MustCompile(`(?s)\*\*Rights:\*\*(.*?);(.*?)\n\n`).FindSubmatch(text)
 	require.NotNil(t, found)

@@ -80,10 +80,10 @@ func Run(t *testing.T, d Database, names ...string) {
 	})
 }
 
-// Page has the store's page, in docs/stores, show the table as the package makes it.
+// Page has the store's page, in docs/reference/stores, show the table as the package makes it.
 func Page(t *testing.T, page string, ddl func(table string) string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "stores", page))
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", page))
 	require.NoError(t, err)
 	require.Contains(t, string(text), "```sql\n"+ddl("distributed_locks")+"\n```")
 }

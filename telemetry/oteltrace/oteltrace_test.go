@@ -238,7 +238,7 @@ func TestMetrics(t *testing.T) {
 // TestDocs holds the manual and the package's comment to the instruments that there are.
 func TestDocs(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../docs/telemetry.md")
+	manual, err := os.ReadFile("../../docs/reference/telemetry.md")
 	require.NoError(t, err)
 	comment, err := os.ReadFile("oteltrace.go")
 	require.NoError(t, err)

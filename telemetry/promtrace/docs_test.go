@@ -13,7 +13,7 @@ import (
 // TestDocs holds the manual and the package's comment to the metrics and labels that there are.
 func TestDocs(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../docs/telemetry.md")
+	manual, err := os.ReadFile("../../docs/reference/telemetry.md")
 	require.NoError(t, err)
 	comment, err := os.ReadFile("promtrace.go")
 	require.NoError(t, err)

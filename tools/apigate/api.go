@@ -70,7 +70,7 @@ func load(ctx context.Context, dir string, mode packages.LoadMode, patterns ...s
 	return loaded, err
 }
 
-// isPublic reports whether docs/compatibility.md covers a package.
+// isPublic reports whether docs/reference/compatibility.md covers a package.
 func isPublic(p *packages.Package) bool {
 	elements := strings.Split(strings.TrimPrefix(p.PkgPath, p.Module.Path+"/"), "/")
 	return p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(elements, "internal") && elements[0] != "bench" && elements[0] != "chaos"

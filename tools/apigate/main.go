@@ -35,7 +35,7 @@ type gate struct {
 }
 
 var errMismatch = errors.New("the incompatible API changes differ from " + releasesFile +
-	": restore compatibility for each unexpected change, and delete each stale entry (see docs/compatibility.md)")
+	": restore compatibility for each unexpected change, and delete each stale entry (see docs/reference/compatibility.md)")
 
 // run compares the working tree with each release and prints the result.
 func (g gate) run(ctx context.Context, out io.Writer) error {

@@ -66,12 +66,12 @@ func testWrite(t *testing.T, url string, db *sql.DB) {
 	require.Equal(t, "it's 9223372036854775807", value)
 }
 
-// testDocs runs the fenced write that docs/cli.md shows. Its statement comes by standard input, as
+// testDocs runs the fenced write that docs/reference/cli.md shows. Its statement comes by standard input, as
 // psql -c replaces no variables.
 func testDocs(t *testing.T, database string, db *sql.DB) {
 	_, err := db.Exec(`CREATE TABLE job (name text, state text, token bigint); INSERT INTO job VALUES ('invoices', 'new', 5)`)
 	require.NoError(t, err)
-	page, err := os.ReadFile("../../../docs/cli.md")
+	page, err := os.ReadFile("../../../docs/reference/cli.md")
 	require.NoError(t, err)
 	_, command, found := strings.Cut(string(page), "lockctl hold jobs/invoices -- ")
 	require.True(t, found)
