@@ -1,5 +1,5 @@
-// Command lockctl-dev is lockctl with an etcd server in it, for trying things out on
-// one machine. "lockctl dev" runs it. It takes the same arguments as lockctl.
+// Command lockctl-dev is lockctl with an embedded etcd server, for local development. It accepts the same
+// arguments as lockctl and is started by "lockctl dev".
 package main
 
 import (

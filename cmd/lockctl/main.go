@@ -1,5 +1,5 @@
-// Command lockctl makes programs take turns from shells, cron and CI, and shows
-// who holds which lock. See docs/reference/cli.md.
+// Command lockctl provides distributed locks, leader election, scheduled jobs, work queues and rate limits for
+// shell scripts, cron and CI. It also inspects locks and serves the web console. See docs/reference/cli.md.
 package main
 
 import (

@@ -70,7 +70,7 @@ func Parse(raw, scheme, defaultPort string, more ...string) (URL, error) {
 	for host := range strings.SplitSeq(hosts, ",") {
 		server, err := withPort(host, defaultPort)
 		if err != nil && strings.Contains(raw, "@") {
-			return u, invalid("has a bad server: %s", Encode)
+			return u, invalid("has an invalid server: %s", Encode)
 		}
 		if err != nil {
 			return u, err
@@ -96,12 +96,12 @@ func (u *URL) readUser(user *url.Userinfo) error {
 		return nil
 	}
 	if u.User != "" && user.Username() != "" {
-		return invalid("names a user twice")
+		return invalid("specifies the user twice")
 	}
 	u.User = cmp.Or(u.User, user.Username())
 	u.password, _ = user.Password()
 	if u.password != "" && u.PasswordFile != "" {
-		return invalid("has a password and names a password-file: give one of them")
+		return invalid("has both a password and a password-file: specify only one")
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func (u *URL) readUser(user *url.Userinfo) error {
 // a password with a "/" or "?" in it, so errors don't repeat it.
 func withPort(host, defaultPort string) (string, error) {
 	if host == "" {
-		return "", invalid("has an empty server")
+		return "", invalid("has an empty server address")
 	}
 	if !strings.Contains(host, ":") || strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 		host += ":" + defaultPort
@@ -118,10 +118,10 @@ func withPort(host, defaultPort string) (string, error) {
 	name, port, err := net.SplitHostPort(host)
 	blank := strings.ContainsFunc(host, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
 	if err != nil || name == "" || blank {
-		return "", invalid("has a bad server: it is a host, or host:port")
+		return "", invalid("has an invalid server: expected host or host:port")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", invalid("has a bad server: the port is a number up to 65535")
+		return "", invalid("has an invalid server: the port must be between 1 and 65535")
 	}
 	return host, nil
 }
@@ -133,7 +133,7 @@ func readRoot(path string) (string, error) {
 	path = strings.TrimSuffix(path, "/")
 	root, err := url.PathUnescape(path)
 	if err != nil {
-		return "", invalid("has a bad root: a %% stands before two hexadecimal digits")
+		return "", invalid("has an invalid root: %% must be followed by two hexadecimal digits")
 	}
 	root = "/" + root
 	if problem := RootProblem(root); problem != "" {
@@ -146,14 +146,14 @@ func readRoot(path string) (string, error) {
 // has elements of printable ASCII that are not empty, "." or "..".
 func RootProblem(root string) string {
 	if !strings.HasPrefix(root, "/") || len(root) < 2 {
-		return `does not begin with "/" and a name`
+		return `does not begin with "/" followed by a name`
 	}
 	for element := range strings.SplitSeq(root[1:], "/") {
 		if element == "" || element == "." || element == ".." {
-			return fmt.Sprintf("has an element %q", element)
+			return fmt.Sprintf("has an invalid path element %q", element)
 		}
 		if strings.IndexFunc(element, func(r rune) bool { return r < '!' || r > '~' }) >= 0 {
-			return "has a character that is not printable ASCII"
+			return "contains a character that is not printable ASCII"
 		}
 	}
 	return ""
@@ -162,7 +162,7 @@ func RootProblem(root string) string {
 func (u *URL) readQuery(query string, more []string) error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return invalid("has bad parameters")
+		return invalid("has a malformed query string")
 	}
 	known := slices.Concat(parameters, more)
 	for name, v := range values {
@@ -170,10 +170,10 @@ func (u *URL) readQuery(query string, more []string) error {
 			return invalid("has an unknown parameter: %s", Encode)
 		}
 		if !slices.Contains(known, name) {
-			return invalid("has an unknown parameter %q; known are %s", name, strings.Join(known, ", "))
+			return invalid("has an unknown parameter %q; valid parameters are %s", name, strings.Join(known, ", "))
 		}
 		if len(v) > 1 || v[0] == "" {
-			return invalid("must give %s once, with a value", name)
+			return invalid("must specify %s only once, with a value", name)
 		}
 	}
 	for _, name := range more {
@@ -188,7 +188,7 @@ func (u *URL) readQuery(query string, more []string) error {
 	if text := values.Get("ttl"); text != "" {
 		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
 			text = shown(text, query)
-			return invalid("has a bad ttl %.60q: %s", text, DurationProblem(text))
+			return invalid("has an invalid ttl %.60q: %s", text, DurationProblem(text))
 		}
 	}
 	switch text := values.Get("tls"); text {
@@ -196,17 +196,17 @@ func (u *URL) readQuery(query string, more []string) error {
 	case "true":
 		u.TLS = true
 	default:
-		return invalid("has a bad tls %q: it is true or false", shown(text, query))
+		return invalid("has an invalid tls value %q: expected true or false", shown(text, query))
 	}
 	u.User, u.PasswordFile = values.Get("user"), values.Get("password-file")
 	u.CACert, u.Cert, u.Key = values.Get("cacert"), values.Get("cert"), values.Get("key")
 	u.ServerID = values.Get("server-name")
 	if (u.Cert == "") != (u.Key == "") {
-		return invalid("must give cert and key together")
+		return invalid("must specify cert and key together")
 	}
 	if u.CACert != "" || u.Cert != "" || u.ServerID != "" {
 		if values.Get("tls") == "false" {
-			return invalid("says tls=false and gives certificates")
+			return invalid("combines tls=false with certificate parameters")
 		}
 		u.TLS = true
 	}
@@ -241,27 +241,27 @@ func (u URL) Credentials(user, password string) (string, *reload.Password, error
 		u.User = user
 	}
 	if u.User == "" && u.HasPassword() {
-		return "", nil, invalid("has a password, or a password-file, and no user")
+		return "", nil, invalid("has a password or password-file but no user")
 	}
 	if password != "" {
 		return u.User, reload.FixedPassword(password), nil
 	}
 	read, err := u.Password()
 	if err == nil && read.Now() == "" && u.User != "" {
-		err = invalid("names user %q without a password: %s", u.User, GivePassword)
+		err = invalid("specifies user %q without a password: %s", u.User, GivePassword)
 	}
 	return u.User, read, err
 }
 
 // GivePassword says how.
-const GivePassword = "set LOCKCTL_PASSWORD, or name a file that has it by password-file= in the URL"
+const GivePassword = "set LOCKCTL_PASSWORD or add password-file=PATH to the URL"
 
 // ReadPassword returns what a password file has or, if none is named, what the environment
 // has under that name.
 func ReadPassword(file, env string) (*reload.Password, error) {
 	p, err := reload.NewPassword(file, os.Getenv(env))
 	if err != nil {
-		return nil, invalid("names a password file that can't be read: %v", err)
+		return nil, invalid("specifies a password file that cannot be read: %v", err)
 	}
 	return p, nil
 }

@@ -13,9 +13,9 @@ func DurationProblem(text string) string {
 	_, none := time.ParseDuration(text)
 	switch {
 	case none == nil, err == nil && seconds <= 0:
-		return "it must be more than 0"
+		return "must be greater than 0"
 	case err == nil && tooMuch == nil && len(number) < 20:
 		return "add a unit, such as " + number + "s or " + number + "m"
 	}
-	return "a duration is written such as 30s, 10m or 24h"
+	return "expected a duration such as 30s, 10m or 24h"
 }

@@ -18,12 +18,12 @@ func LeaseParams(query string, o *recipes.LeaseOptions, own ...string) (url.Valu
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return bad("has bad parameters")
+		return bad("has a malformed query string")
 	}
 	known := append([]string{"ttl", "poll"}, own...)
 	for name, v := range values {
 		if !slices.Contains(known, name) || len(v) != 1 || v[0] == "" {
-			return bad("has a bad parameter %q: known are %s, once each, with a value", name, strings.Join(known, ", "))
+			return bad("has an invalid parameter %q; valid parameters are %s (each at most once, with a value)", name, strings.Join(known, ", "))
 		}
 	}
 	for name, into := range map[string]*time.Duration{"ttl": &o.TTL, "poll": &o.Poll} {
@@ -32,7 +32,7 @@ func LeaseParams(query string, o *recipes.LeaseOptions, own ...string) (url.Valu
 			continue
 		}
 		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return bad("has a bad %s %.60q: %s", name, text, DurationProblem(text))
+			return bad("has an invalid %s %.60q: %s", name, text, DurationProblem(text))
 		}
 	}
 	return values, nil

@@ -11,7 +11,7 @@ import (
 // in the URL asks for. It says nothing if all servers are on this machine. Servers are host:port.
 func WarnUnprotected(warn func(problem string), servers []string, secure string) {
 	if warn != nil && slices.ContainsFunc(servers, remote) {
-		warn("without TLS others on the way can learn the password: add " + secure + " to the URL")
+		warn("the password can be intercepted because the connection does not use TLS: add " + secure + " to the URL")
 	}
 }
 

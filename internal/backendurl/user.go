@@ -6,7 +6,7 @@ import (
 )
 
 // Encode says how a password stands in a URL.
-const Encode = "in a password write %2F for /, %3F for ?, %23 for # and %25 for %"
+const Encode = "percent-encode special characters in the password (%2F for /, %3F for ?, %23 for #, %25 for %)"
 
 // CutUser takes the user and the password, which stand in front of the servers, out of a URL. The
 // user is nil if there is none. Characters that have no meaning there need not be encoded.

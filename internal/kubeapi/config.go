@@ -34,8 +34,8 @@ func Load(file, context string) (config *rest.Config, namespace string, err erro
 		namespace, _, err = loader.Namespace()
 	}
 	if clientcmd.IsEmptyConfig(err) {
-		return nil, "", &recipes.InvalidError{Field: cmp.Or(file, "kubeconfig"), Problem: "names no cluster: " +
-			"set KUBECONFIG, or kubeconfig= and context= in the URL, or run in a pod that has a service account"}
+		return nil, "", &recipes.InvalidError{Field: cmp.Or(file, "kubeconfig"), Problem: "does not specify a cluster: " +
+			"set KUBECONFIG, add kubeconfig= and context= to the URL, or run in a pod with a service account"}
 	}
 	if err != nil {
 		return nil, "", unusable(err)
@@ -57,7 +57,7 @@ func Own() (config *rest.Config, namespace string, err error) {
 }
 
 func unusable(err error) error {
-	return &recipes.InvalidError{Field: "configuration of Kubernetes", Problem: "can't be used: " + oneline.Text(err.Error())}
+	return &recipes.InvalidError{Field: "Kubernetes configuration", Problem: "cannot be used: " + oneline.Text(err.Error())}
 }
 
 // Silence keeps client-go from writing to standard error, in the whole process: for commands, which

@@ -31,7 +31,7 @@ var (
 	ErrConflict = errors.New("conflict")
 
 	errForbidden  = errors.New("forbidden")
-	errUnanswered = errors.New("no answer")
+	errUnanswered = errors.New("no response")
 )
 
 const longestStatus = 64 << 10 // bytes that are read of a refusal
@@ -88,7 +88,7 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) error
 		return err
 	}
 	if json.Unmarshal(data, out) != nil {
-		return errors.New("what answers there is not an API server")
+		return errors.New("the response is not from a Kubernetes API server")
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (c *Client) Stream(ctx context.Context, method, path string, in any) (io.Re
 	if errors.Is(err, errForbidden) {
 		ready, notReady := c.once(ctx, http.MethodGet, "/readyz", nil)
 		if notReady != nil {
-			return nil, reach.Answered(errForbidden, "the API server is not ready, and says: "+err.Error())
+			return nil, reach.Answered(errForbidden, "the API server is not ready: "+err.Error())
 		}
 		_ = ready.Close() // its status was the answer
 	}
@@ -177,9 +177,9 @@ func refusal(reply *http.Response) error {
 	cause := errors.New(reply.Status)
 	switch {
 	case reply.StatusCode == http.StatusUnauthorized:
-		return reach.Denied(cause, "the credentials are wrong, or have expired")
+		return reach.Denied(cause, "the credentials are invalid or have expired")
 	case err != nil || status.Kind != "Status":
-		return fmt.Errorf("%w, from something that is not an API server", cause)
+		return fmt.Errorf("%w (the response is not from a Kubernetes API server)", cause)
 	}
 	switch reply.StatusCode {
 	case http.StatusForbidden:

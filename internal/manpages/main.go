@@ -1,5 +1,5 @@
-// Command manpages writes a man page for each command of lockctl, and the completions of shells, into
-// the directories man and completions below its argument. SOURCE_DATE_EPOCH sets their date.
+// Command manpages generates a man page for each lockctl command in DIR/man, and shell completion scripts in
+// DIR/completions. SOURCE_DATE_EPOCH sets the date of the man pages.
 package main
 
 import (

@@ -40,7 +40,7 @@ type Label struct {
 func Open(ctx context.Context, label, election, pod string) (*Label, error) {
 	key, value, ok := strings.Cut(label, "=")
 	if !ok || len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
-		return nil, invalid("%.80q is not a label of Kubernetes, such as leader=billing", label)
+		return nil, invalid("%.80q is not a valid Kubernetes label: expected KEY=VALUE, such as leader=billing", label)
 	}
 	config, namespace, err := kubeapi.Own()
 	if err != nil {
@@ -67,10 +67,10 @@ func (l *Label) prepare(ctx context.Context) error {
 		return err
 	}
 	if len(own) == 0 {
-		return invalid("needs a pod, and there is none called %q: set POD_NAME", l.pod)
+		return invalid("requires a pod, but pod %q was not found: set POD_NAME", l.pod)
 	}
 	if _, has := own[0].Labels[l.key]; has && own[0].Annotations[l.key] != l.election {
-		return invalid("%q is on the pod already, and not for this election: choose another key", l.key)
+		return invalid("%q is already set on the pod for another purpose: choose a different key", l.key)
 	}
 	return l.Remove(ctx)
 }

@@ -29,10 +29,10 @@ const (
 	Kubernetes Protocol = "Kubernetes" // too
 
 	web     Protocol = "a web server"
-	secure  Protocol = "something with TLS"
-	silence Protocol = "something that says nothing"
-	hangup  Protocol = "something that closes the connection"
-	unknown Protocol = "something else"
+	secure  Protocol = "a TLS server"
+	silence Protocol = "an unresponsive server"
+	hangup  Protocol = "a server that closes the connection"
+	unknown Protocol = "an unknown server"
 )
 
 // schemes are how the URLs of services begin.
@@ -115,7 +115,7 @@ func (s Service) lookAt(ctx context.Context, server string) finding {
 	}
 	if err != nil {
 		var slow net.Error
-		f.problem, f.absent = "can't reach %s: "+strings.ReplaceAll(reason(err), "%", "%%"), !errors.As(err, &slow) || !slow.Timeout()
+		f.problem, f.absent = "cannot reach %s: "+strings.ReplaceAll(reason(err), "%", "%%"), !errors.As(err, &slow) || !slow.Timeout()
 		return f
 	}
 	f.asked = true
@@ -131,19 +131,19 @@ func (s Service) problem(is Protocol) (text string, stays bool) {
 	case is == unknown, is == secure && s.TLS, expected && !s.TLS, is == hangup && s.Protocol == ZooKeeper: // which knows more
 		return "", false
 	case is == silence:
-		return "%s accepts connections and does not answer", false
+		return "%s accepts connections but does not respond", false
 	case is == hangup:
-		return "%s accepts connections and closes them without an answer", false
+		return "%s accepts connections but closes them without responding", false
 	case is == secure && s.WithTLS != "":
-		return "%s wants TLS: add " + s.WithTLS + " to the URL", true
+		return "%s requires TLS: add " + s.WithTLS + " to the URL", true
 	case is == secure:
-		return "%s begins with TLS, unlike " + string(s.Protocol), true
+		return "%s expects an immediate TLS handshake, so it is probably not " + string(s.Protocol), true
 	case expected:
-		return "%s does not use TLS, which the URL asks for", true
+		return "%s does not use TLS, but the URL requires it", true
 	case is == web: // behind which may be others, such as an etcd that is being started
 		return "%s is a web server, not " + string(s.Protocol), s.Protocol != Etcd
 	}
-	return fmt.Sprintf("%%s is %s, not %s: its URL begins with %s://", is, s.Protocol, schemes[is]), true
+	return fmt.Sprintf("%%s is %s, not %s: use a URL that starts with %s://", is, s.Protocol, schemes[is]), true
 }
 
 func dial(ctx context.Context, server string) (net.Conn, error) {
@@ -159,13 +159,13 @@ func reason(err error) string {
 	var why syscall.Errno
 	switch {
 	case errors.As(err, &name) && name.IsNotFound:
-		return "there is no host of this name"
+		return "no such host"
 	case errors.As(err, &name):
-		return "its name can't be looked up: " + name.Err
+		return "DNS lookup failed: " + name.Err
 	case errors.As(err, &why):
 		return why.Error()
 	case errors.As(err, &timeout) && timeout.Timeout():
-		return "no answer"
+		return "connection timed out"
 	}
 	return err.Error()
 }

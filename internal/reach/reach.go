@@ -151,7 +151,7 @@ func own(err error, kind error, limit time.Duration) string {
 	case errors.Is(kind, recipes.ErrDenied):
 		return fmt.Sprintf("%v: %s", kind, text)
 	case late && limit > 0:
-		return before + fmt.Sprintf("no answer within %v", limit)
+		return before + fmt.Sprintf("no response within %v", limit)
 	}
 	return text
 }
@@ -168,7 +168,7 @@ func (e *Error) Error() string { return e.Text }
 // Unwrap has errors.Is know the kind and the cause.
 func (e *Error) Unwrap() []error { return []error{e.Kind, e.Cause} }
 
-var errAnswered = errors.New("the service has answered")
+var errAnswered = errors.New("the backend responded")
 
 // Answered is any other error of the service, such as that it has too many clients: nobody needs to
 // look what is there.

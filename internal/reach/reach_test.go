@@ -81,17 +81,17 @@ func TestConnect(t *testing.T) {
 		reach.Service
 		says string // with the address for @
 	}{
-		"nobody":           {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody}, FailFast: true}, "can't reach @: connection refused"},
-		"two":              {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody, redis}, FailFast: true}, "can't reach @: connection refused; " + redis + " is Redis, not etcd: its URL begins with redis://"},
-		"silence":          {reach.Service{Protocol: reach.Etcd, Servers: []string{listen(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })}}, "@ accepts connections and does not answer"},
-		"ZooKeeper":        {reach.Service{Protocol: reach.Etcd, Servers: []string{replying(t, "srvr", "Zookeeper version: 3.8.0")}}, "@ is ZooKeeper, not etcd: its URL begins with zk://"},
-		"PostgreSQL":       {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{replying(t, "\x00\x00\x00\x08", "N")}}, "@ is PostgreSQL, not ZooKeeper: its URL begins with postgres://"},
-		"MySQL":            {reach.Service{Protocol: reach.Redis, Servers: []string{replying(t, "", "N\x00\x00\x00\x0a8.4.0")}}, "@ is MySQL, not Redis: its URL begins with mysql://"},
+		"nobody":           {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody}, FailFast: true}, "cannot reach @: connection refused"},
+		"two":              {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody, redis}, FailFast: true}, "cannot reach @: connection refused; " + redis + " is Redis, not etcd: use a URL that starts with redis://"},
+		"silence":          {reach.Service{Protocol: reach.Etcd, Servers: []string{listen(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })}}, "@ accepts connections but does not respond"},
+		"ZooKeeper":        {reach.Service{Protocol: reach.Etcd, Servers: []string{replying(t, "srvr", "Zookeeper version: 3.8.0")}}, "@ is ZooKeeper, not etcd: use a URL that starts with zk://"},
+		"PostgreSQL":       {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{replying(t, "\x00\x00\x00\x08", "N")}}, "@ is PostgreSQL, not ZooKeeper: use a URL that starts with postgres://"},
+		"MySQL":            {reach.Service{Protocol: reach.Redis, Servers: []string{replying(t, "", "N\x00\x00\x00\x0a8.4.0")}}, "@ is MySQL, not Redis: use a URL that starts with mysql://"},
 		"a web server":     {reach.Service{Protocol: reach.Redis, Servers: []string{address(web)}}, "@ is a web server, not Redis"},
-		"TLS":              {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, WithTLS: "tls=true"}, "@ wants TLS: add tls=true to the URL"},
-		"no TLS":           {reach.Service{Protocol: reach.Redis, Servers: []string{redis}, TLS: true}, "@ does not use TLS, which the URL asks for"},
-		"as it should be":  {reach.Service{Protocol: reach.Redis, Servers: []string{redis}}, "Redis at @: no answer within 5s"},
-		"the caller's own": {reach.Service{Protocol: reach.Redis, Servers: []string{nobody}, Given: true}, "Redis at @: no answer within 5s"},
+		"TLS":              {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, WithTLS: "tls=true"}, "@ requires TLS: add tls=true to the URL"},
+		"no TLS":           {reach.Service{Protocol: reach.Redis, Servers: []string{redis}, TLS: true}, "@ does not use TLS, but the URL requires it"},
+		"as it should be":  {reach.Service{Protocol: reach.Redis, Servers: []string{redis}}, "Redis at @: no response within 5s"},
+		"the caller's own": {reach.Service{Protocol: reach.Redis, Servers: []string{nobody}, Given: true}, "Redis at @: no response within 5s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -80,7 +80,7 @@ type Result struct {
 
 // ErrExpiring is the reason to end a command whose lease is about to be lost: it
 // was not renewed, or has lasted as long as it may.
-var ErrExpiring = errors.New("the deadline of the hold is near")
+var ErrExpiring = errors.New("the hold is about to expire")
 
 const (
 	minGrace   = time.Millisecond
@@ -245,7 +245,7 @@ func (r *run) check(now time.Time) time.Duration {
 	lead := min(r.grace/8, killLead)
 	if r.untouched && ctx.Err() == nil && remaining > r.grace {
 		r.lost, r.untouched, r.survived = nil, false, false
-		r.note("the lock was renewed in time after all: the command runs on under it")
+		r.note("the lock was renewed in time; the command continues to run under it")
 	}
 	switch {
 	case r.lost == nil && ctx.Err() != nil:
@@ -353,7 +353,7 @@ func (r *run) noteWaiting(now time.Time) {
 		if who != "" { // as far as it is known
 			who = ": " + who
 		}
-		r.note("the command has ended, waiting for the processes that it left running" + who)
+		r.note("the command has exited; waiting for its remaining child processes" + who)
 	}
 }
 

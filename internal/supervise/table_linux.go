@@ -17,7 +17,7 @@ const inheritsOrphans = true
 // pipeAtomic is how much a pipe takes at once or not at all.
 const pipeAtomic = 4096
 
-var errNoTable = errors.New("/proc doesn't show the processes that this one sees")
+var errNoTable = errors.New("/proc does not match this process's PID namespace")
 
 // descendants returns the processes below this one, parents before their children, and the
 // numbers of those that turned out to have ended: what they had started has moved to another

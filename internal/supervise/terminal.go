@@ -166,7 +166,7 @@ func (r *run) suspend(wantsTerminal bool) {
 	r.send(syscall.SIGSTOP)
 	wantsTerminal = wantsTerminal || r.tty.given
 	r.tty.takeBack(r.pgid)
-	r.cmd.Note("suspended; the lock is not renewed until this is continued")
+	r.cmd.Note("suspended; the lock will not be renewed until lockctl is resumed")
 
 	select {
 	case <-r.continued: // an old one

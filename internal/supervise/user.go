@@ -98,5 +98,5 @@ func (r *run) noteSurvivors() {
 	if who == "" {
 		who = "the command"
 	}
-	r.note("can't kill " + who + ", owned by another user: " + r.lost.Error())
+	r.note("cannot kill " + who + " (owned by another user): " + r.lost.Error())
 }

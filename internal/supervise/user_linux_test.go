@@ -64,7 +64,7 @@ func TestImmuneCommand(t *testing.T) {
 			says(t, "not permitted to send SIGTERM")
 			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 			create(t, "expiring")
-			says(t, "can't kill ")
+			says(t, "cannot kill ")
 			code := 3
 			if lost {
 				create(t, "expired")
@@ -75,7 +75,7 @@ func TestImmuneCommand(t *testing.T) {
 			}
 			create(t, "finish")
 			require.Equal(t, code, exitCode(t, cmd))
-			for _, once := range []string{"immune: ", "SIGTERM", "can't kill "} {
+			for _, once := range []string{"immune: ", "SIGTERM", "cannot kill "} {
 				require.Equal(t, 1, strings.Count(read("err"), once), once)
 			}
 			require.NotContains(t, read("err"), "sending")
@@ -87,7 +87,7 @@ func TestImmuneCommand(t *testing.T) {
 func TestRelayIsSpared(t *testing.T) {
 	cmd := startImmune(t, "./sudo -c \"trap 'echo x >asked' TERM; immune '"+untilFinish+"'; echo x >after\"; echo x >more", nil)
 	create(t, "expiring")
-	says(t, "can't kill ")
+	says(t, "cannot kill ")
 	create(t, "finish")
 	require.Equal(t, 77, exitCode(t, cmd))
 	require.Equal(t, "x", read("asked"))

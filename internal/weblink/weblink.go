@@ -17,14 +17,14 @@ func Problem(text string) string {
 		return "is longer than 1024 bytes"
 	}
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }) {
-		return "has spaces or characters that can't be seen"
+		return "contains spaces or non-printable characters"
 	}
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-		return "is no address that begins with http:// or https://"
+		return "is not an http:// or https:// URL"
 	case u.User != nil: // a password, or what is made to look like another host
-		return "has a user name in it"
+		return "must not contain a username"
 	}
 	return ""
 }

@@ -39,7 +39,7 @@ func Parse(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf(`%q is no time: write 7d, 90m, yesterday, 2026-12-01 or "2026-12-01 03:00"`, text)
+	return time.Time{}, fmt.Errorf(`%q is not a valid time: use a value such as 7d, 90m, yesterday, 2026-12-01 or "2026-12-01 03:00"`, text)
 }
 
 // ago reads a duration. Its days are of the calendar: a day ago it was the same hour.

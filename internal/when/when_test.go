@@ -26,7 +26,7 @@ func TestParse(t *testing.T) {
 	}
 	for _, text := range []string{"", " ", "7", "-7d", "+7d", "7d-1h", "7d+1h", "d", "soon", "2026-13-01", "2026-12-01 25:00", "999999d", "1d1w", "03/04/2026", "\x1b[31m"} {
 		_, err := when.Parse(text, now)
-		require.ErrorContains(t, err, "is no time", "%q", text)
+		require.ErrorContains(t, err, "is not a valid time", "%q", text)
 	}
 }
 
