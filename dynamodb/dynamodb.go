@@ -60,7 +60,7 @@ func (o *Options) withDefaults() (Options, error) {
 	}
 	if !isTableName(opts.Table) {
 		return opts, &recipes.InvalidError{Field: "Options.Table", Problem: fmt.Sprintf(
-			"%q is not a name of 3 to 255 letters, digits, underscores, points and dashes", opts.Table)}
+			"%q must consist of 3 to 255 letters, digits, underscores, periods and hyphens", opts.Table)}
 	}
 	return opts, nil
 }
@@ -100,7 +100,7 @@ func Migrate(ctx context.Context, client *dynamodb.Client, opts *Options) error 
 		err = create(ctx, client, o.Table)
 	}
 	if err != nil {
-		return fmt.Errorf("make table %s: %w", o.Table, err)
+		return fmt.Errorf("create table %s: %w", o.Table, err)
 	}
 	waiter := dynamodb.NewTableExistsWaiter(client, func(w *dynamodb.TableExistsWaiterOptions) {
 		w.MinDelay, w.MaxDelay = 100*time.Millisecond, 2*time.Second
@@ -151,7 +151,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	}
 	settings, err := load(ctx)
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "configuration of AWS", Problem: "can't be read: " + err.Error()}
+		return nil, &recipes.InvalidError{Field: "AWS configuration", Problem: "cannot be loaded: " + err.Error()}
 	}
 	settings.Credentials = &renewed{load: load, last: settings.Credentials}
 	transport := &http.Transport{}
@@ -229,7 +229,7 @@ func prepare(ctx context.Context, client *dynamodb.Client, o *Options, at reach.
 }
 
 // errNotActive says that a table is being made.
-var errNotActive = errors.New("the table can't be used yet")
+var errNotActive = errors.New("the table is not active yet")
 
 // unsent is why a request was not answered, without what the library has tried.
 func unsent(err error) error {
@@ -239,11 +239,11 @@ func unsent(err error) error {
 	case err == nil:
 		return nil
 	case strings.Contains(err.Error(), "get identity: "): // the look for it can have asked others
-		return reach.Answered(err, "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
+		return reach.Answered(err, "no AWS credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
 	case errors.As(err, &sent):
 		return sent.Err
 	case errors.As(err, &other):
-		return &reach.Error{Text: "what answers there is not DynamoDB", Kind: recipes.ErrUnavailable, Cause: err}
+		return &reach.Error{Text: "the endpoint did not return a DynamoDB response", Kind: recipes.ErrUnavailable, Cause: err}
 	}
 	return err
 }
@@ -255,13 +255,13 @@ func readURL(raw string, o *Options) (region, endpoint string, err error) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:
-		return "", "", invalid("can't be read")
+		return "", "", invalid("cannot be parsed")
 	case u.Scheme != "dynamodb" || u.Host == "":
-		return "", "", invalid("must begin with dynamodb:// and a region")
+		return "", "", invalid("must start with dynamodb:// followed by a region")
 	case u.User != nil:
-		return "", "", invalid("must not have a user or password: credentials are found as AWS's other tools find them")
+		return "", "", invalid("must not contain a user or password: credentials come from the default AWS credential chain")
 	case strings.Contains(raw, "#"):
-		return "", "", invalid("must not have a #")
+		return "", "", invalid("must not contain a #")
 	}
 	if table := strings.Trim(u.Path, "/"); o.Table == "" {
 		o.Table = table

@@ -21,7 +21,7 @@ func TestErrors(t *testing.T) {
 		says string
 	}{
 		"AccessDeniedException": {driver.ErrDenied, "refused"}, "UnrecognizedClientException": {driver.ErrDenied, "refused"},
-		"ExpiredTokenException":     {driver.ErrDenied, "get new ones"},
+		"ExpiredTokenException":     {driver.ErrDenied, "refresh them"},
 		"ResourceNotFoundException": {recipes.ErrInvalid, "Migrate"}, "ValidationException": {recipes.ErrInvalid, "table locks"},
 	} {
 		err := (&store{table: "locks"}).failed(&smithy.GenericAPIError{Code: code, Message: "refused"})

@@ -55,7 +55,7 @@ func testForeignItem(t *testing.T, server *dynaserver.Server) {
 		o, err := c.Inspect(within(t), name)
 		require.NoError(t, err)
 		for _, e := range o.Entries {
-			require.Equal(t, "an item that is no lock", string(e.Value))
+			require.Equal(t, "an item that is not a lock", string(e.Value))
 			require.ErrorIs(t, c.Break(within(t), name, e), recipes.ErrInvalid)
 		}
 		require.ErrorIs(t, c.Break(within(t), name, recipes.Entry{ID: "ann"}), recipes.ErrConflict)

@@ -84,7 +84,7 @@ const maxLease = 10 * 365 * 24 * time.Hour
 // toLease is the item as a lease that ends then.
 func (i item) toLease(left time.Duration) driver.Lease {
 	if i.foreign {
-		return driver.Lease{Name: i.name, ID: foreignItem, Value: []byte("an item that is no lock"), Left: left}
+		return driver.Lease{Name: i.name, ID: foreignItem, Value: []byte("an item that is not a lock"), Left: left}
 	}
 	return driver.Lease{Name: i.name, ID: i.owner, Token: i.token, Value: i.data, Left: left, Due: i.due()}
 }

@@ -54,14 +54,14 @@ func (s *store) failed(err error) error {
 	switch said := api.ErrorMessage(); api.ErrorCode() {
 	case "ResourceNotFoundException":
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
-		return invalid("there is no table " + s.table + ": make it with Migrate")
+		return invalid("table " + s.table + " does not exist: create it with Migrate")
 	case "ValidationException":
 		return invalid("table " + s.table + ": " + said)
 	case "AccessDeniedException", "UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException",
 		"IncompleteSignatureException", "InvalidClientTokenId":
 		return reach.Denied(err, said)
 	case "ExpiredTokenException", "ExpiredToken":
-		return reach.Denied(err, "the credentials have expired: get new ones")
+		return reach.Denied(err, "the AWS credentials have expired: refresh them")
 	}
 	return err
 }
@@ -308,7 +308,7 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 		if i, _, err := s.get(ctx, l.Name); err != nil || !i.foreign {
 			return cmp.Or(err, driver.ErrGone)
 		}
-		return &recipes.InvalidError{Field: "name", Problem: "is that of an item that is no lock: only its own program can remove it"}
+		return &recipes.InvalidError{Field: "name", Problem: "refers to an item that is not a lock: remove it with the application that created it"}
 	}
 	return s.whileHeld(ctx, l, change{
 		update: "SET " + attrReleased + " = :released, " + attrVersion + " = :version REMOVE #data",

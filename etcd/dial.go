@@ -108,7 +108,7 @@ func (s *store) noted() error {
 // known, and how to log in if nobody has.
 func (s *store) explained(err error) error {
 	if errors.Is(err, rpctypes.ErrUserEmpty) {
-		return reach.Denied(err, err.Error()+": name one in the URL, and "+backendurl.GivePassword)
+		return reach.Denied(err, err.Error()+": add a user to the URL, and "+backendurl.GivePassword)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))

@@ -27,7 +27,7 @@ func (s *store) failed(err error) error {
 		return closed
 	}
 	if why := s.tlsProblem(); why != nil && errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: no secure connection: %w", err, why)
+		return fmt.Errorf("%w: TLS connection failed: %w", err, why)
 	}
 	return translate(err)
 }

@@ -74,13 +74,13 @@ func (o *Options) withDefaults() (Options, error) {
 		opts.TTL = DefaultTTL
 	}
 	if opts.TTL < 0 || opts.TTL > 24*time.Hour {
-		return opts, &recipes.InvalidError{Field: "Options.TTL", Problem: "is not between 0 and 24 h"}
+		return opts, &recipes.InvalidError{Field: "Options.TTL", Problem: "must be between 0 and 24h"}
 	}
 	if opts.Password != "" && opts.User == "" {
-		return opts, &recipes.InvalidError{Field: "Options.User", Problem: "is empty although there is a password"}
+		return opts, &recipes.InvalidError{Field: "Options.User", Problem: "is required when a password is set"}
 	}
 	if opts.User != "" && opts.Password == "" {
-		return opts, &recipes.InvalidError{Field: "Options.Password", Problem: "is empty although there is a user"}
+		return opts, &recipes.InvalidError{Field: "Options.Password", Problem: "is required when a user is set"}
 	}
 	if opts.Client.ConnectTimeout == 0 {
 		opts.Client.ConnectTimeout = connectTimeout
@@ -123,7 +123,7 @@ func clientProblem(client *clientv3.Client) string {
 	case client == nil:
 		return "is nil"
 	case client.ActiveConnection() == nil:
-		return "has no connection of its own, as clients inside a server's process"
+		return "has no gRPC connection: in-process clients of an embedded etcd server are not supported"
 	case reflect.Indirect(reflect.ValueOf(client.KV)).Type().PkgPath() == namespacePackage:
 		return "is wrapped by package namespace: set Options.Root instead"
 	}

@@ -44,7 +44,7 @@ func Guard(hold *recipes.Hold) (clientv3.Cmp, error) {
 	}
 	h, ok := entry.Handle.(*handle)
 	if !ok {
-		return clientv3.Cmp{}, &recipes.InvalidError{Field: "hold", Problem: "is not of a lock on etcd"}
+		return clientv3.Cmp{}, &recipes.InvalidError{Field: "hold", Problem: "does not belong to an etcd lock"}
 	}
 	return clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created), nil
 }

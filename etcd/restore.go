@@ -19,7 +19,7 @@ import (
 // The revision goes backward in a restore, unless the operator has bumped it or other clients have written enough
 // since. So the session also verifies its own writes whenever it has had to reconnect.
 
-var errRestored = &driverError{driver.ErrSessionOver, errors.New("etcd has lost confirmed writes, as after a restore from a backup")}
+var errRestored = &driverError{driver.ErrSessionOver, errors.New("etcd lost acknowledged writes, possibly because it was restored from a backup")}
 
 // checkRevision returns errRestored if the current revision, from a write or a linearizable read, is less than
 // the one that the store had seen before it sent the request.

@@ -29,7 +29,7 @@ const (
 	longestList  = 5 * time.Minute
 )
 
-var errSilence = errors.New("no sign of life from the service for too long")
+var errSilence = errors.New("the backend stopped responding")
 
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	patience := silence // for reading everything
@@ -197,7 +197,7 @@ func watchError(resp *pb.WatchResponse) error {
 	case resp.CompactRevision != 0:
 		return rpctypes.ErrCompacted
 	case resp.Canceled:
-		return fmt.Errorf("the service has ended the watch: %w", serverError(errors.New(resp.CancelReason)))
+		return fmt.Errorf("the server canceled the watch: %w", serverError(errors.New(resp.CancelReason)))
 	}
 	return nil
 }

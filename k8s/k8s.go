@@ -45,7 +45,7 @@ func open(api *kubeapi.Client, o *Options) (*recipes.LeaseClient, error) {
 	namespace := cmp.Or(o.Namespace, "default")
 	if len(validation.IsDNS1123Label(namespace)) > 0 {
 		return nil, &recipes.InvalidError{Field: "namespace", Problem: fmt.Sprintf(
-			"%.80q is not a name of up to 63 small letters, digits and dashes", namespace)}
+			"%.80q must consist of at most 63 lowercase letters, digits and hyphens, and start and end with a letter or digit", namespace)}
 	}
 	return recipes.NewLeaseClient(newStore(api, namespace), &o.Lease)
 }
@@ -78,7 +78,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		var found struct{ GroupVersion string } // which every user may ask for, whatever the Role
 		err := api.Do(ctx, http.MethodGet, "/apis/"+apiVersion, nil, &found)
 		if err == nil && found.GroupVersion != apiVersion {
-			return errors.New("what answers there has no Leases")
+			return errors.New("the server does not provide the Kubernetes Lease API")
 		}
 		return err
 	})
@@ -93,11 +93,11 @@ func readURL(raw string, o *Options) (url.Values, error) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:
-		return nil, invalid("can't be read")
+		return nil, invalid("cannot be parsed")
 	case u.Scheme != "k8s" || u.Opaque != "":
-		return nil, invalid("must begin with k8s://")
+		return nil, invalid("must start with k8s://")
 	case u.User != nil || u.Port() != "" || strings.Trim(u.Path, "/") != "" || strings.Contains(raw, "#"):
-		return nil, invalid("must be k8s://namespace: the server and the user are those of the kubeconfig, or of the pod")
+		return nil, invalid("must have the form k8s://namespace: the server and credentials come from the kubeconfig or the pod's service account")
 	}
 	o.Namespace = cmp.Or(o.Namespace, strings.ToLower(u.Host))
 	return backendurl.LeaseParams(u.RawQuery, &o.Lease, "kubeconfig", "context")

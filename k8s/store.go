@@ -83,7 +83,7 @@ func (s *store) take(ctx context.Context, l lease, want driver.Lease, ttl time.D
 	case err != nil:
 		return want, err
 	case got.id() != want.ID || got.token() == 0:
-		return want, &recipes.InvalidError{Field: "cluster", Problem: "does not keep the annotations of Leases, or has resource versions that are no tokens"}
+		return want, &recipes.InvalidError{Field: "cluster", Problem: "drops Lease annotations, or has resource versions that cannot be used as fencing tokens"}
 	}
 	s.granted.Store(want.ID, got.UID)
 	return got.toDriver(want.Name, ttl), nil

@@ -47,7 +47,7 @@ func TestMovingSlot(t *testing.T) {
 		h, err := m.TryLock(ctx)
 		done <- outcome{h, err}
 	}()
-	require.Contains(t, <-said, "moving")
+	require.Contains(t, <-said, "migrating")
 	host, port, _ := strings.Cut(servers[1].Addr(), ":")
 	keys := from.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()
 	require.Len(t, keys, 1, "the counter of tokens")
@@ -155,9 +155,9 @@ func TestOldAuthentication(t *testing.T) {
 	}
 	require.NoError(t, fencedLock(t, dial(t, "redis://:secret@"+server.Addr(), nil), "a").Unlock(within(t)))
 	for where, says := range map[string]string{
-		"redis://":        "the server wants a password: add user=default to the URL, or another user, and set LOCKCTL_PASSWORD",
-		"redis://ann@":    `user "ann" needs a password: set LOCKCTL_PASSWORD`,
-		"redis://:wrong@": `user "default" has another password`,
+		"redis://":        "the server requires a password: add user=default (or another user) to the URL, and set LOCKCTL_PASSWORD",
+		"redis://ann@":    `user "ann" requires a password: set LOCKCTL_PASSWORD`,
+		"redis://:wrong@": `wrong password for user "default"`,
 	} {
 		_, err := redis.Dial(within(t), where+server.Addr(), nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)

@@ -115,7 +115,7 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	t.master, t.prefix = t.More["master"], t.More["prefix"]
 	if text := t.More["poll"]; text != "" {
 		if t.poll, err = time.ParseDuration(text); err != nil || t.poll <= 0 {
-			return nil, invalid("has a bad poll %.60q: %s", text, backendurl.DurationProblem(text))
+			return nil, invalid("has an invalid poll %.60q: %s", text, backendurl.DurationProblem(text))
 		}
 	}
 	switch text := t.More["cluster"]; text {
@@ -123,11 +123,11 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	case "true":
 		t.cluster = true
 	default:
-		return nil, invalid("has a bad cluster %q: it is true or false", text)
+		return nil, invalid("has an invalid cluster %q: must be true or false", text)
 	}
 	if t.Root != "" {
 		if t.db, err = strconv.Atoi(t.Root[1:]); err != nil || t.db < 0 {
-			return nil, invalid("has a bad database: it is a number")
+			return nil, invalid("has an invalid database: must be a non-negative integer")
 		}
 	}
 	if t.User == "" && t.HasPassword() {
@@ -149,15 +149,15 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 func (t *target) apply(o *Options) error {
 	switch {
 	case t.cluster && t.master != "":
-		return invalid("gives both master and cluster")
+		return invalid("must not set both master and cluster")
 	case t.master == "" && (t.More[sentinelUser] != "" || t.More[sentinelPasswordFile] != ""):
-		return invalid("has credentials for Sentinels, and no master that they tell of")
+		return invalid("has Sentinel credentials but no master name: add master=NAME")
 	case t.More[sentinelUser] == "" && t.More[sentinelPasswordFile] != "":
-		return invalid("names a %s and no %s", sentinelPasswordFile, sentinelUser)
+		return invalid("sets %s without %s", sentinelPasswordFile, sentinelUser)
 	case t.cluster && t.db != 0:
-		return invalid("names database %d: a cluster has only 0", t.db)
+		return invalid("selects database %d, but Redis Cluster supports only database 0", t.db)
 	case len(t.Servers) > 1 && t.master == "" && !t.cluster:
-		return invalid("has several servers: say master= for Sentinels, cluster=true for a cluster, or redlock:// for servers that are independent")
+		return invalid("lists several servers: add master=NAME for Sentinel or cluster=true for Redis Cluster, or use redlock:// for independent servers")
 	}
 	t.applyCommon(o)
 	return nil
@@ -294,11 +294,11 @@ func (t *target) explained(err error) error {
 	switch {
 	case t.master != "": // it could be the Sentinels'
 	case missing && t.User == "":
-		return reach.Denied(err, "the server wants a password: add user=default to the URL, or another user, and "+backendurl.GivePassword)
+		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.GivePassword)
 	case missing:
-		return reach.Denied(err, fmt.Sprintf("user %q needs a password: %s", t.User, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", t.User, backendurl.GivePassword))
 	case wrong:
-		return reach.Denied(err, fmt.Sprintf("user %q has another password, or does not exist", t.User))
+		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", t.User))
 	}
 	return reach.Answered(err, err.Error())
 }

@@ -18,7 +18,7 @@ func (n *node) warnOfEviction(ctx context.Context) {
 	n.evicting.Do(func() {
 		policy, err := ask(ctx, n, func(ctx context.Context) (string, error) { return evictionPolicy(ctx, n.client) })
 		if err == nil && policy != "" {
-			n.warn(fmt.Sprintf("when it runs out of memory, the server removes locks that are held: its maxmemory-policy is %s, and must be noeviction", policy))
+			n.warn(fmt.Sprintf("the server can evict held locks when it runs out of memory: its maxmemory-policy is %s; set it to noeviction", policy))
 		}
 	})
 }

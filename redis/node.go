@@ -130,17 +130,17 @@ func (n *node) failed(err error) error {
 	case !member && !scriptless:
 		return failed(err)
 	case !n.owned && member:
-		return &recipes.InvalidError{Field: "client", Problem: "is of one server of a cluster, where a *redis.ClusterClient is needed"}
+		return &recipes.InvalidError{Field: "client", Problem: "is connected to a single Redis Cluster node: use a *redis.ClusterClient"}
 	case !n.owned:
-		return &recipes.InvalidError{Field: "client", Problem: "is of a server that runs no scripts, such as a Sentinel"}
+		return &recipes.InvalidError{Field: "client", Problem: "is connected to a server that does not support scripts, such as a Sentinel"}
 	case n.redlock && member:
-		return invalid("names a server of a cluster: those of a Redlock know nothing of each other")
+		return invalid("points to a Redis Cluster node: Redlock requires independent servers")
 	case n.redlock:
-		return invalid("names a server that runs no scripts, such as a Sentinel")
+		return invalid("points to a server that does not support scripts, such as a Sentinel")
 	case member:
-		return invalid("names one server of a cluster: add cluster=true")
+		return invalid("points to a Redis Cluster node: add cluster=true")
 	default:
-		return invalid("names a server that runs no scripts. If it is a Sentinel, add master= and the name of the master")
+		return invalid("points to a server that does not support scripts: if it is a Sentinel, add master=NAME")
 	}
 }
 
@@ -156,7 +156,7 @@ func failed(err error) error {
 		return err
 	}
 	if counter, ok := strings.CutPrefix(reply.Error(), "COUNTER "); ok {
-		return &reach.Error{Text: fmt.Sprintf("%v: the counter of tokens %s can't grow any more: delete that key", recipes.ErrInvalid, counter), Kind: recipes.ErrInvalid, Cause: err}
+		return &reach.Error{Text: fmt.Sprintf("%v: the fencing token counter %s has reached its maximum: delete that key", recipes.ErrInvalid, counter), Kind: recipes.ErrInvalid, Cause: err}
 	}
 	for _, refusal := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR AUTH", "ERR invalid password"} {
 		if strings.HasPrefix(reply.Error(), refusal) {
@@ -194,7 +194,7 @@ func (n *node) inSlot(ctx context.Context, keys []string, request func(context.C
 				}
 				return reply, nil
 			case served && redis.HasErrorPrefix(err, "MOVED"):
-				return nil, errors.New("the server has the lock's slot no more: " + err.Error())
+				return nil, errors.New("the server no longer owns the lock's hash slot: " + err.Error())
 			case !redis.IsTryAgainError(err):
 				return reply, err
 			}
@@ -202,7 +202,7 @@ func (n *node) inSlot(ctx context.Context, keys []string, request func(context.C
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
-				return nil, fmt.Errorf("the cluster is moving the slot of the lock to another server: %w", err)
+				return nil, fmt.Errorf("the cluster is migrating the lock's hash slot to another server: %w", err)
 			}
 		}
 	})
@@ -217,7 +217,7 @@ const (
 func (n *node) tellMoving() {
 	if n.warn != nil {
 		n.moving.Do(func() {
-			n.warn("the cluster is moving slots to another server: their locks can't be taken until that is done")
+			n.warn("the cluster is migrating hash slots: locks in those slots cannot be acquired until the migration completes")
 		})
 	}
 }
@@ -267,7 +267,7 @@ func (n *node) keysOf(name string) *lockKeys {
 func (n *node) take(ctx context.Context, s script, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	k := n.keysOf(want.Name)
 	if k.reserved {
-		return want, &recipes.InvalidError{Field: "name", Problem: `begins with a number in braces and "lockctl:", which is kept for tokens and notes`}
+		return want, &recipes.InvalidError{Field: "name", Problem: `starts with "{NUMBER}lockctl:", which is reserved for fencing tokens and lock metadata`}
 	}
 	n.warnOfEviction(ctx)
 	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))
@@ -316,7 +316,7 @@ func (n *node) change(ctx context.Context, s script, keys []string, args ...stri
 	case reply == int64(0):
 		return driver.ErrGone
 	case reply == withoutExpiry, reply == anotherType:
-		return &recipes.InvalidError{Field: "name", Problem: fmt.Sprintf("is that of %s: it is no lock, and only its own program can remove it", explain[reply])}
+		return &recipes.InvalidError{Field: "name", Problem: fmt.Sprintf("refers to %s, which is not a lock: remove it with the application that created it", explain[reply])}
 	}
 	return nil
 }
@@ -324,7 +324,7 @@ func (n *node) change(ctx context.Context, s script, keys []string, args ...stri
 // explain says what is at a lock's key and is none of this package.
 var explain = map[any]string{
 	withoutExpiry: "a key without an expiry",
-	anotherType:   "a key of another type than a string",
+	anotherType:   "a non-string key",
 }
 
 // readLease reads what scripts tell of a lock. They have looked at what others may have written. A token
@@ -333,7 +333,7 @@ func readLease(name string, reply any) (driver.Lease, error) {
 	l := driver.Lease{Name: name}
 	fields, ok := reply.([]any)
 	if !ok || len(fields) != 6 {
-		return l, errors.New("a reply that can't be read")
+		return l, errors.New("malformed reply from the server")
 	}
 	texts := make([]string, len(fields))
 	for i, f := range fields {

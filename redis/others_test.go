@@ -36,7 +36,7 @@ func TestBreakData(t *testing.T) {
 	require.NoError(t, direct.Set(within(t), "cart:17", "secret", 0).Err())
 	require.NoError(t, direct.HSet(within(t), "hash", "secret", "1").Err())
 	require.NoError(t, direct.Expire(within(t), "hash", time.Hour).Err())
-	for name, says := range map[string]string{"cart:17": "a key without an expiry", "hash": "a key of another type"} {
+	for name, says := range map[string]string{"cart:17": "a key without an expiry", "hash": "a non-string key"} {
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
 		_, err = m.TryLock(within(t))
@@ -74,6 +74,6 @@ func TestRedlockBreakData(t *testing.T) {
 	require.ErrorIs(t, tryLock(t, c, "cart:17"), recipes.ErrHeld)
 	err := c.Break(within(t), "cart:17", inspected(t, c, "cart:17"))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	require.ErrorContains(t, err, "invalid input: name is that of a key without an expiry")
+	require.ErrorContains(t, err, "invalid input: name refers to a key without an expiry")
 	require.Equal(t, "secret,secret,secret,secret,secret", strings.Join(n.holders(t, "cart:17"), ","))
 }

@@ -53,7 +53,7 @@ func open(client redis.UniversalClient, opts *Options, owned bool) (*recipes.Lea
 			return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
 		}
 	default:
-		return nil, &recipes.InvalidError{Field: "client", Problem: "is neither a *redis.Client nor a *redis.ClusterClient"}
+		return nil, &recipes.InvalidError{Field: "client", Problem: "must be a *redis.Client or a *redis.ClusterClient"}
 	}
 	return recipes.NewLeaseClient(&store{newNode(client, &o, owned)}, &o.Lease)
 }

@@ -186,7 +186,7 @@ func (r *redlock) Acquire(ctx context.Context, want driver.Lease, ttl time.Durat
 		return got, err
 	}
 	if left := ttl - since(start) - driftOf(ttl, r.drift); left <= 0 {
-		return want, fmt.Errorf("a majority took too long: %v of a lease of %v", since(start), ttl)
+		return want, fmt.Errorf("reaching a majority took %v, too long for a TTL of %v", since(start), ttl)
 	}
 	granted = true
 	return got, nil
@@ -259,7 +259,7 @@ func (r *redlock) counted(done, gone, failed int) (bool, error) {
 	case len(r.nodes)-gone < r.quorum:
 		return true, driver.ErrGone
 	case len(r.nodes)-gone-failed < r.quorum:
-		return true, fmt.Errorf("%d of %d nodes did not answer", failed, len(r.nodes))
+		return true, fmt.Errorf("%d of %d servers did not respond", failed, len(r.nodes))
 	}
 	return false, nil
 }
@@ -281,7 +281,7 @@ func (r *redlock) Release(ctx context.Context, l driver.Lease) error {
 		case settled && all:
 			return true, driver.ErrGone
 		case all:
-			return true, fmt.Errorf("%d of %d nodes did not answer", failed, len(r.nodes))
+			return true, fmt.Errorf("%d of %d servers did not respond", failed, len(r.nodes))
 		}
 		return false, nil
 	})

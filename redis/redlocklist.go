@@ -62,7 +62,7 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 		}
 	}
 	if replied < r.quorum {
-		return nil, oneline.Join(fmt.Errorf("%d of %d nodes did not answer", len(r.nodes)-replied, len(r.nodes)), errs)
+		return nil, oneline.Join(fmt.Errorf("%d of %d servers did not respond", len(r.nodes)-replied, len(r.nodes)), errs)
 	}
 	for k, n := range count {
 		other, ok := best[k.name]

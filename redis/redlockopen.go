@@ -44,10 +44,10 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 		ttl = defaultTTL
 	}
 	if opts.Drift < 0 || ttl > 0 && driftOf(ttl, opts.Drift) > ttl/clientsMargin {
-		return opts, &recipes.InvalidError{Field: "RedlockOptions.Drift", Problem: fmt.Sprintf("is not from 0 to an eighth of the TTL of %v, with 2 ms", ttl)}
+		return opts, &recipes.InvalidError{Field: "RedlockOptions.Drift", Problem: fmt.Sprintf("must not be negative, and the resulting drift plus 2ms must not exceed one eighth of the TTL (%v)", ttl)}
 	}
 	if opts.NodeTimeout < 0 || opts.NodeTimeout > ttl/4 {
-		return opts, &recipes.InvalidError{Field: "RedlockOptions.NodeTimeout", Problem: fmt.Sprintf("is not from 0 to a quarter of the TTL of %v", ttl)}
+		return opts, &recipes.InvalidError{Field: "RedlockOptions.NodeTimeout", Problem: fmt.Sprintf("must be between 0 and a quarter of the TTL (%v)", ttl)}
 	}
 	return opts, nil
 }
@@ -77,12 +77,12 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 		return nil, nil, err
 	}
 	if len(clients) < leastNodes {
-		return nil, nil, &recipes.InvalidError{Field: "clients", Problem: fmt.Sprintf("are %d: Redlock needs %d servers at the least", len(clients), leastNodes)}
+		return nil, nil, &recipes.InvalidError{Field: "clients", Problem: fmt.Sprintf("has too few servers (%d): Redlock requires at least %d", len(clients), leastNodes)}
 	}
 	nodes := make([]*node, len(clients))
 	for i, c := range clients {
 		if c == nil || slices.Contains(clients[:i], c) {
-			return nil, nil, &recipes.InvalidError{Field: "clients", Problem: "have one that is nil, or there twice"}
+			return nil, nil, &recipes.InvalidError{Field: "clients", Problem: "contains a nil or duplicate client"}
 		}
 		nodes[i] = newNode(c, &o.Options, owned)
 		nodes[i].redlock = true
@@ -110,7 +110,7 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 	t.applyCommon(&o.Options)
 	for i, s := range t.Servers {
 		if slices.Contains(t.Servers[:i], s) {
-			return nil, invalid("names the server %s twice", s)
+			return nil, invalid("lists the server %s twice", s)
 		}
 	}
 	t.warn(o.Warn)

@@ -22,7 +22,7 @@ const (
 	signEnded      // or it did not begin
 )
 
-var errTooFewListen = errors.New("too few nodes can tell of releases")
+var errTooFewListen = errors.New("too few servers are available for release notifications")
 
 // Releases implements driver.ReleaseWatcher. It listens on so many nodes that each
 // majority has one of them, and tells when a majority has told, or soon after the first.

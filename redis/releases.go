@@ -58,7 +58,7 @@ func newListener(client redis.UniversalClient) *listener { return &listener{clie
 
 var (
 	errListenerClosed = errors.New("listener closed")
-	errListenerBroken = errors.New("the connection that listens broke")
+	errListenerBroken = errors.New("the pub/sub connection was lost")
 )
 
 // watch has messages in the channel told until the context ends, or the connection does.

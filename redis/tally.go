@@ -61,5 +61,5 @@ func (t *tally) outcome(want driver.Lease) (driver.Lease, error) {
 	if t.err == nil { // contenders have split the nodes
 		return holder, driver.ErrTaken
 	}
-	return want, fmt.Errorf("%d of %d nodes did not answer: %w", t.failed, t.nodes, t.err)
+	return want, fmt.Errorf("%d of %d servers did not respond: %w", t.failed, t.nodes, t.err)
 }

@@ -32,7 +32,7 @@ func GuardTx(ctx context.Context, tx Tx, d Dialect, o *Options, hold *recipes.Ho
 		Rollback() error
 	}:
 	default:
-		return &recipes.InvalidError{Field: "tx", Problem: fmt.Sprintf("is of type %T, and no transaction", tx)}
+		return &recipes.InvalidError{Field: "tx", Problem: fmt.Sprintf("has type %T, which is not a transaction", tx)}
 	}
 	return GuardBy(func(statement string, args ...any) (bool, error) {
 		rows, err := tx.QueryContext(ctx, statement, args...)

@@ -59,7 +59,7 @@ func (o *Options) TableName() (string, error) {
 	}
 	if !isPlainTable(o.Table) {
 		return "", &recipes.InvalidError{Field: "Options.Table", Problem: fmt.Sprintf(
-			"%q is not a name of letters, digits and underscores, of at most 48 each", o.Table)}
+			"%q must be TABLE or SCHEMA.TABLE, where each part has at most 48 letters, digits and underscores and does not start with a digit", o.Table)}
 	}
 	return o.Table, nil
 }
@@ -255,8 +255,8 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 			return nil // another has made it
 		}
 		if err = s.failed(err); errors.Is(err, driver.ErrDenied) {
-			err = reach.Denied(err, fmt.Sprintf("cannot create the lock table %s: %v: have a user who may create tables "+
-				"call %s.Migrate, or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
+			err = reach.Denied(err, fmt.Sprintf("cannot create the lock table %s: %v: as a user with the CREATE privilege, "+
+				"call %s.Migrate or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
 		}
 	}
 	return Fault(err)

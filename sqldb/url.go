@@ -77,24 +77,24 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	u, err := url.Parse(raw)
 	switch {
 	case strings.Contains(raw, "#"): // what follows would be left out
-		return nil, nil, invalid("must not have a #: write %23 for one in a name or a password")
+		return nil, nil, invalid("must not contain a #: encode it as %23 in a name or password")
 	case err != nil:
-		return nil, nil, invalid("can't be read: " + backendurl.Encode)
+		return nil, nil, invalid("cannot be parsed: " + backendurl.Encode)
 	}
 	known := false
 	for _, s := range schemes {
 		known = known || u.Scheme == s
 	}
 	if !known {
-		return nil, nil, invalid("must begin with " + strings.Join(schemes, ": or ") + ":")
+		return nil, nil, invalid("must start with " + strings.Join(schemes, ": or ") + ":")
 	}
 	values, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return nil, nil, invalid("has bad parameters: they are divided by &")
+		return nil, nil, invalid("has invalid parameters: separate them with &")
 	}
 	for name := range values {
 		if strings.Contains(name, "@") { // the rest of a password
-			return nil, nil, invalid("has bad parameters: " + backendurl.Encode)
+			return nil, nil, invalid("has invalid parameters: " + backendurl.Encode)
 		}
 	}
 	own := func(name string) string {
@@ -108,7 +108,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 			continue
 		}
 		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return nil, nil, invalid(fmt.Sprintf("has a bad %s %.60q: %s", name, text, backendurl.DurationProblem(text)))
+			return nil, nil, invalid(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationProblem(text)))
 		}
 	}
 	if table := own("table"); table != "" && o.Table == "" {
@@ -116,11 +116,11 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	}
 	file, inURL := own("password-file"), ""
 	if inURL, _ = user.Password(); inURL != "" && file != "" {
-		return nil, nil, invalid("has a password and names a password-file: give one of them")
+		return nil, nil, invalid("has both a password and a password-file: specify only one")
 	}
 	password, err := reload.NewPassword(file, cmp.Or(inURL, os.Getenv("LOCKCTL_PASSWORD")))
 	if err != nil {
-		return nil, nil, invalid("has a bad password-file: " + err.Error())
+		return nil, nil, invalid("has an invalid password-file: " + err.Error())
 	}
 	if name := cmp.Or(own("user"), user.Username()); name != "" {
 		u.User = url.User(name)

@@ -54,8 +54,8 @@ func (b *budget) reserve(a *attempt, limit int) error {
 	b.lock()
 	defer b.mu.Unlock()
 	if b.used+size > limit {
-		return fmt.Errorf("%w: ZooKeeper paths would take %d bytes in %d entries, and the limit is %d; "+
-			"release locks, spread them over more connections, or raise %s (see jute.maxbuffer first)",
+		return fmt.Errorf("%w: the session's ZooKeeper paths would total %d bytes in %d entries, and the limit is %d; "+
+			"release locks, spread them over more connections, or raise %s (check jute.maxbuffer first)",
 			driver.ErrSessionFull, b.used+size, len(b.nodes)+len(b.attempts)+1, limit, sessionBytesParameter)
 	}
 	b.attempts[a] = size

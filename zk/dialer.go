@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-var errShut = errors.New("the connection was shut")
+var errShut = errors.New("the connection was shut down")
 
 // A dialer makes the network connections of one go-zookeeper connection, and
 // through them knows what the library doesn't tell: what the server has granted,
@@ -289,7 +289,7 @@ func (d *dialer) reattach(ctx context.Context, start time.Time) error {
 		case done:
 			return nil
 		case over:
-			return fmt.Errorf("%w: the server does not know it", driver.ErrSessionOver)
+			return fmt.Errorf("%w: the server does not recognize the session", driver.ErrSessionOver)
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}

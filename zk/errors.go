@@ -50,13 +50,13 @@ const (
 
 // codeTexts say what has happened, and what to do.
 var codeTexts = map[code]string{
-	unimplemented: "the server does not know this request: ZooKeeper must be version 3.5.4 or later",
-	notReadOnly:   "the server has no leader, and only lets read",
-	localSession:  "the server keeps sessions to itself, which can't have locks then: set localSessionsUpgradingEnabled=true beside its localSessionsEnabled",
-	timedOut:      "the server has taken too long for the request",
-	wantsSASL:     "the server demands SASL, which is not supported: it must allow digest",
-	quotaExceeded: "quota exceeded: zkCli's listquota shows it, and setquota changes it",
-	throttled:     "the server has too many requests",
+	unimplemented: "the server does not support this request: ZooKeeper 3.5.4 or later is required",
+	notReadOnly:   "the server has no leader and is in read-only mode",
+	localSession:  "the server uses local sessions (localSessionsEnabled), which cannot hold locks: set localSessionsUpgradingEnabled=true on the server",
+	timedOut:      "the request timed out on the server",
+	wantsSASL:     "the server requires SASL, which is not supported: allow digest authentication on the server",
+	quotaExceeded: "quota exceeded: view it with zkCli's listquota, or change it with setquota",
+	throttled:     "the server is overloaded and throttled the request",
 }
 
 // Error implements error.
@@ -64,7 +64,7 @@ func (c code) Error() string {
 	if text, ok := codeTexts[c]; ok {
 		return text
 	}
-	return fmt.Sprintf("the server answers with error %d", int32(c))
+	return fmt.Sprintf("the server returned error code %d", int32(c))
 }
 
 // passes reports whether another answer may come to the same request, or it may have been

@@ -49,7 +49,7 @@ func Guard(hold *recipes.Hold) (*gozk.CheckVersionRequest, error) {
 	}
 	own, ok := entry.Handle.(*ownNode)
 	if !ok {
-		return nil, invalid("hold", "is not of a lock on ZooKeeper")
+		return nil, invalid("hold", "does not belong to a ZooKeeper lock")
 	}
 	return &gozk.CheckVersionRequest{Path: own.path, Version: anyVersion}, nil
 }

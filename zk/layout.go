@@ -41,17 +41,17 @@ func (s *store) dir(q driver.Queue) (string, error) {
 // pathProblem says what is wrong with a path that a user gave, or "".
 func pathProblem(path string) string {
 	if !strings.HasPrefix(path, "/") || path == "/" {
-		return `does not begin with "/" and a name`
+		return `must start with "/" followed by a name`
 	}
 	for element := range strings.SplitSeq(path[1:], "/") {
 		if element == "" || element == "." || element == ".." {
-			return fmt.Sprintf("has an element %q", element)
+			return fmt.Sprintf("has an invalid path element %q", element)
 		}
 	}
 	if strings.ContainsFunc(path, func(r rune) bool {
 		return unicode.IsControl(r) || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0 && r <= 0xffff
 	}) {
-		return "has a character that ZooKeeper does not allow"
+		return "contains a character that ZooKeeper does not allow"
 	}
 	return ""
 }

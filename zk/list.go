@@ -53,7 +53,7 @@ func (s *store) ready(ctx context.Context, sync bool) (z *zkSession, err error) 
 }
 
 // errNoAnswer says that no server answered within ConnectTimeout.
-var errNoAnswer = errors.New("no answer")
+var errNoAnswer = errors.New("no response")
 
 // promptly bounds a request. Without servers a connection keeps requests for as long as
 // it takes; a caller without a deadline is better served with an error.

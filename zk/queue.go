@@ -101,7 +101,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (creatio
 			}
 		case refused(c.err):
 			budget.cancel(a)
-			return creation{}, at("create in", dir, translate(c.err))
+			return creation{}, at("create node in", dir, translate(c.err))
 		}
 		backoff.Pause(ctx)
 		path, err := s.settle(ctx, a)

@@ -42,7 +42,7 @@ func (z *zkSession) sync(ctx context.Context) error {
 	return at("sync", z.root, err)
 }
 
-var errSilent = errors.New("after a silence the leader may not know yet that the session is in use")
+var errSilent = errors.New("renewal not confirmed: after a gap in traffic, the ZooKeeper leader may not know yet that the session is active")
 
 // touch sees to it that the leader keeps the session for the TTL from start on, when a sync began
 // that has succeeded. A follower may die before it has told the leader of that. Then what had

@@ -58,7 +58,7 @@ func (s *session) Close(ctx context.Context) error {
 	select {
 	case <-s.entering.Close():
 	case <-ctx.Done():
-		return fmt.Errorf("wait for who enters a queue: %w", ctx.Err())
+		return fmt.Errorf("wait for pending queue entries: %w", ctx.Err())
 	}
 	if s.zk.ctx.Err() != nil {
 		s.sweepLater()
@@ -72,7 +72,7 @@ func (s *session) Close(ctx context.Context) error {
 			s.sweepLater()
 			return nil
 		default:
-			return at("give up", path.Dir(node), err)
+			return at("remove entry from", path.Dir(node), err)
 		}
 	}
 	for _, a := range s.unsettled {

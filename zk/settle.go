@@ -74,7 +74,7 @@ func (z *zkSession) madeBy(ctx context.Context, a *attempt) ([]string, error) {
 }
 
 // errBehind says that a server does not have what the others have.
-var errBehind = errors.New("the server does not show what it has made: it has lost what others have kept")
+var errBehind = errors.New("the server does not list a node that it created: its data has diverged from the rest of the ensemble")
 
 // unlisted sees to a node that the server did not list after it had made it. If nobody has
 // removed it, the server's own copy of the data is not what the leader has, which happens

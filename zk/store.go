@@ -173,7 +173,7 @@ func (s *store) Close() error {
 	select {
 	case <-s.sweeps.Close():
 	case <-time.After(s.opts.Client.CloseTimeout):
-		err = errors.New("entries of an earlier session may be left in the present session of the user's connection")
+		err = errors.New("cleanup timed out: entries from an earlier session may remain on the connection passed to Open")
 	}
 	s.stop()
 	<-s.sweeps.Close()

@@ -29,8 +29,8 @@ const (
 )
 
 var (
-	errNoZooKeeper = errors.New("the answer is not that of a ZooKeeper server")
-	errBadAnswer   = errors.New("the server sends what is no answer")
+	errNoZooKeeper = errors.New("the response is not from a ZooKeeper server")
+	errBadAnswer   = errors.New("malformed response from the server")
 )
 
 // A greeting is the server's answer to a connect request.
@@ -75,7 +75,7 @@ func endSession(ctx context.Context, conn net.Conn, g greeting) error {
 	}
 	switch back, ok := readGreeting(answer); {
 	case !ok:
-		return errors.New("bad answer to a connect request")
+		return errors.New("malformed response to a connect request")
 	case back.session == 0:
 		return nil
 	}
@@ -84,7 +84,7 @@ func endSession(ctx context.Context, conn net.Conn, g greeting) error {
 		return err
 	}
 	if len(answer) < 16 || binary.BigEndian.Uint32(answer) != xid {
-		return errors.New("bad answer to a request to close a session")
+		return errors.New("malformed response to a close-session request")
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func readPacket(conn io.Reader) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > maxPacket {
-		return nil, fmt.Errorf("answer of %d bytes", n)
+		return nil, fmt.Errorf("response of %d bytes is too large", n)
 	}
 	answer := make([]byte, n)
 	_, err := io.ReadFull(conn, answer)
@@ -253,14 +253,14 @@ func (w *wire) listen(b []byte) (int, error) {
 }
 
 // errHungUp says that a server is there and takes no connections, so that waiting for it to answer is of no use.
-var errHungUp = errors.New("closes connections at once: it is not in service, or has as many from here as its maxClientCnxns allows")
+var errHungUp = errors.New("closes connections immediately: it is not serving requests, or this host has reached its maxClientCnxns limit")
 
 // noGreeting is the error of a server that accepted a connection and has sent no greeting.
 func noGreeting(server string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		return fmt.Errorf("%s %w", server, errHungUp)
 	}
-	return fmt.Errorf("%s does not answer as a ZooKeeper server in service: %w", server, err)
+	return fmt.Errorf("%s did not complete the ZooKeeper handshake: %w", server, err)
 }
 
 func (w *wire) incoming(packet []byte) {

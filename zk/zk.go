@@ -104,10 +104,10 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 		opts.TTL = ttl
 	}
 	if opts.TTL < shortestTTL || opts.TTL > longestTTL {
-		return opts, invalid("Options.TTL", "is not between 100 ms and 24 h")
+		return opts, invalid("Options.TTL", "must be between 100ms and 24h")
 	}
 	if opts.MaxSessionBytes < 0 {
-		return opts, invalid("Options.MaxSessionBytes", "is negative")
+		return opts, invalid("Options.MaxSessionBytes", "must not be negative")
 	}
 	opts.MaxSessionBytes = cmp.Or(opts.MaxSessionBytes, DefaultMaxSessionBytes)
 	if problem := opts.userProblem(); problem != "" {
@@ -135,11 +135,11 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 func (o *Options) userProblem() string {
 	switch {
 	case o.User == "" && o.Password != "":
-		return "is empty although there is a password"
+		return "is required when a password is set"
 	case o.User != "" && o.Password == "":
 		return "is set without a password"
 	case strings.Contains(o.User, ":"):
-		return `contains a ":"`
+		return `must not contain ":"`
 	}
 	return ""
 }
@@ -153,7 +153,7 @@ func rootProblem(root string) string {
 		return "is longer than 64 KiB"
 	}
 	if root == "/zookeeper" || strings.HasPrefix(root, "/zookeeper/") {
-		return "is ZooKeeper's own"
+		return "must not be /zookeeper or a path below it, which ZooKeeper reserves"
 	}
 	return ""
 }
@@ -173,7 +173,7 @@ func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client,
 		return nil, err
 	}
 	if o.DisconnectIsLoss {
-		return nil, invalid("Options.DisconnectIsLoss", "is only for Dial: a user's connection does not tell")
+		return nil, invalid("Options.DisconnectIsLoss", "is supported only by Dial: Open cannot detect disconnects on your connection")
 	}
 	return open(ctx, newStore(&conn{lib: user}, nil, o), o, reach.Service{Given: true})
 }
@@ -219,7 +219,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if text, ok := u.More[sessionBytesParameter]; ok {
 		n, err := strconv.Atoi(text)
 		if err != nil || n <= 0 {
-			return o, invalid("backend URL", "has a bad "+sessionBytesParameter+": it must be a positive number of bytes in digits only, such as 500000")
+			return o, invalid("backend URL", "has an invalid "+sessionBytesParameter+": it must be a positive number of bytes in digits only, such as 500000")
 		}
 		o.MaxSessionBytes = cmp.Or(o.MaxSessionBytes, n)
 	}

@@ -276,7 +276,7 @@ func (z *zkSession) check(err error) error {
 		return context.Cause(z.ctx)
 	}
 	if z.id != 0 && z.conn.lib.SessionID() != z.id {
-		return fmt.Errorf("%w: the connection has another one", driver.ErrSessionOver)
+		return fmt.Errorf("%w: the connection has started a new session", driver.ErrSessionOver)
 	}
 	return translate(err)
 }
@@ -326,7 +326,7 @@ func (z *zkSession) stat(ctx context.Context, path string) (*gozk.Stat, error) {
 		}
 		return stat, err
 	})
-	return v, at("look at", path, err)
+	return v, at("stat", path, err)
 }
 
 // create makes a node, unless it exists.

@@ -11,11 +11,11 @@ import (
 var (
 	// ErrGone says that an entry is not in its queue any more, by the word of the
 	// service. Leave and Ahead return it.
-	ErrGone = errors.New("entry is gone")
+	ErrGone = errors.New("entry no longer exists")
 
 	// ErrSessionOver says that the service has ended the session, so that none of
 	// its entries exist. Any method of a Session may return it.
-	ErrSessionOver = errors.New("session is over")
+	ErrSessionOver = errors.New("session ended")
 
 	// ErrDenied says that the service refused the credentials, or that they do not
 	// permit the call. Trying again does not help.

@@ -8,7 +8,7 @@ import (
 // MaxName is the greatest length of a name, in bytes, with the name of a part.
 const MaxName = 512
 
-var errTooLong = fmt.Errorf("path element stands for a name longer than %d bytes", MaxName)
+var errTooLong = fmt.Errorf("path element decodes to a name longer than %d bytes", MaxName)
 
 const upperhex = "0123456789ABCDEF"
 
@@ -46,11 +46,11 @@ func Unescape(element string) (string, error) {
 			continue
 		}
 		if i+2 >= len(element) {
-			return "", fmt.Errorf("path element %q ends within an escape", element)
+			return "", fmt.Errorf("path element %q ends with an incomplete escape sequence", element)
 		}
 		hi, lo := strings.IndexByte(upperhex, element[i+1]), strings.IndexByte(upperhex, element[i+2])
 		if hi < 0 || lo < 0 {
-			return "", fmt.Errorf("path element %q has a bad escape", element)
+			return "", fmt.Errorf("path element %q has an invalid escape sequence", element)
 		}
 		b.WriteByte(byte(hi<<4 | lo))
 		i += 2

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrTaken says that another has the lease. Acquire returns it.
-var ErrTaken = errors.New("taken by another")
+var ErrTaken = errors.New("lease is held by another owner")
 
 // A Leaser is one client's access to a store of leases: a system that has no
 // sessions and keeps no queues, but can give a name to one owner at a time, for a

@@ -189,23 +189,23 @@ func classify(err error) error {
 	}
 	switch number {
 	case noSuchTable:
-		return invalid("make the table with Migrate")
+		return invalid("create the table with Migrate")
 	case noSuchColumn:
-		return invalid("the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates")
+		return invalid("the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it")
 	case outOfRange:
-		return invalid("the token in the lock's row can't grow any more: delete that row")
+		return invalid("the fencing token in the lock's row has reached its maximum: delete that row")
 	case noDatabase:
-		return invalid("name it in the URL, as in mysql://host/database")
+		return invalid("specify a database in the URL, as in mysql://host/database")
 	case noSuchDatabase:
-		return invalid("make the database, or name another in the URL")
+		return invalid("create the database, or specify a different one in the URL")
 	case syntaxError, noSuchVariable, badValue, badType, badTimeZone, fixedVariable:
-		return invalid("the URL has a parameter that can't be set")
+		return invalid("the server rejected a parameter in the URL")
 	case deniedToDatabase:
-		return reach.Denied(err, message(err)+", if there is one of this name")
+		return reach.Denied(err, message(err)+", or the database does not exist")
 	case deniedToUser, deniedCommand, deniedColumn, deniedPrivilege, accountLocked, accountIsLocked, passwordExpired:
 		return reach.Denied(err, message(err))
 	case deniedPlugin:
-		return reach.Denied(err, message(err)+": the server lets this user in without a password only on its own machine")
+		return reach.Denied(err, message(err)+": this user can log in without a password only from the server's own host")
 	}
 	return nil
 }

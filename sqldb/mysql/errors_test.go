@@ -21,7 +21,7 @@ func TestErrors(t *testing.T) {
 		1044: {driver.ErrDenied, "refused"}, 1045: {driver.ErrDenied, "refused"}, 1142: {driver.ErrDenied, "refused"}, 1143: {driver.ErrDenied, "refused"},
 		1227: {driver.ErrDenied, "refused"}, 1862: {driver.ErrDenied, "refused"}, 3118: {driver.ErrDenied, "refused"}, 4151: {driver.ErrDenied, "refused"},
 		1698: {driver.ErrDenied, "without a password"},
-		1046: {recipes.ErrInvalid, "name it in the URL"}, 1049: {recipes.ErrInvalid, "make the database"},
+		1046: {recipes.ErrInvalid, "specify a database in the URL"}, 1049: {recipes.ErrInvalid, "create the database"},
 		1054: {recipes.ErrInvalid, "Migrate"}, 1146: {recipes.ErrInvalid, "Migrate"},
 		1064: {recipes.ErrInvalid, "parameter"}, 1193: {recipes.ErrInvalid, "parameter"}, 1231: {recipes.ErrInvalid, "parameter"}, 1298: {recipes.ErrInvalid, "parameter"},
 	} {

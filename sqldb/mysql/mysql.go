@@ -65,7 +65,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	}
 	connector, err := driversql.NewConnector(config)
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "is not one that the driver takes"}
+		return nil, &recipes.InvalidError{Field: "URL", Problem: "was rejected by the MySQL driver"}
 	}
 	db := sql.OpenDB(connector)
 	sqldb.Bound(db)
@@ -91,9 +91,9 @@ func explained(err error, user string, source *sqldb.Source) error {
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
 	case number == deniedToUser && !has:
-		return reach.Denied(err, fmt.Sprintf("user %q needs a password, or does not exist: %s", user, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s", user, backendurl.GivePassword))
 	case number == deniedToUser:
-		return reach.Denied(err, fmt.Sprintf("user %q has another password, or does not exist", user))
+		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", user))
 	case number != 0:
 		return reach.Answered(err, err.Error())
 	}
@@ -114,7 +114,7 @@ func readConfig(u *url.URL) (*driversql.Config, error) {
 	// With the address, from which the driver takes the name that a certificate must have.
 	config, err := driversql.ParseDSN("tcp(" + addr + ")/?" + u.RawQuery)
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "has a server that the driver does not take: " + err.Error()}
+		return nil, &recipes.InvalidError{Field: "URL", Problem: "has a server address that the MySQL driver rejects: " + err.Error()}
 	}
 	if !u.Query().Has("charset") { // say it all the same: the server may have a default of its own
 		charset, _, _ := strings.Cut(cmp.Or(config.Collation, "utf8mb4"), "_")
@@ -145,12 +145,12 @@ func parameterProblem(parameter string) string {
 	name, value, _ := strings.Cut(parameter, "=")
 	switch strings.ToLower(name) {
 	case "strict": // the driver panics
-		return "has strict, which the driver has no more: use sql_mode"
+		return "sets strict, which the MySQL driver does not support: use sql_mode"
 	case "password":
-		return "must not have a password: use password-file=, or LOCKCTL_PASSWORD"
+		return "must not have a password parameter: use password-file= or LOCKCTL_PASSWORD"
 	case "charset", "character_set_client", "character_set_connection", "names":
 		if unsafe.MatchString(value) {
-			return fmt.Sprintf("has a %s %q that is not safe for names of locks: leave it out, or say utf8mb4", name, value)
+			return fmt.Sprintf("sets %s to %q, in which lock names cannot be escaped safely: omit it or use utf8mb4", name, value)
 		}
 	}
 	config, err := driversql.ParseDSN("/?" + parameter)
@@ -162,9 +162,9 @@ func parameterProblem(parameter string) string {
 	case err == nil:
 		return ""
 	case strings.HasPrefix(err.Error(), "time: "): // of a duration
-		return fmt.Sprintf("has a bad %s: %s", name, backendurl.DurationProblem(value))
+		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationProblem(value))
 	}
-	return fmt.Sprintf("has a bad %s: %v", name, err)
+	return fmt.Sprintf("has an invalid %s: %v", name, err)
 }
 
 // Guard returns ErrLost, as a *recipes.LostError, if another has the lock of the hold

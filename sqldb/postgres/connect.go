@@ -45,11 +45,11 @@ func newConnector(source *sqldb.Source) (*connector, error) {
 // problem says what pgx doesn't take of a URL, and why. Its own error repeats the URL, and not
 // always the name of the parameter.
 func problem(u *url.URL, err error) string {
-	where := "is not one that pgx takes"
+	where := "was rejected by pgx"
 	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
 		if _, alone := pgx.ParseConfig("postgres://localhost/?" + parameter); alone != nil {
 			name, _, _ := strings.Cut(parameter, "=")
-			where, err = "has a bad "+name, alone
+			where, err = "has an invalid "+name, alone
 			break
 		}
 	}
@@ -165,9 +165,9 @@ func (c *connector) explained(err error) error {
 	case code == "" && errors.As(err, &failed):
 		return &reach.Error{Text: innermost(failed).Error(), Kind: recipes.ErrUnavailable, Cause: err}
 	case code == wrongPassword && config.Password == "":
-		return reach.Denied(err, fmt.Sprintf("user %q needs a password: %s", config.User, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.GivePassword))
 	case code == wrongPassword:
-		return reach.Denied(err, fmt.Sprintf("user %q has another password, or does not exist", config.User))
+		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
 	case code == "42501": // insufficient privilege: the text says what for
 		return reach.Answered(err, err.Error())
 	case code != "":

@@ -187,17 +187,17 @@ func classify(err error) error {
 	}
 	switch {
 	case code == "42P01":
-		return invalid("make the table with Migrate")
+		return invalid("create the table with Migrate")
 	case code == "42703": // no such column
-		return invalid("the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates")
+		return invalid("the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it")
 	case code == "3D000":
-		return invalid("make the database, or name another in the URL")
+		return invalid("create the database, or specify a different one in the URL")
 	case code == "3F000":
-		return invalid("make the schema, or name another as in table=schema.locks")
+		return invalid("create the schema, or specify a different one, as in table=schema.locks")
 	case code == "22003": // out of range
-		return invalid("the token in the lock's row can't grow any more: delete that row")
+		return invalid("the fencing token in the lock's row has reached its maximum: delete that row")
 	case code == "42704", code == "22023": // settings in the URL
-		return invalid("the URL has a parameter that is no setting")
+		return invalid("the server rejected a parameter in the URL")
 	case code == "42501", strings.HasPrefix(code, "28"): // privilege, authorization
 		return reach.Denied(err, message(err))
 	}

@@ -19,7 +19,7 @@ func TestErrors(t *testing.T) {
 		says string
 	}{
 		"28000": {driver.ErrDenied, "refused"}, "28P01": {driver.ErrDenied, "refused"}, "42501": {driver.ErrDenied, "refused"},
-		"3D000": {recipes.ErrInvalid, "make the database"}, "3F000": {recipes.ErrInvalid, "make the schema"},
+		"3D000": {recipes.ErrInvalid, "create the database"}, "3F000": {recipes.ErrInvalid, "create the schema"},
 		"42P01": {recipes.ErrInvalid, "Migrate"}, "42703": {recipes.ErrInvalid, "Migrate"},
 		"42704": {recipes.ErrInvalid, "parameter"}, "22023": {recipes.ErrInvalid, "parameter"},
 	} {

@@ -61,7 +61,7 @@ func TestParameters(t *testing.T) {
 	}
 	t.Run("no database", func(t *testing.T) {
 		require.ErrorIs(t, try(t, database+"x"), recipes.ErrInvalid)
-		require.ErrorContains(t, try(t, database+"?search_path=none"), "make the schema")
+		require.ErrorContains(t, try(t, database+"?search_path=none"), "create the schema")
 	})
 }
 

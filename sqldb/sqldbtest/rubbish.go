@@ -66,7 +66,7 @@ func testRubbish(t *testing.T, d Database) {
 			h, err := m.Lock(ctx) // others write to the file
 			if name == "full" {
 				require.ErrorIs(t, err, recipes.ErrInvalid)
-				require.ErrorContains(t, err, "can't grow")
+				require.ErrorContains(t, err, "has reached its maximum")
 				break
 			}
 			require.NoError(t, err, name)

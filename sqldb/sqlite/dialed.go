@@ -22,7 +22,7 @@ const (
 	idleTime    = time.Minute // how long the file stays open after the last lease has expired
 )
 
-var errNoFile = errors.New("there is no such file")
+var errNoFile = errors.New("the file does not exist")
 
 // A dialed is the source of a client that Dial created. It reopens the path when the file there changes.
 type dialed struct {

@@ -76,7 +76,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 		return nil, err
 	}
 	if u.RawQuery != "" || u.User != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; known are ttl, poll and table"}
+		return nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; valid parameters are ttl, poll and table"}
 	}
 	if o.Existing && file != sqlitefile.Memory {
 		return openExisting(ctx, file, o)
