@@ -257,7 +257,7 @@ func readURL(raw string, o *Options) (region, endpoint string, err error) {
 	case err != nil:
 		return "", "", invalid("cannot be parsed")
 	case u.Scheme != "dynamodb" || u.Host == "":
-		return "", "", invalid("must start with dynamodb:// followed by a region")
+		return "", "", invalid("must begin with dynamodb:// followed by a region")
 	case u.User != nil:
 		return "", "", invalid("must not contain a user or password: credentials come from the default AWS credential chain")
 	case strings.Contains(raw, "#"):

@@ -32,7 +32,7 @@ func TestInvalidOptions(t *testing.T) {
 		{url: "etcd://user@127.0.0.1:1", field: "backend URL", says: "without a password"},
 		{url: url + "/a//b", field: "backend URL", says: "root"},
 		{url: url + "?ttl=15", field: "backend URL", says: "ttl"},
-		{url: url + "?ttl=25h", field: "Options.TTL", says: "24 h"},
+		{url: url + "?ttl=25h", field: "Options.TTL", says: "24h"},
 		{url: url + "?nonsense=1", field: "backend URL", says: "nonsense"},
 		{url: url + "?cert=c", field: "backend URL", says: "cert and key together"},
 		{url: url + "?cacert=" + missing, field: "backend URL", says: missing},

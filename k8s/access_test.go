@@ -89,17 +89,17 @@ func testDial(t *testing.T, c *cluster) {
 		kind error
 		text string
 	}{
-		"k8s:team":                           {recipes.ErrInvalid, "must start with k8s://"},
+		"k8s:team":                           {recipes.ErrInvalid, "must begin with k8s://"},
 		"k8s://127.0.0.1:6443/team":          {recipes.ErrInvalid, "must have the form k8s://namespace"},
 		"k8s://team?kubeconfig=/no/such":     {recipes.ErrInvalid, "no such file"},
-		"k8s://team?kubeconfig=/dev/null":    {recipes.ErrInvalid, "names no cluster"},
+		"k8s://team?kubeconfig=/dev/null":    {recipes.ErrInvalid, "does not specify a cluster"},
 		c.url + "&context=other":             {recipes.ErrInvalid, "other"},
-		c.url + "&ttl=15":                    {recipes.ErrInvalid, "bad ttl"},
-		c.url + "&table=x":                   {recipes.ErrInvalid, "known are ttl, poll, kubeconfig, context"},
+		c.url + "&ttl=15":                    {recipes.ErrInvalid, "invalid ttl"},
+		c.url + "&table=x":                   {recipes.ErrInvalid, "valid parameters are ttl, poll, kubeconfig, context"},
 		c.Server.URL(t, c.Addr, "a.b"):       {recipes.ErrInvalid, "must consist of at most 63"},
 		c.Server.URL(t, nobody, c.namespace): {recipes.ErrUnavailable, "connection refused"},
 
-		"k8s://?kubeconfig=" + c.Kubeconfig(t, c.Addr, "wrong"): {recipes.ErrDenied, "credentials are wrong"},
+		"k8s://?kubeconfig=" + c.Kubeconfig(t, c.Addr, "wrong"): {recipes.ErrDenied, "credentials are invalid"},
 	} {
 		_, err := k8s.Dial(within(t), url, &k8s.Options{Lease: leasetest.Options{}.Lease()})
 		require.ErrorIs(t, err, want.kind, url)

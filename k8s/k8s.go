@@ -95,7 +95,7 @@ func readURL(raw string, o *Options) (url.Values, error) {
 	case err != nil:
 		return nil, invalid("cannot be parsed")
 	case u.Scheme != "k8s" || u.Opaque != "":
-		return nil, invalid("must start with k8s://")
+		return nil, invalid("must begin with k8s://")
 	case u.User != nil || u.Port() != "" || strings.Trim(u.Path, "/") != "" || strings.Contains(raw, "#"):
 		return nil, invalid("must have the form k8s://namespace: the server and credentials come from the kubeconfig or the pod's service account")
 	}

@@ -123,11 +123,11 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	case "true":
 		t.cluster = true
 	default:
-		return nil, invalid("has an invalid cluster %q: must be true or false", text)
+		return nil, invalid("has an invalid cluster value %q: expected true or false", text)
 	}
 	if t.Root != "" {
 		if t.db, err = strconv.Atoi(t.Root[1:]); err != nil || t.db < 0 {
-			return nil, invalid("has an invalid database: must be a non-negative integer")
+			return nil, invalid("has an invalid database: expected a non-negative integer")
 		}
 	}
 	if t.User == "" && t.HasPassword() {

@@ -86,7 +86,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 		known = known || u.Scheme == s
 	}
 	if !known {
-		return nil, nil, invalid("must start with " + strings.Join(schemes, ": or ") + ":")
+		return nil, nil, invalid("must begin with " + strings.Join(schemes, ": or ") + ":")
 	}
 	values, err := url.ParseQuery(u.RawQuery)
 	if err != nil {

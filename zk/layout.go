@@ -41,7 +41,7 @@ func (s *store) dir(q driver.Queue) (string, error) {
 // pathProblem says what is wrong with a path that a user gave, or "".
 func pathProblem(path string) string {
 	if !strings.HasPrefix(path, "/") || path == "/" {
-		return `must start with "/" followed by a name`
+		return `must begin with "/" followed by a name`
 	}
 	for element := range strings.SplitSeq(path[1:], "/") {
 		if element == "" || element == "." || element == ".." {

@@ -111,7 +111,7 @@ func TestFromURL(t *testing.T) {
 	require.Equal(t, "v", o.User)
 	require.Equal(t, "secret", o.Password)
 	_, err = fromURL(u, nil)
-	require.ErrorContains(t, err, "password-file, and no user")
+	require.ErrorContains(t, err, "password-file but no user")
 }
 
 func TestPathProblem(t *testing.T) {

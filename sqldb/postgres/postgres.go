@@ -152,7 +152,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	case listening == "false":
 		listen = nil
 	case listening != "" && listening != "true":
-		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf("has an invalid listen %q: must be true or false", listening)}
+		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf("has an invalid listen value %q: expected true or false", listening)}
 	}
 	db := connector.open()
 	sqldb.Bound(db)
