@@ -93,7 +93,7 @@ func (c *Client) NoteAct(ctx context.Context, act Act) error {
 		return log, nil
 	})
 	if err != nil {
-		return fmt.Errorf("note what was done to %q: %w", act.Name, err)
+		return fmt.Errorf("write audit entry for %q: %w", act.Name, err)
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func encodedSize(log actLog) int {
 func (c *Client) Acts(ctx context.Context) ([]Act, error) {
 	log, err := c.acts().Get(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("look what was done by hand: %w", err)
+		return nil, fmt.Errorf("read audit log: %w", err)
 	}
 	slices.Reverse(log.Value.Acts)
 	return log.Value.Acts, nil

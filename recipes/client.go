@@ -66,13 +66,13 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 		opts.BreakGrace = defaultBreakGrace
 	}
 	if opts.BreakGrace < 0 {
-		return opts, &InvalidError{Field: "ClientOptions.BreakGrace", Problem: "is negative"}
+		return opts, &InvalidError{Field: "ClientOptions.BreakGrace", Problem: "must not be negative"}
 	}
 	if opts.ConnectTimeout < 0 {
-		return opts, &InvalidError{Field: "ClientOptions.ConnectTimeout", Problem: "is negative"}
+		return opts, &InvalidError{Field: "ClientOptions.ConnectTimeout", Problem: "must not be negative"}
 	}
 	if opts.CloseTimeout < 0 {
-		return opts, &InvalidError{Field: "ClientOptions.CloseTimeout", Problem: "is negative"}
+		return opts, &InvalidError{Field: "ClientOptions.CloseTimeout", Problem: "must not be negative"}
 	}
 	return opts, nil
 }
@@ -286,7 +286,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 	case <-conn.done:
 		return conn.session, conn.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: no session yet: %w", ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%w: gave up waiting for a session to open: %w", ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -324,6 +324,6 @@ func (c *Client) connect(conn *connection) {
 	case closed:
 		conn.err = ErrClosed
 	case err != nil:
-		conn.err = fmt.Errorf("open a session: %w", fault(err))
+		conn.err = fmt.Errorf("open session: %w", fault(err))
 	}
 }

@@ -46,7 +46,7 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 func (c *Counter) Add(ctx context.Context, delta int64) (int64, error) {
 	v, err := c.register.Update(ctx, func(n int64) (int64, error) {
 		if delta > 0 && n > math.MaxInt64-delta || delta < 0 && n < math.MinInt64-delta {
-			return n, &InvalidError{Field: "delta", Problem: fmt.Sprintf("would take the counter beyond 64 bits from %d", n)}
+			return n, &InvalidError{Field: "delta", Problem: fmt.Sprintf("would overflow the 64-bit counter, whose value is %d", n)}
 		}
 		return n + delta, nil
 	})

@@ -63,7 +63,7 @@ func (r *rounds) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if r.Count < 1 || r.Count > maxMembers || len(r.Members) > maxMembers {
-		return fmt.Errorf("no round has %d members of %d", len(r.Members), r.Count)
+		return fmt.Errorf("invalid round with %d of %d members", len(r.Members), r.Count)
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (r *rounds) UnmarshalJSON(data []byte) error {
 // count is not 1 to 2000.
 func (c *Client) DoubleBarrier(name string, count int) (*DoubleBarrier, error) {
 	if count < 1 || count > maxMembers {
-		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("is %d, not between 1 and %d", count, maxMembers)}
+		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxMembers, count)}
 	}
 	l, err := c.lockable(name, nil)
 	if err != nil {
@@ -98,7 +98,7 @@ func (b *DoubleBarrier) Name() string { return b.name }
 // is that of a member inside, ErrDenied and ErrClosed.
 func (b *DoubleBarrier) Enter(ctx context.Context) (*Crossing, error) {
 	if holdsAlready(ctx, b.client, b.queue) {
-		return nil, fmt.Errorf("double barrier %q: the caller is inside: %w", b.name, ErrDeadlock)
+		return nil, fmt.Errorf("double barrier %q: already entered: %w", b.name, ErrDeadlock)
 	}
 	if err := b.agree(ctx); err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (b *DoubleBarrier) Enter(ctx context.Context) (*Crossing, error) {
 	}
 	if e.gaveUp != nil {
 		p.leave()
-		return nil, fmt.Errorf("double barrier %q: gave up waiting for others: %w", b.name, e.gaveUp)
+		return nil, fmt.Errorf("double barrier %q: gave up waiting for the other members: %w", b.name, e.gaveUp)
 	}
 	hold, err := p.grant(ctx)
 	if err != nil {
@@ -155,7 +155,7 @@ func (b *DoubleBarrier) agree(ctx context.Context) error {
 
 func (b *DoubleBarrier) check(r rounds) error {
 	if r.Count != b.count {
-		return fmt.Errorf("double barrier %q: %w: it is for %d members, not %d", b.name, ErrConflict, r.Count, b.count)
+		return fmt.Errorf("double barrier %q: %w: the member count is %d, not %d", b.name, ErrConflict, r.Count, b.count)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (c *Crossing) Leave(ctx context.Context) error {
 			return left
 		}
 	}
-	return oneline.Join(left, fmt.Errorf("double barrier %q: others are inside still: %w", b.name, ctx.Err()))
+	return oneline.Join(left, fmt.Errorf("double barrier %q: gave up waiting for the other members to leave: %w", b.name, ctx.Err()))
 }
 
 // inside reports whether an entry is in the round.

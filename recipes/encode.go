@@ -38,9 +38,9 @@ func encodeAny(field string, value any, most int) (json.RawMessage, error) {
 	data, err := marshal(value)
 	switch {
 	case err != nil:
-		return nil, &InvalidError{Field: field, Problem: "can't be stored as JSON: " + err.Error()}
+		return nil, &InvalidError{Field: field, Problem: "cannot be encoded as JSON: " + err.Error()}
 	case len(data) > most:
-		return nil, &InvalidError{Field: field, Problem: fmt.Sprintf("is %d bytes as JSON, more than %d", len(data), most)}
+		return nil, &InvalidError{Field: field, Problem: fmt.Sprintf("is %d bytes as JSON; the maximum is %d", len(data), most)}
 	}
 	var given json.RawMessage
 	switch v := value.(type) {

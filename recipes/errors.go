@@ -13,7 +13,7 @@ import (
 var (
 	// ErrHeld says that someone else holds the lock: TryLock found it taken, or the
 	// context ended while Lock waited in line. The error is a *HeldError.
-	ErrHeld = errors.New("held by another")
+	ErrHeld = errors.New("held by another owner")
 
 	// ErrLost says that a hold, or a place in the queue, ended without being given
 	// up. The error is a *LostError.
@@ -21,7 +21,7 @@ var (
 
 	// ErrUnavailable says that the service could not be reached, did not answer, or refused
 	// for a reason that can pass, such as that it has no space.
-	ErrUnavailable = errors.New("service unavailable")
+	ErrUnavailable = errors.New("backend unavailable")
 
 	// ErrDenied says that the service refused the credentials or their permission.
 	ErrDenied = errors.New("access denied")
@@ -32,11 +32,11 @@ var (
 
 	// ErrConflict says that the name is in use by another kind of recipe, or with
 	// another limit.
-	ErrConflict = errors.New("in conflict with what is stored")
+	ErrConflict = errors.New("conflicts with stored state")
 
 	// ErrDeadlock says that the caller holds the lock already: the context given to
 	// Lock is derived from the hold's. The call would wait for itself.
-	ErrDeadlock = errors.New("would wait for itself")
+	ErrDeadlock = errors.New("deadlock: the caller already holds the lock")
 
 	// ErrSessionFull says that the client's session has no room for another hold, wait, claim,
 	// membership or shard. Nothing was stored, and existing holds are unaffected. No recipe retries
@@ -70,13 +70,13 @@ type HeldError struct {
 // Error implements error.
 func (e *HeldError) Error() string {
 	if e.Err != nil {
-		return fmt.Sprintf("lock %q: gave up waiting behind %s: %v", e.Name, e.Who(), e.Err)
+		return fmt.Sprintf("lock %q: gave up waiting for %s, which holds the lock or is ahead in the wait queue: %v", e.Name, e.Who(), e.Err)
 	}
 	return fmt.Sprintf("lock %q is held by %s", e.Name, e.Who())
 }
 
 // Who names the holder for people, as far as it is known: "backup@db-1:4121", "another program" or
-// "another". Another process may have written it: treat it as untrusted text.
+// "another owner". Another process may have written it: treat it as untrusted text.
 func (e *HeldError) Who() string {
 	switch {
 	case e.Holder != (Owner{}):
@@ -86,7 +86,7 @@ func (e *HeldError) Who() string {
 	case e.foreign:
 		return foreignOwner
 	}
-	return "another"
+	return "another owner"
 }
 
 // foreignOwner stands for the owner of an entry that another program made.
@@ -125,17 +125,17 @@ const (
 func (r Reason) String() string {
 	switch r {
 	case LostExpired:
-		return "no renewal succeeded before the deadline"
+		return "not renewed before the deadline"
 	case LostSession:
-		return "the service ended the session"
+		return "the backend ended the session"
 	case LostBroken:
-		return "the entry was removed by someone else"
+		return "the entry was removed by another client"
 	case LostClosed:
 		return "the client was closed"
 	case LostMaxHold:
-		return "it was held for the longest time allowed"
+		return "the maximum hold time was reached"
 	default:
-		return "the entry is gone"
+		return "the entry no longer exists"
 	}
 }
 

@@ -20,15 +20,15 @@ func TestErrors(t *testing.T) {
 		matches []error
 	}{
 		{&recipes.HeldError{Name: "a", Holder: owner}, `lock "a" is held by backup@web-1:7 (nightly)`, []error{recipes.ErrHeld}},
-		{&recipes.HeldError{Name: "a"}, `lock "a" is held by another`, []error{recipes.ErrHeld}},
+		{&recipes.HeldError{Name: "a"}, `lock "a" is held by another owner`, []error{recipes.ErrHeld}},
 		{
 			&recipes.HeldError{Name: "a", Holder: owner, Err: context.Canceled},
-			`lock "a": gave up waiting behind backup@web-1:7 (nightly): context canceled`,
+			`lock "a": gave up waiting for backup@web-1:7 (nightly), which holds the lock or is ahead in the wait queue: context canceled`,
 			[]error{recipes.ErrHeld, context.Canceled},
 		},
 		{
 			&recipes.LostError{Name: "a", Reason: recipes.LostExpired, Err: recipes.ErrUnavailable},
-			`lock "a" lost: no renewal succeeded before the deadline: service unavailable`,
+			`lock "a" lost: not renewed before the deadline: backend unavailable`,
 			[]error{recipes.ErrLost, recipes.ErrUnavailable},
 		},
 		{

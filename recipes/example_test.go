@@ -307,7 +307,7 @@ func ExampleClient_Break() {
 		log.Fatal(err)
 	}
 	for _, holder := range lock.Holders() {
-		if err := c.Break(ctx, lock.Name, holder, "hangs since noon"); err != nil {
+		if err := c.Break(ctx, lock.Name, holder, "stuck since noon"); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -315,7 +315,7 @@ func ExampleClient_Break() {
 	if errors.As(context.Cause(hold.Context()), &lost) {
 		fmt.Println(lost.Reason, "-", lost.Why)
 	}
-	// Output: the entry was removed by someone else - hangs since noon
+	// Output: the entry was removed by another client - stuck since noon
 }
 
 func ExampleClient_Ask() {

@@ -167,7 +167,7 @@ func (m *Membership) Update(ctx context.Context, meta any) error {
 	if err != nil {
 		return err
 	}
-	return m.hold.rewrite(ctx, "update the membership of", func(n *note) { n.Published = shows })
+	return m.hold.rewrite(ctx, "update membership in group", func(n *note) { n.Published = shows })
 }
 
 // Leave ends the membership. It is as Hold.Unlock.

@@ -66,7 +66,7 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 				case c.ctx.Err() != nil:
 					yield(Event{}, ErrClosed)
 				case ctx.Err() == nil || errors.Is(err, driver.ErrDenied):
-					yield(Event{}, fmt.Errorf("follow: %w", fault(err)))
+					yield(Event{}, fmt.Errorf("follow history: %w", fault(err)))
 				}
 				return
 			}

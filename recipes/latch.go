@@ -36,7 +36,7 @@ func (s *latchState) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if s.Total < 1 || s.Total > math.MaxInt32 || s.Left < 0 || s.Left > s.Total {
-		return fmt.Errorf("no latch has %d left of %d", s.Left, s.Total)
+		return fmt.Errorf("invalid latch state with %d of %d remaining", s.Left, s.Total)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ var errNothingToDo = errors.New("nothing to do")
 // returns ErrInvalid if the name is unfit or count is less than 1.
 func (c *Client) Latch(name string, count int) (*Latch, error) {
 	if count < 1 || count > math.MaxInt32 {
-		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("is %d, not between 1 and %d", count, math.MaxInt32)}
+		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, count)}
 	}
 	state, err := newRegister[latchState](c, driver.SpaceLatch, name)
 	return &Latch{state, count}, err
@@ -87,7 +87,7 @@ func (l *Latch) fresh() latchState {
 }
 
 func (l *Latch) conflict(s latchState) error {
-	return fmt.Errorf("latch %q: %w: it counts from %d, not %d", l.state.name, ErrConflict, s.Total, l.count)
+	return fmt.Errorf("latch %q: %w: the initial count is %d, not %d", l.state.name, ErrConflict, s.Total, l.count)
 }
 
 // Left returns how often the latch has to be counted down until it opens. Errors
@@ -134,7 +134,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 		}
 		id = s.ID
 	}
-	return fmt.Errorf("latch %q: not open yet: %w", l.state.name, ctx.Err())
+	return fmt.Errorf("latch %q: still closed: %w", l.state.name, ctx.Err())
 }
 
 // Remove removes an open latch, so that its name can be used again. See Wait for who may
@@ -147,7 +147,7 @@ func (l *Latch) Remove(ctx context.Context) error {
 		return err
 	}
 	if v.Value.Left > 0 {
-		return fmt.Errorf("latch %q: %w: it is not open", l.state.name, ErrConflict)
+		return fmt.Errorf("latch %q: %w: only an open latch can be removed", l.state.name, ErrConflict)
 	}
 	return l.state.Delete(ctx, v.Version)
 }

@@ -22,7 +22,7 @@ const (
 
 // ErrNoStore says that there is no table, database or file yet that would keep leases. Dial functions return it, beside
 // ErrInvalid or ErrUnavailable, if their options have them make nothing.
-var ErrNoStore = errors.New("nothing keeps leases there yet")
+var ErrNoStore = errors.New("lease storage has not been created yet")
 
 // LeaseOptions adjust a LeaseClient. A nil *LeaseOptions means all defaults.
 type LeaseOptions struct {
@@ -48,13 +48,13 @@ func (o *LeaseOptions) withDefaults() (LeaseOptions, error) {
 		opts.TTL = defaultLeaseTTL
 	}
 	if opts.TTL < leastLeaseTTL {
-		return opts, &InvalidError{Field: "LeaseOptions.TTL", Problem: fmt.Sprintf("is less than %v", leastLeaseTTL)}
+		return opts, &InvalidError{Field: "LeaseOptions.TTL", Problem: fmt.Sprintf("must be at least %v", leastLeaseTTL)}
 	}
 	if opts.Poll == 0 {
 		opts.Poll = defaultLeasePoll
 	}
 	if opts.Poll < leastLeasePoll {
-		return opts, &InvalidError{Field: "LeaseOptions.Poll", Problem: fmt.Sprintf("is less than %v", leastLeasePoll)}
+		return opts, &InvalidError{Field: "LeaseOptions.Poll", Problem: fmt.Sprintf("must be at least %v", leastLeasePoll)}
 	}
 	return opts, nil
 }
@@ -190,7 +190,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 		case err == nil, unsettled && errors.Is(err, driver.ErrGone):
 			return nil
 		case errors.Is(err, driver.ErrGone):
-			return fmt.Errorf("break lock %q: %w: lease %s is not there any more", name, ErrConflict, entry.ID)
+			return fmt.Errorf("break lock %q: %w: lease %s no longer exists", name, ErrConflict, entry.ID)
 		case permanent(err), ctx.Err() != nil:
 			return fmt.Errorf("break lock %q: %w", name, fault(err))
 		}

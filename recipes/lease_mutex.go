@@ -351,7 +351,7 @@ func (w *leaseWait) grant(ctx context.Context, s *session, lease driver.Lease, s
 	s.add(p)
 	h, err := p.grant(ctx)
 	if err != nil && !errors.Is(err, ErrClosed) {
-		w.err = fmt.Errorf("the reply took %v, too long for a lease of %v", time.Since(start), m.core.ttl)
+		w.err = fmt.Errorf("the backend took %v to reply, which is too long for a TTL of %v", time.Since(start), m.core.ttl)
 		w.want = m.lease() // that session releases what it had
 		return nil, nil
 	}
@@ -366,7 +366,7 @@ func (w *leaseWait) gaveUp(ctx context.Context) error {
 	if w.err != nil {
 		return fmt.Errorf("lock %q: %w: %w: %w", w.mutex.name, ErrUnavailable, w.err, ctx.Err())
 	}
-	return fmt.Errorf("lock %q: %w: no reply of the store: %w", w.mutex.name, ErrUnavailable, ctx.Err())
+	return fmt.Errorf("lock %q: %w: no reply to the acquire request: %w", w.mutex.name, ErrUnavailable, ctx.Err())
 }
 
 // wait returns when it is time for another attempt.

@@ -104,7 +104,7 @@ func (l *lockable) enterBy(ctx context.Context, s *session, value []byte) (*plac
 				_ = p.remove(false) // whatever it says, the entry is gone
 			}
 		})
-		return nil, fmt.Errorf("lock %q: %w: no reply to the request to enter the queue: %w", l.name, ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("lock %q: %w: no reply to the request to join the wait queue: %w", l.name, ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -428,7 +428,7 @@ func (p *place) leaveUnseen(ctx context.Context, err error) error {
 		if _, why := p.whyMissing(ctx); why != nil {
 			return why
 		}
-		err = errors.New("the service does not say how the place in the queue stands")
+		err = errors.New("cannot determine the position in the wait queue")
 	}
 	return fmt.Errorf("lock %q: %w", p.lock.name, fault(err))
 }

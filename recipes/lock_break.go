@@ -43,7 +43,7 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
 	if target == nil {
-		return fmt.Errorf("break lock %q: %w: entry %s is not in the queue any more", name, ErrConflict, entry.ID)
+		return fmt.Errorf("break lock %q: %w: entry %s no longer holds or waits for the lock", name, ErrConflict, entry.ID)
 	}
 	note := c.notice(noticeBreak, name, target.ID, reason)
 	note.Grace = c.opts.BreakGrace.Milliseconds()
@@ -88,7 +88,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 	}
 	lock, err := c.Inspect(ctx, name)
 	if err != nil {
-		return fmt.Errorf("ask for lock %q: %w", name, err)
+		return fmt.Errorf("request release of lock %q: %w", name, err)
 	}
 	sessions := make([]*session, len(lock.Holders()))
 	for i, e := range lock.Holders() {
@@ -102,7 +102,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 			sessions[i], err = c.session(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("ask for lock %q: %w", name, err)
+			return fmt.Errorf("request release of lock %q: %w", name, err)
 		}
 	}
 	for i, e := range lock.Holders() {
@@ -111,7 +111,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 			return &HeldError{Name: name, Holder: e.Owner, Since: e.Since, Err: ctx.Err(), foreign: e.Kind == ""}
 		}
 		if err != nil {
-			return fmt.Errorf("ask for lock %q: %w", name, err)
+			return fmt.Errorf("request release of lock %q: %w", name, err)
 		}
 	}
 	return nil

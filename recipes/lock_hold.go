@@ -244,7 +244,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		if lost := (*LostError)(nil); errors.As(context.Cause(h.ctx), &lost) {
 			return lost
 		}
-		return fmt.Errorf("unlock %q: not confirmed yet, goes on in the background: %w", h.lock.name, ctx.Err())
+		return fmt.Errorf("unlock %q: not confirmed yet, continuing in the background: %w", h.lock.name, ctx.Err())
 	}
 }
 

@@ -118,7 +118,7 @@ func (q *localQueue) late(cause error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.place == nil {
-		return fmt.Errorf("lock %q: %w: no place in the queue was confirmed: %w", q.lock.name, ErrUnavailable, cause)
+		return fmt.Errorf("lock %q: %w: the request to join the wait queue was not confirmed: %w", q.lock.name, ErrUnavailable, cause)
 	}
 	if !q.place.used() {
 		return heldError(q.lock.name, nil, cause)

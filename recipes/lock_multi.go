@@ -47,10 +47,10 @@ func NewMulti(locks map[string]Locker[*Hold]) (*Multi, error) {
 	}
 	for name, lock := range locks {
 		if problem := textProblem(name, driver.MaxName); name == "" || problem != "" {
-			return nil, &InvalidError{Field: "locks", Problem: fmt.Sprintf("has a name that is empty or unfit: %q", name)}
+			return nil, &InvalidError{Field: "locks", Problem: fmt.Sprintf("contains an empty or invalid name: %q", name)}
 		}
 		if isNil(lock) {
-			return nil, &InvalidError{Field: "locks", Problem: fmt.Sprintf("has no lock for %q", name)}
+			return nil, &InvalidError{Field: "locks", Problem: fmt.Sprintf("contains a nil lock for %q", name)}
 		}
 	}
 	return &Multi{names: slices.Sorted(maps.Keys(locks)), locks: maps.Clone(locks)}, nil
@@ -100,7 +100,7 @@ func (m *Multi) take(ctx context.Context, lock func(Locker[*Hold], context.Conte
 		}
 		if err != nil {
 			all.abandon()
-			return nil, fmt.Errorf("lock %q of several: %w", name, err)
+			return nil, fmt.Errorf("multi-lock: acquire %q: %w", name, err)
 		}
 	}
 	all.ctx, all.cancel = context.WithCancelCause(context.WithoutCancel(values))

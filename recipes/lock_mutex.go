@@ -47,19 +47,19 @@ func (o *MutexOptions) validate() error {
 		return &InvalidError{Field: "MutexOptions.Path", Problem: problem}
 	}
 	if o.Kind != "" && !o.Kind.plain() {
-		return &InvalidError{Field: "MutexOptions.Kind", Problem: fmt.Sprintf("%q is not a word as kinds are", o.Kind)}
+		return &InvalidError{Field: "MutexOptions.Kind", Problem: fmt.Sprintf("must be at most 64 letters, digits or characters from -_.~:@+,= (got %q)", o.Kind)}
 	}
 	if o.MinHold < 0 {
-		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "is negative"}
+		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "must not be negative"}
 	}
 	if o.MaxHold < 0 {
-		return &InvalidError{Field: "MutexOptions.MaxHold", Problem: "is negative"}
+		return &InvalidError{Field: "MutexOptions.MaxHold", Problem: "must not be negative"}
 	}
 	if o.Retain < 0 {
-		return &InvalidError{Field: "MutexOptions.Retain", Problem: "is negative"}
+		return &InvalidError{Field: "MutexOptions.Retain", Problem: "must not be negative"}
 	}
 	if o.MaxHold > 0 && o.MinHold > o.MaxHold {
-		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "is more than MaxHold"}
+		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "must not exceed MaxHold"}
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func validateName(name string) error {
 // refuseReentry returns ErrDeadlock if the context is that of a hold of the queue.
 func (l *lockable) refuseReentry(ctx context.Context) error {
 	if holdsAlready(ctx, l.client, l.queue) {
-		return fmt.Errorf("lock %q: held by the caller already: %w", l.name, ErrDeadlock)
+		return fmt.Errorf("lock %q: %w", l.name, ErrDeadlock)
 	}
 	return nil
 }

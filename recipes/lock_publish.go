@@ -35,7 +35,7 @@ func (h *Hold) Publish(ctx context.Context, value any) error {
 	if err != nil {
 		return err
 	}
-	return h.rewrite(ctx, "publish in", func(n *note) { n.Published = shows })
+	return h.rewrite(ctx, "publish to lock", func(n *note) { n.Published = shows })
 }
 
 // rewrite changes the note in the hold's entry. It repeats what got no answer for
@@ -49,7 +49,7 @@ func (h *Hold) rewrite(ctx context.Context, what string, change func(*note)) err
 	case writing <- struct{}{}:
 		defer func() { <-writing }()
 	case <-ctx.Done():
-		return fmt.Errorf("%s %q: %w: another write is under way: %w", what, h.lock.name, ErrUnavailable, ctx.Err())
+		return fmt.Errorf("%s %q: %w: another write is in progress: %w", what, h.lock.name, ErrUnavailable, ctx.Err())
 	case <-h.ctx.Done():
 		return h.ended()
 	}

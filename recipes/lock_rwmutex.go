@@ -143,10 +143,10 @@ func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, e
 // rewrite gives the hold's entry another mode.
 func (m *RWMutex) rewrite(ctx context.Context, hold *Hold, mode string) error {
 	if !m.owns(hold) {
-		return &InvalidError{Field: "hold", Problem: "is not one of this lock"}
+		return &InvalidError{Field: "hold", Problem: "does not belong to this lock"}
 	}
 	hold.changingMode.Store(true)
-	return hold.rewrite(ctx, "change the mode of", func(n *note) { n.Mode = mode })
+	return hold.rewrite(ctx, "change mode of lock", func(n *note) { n.Mode = mode })
 }
 
 // owns reports whether the hold is one of this lock.

@@ -58,7 +58,7 @@ func (l *permitLimit) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if *l < 1 || *l > math.MaxInt32 {
-		return fmt.Errorf("no semaphore has a limit of %d", *l)
+		return fmt.Errorf("invalid semaphore limit %d", *l)
 	}
 	return nil
 }
@@ -76,10 +76,10 @@ func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semapho
 		return nil, err
 	}
 	if limit < 0 || limit > math.MaxInt32 {
-		return nil, &InvalidError{Field: "limit", Problem: fmt.Sprintf("is %d, not between 0 and %d", limit, math.MaxInt32)}
+		return nil, &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 0 and %d, not %d", math.MaxInt32, limit)}
 	}
 	if opts != nil && opts.Path != "" {
-		return nil, &InvalidError{Field: "MutexOptions.Path", Problem: "is not for semaphores"}
+		return nil, &InvalidError{Field: "MutexOptions.Path", Problem: "is not supported for semaphores"}
 	}
 	limits, err := newRegister[permitLimit](c, driver.SpaceLimit, name)
 	return &Semaphore{lockable: l, limits: limits, asked: limit}, err
@@ -188,7 +188,7 @@ func (s *Semaphore) LastLimit() int { return int(s.known.Load()) }
 // ErrInvalid and those of Register.Update.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	if limit < 1 || limit > math.MaxInt32 {
-		return &InvalidError{Field: "limit", Problem: fmt.Sprintf("is %d, not between 1 and %d", limit, math.MaxInt32)}
+		return &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, limit)}
 	}
 	err := s.limits.set(ctx, permitLimit(limit))
 	if err == nil {
@@ -206,7 +206,7 @@ func (s *Semaphore) agree(ctx context.Context) error {
 		case err != nil:
 			return err
 		case stored.Version == 0 && s.asked == 0:
-			return fmt.Errorf("semaphore %q: %w: there is no limit yet", s.name, ErrConflict)
+			return fmt.Errorf("semaphore %q: %w: no limit has been set", s.name, ErrConflict)
 		case stored.Version == 0:
 			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.asked))
 			if errors.Is(err, ErrConflict) || errors.Is(err, errUnsettled) && ctx.Err() == nil {
@@ -216,7 +216,7 @@ func (s *Semaphore) agree(ctx context.Context) error {
 				return err
 			}
 		case s.asked != 0 && int(stored.Value) != s.asked:
-			return fmt.Errorf("semaphore %q: %w: its limit is %d, not %d", s.name, ErrConflict, stored.Value, s.asked)
+			return fmt.Errorf("semaphore %q: %w: the limit is %d, not %d", s.name, ErrConflict, stored.Value, s.asked)
 		}
 		s.known.Store(int64(stored.Value))
 	}
@@ -231,7 +231,7 @@ func (s *Semaphore) limit(ctx context.Context) (int, driver.Entry, error) {
 		return 0, driver.Entry{}, err
 	}
 	if len(entries) == 0 {
-		return 0, driver.Entry{}, fmt.Errorf("%w: no limit is stored any more", ErrConflict)
+		return 0, driver.Entry{}, fmt.Errorf("%w: the semaphore's limit was removed", ErrConflict)
 	}
 	entry := entries[len(entries)-1]
 	_, stored, err := s.limits.decode(entry)
@@ -245,10 +245,10 @@ func (s *Semaphore) limit(ctx context.Context) (int, driver.Entry, error) {
 // request prepares one.
 func (s *Semaphore) request(ctx context.Context, permits int) (*request, error) {
 	if permits < 1 {
-		return nil, &InvalidError{Field: "permits", Problem: fmt.Sprintf("is %d, less than 1", permits)}
+		return nil, &InvalidError{Field: "permits", Problem: fmt.Sprintf("must be at least 1, not %d", permits)}
 	}
 	if holdsAlready(ctx, s.client, s.queue) {
-		return nil, fmt.Errorf("lock %q: held by the caller already: %w", s.name, ErrDeadlock)
+		return nil, fmt.Errorf("lock %q: %w", s.name, ErrDeadlock)
 	}
 	if err := s.agree(ctx); err != nil {
 		return nil, err
@@ -282,7 +282,7 @@ type request struct {
 
 func (r *request) possible(limit int) error {
 	if r.quota.Permits > limit {
-		return &InvalidError{Field: "permits", Problem: fmt.Sprintf("is %d, more than the limit of %d", r.quota.Permits, limit)}
+		return &InvalidError{Field: "permits", Problem: fmt.Sprintf("must not exceed the limit of %d (got %d)", limit, r.quota.Permits)}
 	}
 	return nil
 }
@@ -437,7 +437,7 @@ func (r *request) grant(ctx context.Context) (*Hold, error) {
 	hold, err := r.place.grant(ctx)
 	if err == nil && (r.behind || r.vague || r.total > int64(r.quota.Limit)) {
 		r.sem.client.start(func() { // until the service confirms, or the hold is over
-			_ = hold.rewrite(hold.ctx, "say in the queue that the permits are held", func(n *note) { n.Granted = true })
+			_ = hold.rewrite(hold.ctx, "mark permits as held in semaphore", func(n *note) { n.Granted = true })
 		})
 	}
 	return hold, err

@@ -97,7 +97,7 @@ func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error)
 		keep = opts.Keep
 	}
 	if keep < 0 || keep > maxKeep {
-		return nil, &InvalidError{Field: "OnceOptions.Keep", Problem: fmt.Sprintf("is %d, not between 1 and %d", keep, maxKeep)}
+		return nil, &InvalidError{Field: "OnceOptions.Keep", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxKeep, keep)}
 	}
 	results, err := newRegister[onceResults](c, driver.SpaceResult, name)
 	return &Once[T]{client: c, name: name, keep: keep, results: results}, err
@@ -192,7 +192,7 @@ func (o *Once[T]) find(all onceResults, key string) (result T, ok bool, err erro
 			continue
 		}
 		if err := decodeValue(r.Value, &result); err != nil {
-			return result, false, fmt.Errorf("once %q: %w: the result of %q is not a %T: %w", o.name, ErrConflict, key, result, err)
+			return result, false, fmt.Errorf("once %q: %w: cannot decode the result for key %q as %T: %w", o.name, ErrConflict, key, result, err)
 		}
 		return result, true, nil
 	}

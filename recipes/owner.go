@@ -195,13 +195,13 @@ func readable(text string) string {
 // textProblem says what is wrong with a text of up to limit bytes, or "".
 func textProblem(text string, limit int) string {
 	if len(text) > limit {
-		return fmt.Sprintf("is %d bytes long, more than %d", len(text), limit)
+		return fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), limit)
 	}
 	if !utf8.ValidString(text) {
 		return "is not valid UTF-8"
 	}
 	if i := strings.IndexFunc(text, unicode.IsControl); i >= 0 {
-		return fmt.Sprintf("has a control character at byte %d", i)
+		return fmt.Sprintf("contains a control character at byte %d", i)
 	}
 	return ""
 }

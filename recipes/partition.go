@@ -70,10 +70,10 @@ func (o *PartitionOptions) withDefaults() (PartitionOptions, error) {
 		return opts, &InvalidError{Field: "PartitionOptions.Member", Problem: problem}
 	}
 	if opts.Weight < 1 || opts.Weight > maxWeight {
-		return opts, &InvalidError{Field: "PartitionOptions.Weight", Problem: fmt.Sprintf("is %d, not between 1 and %d", opts.Weight, maxWeight)}
+		return opts, &InvalidError{Field: "PartitionOptions.Weight", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxWeight, opts.Weight)}
 	}
 	if opts.Settle < 0 {
-		return opts, &InvalidError{Field: "PartitionOptions.Settle", Problem: "is negative"}
+		return opts, &InvalidError{Field: "PartitionOptions.Settle", Problem: "must not be negative"}
 	}
 	return opts, nil
 }
@@ -143,10 +143,10 @@ func (c *Client) Partition(name string, shards int, opts *PartitionOptions) (*Pa
 	}
 	group.queue.Space = driver.SpacePartition
 	if len(name) > maxPartitionName {
-		return nil, &InvalidError{Field: "name", Problem: fmt.Sprintf("is %d bytes long, more than %d", len(name), maxPartitionName)}
+		return nil, &InvalidError{Field: "name", Problem: fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxPartitionName)}
 	}
 	if shards < 1 || shards > maxShards {
-		return nil, &InvalidError{Field: "shards", Problem: fmt.Sprintf("is %d, not between 1 and %d", shards, maxShards)}
+		return nil, &InvalidError{Field: "shards", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxShards, shards)}
 	}
 	o, err := opts.withDefaults()
 	if err != nil {

@@ -21,7 +21,7 @@ const (
 )
 
 // errReassigned is the cause of the end of work on a shard that goes to another.
-var errReassigned = fmt.Errorf("the shard is assigned to another member: %w", context.Canceled)
+var errReassigned = fmt.Errorf("the shard was reassigned to another member: %w", context.Canceled)
 
 // memberNote is what the entries of a partition publish: those of members, and those
 // of members that own or want a shard.
@@ -258,7 +258,7 @@ func (m *partitionMember) see(members []Member) error {
 	case m.agreed:
 		m.allot(present, own)
 	case first.Shards != m.note.Shards:
-		return fmt.Errorf("%w: there are members with %d shards, not %d", ErrConflict, first.Shards, m.note.Shards)
+		return fmt.Errorf("%w: existing members use %d shards, not %d", ErrConflict, first.Shards, m.note.Shards)
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (p *Partition) owner(name string, queue []Entry) (owner ShardOwner, ok bool
 		n, ours := readMemberNote(e.Published)
 		switch {
 		case ours && n.Shards != p.shards:
-			return owner, false, fmt.Errorf("partition %q: %w: it has %d shards, not %d", p.name, ErrConflict, n.Shards, p.shards)
+			return owner, false, fmt.Errorf("partition %q: %w: the shard count is %d, not %d", p.name, ErrConflict, n.Shards, p.shards)
 		case i == 0:
 			owner.Member, owner.Session, owner.Owner, owner.Since, owner.Token = n.Member, e.Session, e.Owner, e.Since, e.Token
 		case i == 1:

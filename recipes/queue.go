@@ -114,7 +114,7 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 		return nil, err
 	}
 	if len(name) > maxQueueName {
-		return nil, &InvalidError{Field: "name", Problem: fmt.Sprintf("is %d bytes long, more than %d", len(name), maxQueueName)}
+		return nil, &InvalidError{Field: "name", Problem: fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxQueueName)}
 	}
 	q := &Queue[T]{
 		client: c, name: name, opts: QueueOptions{MaxAttempts: defaultMaxAttempts},
@@ -127,7 +127,7 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 	switch {
 	case opts == nil || opts.MaxAttempts == 0:
 	case opts.MaxAttempts < 0:
-		return nil, &InvalidError{Field: "QueueOptions.MaxAttempts", Problem: "is negative"}
+		return nil, &InvalidError{Field: "QueueOptions.MaxAttempts", Problem: "must not be negative"}
 	default:
 		q.opts.MaxAttempts = opts.MaxAttempts
 	}
@@ -300,7 +300,7 @@ func (q *Queue[T]) claim(ctx context.Context, view *itemView, id string) (*Item[
 	invalid := decodeValue(rec.Value, &item.Value)
 	switch {
 	case invalid != nil:
-		item.rec.Dead = readable(fmt.Sprintf("its value is not a %T: %v", item.Value, invalid))
+		item.rec.Dead = readable(fmt.Sprintf("its value cannot be decoded as %T: %v", item.Value, invalid))
 	case rec.Attempts >= q.opts.MaxAttempts:
 		item.rec.Dead = fmt.Sprintf("its worker was lost in attempt %d", rec.Attempts)
 	default:

@@ -83,7 +83,7 @@ func (i *Item[T]) Return(ctx context.Context, delay time.Duration) error {
 // giveBack gives the item back after an attempt that has failed, and maybe says why.
 func (i *Item[T]) giveBack(ctx context.Context, delay time.Duration, why *Failure) error {
 	if delay < 0 {
-		return &InvalidError{Field: "delay", Problem: "is negative"}
+		return &InvalidError{Field: "delay", Problem: "must not be negative"}
 	}
 	return i.settle(ctx, "return", func() *itemRecord {
 		rec := i.rec
@@ -142,7 +142,7 @@ func (i *Item[T]) told(ctx context.Context, next func() *itemRecord) error {
 			if lost := context.Cause(i.hold.ctx); errors.Is(lost, ErrLost) {
 				return lost
 			}
-			return fmt.Errorf("%w: not confirmed yet, goes on in the background: %w", ErrUnavailable, ctx.Err())
+			return fmt.Errorf("%w: not confirmed yet, continuing in the background: %w", ErrUnavailable, ctx.Err())
 		}
 	}
 	return s.err
@@ -297,12 +297,12 @@ func readRecord(entry driver.Entry) itemRecord {
 	} else if problem = cmp.Or(strictjson.TimeProblem(rec.At), strictjson.TimeProblem(rec.Due)); problem != "" {
 		problem = "it " + problem
 	} else if rec.Attempts < 0 {
-		problem = fmt.Sprintf("it has %d attempts", rec.Attempts)
+		problem = fmt.Sprintf("its attempt count is %d", rec.Attempts)
 	} else if idOf(entry.Queue.Name) == "" {
 		problem = "it has no ID"
 	}
 	if problem != "" {
-		rec = itemRecord{Dead: readable("it is not as this program stores items: " + problem), Value: rec.Value}
+		rec = itemRecord{Dead: readable("it is not a valid queue item: " + problem), Value: rec.Value}
 	}
 	rec.Failures = slices.DeleteFunc(rec.Failures, func(f Failure) bool { return strictjson.TimeProblem(f.At) != "" })
 	rec.first(entry)
@@ -330,10 +330,10 @@ func (c *Client) readItem(ctx context.Context, at driver.Queue) (driver.Entry, i
 }
 
 // errItemChanged says that an item is not as its worker left it.
-var errItemChanged = errors.New("the item was handed to another worker or removed")
+var errItemChanged = errors.New("the item was claimed by another worker or removed")
 
 // errItemGone says that an item is not there any more, removed by this worker or by another.
-var errItemGone = errors.New("the item is gone, by whom is not known")
+var errItemGone = errors.New("the item was removed, possibly by another worker")
 
 // swapItem writes an item, or removes it if next is nil, provided that it is still
 // as old says. If the service does not answer, the outcome is unknown.

@@ -59,7 +59,7 @@ func (p *storedPause) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if p.For < 0 {
-		return fmt.Errorf("no pause lasts for %v", p.For)
+		return fmt.Errorf("invalid pause duration %v", p.For)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (q *Queue[T]) Pause(ctx context.Context, opts *PauseOptions) error {
 		opts = &PauseOptions{}
 	}
 	if opts.For < 0 {
-		return &InvalidError{Field: "PauseOptions.For", Problem: "is negative"}
+		return &InvalidError{Field: "PauseOptions.For", Problem: "must not be negative"}
 	}
 	next := storedPause{opts.For, readable(opts.Reason)}
 	if err := q.pause().set(ctx, next); err != nil {
@@ -123,7 +123,7 @@ func (q *Queue[T]) Resume(ctx context.Context) error {
 func (q *Queue[T]) Paused(ctx context.Context) (*QueuePause, error) {
 	entry, err := q.client.value(ctx, q.pause().queue)
 	if err != nil {
-		return nil, fmt.Errorf("look whether queue %q is paused: %w", q.name, err)
+		return nil, fmt.Errorf("check whether queue %q is paused: %w", q.name, err)
 	}
 	if entry.ID == "" {
 		return nil, nil

@@ -102,13 +102,13 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, look bool
 
 func (o *PutOptions) id() (string, error) {
 	if o.Delay < 0 {
-		return "", &InvalidError{Field: "PutOptions.Delay", Problem: "is negative"}
+		return "", &InvalidError{Field: "PutOptions.Delay", Problem: "must not be negative"}
 	}
 	if problem := textProblem(o.ID, maxItemID); problem != "" {
 		return "", &InvalidError{Field: "PutOptions.ID", Problem: problem}
 	}
 	if o.Replace && o.ID == "" {
-		return "", &InvalidError{Field: "PutOptions.Replace", Problem: "needs an ID"}
+		return "", &InvalidError{Field: "PutOptions.Replace", Problem: "requires an ID"}
 	}
 	if o.ID != "" {
 		return o.ID, nil

@@ -303,7 +303,7 @@ func (q *Queue[T]) Item(ctx context.Context, id string) (QueuedItem[T], error) {
 		err = fmt.Errorf("%w: no such item", ErrConflict)
 	}
 	if err != nil {
-		return none, fmt.Errorf("look at item %s of queue %q: %w", id, q.name, err)
+		return none, fmt.Errorf("read item %s of queue %q: %w", id, q.name, err)
 	}
 	return items[0], nil
 }
@@ -374,7 +374,7 @@ func (q *Queue[T]) settleIdle(ctx context.Context, what, id string, next func(*i
 	if err == nil && rec.Dead == "" { // whoever claims it later changes it
 		var claims []driver.Entry
 		if claims, err = q.client.list(ctx, driver.Scope{Space: driver.SpaceClaim, Name: at.Name}); len(claims) > 0 {
-			err = fmt.Errorf("%w: %s works on it", ErrConflict, readEntry(claims[0]).who())
+			err = fmt.Errorf("%w: the item is claimed by %s", ErrConflict, readEntry(claims[0]).who())
 		}
 	}
 	var written *itemRecord
@@ -385,7 +385,7 @@ func (q *Queue[T]) settleIdle(ctx context.Context, what, id string, next func(*i
 		_, err = q.client.swapItem(ctx, entry, written)
 	}
 	if errors.Is(err, errItemChanged) {
-		err = fmt.Errorf("%w: someone else was first", ErrConflict)
+		err = fmt.Errorf("%w: another client changed the item first", ErrConflict)
 	}
 	if err != nil {
 		return fmt.Errorf("%s %s of queue %q: %w", what, id, q.name, err)

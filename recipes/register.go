@@ -90,7 +90,7 @@ func NewRegister[T any](c *Client, name string) (*Register[T], error) {
 // with each other. It returns ErrInvalid for a bad space or name.
 func NewRegisterIn[T any](c *Client, space, name string) (*Register[T], error) {
 	if space == "" || len(space) > maxSpace || strings.Trim(space, spaceLetters) != "" {
-		return nil, &InvalidError{Field: "space", Problem: fmt.Sprintf("is not 1 to %d lower-case letters, digits and hyphens", maxSpace)}
+		return nil, &InvalidError{Field: "space", Problem: fmt.Sprintf("must be 1 to %d lowercase letters, digits or hyphens", maxSpace)}
 	}
 	return newRegister[T](c, space, name)
 }
@@ -123,7 +123,7 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 		return present, err
 	}
 	if present.Version != version {
-		return present, fmt.Errorf("register %q: %w: at version %d, not %d", r.name, ErrConflict, present.Version, version)
+		return present, fmt.Errorf("register %q: %w: the current version is %d, not %d", r.name, ErrConflict, present.Version, version)
 	}
 	_, written, err := r.write(ctx, old, value)
 	return written, err
@@ -154,7 +154,7 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 			known, err = r.Snapshot(ctx)
 		}
 		if ctx.Err() != nil {
-			return known.Versioned, fmt.Errorf("register %q: others kept writing: %w: %w", r.name, ErrConflict, ctx.Err())
+			return known.Versioned, fmt.Errorf("register %q: gave up after repeated concurrent writes: %w: %w", r.name, ErrConflict, ctx.Err())
 		}
 	}
 }
@@ -167,7 +167,7 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 	case err != nil:
 		return err
 	case present.Version != version:
-		return fmt.Errorf("register %q: %w: at version %d, not %d", r.name, ErrConflict, present.Version, version)
+		return fmt.Errorf("register %q: %w: the current version is %d, not %d", r.name, ErrConflict, present.Version, version)
 	case version == 0:
 		return nil
 	}
@@ -251,10 +251,10 @@ func (r *Register[T]) decode(entry driver.Entry) (envelope, Versioned[T], error)
 
 // unreadable is the error for a value that is not a T: the user's, or what a recipe stores.
 func (r *Register[T]) unreadable(err error) error {
-	const unreadable = "what is stored can't be read; remove it to begin anew"
+	const unreadable = "the stored data is malformed; remove the object to start over"
 	switch kind := storedBy(r.queue.Space); kind {
 	case "", KindRegister, KindCounter:
-		return fmt.Errorf("register %q: %w: its value is not a %T: %w", r.name, ErrConflict, *new(T), err)
+		return fmt.Errorf("register %q: %w: cannot decode the value as %T: %w", r.name, ErrConflict, *new(T), err)
 	case KindJob, KindLimiter: // whose packages name it
 		return fmt.Errorf("%w: %s: %w", ErrConflict, unreadable, err)
 	default:
@@ -305,7 +305,7 @@ func (r *Register[T]) set(ctx context.Context, value T) error {
 		case !errors.Is(err, ErrConflict):
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("register %q: others kept writing: %w: %w", r.name, err, ctx.Err())
+			return fmt.Errorf("register %q: gave up after repeated concurrent writes: %w: %w", r.name, err, ctx.Err())
 		}
 	}
 }

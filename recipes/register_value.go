@@ -46,7 +46,7 @@ func (c *Client) swap(ctx context.Context, old driver.Entry, data []byte, mine f
 			return present, nil
 		case old.ID == "" || present.ID == "" || present.Revision != old.Revision:
 			// Of a value that is not there another can have removed this one.
-			return present, fmt.Errorf("%w, as it has changed since: %w", errUnsettled, fault(err))
+			return present, fmt.Errorf("%w because the value has changed since the write: %w", errUnsettled, fault(err))
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestForeignItems(t *testing.T) {
 		"zone":     {`{"write":"x","at":"2026-03-01T12:00:00+24:00","value":7}`, "zone that does not exist"},
 		"year":     {`{"write":"x","at":"9999-12-31T23:59:59-01:00","value":7}`, "year 10000"},
 		"due":      {`{"write":"x","at":"2026-03-01T12:00:00Z","due":"0000-01-01T00:00:00+01:00"}`, "year -1"},
-		"attempts": {`{"write":"x","attempts":-2000000000,"value":7}`, "-2000000000 attempts"},
+		"attempts": {`{"write":"x","attempts":-2000000000,"value":7}`, "attempt count is -2000000000"},
 		"huge":     {`{"write":"x","priority":` + strings.Repeat("9", 10_000) + `,"value":7}`, "…"},
 		"text":     {"\xff\x00", "invalid character"},
 		"deep":     {nested(100_000), "exceeded max depth"},
@@ -322,7 +322,7 @@ func TestUnreadableState(t *testing.T) {
 			err := use.call()
 			require.ErrorIs(t, err, recipes.ErrConflict)
 			require.ErrorContains(t, err, fmt.Sprintf(`%s "a"`, use.kind))
-			require.ErrorContains(t, err, "remove it to begin anew")
+			require.ErrorContains(t, err, "remove the object to start over")
 			require.NoError(t, c.Remove(t.Context(), use.kind, "a"))
 			require.NoError(t, use.call())
 			require.NoError(t, c.Remove(t.Context(), use.kind, "a"))

@@ -27,7 +27,7 @@ func (f Filter) validate() error {
 		return nil
 	}
 	if f.Prefix != "" {
-		return &InvalidError{Field: "Filter.Prefix", Problem: "is given beside Name"}
+		return &InvalidError{Field: "Filter.Prefix", Problem: "cannot be combined with Name"}
 	}
 	return validateName(f.Name)
 }
@@ -112,7 +112,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	}
 	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceLock, Name: name})
 	if err != nil {
-		return Object{}, fmt.Errorf("look at lock %q: %w", name, err)
+		return Object{}, fmt.Errorf("inspect lock %q: %w", name, err)
 	}
 	lock := &lockModel{whole: true}
 	for _, e := range entries {
@@ -132,7 +132,7 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	scope.Behind = own.ID
 	entries, err := h.lock.client.list(ctx, scope)
 	if err != nil {
-		return nil, fmt.Errorf("look at lock %q: %w", h.lock.name, err)
+		return nil, fmt.Errorf("inspect lock %q: %w", h.lock.name, err)
 	}
 	lock := &lockModel{whole: true}
 	lock.put(own, "")

@@ -54,7 +54,7 @@ func (c *Client) stored(ctx context.Context, kind Kind, name string) ([]driver.E
 				continue // it only begins like this one
 			}
 			if !space.values && !isPause(e.Queue) {
-				return nil, fmt.Errorf("%w: %s uses it", ErrConflict, readEntry(e).who())
+				return nil, fmt.Errorf("%w: in use by %s", ErrConflict, readEntry(e).who())
 			}
 			values = append(values, e)
 		}

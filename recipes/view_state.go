@@ -186,7 +186,7 @@ func (s SemaphoreState) summary(o Object, _ time.Time) string {
 
 func (s JobState) summary(o Object, _ time.Time) string {
 	if len(o.Entries) == 0 {
-		return "nobody runs it"
+		return "not running"
 	}
 	return o.held()
 }
@@ -202,32 +202,32 @@ func (s RegisterState) summary(o Object, _ time.Time) string {
 	case family == KindLock && len(o.Entries) > 0:
 		return o.held()
 	case s.Hidden:
-		return "a value that you may not see"
+		return "value hidden"
 	case s.Value == nil:
-		return "a value that can't be read"
+		return "unreadable value"
 	}
 	text := []rune(string(s.Value[:min(len(s.Value), utf8.UTFMax*maxSummary)]))
 	if len(text) >= maxSummary {
 		text = append(text[:maxSummary-1], '…')
 	}
 	if family != KindRegister && family != KindCounter {
-		return "can't be read: " + string(text)
+		return "unreadable: " + string(text)
 	}
 	return string(text)
 }
 
 func (s LatchState) summary(Object, time.Time) string {
 	if s.Left == 0 {
-		return fmt.Sprintf("open, counted from %d", s.Count)
+		return fmt.Sprintf("open, counted down from %d", s.Count)
 	}
-	return fmt.Sprintf("%d of %d left", s.Left, s.Count)
+	return fmt.Sprintf("%d of %d remaining", s.Left, s.Count)
 }
 
 func (s BarrierState) summary(Object, time.Time) string { return "set by " + s.By.String() }
 
 func (s DoubleBarrierState) summary(o Object, _ time.Time) string {
 	if o.Holding == 0 {
-		return fmt.Sprintf("%d of %d there", len(o.Waiters()), s.Count)
+		return fmt.Sprintf("%d of %d arrived", len(o.Waiters()), s.Count)
 	}
 	return fmt.Sprintf("round %d, %d of %d inside", s.Round, o.Holding, s.Count)
 }

@@ -106,7 +106,7 @@ func TestPartsInAnyOrder(t *testing.T) {
 			putOf(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`)),
 			putOf(driver.SpaceLock, "j", "a", 6, `{"kind":"job","program":"p"}`), putOf(driver.SpaceLock, "j", "b", 7, `{"kind":"job","program":"p"}`),
 		},
-		"job j: nobody runs it": {putOf(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`))},
+		"job j: not running": {putOf(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`))},
 		"register r: 3": {
 			putOf(driver.SpaceRegister, "r", "v2", 6, stored("2")), putOf(driver.SpaceRegister, "r", "v3", 7, stored("3")),
 		},
@@ -134,7 +134,7 @@ func TestStrangeParts(t *testing.T) {
 	odd := `{"kind":"queue","program":"p"}`
 	require.Equal(t, "lock l: held by p holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l", "a", 5, odd)}))
 	require.Equal(t, "lock l: held by another program holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l", "a", 5, "10.0.0.9")}))
-	require.Equal(t, "register r: a value that can't be read", shown(t, []driver.Event{putOf(driver.SpaceRegister, "r", "a", 5, "{")}))
+	require.Equal(t, "register r: unreadable value", shown(t, []driver.Event{putOf(driver.SpaceRegister, "r", "a", 5, "{")}))
 	require.Equal(t, "queue q: 1 dead", shown(t, []driver.Event{putOf(driver.SpaceItem, "q\x001", "a", 5, "?")}))
 	require.Equal(t, "lock l\x00: held by p holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l\x00", "a", 5, odd)}))
 	for _, kind := range []string{"two words", "\\u202e", strings.Repeat("x", 65), "ü"} {

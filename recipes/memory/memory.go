@@ -58,7 +58,7 @@ func NewStore(server *Server, opts *Options) (driver.Store, error) {
 		o.TTL = defaultTTL
 	}
 	if o.TTL < 0 {
-		return nil, &recipes.InvalidError{Field: "Options.TTL", Problem: "is negative"}
+		return nil, &recipes.InvalidError{Field: "Options.TTL", Problem: "must not be negative"}
 	}
 	if o.Link == nil {
 		o.Link = &Link{}

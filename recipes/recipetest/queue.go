@@ -272,7 +272,7 @@ func testQueueDeadLetters(t *testing.T, w *world) {
 	require.Equal(t, returned, dead[0].ID)
 	require.Contains(t, dead[0].Dead, "returned in attempt 2")
 	require.Contains(t, dead[1].Dead, "lost in attempt 2")
-	require.Contains(t, dead[2].Dead, "not a int")
+	require.Contains(t, dead[2].Dead, "cannot be decoded as int")
 	require.JSONEq(t, `"not a number"`, string(dead[2].Raw))
 
 	require.NoError(t, seen.Remove(ctx, "text"))

@@ -78,7 +78,7 @@ func testObjectsRemoveInUse(t *testing.T, w *world) {
 		t.Helper()
 		err := b.Remove(ctx, kind, name)
 		require.ErrorIs(t, err, recipes.ErrConflict)
-		require.ErrorContains(t, err, a.Owner().String()+" uses it")
+		require.ErrorContains(t, err, "in use by "+a.Owner().String())
 	}
 	permit := acquire(t, semaphore(t, a, "pool", 3), 1)
 	refused(recipes.KindSemaphore, "pool")
