@@ -88,7 +88,7 @@ func NewOnLeases(c *recipes.LeaseClient, name string, opts *Options) (*Election,
 		o = *opts
 	}
 	if o.Priority != 0 {
-		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "can't be heeded by a store of leases"})
+		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "is not supported on lease stores; use etcd or ZooKeeper"})
 	}
 	mutex, err := c.Mutex(name, &recipes.LeaseMutexOptions{Label: o.Label, Kind: recipes.KindElection, Publish: candidacy{}})
 	if err != nil {
@@ -176,7 +176,7 @@ func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*
 		case err != nil:
 		case outranked: // step behind them
 			if err := hold.Unlock(ctx); err != nil {
-				return nil, fmt.Errorf("election %q: let a higher priority pass: %w", e.name, err)
+				return nil, fmt.Errorf("election %q: yield to a higher-priority candidate: %w", e.name, err)
 			}
 			continue
 		default:
@@ -212,7 +212,7 @@ func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, err
 func checkValue(value string) error {
 	switch {
 	case len(value) > maxValue:
-		return &recipes.InvalidError{Field: "value", Problem: fmt.Sprintf("is %d bytes long, more than %d", len(value), maxValue)}
+		return &recipes.InvalidError{Field: "value", Problem: fmt.Sprintf("is %d bytes long; the maximum is %d", len(value), maxValue)}
 	case !utf8.ValidString(value):
 		return &recipes.InvalidError{Field: "value", Problem: "is not valid UTF-8"}
 	}

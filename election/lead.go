@@ -145,7 +145,7 @@ func (l *Lead) Resign(ctx context.Context) error {
 		select {
 		case <-l.drained:
 		case <-ctx.Done():
-			return fmt.Errorf("election %q: resign: work goes on and keeps the lead: %w", l.election.name, ctx.Err())
+			return fmt.Errorf("election %q: resign: still the leader until running work returns: %w", l.election.name, ctx.Err())
 		}
 	}
 	if err := l.hold.Unlock(ctx); err != nil {

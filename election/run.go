@@ -39,7 +39,7 @@ func (o *RunOptions) withDefaults() (RunOptions, error) {
 		opts = *o
 	}
 	if opts.Pause < 0 {
-		return opts, &recipes.InvalidError{Field: "RunOptions.Pause", Problem: "is negative"}
+		return opts, &recipes.InvalidError{Field: "RunOptions.Pause", Problem: "must not be negative"}
 	}
 	if opts.Pause == 0 {
 		opts.Pause = defaultPause

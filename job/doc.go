@@ -12,7 +12,7 @@
 //
 // A job is a lock whose holder runs the ticks: "lockctl ls", "lockctl show" and the
 // console show it as one of kind "job", and a recipes.Mutex of the same name excludes
-// it, and the other way round. Look, and "lockctl job NAME --state", tell the last
+// it, and the other way round. Inspect, and "lockctl job NAME --state", tell the last
 // tick, the next one, and who runs what since when.
 //
 // # Guarantees
@@ -70,7 +70,7 @@
 //
 // A clock that is set back runs no tick again: the job goes on when it has passed the
 // last one. A clock that was far ahead leaves the job with a last tick in the future,
-// and so without ticks until then; Look shows that, and Reset ends it.
+// and so without ticks until then; Inspect shows that, and Reset ends it.
 //
 // An expression that limits the days of the month and those of the week ticks on days that fit
 // either, also where one of the fields begins with a star, as in "0 3 */2 * 1".

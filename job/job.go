@@ -133,23 +133,23 @@ func (o Options) plan() (*plan, error) {
 	case err != nil:
 		return nil, err
 	case o.Delivery < 0 || o.Delivery > AtLeastOnce:
-		return nil, invalid("Delivery", fmt.Sprintf("is %d, which is none", o.Delivery))
+		return nil, invalid("Delivery", fmt.Sprintf("is %d; must be AtMostOnce or AtLeastOnce", o.Delivery))
 	case o.Missed < 0 || o.Missed > RunEach:
-		return nil, invalid("Missed", fmt.Sprintf("is %d, which is none", o.Missed))
+		return nil, invalid("Missed", fmt.Sprintf("is %d; must be SkipMissed, RunOnce or RunEach", o.Missed))
 	case o.MaxAttempts < 0 || o.MaxAttempts > mostAttempts:
-		return nil, invalid("MaxAttempts", fmt.Sprintf("is %d, not between 1 and %d", o.MaxAttempts, mostAttempts))
+		return nil, invalid("MaxAttempts", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxAttempts, mostAttempts))
 	case o.MaxMissed < 0 || o.MaxMissed > maxDue:
-		return nil, invalid("MaxMissed", fmt.Sprintf("is %d, not between 1 and %d", o.MaxMissed, maxDue))
+		return nil, invalid("MaxMissed", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxMissed, maxDue))
 	case o.RetryPause < 0:
-		return nil, invalid("RetryPause", "is negative")
+		return nil, invalid("RetryPause", "must not be negative")
 	case o.Grace < 0:
-		return nil, invalid("Grace", "is negative")
+		return nil, invalid("Grace", "must not be negative")
 	case o.MinHold < 0:
-		return nil, invalid("MinHold", "is negative")
+		return nil, invalid("MinHold", "must not be negative")
 	case o.MaxRun < 0:
-		return nil, invalid("MaxRun", "is negative")
+		return nil, invalid("MaxRun", "must not be negative")
 	case o.Finish < 0:
-		return nil, invalid("Finish", "is negative")
+		return nil, invalid("Finish", "must not be negative")
 	}
 	return &plan{
 		schedule: s, delivery: orDefault(o.Delivery, AtMostOnce), missed: orDefault(o.Missed, SkipMissed),
@@ -225,5 +225,5 @@ func register(c *recipes.Client, name string) (*recipes.Register[record], error)
 // Name is the name of the job.
 func (j *Job) Name() string { return j.name }
 
-// State asks for what is known of the job, see Look.
-func (j *Job) State(ctx context.Context) (State, error) { return Look(ctx, j.client, j.name) }
+// State asks for what is known of the job, see Inspect.
+func (j *Job) State(ctx context.Context) (State, error) { return Inspect(ctx, j.client, j.name) }

@@ -14,7 +14,7 @@ import (
 
 // errChanged says that another has written the state, so that it has to be looked at
 // again.
-var errChanged = errors.New("the state of the job was changed by another")
+var errChanged = errors.New("another process changed the job's state")
 
 // A leader holds the job's lock, and runs its ticks. One goroutine does everything.
 type leader struct {
@@ -128,7 +128,7 @@ func (l *leader) load(ctx context.Context) error {
 		switch {
 		case err == nil && v.Value.Token > l.hold.Token():
 			return &recipes.LostError{Name: l.name, Reason: recipes.LostUnknown, Err: fmt.Errorf(
-				"a holder with the later token %d has written the job's state (if that goes on, the service was restored: reset the job)",
+				"a holder with the newer fencing token %d wrote the job's state (if this persists, the backend was restored from a backup; reset the job)",
 				v.Value.Token)}
 		case err == nil:
 			l.known = v
@@ -220,7 +220,7 @@ func (l *leader) working() (context.Context, context.CancelFunc) {
 	if l.maxRun == 0 {
 		return ctx, cancel
 	}
-	limited, stop := context.WithTimeoutCause(ctx, l.maxRun, fmt.Errorf("%w, %v", ErrMaxRun, l.maxRun))
+	limited, stop := context.WithTimeoutCause(ctx, l.maxRun, fmt.Errorf("%w (%v)", ErrMaxRun, l.maxRun))
 	return limited, func() {
 		stop()
 		cancel()

@@ -52,7 +52,7 @@ func (p *plan) resume(r record, now time.Time, self Attempt) step {
 	again := p.again(c) && c.Tick.After(r.Settled) // which one that may run once only is not
 	switch {
 	case c.Outcome == Running: // and nobody runs it, or this would not be asked
-		c.Outcome, c.Error = Abandoned, "its process died or lost the lock"
+		c.Outcome, c.Error = Abandoned, "the process died or lost the lock"
 		r.Last = &c
 		s := step{events: []Event{{Kind: Ended, Attempt: c, Again: again}}}
 		if again {
@@ -152,8 +152,8 @@ func clip(text string) string {
 
 // The outcomes of work that did not return.
 var (
-	errPanicked = errors.New("the work panicked")
-	errExited   = errors.New("the work ended its goroutine")
+	errPanicked = errors.New("the run panicked")
+	errExited   = errors.New("the run called runtime.Goexit")
 )
 
 // panicked is the outcome of work that panicked with a value.

@@ -61,12 +61,12 @@ func (r *record) UnmarshalJSON(data []byte) error {
 			return fmt.Errorf("an attempt %s", problem)
 		}
 		if a.Attempt < 1 || a.Attempt > mostAttempts || a.Missed < 0 || a.Missed > maxDue {
-			return fmt.Errorf("no job has attempt %d after %d missed ticks", a.Attempt, a.Missed)
+			return fmt.Errorf("attempt number %d or missed tick count %d is out of range", a.Attempt, a.Missed)
 		}
 	}
 	for _, tick := range ticks {
 		if tick.Before(firstTick) || tick.After(lastTick) || strictjson.TimeProblem(tick) != "" {
-			return fmt.Errorf("no job ticks at %v", tick)
+			return fmt.Errorf("tick %v is out of range", tick)
 		}
 	}
 	return nil

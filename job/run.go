@@ -22,7 +22,7 @@ const (
 
 // ErrMaxRun is why work has failed that went on for longer than Options.MaxRun. It is the cause
 // with which the context of the work ends then.
-var ErrMaxRun = errors.New("the work took longer than MaxRun")
+var ErrMaxRun = errors.New("the run exceeded MaxRun")
 
 // A Run is one start of the work for one tick. All methods may be called at the same
 // time.

@@ -39,11 +39,11 @@ type schedule struct {
 func newSchedule(o Options) (schedule, error) {
 	switch {
 	case o.Every != 0 && o.Cron != "":
-		return schedule{}, invalid("Cron", "is given together with Every")
+		return schedule{}, invalid("Cron", "cannot be combined with Every")
 	case o.Every == 0 && o.Cron == "":
-		return schedule{}, invalid("Every", "and Cron are both missing")
+		return schedule{}, invalid("Every", "or Cron is required")
 	case o.Every != 0 && o.Location != nil:
-		return schedule{}, invalid("Location", "is given together with Every, which depends on no zone")
+		return schedule{}, invalid("Location", "cannot be combined with Every, because an interval has no time zone")
 	case o.Every != 0:
 		return everySchedule("Every", o.Every)
 	case len(o.Cron) > maxText: // what is stored can be longer, by the zone
@@ -62,7 +62,7 @@ func readSchedule(text string) (schedule, error) {
 
 func everySchedule(field string, every time.Duration) (schedule, error) {
 	if every < leastEvery || every > mostEvery {
-		return schedule{}, invalid(field, fmt.Sprintf("is %v, not between %v and a year", every, leastEvery))
+		return schedule{}, invalid(field, fmt.Sprintf("is %v; must be between %v and 366 days", every, leastEvery))
 	}
 	return schedule{text: everyPrefix + every.String(), every: every}, nil
 }
@@ -81,10 +81,10 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		if ok {
 			zone, fields = name, fields[1:]
 			if loc != nil {
-				return schedule{}, invalid("Location", "is given, and the expression names a zone too")
+				return schedule{}, invalid("Location", "cannot be combined with a time zone in the cron expression")
 			}
 			if name == "" {
-				return schedule{}, invalid("Cron", "names an empty zone")
+				return schedule{}, invalid("Cron", "has an empty time zone")
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		case err != nil:
 			return schedule{}, invalid("Cron", fmt.Sprintf("%q: %v", expression, err))
 		case zone != "" || loc != nil:
-			return schedule{}, invalid("Cron", "has a zone, and an interval that depends on none")
+			return schedule{}, invalid("Cron", "cannot combine a time zone with an @every interval")
 		}
 		return everySchedule("Cron", every)
 	}
@@ -117,7 +117,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		spec: *spec, loc: loc, named: spec.Hour&allHours != allHours,
 	}
 	if s.next(time.Unix(0, 0)).IsZero() {
-		return schedule{}, invalid("Cron", fmt.Sprintf("%q never comes", expression))
+		return schedule{}, invalid("Cron", fmt.Sprintf("%q never matches any date", expression))
 	}
 	return s, nil
 }
@@ -130,11 +130,11 @@ func location(name string, loc *time.Location) (*time.Location, error) {
 	case loc == nil && name != time.Local.String():
 		loc, err := time.LoadLocation(name)
 		if err != nil {
-			return nil, invalid("Cron", fmt.Sprintf("names the zone %q: %v", name, err))
+			return nil, invalid("Cron", fmt.Sprintf("has an invalid time zone %q: %v", name, err))
 		}
 		return loc, nil
 	case loc == nil || loc == time.Local:
-		return nil, invalid("Location", "is the machine's own, which processes need not agree on: name the zone")
+		return nil, invalid("Location", "cannot be the local time zone, which can differ between machines; use a name such as Europe/Berlin")
 	}
 	known, err := time.LoadLocation(loc.String())
 	if err != nil || loc.String() == "" {
@@ -152,11 +152,11 @@ func fieldProblem(fields []string) string {
 		for _, part := range strings.Split(field, ",") {
 			switch {
 			case part == "":
-				return "has an empty place in a list"
+				return "has an empty list element"
 			case strings.HasPrefix(part, "*-"), strings.HasPrefix(part, "?-"):
-				return "has a range that begins with " + part[:1]
+				return "has a range that starts with " + part[:1]
 			case strings.HasPrefix(part, zonePrefix), strings.HasPrefix(part, zonePrefixTZ):
-				return "names two zones"
+				return "has more than one time zone"
 			}
 		}
 	}

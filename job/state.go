@@ -40,11 +40,11 @@ type State struct {
 	Waiting int
 }
 
-// Look asks for what is known of the job called name, without knowing its schedule.
+// Inspect asks for what is known of the job called name, without knowing its schedule.
 // It is two reads, each linearizable, and needs no session. It returns ErrUnavailable,
 // ErrDenied, ErrClosed, ErrInvalid for the name, ErrConflict if what is stored is not
 // a job's, or the context's error.
-func Look(ctx context.Context, c *recipes.Client, name string) (State, error) {
+func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
 	stored, err := register(c, name)
 	if err != nil {
 		return State{}, err
@@ -66,7 +66,7 @@ func StateOf(o recipes.Object) (State, error) {
 	var r record
 	if stored, ok := o.State.(recipes.JobState); ok {
 		if err := json.Unmarshal(stored.Record, &r); err != nil {
-			return State{}, fmt.Errorf("job %q: %w: what is stored can't be read; remove it to begin anew: %w", o.Name, recipes.ErrConflict, err)
+			return State{}, fmt.Errorf("job %q: %w: the stored state is malformed; remove the job to start over: %w", o.Name, recipes.ErrConflict, err)
 		}
 	}
 	return newState(r, o)
@@ -86,7 +86,7 @@ func newState(r record, line recipes.Object) (State, error) {
 	}
 	schedule, err := readSchedule(r.Schedule)
 	if err != nil {
-		return s, fmt.Errorf("job %q: %w: its schedule: %w", line.Name, recipes.ErrConflict, err)
+		return s, fmt.Errorf("job %q: %w: invalid stored schedule: %w", line.Name, recipes.ErrConflict, err)
 	}
 	settled := r.Settled
 	if r.Current != nil {
@@ -134,7 +134,7 @@ func Reset(ctx context.Context, c *recipes.Client, name string) error {
 		return fmt.Errorf("job %q: reset: %w", name, err)
 	}
 	if err := c.Ask(ctx, name, resetReason); err != nil {
-		return fmt.Errorf("job %q: reset, but its holder has not let go: %w", name, err)
+		return fmt.Errorf("job %q: the job was reset, but the holder has not released its lock: %w", name, err)
 	}
 	return nil
 }

@@ -17,31 +17,31 @@ func (e Event) text() string {
 	tick := fmt.Sprintf("job %q: tick %s", e.Name, exactly(e.Attempt.Tick))
 	switch e.Kind {
 	case Holding:
-		next := "none to come"
+		next := "no upcoming ticks"
 		if !e.Next.IsZero() {
 			next = "next tick " + exactly(e.Next)
 		}
 		return fmt.Sprintf("running job %q with token %d, %s", e.Name, e.Token, next)
 	case Started:
-		return fmt.Sprintf("%s starts, attempt %d", tick, e.Attempt.Attempt)
+		return fmt.Sprintf("%s started, attempt %d", tick, e.Attempt.Attempt)
 	case Overrun:
-		return fmt.Sprintf("%s has run since %s and keeps the next one, %s, from starting", tick, moment(e.Attempt.Started), exactly(e.Next))
+		return fmt.Sprintf("%s has been running since %s and is blocking the next tick, %s", tick, moment(e.Attempt.Started), exactly(e.Next))
 	case Ended:
 		return tick + " " + e.end()
 	case Unrecorded:
-		return fmt.Sprintf("%s: how it ended was not recorded: %v", tick, e.Err)
+		return fmt.Sprintf("%s: could not record the outcome: %v", tick, e.Err)
 	case Skipped:
 		ticks := "1 tick"
 		if e.Skipped != 1 {
 			ticks = fmt.Sprintf("%d ticks", e.Skipped)
 		}
-		return fmt.Sprintf("job %q: %s skipped, the last %s", e.Name, ticks, exactly(e.Tick))
+		return fmt.Sprintf("job %q: skipped %s, most recently %s", e.Name, ticks, exactly(e.Tick))
 	case Asked:
-		return fmt.Sprintf("%s asks to release job %q: %s", e.Request.By, e.Name, e.Request.Why)
+		return fmt.Sprintf("%s requested release of job %q: %s", e.Request.By, e.Name, e.Request.Why)
 	case Lost:
-		return fmt.Sprintf("%v; waiting in line again", e.Err)
+		return fmt.Sprintf("%v; rejoining the wait queue", e.Err)
 	case Unreachable:
-		return fmt.Sprintf("job %q: the service can't be reached, trying again: %v", e.Name, e.Err)
+		return fmt.Sprintf("job %q: cannot reach the backend, retrying: %v", e.Name, e.Err)
 	}
 	return fmt.Sprintf("job %q: %v", e.Name, e.Kind)
 }
@@ -56,7 +56,7 @@ func (e Event) end() string {
 		text = fmt.Sprintf("failed: %v", e.Err)
 	}
 	if e.Again {
-		text += "; it is run again"
+		text += "; will retry"
 	}
 	return text
 }
@@ -161,7 +161,7 @@ func (s State) LogValue() slog.Value {
 func Summary(o recipes.Object) string {
 	s, err := StateOf(o)
 	if err != nil {
-		return "what is stored can't be read"
+		return "malformed stored state"
 	}
 	return s.summary()
 }
@@ -170,17 +170,17 @@ func (s State) summary() string {
 	var parts []string
 	switch c := s.Current; {
 	case s.Running:
-		parts = append(parts, fmt.Sprintf("runs %s on %s", moment(c.Tick), c.By.Host))
+		parts = append(parts, fmt.Sprintf("running tick %s on %s", moment(c.Tick), c.By.Host))
 	case c != nil:
-		parts = append(parts, fmt.Sprintf("%s is left after attempt %d", moment(c.Tick), c.Attempt))
+		parts = append(parts, fmt.Sprintf("tick %s unfinished after attempt %d", moment(c.Tick), c.Attempt))
 	case s.Last != nil:
-		parts = append(parts, fmt.Sprintf("%s %s", moment(s.Last.Tick), s.Last.Outcome))
+		parts = append(parts, fmt.Sprintf("tick %s %s", moment(s.Last.Tick), s.Last.Outcome))
 	}
 	switch {
 	case s.Holder == nil:
-		parts = append(parts, "nobody runs it")
+		parts = append(parts, "no active process")
 	case !s.Next.IsZero():
-		parts = append(parts, "next "+moment(s.Next))
+		parts = append(parts, "next tick "+moment(s.Next))
 	}
 	return strings.Join(parts, ", ")
 }

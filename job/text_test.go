@@ -39,17 +39,17 @@ func TestTexts(t *testing.T) {
 	}{
 		{
 			Event{Kind: Ended, Name: "x", Attempt: a, Again: true, Err: errors.New("no\ndisk")},
-			`job "x": tick 2026-03-01T03:00:00Z failed: no\ndisk; it is run again`,
+			`job "x": tick 2026-03-01T03:00:00Z failed: no\ndisk; will retry`,
 			`job.event=failed job.name=x job.tick=2026-03-01T03:00:00.000Z job.attempt=2 job.by=p\x1b[2J@h job.again=true job.error=no\ndisk`,
 		},
 		{
 			Event{Kind: Overrun, Name: "x", Attempt: running, Next: tick.Add(time.Minute)},
-			`job "x": tick 2026-03-01T03:00:00Z has run since 2026-03-01T03:00:01Z and keeps the next one, 2026-03-01T03:01:00Z, from starting`,
+			`job "x": tick 2026-03-01T03:00:00Z has been running since 2026-03-01T03:00:01Z and is blocking the next tick, 2026-03-01T03:01:00Z`,
 			`job.event=overrun job.name=x job.tick=2026-03-01T03:00:00.000Z job.attempt=1 job.by=p\x1b[2J@h job.next=2026-03-01T03:01:00.000Z`,
 		},
 		{
 			Event{Kind: Asked, Name: "x", Request: recipes.Request{By: by, Why: "a\u202eb"}},
-			`p\x1b[2J@h asks to release job "x": a\u202eb`,
+			`p\x1b[2J@h requested release of job "x": a\u202eb`,
 			`job.event=asked job.name=x job.by=p\x1b[2J@h job.reason=a\u202eb`,
 		},
 		{
@@ -59,7 +59,7 @@ func TestTexts(t *testing.T) {
 		},
 		{
 			state,
-			`2026-03-01T03:00:00Z failed, next 2026-03-01T04:00:00Z`,
+			`tick 2026-03-01T03:00:00Z failed, next tick 2026-03-01T04:00:00Z`,
 			`job.schedule=@daily job.running=false job.waiting=0 job.next=2026-03-01T04:00:00.000Z job.last.tick=2026-03-01T03:00:00.000Z job.last.attempt=2 ` +
 				`job.last.by=p\x1b[2J@h job.last.started=2026-03-01T03:00:00.000Z job.last.outcome=failed job.last.error=no\ndisk\xff job.holder=p\x1b[2J@h`,
 		},

@@ -28,14 +28,14 @@ func TestTrace(t *testing.T) {
 		"Failed": {work: func(context.Context, func()) error { return failure }, err: []error{failure}, text: "no disk"},
 		"Panic": {
 			work: func(context.Context, func()) error { panic(failure) },
-			err:  []error{errPanicked, failure}, text: "the work panicked: no disk",
+			err:  []error{errPanicked, failure}, text: "the run panicked: no disk",
 		},
 		"MaxRun": {
 			work: func(ctx context.Context, _ func()) error {
 				<-ctx.Done()
 				return nil
 			},
-			err: []error{ErrMaxRun}, text: "the work took longer than MaxRun, 10s",
+			err: []error{ErrMaxRun}, text: "the run exceeded MaxRun (10s)",
 		},
 		"LostAndDone": {
 			work: func(ctx context.Context, lose func()) error {

@@ -22,7 +22,7 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 		Break(context.Context, string, recipes.Entry) error
 	})
 	if !ok {
-		return &recipes.InvalidError{Field: "backend", Problem: fmt.Sprintf("is %s, whose locks can't be broken", c.Engine())}
+		return &recipes.InvalidError{Field: "backend", Problem: fmt.Sprintf("is %s, which does not support breaking locks", c.Engine())}
 	}
 	if err := s.Break(ctx, name, entry); err != nil || c.Keep == nil {
 		return err
@@ -61,7 +61,7 @@ func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lo
 		err := c.Recipes.Ask(ctx, seen.Name, reason) // which notes it
 		request := (*recipes.LostError)(nil)
 		again = errors.As(err, &request) || again
-		if !again || ctx.Err() != nil || !Passing(err) {
+		if !again || ctx.Err() != nil || !Retryable(err) {
 			return err
 		}
 		if request != nil && lost != nil {
@@ -70,8 +70,8 @@ func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lo
 	}
 }
 
-// Passing reports whether to ask or to wait again can help after an error. It can't for who was put out of the line.
-func Passing(err error) bool {
+// Retryable reports whether to ask or to wait again can help after an error. It can't for who was put out of the line.
+func Retryable(err error) bool {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
 		return lost.Reason != recipes.LostBroken && lost.Reason != recipes.LostClosed
 	}

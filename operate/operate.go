@@ -54,7 +54,7 @@ func (c *Client) needRecipes(feature string) error {
 		return nil
 	}
 	return &recipes.InvalidError{
-		Field: "backend", Problem: fmt.Sprintf("has locks only and does not support %s; use etcd or ZooKeeper", feature),
+		Field: "backend", Problem: fmt.Sprintf("is a lease store, which does not support %s; use etcd or ZooKeeper", feature),
 	}
 }
 

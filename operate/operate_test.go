@@ -147,7 +147,7 @@ func TestLocksOnly(t *testing.T) {
 		require.Contains(t, unsupported, method.Name, "add the method to this test")
 		require.NotPanics(t, func() { err = unsupported[method.Name]() }, method.Name)
 		require.ErrorIs(t, err, recipes.ErrInvalid, method.Name)
-		require.ErrorContains(t, err, "has locks only", method.Name)
+		require.ErrorContains(t, err, "is a lease store, which does not support", method.Name)
 	}
 	require.NoError(t, c.Break(ctx, "deploy", lock.Entries[0], "stuck"))
 }

@@ -73,7 +73,7 @@ func (c *Client) SetLimit(
 	if err := c.needRecipes("rate limits"); err != nil {
 		return before, after, err
 	}
-	if before, err = ratelimit.Look(ctx, c.Recipes, name); err != nil {
+	if before, err = ratelimit.Inspect(ctx, c.Recipes, name); err != nil {
 		return before, after, err
 	}
 	config, err := next(before)
@@ -95,7 +95,7 @@ func (c *Client) SetLimit(
 func Allows(c ratelimit.Config) string {
 	text := fmt.Sprintf("%s, burst %d", c.Rate, c.Burst)
 	if c.Policy == ratelimit.Window {
-		text = c.Rate.String() + " in any window"
+		text = c.Rate.String() + ", sliding window"
 	}
 	if c.Slack > 0 {
 		text += fmt.Sprintf(", slack %d", c.Slack)

@@ -30,7 +30,7 @@ func TestMonitorExpects(t *testing.T) {
 	t.Run("never seen", func(t *testing.T) {
 		c := begin()
 		require.Equal(t, []string{"must-lead boss begins at 5m0s", "must-tick nightly begins at 1h0m0s"}, c.until(100*time.Hour))
-		require.Equal(t, []string{"must-lead boss: has never been seen", "must-tick nightly: has never been seen"}, texts(c.Problems()))
+		require.Equal(t, []string{"must-lead boss: expected to exist, but has never been observed", "must-tick nightly: expected to exist, but has never been observed"}, texts(c.Problems()))
 
 		// It comes on the other backend, and is missed there from then on, for longer than others.
 		c.Object(zk, led, false, c.now)
@@ -38,7 +38,7 @@ func TestMonitorExpects(t *testing.T) {
 		c.Object(zk, recipes.Object{Kind: recipes.KindElection, Name: "boss"}, false, c.now)
 		require.Equal(t, []string{"no-leader boss begins at 101h1m0s", "must-lead boss begins at 101h5m0s", "no-leader boss is over at 125h1m0s"}, c.until(1000*time.Hour))
 		require.Equal(t, "zk", c.Problems()[0].Backend)
-		require.Equal(t, "no leader, and no candidate is left", c.Problems()[0].Text)
+		require.Equal(t, "no leader and no candidates", c.Problems()[0].Text)
 	})
 	t.Run("there", func(t *testing.T) {
 		job := recipes.Object{Kind: recipes.KindJob, Name: "nightly", State: recipes.JobState{Record: []byte(`{}`)}}
@@ -47,7 +47,7 @@ func TestMonitorExpects(t *testing.T) {
 		job.State = nil
 		c.Object(zk, job, false, c.now)
 		require.Equal(t, []string{"must-tick nightly begins at 101h0m0s"}, c.until(200*time.Hour))
-		require.Equal(t, []string{"must-tick nightly: the job is gone"}, texts(c.Problems()))
+		require.Equal(t, []string{"must-tick nightly: the job no longer exists"}, texts(c.Problems()))
 	})
 	t.Run("nobody knows", func(t *testing.T) {
 		c := begin()

@@ -67,7 +67,7 @@ type reader struct {
 func (r *reader) rules(node *yaml.Node) error {
 	return r.Each(node, func(key, value *yaml.Node) error {
 		if !isWord(key.Value) {
-			return r.Errorf(key, `%q: a rule's name is of letters a to z, digits and "-"`, key.Value)
+			return r.Errorf(key, `invalid rule name %q: use up to 63 lowercase letters, digits and "-", starting with a letter or digit`, key.Value)
 		}
 		i := slices.IndexFunc(r.Rules, func(rule Rule) bool { return rule.ID == key.Value })
 		rule := Rule{ID: key.Value, Severity: Warning}
@@ -83,7 +83,7 @@ func (r *reader) rules(node *yaml.Node) error {
 			r.Rules = append(r.Rules, rule)
 		}
 		if len(r.Rules) > maxRules {
-			return r.Errorf(key, "there are more than %d", maxRules)
+			return r.Errorf(key, "too many rules; the maximum is %d", maxRules)
 		}
 		return nil
 	})
@@ -113,11 +113,11 @@ func (r *reader) rule(key, node *yaml.Node, rule *Rule) error {
 	problem := rule.When.misfit(rule.LongerThan, rule.AtLeast)
 	switch {
 	case rule.When == "":
-		return r.Errorf(key, "has no field when, and is none of the default rules")
+		return r.Errorf(key, `not a default rule, so the "when" field is required`)
 	case known != "" && known != rule.When:
-		return r.Errorf(key, "looks for what is %s: give a rule for another condition a name of its own", known)
+		return r.Errorf(key, "cannot change this rule's condition, which is %q; add a rule with a different name", known)
 	case len(rule.Kinds) > 0 && !rule.When.ofLocks():
-		return r.Errorf(key, "kinds are for rules about locks")
+		return r.Errorf(key, `"kinds" applies only to the conditions held, waiting and lost`)
 	case problem != "":
 		return r.Errorf(key, "%s", problem)
 	case except != nil:
@@ -147,9 +147,9 @@ func conditions() (all []string) {
 func (c Condition) misfit(longer time.Duration, least int) string {
 	switch {
 	case longer != 0 && !c.timed():
-		return fmt.Sprintf("a rule about what is %s has no longer-than", c)
+		return fmt.Sprintf(`"longer-than" does not apply to the condition %q`, c)
 	case least != 0 && c != DeadLetters:
-		return fmt.Sprintf("a rule about what is %s has no at-least", c)
+		return fmt.Sprintf(`"at-least" does not apply to the condition %q`, c)
 	}
 	return ""
 }
@@ -160,7 +160,7 @@ func (r *reader) adjustable(longer *time.Duration, least *int, severity *Severit
 		"longer-than": func(n *yaml.Node) error { return r.duration(n, longer) },
 		"at-least": func(n *yaml.Node) error {
 			if n.Decode(least) != nil || *least < 1 {
-				return r.Errorf(n, "is not a number of 1 or more")
+				return r.Errorf(n, "expected a positive integer")
 			}
 			return nil
 		},
@@ -168,7 +168,7 @@ func (r *reader) adjustable(longer *time.Duration, least *int, severity *Severit
 		"enabled": func(n *yaml.Node) error {
 			on := false
 			if n.Decode(&on) != nil || n.Tag == "!!null" {
-				return r.Errorf(n, "is neither true nor false")
+				return r.Errorf(n, "expected true or false")
 			}
 			*off = !on
 			return nil
@@ -185,7 +185,7 @@ func (r *reader) exceptions(node *yaml.Node, rule *Rule) error {
 			return err
 		}
 		if len(e.Names) == 0 {
-			return r.Errorf(item, "has no names")
+			return r.Errorf(item, `each exception requires "names"`)
 		}
 		if problem := rule.When.misfit(e.LongerThan, e.AtLeast); problem != "" {
 			return r.Errorf(item, "%s", problem)
@@ -196,7 +196,7 @@ func (r *reader) exceptions(node *yaml.Node, rule *Rule) error {
 }
 
 func (r *reader) webhooks(node *yaml.Node) error {
-	return r.List(node, "each receiver", func(item *yaml.Node) error {
+	return r.List(node, "each webhook", func(item *yaml.Node) error {
 		w := Webhook{}
 		err := r.Fields(item, yamlfile.Fields{
 			"url":         func(n *yaml.Node) error { return r.Text(n, &w.URL) },
@@ -210,9 +210,9 @@ func (r *reader) webhooks(node *yaml.Node) error {
 		case err != nil:
 			return err
 		case (w.URL == "") == (w.URLFile == ""):
-			return r.Errorf(item, "a receiver has either url or url-file")
+			return r.Errorf(item, `each webhook requires exactly one of "url" and "url-file"`)
 		case len(r.Webhooks) == maxWebhooks:
-			return r.Errorf(item, "there are more than %d", maxWebhooks)
+			return r.Errorf(item, "too many webhooks; the maximum is %d", maxWebhooks)
 		}
 		r.Webhooks = append(r.Webhooks, w)
 		return nil
@@ -221,7 +221,7 @@ func (r *reader) webhooks(node *yaml.Node) error {
 
 func (r *reader) console(node *yaml.Node) error {
 	if u, err := url.Parse(node.Value); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return r.Errorf(node, "is no URL such as https://locks.example.com/")
+		return r.Errorf(node, "expected a URL such as https://locks.example.com/")
 	}
 	return r.Text(node, &r.Console)
 }
@@ -244,7 +244,7 @@ func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 	}
 	for _, name := range names {
 		if !slices.Contains(locks, name) {
-			return r.Errorf(node, "%q is none of %s", name, strings.Join(locks, ", "))
+			return r.Errorf(node, "%q is not one of %s", name, strings.Join(locks, ", "))
 		}
 		*to = append(*to, recipes.Kind(name))
 	}

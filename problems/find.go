@@ -36,9 +36,9 @@ func (f finding) problem(source Source, now time.Time) Problem {
 	return p
 }
 
-// Look finds the problems among objects that were listed just now, sorted. Problems that one has to remember something
+// Evaluate finds the problems among objects that were listed just now, sorted. Problems that one has to remember something
 // for are left out: see the conditions.
-func Look(rules []Rule, source Source, objects []recipes.Object, now time.Time) []Problem {
+func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Time) []Problem {
 	all := []Problem{}
 	for _, o := range objects {
 		for _, rule := range rules {
@@ -106,7 +106,7 @@ func (r Rule) waiting(o recipes.Object) (finding, bool) {
 	}
 	first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) })
 	return r.lasting(first.Since, func() string {
-		text := fmt.Sprintf("%s has waited for more than %s", who(first), when.Text(r.LongerThan))
+		text := fmt.Sprintf("%s has been waiting for more than %s", who(first), when.Text(r.LongerThan))
 		if o.Holding > 0 {
 			text += "; held by " + who(o.Entries[0])
 		}
@@ -121,7 +121,7 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 			dead++
 		}
 		return finding{text: func() string {
-			return fmt.Sprintf("%s; the last: %s", count(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
+			return fmt.Sprintf("%s; latest failure: %s", count(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
 		}}, dead > 0 && dead >= r.AtLeast
 	}
 	var oldest time.Time
@@ -135,7 +135,7 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 		}
 	}
 	return r.lasting(oldest, func() string {
-		text := fmt.Sprintf("an item has been due for more than %s and is not done", when.Text(r.LongerThan))
+		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", when.Text(r.LongerThan))
 		if s.Pause != nil {
 			text += "; the queue is " + clip(s.Pause.String())
 		}
@@ -147,12 +147,12 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 	if r.When == JobLate {
 		return r.lasting(s.Next, func() string {
-			text := "the tick of " + moment(s.Next) + " has not begun"
+			text := "the run scheduled for " + moment(s.Next) + " has not started"
 			switch {
 			case s.Running:
-				text += fmt.Sprintf(": that of %s is still running", moment(s.Current.Tick))
+				text += fmt.Sprintf(": the run scheduled for %s is still in progress", moment(s.Current.Tick))
 			case s.Holder == nil:
-				text += ": no process runs the job"
+				text += ": no process is running the job"
 			}
 			return text
 		})
@@ -163,7 +163,7 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 			since = c.Started
 		}
 		return r.lasting(since, func() string {
-			return fmt.Sprintf("the process that ran the tick of %s has died, and no other runs the job", moment(c.Tick))
+			return fmt.Sprintf("the process died during the run scheduled for %s, and no other process is running the job", moment(c.Tick))
 		})
 	}
 	last := s.Last
@@ -171,7 +171,7 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 		return finding{}, false
 	}
 	text := func() string {
-		text := fmt.Sprintf("the run of %s %s", moment(last.Tick), last.Outcome)
+		text := fmt.Sprintf("last run (scheduled for %s) %s", moment(last.Tick), last.Outcome)
 		if last.Error != "" {
 			text += ": " + clip(last.Error)
 		}
@@ -195,9 +195,9 @@ func (r Rule) vacant(o recipes.Object, since time.Time) (finding, bool) {
 	}
 	f, ok := r.lasting(since, func() string {
 		if len(o.Entries) == 0 {
-			return "no leader, and no candidate is left"
+			return "no leader and no candidates"
 		}
-		return fmt.Sprintf("no leader: %s is the first of %s and has not taken the lead", who(o.Entries[0]), count(len(o.Entries), "candidate"))
+		return fmt.Sprintf("no leader: %s is the first of %s but has not taken over", who(o.Entries[0]), count(len(o.Entries), "candidate"))
 	})
 	f.rule, f.kind, f.name = r, o.Kind, o.Name
 	return f, ok
@@ -212,11 +212,11 @@ func (r Rule) missing(o recipes.Object, since time.Time, seen bool) (finding, bo
 	f, ok := r.lasting(since, func() string {
 		switch {
 		case !seen:
-			return "has never been seen"
+			return "expected to exist, but has never been observed"
 		case o.Kind == recipes.KindElection:
-			return "no leader, and no candidate is left"
+			return "no leader and no candidates"
 		}
-		return "the job is gone"
+		return "the job no longer exists"
 	})
 	f.rule, f.kind, f.name = r, o.Kind, o.Name
 	return f, ok
@@ -241,7 +241,7 @@ func (r Rule) lost(h *recipes.HoldRecord) (finding, bool) {
 func ended(m recipes.Moment) string {
 	switch {
 	case m.Exact():
-		return "has ended at " + moment(m.At)
+		return "ended at " + moment(m.At)
 	case m.After.Unix() <= 0: // there is no lower bound
 		return "ended before " + moment(m.At)
 	}
@@ -254,7 +254,7 @@ func (r Rule) away(backend string, since time.Time, problem string) (finding, bo
 	if !ok || since.IsZero() {
 		return finding{}, false
 	}
-	f, ok := r.lasting(since, func() string { return "can't be reached: " + clip(problem) })
+	f, ok := r.lasting(since, func() string { return "unreachable: " + clip(problem) })
 	f.rule = r
 	return f, ok
 }

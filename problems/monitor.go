@@ -39,7 +39,7 @@ type Monitor struct {
 	news     []Change
 	found    map[*problem]bool // all that go on, or were seen lately
 	revision uint64            // of Problems
-	round    int               // of Anew
+	round    int               // of Resync
 	deserted int               // elections, see place.deserted
 	expected map[string]*place // what is to exist, by the keys of the objects: see Expect
 	away     map[string]bool   // the names of the backends that can't be reached
@@ -187,7 +187,7 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 // RememberLoss reports a hold that ended before the monitor was watching. It ignores holds that did not end with their
 // session. Holds can be reported in any order, and more than once.
 func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Time) {
-	if !Matters(h) || h.End != recipes.EndSession {
+	if !Relevant(h) || h.End != recipes.EndSession {
 		return
 	}
 	p := m.place(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
@@ -206,10 +206,10 @@ func (m *Monitor) Subject(p Problem) recipes.Object {
 	return recipes.Object{}
 }
 
-// Anew takes in all objects that there are, of which tell tells the monitor. Those that it doesn't tell of are gone.
-func (m *Monitor) Anew(now time.Time, tell func()) {
+// Resync takes in all objects that there are, of which tell tells the monitor. Those that it doesn't tell of are gone.
+func (m *Monitor) Resync(now time.Time, report func()) {
 	m.round++
-	tell()
+	report()
 	for _, p := range m.places {
 		if p.round != m.round && !p.object.Gone() {
 			m.Object(p.source, recipes.Object{Kind: p.object.Kind, Name: p.object.Name}, false, now)
@@ -259,9 +259,9 @@ func (m *Monitor) Backend(source Source, away time.Time, problem string, now tim
 	}
 }
 
-// Matters reports whether a Monitor wants to be told of a hold: it has ended, and says that a lock was lost or how an
+// Relevant reports whether a Monitor wants to be told of a hold: it has ended, and says that a lock was lost or how an
 // election has ended.
-func Matters(h recipes.HoldRecord) bool {
+func Relevant(h recipes.HoldRecord) bool {
 	return !h.Granted.IsZero() && !h.Ended.IsZero() &&
 		(h.Kind == recipes.KindElection || h.End == recipes.EndSession && h.Kind.Family() == recipes.KindLock)
 }
@@ -269,7 +269,7 @@ func Matters(h recipes.HoldRecord) bool {
 // Ended tells how a hold has ended. It is needed to know of locks that were lost, and which elections were ended on
 // purpose.
 func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
-	if !Matters(h) {
+	if !Relevant(h) {
 		return
 	}
 	p := m.place(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())

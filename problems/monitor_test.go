@@ -82,7 +82,7 @@ func TestMonitorTellsOnce(t *testing.T) {
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start), entry("2", bob, start.Add(time.Minute))))
 	require.Empty(t, c.until(30*time.Minute))
 	require.Equal(t, []string{"lock-wait a begins at 31m0s"}, c.until(time.Hour))
-	require.Equal(t, []string{"lock-wait a: bob@b has waited for more than 30m; held by ann@a"}, texts(c.Problems()))
+	require.Equal(t, []string{"lock-wait a: bob@b has been waiting for more than 30m; held by ann@a"}, texts(c.Problems()))
 
 	// Bob gives up, and is back before it is over.
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start)))
@@ -165,7 +165,7 @@ func TestMonitorElection(t *testing.T) {
 		c := newClock(Defaults())
 		c.object(lock(recipes.KindElection, "e", entry("1", ann, start), entry("2", bob, start)))
 		require.Equal(t, []string{"no-leader e begins at 1m0s"}, c.until(time.Hour))
-		require.Equal(t, []string{"no-leader e: no leader: ann@a is the first of 2 candidates and has not taken the lead"}, texts(c.Problems()))
+		require.Equal(t, []string{"no-leader e: no leader: ann@a is the first of 2 candidates but has not taken over"}, texts(c.Problems()))
 		c.object(led)
 		require.Equal(t, []string{"no-leader e is over at 1h1m0s"}, c.until(2*time.Hour))
 	})
@@ -215,19 +215,19 @@ func TestMonitorLostAndAway(t *testing.T) {
 		Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start},
 	}, c.now)
 	require.Equal(t, []string{"lock-lost a begins at 0s"}, c.until(0))
-	require.Equal(t, []string{"lock-lost a: lost by ann@a: its session has ended at 2026-03-01T03:00:00Z"}, texts(c.Problems()))
+	require.Equal(t, []string{"lock-lost a: lost by ann@a: its session ended at 2026-03-01T03:00:00Z"}, texts(c.Problems()))
 	require.Equal(t, []string{"lock-lost a is over at 16m0s"}, c.until(time.Hour))
 
 	c.Backend(etcd, c.now, "refused", c.now)
 	require.Equal(t, []string{"backend-away  begins at 1h2m0s"}, c.until(2*time.Hour))
-	require.Equal(t, []string{"backend-away : can't be reached: refused"}, texts(c.Problems()))
+	require.Equal(t, []string{"backend-away : unreachable: refused"}, texts(c.Problems()))
 	c.Backend(etcd, time.Time{}, "", c.now)
 	require.Equal(t, []string{"backend-away  is over at 2h1m0s"}, c.until(3*time.Hour))
 	require.Empty(t, c.places)
 }
 
 // TestLook has one object of each kind that can be wrong, and some that only look so.
-func TestLook(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	t.Parallel()
 	now := start.Add(5 * time.Hour)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
@@ -264,14 +264,14 @@ func TestLook(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{
 		"lock-held deploy/x: held for more than 2h by ann@a",
-		"job-failed dead: the process that ran the tick of 2026-03-01T00:00:00Z has died, and no other runs the job",
-		"job-failed failing: the run of 2026-03-01T07:59:00Z failed: full",
+		"job-failed dead: the process died during the run scheduled for 2026-03-01T00:00:00Z, and no other process is running the job",
+		"job-failed failing: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
 		"lock-held held: held for more than 4h by ann@a",
-		"job-late late: the tick of 2026-03-01T05:00:00Z has not begun: no process runs the job",
-		"job-failed new: the run of 2026-03-01T07:59:00Z failed: full",
-		"dead-letters queue: 1 dead letter; the last: no disk",
-		"queue-old queue: an item has been due for more than 1h and is not done",
-	}, texts(Look(config.Rules, etcd, objects, now)))
+		"job-late late: the run scheduled for 2026-03-01T05:00:00Z has not started: no process is running the job",
+		"job-failed new: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
+		"dead-letters queue: 1 dead letter; latest failure: no disk",
+		"queue-old queue: an item is still unfinished more than 1h after it became due",
+	}, texts(Evaluate(config.Rules, etcd, objects, now)))
 }
 
 func TestMatch(t *testing.T) {
@@ -314,7 +314,7 @@ func TestMonitorMany(t *testing.T) {
 	require.Len(t, m.Advance(now), 10)
 	require.Len(t, m.Problems(), 10)
 
-	m.Anew(now, func() { m.Object(etcd, held(3), false, now) })
+	m.Resync(now, func() { m.Object(etcd, held(3), false, now) })
 	require.Equal(t, []string{"lock-held 3: held for more than 4h by ann@a"}, texts(m.Problems()))
 	require.Len(t, m.Advance(now.Add(time.Hour)), 9)
 	require.Len(t, m.places, 1)

@@ -10,15 +10,15 @@ import (
 
 // about says what each condition looks for, in the words of the manual.
 var about = map[Condition]string{
-	Held:        "a lock has been held for longer",
-	Waiting:     "somebody has waited for a lock for longer",
-	Lost:        "a holder's session has ended while it held a lock, within the last 15 minutes",
-	Leaderless:  "an election has had no leader for longer",
-	ItemWaiting: "an item of a queue has been due for longer, and is not done",
-	DeadLetters: "a queue has so many dead letters or more",
-	JobFailed:   "the last run of a job has failed, and none has completed for longer",
-	JobLate:     "a tick of a job has been due for longer, and has not begun",
-	BackendAway: "a backend can't be reached for longer; its names are those of backends",
+	Held:        "A lock has been held for longer than the threshold.",
+	Waiting:     "A waiter has been waiting for a lock for longer than the threshold.",
+	Lost:        "A lock was lost in the last 15 minutes because its holder's session ended.",
+	Leaderless:  "An election has had no leader for longer than the threshold.",
+	ItemWaiting: "An unfinished queue item has been due for longer than the threshold.",
+	DeadLetters: "The number of dead letters in a queue has reached the threshold.",
+	JobFailed:   "A job's last run failed, and no run has completed for longer than the threshold.",
+	JobLate:     "A job's next run has not started and is overdue by more than the threshold.",
+	BackendAway: "A backend has been unreachable for longer than the threshold. Name patterns match backend names.",
 }
 
 // About is what the condition looks for, for people.

@@ -88,15 +88,15 @@ func Validate(rules []Rule) error {
 		problem := ""
 		switch {
 		case !isWord(r.ID):
-			problem = `has an ID that is not of letters a to z, digits and "-"`
+			problem = `has an invalid ID; use up to 63 lowercase letters, digits and "-", starting with a letter or digit`
 		case seen[r.ID]:
-			problem = "is there twice"
+			problem = "is defined twice"
 		case about[r.When] == "":
 			problem = "has an unknown condition"
 		case r.Severity != Warning && r.Severity != Critical:
 			problem = "has an unknown severity"
 		case r.When.timed() && r.LongerThan <= 0:
-			problem = "has no LongerThan"
+			problem = "requires a positive LongerThan"
 		}
 		if problem != "" {
 			return &recipes.InvalidError{Field: fmt.Sprintf("rule %q", r.ID), Problem: problem}

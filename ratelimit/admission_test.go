@@ -197,11 +197,11 @@ func TestCloseReportsRefusedKeys(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, l.Close(t.Context()))
-		refused, err := LookRefused(t.Context(), l.client, "api")
+		refused, err := TopRefused(t.Context(), l.client, "api")
 		require.NoError(t, err)
 		require.Len(t, refused, 1)
 		require.EqualValues(t, 3, refused[0].Tokens)
-		state, err := Look(t.Context(), l.client, KeyName("api", "ann"))
+		state, err := Inspect(t.Context(), l.client, KeyName("api", "ann"))
 		require.NoError(t, err)
 		require.EqualValues(t, 3, state.Denied)
 	})

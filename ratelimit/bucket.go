@@ -64,7 +64,7 @@ func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, 
 			return Decision{}, err
 		}
 		if n < 1 {
-			return Decision{}, invalid("n", fmt.Sprintf("is %d, less than 1", n))
+			return Decision{}, invalid("n", fmt.Sprintf("is %d; must be at least 1", n))
 		}
 		if left, now, ok := b.spend(n); ok {
 			return b.view.Load().decision(true, left, now), nil
@@ -182,7 +182,7 @@ func (l *Limiter) ReserveN(ctx context.Context, key string, n int64) (*Reservati
 
 func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservation, error) {
 	if n < 1 {
-		return nil, invalid("n", fmt.Sprintf("is %d, less than 1", n))
+		return nil, invalid("n", fmt.Sprintf("is %d; must be at least 1", n))
 	}
 	for {
 		b, err := l.bucket(key)

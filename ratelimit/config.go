@@ -49,19 +49,19 @@ func ParseRate(text string) (Rate, error) {
 		return Rate{}, &recipes.InvalidError{Field: "rate", Problem: fmt.Sprintf("%q %s", text, problem)}
 	}
 	if len(text) > maxRate {
-		return Rate{}, invalid("rate", fmt.Sprintf("is %d bytes long, more than %d", len(text), maxRate))
+		return Rate{}, invalid("rate", fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), maxRate))
 	}
 	tokens, per, ok := strings.Cut(text, "/")
 	if !ok {
-		return bad(`is not of the form "100/s" or "5/10m"`)
+		return bad(`must have the form "100/s" or "5/10m"`)
 	}
 	tokens, per = strings.TrimSpace(tokens), strings.TrimSpace(per)
 	n, err := strconv.ParseInt(tokens, 10, 64)
 	switch {
 	case errors.Is(err, strconv.ErrRange):
-		return bad("is out of range: there are 1 to 10^12 tokens")
+		return bad("is out of range; must have between 1 and 10^12 tokens")
 	case err != nil:
-		return bad("does not begin with a whole number of tokens")
+		return bad("must start with a whole number of tokens")
 	}
 	if unit, ok := unitWords[per]; ok {
 		per = unit
@@ -71,7 +71,7 @@ func ParseRate(text string) (Rate, error) {
 	}
 	d, err := time.ParseDuration(per)
 	if err != nil {
-		return bad("does not end in a time, such as s, m, h or 10m")
+		return bad("must end with a time unit or duration, such as s, m, h or 10m")
 	}
 	r := Rate{n, d}
 	if problem := r.problem(); problem != "" {
@@ -93,9 +93,9 @@ func (r Rate) String() string {
 func (r Rate) problem() string {
 	switch {
 	case r.Tokens < 1 || r.Tokens > mostTokens:
-		return fmt.Sprintf("has %d tokens, not 1 to 10^12", r.Tokens)
+		return fmt.Sprintf("has %d tokens; must have between 1 and 10^12", r.Tokens)
 	case r.Per < leastPer || r.Per > mostPer:
-		return fmt.Sprintf("is for %v, not 1ms to 366 days", r.Per)
+		return fmt.Sprintf("has an interval of %v; must be between 1ms and 366 days", r.Per)
 	}
 	return ""
 }
@@ -206,21 +206,21 @@ func (c Config) complete() (Config, error) {
 	c.Period = orDefault(c.Period, defaultPeriod)
 	switch {
 	case c.Policy == Window && c.Burst != 0:
-		return c, invalid("Config.Burst", "is for a bucket, and Window has none")
+		return c, invalid("Config.Burst", "applies only to a token bucket, not to a sliding window")
 	case c.Policy == Bucket && c.Burst == 0:
 		c.Burst = c.Limit()
 	}
 	switch {
 	case c.Policy != Bucket && c.Policy != Window:
-		return c, invalid("Config.Policy", fmt.Sprintf("%q is neither bucket nor window", c.Policy))
+		return c, invalid("Config.Policy", fmt.Sprintf("is %q; must be bucket or window", c.Policy))
 	case c.Mode != Leased && c.Mode != Exact:
-		return c, invalid("Config.Mode", fmt.Sprintf("%q is neither leased nor exact", c.Mode))
+		return c, invalid("Config.Mode", fmt.Sprintf("is %q; must be leased or exact", c.Mode))
 	case c.Burst < 0 || c.Burst > mostTokens:
-		return c, invalid("Config.Burst", fmt.Sprintf("is %d, not 1 to 10^12", c.Burst))
+		return c, invalid("Config.Burst", fmt.Sprintf("is %d; must be between 1 and 10^12", c.Burst))
 	case c.Slack < 0 || c.Slack > mostTokens:
-		return c, invalid("Config.Slack", fmt.Sprintf("is %d, not 0 to 10^12", c.Slack))
+		return c, invalid("Config.Slack", fmt.Sprintf("is %d; must be between 0 and 10^12", c.Slack))
 	case c.Period < leastPeriod || c.Period > mostPeriod:
-		return c, invalid("Config.Period", fmt.Sprintf("is %v, not %v to %v", c.Period, leastPeriod, mostPeriod))
+		return c, invalid("Config.Period", fmt.Sprintf("is %v; must be between %v and %v", c.Period, leastPeriod, mostPeriod))
 	}
 	return c, nil
 }

@@ -35,7 +35,7 @@ var (
 	// ErrTooMany says that more tokens were asked for than can be there at once, so that no
 	// waiting helps: a smaller number does, or a larger burst. Wait and Reserve return it, and
 	// Decision.Err for Allow and Take. It matches recipes.ErrInvalid too.
-	ErrTooMany = errors.New("more tokens than there can be at once")
+	ErrTooMany = errors.New("request exceeds the limiter's capacity")
 	// ErrRefused says that there were not enough tokens, and that there will be. Decision.Err
 	// returns it.
 	ErrRefused = errors.New("not enough tokens")
@@ -50,7 +50,7 @@ func (d Decision) Err() error {
 	case d.RetryAfter == Never:
 		return tooMany(d.Limit)
 	}
-	return fmt.Errorf("%w: try again after %v", ErrRefused, d.RetryAfter)
+	return fmt.Errorf("%w: retry after %v", ErrRefused, d.RetryAfter)
 }
 
 // A tooManyError is an ErrTooMany, and an InvalidError for who looks for that.
@@ -59,5 +59,5 @@ type tooManyError struct{ recipes.InvalidError }
 func (e *tooManyError) Unwrap() []error { return []error{ErrTooMany, &e.InvalidError} }
 
 func tooMany(limit int64) error {
-	return &tooManyError{recipes.InvalidError{Field: "n", Problem: fmt.Sprintf("is more than can be there at once, which is %d", limit)}}
+	return &tooManyError{recipes.InvalidError{Field: "n", Problem: fmt.Sprintf("exceeds the limiter's capacity of %d", limit)}}
 }

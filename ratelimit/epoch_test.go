@@ -75,7 +75,7 @@ func TestWallClocksAreTrustedAgainAfterSkew(t *testing.T) {
 	simulate(t, 1, func(s *simulation) {
 		s.config.Rate, s.config.Burst = PerSecond(100), 20
 		state := func(p simulatedProcess) State {
-			state, err := Look(s.t.Context(), p.client, KeyName("api", s.key))
+			state, err := Inspect(s.t.Context(), p.client, KeyName("api", s.key))
 			require.NoError(s.t, err)
 			return state
 		}

@@ -140,7 +140,7 @@ func ExampleSet() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	s, err := ratelimit.Look(ctx, c, "sms")
+	s, err := ratelimit.Inspect(ctx, c, "sms")
 	fmt.Println(s.Config.Rate, s.Config.Policy, s.Level, err)
 	// Output: 17/30s window 17 <nil>
 }

@@ -79,7 +79,7 @@ func (l *Limiter) forget() {
 }
 
 // errForgotten says that a key was forgotten, and that its bucket has to be made anew.
-var errForgotten = errors.New("the key was forgotten")
+var errForgotten = errors.New("the key was evicted")
 
 // errEnded is the error for callers of a bucket that has ended.
 func (b *bucket) errEnded() error {

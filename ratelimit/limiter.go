@@ -92,7 +92,7 @@ const (
 // checkName refuses a name that is too long for a limiter with keys.
 func checkName(name string) error {
 	if len(name) > maxName {
-		return invalid("name", fmt.Sprintf("is %d bytes long, more than %d", len(name), maxName))
+		return invalid("name", fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxName))
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (l *Limiter) close(ctx context.Context) error {
 	}
 	wg.Wait()
 	if failed != nil {
-		return fmt.Errorf("limiter %q: give back what is unspent: %w", l.name, failed)
+		return fmt.Errorf("limiter %q: return unspent tokens: %w", l.name, failed)
 	}
 	l.noteRefused(ctx, slices.DeleteFunc(l.all(), func(b *bucket) bool { return b.rounds.away.Load() }))
 	return nil

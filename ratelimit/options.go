@@ -75,11 +75,11 @@ func (o *Options) complete() (Options, error) {
 	opts.MaxKeys = orDefault(opts.MaxKeys, defaultMaxKeys)
 	switch {
 	case opts.OnUnavailable < FailClosed || opts.OnUnavailable > Decay:
-		return opts, invalid("Options.OnUnavailable", fmt.Sprintf("is %d, which is none", opts.OnUnavailable))
+		return opts, invalid("Options.OnUnavailable", fmt.Sprintf("is %d; must be FailClosed, FailOpen or Decay", opts.OnUnavailable))
 	case opts.Timeout < time.Millisecond || opts.Timeout > time.Minute:
-		return opts, invalid("Options.Timeout", fmt.Sprintf("is %v, not 1ms to 1m", opts.Timeout))
+		return opts, invalid("Options.Timeout", fmt.Sprintf("is %v; must be between 1ms and 1m", opts.Timeout))
 	case opts.MaxKeys < 1 || opts.MaxKeys > 1_000_000:
-		return opts, invalid("Options.MaxKeys", fmt.Sprintf("is %d, not 1 to 10^6", opts.MaxKeys))
+		return opts, invalid("Options.MaxKeys", fmt.Sprintf("is %d; must be between 1 and 10^6", opts.MaxKeys))
 	}
 	if opts.Config.Rate == (Rate{}) {
 		if opts.Config != (Config{}) {

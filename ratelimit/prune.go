@@ -36,7 +36,7 @@ const (
 // limiter's, or that someone uses meanwhile, is left alone.
 func Prune(ctx context.Context, c *recipes.Client, name string, unused time.Duration) (removed int, err error) {
 	if unused < 0 {
-		return 0, invalid("unused", fmt.Sprintf("is %v, less than 0", unused))
+		return 0, invalid("unused", fmt.Sprintf("is %v; must not be negative", unused))
 	}
 	if err := checkName(name); err != nil {
 		return 0, err

@@ -119,10 +119,10 @@ func (s *record) UnmarshalJSON(data []byte) error {
 	if c, err := s.complete(); err != nil {
 		return err
 	} else if c != s.Config {
-		return errors.New("its configuration is not complete")
+		return errors.New("incomplete configuration")
 	}
 	if len(s.Slots) > mostSlots || len(s.Log) > 4*maxLog || len(s.Procs) > mostListed {
-		return fmt.Errorf("it has %d slots, %d log entries and %d processes", len(s.Slots), len(s.Log), len(s.Procs))
+		return fmt.Errorf("record too large: %d slots, %d log entries and %d processes", len(s.Slots), len(s.Log), len(s.Procs))
 	}
 	for id, p := range s.Procs {
 		p.Need, p.Demand = min(p.Need, mostCount), min(p.Demand, mostCount) // callers may ask for any amount
@@ -130,7 +130,7 @@ func (s *record) UnmarshalJSON(data []byte) error {
 	}
 	for _, b := range s.bounds() {
 		if b.value < b.least || b.value > b.most {
-			return fmt.Errorf("its %q is %d, not %d to %d", b.field, b.value, b.least, b.most)
+			return fmt.Errorf("field %q is %d; must be between %d and %d", b.field, b.value, b.least, b.most)
 		}
 	}
 	if len(s.Log) == 0 {

@@ -112,9 +112,9 @@ func refusedOf(stored json.RawMessage) []Refused {
 	return all
 }
 
-// LookRefused asks for the keys of a limiter that were refused most, as State.Refused has them. It is one read. Errors are those
-// of Look.
-func LookRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused, error) {
+// TopRefused asks for the keys of a limiter that were refused most, as State.Refused has them. It is one read. Errors are those
+// of Inspect.
+func TopRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused, error) {
 	r, err := recipes.NewRegisterIn[[]Refused](c, driver.SpaceRefused, name)
 	if err != nil {
 		return nil, fmt.Errorf("limiter: %w", err)

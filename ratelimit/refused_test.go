@@ -35,7 +35,7 @@ func TestRefusedKeys(t *testing.T) {
 			require.Len(t, objects, 1)
 			s, err := StateOf(objects[0])
 			require.NoError(t, err)
-			looked, err := LookRefused(t.Context(), client, "logins")
+			looked, err := TopRefused(t.Context(), client, "logins")
 			require.NoError(t, err)
 			require.Equal(t, looked, s.Refused)
 			for _, r := range s.Refused {
@@ -61,7 +61,7 @@ func TestRefusedKeys(t *testing.T) {
 		require.Equal(t, "late 5 5", keys[0])
 
 		require.NoError(t, Remove(t.Context(), client, "logins"))
-		all, err = LookRefused(t.Context(), client, "logins")
+		all, err = TopRefused(t.Context(), client, "logins")
 		require.NoError(t, err)
 		require.Empty(t, all)
 		require.NoError(t, l.Close(t.Context()))

@@ -74,7 +74,7 @@ func (r *replica) get(ctx context.Context) (snap recipes.Snapshot[record], recei
 }
 
 // errForeign means that another program uses the register.
-var errForeign = errors.New("what is stored is not a limiter's")
+var errForeign = errors.New("the stored value is not a rate limiter")
 
 // native returns the error of a read, or errForeign if the value is not a limiter's record.
 func native(snap recipes.Snapshot[record], err error) error {

@@ -186,7 +186,7 @@ func (r *Reservation) cancel() error {
 	} else if !r.degraded {
 		b.tokens.freeHeld(r.n, r.generation, b.l.now())
 	}
-	r.over, r.err = true, fmt.Errorf("limiter %q: the reservation was cancelled", b.name)
+	r.over, r.err = true, fmt.Errorf("limiter %q: the reservation was canceled", b.name)
 	b.serve() // what is here may be enough for the next
 	return r.err
 }

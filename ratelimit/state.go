@@ -34,7 +34,7 @@ type State struct {
 	// by the clock of who wrote.
 	Version uint64
 	At      time.Time
-	// Refused are keys that were refused most, those of the last minutes in front. StateOf has them; for Look see LookRefused.
+	// Refused are keys that were refused most, those of the last minutes in front. StateOf has them; for Inspect see TopRefused.
 	Refused []Refused
 }
 
@@ -68,10 +68,10 @@ func (s State) Degraded() bool {
 // KeyName is the name of the limiter that a key of the limiter called name is.
 func KeyName(name, key string) string { return registerName(name, key) }
 
-// Look asks for what is known of the limiter called name. It is one read. It returns
+// Inspect asks for what is known of the limiter called name. It is one read. It returns
 // ErrUnavailable, ErrDenied, ErrClosed, ErrInvalid for the name, ErrConflict if what is
 // stored is not a limiter's, or the context's error.
-func Look(ctx context.Context, c *recipes.Client, name string) (State, error) {
+func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
 	r, err := register(c, name)
 	if err != nil {
 		return State{}, err
@@ -92,7 +92,7 @@ func StateOf(o recipes.Object) (State, error) {
 	}
 	var s record
 	if err := json.Unmarshal(stored.Record, &s); err != nil || s.Rate.problem() != "" {
-		return State{}, fmt.Errorf("limiter %q: %w: what is stored can't be read", o.Name, recipes.ErrConflict)
+		return State{}, fmt.Errorf("limiter %q: %w: the stored state is malformed", o.Name, recipes.ErrConflict)
 	}
 	state := newState(&s, stored.Written)
 	state.Refused = refusedOf(stored.Refused)
@@ -119,7 +119,7 @@ func Summary(o recipes.Object) string {
 	s, err := StateOf(o)
 	switch {
 	case err != nil:
-		return "what is stored can't be read"
+		return "malformed stored state"
 	case !s.Set:
 		return "not set"
 	}
@@ -127,11 +127,11 @@ func Summary(o recipes.Object) string {
 	if s.Config.Policy == Bucket {
 		text += fmt.Sprintf(" burst %d", s.Config.Burst)
 	} else {
-		text += " in any window"
+		text += " sliding window"
 	}
-	text += fmt.Sprintf(", %d there", s.Level)
+	text += fmt.Sprintf(", %d available", s.Level)
 	if n := len(s.Processes); n > 0 {
-		text += fmt.Sprintf(", %d out at %d", s.Out(), n)
+		text += fmt.Sprintf(", %d leased to %d", s.Out(), n)
 		if n == 1 {
 			text += " process"
 		} else {
@@ -214,7 +214,7 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	case err != nil:
 		return Decision{}, err
 	case n < 1:
-		return Decision{}, invalid("n", fmt.Sprintf("is %d, less than 1", n))
+		return Decision{}, invalid("n", fmt.Sprintf("is %d; must be at least 1", n))
 	}
 	defer func() {
 		l.stop()

@@ -169,7 +169,7 @@ func read[T any](ctx context.Context, r *Record, all reading[T]) iter.Seq2[T, er
 	}
 }
 
-func readError(err error) error { return fmt.Errorf("read the record: %w", oneline.Error(err)) }
+func readError(err error) error { return fmt.Errorf("read the history: %w", oneline.Error(err)) }
 
 // next reads a page.
 func (from *reading[T]) next(ctx context.Context, r *Record, size int) ([]T, error) {

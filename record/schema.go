@@ -150,7 +150,7 @@ func migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 }
 
 // errNone says that there is no record.
-var errNone = fmt.Errorf("%w: it has no tables of a record", recipes.ErrNoStore)
+var errNone = fmt.Errorf("%w: the database has no history tables", recipes.ErrNoStore)
 
 // check returns errNone if there is no record, and ErrInvalid if it is of a later release.
 func check(ctx context.Context, db *sql.DB, d Dialect) error {
@@ -177,7 +177,7 @@ func checkVersion(ctx context.Context, in interface {
 		return err
 	}
 	if found > version {
-		return &recipes.InvalidError{Field: "record", Problem: fmt.Sprintf("has format %d of a later release: this one knows %d", found, version)}
+		return &recipes.InvalidError{Field: "history database", Problem: fmt.Sprintf("has format %d, but this release supports only %d; upgrade lockctl", found, version)}
 	}
 	return nil
 }

@@ -164,11 +164,11 @@ func (t *TLS) Client(ctx context.Context, conn net.Conn, address string) (net.Co
 func (t *TLS) loadCA() error {
 	pem, err := t.ca.Read()
 	if err != nil {
-		return fmt.Errorf("names a cacert that can't be read: %w", err)
+		return fmt.Errorf("has a cacert file that cannot be read: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return errors.New("names a cacert without a certificate in it: " + t.ca.name)
+		return errors.New("has a cacert file that contains no PEM certificate: " + t.ca.name)
 	}
 	t.pool = pool
 	return nil
@@ -177,15 +177,15 @@ func (t *TLS) loadCA() error {
 func (t *TLS) loadPair() error {
 	cert, err := t.cert.Read()
 	if err != nil {
-		return fmt.Errorf("names a cert and key that can't be used: %w", err)
+		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
 	key, err := t.key.Read()
 	if err != nil {
-		return fmt.Errorf("names a cert and key that can't be used: %w", err)
+		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fmt.Errorf("names a cert and key that can't be used: %w", err)
+		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
 	t.pair = []tls.Certificate{pair}
 	return nil

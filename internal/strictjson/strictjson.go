@@ -23,7 +23,7 @@ const maxExcerpt = 256
 func Problem(value []byte) string {
 	if !utf8.Valid(value) {
 		valid, _, _ := bytes.Cut(bytes.ToValidUTF8(value, []byte{0xff}), []byte{0xff})
-		return fmt.Sprintf("is not valid UTF-8 at byte %d of its JSON", len(valid))
+		return fmt.Sprintf("is not valid UTF-8 at byte %d of its JSON encoding", len(valid))
 	}
 	depth, deepest := 0, 0
 	for _, token := range tokens(value) {
@@ -36,7 +36,7 @@ func Problem(value []byte) string {
 		}
 	}
 	if deepest > MaxDepth {
-		return fmt.Sprintf("is nested %d levels deep, more than %d", deepest, MaxDepth)
+		return fmt.Sprintf("is nested %d levels deep; the maximum is %d", deepest, MaxDepth)
 	}
 	return ""
 }

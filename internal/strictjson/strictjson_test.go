@@ -17,14 +17,14 @@ func TestProblem(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]string{
 		`{"a": ["é", 1e999, null]}`:       "",
-		"[\"a\xe9\"]":                     "is not valid UTF-8 at byte 3 of its JSON",
-		"\"\uFFFD\xe9\xe9\"":              "is not valid UTF-8 at byte 4 of its JSON",
+		"[\"a\xe9\"]":                     "is not valid UTF-8 at byte 3 of its JSON encoding",
+		"\"\uFFFD\xe9\xe9\"":              "is not valid UTF-8 at byte 4 of its JSON encoding",
 		nested(200):                       "",
 		"[" + nested(199) + ",[]]":        "",
 		`["` + nested(300) + `"]`:         "",
-		nested(201):                       "is nested 201 levels deep, more than 200",
-		`{"a\"": ` + nested(9_000) + "}":  "is nested 9001 levels deep, more than 200",
-		strings.Repeat("[", 100_000):      "is nested 100000 levels deep, more than 200",
+		nested(201):                       "is nested 201 levels deep; the maximum is 200",
+		`{"a\"": ` + nested(9_000) + "}":  "is nested 9001 levels deep; the maximum is 200",
+		strings.Repeat("[", 100_000):      "is nested 100000 levels deep; the maximum is 200",
 		strings.Repeat("[],", 1000) + "1": "",
 	} {
 		require.Equal(t, want, strictjson.Problem([]byte(value)))

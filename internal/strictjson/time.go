@@ -9,10 +9,10 @@ import (
 // "+24:00", and "9999-12-31T23:59:59-01:00" is in the year 10000.
 func TimeProblem(t time.Time) string {
 	if _, offset := t.Zone(); offset <= -24*3600 || offset >= 24*3600 {
-		return "has a time in a zone that does not exist"
+		return "has a timestamp with an invalid UTC offset"
 	}
 	if year := t.UTC().Year(); year < 0 || year > 9999 {
-		return fmt.Sprintf("has a time in the year %d", year)
+		return fmt.Sprintf("has a timestamp in the out-of-range year %d", year)
 	}
 	return ""
 }

@@ -36,9 +36,9 @@ func syntaxError(file string, data []byte, err error) error {
 		inLine  func([]byte) bool
 		problem string
 	}{
-		{leadingTab.Match, "is indented with a tab: use spaces"},
-		{wideSpace.Match, "has a no-break space, as texts of web pages do: type a space"},
-		{func(line []byte) bool { return !utf8.Valid(line) }, "is not in UTF-8: save the file in that encoding"},
+		{leadingTab.Match, "the line is indented with a tab; use spaces"},
+		{wideSpace.Match, "the line contains a non-breaking space, perhaps copied from a web page; replace it with a regular space"},
+		{func(line []byte) bool { return !utf8.Valid(line) }, "the line is not valid UTF-8; save the file as UTF-8"},
 	}
 	e := &Error{File: file, Problem: strings.ReplaceAll(err.Error(), "\n", " ")}
 	if found := syntaxText.FindStringSubmatch(e.Problem); found != nil {
@@ -47,7 +47,7 @@ func syntaxError(file string, data []byte, err error) error {
 	}
 	lines := bytes.Split(data, []byte("\n"))
 	if found := unknownName.FindStringSubmatch(e.Problem); found != nil {
-		e.Problem = fmt.Sprintf(`write a text that begins with "*" in quotes: "*%s"`, found[1])
+		e.Problem = fmt.Sprintf(`a value that starts with "*" must be quoted: "*%s"`, found[1])
 		e.Line = 1 + slices.IndexFunc(lines, func(line []byte) bool { return bytes.Contains(line, []byte("*"+found[1])) })
 		return e
 	}

@@ -26,7 +26,7 @@ type Reader struct {
 func (r *Reader) Read(data []byte, known Fields) error {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	if len(data) > maxFile {
-		return &Error{File: r.File, Problem: "is longer than 1 MiB"}
+		return &Error{File: r.File, Problem: "the file is larger than 1 MiB"}
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	var document, more yaml.Node
@@ -36,7 +36,7 @@ func (r *Reader) Read(data []byte, known Fields) error {
 	}
 	if err == nil {
 		if err = decoder.Decode(&more); err == nil {
-			return r.Errorf(&more, `a second document begins here: remove the line "---"`)
+			return r.Errorf(&more, `only one YAML document is allowed; remove the "---" line`)
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -77,7 +77,7 @@ func (r *Reader) Fields(node *yaml.Node, known Fields) error {
 	return r.Each(node, func(key, value *yaml.Node) error {
 		read := known[key.Value]
 		if read == nil {
-			return r.Errorf(key, "unknown field %q: it can be %s", key.Value, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+			return r.Errorf(key, "unknown field %q; valid fields: %s", key.Value, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		}
 		return r.About(key.Value, read(Resolved(value)))
 	})
@@ -98,13 +98,13 @@ func (r *Reader) Each(node *yaml.Node, do func(key, value *yaml.Node) error) err
 		return nil
 	}
 	if node.Kind != yaml.MappingNode {
-		return r.Errorf(node, `is not made of lines such as "name: value"`)
+		return r.Errorf(node, `expected a mapping of "name: value" lines`)
 	}
 	seen := map[string]bool{}
 	for i := 0; i < len(node.Content); i += 2 {
 		key := node.Content[i]
 		if seen[key.Value] {
-			return r.Errorf(key, "%q is given twice", key.Value)
+			return r.Errorf(key, "duplicate key %q", key.Value)
 		}
 		seen[key.Value] = true
 		if err := do(key, node.Content[i+1]); err != nil {
@@ -123,7 +123,7 @@ func (r *Reader) List(node *yaml.Node, each string, do func(*yaml.Node) error) e
 		return nil
 	}
 	if node.Kind != yaml.SequenceNode {
-		return r.Errorf(node, `is no list: %s begins with "- "`, each)
+		return r.Errorf(node, `expected a list; start %s with "- "`, each)
 	}
 	for _, item := range node.Content {
 		if err := do(Resolved(item)); err != nil {
@@ -144,7 +144,7 @@ func Resolved(node *yaml.Node) *yaml.Node {
 // Choice reads one of some words.
 func (r *Reader) Choice(node *yaml.Node, to *string, of []string) error {
 	if node.Kind != yaml.ScalarNode || !slices.Contains(of, node.Value) {
-		return r.Errorf(node, "%q is none of %s", node.Value, strings.Join(of, ", "))
+		return r.Errorf(node, "%q is not one of %s", node.Value, strings.Join(of, ", "))
 	}
 	*to = node.Value
 	return nil
@@ -153,7 +153,7 @@ func (r *Reader) Choice(node *yaml.Node, to *string, of []string) error {
 // Text reads a text that is not empty.
 func (r *Reader) Text(node *yaml.Node, to *string) error {
 	if node.Kind != yaml.ScalarNode || node.Value == "" {
-		return r.Errorf(node, "is not a text")
+		return r.Errorf(node, "expected a non-empty string")
 	}
 	*to = node.Value
 	return nil
@@ -165,7 +165,7 @@ func (r *Reader) Path(node *yaml.Node, to *string) error {
 		return err
 	}
 	if strings.Contains(*to, "://") { // it can be a secret: no later error may have it
-		return r.Errorf(node, "is a URL, and not the name of a file")
+		return r.Errorf(node, "expected a file path, not a URL")
 	}
 	*to = filepath.Join(filepath.Dir(r.File), *to)
 	return nil

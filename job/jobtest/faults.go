@@ -223,7 +223,7 @@ func testRemovedByHand(t *testing.T, w *suite.World) {
 		require.False(t, seen[s.tick], "%v was run twice", s.tick)
 		seen[s.tick] = true
 	}
-	require.Contains(t, a.last(job.Lost).Err.Error(), "later token")
+	require.Contains(t, a.last(job.Lost).Err.Error(), "newer fencing token")
 	require.ErrorIs(t, a.last(job.Lost).Err, recipes.ErrLost)
 }
 

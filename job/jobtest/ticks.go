@@ -167,7 +167,7 @@ func testMissed(t *testing.T, w *suite.World) {
 	require.NoError(t, a.client.Close())
 	f.minutes(5)
 	other := w.Client(t, recipetest.Options{})
-	after, err := job.Look(testwait.Within(t), other, name)
+	after, err := job.Inspect(testwait.Within(t), other, name)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
 	require.Equal(t, tick(1), after.Completed)
@@ -277,5 +277,5 @@ func testAttempts(t *testing.T, w *suite.World) {
 	e = c.last(job.Ended)
 	require.Equal(t, job.Failed, e.Attempt.Outcome, "whatever it returns")
 	require.ErrorIs(t, e.Err, job.ErrMaxRun)
-	require.Equal(t, "the work took longer than MaxRun, 1ms", e.Attempt.Error)
+	require.Equal(t, "the run exceeded MaxRun (1ms)", e.Attempt.Error)
 }

@@ -163,7 +163,7 @@ func newSlackMessage(notices []Notice) slackMessage {
 		sign := map[problems.Severity]string{problems.Critical: ":red_circle:", problems.Warning: ":warning:"}[n.Severity]
 		word := string(n.Severity)
 		if n.Status == StatusOver {
-			sign, word = ":white_check_mark:", StatusOver
+			sign, word = ":white_check_mark:", "resolved"
 		}
 		name := slackEscaped(cmp.Or(n.Name, n.Backend), maxSlackName)
 		if link := slackEscaped(n.Link, maxSlackLink); link != "" && !strings.HasSuffix(link, "…") {
@@ -178,7 +178,7 @@ func newSlackMessage(notices []Notice) slackMessage {
 	first := notices[0]
 	m.Text = first.Rule + ": " + slackEscaped(cmp.Or(first.Name, first.Backend)+": "+first.Text, maxSlackText)
 	if first.Status == StatusOver {
-		m.Text = "over: " + m.Text
+		m.Text = "resolved: " + m.Text
 	}
 	if more := len(notices) - maxSlack; more > 0 {
 		add(fmt.Sprintf("and %d more", more))

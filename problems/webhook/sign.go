@@ -22,7 +22,7 @@ const (
 const MaxAge = 5 * time.Minute
 
 // ErrSignature is the error of a request that the sender has not signed with the secret, or not just now.
-var ErrSignature = errors.New("the signature is missing, wrong or old")
+var ErrSignature = errors.New("missing, invalid or expired signature")
 
 // Verify checks the signature of a request whose body was read. It returns nil or ErrSignature.
 func Verify(header http.Header, body []byte, secret string) error {

@@ -132,7 +132,7 @@ func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 func (r *receiver) address() (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSpace(r.url.Now()))
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, errors.New("webhook: its URL does not begin with http:// or https:// and a host")
+		return nil, errors.New("webhook: the URL must start with http:// or https:// and include a host")
 	}
 	return u, nil
 }
@@ -147,7 +147,7 @@ func (r *receiver) run(ctx context.Context) {
 		}
 		batch, dropped := r.queue.first(size)
 		if dropped > 0 {
-			r.warn(fmt.Sprintf("webhook %s: %d problems were not told: too many wait", r.name(), dropped))
+			r.warn(fmt.Sprintf("webhook %s: dropped %d notifications because the queue is full", r.name(), dropped))
 		}
 		if len(batch) == 0 {
 			r.queue.await(ctx.Done(), time.Until(repeated.Add(repeat)))
@@ -175,7 +175,7 @@ func (r *receiver) run(ctx context.Context) {
 func (r *receiver) failed(ctx context.Context, err error) time.Duration {
 	if cause := causeOf(err); cause != r.said && ctx.Err() == nil {
 		r.said = cause
-		r.warn(fmt.Sprintf("webhook %s: %s; trying again", r.name(), err))
+		r.warn(fmt.Sprintf("webhook %s: %s; retrying", r.name(), err))
 	}
 	pause := r.backoff.Next()
 	if a := (*answer)(nil); errors.As(err, &a) {
@@ -199,9 +199,9 @@ type answer struct {
 }
 
 func (a *answer) Error() string {
-	text := strings.TrimSpace(fmt.Sprintf("it answers %d %s", a.status, http.StatusText(a.status)))
+	text := strings.TrimSpace(fmt.Sprintf("the receiver returned %d %s", a.status, http.StatusText(a.status)))
 	if a.status/100 == 3 {
-		text += ", and redirects are not followed"
+		text += " (redirects are not followed)"
 	}
 	return text
 }
@@ -226,9 +226,9 @@ func (r *receiver) name() string {
 func (r *receiver) send(ctx context.Context, batch []*pending) error {
 	switch { // removing a file revokes the receiver; a file that is only being rewritten is back for the retry
 	case r.url.Withdrawn():
-		return errors.New("its url-file is missing or empty")
+		return errors.New("the url-file is missing or empty")
 	case r.secret.Withdrawn():
-		return errors.New("its secret-file is missing or empty")
+		return errors.New("the secret-file is missing or empty")
 	}
 	address, err := r.address()
 	if err != nil {
@@ -244,7 +244,7 @@ func (r *receiver) send(ctx context.Context, batch []*pending) error {
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address.String(), bytes.NewReader(body))
 	if err != nil {
-		return errors.New("its URL can't be used")
+		return errors.New("invalid URL")
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("User-Agent", "lockctl")
@@ -256,7 +256,7 @@ func (r *receiver) send(ctx context.Context, batch []*pending) error {
 		if failed := (*url.Error)(nil); errors.As(err, &failed) {
 			err = failed.Err // without the address
 			if failed.Timeout() {
-				err = fmt.Errorf("no answer within %v", timeout)
+				err = fmt.Errorf("no response within %v", timeout)
 			}
 		}
 		return err

@@ -185,7 +185,7 @@ func TestReceiversAlone(t *testing.T) {
 	testwait.Await(t, hanging, "the slow one")
 	s.Tell(begins("b"))
 	require.NotContains(t, next(t, got).body, `"a"`, "it wants b alone")
-	require.Equal(t, "webhook "+moved.URL+": it answers 307 Temporary Redirect, and redirects are not followed; trying again", <-said)
+	require.Equal(t, "webhook "+moved.URL+": the receiver returned 307 Temporary Redirect (redirects are not followed); retrying", <-said)
 	require.Empty(t, wrong)
 }
 

@@ -147,7 +147,7 @@ func testKeys(t *testing.T, w *suite.World) {
 			require.Equal(t, i < 3, d.OK, "%q %d", key, i)
 		}
 	}
-	s, err := ratelimit.Look(ctx, client, ratelimit.KeyName(name, "ann"))
+	s, err := ratelimit.Inspect(ctx, client, ratelimit.KeyName(name, "ann"))
 	require.NoError(t, err)
 	require.True(t, s.Set)
 	require.Equal(t, "api/ann", ratelimit.KeyName(name, "ann"))
@@ -175,7 +175,7 @@ func testKeysAreForgotten(t *testing.T, w *suite.World) {
 	}
 	testwait.Eventually(t, "tokens of forgotten keys to be back", func() bool {
 		for i := range 8 {
-			s, err := ratelimit.Look(ctx, client, fmt.Sprint(name, "/", i))
+			s, err := ratelimit.Inspect(ctx, client, fmt.Sprint(name, "/", i))
 			require.NoError(t, err)
 			if s.Out() > 0 {
 				return false
@@ -184,7 +184,7 @@ func testKeysAreForgotten(t *testing.T, w *suite.World) {
 		return true
 	})
 	testwait.Eventually(t, "a whole key to be removed", func() bool {
-		s, err := ratelimit.Look(ctx, client, name+"/11")
+		s, err := ratelimit.Inspect(ctx, client, name+"/11")
 		require.NoError(t, err)
 		return !s.Set
 	})
@@ -331,7 +331,7 @@ func testLook(t *testing.T, w *suite.World) {
 	c := newCrowd(t, w)
 	client := w.Client(t, recipetest.Options{})
 	ctx := testwait.Within(t)
-	s, err := ratelimit.Look(ctx, client, name)
+	s, err := ratelimit.Inspect(ctx, client, name)
 	require.NoError(t, err)
 	require.False(t, s.Set)
 	l := c.with(w.Client(t, recipetest.Options{Label: "first"}), options(ratelimit.PerSecond(100), 100))
@@ -350,7 +350,7 @@ func testLook(t *testing.T, w *suite.World) {
 	seen, err := ratelimit.StateOf(objects[0])
 	require.NoError(t, err)
 	require.Equal(t, s.Config, seen.Config)
-	require.Regexp(t, `^100/s burst 100, \d+ there`, ratelimit.Summary(objects[0]))
+	require.Regexp(t, `^100/s burst 100, \d+ available`, ratelimit.Summary(objects[0]))
 	require.NoError(t, ratelimit.Remove(ctx, client, name))
 	require.NoError(t, ratelimit.Remove(ctx, client, name))
 }

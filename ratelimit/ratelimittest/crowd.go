@@ -186,7 +186,7 @@ func (c *crowd) close(l *ratelimit.Limiter) {
 // look is what is stored, as another process sees it.
 func (c *crowd) look(client *recipes.Client) ratelimit.State {
 	c.t.Helper()
-	s, err := ratelimit.Look(context.Background(), client, name)
+	s, err := ratelimit.Inspect(context.Background(), client, name)
 	require.NoError(c.t, err)
 	return s
 }

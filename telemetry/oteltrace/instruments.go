@@ -30,17 +30,17 @@ func newInstruments(meter metric.Meter) instruments {
 		return c
 	}
 	return instruments{
-		waits:         histogram("lockctl.wait.duration", "How long a call has waited for a lock, to lead, or for an item of a queue.", terms.WorkBounds),
-		waiters:       upDown("lockctl.waiter.count", "{waiter}", "Calls that wait now."),
-		holds:         histogram("lockctl.hold.duration", "How long a lock, a leadership or an item of a queue was held.", terms.WorkBounds),
-		held:          upDown("lockctl.hold.count", "{hold}", "What this process holds now."),
-		losses:        counter("lockctl.hold.losses", "{loss}", "Holds that ended without being released."),
-		ticks:         histogram("lockctl.job.tick.duration", "How long the work for a tick of a job has taken.", terms.WorkBounds),
-		decisions:     counter("lockctl.limiter.decisions", "{decision}", "Decisions of rate limiters."),
-		sessions:      upDown("lockctl.session.count", "{session}", "Sessions that are open."),
-		sessionLosses: counter("lockctl.session.losses", "{loss}", "Sessions that were lost."),
-		renewals:      counter("lockctl.session.renewals", "{renewal}", "Renewals of sessions and leases."),
-		requests:      histogram("lockctl.request.duration", "How long the service has taken to answer.", terms.RequestBounds),
+		waits:         histogram("lockctl.wait.duration", "Time spent waiting for a lock, leadership or a queue item.", terms.WorkBounds),
+		waiters:       upDown("lockctl.waiter.count", "{waiter}", "Number of calls currently waiting."),
+		holds:         histogram("lockctl.hold.duration", "Time for which a lock, leadership or a queue item was held.", terms.WorkBounds),
+		held:          upDown("lockctl.hold.count", "{hold}", "Number of locks, leaderships and queue items that this process currently holds."),
+		losses:        counter("lockctl.hold.losses", "{loss}", "Number of holds that were lost instead of released."),
+		ticks:         histogram("lockctl.job.tick.duration", "Duration of job runs.", terms.WorkBounds),
+		decisions:     counter("lockctl.limiter.decisions", "{decision}", "Number of rate limiter decisions."),
+		sessions:      upDown("lockctl.session.count", "{session}", "Number of open sessions."),
+		sessionLosses: counter("lockctl.session.losses", "{loss}", "Number of lost sessions."),
+		renewals:      counter("lockctl.session.renewals", "{renewal}", "Number of session and lease renewal attempts."),
+		requests:      histogram("lockctl.request.duration", "Latency of backend requests.", terms.RequestBounds),
 	}
 }
 

@@ -56,7 +56,7 @@ func New(reg prometheus.Registerer, opts *Options) (*recipes.Trace, error) {
 			existing, ours = already.ExistingCollector.(*metrics)
 		}
 		if !ours {
-			return nil, fmt.Errorf("register the metrics of lockctl: %w", err)
+			return nil, fmt.Errorf("register lockctl metrics: %w", err)
 		}
 		m = existing
 	}

@@ -82,7 +82,7 @@ func TestHolds(t *testing.T) {
 		"waiters{engine=etcd,group=jobs/,kind=mutex} 1",
 	}, lines(t, reg))
 	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(`
-# HELP lockctl_holds_lost_total Holds that ended without being released.
+# HELP lockctl_holds_lost_total Number of holds that were lost instead of released.
 # TYPE lockctl_holds_lost_total counter
 lockctl_holds_lost_total{engine="etcd",group="jobs/",kind="mutex",reason="broken"} 0
 lockctl_holds_lost_total{engine="etcd",group="jobs/",kind="mutex",reason="closed"} 0

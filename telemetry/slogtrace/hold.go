@@ -15,9 +15,9 @@ import (
 type messages struct{ waiting, granted, gaveUp, released, lost string }
 
 var (
-	ofLocks     = messages{"waiting for lock", "lock granted", "lock not granted", "lock released", "lock lost"}
-	ofElections = messages{"waiting to lead", "leading", "not elected", "stopped leading", "leadership lost"}
-	ofQueues    = messages{"waiting for item", "item taken", "no item taken", "item done", "item lost"}
+	ofLocks     = messages{"waiting for lock", "lock acquired", "lock not acquired", "lock released", "lock lost"}
+	ofElections = messages{"waiting for leadership", "elected leader", "not elected", "leadership released", "leadership lost"}
+	ofQueues    = messages{"waiting for item", "item claimed", "no item claimed", "item done", "item lost"}
 )
 
 func messagesOf(kind recipes.Kind) *messages {
@@ -65,7 +65,7 @@ func (l *log) released(ctx context.Context, h recipes.HoldInfo) {
 		level = slog.LevelInfo
 	}
 	if h.Returned {
-		message = "item given back"
+		message = "item returned to queue"
 	}
 	l.hold(ctx, level, message, h)
 }

@@ -79,7 +79,7 @@ func (l *log) requested(ctx context.Context, r recipes.RequestInfo) {
 	switch {
 	case r.Err != nil:
 	case r.Took >= l.opts.Slow:
-		level, message = slog.LevelWarn, "request was slow"
+		level, message = slog.LevelWarn, "slow request"
 	case l.opts.All:
 		message = "request"
 	default:
@@ -98,10 +98,10 @@ func (l *log) requested(ctx context.Context, r recipes.RequestInfo) {
 }
 
 func (l *log) decided(ctx context.Context, d recipes.DecisionInfo) {
-	level, message := slog.LevelDebug, "limiter decided"
+	level, message := slog.LevelDebug, "rate limit decision"
 	switch {
 	case d.Degraded && l.mayWarn():
-		level, message = slog.LevelWarn, "limiter decides without the service"
+		level, message = slog.LevelWarn, "backend unreachable, rate limiter deciding locally"
 	case !l.opts.All:
 		return
 	}
@@ -132,7 +132,7 @@ func (l *log) sessionOpened(s recipes.SessionInfo) {
 func (l *log) sessionRenewed(s recipes.SessionInfo) {
 	switch {
 	case s.Err != nil:
-		l.session(slog.LevelWarn, "session not renewed", s)
+		l.session(slog.LevelWarn, "session renewal failed", s)
 	case l.opts.All:
 		l.session(slog.LevelDebug, "session renewed", s)
 	}

@@ -42,31 +42,31 @@ func TestHolds(t *testing.T) {
 	const common = ` name=jobs/daily owner=app@db-1:7`
 	for want, event := range map[string]func(t *recipes.Trace){
 		`level=DEBUG msg="waiting for lock" engine=etcd kind=mutex` + common: func(t *recipes.Trace) { t.Waiting(ctx, hold) },
-		`level=DEBUG msg="lock granted" engine=etcd kind=mutex` + common + ` token=4096 waited=1.23ms`: func(t *recipes.Trace) {
+		`level=DEBUG msg="lock acquired" engine=etcd kind=mutex` + common + ` token=4096 waited=1.23ms`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Token, h.Waited = 4096, 1234567 }))
 		},
-		`level=INFO msg="lock granted" engine=etcd kind=mutex` + common + ` waited=12.3s`: func(t *recipes.Trace) {
+		`level=INFO msg="lock acquired" engine=etcd kind=mutex` + common + ` waited=12.3s`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Waited = 12345 * time.Millisecond }))
 		},
-		`level=INFO msg=leading engine=etcd kind=election` + common: func(t *recipes.Trace) {
+		`level=INFO msg="elected leader" engine=etcd kind=election` + common: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind = recipes.KindElection }))
 		},
-		`level=DEBUG msg="item taken" engine=etcd kind=queue name=jobs/daily item=7 owner=app@db-1:7 waited=1h30m0s`: func(t *recipes.Trace) {
+		`level=DEBUG msg="item claimed" engine=etcd kind=queue name=jobs/daily item=7 owner=app@db-1:7 waited=1h30m0s`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Item, h.Waited = recipes.KindQueue, "7", 90*time.Minute }))
 		},
-		`level=DEBUG msg="lock not granted" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another"`: func(t *recipes.Trace) {
+		`level=DEBUG msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{Name: "x"} }))
 		},
-		`level=INFO msg="lock not granted" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
+		`level=INFO msg="lock not acquired" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Waited, h.Err = 5*time.Second, context.DeadlineExceeded }))
 		},
-		`level=WARN msg="lock not granted" engine=etcd kind=mutex` + common + ` error="access denied"`: func(t *recipes.Trace) {
+		`level=WARN msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="access denied"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = recipes.ErrDenied }))
 		},
 		`level=DEBUG msg="lock released" engine=etcd kind=mutex` + common + ` held=2s`: func(t *recipes.Trace) {
 			t.Released(ctx, with(func(h *recipes.HoldInfo) { h.Held = 2 * time.Second }))
 		},
-		`level=DEBUG msg="item given back" engine=etcd kind=queue` + common: func(t *recipes.Trace) {
+		`level=DEBUG msg="item returned to queue" engine=etcd kind=queue` + common: func(t *recipes.Trace) {
 			t.Released(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Returned = recipes.KindQueue, true }))
 		},
 		`level=WARN msg="lock lost" engine=etcd kind=mutex` + common + ` held=2s reason=broken error="lock \"x\" lost: broken by unknown: said\nso"`: func(t *recipes.Trace) {
@@ -115,7 +115,7 @@ func TestSessions(t *testing.T) {
 	trace.SessionEnded(session)
 	require.Equal(t, `level=INFO msg="session opened" engine=etcd session=7a ttl=10s
 level=INFO msg="session closed" engine=etcd session=7a ttl=10s
-level=WARN msg="session not renewed" engine=etcd session=7a ttl=10s error="service unavailable"
+level=WARN msg="session renewal failed" engine=etcd session=7a ttl=10s error="service unavailable"
 level=WARN msg="session lost" engine=etcd session=7a ttl=10s error="session lost: no renewal succeeded before the deadline"
 `, out.String())
 }
@@ -136,8 +136,8 @@ func TestMany(t *testing.T) {
 		return strings.Split(strings.TrimSpace(out.String()), "\n")
 	}
 	require.Equal(t, []string{
-		`level=WARN msg="limiter decides without the service" engine=zookeeper name=api key=ann tokens=1 ok=false`,
-		`level=WARN msg="request was slow" engine=zookeeper op=enter took=1s`,
+		`level=WARN msg="backend unreachable, rate limiter deciding locally" engine=zookeeper name=api key=ann tokens=1 ok=false`,
+		`level=WARN msg="slow request" engine=zookeeper op=enter took=1s`,
 		`level=DEBUG msg="request failed" engine=zookeeper op=enter took=1ms error="service unavailable"`,
 	}, run(nil))
 	require.Len(t, run(&Options{Slow: time.Minute}), 2)
@@ -157,7 +157,7 @@ func TestText(t *testing.T) {
 	var record struct{ Level, Msg, Name, Error string }
 	require.NoError(t, json.Unmarshal(out.Bytes(), &record))
 	require.Equal(t, "WARN", record.Level)
-	require.Equal(t, "lock not granted", record.Msg)
+	require.Equal(t, "lock not acquired", record.Msg)
 	require.Equal(t, strings.ToValidUTF8(name, "\uFFFD"), record.Name)
 }
 

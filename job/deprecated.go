@@ -1,0 +1,14 @@
+package job
+
+import (
+	"context"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Look is the former name of [Inspect].
+//
+// Deprecated: Use [Inspect] instead.
+func Look(ctx context.Context, c *recipes.Client, name string) (State, error) {
+	return Inspect(ctx, c, name)
+}
