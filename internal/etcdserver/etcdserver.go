@@ -73,7 +73,7 @@ type Server struct {
 // member of a cluster serves when most of the members have been started.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	if o.Dir == "" {
-		return nil, errors.New("etcd server: no data directory given")
+		return nil, errors.New("etcd server: a data directory is required")
 	}
 	o, err := o.withDefaults()
 	if err != nil {
@@ -100,7 +100,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		}
 	case err = <-etcd.Err():
 	case <-etcd.Server.StopNotify():
-		err = errors.New("stopped while starting")
+		err = errors.New("stopped during startup")
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -126,7 +126,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.Members = map[string]string{o.Name: addr}
 	}
 	if o.Members[o.Name] == "" {
-		return o, fmt.Errorf("%q is not a member", o.Name)
+		return o, fmt.Errorf("%q is not a member of the cluster", o.Name)
 	}
 	return o, nil
 }

@@ -21,19 +21,19 @@ func (s *Server) forgetPast(ctx context.Context) error {
 	server := s.etcd.Server
 	_, err := server.Compact(ctx, &pb.CompactionRequest{Revision: server.KV().Rev(), Physical: true})
 	if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
-		return fmt.Errorf("forget the history of earlier runs: %w", err)
+		return fmt.Errorf("compact old revisions: %w", err)
 	}
 	full := slices.DeleteFunc(server.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE })
 	// The size in use can be that of before the compaction for a moment.
 	if data := server.Backend(); len(full) > 0 || data.SizeInUse() < data.Size()/2 { // there is little to copy
 		if err := data.Defrag(); err != nil {
-			return fmt.Errorf("shrink the data: %w", err)
+			return fmt.Errorf("defragment the database: %w", err)
 		}
 	}
 	for _, alarm := range full {
 		_, err := server.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: alarm.MemberID, Alarm: alarm.Alarm})
 		if err != nil {
-			return fmt.Errorf("allow writing again: %w", err)
+			return fmt.Errorf("clear the NOSPACE alarm: %w", err)
 		}
 	}
 	return nil

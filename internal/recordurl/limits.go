@@ -25,7 +25,7 @@ func readLimits(source *sqldb.Source, o *record.Options) error {
 		keep, ok := when.Duration(text)
 		switch {
 		case !ok:
-			return invalid(fmt.Sprintf("has a bad keep %.60q: use days or hours, such as 30d or 12h; six months are 180d, and a year is 365d", text))
+			return invalid(fmt.Sprintf("has an invalid keep value %.60q: use days or hours, such as 30d or 12h; six months are 180d, and a year is 365d", text))
 		case o.ReadOnly:
 		case keep < time.Second:
 			return invalid(fmt.Sprintf("has keep=%.60s, which is less than a second: use days or hours, such as 180d or 12h", text))
@@ -39,7 +39,7 @@ func readLimits(source *sqldb.Source, o *record.Options) error {
 		size, ok := readSize(text)
 		switch {
 		case !ok:
-			return invalid(fmt.Sprintf("has a bad size %.60q: use a number and a unit, such as 500MiB or 2GiB", text))
+			return invalid(fmt.Sprintf("has an invalid size value %.60q: use a number and a unit, such as 500MiB or 2GiB", text))
 		case size < record.MinSize && !o.ReadOnly:
 			return invalid(fmt.Sprintf("has size=%.60s, which is too small to hold any history: use at least %dKiB, such as 500MiB", text, record.MinSize>>10))
 		}

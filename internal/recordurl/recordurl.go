@@ -52,7 +52,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	scheme, _, _ := strings.Cut(rawURL, ":")
 	source, unused, err := sqldb.ReadURL(rawURL, nil, "sqlite", "postgres", "postgresql")
 	if err == nil && (unused.Table != "" || unused.Lease.TTL != 0 || unused.Lease.Poll != 0) {
-		err = invalid("has a parameter of locks: a record has no ttl, poll or table")
+		err = invalid("has a ttl, poll or table parameter, which applies only to lock backends: remove it")
 	}
 	if err == nil {
 		err = readLimits(source, &o.Options)
@@ -85,9 +85,9 @@ func connectPostgres(ctx context.Context, source *sqldb.Source, o *Options) (*sq
 // ofRecord has errors tell which URL is meant.
 func ofRecord(err error) error {
 	if known := (*recipes.InvalidError)(nil); errors.As(err, &known) && known.Field == "URL" {
-		return &recipes.InvalidError{Field: "URL of the record", Problem: known.Problem}
+		return &recipes.InvalidError{Field: "history database URL", Problem: known.Problem}
 	}
-	return fmt.Errorf("record: %w", err)
+	return fmt.Errorf("history database: %w", err)
 }
 
 func invalid(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

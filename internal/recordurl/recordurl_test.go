@@ -96,7 +96,7 @@ func TestOthersFiles(t *testing.T) {
 		for _, readOnly := range []bool{false, true} {
 			_, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/"+name, &recordurl.Options{Options: record.Options{ReadOnly: readOnly}})
 			require.ErrorIs(t, err, recipes.ErrInvalid)
-			require.ErrorContains(t, err, "name a file of its own")
+			require.ErrorContains(t, err, "use a separate file")
 		}
 	}
 	require.Equal(t, before, listing(t, dir))
@@ -112,12 +112,12 @@ func TestRefuses(t *testing.T) {
 		"sqlite:":                           "must name a file",
 		"sqlite://file.db":                  "must name a file",
 		"sqlite::memory:":                   "must name a file",
-		"sqlite:" + dir:                     "names a directory",
-		"sqlite:" + dir + "/none/file.db":   "there is no directory " + dir + "/none",
-		"sqlite:a.db?keep=30":               `bad keep "30"`,
-		"sqlite:a.db?keep=0d":               "bad keep",
-		"sqlite:a.db?keep=NaNd":             "bad keep",
-		"sqlite:a.db?keep=99999999d":        "bad keep",
+		"sqlite:" + dir:                     "which is a directory",
+		"sqlite:" + dir + "/none/file.db":   "directory " + dir + "/none does not exist",
+		"sqlite:a.db?keep=30":               `invalid keep value "30"`,
+		"sqlite:a.db?keep=0d":               "invalid keep",
+		"sqlite:a.db?keep=NaNd":             "invalid keep",
+		"sqlite:a.db?keep=99999999d":        "invalid keep",
 		"sqlite:a.db?keep=6m":               "for 6 months write keep=180d, and for 6 minutes write keep=360s",
 		"sqlite:a.db?keep=1.5m":             "ambiguous keep",
 		"sqlite:a.db?keep=36m":              "ambiguous keep",
@@ -126,17 +126,17 @@ func TestRefuses(t *testing.T) {
 		"sqlite:a.db?keep=6M":               "six months are 180d",
 		"sqlite:a.db?keep=6mo":              "six months are 180d",
 		"sqlite:a.db?keep=1y":               "a year is 365d",
-		"sqlite:a.db?size=1m":               "bad size",
+		"sqlite:a.db?size=1m":               "invalid size",
 		"sqlite:a.db?size=1K":               "too small to hold any history",
 		"sqlite:a.db?size=0.0001K":          "too small to hold any history",
-		"sqlite:a.db?size=5":                "bad size",
-		"sqlite:a.db?size=-5GiB":            "bad size",
-		"sqlite:a.db?size=9999999TiB":       "bad size",
+		"sqlite:a.db?size=5":                "invalid size",
+		"sqlite:a.db?size=-5GiB":            "invalid size",
+		"sqlite:a.db?size=9999999TiB":       "invalid size",
 		"sqlite:a.db?sise=5GiB":             "unknown parameter",
-		"sqlite:a.db?table=locks":           "a record has no ttl, poll or table",
-		"postgres://a/b?table=locks":        "a record has no ttl, poll or table",
+		"sqlite:a.db?table=locks":           "applies only to lock backends",
+		"postgres://a/b?table=locks":        "applies only to lock backends",
 		"postgres://a/b?sslmode=of":         "bad sslmode",
-		"postgres://u:hunter2@a/b?keep=all": "bad keep",
+		"postgres://u:hunter2@a/b?keep=all": "invalid keep",
 	} {
 		_, err := recordurl.Open(t.Context(), address, nil)
 		require.Error(t, err, address)
@@ -258,5 +258,5 @@ func TestPostgreSQL(t *testing.T) {
 	require.NoError(t, r.Close())
 	_, err = recordurl.Open(t.Context(), strings.Replace(address, "://postgres@", "://stranger@", 1), onlyRead)
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	require.EqualError(t, err, "record: permission denied for table lockctl_record")
+	require.EqualError(t, err, "history database: permission denied for table lockctl_record")
 }

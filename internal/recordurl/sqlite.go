@@ -33,9 +33,9 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	case err != nil:
 		return nil, err
 	case u.RawQuery != "" || u.User != nil:
-		return nil, invalid("has an unknown parameter; known are keep and size")
+		return nil, invalid("has an unknown parameter: only keep and size are supported")
 	case file == sqlitefile.Memory:
-		return nil, invalid("must name a file: what is in memory is no record")
+		return nil, invalid("must name a file: an in-memory database cannot keep history")
 	}
 	if !o.ReadOnly {
 		if err := checkFileName(u, file, o.Warn); err != nil {
@@ -66,17 +66,17 @@ func examine(ctx context.Context, file string, readOnly bool) (how string, err e
 	info, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && readOnly:
-		return "", &reach.Error{Text: fmt.Sprintf("there is no file %s", file), Kind: recipes.ErrUnavailable, Cause: fmt.Errorf("%w: %w", recipes.ErrNoStore, err)}
+		return "", &reach.Error{Text: fmt.Sprintf("file %s does not exist", file), Kind: recipes.ErrUnavailable, Cause: fmt.Errorf("%w: %w", recipes.ErrNoStore, err)}
 	case errors.Is(err, fs.ErrNotExist):
 		dir := filepath.Dir(file)
 		if _, err := os.Stat(dir); err != nil {
-			return "", &reach.Error{Text: fmt.Sprintf("there is no directory %s: make it first", dir), Kind: recipes.ErrUnavailable, Cause: err}
+			return "", &reach.Error{Text: fmt.Sprintf("directory %s does not exist: create it, or correct the path", dir), Kind: recipes.ErrUnavailable, Cause: err}
 		}
 		return toWrite, nil
 	case err != nil:
 		return "", unusable(file, err)
 	case info.IsDir():
-		return "", invalid(fmt.Sprintf("names a directory, %s: name a file in it", file))
+		return "", invalid(fmt.Sprintf("names %s, which is a directory: specify a file", file))
 	}
 	itself, err := filepath.EvalSymlinks(file) // the log is beside the file itself
 	if err != nil {
@@ -110,7 +110,7 @@ func checkOwner(ctx context.Context, file, reading string) error {
 		return unusable(file, err)
 	}
 	if tables > 0 && records == 0 {
-		return invalid(fmt.Sprintf("names %s, which is another program's: name a file of its own for the record", file))
+		return invalid(fmt.Sprintf("names %s, which contains other tables: use a separate file for the history", file))
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ const notADatabase = 26
 
 func unusable(file string, err error) error {
 	if known := (*sqlite.Error)(nil); errors.As(err, &known) && known.Code()&0xff == notADatabase {
-		return invalid(fmt.Sprintf("names %s, which is no database: name a file of its own for the record", file))
+		return invalid(fmt.Sprintf("names %s, which is not an SQLite database: use a separate file for the history", file))
 	}
 	kind := recipes.ErrUnavailable
 	if errors.Is(err, fs.ErrPermission) {

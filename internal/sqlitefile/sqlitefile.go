@@ -32,7 +32,7 @@ func Name(u *url.URL) (string, error) {
 		}
 	}
 	if file == "" || u.Host != "" {
-		return "", &recipes.InvalidError{Field: "URL", Problem: "must name a file, as sqlite:path or sqlite:///path"}
+		return "", &recipes.InvalidError{Field: "URL", Problem: "must name a file, such as sqlite:path or sqlite:///path"}
 	}
 	return file, nil
 }

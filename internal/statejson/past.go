@@ -48,9 +48,9 @@ func Ending(h recipes.HoldRecord) string {
 	waiting := h.Granted.IsZero()
 	switch {
 	case h.Ended.IsZero() && waiting:
-		return "waits"
+		return "still waiting"
 	case h.Ended.IsZero():
-		return "holds"
+		return "still held"
 	case h.End == recipes.EndBroken:
 		text := "broken"
 		if h.By != (recipes.Owner{}) {
@@ -61,9 +61,9 @@ func Ending(h recipes.HoldRecord) string {
 		}
 		return text
 	case waiting && (h.End == recipes.EndReleased || h.End == recipes.EndSession): // a program that gives up can end both at once
-		return "gave up"
+		return "wait abandoned"
 	case h.End == recipes.EndSession:
-		return "ended with its session"
+		return "session ended"
 	case h.End == recipes.EndDead:
 		return "dead letter"
 	}
@@ -126,7 +126,7 @@ func Between(from, to recipes.Moment) Span {
 	return Span{max(least.Sub(from.At), 0), max(last.Sub(first), 0), true}
 }
 
-// Change says for people what an act has changed, such as "5 to 8". It has texts of another process as that wrote them.
+// Change describes what an action changed, such as "5 → 8". The result contains unescaped text from another process.
 func Change(a recipes.Act) string {
 	switch {
 	case a.Before == "", a.Do == recipes.ActAcknowledge: // whose Before identifies the problem for consoles
@@ -134,5 +134,5 @@ func Change(a recipes.Act) string {
 	case a.After == "":
 		return "was " + a.Before
 	}
-	return a.Before + " to " + a.After
+	return a.Before + " → " + a.After
 }
