@@ -12,13 +12,13 @@ import (
 
 // reasonFlag is for commands that change what others use.
 func reasonFlag(flags *pflag.FlagSet, reason *string) {
-	flags.StringVar(reason, "reason", "", "`TEXT` that lockctl history shows beside who did it")
+	flags.StringVar(reason, "reason", "", "`REASON` to record in the audit log (see lockctl history)")
 }
 
 // operator does by hand what a command is there for.
 func (a *app) operator(c *connection) *operate.Client {
 	o := operate.New(c.service)
-	o.Unnoted = func(err error) { a.say("it is done, but lockctl history won't tell: %v", err) }
+	o.Unnoted = func(err error) { a.say("the action succeeded but was not recorded in the audit log: %v", err) }
 	if url := a.env(recordVariable); url != "" && !ofConsole(url) {
 		o.Keep = func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error {
 			r, err := recordurl.Open(ctx, url, &recordurl.Options{Warn: a.warnOfRecord})

@@ -1,14 +1,15 @@
-// Package cli is the command lockctl.
+// Package cli implements the lockctl command.
 //
-// Each subcommand is in the file of its name, or of its like: latch in barrier.go, ls and show in
-// list.go, get and set in register.go. There is what it is called with, and a function that does
-// all of it from top to bottom. One that asks the service something has a connection
-// (connect.go); one that runs another command, while it has a lock or whatever else, has a
-// session (session.go), and command.go runs it. backend.go has the table of services. list.go,
-// show.go and json.go put into words what is there.
+// Each subcommand is in the file of the same name, or with a related command: latch is in barrier.go, ls and
+// show are in list.go, and get and set are in register.go. The file defines the command's flags and a function
+// that runs it from start to finish. A command that only queries or updates the backend uses a connection
+// (connect.go). A command that runs a child process while it holds a lock or another object uses a session
+// (session.go), and command.go runs the child. backend.go lists the supported stores. list.go, show.go and
+// json.go format objects for output.
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -34,24 +35,24 @@ import (
 //     alone: a word says the same.
 //   - With -o json every line of standard output is one JSON object of docs/reference/json.md.
 
-// A Process is what lockctl gets from its surroundings.
+// A Process holds the arguments, environment and standard streams that lockctl runs with.
 type Process struct {
 	Args                  []string // without the program's name
 	Env                   []string // "name=value" each
 	Stdin, Stdout, Stderr *os.File
 
-	// StartServer runs the server of "lockctl dev". It is nil in a program that has
-	// none, which runs lockctl-dev instead: every other command starts in half the
-	// time for it.
+	// StartServer starts the embedded server for "lockctl dev". If it is nil, "lockctl dev" runs the
+	// lockctl-dev binary instead. Leaving the server out of lockctl halves the startup time of every
+	// other command.
 	StartServer func(context.Context, ServerOptions) (Server, error)
 }
 
-// FromOS is the process that the program runs in, without a server.
+// FromOS returns the [Process] for the current program, without an embedded server.
 func FromOS() Process {
 	return Process{Args: os.Args[1:], Env: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 }
 
-// Main runs lockctl and returns its exit code. It ends early when ctx does.
+// Main runs lockctl and returns its exit code. It returns early if ctx is canceled.
 func Main(ctx context.Context, p Process) int {
 	a := &app{Process: p}
 	root := a.root()
@@ -61,7 +62,7 @@ func Main(ctx context.Context, p Process) int {
 	root.SetErr(p.Stderr)
 	cmd, err := root.ExecuteContextC(ctx)
 	quiet, _ := cmd.Flags().GetBool("quiet") // which most commands don't have
-	return a.finish(err, quiet)
+	return a.finish(cmp.Or(err, a.helpErr), quiet)
 }
 
 // app is one run of lockctl: its surroundings and its global flags.
@@ -69,6 +70,7 @@ type app struct {
 	Process
 	backends []string
 	output   string
+	helpErr  error // set by help, which cannot return an error
 
 	mu sync.Mutex // one line on standard error at a time
 }

@@ -17,17 +17,19 @@ func (a *app) askCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ask NAME --reason TEXT",
 		Short: "Ask the holder of a lock to release it",
-		Long: `Ask those who hold a lock to release it, or the leader of an election to resign, and wait until
-they have done so. What they do about it is up to them: lockctl hold and elect tell it on standard
-error, and heed it if they were started with --release-when-asked. If nobody holds the lock it says
-so and ends.
+		Long: `Send a release request to the holders of a lock, or to the leader of an election, and wait
+until they release the lock or resign. Requires etcd or ZooKeeper.
 
-Exit code: 75 if it was not released within --timeout.`,
-		Example: `  lockctl ask deploy --reason "an urgent fix" --timeout 1m`,
+Holders are free to ignore the request. "lockctl hold" and "lockctl elect" print it to standard
+error, and honor it only if they were started with --release-when-asked. To force a release, use
+"lockctl break". If the lock is not held, the command reports this and exits successfully.
+
+Exits with code 75 if the lock is not released within --timeout.`,
+		Example: `  lockctl ask deploy --reason "urgent fix" --timeout 1m`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if reason == "" {
-				return usageError("--reason is needed: the holder is told why")
+				return usageError("--reason is required: it is sent to the holder")
 			}
 			if err := checkWait(timeout, cmd.Flags().Changed); err != nil {
 				return err
@@ -35,7 +37,7 @@ Exit code: 75 if it was not released within --timeout.`,
 			return a.ask(cmd.Context(), args[0], reason, timeout)
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` that the holder is told")
+	cmd.Flags().StringVar(&reason, "reason", "", "`REASON` to send to the holder (required)")
 	waitFlags(cmd.Flags(), &timeout)
 	return cmd
 }
@@ -61,12 +63,12 @@ func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duratio
 		what = fmt.Sprintf("%s %q", lock.Kind, name)
 	}
 	if len(lock.Holders()) == 0 {
-		a.say("nobody holds %s, so nobody was asked", what)
+		a.say("%s is not held, so no release request was sent", what)
 		return nil
 	}
-	err = a.operator(c).Ask(ctx, lock, reason, func(lost *recipes.LostError) { a.say("%v; asking again", requestLost(name, lost)) })
+	err = a.operator(c).Ask(ctx, lock, reason, func(lost *recipes.LostError) { a.say("%v; resending the request", requestLost(name, lost)) })
 	if held := (*recipes.HeldError)(nil); errors.As(err, &held) && errors.Is(err, context.DeadlineExceeded) {
-		return &exit{exitNotAcquired, contended{fmt.Errorf("%s: not released within %v by %s", what, timeout, held.Who())}}
+		return &exit{exitNotAcquired, contended{fmt.Errorf("%s: timed out after %v; still held by %s", what, timeout, held.Who())}}
 	}
 	if lost := requestLost(name, err); lost != nil {
 		return &exit{exitUnavailable, lost}
@@ -77,7 +79,7 @@ func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duratio
 // requestLost is the error of a request that was lost, or nil if err says something else.
 func requestLost(name string, err error) error {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
-		return &loss{fmt.Sprintf("the request to release lock %q was", name), lost}
+		return &loss{fmt.Sprintf("the release request for lock %q was", name), lost}
 	}
 	return nil
 }

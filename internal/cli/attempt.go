@@ -27,18 +27,19 @@ type attemptOptions struct {
 
 // flags adds the flags. each is what the command runs for.
 func (o *attemptOptions) flags(flags *pflag.FlagSet, each string) {
-	flags.DurationVar(&o.finish, "finish", 0, fmt.Sprintf("when told to end, finish the %s first, for `DURATION` at most\n"+
-		"(default: the command gets the signal at once, and exit code 0 means finished)", each))
-	flags.DurationVar(&o.maxRun, "max-run", 0, fmt.Sprintf("end a command that takes longer than `DURATION` for its %s: it has failed", each))
+	flags.DurationVar(&o.finish, "finish", 0, fmt.Sprintf("on a shutdown signal, allow the current %s up to `DURATION` to finish\n"+
+		"(default: forward the signal immediately, and treat exit code 0 as finished)", each))
+	flags.DurationVar(&o.maxRun, "max-run", 0, fmt.Sprintf("maximum `DURATION` of the command for one %s; "+
+		"after that, the command is terminated and the attempt fails", each))
 }
 
 // check returns what is wrong with the flags.
 func (o *attemptOptions) check(given func(flag string) bool) error {
 	switch {
 	case given("finish") && o.finish <= 0:
-		return usageError("--finish %v is not positive", o.finish)
+		return usageError("--finish must be positive, not %v", o.finish)
 	case given("max-run") && o.maxRun <= 0:
-		return usageError("--max-run %v is not positive", o.maxRun)
+		return usageError("--max-run must be positive, not %v", o.maxRun)
 	}
 	return nil
 }
@@ -72,7 +73,7 @@ func (s *session) attempt(l lease, o attemptOptions) result {
 	defer cancel(nil)
 	a := &attempt{
 		attemptOptions: o, session: s, what: l.what, commands: make(chan os.Signal, 16),
-		kill: func() { cancel(fmt.Errorf("it took longer than --max-run %v", o.maxRun)) },
+		kill: func() { cancel(fmt.Errorf("the command exceeded --max-run %v", o.maxRun)) },
 	}
 	l.Lease = limited{l.Lease, ctx}
 	end := make(chan struct{})
@@ -110,7 +111,7 @@ func (a *attempt) hear(end <-chan struct{}) {
 			case first && a.finish > 0:
 				a.asked, finish = sig, time.After(a.finish)
 				a.working.Go(func() { // it may block, and the command is to be ended all the same
-					a.session.say("finishing %s first, for %v at most; another signal ends the command now", a.what, a.finish)
+					a.session.say("waiting up to %v for %s to finish; send another signal to stop the command now", a.finish, a.what)
 				})
 			default:
 				a.asked, finish = cmp.Or(a.asked, sig), nil
@@ -147,7 +148,7 @@ func forCommand(sig os.Signal) bool { return slices.Contains(commandSignals, sig
 func (a *attempt) result(stopped os.Signal, err error) result {
 	switch {
 	case a.late && !isLost(err):
-		return result{err: fmt.Errorf("%w: it took longer than --max-run %v", stoppedExit(err), a.maxRun), asked: a.asked}
+		return result{err: fmt.Errorf("%w: the command exceeded --max-run %v", stoppedExit(err), a.maxRun), asked: a.asked}
 	case a.asked == nil:
 		stopped = nil
 	case stopped != nil && err == nil && a.finish > 0:
@@ -179,7 +180,7 @@ func neverRan(err error) bool {
 // for a command that says otherwise by its exit code.
 func (s *session) sayCounted(what string, r result) {
 	if r.err == nil && r.stopped != nil {
-		s.say("%s counts as done: the command ended with exit code 0 after %s. If it may end so with work left, use --finish",
+		s.say("%s counts as done because the command exited with code 0 after %s; use --finish if it can exit 0 with work unfinished",
 			what, supervise.Name(r.stopped))
 	}
 }

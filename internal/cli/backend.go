@@ -106,21 +106,21 @@ type about struct {
 var engines = []engine{
 	{
 		schemes: []string{"etcd"},
-		about:   about{"consensus", "first come", "yes", "the next in line", "nothing"},
+		about:   about{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(etcd.Dial(ctx, url, &etcd.Options{TTL: o.ttl, FailFast: true, Warn: o.warn, Client: o.client()}))
 		},
 	},
 	{
 		schemes: []string{"zk"},
-		about:   about{"consensus", "first come", "yes", "the next in line", "nothing"},
+		about:   about{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(zk.Dial(ctx, url, &zk.Options{TTL: o.ttl, Warn: o.warn, Client: o.client()}))
 		},
 	},
 	{
 		schemes: []string{"k8s"}, locksOnly: true,
-		about: about{"consensus", "any", "yes", "all, by a watch", "nothing"},
+		about: about{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			kubeapi.Silence()
 			return opened(k8s.Dial(ctx, url, &k8s.Options{Lease: o.lease()}))
@@ -128,14 +128,14 @@ var engines = []engine{
 	},
 	{
 		schemes: []string{"postgres", "postgresql"}, locksOnly: true,
-		about: about{"one primary", "any", "yes", "all, by NOTIFY", "what the replica lacks"},
+		about: about{"single primary", "unordered", "yes", "all waiters (NOTIFY)", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
 		},
 	},
 	{
 		schemes: []string{"mysql"}, locksOnly: true,
-		about: about{"one primary", "any", "yes", "polling", "what the replica lacks"},
+		about: about{"single primary", "unordered", "yes", "polling", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			options := o.database()
 			return opened(mysql.Dial(ctx, url, &options))
@@ -143,14 +143,14 @@ var engines = []engine{
 	},
 	{
 		schemes: []string{"dynamodb"}, locksOnly: true,
-		about: about{"strong on one item", "any", "yes", "polling", "nothing"},
+		about: about{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(dynamodb.Dial(ctx, url, &dynamodb.Options{Existing: o.looks, Lease: o.lease()}))
 		},
 	},
 	{
 		schemes: []string{"redis", "rediss"}, locksOnly: true,
-		about: about{"one server", "any", "yes", "all, by a message", "what the replica lacks"},
+		about: about{"single server", "unordered", "yes", "all waiters (pub/sub)", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			options := o.redis()
 			return opened(redis.Dial(ctx, url, &options))
@@ -158,14 +158,14 @@ var engines = []engine{
 	},
 	{
 		schemes: []string{"redlock", "redlocks"}, locksOnly: true,
-		about: about{"most of the servers", "any", "no", "all, by a message", "what a restarted server forgot"},
+		about: about{"server majority", "unordered", "no", "all waiters (pub/sub)", "unpersisted writes"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			return opened(redis.DialRedlock(ctx, url, &redis.RedlockOptions{Options: o.redis()}))
 		},
 	},
 	{
 		schemes: []string{"sqlite"}, locksOnly: true,
-		about: about{"one machine's file", "any", "yes", "polling", "there is none"},
+		about: about{"local file", "unordered", "yes", "polling", "no failover"},
 		dial: func(ctx context.Context, url string, o dialOptions) (service, error) {
 			options := o.database()
 			return opened(sqlite.Dial(ctx, url, &options))
@@ -197,7 +197,7 @@ func (a *app) oneBackend() (backend, error) {
 		return backend{}, err
 	}
 	if len(all) > 1 {
-		return backend{}, usageError("--backend is given %d times; only console, problems and backends take several", len(all))
+		return backend{}, usageError("--backend was specified %d times; only console, problems and backends accept more than one", len(all))
 	}
 	return all[0], nil
 }
@@ -227,7 +227,7 @@ func (a *app) readBackends(urls []string, seen bool, flag, variable string) ([]b
 			return nil, err
 		}
 		if given != "" && slices.ContainsFunc(all, func(b backend) bool { return b.given == given }) {
-			return nil, usageError("two backends are called %q", given)
+			return nil, usageError("duplicate backend name %q", given)
 		}
 		b, err := newBackend(u)
 		if err != nil {
@@ -235,8 +235,8 @@ func (a *app) readBackends(urls []string, seen bool, flag, variable string) ([]b
 		}
 		b.given = given
 		if _, user := backendurl.CutUser(u); seen && hasPassword(user) {
-			return nil, usageError("%s has a password, which others can see in the list of processes: "+
-				"give the URL in %s, or leave the password out and set LOCKCTL_PASSWORD", flag, variable)
+			return nil, usageError("%s contains a password, which other users can see in the process list: "+
+				"set the URL in %s, or omit the password and set LOCKCTL_PASSWORD", flag, variable)
 		}
 		var said sync.Map // the console connects again and again to a backend that does not answer
 		b.warn = func(problem string) {
@@ -245,7 +245,7 @@ func (a *app) readBackends(urls []string, seen bool, flag, variable string) ([]b
 			}
 		}
 		if secret := secretIn(u); secret != "" && seen {
-			b.warn("others can see the " + secret + " in the list of processes: give the URL in " + variable + ", or the password by password-file=")
+			b.warn("other users can see the " + secret + " in the process list: set the URL in " + variable + ", or use password-file=")
 		}
 		all = append(all, b)
 	}
@@ -261,7 +261,7 @@ func cutName(text string) (name, backendURL string, err error) {
 	}
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 	if name == "" || len(name) > maxGiven || strings.Trim(name, plain) != "" {
-		return "", "", usageError(`a backend's name, before "=", has 1 to %d letters, digits, "-", "_" and "."`, maxGiven)
+		return "", "", usageError(`the backend name before "=" must be 1 to %d letters, digits, "-", "_" or "."`, maxGiven)
 	}
 	return name, backendURL, nil
 }
@@ -355,12 +355,12 @@ func (b backend) called() string { return cmp.Or(b.given, b.name()) }
 // at the default address.
 func (b backend) open(ctx context.Context, o dialOptions) (service, error) {
 	if o.allRecipes && b.engine.locksOnly {
-		return nil, usageError("%s has locks only: this needs etcd or ZooKeeper", b.name())
+		return nil, usageError("%s supports only locks and elections: this command requires etcd or ZooKeeper", b.name())
 	}
 	o.warn = b.warn
 	client, err := b.engine.dial(ctx, b.url, o)
 	if b.isDefault && errors.Is(err, recipes.ErrUnavailable) && ctx.Err() == nil {
-		return nil, &exit{exitUnavailable, fmt.Errorf("%w: start a server with \"lockctl dev\", or name yours with --backend or LOCKCTL_BACKEND", err)}
+		return nil, &exit{exitUnavailable, fmt.Errorf("%w; start a local backend with \"lockctl dev\", or set --backend or LOCKCTL_BACKEND", err)}
 	}
 	return client, err
 }

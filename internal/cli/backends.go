@@ -18,26 +18,28 @@ func (a *app) backendsCommand() *cobra.Command {
 	cycles := 20
 	cmd := &cobra.Command{
 		Use:   "backends",
-		Short: "Compare the systems that can keep locks",
-		Long: `Compare the systems that can keep locks, and measure how long those take that are named with
---backend or LOCKCTL_BACKEND: a lock of a name that nobody else uses is taken and released again
-and again. On all of them a dead holder's lock is free when its TTL has passed.`,
+		Short: "Compare the supported stores and measure lock latency",
+		Long: `Compare the guarantees of the supported stores. On every store, the lock of a crashed holder
+is released when its TTL expires.
+
+If backends are specified with --backend or LOCKCTL_BACKEND, show only those and measure their
+latency by repeatedly acquiring and releasing a lock with a random name.`,
 		Example: `  lockctl backends
   lockctl backends --backend etcd://10.0.0.1:2379 --backend postgres://app@db/app`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cycles < 1 || cycles > 10000 {
-				return usageError("--cycles %d is not from 1 to 10000", cycles)
+				return usageError("--cycles must be between 1 and 10000, not %d", cycles)
 			}
 			if cmd.Flags().Changed("cycles") && !a.named() {
-				return usageError("--cycles is for a backend: name one with --backend or LOCKCTL_BACKEND")
+				return usageError("--cycles requires a backend: set --backend or LOCKCTL_BACKEND")
 			}
 			ctx, cancel := interruptible(cmd.Context())
 			defer cancel()
 			return because(ctx, a.compare(ctx, cycles))
 		},
 	}
-	cmd.Flags().IntVar(&cycles, "cycles", cycles, "how `OFTEN` the lock is taken on each backend")
+	cmd.Flags().IntVar(&cycles, "cycles", cycles, "`NUMBER` of times to acquire and release the lock on each backend")
 	return cmd
 }
 
@@ -127,12 +129,12 @@ func (a *app) writeComparison(all []compared) error {
 		}
 		return nil
 	}
-	table := termtext.Table{Header: []string{"SYSTEM", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "A FAILOVER LOSES"}}
+	table := termtext.Table{Header: []string{"STORE", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "LOST ON FAILOVER"}}
 	timed := slices.ContainsFunc(all, func(c compared) bool { return c.measured != nil })
 	if timed {
 		most := "P99"
 		if all[0].Cycles < statejson.EnoughForP99 { // it is the same
-			most = "LONGEST"
+			most = "MAX"
 		}
 		table.Header = append(table.Header, "ACQUIRE", most, "RELEASE")
 		table.Right = []bool{false, false, false, false, false, false, true, true, true}

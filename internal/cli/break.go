@@ -21,37 +21,39 @@ func (a *app) breakCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "break NAME --reason TEXT",
-		Short: "Take a lock from its holder",
-		Long: `Show who holds a lock, ask for its name to be typed, and take the lock from the
-one that was shown: its hold is lost, and it is told who did that and why. If the lock
-has changed hands meanwhile, nothing is done.
+		Short: "Force the release of a lock",
+		Long: `Force the release of a lock. The command shows the current holder, asks you to confirm by
+typing the lock's name, and then breaks that hold. If the holder has changed in the meantime,
+nothing is broken. To request a voluntary release instead, use "lockctl ask".
 
-A holder that can't be reached may go on working until it looks at its lock. Only what
-checks the lock's token refuses such work. To ask for a release instead, see lockctl ask.
-In a store of leases, such as a database, the holder is not told who did it and why, and
-learns of it when it next renews its lease. lockctl history tells if LOCKCTL_RECORD is the
-database of a record.
+On etcd and ZooKeeper, the holder is notified of who broke the lock and why. On lease stores
+(Kubernetes, SQL databases, Redis and DynamoDB), the holder is not notified and discovers the loss
+at its next lease renewal. On those stores, the action appears in "lockctl history" only if
+LOCKCTL_RECORD is set to a history database.
 
-Exit code: 75 if the lock has changed hands, nobody holds it, or it was not confirmed.`,
-		Example: `  lockctl break jobs/daily --reason "db-1 hangs"
-  lockctl break jobs/daily --reason "db-1 hangs" --yes
+A holder that is unreachable or paused may keep working until it notices the loss. Only a resource
+that checks the fencing token rejects such work.
+
+Exits with code 75 if the lock is not held, the holder has changed, or you do not confirm.`,
+		Example: `  lockctl break jobs/daily --reason "db-1 is stuck"
+  lockctl break jobs/daily --reason "db-1 is stuck" --yes
   lockctl break jobs/daily --reason "queued twice" --entry 694d9a1c2f3e4b11-1`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case reason == "":
-				return usageError("--reason is needed: the holder is told why")
+				return usageError("--reason is required: explain why you are breaking the lock")
 			case !yes && !isTerminal(a.Stdin):
-				return usageError("there is no terminal to confirm at: use --yes")
+				return usageError("cannot ask for confirmation because standard input is not a terminal: use --yes")
 			}
 			return a.breakLock(cmd.Context(), args[0], reason, entry, yes)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&reason, "reason", "", "`TEXT` that the holder is told")
-	flags.StringVar(&entry, "entry", "", "the `ID` of the entry to remove, of a holder or a waiter, as lockctl show -o json writes it\n"+
-		"(default: the holder; needed if several hold the lock)")
-	flags.BoolVar(&yes, "yes", false, "don't ask for confirmation")
+	flags.StringVar(&reason, "reason", "", "`REASON` for breaking the lock (required)")
+	flags.StringVar(&entry, "entry", "", "`ID` of the holder's or waiter's entry to remove, from \"lockctl show -o json\"\n"+
+		"(default: the holder; required if there are several holders)")
+	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -73,7 +75,9 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 	if err != nil {
 		return err
 	}
-	if err := a.confirm(ctx, lock, entry, yes); err != nil {
+	queued := c.client != nil
+	a.say("%s", describeTarget(lock, entry, queued))
+	if err := a.confirm(ctx, lock, yes); err != nil {
 		return err
 	}
 	breaking, done := context.WithTimeout(ctx, answerTimeout+releaseTimeout)
@@ -81,11 +85,44 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 	err = a.operator(c).Break(breaking, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict):
-		return &exit{exitNotAcquired, fmt.Errorf("lock %q has changed hands; nothing was done", name)}
+		return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the holder or waiter shown above no longer has an entry", name)}
 	case err != nil:
 		return err
 	}
+	a.say("%s", describeBreak(lock, entry, queued))
 	return a.writeIfJSON(brokenJSON{c.backend.name(), c.service.Engine(), name, reason, statejson.NewEntry(entry)})
+}
+
+func isHolder(lock recipes.Object, entry recipes.Entry) bool {
+	return slices.ContainsFunc(lock.Holders(), func(e recipes.Entry) bool { return e.ID == entry.ID })
+}
+
+// describeTarget describes the entry that is about to be removed. queued is false on lease stores, which have no
+// wait queue.
+func describeTarget(lock recipes.Object, entry recipes.Entry, queued bool) string {
+	verb, since := "is waiting for", "acquired"
+	if isHolder(lock, entry) {
+		verb = "holds"
+	}
+	if queued {
+		since = "queued"
+	}
+	return fmt.Sprintf("%s %s lock %q (entry %s, %s: %s)", who(entry), verb, lock.Name, entry.ID, since, moment(entry.Since))
+}
+
+// describeBreak reports the result of removing the entry.
+func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string {
+	if !isHolder(lock, entry) {
+		return fmt.Sprintf("removed %s from the wait queue of lock %q", who(entry), lock.Name)
+	}
+	text := fmt.Sprintf("broke lock %q, which was held by %s", lock.Name, who(entry))
+	switch others := len(lock.Holders()) - 1; {
+	case others > 0:
+		return fmt.Sprintf("%s; it is still held by %s", text, count(others, "other holder"))
+	case !queued:
+		return text + "; the holder is not notified and may keep working until its next lease renewal"
+	}
+	return text
 }
 
 // chosen is the entry with the ID, or the only holder.
@@ -100,7 +137,7 @@ func chosen(lock recipes.Object, id string) (recipes.Entry, error) {
 	}
 	switch len(holders) {
 	case 0:
-		return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("nobody holds lock %q", lock.Name)}
+		return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("lock %q is not held", lock.Name)}
 	case 1:
 		return holders[0], nil
 	}
@@ -108,18 +145,11 @@ func chosen(lock recipes.Object, id string) (recipes.Entry, error) {
 	for _, e := range holders {
 		ids = append(ids, fmt.Sprintf("%s (%s)", e.ID, who(e)))
 	}
-	return recipes.Entry{}, usageError("%d hold lock %q: choose one with --entry: %s", len(holders), lock.Name, strings.Join(ids, ", "))
+	return recipes.Entry{}, usageError("lock %q has %d holders; choose one with --entry: %s", lock.Name, len(holders), strings.Join(ids, ", "))
 }
 
-// confirm shows who is about to lose the lock, and has the name typed.
-func (a *app) confirm(ctx context.Context, lock recipes.Object, entry recipes.Entry, yes bool) error {
-	part := "waits for"
-	for _, e := range lock.Holders() {
-		if e.ID == entry.ID {
-			part = "holds"
-		}
-	}
-	a.say("%s %s lock %q, queued since %s, entry %s", who(entry), part, lock.Name, moment(entry.Since), entry.ID)
+// confirm prompts for the name of the lock, unless yes is set.
+func (a *app) confirm(ctx context.Context, lock recipes.Object, yes bool) error {
 	if yes {
 		return nil
 	}
@@ -132,7 +162,7 @@ func (a *app) confirm(ctx context.Context, lock recipes.Object, entry recipes.En
 	select {
 	case line := <-typed:
 		if line != lock.Name {
-			return &exit{exitNotAcquired, fmt.Errorf("lock %q: that is not its name; nothing was done", lock.Name)}
+			return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the name you typed does not match", lock.Name)}
 		}
 		return nil
 	case <-ctx.Done():

@@ -51,9 +51,9 @@ func (s *session) run(l lease) (ending os.Signal, err error) {
 	case err != nil:
 		err = cannotRun(s.command[0], err)
 	case result.Lost != nil:
-		became := "was ended"
+		became := "was terminated"
 		if result.Survived {
-			became = "could not be ended, and ran on"
+			became = "could not be terminated and kept running"
 		}
 		err = l.lost(l.reason(result.Lost), fmt.Sprintf("; the command %s (exit code %d)", became, result.Code))
 	case result.Code != 0:
@@ -155,5 +155,5 @@ func cannotRun(command string, err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		code = exitNotFound
 	}
-	return &exit{code, fmt.Errorf("can't run %q: %w", command, err)}
+	return &exit{code, fmt.Errorf("cannot run %q: %w", command, err)}
 }

@@ -18,22 +18,28 @@ func (a *app) electCommand() *cobra.Command {
 	o := electOptions{}
 	cmd := &cobra.Command{
 		Use:   "elect NAME [-- CMD ARGS...]",
-		Short: "Run a command on the one that is elected leader",
-		Long: `Wait in line until elected leader, run a command while leading, and resign when
-the command and all that it has started have ended. Without a command, lead
-until interrupted. With --observe, show who leads, and every change, instead.
-With --release-when-asked, step down when someone runs lockctl ask.
+		Short: "Run a command on the elected leader (leader election)",
+		Long: `Join a leader election as a candidate and run a command once elected. lockctl resigns when the
+command and its child processes have exited. Without a command, remain the leader until
+interrupted. With --observe, print the current leader and every change instead of campaigning.
 
-The command finds LOCKCTL_NAME, LOCKCTL_TERM (the fencing token, which grows from leader
-to leader), LOCKCTL_OWNER and LOCKCTL_DEADLINE in its environment. If the lead is about to
-be lost, the command and all that it has started get TERM, then KILL before another can be
-elected.
+If leadership is about to be lost, the command and its child processes receive SIGTERM, and then
+SIGKILL before another candidate can be elected.
 
-Exit code: the command's own, 128+n if signal n ended it, or
-   64 bad input                     76 lead lost
-   69 service unavailable           77 access denied
-   75 not elected within --timeout, or someone took the place in line away
-  126 command can't be run         127 command not found`,
+The command receives these environment variables:
+  LOCKCTL_NAME      name of the election
+  LOCKCTL_TERM      term, a fencing token that increases with each leader
+  LOCKCTL_OWNER     identity of the leader
+  LOCKCTL_DEADLINE  time at which leadership expires unless it is renewed
+
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input
+   69  backend unavailable
+   75  not elected within --timeout, or removed from the wait queue
+   76  leadership lost
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl elect scheduler --value 10.0.0.7:8080 -- ./scheduler
   lockctl elect scheduler --backend k8s:// --again --listen :8701
   lockctl elect scheduler --observe
@@ -50,15 +56,16 @@ Exit code: the command's own, 128+n if signal n ended it, or
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.observe, "observe", false, "show who leads until interrupted, and be no candidate")
-	flags.StringVar(&o.value, "value", "", "`TEXT` that observers see while this one leads, such as an address")
-	flags.IntVar(&o.priority, "priority", 0, "candidates of a higher `NUMBER` are elected first; no leader is deposed")
-	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false, "end the command with TERM, and resign, when someone asks (lockctl ask)")
-	flags.BoolVar(&o.again, "again", false, "without a command: campaign again when the lead has ended, as a sidecar does")
-	flags.StringVar(&o.listen, "listen", "", "serve /leader, /healthz and /resign at `ADDRESS`, such as :8701")
-	flags.StringVar(&o.podLabel, "pod-label", "", "in Kubernetes: have the label `KEY=VALUE` on the leader's pod, for a Service")
+	flags.BoolVar(&o.observe, "observe", false, "print leader changes until interrupted, without becoming a candidate")
+	flags.StringVar(&o.value, "value", "", "`TEXT` to publish to observers while leading, such as an address")
+	flags.IntVar(&o.priority, "priority", 0, "candidate `PRIORITY`; higher values are elected first, but never preempt the current leader")
+	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false,
+		"on a release request (lockctl ask), send SIGTERM to the command and resign")
+	flags.BoolVar(&o.again, "again", false, "campaign again whenever leadership ends, for use as a sidecar; not allowed with a command")
+	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701")
+	flags.StringVar(&o.podLabel, "pod-label", "", "Kubernetes label (`KEY=VALUE`) to set on the leader's pod so that a Service can select it")
 	waitFlags(flags, &o.timeout)
-	o.flags(flags, "another is elected `DURATION` after the leader died")
+	o.flags(flags, "`DURATION` after which a crashed leader is replaced")
 	rare(flags, "priority", "release-when-asked")
 	return cmd
 }
@@ -85,23 +92,23 @@ func (o *electOptions) set(args []string, dash int, given func(flag string) bool
 	}
 	switch {
 	case o.again && len(o.command) > 0:
-		return usageError("--again runs no command: let the service manager start lockctl again")
+		return usageError("--again does not take a command: let your service manager restart lockctl instead")
 	case o.again && given("timeout"):
-		return usageError("--again and --timeout exclude each other")
+		return usageError("--again and --timeout are mutually exclusive")
 	case given("listen") && o.listen == "":
-		return usageError("--listen is empty")
+		return usageError("--listen must not be empty")
 	case given("pod-label") && o.podLabel == "":
-		return usageError("--pod-label is empty")
+		return usageError("--pod-label must not be empty")
 	case !o.observe:
 		return nil
 	}
 	for _, flag := range []string{"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link", "again", "listen", "pod-label"} {
 		if given(flag) {
-			return usageError("--observe and --%s exclude each other", flag)
+			return usageError("--observe and --%s are mutually exclusive", flag)
 		}
 	}
 	if dash >= 0 {
-		return usageError("--observe runs no command")
+		return usageError("--observe does not take a command")
 	}
 	return nil
 }
@@ -114,7 +121,7 @@ func newElection(s service, name string, o *election.Options) (*election.Electio
 	case *recipes.LeaseClient:
 		return election.NewOnLeases(c, name, o)
 	}
-	return nil, usageError("%s can't elect: its locks have no fencing tokens, which terms are made of", s.Engine())
+	return nil, usageError("%s does not support elections because it has no fencing tokens to use as terms", s.Engine())
 }
 
 // observe shows who leads until it is interrupted.
@@ -135,10 +142,10 @@ func (a *app) observe(ctx context.Context, name string) (err error) {
 		case a.json():
 			err = a.writeJSON(viewJSON(newElectionJSON(c.backend, c.service.Engine(), name, ""), view))
 		case view.State == election.Unknown:
-			a.say("%s can't be reached, trying again: %v", c.backend.name(), view.Err)
+			a.say("%s is unreachable, retrying: %v", c.backend.name(), view.Err)
 		default:
 			if lost {
-				a.say("%s is reached again", c.backend.name())
+				a.say("%s is reachable again", c.backend.name())
 			}
 			_, err = fmt.Fprintf(a.Stdout, "%s  %s\n", time.Now().UTC().Format(lineTime), tellView(view))
 		}

@@ -116,7 +116,7 @@ func (c *candidate) runRound(ctx context.Context) error {
 	if err == nil && !resigned(ctx) {
 		err = c.lead(ctx, lead)
 	}
-	return c.giveUp(err, releaseTimeout, lead.Resign, fmt.Sprintf("resigned in election %q", c.name))
+	return c.giveUp(err, releaseTimeout, lead.Resign, fmt.Sprintf("resigned from election %q", c.name))
 }
 
 func resigned(round context.Context) bool {
@@ -127,7 +127,7 @@ func resigned(round context.Context) bool {
 func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead, error) {
 	switch {
 	case s.client == nil && o.priority != 0:
-		return nil, usageError("%s keeps nobody in line: --priority needs etcd or ZooKeeper", s.service.Engine())
+		return nil, usageError("%s has no wait queue: --priority requires etcd or ZooKeeper", s.service.Engine())
 	case s.client == nil && o.releaseWhenAsked:
 		return nil, errNotAsked(s.service)
 	}
@@ -143,9 +143,17 @@ func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead,
 			s.say("campaigning in election %q, led by %s", o.name, leader.Owner)
 		}
 	}
-	return inLine(ctx, s, fmt.Sprintf("election %q", o.name), func(ctx context.Context) (*election.Lead, error) {
-		return e.Campaign(ctx, o.value)
+	what := fmt.Sprintf("election %q", o.name)
+	var held *recipes.HeldError // from the last attempt
+	lead, err := inLine(ctx, s, what, func(ctx context.Context) (*election.Lead, error) {
+		lead, err := e.Campaign(ctx, o.value)
+		held = asHeld(err)
+		return lead, err
 	})
+	if held != nil && errors.As(err, new(contended)) {
+		err = s.timedOut(what, s.leaderText(ctx, held))
+	}
+	return lead, err
 }
 
 // lead runs the command, or waits for a signal, while it leads.
@@ -198,7 +206,7 @@ func (c *candidate) elected(lead *election.Lead) electionJSON {
 
 // sayAskedToResign tells of a request for the lead.
 func (s *session) sayAskedToResign(lead askable, r recipes.Request) error {
-	s.say("%s asks to resign in election %q: %s", r.By, lead.Name(), r.Why)
+	s.say("%s requested resignation from election %q: %s", r.By, lead.Name(), r.Why)
 	if len(s.command) > 0 {
 		return nil // which has standard output
 	}

@@ -49,14 +49,14 @@ func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
 func (c *candidate) serveResign(w http.ResponseWriter, r *http.Request) {
 	// What a service mesh forwards comes from the loopback interface too, and so does what a page has a browser send.
 	if !isLoopback(r.RemoteAddr) || !isLoopback(r.Host) || r.Header.Get("Origin") != "" {
-		http.Error(w, "only programs in the pod may ask that, at 127.0.0.1", http.StatusForbidden)
+		http.Error(w, "/resign accepts only local, non-browser requests to 127.0.0.1", http.StatusForbidden)
 		return
 	}
 	absence := defaultAbsence
 	if query := r.URL.Query(); query.Has("for") {
 		var err error
 		if absence, err = time.ParseDuration(query.Get("for")); err != nil || absence < 0 {
-			http.Error(w, "for= is not a duration, such as 90s", http.StatusBadRequest)
+			http.Error(w, "for= must be a duration, such as 90s", http.StatusBadRequest)
 			return
 		}
 	}

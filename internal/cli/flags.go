@@ -18,6 +18,9 @@ var numberProblem = regexp.MustCompile(`strconv\.Parse(Int|Uint): parsing ".*": 
 
 // flagProblem is an error of the flag library in the words of people.
 func flagProblem(cmd *cobra.Command, err error) error {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 { // the flag belongs to an unknown command
+		return unknownCommand(cmd, args[0])
+	}
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
 		flag, value := "--"+invalid.GetFlag().Name, invalid.GetValue()
 		switch invalid.GetFlag().Value.Type() {
@@ -27,12 +30,12 @@ func flagProblem(cmd *cobra.Command, err error) error {
 			}
 			return usageError("%s %s: %s", flag, value, backendurl.DurationProblem(invalid.GetValue()))
 		case "bool":
-			return usageError("%s=%s: it is true or false", flag, value)
+			return usageError("%s=%s: expected true or false", flag, value)
 		}
 	}
 	text := numberProblem.ReplaceAllStringFunc(err.Error(), func(problem string) string {
 		if strings.HasSuffix(problem, "syntax") {
-			return "not a whole number"
+			return "not an integer"
 		}
 		return "out of range"
 	})

@@ -31,8 +31,21 @@ func rare(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
-// writeHelp writes what "lockctl help" and --help say of a command.
-func writeHelp(cmd *cobra.Command, _ []string) {
+// help handles --help. After an unknown command it records a usage error for Main instead, because the
+// parent's help and exit code 0 would suggest that the command exists.
+func (a *app) help(cmd *cobra.Command, _ []string) {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
+		topic, rest, _ := cmd.Find(args) // as in "lockctl --help hold"
+		if cmd = topic; cmd.HasSubCommands() && len(rest) > 0 {
+			a.helpErr = unknownCommand(cmd, rest[0])
+			return
+		}
+	}
+	writeHelp(cmd)
+}
+
+// writeHelp writes the text of "lockctl help" and --help for a command.
+func writeHelp(cmd *cobra.Command) {
 	about := cmd.Long
 	if about == "" {
 		about = cmd.Short
@@ -70,10 +83,10 @@ func writeUsage(cmd *cobra.Command) error {
 		usual.AddFlag(flag)
 	})
 	section("Flags:", usual.FlagUsagesWrapped(helpWidth))
-	section("Flags that few need:", few.FlagUsagesWrapped(helpWidth))
-	section("Flags of all commands:", cmd.InheritedFlags().FlagUsagesWrapped(helpWidth))
+	section("Advanced flags:", few.FlagUsagesWrapped(helpWidth))
+	section("Global flags:", cmd.InheritedFlags().FlagUsagesWrapped(helpWidth))
 	if cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(&text, "%s COMMAND --help tells more about each.\n", cmd.CommandPath())
+		fmt.Fprintf(&text, "Run \"%s COMMAND --help\" for details about a command.\n", cmd.CommandPath())
 	}
 	_, err := io.WriteString(cmd.OutOrStderr(), strings.TrimSpace(text.String())+"\n")
 	return err

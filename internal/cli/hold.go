@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
@@ -18,32 +19,42 @@ import (
 func (a *app) holdCommand() *cobra.Command {
 	o := holdOptions{}
 	cmd := &cobra.Command{
-		Use:   "hold NAME... [-- CMD ARGS...]",
-		Short: "Hold a lock while a command runs",
-		Long: `Wait in line for a lock, run a command while it is held, and release it when
-the command and all that it has started have ended. Without a command, hold
-the lock until interrupted. With several names, which need a command, hold all of
-the locks or none. With --at-most or --permits the lock is a semaphore, which so
-many hold at the same time.
+		Use:     "hold NAME... [-- CMD ARGS...]",
+		Aliases: []string{"lock"},
+		Short:   "Run a command while holding a distributed lock",
+		Long: `Acquire a distributed lock, run a command, and release the lock when the command and its
+child processes have exited. If the lock is held, wait for it. Without a command, hold the
+lock until interrupted.
 
-The command finds LOCKCTL_NAME, LOCKCTL_TOKEN (the fencing token), LOCKCTL_OWNER and
-LOCKCTL_DEADLINE in its environment, and LOCKCTL_NAMES and LOCKCTL_TOKENS, a line for each
-lock; with several names it finds those instead of LOCKCTL_NAME and LOCKCTL_TOKEN. If a lock
-is about to be lost, the command and all that it has started get TERM, then KILL before the
-lock can be given to another.
+With several names, acquire all of the locks or none; this requires a command. With --at-most
+or --permits, the lock is a semaphore that allows several concurrent holders.
 
-Exit code: the command's own, 128+n if signal n ended it, or
-   64 bad input                     76 lock lost while it was held
-   69 service unavailable           77 access denied
-   75 others have it (--try, --timeout), or someone took the place in line away
-  126 command can't be run         127 command not found`,
+If a lock is about to be lost, the command and its child processes receive SIGTERM, and then
+SIGKILL before another process can acquire the lock.
+
+The command receives these environment variables:
+  LOCKCTL_NAME      name of the lock (not set with several locks)
+  LOCKCTL_TOKEN     fencing token (not set with several locks)
+  LOCKCTL_NAMES     names of all locks, one per line
+  LOCKCTL_TOKENS    fencing tokens of all locks, one per line
+  LOCKCTL_OWNER     identity of the holder
+  LOCKCTL_DEADLINE  time at which the hold expires unless it is renewed
+
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input
+   69  backend unavailable
+   75  lock not acquired (--try, --timeout), or removed from the wait queue
+   76  lock lost while it was held
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl hold jobs/daily -- ./backup.sh
-  lockctl hold jobs/daily --try -- ./backup.sh || test $? -eq 75   # or it runs elsewhere
+  lockctl hold jobs/daily --try -- ./backup.sh || test $? -eq 75   # skip if already running
   lockctl hold deploy --timeout 10m --label "release 1.4" -- make deploy
   lockctl hold --shared index -- ./search.sh
   lockctl hold --at-most 4 api/imports -- ./import.sh
   lockctl hold accounts/ann accounts/bob -- ./transfer.sh`,
-		Args: arguments(1, 1<<10),
+		Args: cobra.MatchAll(arguments(1, 1<<10), noLockSubcommand),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.set(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
@@ -51,21 +62,25 @@ Exit code: the command's own, 128+n if signal n ended it, or
 			return a.hold(cmd.Context(), o)
 		},
 	}
-	flags := cmd.Flags()
-	flags.BoolVar(&o.try, "try", false, "give up at once if someone else holds the lock")
-	waitFlags(flags, &o.timeout)
-	o.flags(flags, "the lock frees itself `DURATION` after its holder died")
-	flags.BoolVar(&o.shared, "shared", false, "hold it together with others that say --shared")
-	flags.IntVar(&o.limit, "at-most", 0, "let `NUMBER` hold it at the same time; the first use needs this\n(default: the number that is stored)")
-	flags.IntVar(&o.limit, "limit", 0, "deprecated name of --at-most `NUMBER`")
-	flags.IntVarP(&o.permits, "permits", "n", 1, "take `NUMBER` of those that --at-most lets hold it")
-	flags.DurationVar(&o.minHold, "min-hold", 0, "keep others out for `DURATION` at the least, also if the command ends earlier")
-	flags.DurationVar(&o.maxHold, "max-hold", 0, "lose the lock after `DURATION`, and end the command in time")
-	flags.StringVar(&o.path, "path", "", "lock the `PATH` of etcd or ZooKeeper that other programs lock, such as etcdctl or Curator;\n"+
-		"the name is then only for messages")
-	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false, "end the command with TERM, and release, when someone asks (lockctl ask)")
-	rare(flags, "limit", "min-hold", "max-hold", "path", "release-when-asked")
+	o.addFlags(cmd.Flags())
 	return cmd
+}
+
+func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
+	flags.BoolVar(&o.try, "try", false, "fail immediately if the lock is not available")
+	waitFlags(flags, &o.timeout)
+	o.flags(flags, "`DURATION` after which the lock of a crashed holder expires")
+	flags.BoolVar(&o.shared, "shared", false, "acquire a shared (read) lock, which other --shared holders can hold at the same time")
+	flags.IntVar(&o.limit, "at-most", 0, "total `NUMBER` of permits in the semaphore; required on first use\n(default: the stored limit)")
+	flags.IntVar(&o.limit, "limit", 0, "deprecated alias for --at-most `NUMBER`")
+	flags.IntVarP(&o.permits, "permits", "n", 1, "`NUMBER` of semaphore permits to acquire")
+	flags.DurationVar(&o.minHold, "min-hold", 0, "minimum `DURATION` to hold the lock, even if the command exits sooner")
+	flags.DurationVar(&o.maxHold, "max-hold", 0, "maximum `DURATION` to hold the lock; the command is terminated before the lock is lost")
+	flags.StringVar(&o.path, "path", "", "etcd or ZooKeeper `PATH` to lock, for sharing a lock with programs such as etcdctl or Curator; "+
+		"NAME is then used only in messages")
+	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false,
+		"on a release request (lockctl ask), send SIGTERM to the command and release the lock")
+	rare(flags, "limit", "min-hold", "max-hold", "path", "release-when-asked")
 }
 
 // holdOptions are the flags and arguments of hold.
@@ -102,32 +117,32 @@ func (o *holdOptions) set(args []string, dash int, given func(flag string) bool)
 	}
 	for i := range o.names[1:] {
 		if o.names[i] == o.names[i+1] {
-			return usageError("lock %q is named twice", o.names[i])
+			return usageError("lock %q is specified twice", o.names[i])
 		}
 	}
 	switch {
 	case given("timeout") && o.try:
-		return usageError("--try and --timeout exclude each other")
+		return usageError("--try and --timeout are mutually exclusive")
 	case given("limit") && given("at-most"):
-		return usageError("--limit is another name of --at-most: use one of them")
+		return usageError("--limit is an alias for --at-most: specify only one")
 	case o.semaphore && o.shared:
-		return usageError("--shared excludes --at-most and --permits")
+		return usageError("--shared cannot be combined with --at-most or --permits")
 	case o.semaphore && several:
-		return usageError("--at-most and --permits are for one name")
+		return usageError("--at-most and --permits require a single lock name")
 	case given("path") && o.path == "":
-		return usageError("--path is empty")
+		return usageError("--path must not be empty")
 	case given("path") && (several || o.semaphore || o.shared || o.releaseWhenAsked):
-		return usageError("--path is for one lock that is held alone, without --shared, --at-most, --permits and --release-when-asked")
+		return usageError("--path requires a single lock name and cannot be combined with --shared, --at-most, --permits or --release-when-asked")
 	case given("permits") && o.permits < 1:
-		return usageError("--permits %d is less than 1", o.permits)
+		return usageError("--permits must be at least 1, not %d", o.permits)
 	case given(limit) && o.limit < o.permits:
-		return usageError("--%s %d is less than the %s", limit, o.limit, count(o.permits, "permit"))
+		return usageError("--%s %d is less than the %s requested", limit, o.limit, count(o.permits, "permit"))
 	case given("min-hold") && o.minHold <= 0:
-		return usageError("--min-hold %v is not positive", o.minHold)
+		return usageError("--min-hold must be positive, not %v", o.minHold)
 	case given("max-hold") && o.maxHold < leastTTL:
-		return usageError("--max-hold %v is less than %v", o.maxHold, leastTTL)
+		return usageError("--max-hold must be at least %v, not %v", leastTTL, o.maxHold)
 	case given("max-hold") && o.minHold > o.maxHold:
-		return usageError("--min-hold %v is more than --max-hold %v", o.minHold, o.maxHold)
+		return usageError("--min-hold %v must not exceed --max-hold %v", o.minHold, o.maxHold)
 	}
 	return nil
 }
@@ -177,7 +192,12 @@ func (s *session) acquire(ctx context.Context, o holdOptions) (heldLocks, error)
 		}
 		s.sayQueues(ctx, o.names)
 	}
-	take := func(ctx context.Context) (heldLocks, error) { return o.take(ctx, s.service) }
+	var held *recipes.HeldError // from the last attempt
+	take := func(ctx context.Context) (heldLocks, error) {
+		locks, err := o.take(ctx, s.service)
+		held = asHeld(err)
+		return locks, err
+	}
 	var locks heldLocks
 	var err error
 	if o.try {
@@ -185,8 +205,11 @@ func (s *session) acquire(ctx context.Context, o holdOptions) (heldLocks, error)
 	} else {
 		locks, err = inLine(ctx, s, o.what(), take)
 	}
-	if o.semaphore && errors.Is(err, recipes.ErrConflict) {
-		err = fmt.Errorf("%w; hold --at-most N makes the first, lockctl semaphore shows and changes it", err)
+	switch {
+	case held != nil:
+		err = s.explainHeld(ctx, o, held, err)
+	case o.semaphore && errors.Is(err, recipes.ErrConflict):
+		err = fmt.Errorf("%w; use --at-most N to set the initial limit, or \"lockctl semaphore\" to show or change it", err)
 	}
 	return locks, err
 }
@@ -198,12 +221,12 @@ func (s *session) sayQueues(ctx context.Context, names []string) {
 		return
 	}
 	for _, name := range names {
-		if lock, err := s.service.Inspect(ctx, name); err == nil && len(lock.Entries) > 0 {
+		if lock, err := s.service.Inspect(ctx, name); err == nil && len(lock.Holders()) > 0 {
 			more := ""
-			if others := len(lock.Entries) - 1; others > 0 {
-				more = fmt.Sprintf(", %s ahead", count(others, "other"))
+			if waiters := len(lock.Waiters()); waiters > 0 {
+				more = fmt.Sprintf(", with %s ahead", count(waiters, "waiter"))
 			}
-			s.say("waiting for lock %q, held by %s%s", name, who(lock.Entries[0]), more)
+			s.say("waiting for lock %q, held by %s%s", name, listOwners(lock.Holders()), more)
 		}
 	}
 }
@@ -253,7 +276,7 @@ func (o holdOptions) takeUnfenced(ctx context.Context, client *recipes.UnfencedC
 		return heldLocks{}, err
 	}
 	if len(o.names) > 1 {
-		return heldLocks{}, usageError("%s can't hold several locks at once: none of them would have a fencing token", client.Engine())
+		return heldLocks{}, usageError("%s does not support holding several locks at once because it has no fencing tokens", client.Engine())
 	}
 	m, err := client.Mutex(o.names[0], &recipes.LeaseMutexOptions{MinHold: o.minHold, MaxHold: o.maxHold})
 	if err != nil {
@@ -294,11 +317,11 @@ func (o holdOptions) locker(s service, name string) (recipes.Locker[*recipes.Hol
 func (o holdOptions) checkLocksOnly(s service) error {
 	switch {
 	case o.semaphore:
-		return usageError("%s has locks only: --at-most and --permits need etcd or ZooKeeper", s.Engine())
+		return usageError("%s does not support semaphores: --at-most and --permits require etcd or ZooKeeper", s.Engine())
 	case o.shared:
-		return usageError("%s has locks only: --shared needs etcd or ZooKeeper", s.Engine())
+		return usageError("%s does not support shared locks: --shared requires etcd or ZooKeeper", s.Engine())
 	case o.path != "":
-		return usageError("%s has no paths: a lock's name is its key there", s.Engine())
+		return usageError("%s uses the lock name as the key: --path requires etcd or ZooKeeper", s.Engine())
 	case o.releaseWhenAsked:
 		return errNotAsked(s)
 	}
@@ -306,7 +329,7 @@ func (o holdOptions) checkLocksOnly(s service) error {
 }
 
 func errNotAsked(s service) error {
-	return usageError("holders can't be asked in %s: --release-when-asked needs etcd or ZooKeeper", s.Engine())
+	return usageError("%s does not support release requests: --release-when-asked requires etcd or ZooKeeper", s.Engine())
 }
 
 // heldLocks are one lock, or several that are held together.
@@ -343,9 +366,9 @@ func (h heldLocks) tokens() string {
 	case len(tokens) == 1 && tokens[0] == "":
 		return "no fencing token"
 	case len(tokens) == 1:
-		return "token " + tokens[0]
+		return "fencing token " + tokens[0]
 	}
-	return "tokens " + strings.Join(tokens, ", ")
+	return "fencing tokens " + strings.Join(tokens, ", ")
 }
 
 // env tells the command of the locks. With several there is no token of all, so
@@ -403,7 +426,7 @@ func (h heldLocks) askable() (all []askable) {
 
 // sayAsked tells of a request for one of the locks.
 func (s *session) sayAsked(hold askable, r recipes.Request) error {
-	s.say("%s asks to release lock %q: %s", r.By, hold.Name(), r.Why)
+	s.say("%s requested release of lock %q: %s", r.By, hold.Name(), r.Why)
 	if len(s.command) > 0 {
 		return nil // which has standard output
 	}
@@ -445,5 +468,5 @@ func (s *session) unlock(ctx context.Context, locks heldLocks, o holdOptions, si
 }
 
 func (s *session) sayKeeping(what string, minHold time.Duration) {
-	s.say("keeping %s until --min-hold %v has passed; another signal releases it now", what, minHold)
+	s.say("keeping %s until --min-hold %v has elapsed; send another signal to release it now", what, minHold)
 }

@@ -10,7 +10,7 @@ import (
 // warnIfImmune warns of sudo and its like before anybody waits.
 func (s *session) warnIfImmune() {
 	if supervise.ChangesUser(s.path) {
-		s.sayImmune("what " + s.command[0] + " starts")
+		s.sayImmune("processes started by " + s.command[0])
 	}
 }
 
@@ -20,7 +20,8 @@ func (s *session) sayImmune(what string) {
 		return // which can't be lost
 	}
 	s.immune.Do(func() {
-		s.say("the command may outlive what it runs under, for lockctl can't kill %s, owned by another user. Start lockctl as that user instead: %s",
+		s.say("cannot kill %s (owned by another user), so the command may keep running if the hold is lost; "+
+			"run lockctl as that user instead: %s",
 			what, s.asOtherUser())
 	})
 }

@@ -21,25 +21,34 @@ func (a *app) jobCommand() *cobra.Command {
 	o := jobOptions{}
 	cmd := &cobra.Command{
 		Use:   "job NAME --every DURATION|--cron EXPRESSION -- CMD [ARGS...]",
-		Short: "Run a command once per tick across all machines",
-		Long: `Run a command on a schedule, once per tick across all machines that run the same
-lockctl job, until interrupted. The first in line runs the command; when it ends or dies, the
-next one goes on. The service remembers the last tick. With --state, show what is known of
-the job instead; with --reset, forget it.
+		Short: "Run a command on a schedule, once across all machines (distributed cron)",
+		Long: `Run a command on a schedule until interrupted. Start the same "lockctl job" on several machines,
+and only one of them runs the command for each tick (scheduled time). Requires etcd or ZooKeeper.
 
-The command finds LOCKCTL_TICK (the moment that the schedule names), LOCKCTL_ATTEMPT,
-LOCKCTL_MISSED, LOCKCTL_NAME, LOCKCTL_TOKEN (the fencing token), LOCKCTL_OWNER and
-LOCKCTL_DEADLINE in its environment, and nothing on its standard input. If the lock is about
-to be lost, the command and all that it has started get TERM, then KILL before another can
-run the job.
+The process that holds the job's lock runs the command. If that process exits or crashes, the
+next waiter takes over. The backend records the last tick. Use --state to show the job's state,
+and --reset to clear it.
 
-A signal that asks lockctl to end is handed to the command, if one runs. With --finish the
-command goes on first, for a while.
+If the lock is about to be lost, the command and its child processes receive SIGTERM, and then
+SIGKILL before another process can run the job. A shutdown signal sent to lockctl is forwarded to
+the running command. Use --finish to give the command time to complete first.
 
-Exit code: 0 if interrupted between ticks, the command's own if interrupted while it ran, or
-   64 bad input                     77 access denied
-   69 service unavailable at first  127 command not found
-  126 command can't be run`,
+The command has empty standard input and receives these environment variables:
+  LOCKCTL_TICK      scheduled time of this run
+  LOCKCTL_ATTEMPT   attempt number for this tick
+  LOCKCTL_MISSED    number of missed ticks that this run also covers
+  LOCKCTL_NAME      name of the job
+  LOCKCTL_TOKEN     fencing token
+  LOCKCTL_OWNER     identity of the holder
+  LOCKCTL_DEADLINE  time at which the hold expires unless it is renewed
+
+lockctl exits with 0 if interrupted between runs, with the command's exit code if interrupted
+during a run, or:
+   64  invalid input
+   69  backend unavailable at startup
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl job reports/daily --cron "0 3 * * *" -- ./report.sh
   lockctl job reports/daily --cron "30 2 * * *" --location Europe/Berlin --missed once -- ./report.sh
   lockctl job sync --every 5m --at-least-once --finish 1m --max-run 1h -- ./sync.sh
@@ -76,21 +85,21 @@ type jobOptions struct {
 
 func (o *jobOptions) flags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION` between ticks, which are multiples of it since 1970 in UTC")
-	flags.StringVar(&o.job.Cron, "cron", "", "`EXPRESSION` with the fields minute, hour, day, month, weekday, and the second in front if wanted")
-	flags.StringVar(&o.location, "location", "", "`ZONE` that --cron is read in, such as Europe/Berlin (default: UTC)")
-	flags.BoolVar(&o.atLeast, "at-least-once", false, "run a tick again whose command failed or whose process died (default: at most once)")
-	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "with --at-least-once, how many `TIMES` a tick is run at most (default: 3)")
-	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "with --at-least-once, `DURATION` from a failure to the next attempt (default: 10s)")
-	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for ticks that nobody ran when they came: skip, once or each")
-	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "with --missed each, how many `TICKS` to catch up with at most (default: 10)")
-	flags.DurationVar(&o.job.Grace, "grace", 0, "with --missed skip, how late a tick may be that is not missed, as a `DURATION` (default: 1m)")
-	flags.DurationVar(&o.job.MinHold, "min-hold", 0, "keep other processes out for `DURATION` from each start at the least")
-	flags.BoolVar(&o.job.Rotate, "rotate", false, "let the next in line run the next tick")
-	flags.BoolVar(&o.state, "state", false, "show the last tick, the next one, and who runs the job")
-	flags.BoolVar(&o.reset, "reset", false, "forget what is known of the job, and begin with the next tick")
+	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION` between ticks; ticks are aligned to the Unix epoch")
+	flags.StringVar(&o.job.Cron, "cron", "", "cron `EXPRESSION`: minute, hour, day, month and weekday, with an optional leading seconds field")
+	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC)")
+	flags.BoolVar(&o.atLeast, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
+	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
+	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION` to wait before a retry, with --at-least-once (default: 10s)")
+	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
+	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "maximum `NUMBER` of missed ticks to run, with --missed each (default: 10)")
+	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick counts as missed, with --missed skip (default: 1m)")
+	flags.DurationVar(&o.job.MinHold, "min-hold", 0, "minimum `DURATION` to hold the job's lock after each run starts")
+	flags.BoolVar(&o.job.Rotate, "rotate", false, "pass the job to the next waiter after each tick")
+	flags.BoolVar(&o.state, "state", false, "show the last tick, the next tick and the current holder")
+	flags.BoolVar(&o.reset, "reset", false, "clear the job's stored state and resume from the next tick")
 	o.attemptOptions.flags(flags, "tick")
-	o.sessionOptions.flags(flags, "another runs the job `DURATION` after this one has died")
+	o.sessionOptions.flags(flags, "`DURATION` after which another process takes over if this one crashes")
 	rare(flags, "attempts", "grace", "max-missed", "min-hold", "retry-pause", "rotate", "reset")
 }
 
@@ -108,13 +117,13 @@ func (o *jobOptions) set(args []string, dash int, given func(flag string) bool) 
 	case len(o.command) == 0:
 		return errNoCommand("job NAME --every 1h")
 	case given("every") && given("cron"):
-		return usageError("--every and --cron exclude each other")
+		return usageError("--every and --cron are mutually exclusive")
 	case !given("every") && !given("cron"):
-		return usageError("--every or --cron is needed")
+		return usageError("--every or --cron is required")
 	case given("cron") && o.job.Cron == "":
-		return usageError("--cron is empty")
+		return usageError("--cron must not be empty")
 	case o.location != "" && o.job.Cron == "":
-		return usageError("--location needs --cron")
+		return usageError("--location requires --cron")
 	}
 	return o.complete(given)
 }
@@ -127,16 +136,16 @@ func (o *jobOptions) checkAlone(args []string, dash int, given func(flag string)
 		mode = "--reset"
 	}
 	if o.state && o.reset {
-		return usageError("--state and --reset exclude each other")
+		return usageError("--state and --reset are mutually exclusive")
 	}
 	for _, flag := range []string{"every", "cron", "location", "at-least-once", "attempts", "retry-pause", "missed",
 		"max-missed", "grace", "min-hold", "rotate", "finish", "max-run", "ttl", "label", "link", "all-processes"} {
 		if given(flag) {
-			return usageError("%s and --%s exclude each other", mode, flag)
+			return usageError("%s and --%s are mutually exclusive", mode, flag)
 		}
 	}
 	if dash >= 0 || len(args) > 1 {
-		return usageError("%s runs no command", mode)
+		return usageError("%s does not take a command", mode)
 	}
 	return nil
 }
@@ -149,7 +158,7 @@ func (o *jobOptions) complete(given func(flag string) bool) error {
 	policies := map[string]job.Missed{"skip": job.SkipMissed, "once": job.RunOnce, "each": job.RunEach}
 	var ok bool
 	if o.job.Missed, ok = policies[o.missed]; !ok {
-		return usageError("--missed %q is not skip, once or each", o.missed)
+		return usageError("--missed must be skip, once or each, not %q", o.missed)
 	}
 	if o.atLeast {
 		o.job.Delivery = job.AtLeastOnce
@@ -170,9 +179,9 @@ func (o *jobOptions) complete(given func(flag string) bool) error {
 		switch {
 		case !given(positive.flag):
 		case !positive.has:
-			return usageError("--%s needs %s", positive.flag, positive.needs)
+			return usageError("--%s requires %s", positive.flag, positive.needs)
 		case positive.value <= 0:
-			return usageError("--%s is not positive", positive.flag)
+			return usageError("--%s must be positive", positive.flag)
 		}
 	}
 	if o.location != "" {
@@ -245,7 +254,7 @@ func eitherDay(expression string) string {
 	if all(day) || all(weekday) || day[0] != '*' && weekday[0] != '*' {
 		return ""
 	}
-	return fmt.Sprintf("runs on days %s of the month, and also on weekdays %s: not only where both fit, as crontab(5) has it", day, weekday)
+	return fmt.Sprintf("runs when either the day of the month (%s) or the weekday (%s) matches; crontab(5) would require both", day, weekday)
 }
 
 // A jobWorker runs a command for each tick of a job.
@@ -391,9 +400,9 @@ func tellJob(b backend, e job.Event) (text string, important bool) {
 	case job.Ended:
 		return e.String(), e.Attempt.Outcome != job.Completed
 	case job.Overrun:
-		return e.String() + "; --max-run DURATION ends a command that takes so long", true
+		return e.String() + "; use --max-run DURATION to limit the run time", true
 	case job.Unreachable:
-		return fmt.Sprintf("%s can't be reached, trying again: %v", b.name(), e.Err), true
+		return fmt.Sprintf("%s is unreachable, retrying: %v", b.name(), e.Err), true
 	}
 	return e.String(), true
 }

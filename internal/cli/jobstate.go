@@ -97,30 +97,30 @@ func newAttemptJSON(a *job.Attempt) *attemptJSON {
 // writeJobState shows what is known of a job. Much of it was written by another process.
 func writeJobState(w io.Writer, name string, s job.State, now time.Time) error {
 	if s.Schedule == "" && s.Holder == nil {
-		_, err := fmt.Fprintf(w, "%s has not been run\n", termtext.Escape(name))
+		_, err := fmt.Fprintf(w, "%s has never run\n", termtext.Escape(name))
 		return err
 	}
-	running := "nothing"
+	running := "no"
 	switch c := s.Current; {
 	case s.Running:
 		running = fmt.Sprintf("tick %s since %s, attempt %d, by %s", moment(c.Tick), moment(c.Started), c.Attempt, c.By)
 		if !s.Next.IsZero() && s.Next.Before(now) {
-			running += "; it keeps the next tick from starting (see --max-run)"
+			running += "; this run is delaying the next tick (see --max-run)"
 		}
 	case c != nil:
-		running = fmt.Sprintf("nothing; tick %s is left after attempt %d, by %s", moment(c.Tick), c.Attempt, c.By)
+		running = fmt.Sprintf("no; tick %s is unfinished after attempt %d by %s", moment(c.Tick), c.Attempt, c.By)
 	}
 	last := "none"
 	if l := s.Last; l != nil {
 		last = l.String()
 	}
-	holder := "nobody"
+	holder := "none"
 	if s.Holder != nil {
-		holder = fmt.Sprintf("%s, %s in line", s.Holder.Owner, count(s.Waiting, "other"))
+		holder = fmt.Sprintf("%s, %s", s.Holder.Owner, count(s.Waiting, "waiter"))
 	}
 	rows := [][2]string{
 		{"job", name}, {"schedule", s.Schedule}, {"completed", known(s.Completed, "none")}, {"last", last},
-		{"running", running}, {"next", known(s.Next, "none")}, {"run by", holder},
+		{"running", running}, {"next", known(s.Next, "none")}, {"holder", holder},
 	}
 	for _, row := range rows {
 		if _, err := fmt.Fprintf(w, "%-9s  %s\n", row[0], termtext.Escape(row[1])); err != nil {

@@ -40,11 +40,11 @@ func (s *session) labelPod(lead context.Context, label *podlabel.Label) (remove 
 	lead, cancel := context.WithCancel(lead)
 	var keeping sync.WaitGroup
 	keeping.Go(func() {
-		label.Keep(lead, func(err error) { s.say("can't label the pod, trying again: %v", err) })
+		label.Keep(lead, func(err error) { s.say("cannot label the pod, retrying: %v", err) })
 		ctx, cancel := context.WithTimeout(context.Background(), unlabelTimeout)
 		defer cancel()
 		if err := label.Remove(ctx); err != nil {
-			s.say("the pod may keep its label until the next leader removes it: %v", err)
+			s.say("cannot remove the pod label, so it may remain until the next leader removes it: %v", err)
 		}
 	})
 	return func() {

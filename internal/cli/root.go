@@ -5,24 +5,28 @@ import (
 )
 
 // setUp is the title of the group to which the library's own commands belong.
-const setUp = "Set up"
+const setUp = "Setup commands"
 
-// Commands are all of lockctl, to describe and not to run.
+// Commands returns lockctl's command tree, for generating documentation. The commands cannot be run.
 func Commands() *cobra.Command { return (&app{}).root() }
 
 func (a *app) root() *cobra.Command {
 	var showsVersion bool
 	root := &cobra.Command{
 		Use:   "lockctl",
-		Short: "Locks for programs that must take turns",
-		Long: `lockctl makes programs on many machines take turns, and shows who holds what.
+		Short: "Distributed locks, leader election, jobs, queues and rate limits",
+		Long: `lockctl provides distributed locks, leader election, scheduled jobs, work queues and
+rate limits for scripts and services that run on multiple machines.
 
-The locks live in etcd or ZooKeeper; or in Kubernetes, a database, Redis or DynamoDB. Name the
-service with --backend or LOCKCTL_BACKEND; "lockctl dev" runs one on this machine for
-trying things out.`,
-		Example: `  lockctl dev --demo
-  lockctl hold jobs/daily -- ./backup.sh
-  lockctl watch`,
+State is kept in a store that you already run. etcd and ZooKeeper support every feature.
+Kubernetes, PostgreSQL, MySQL, SQLite, Redis and DynamoDB support locks and leader election.
+Select a backend with --backend or LOCKCTL_BACKEND, or run "lockctl dev" to start a local
+one for development.
+
+Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
+		Example: `  lockctl dev --demo                        # start a local backend and the web console
+  lockctl hold jobs/daily -- ./backup.sh    # run a command while holding a lock
+  lockctl ls                                # list locks and their holders`,
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		Args:              noArguments,
@@ -35,23 +39,24 @@ trying things out.`,
 		},
 	}
 	// The library's own flag takes a template, whose package keeps the linker from leaving out what nobody calls.
-	root.Flags().BoolVarP(&showsVersion, "version", "v", false, "version for lockctl")
+	root.Flags().BoolVarP(&showsVersion, "version", "v", false, "print the version")
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&a.backends, "backend", nil,
-		"`URL` of the service, such as etcd://host:2379/root or zk://host:2181/root, or NAME=URL\n"+
-			"(default $LOCKCTL_BACKEND, else "+defaultBackend+")")
-	flags.StringVarP(&a.output, "output", "o", formatText, "`FORMAT` of what is written: text or json")
+		"backend `URL`, such as etcd://host:2379/root or zk://host:2181/root; use NAME=URL to name the backend\n"+
+			"(default: $LOCKCTL_BACKEND, or "+defaultBackend+")")
+	flags.StringVarP(&a.output, "output", "o", formatText, "output `FORMAT`: text or json")
 	root.SetFlagErrorFunc(flagProblem)
-	root.SetHelpFunc(writeHelp)
+	root.SetHelpFunc(a.help)
 	root.SetUsageFunc(writeUsage)
-	addGroup(root, "Run a command under a lock", a.holdCommand(), a.electCommand(), a.jobCommand())
-	addGroup(root, "Look", a.lsCommand(), a.showCommand(), a.watchCommand(), a.historyCommand(), a.statsCommand(), a.problemsCommand(),
-		a.consoleCommand())
-	addGroup(root, "Step in", a.askCommand(), a.breakCommand(), a.rmCommand())
-	addGroup(root, "Queues and limits", a.queueCommand(), a.limitCommand(), a.semaphoreCommand())
-	addGroup(root, "Wait for others, and share values", a.barrierCommand(), a.latchCommand(), a.groupCommand(),
+	addGroup(root, "Lock, election and job commands", a.holdCommand(), a.electCommand(), a.jobCommand())
+	addGroup(root, "Monitoring commands", a.lsCommand(), a.showCommand(), a.watchCommand(), a.historyCommand(), a.statsCommand(),
+		a.problemsCommand(), a.consoleCommand())
+	addGroup(root, "Operator commands", a.askCommand(), a.breakCommand(), a.rmCommand())
+	addGroup(root, "Queue and limit commands", a.queueCommand(), a.limitCommand(), a.semaphoreCommand())
+	addGroup(root, "Synchronization and shared value commands", a.barrierCommand(), a.latchCommand(), a.groupCommand(),
 		a.getCommand(), a.setCommand(), a.casCommand())
 	addGroup(root, setUp, a.devCommand(), a.backendsCommand(), a.versionCommand())
+	addListAliases(root)
 	root.SetHelpCommandGroupID(setUp)
 	root.SetCompletionCommandGroupID(setUp)
 	strict(root)
@@ -64,6 +69,7 @@ func strict(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	help, _, _ := root.Find([]string{"help"})
+	help.Short, help.Long = "Show help for a command", ""
 	help.Args = func(_ *cobra.Command, args []string) error {
 		topic, rest, err := root.Find(args)
 		if err != nil {
@@ -72,6 +78,7 @@ func strict(root *cobra.Command) {
 		return noArguments(topic, rest)
 	}
 	completion, _, _ := root.Find([]string{"completion"})
+	completion.Short = "Generate a shell completion script"
 	completion.Args, completion.RunE = noArguments, root.RunE
 	for _, shell := range completion.Commands() {
 		shell.Args = arguments(0, 0)
@@ -94,11 +101,11 @@ func (a *app) checkOutput(cmd *cobra.Command) error {
 	case a.output == formatText, a.output == formatJSON, a.output == formatCSV && tables:
 		return nil
 	case a.output == formatCSV:
-		return usageError("-o csv is for history and stats: write text or json")
+		return usageError("-o csv is supported only by history and stats; use text or json")
 	case tables:
-		return usageError("unknown output format %q: it is text, json or csv", a.output)
+		return usageError("unknown output format %q: expected text, json or csv", a.output)
 	}
-	return usageError("unknown output format %q: it is text or json", a.output)
+	return usageError("unknown output format %q: expected text or json", a.output)
 }
 
 // arguments checks the number of a command's arguments.
@@ -106,7 +113,7 @@ func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return usageError("%s needs a name; see %[1]s --help", cmd.CommandPath())
+			return usageError("%s requires a name; see %[1]s --help", cmd.CommandPath())
 		case len(args) > most:
 			return usageError("%s: unexpected argument %q; see %[1]s --help", cmd.CommandPath(), args[most])
 		}
@@ -138,7 +145,7 @@ func parentCommand(use, short, long string, subcommands ...*cobra.Command) *cobr
 // noArguments is for commands that have subcommands.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usageError("unknown command %q; see %s --help", args[0], cmd.CommandPath())
+		return unknownCommand(cmd, args[0])
 	}
 	return nil
 }

@@ -16,12 +16,14 @@ func (a *app) semaphoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "semaphore NAME [NUMBER]",
 		Aliases: []string{"permits"}, // what it was called first
-		Short:   "Print or change how many can hold a semaphore",
-		Long: `Print how many can hold a semaphore at the same time, or change that: see lockctl hold --at-most.
-When the number grows, those who wait are let in. When it shrinks, holders keep what they have,
-and nobody is let in until enough of them have released it.
+		Short:   "Print or change the limit of a semaphore",
+		Long: `Print the limit of a semaphore (its total number of permits), or set it to NUMBER. To acquire
+permits, use "lockctl hold" with --at-most or --permits.
 
-Exit code: 75 if there is no number yet.`,
+Raising the limit admits waiters. Lowering it does not affect current holders, but no waiter is
+admitted until enough permits have been released.
+
+Exits with code 75 if no limit has been set.`,
 		Example: `  lockctl semaphore gpus
   lockctl semaphore gpus 8`,
 		Args: values("semaphore NAME [NUMBER]", 1, 2),
@@ -30,7 +32,7 @@ Exit code: 75 if there is no number yet.`,
 			if len(args) == 2 {
 				n, err := strconv.ParseInt(args[1], 10, 32)
 				if err != nil || n < 1 {
-					return usageError("%q is not a number between 1 and %d", args[1], math.MaxInt32)
+					return usageError("invalid limit %q: expected an integer between 1 and %d", args[1], math.MaxInt32)
 				}
 				limit = int(n)
 			}

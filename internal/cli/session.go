@@ -63,22 +63,24 @@ type sessionOptions struct {
 
 // flags adds the flags but timeout. ttl says what happens after that time.
 func (o *sessionOptions) flags(flags *pflag.FlagSet, ttl string) {
-	flags.DurationVar(&o.ttl, "ttl", 0, ttl+"\n(default: the backend URL's ttl, else 15s)")
-	flags.StringVar(&o.label, "label", "", "`TEXT` to show beside the owner")
-	flags.StringVar(&o.link, "link", "", "`URL` of a page about it to show beside the owner, such as that of a CI job\n(default: $"+linkVariable+", else as the CI system says)")
-	flags.BoolVar(&o.allProcesses, "all-processes", false, "wait for and end daemons, too, and what su, sudo and script start:\nall processes below the command, whatever their session")
-	flags.BoolVarP(&o.verbose, "verbose", "v", false, "tell on standard error what happens")
+	flags.DurationVar(&o.ttl, "ttl", 0, ttl+"\n(default: the backend URL's ttl, or 15s)")
+	flags.StringVar(&o.label, "label", "", "descriptive `TEXT` to show next to the owner")
+	flags.StringVar(&o.link, "link", "", "`URL` to show next to the owner, such as the page of a CI job\n"+
+		"(default: $"+linkVariable+", or the current CI job)")
+	flags.BoolVar(&o.allProcesses, "all-processes", false,
+		"wait for and terminate all descendants of the command, including daemons and processes started by su, sudo or script")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log progress to standard error")
 }
 
 // waitFlags adds the flags of commands that wait for what others may have.
 func waitFlags(flags *pflag.FlagSet, timeout *time.Duration) {
-	flags.DurationVar(timeout, "timeout", 0, "give up waiting after `DURATION`, such as 30s (default: never)")
+	flags.DurationVar(timeout, "timeout", 0, "maximum `DURATION` to wait, such as 30s (default: no limit)")
 	quietFlag(flags)
 }
 
 // quietFlag adds the flag that Main looks for.
 func quietFlag(flags *pflag.FlagSet) {
-	flags.BoolP("quiet", "q", false, "give up without a message; the exit code is 75 all the same")
+	flags.BoolP("quiet", "q", false, "print no message when giving up; the exit code is still 75")
 }
 
 // set takes the arguments, of which those from dash on stood behind "--", and
@@ -90,13 +92,13 @@ func (o *sessionOptions) set(usage, what string, args []string, dash int, given 
 	o.name, o.command = args[0], args[1:]
 	switch {
 	case dash == 0:
-		return usageError("the %s's name stands in front of \"--\": lockctl %s -- CMD", what, usage)
+		return usageError("the %s name must come before \"--\": lockctl %s -- CMD", what, usage)
 	case dash < 0 && len(o.command) > 0, dash > 1:
-		return usageError("put \"--\" between the %s's name and the command: lockctl %s -- CMD", what, usage)
+		return usageError("put \"--\" between the %s name and the command: lockctl %s -- CMD", what, usage)
 	case dash == 1 && len(o.command) == 0:
 		return errNoCommand(usage)
 	case len(o.command) == 0 && o.allProcesses:
-		return usageError("--all-processes needs a command: lockctl %s -- CMD", usage)
+		return usageError("--all-processes requires a command: lockctl %s -- CMD", usage)
 	case given("ttl"):
 		if err := checkTTL("--ttl", o.ttl); err != nil {
 			return err
@@ -129,22 +131,22 @@ func nameFirst(args []string, dash int) ([]string, int) {
 
 func checkTTL(what string, ttl time.Duration) error {
 	if ttl < leastTTL || ttl > mostTTL {
-		return usageError("%s %v is not between %v and 24h", what, ttl, leastTTL)
+		return usageError("%s must be between %v and 24h, not %v", what, leastTTL, ttl)
 	}
 	return nil
 }
 
 func errNoCommand(usage string) error {
-	return usageError("a command is missing: lockctl %s -- CMD", usage)
+	return usageError("missing command: lockctl %s -- CMD", usage)
 }
 
 // checkWait checks the flags of commands that wait.
 func checkWait(timeout time.Duration, given func(flag string) bool) error {
 	switch {
 	case given("timeout") && timeout <= 0:
-		return usageError("--timeout %v is not positive", timeout)
+		return usageError("--timeout must be positive, not %v", timeout)
 	case given("quiet") && given("verbose"):
-		return usageError("--quiet and --verbose exclude each other")
+		return usageError("--quiet and --verbose are mutually exclusive")
 	}
 	return nil
 }
@@ -203,7 +205,7 @@ func (s *session) close(err *error) {
 	}
 	closeErr := s.service.Close()
 	if closeErr != nil && !errors.Is(*err, recipes.ErrLost) && !errors.Is(*err, recipes.ErrUnavailable) { // which say more
-		s.say("the lock may not be released before its TTL has passed: %v", closeErr)
+		s.say("the lock may remain held until its TTL expires: %v", closeErr)
 	}
 }
 
