@@ -37,8 +37,8 @@ import (
 
 // A Process holds the arguments, environment and standard streams that lockctl runs with.
 type Process struct {
-	Args                  []string // without the program's name
-	Env                   []string // "name=value" each
+	Args                  []string // command-line arguments, without the program name
+	Env                   []string // environment variables, as "name=value"
 	Stdin, Stdout, Stderr *os.File
 
 	// StartServer starts the embedded server for "lockctl dev". If it is nil, "lockctl dev" runs the

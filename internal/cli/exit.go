@@ -76,7 +76,13 @@ func unread(err error) bool {
 	return errors.As(err, &file) && errors.Is(file, syscall.EPIPE)
 }
 
-var noTable = strings.NewReplacer("make the table with Migrate", "the first lock makes it", "make it with Migrate", "the first lock makes it")
+// noTable replaces the drivers' advice for Go programs, because lockctl creates the table itself.
+var noTable = strings.NewReplacer(
+	"create the table with Migrate", createdOnFirstUse, "make the table with Migrate", createdOnFirstUse,
+	"create it with Migrate", createdOnFirstUse,
+)
+
+const createdOnFirstUse = "the table is created when the first lock is acquired"
 
 // inFlags is the text of an error, with the flag for what a program would have set.
 func inFlags(err error) string {
