@@ -160,7 +160,7 @@ func (c *Console) acknowledgePage(ec echo.Context) error {
 
 func (c *Console) askForReason(ec echo.Context, code int, all []problems.Problem, problem string) error {
 	if len(all) == 0 {
-		return echo.NewHTTPError(http.StatusNotFound, "This problem is over.")
+		return echo.NewHTTPError(http.StatusNotFound, "This problem has been resolved.")
 	}
 	m := acknowledgeModel{pageModel: c.page(ec, "Acknowledge"), Known: all[0].Acknowledged, Problem: problem, Reason: ec.FormValue("reason")}
 	hub := c.visitor(ec).hub
@@ -198,7 +198,7 @@ func (v visitor) refusalToAcknowledge(p problems.Problem) string {
 func (c *Console) acknowledge(ec echo.Context) error {
 	form, err := ec.FormParams()
 	if err != nil {
-		return echo.NewHTTPError(http.StatusBadRequest, "This is no form.")
+		return echo.NewHTTPError(http.StatusBadRequest, "The request does not contain valid form data.")
 	}
 	all := c.wanted(ec, form["id"])
 	v, now := c.visitor(ec), c.hub.now()
@@ -212,7 +212,7 @@ func (c *Console) acknowledge(ec echo.Context) error {
 		until, problem := quietUntil(form, now)
 		act.Do, act.Reason, act.After = recipes.ActAcknowledge, clip(strings.TrimSpace(form.Get("reason")), longestReason), until.UTC().Format(time.RFC3339)
 		if act.Reason == "" {
-			problem = "Give a reason: others are told why."
+			problem = "Enter a reason. Other users will see it."
 		}
 		if problem != "" {
 			return c.askForReason(ec, http.StatusBadRequest, all, problem)
@@ -220,7 +220,7 @@ func (c *Console) acknowledge(ec echo.Context) error {
 	}
 	ctx, over, ok := c.acting.begin()
 	if !ok {
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "This console is about to end. Nothing was done.")
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "The console is shutting down. Nothing was changed.")
 	}
 	defer over()
 	ctx, cancel := context.WithTimeout(ctx, actPatience)
@@ -234,7 +234,7 @@ func (c *Console) acknowledge(ec echo.Context) error {
 			act.At = a.At.Add(time.Millisecond)
 		}
 		if err := c.noteAct(ctx, p.Backend, act); err != nil {
-			return echo.NewHTTPError(http.StatusServiceUnavailable, "This could not be stored: "+escape(err.Error(), 300))
+			return echo.NewHTTPError(http.StatusServiceUnavailable, "The acknowledgement could not be saved: "+escape(err.Error(), 300))
 		}
 		c.judge.heardActs(p.Backend, []recipes.Act{act})
 	}
@@ -253,7 +253,7 @@ func quietUntil(form url.Values, now time.Time) (until time.Time, problem string
 		until = t
 	}
 	if !until.After(now) || until.After(now.Add(longestQuiet)) {
-		return until, "Give a time of up to 30 days."
+		return until, "Enter a duration of up to 30 days."
 	}
 	return until, ""
 }

@@ -63,7 +63,7 @@ func (c *Console) storeResolutions(ctx context.Context) {
 		for i, r := range pending {
 			err := c.storeResolution(ctx, r)
 			if err != nil && i >= retries && ctx.Err() == nil {
-				c.opts.Warn(fmt.Sprintf("the end of the acknowledgement for %q on %s was not stored: %v", r.act.Name, r.backend, err))
+				c.opts.Warn(fmt.Sprintf("cannot record that the acknowledged problem with %q on %s was resolved: %v", r.act.Name, r.backend, err))
 			}
 			if errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
 				failed = append(failed, r)
@@ -79,5 +79,6 @@ func (c *Console) storeResolution(ctx context.Context, r resolution) error {
 	ctx, cancel := context.WithTimeout(ctx, actPatience)
 	defer cancel()
 	r.act.By = visitor{}.owner()
+	r.act.By.User = "" // the console does this by itself, so the account that runs it must not appear as the operator
 	return c.noteAct(ctx, r.backend, r.act)
 }

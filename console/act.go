@@ -53,7 +53,7 @@ func (d *actRequest) refusal() string {
 		return d.visitor.refusal(d.verb, d.backend.Name, d.object.Name)
 	}
 	if d.service.Act == nil {
-		return "This console can't change anything on this backend."
+		return "The console has read-only access to this backend."
 	}
 	return ""
 }
@@ -90,27 +90,27 @@ func problemOf(err error) *problem {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &invalid):
-		return &problem{code: http.StatusBadRequest, word: "invalid", text: "That can't be: " + escape(invalid.Field+" "+invalid.Problem, 300) + "."}
+		return &problem{code: http.StatusBadRequest, word: "invalid", text: "Invalid input: " + escape(invalid.Field+" "+invalid.Problem, 300) + "."}
 	case errors.Is(err, recipes.ErrConflict):
-		return &problem{code: http.StatusConflict, word: "held", text: "Nothing was done, as it is not as it was shown: " + why + "."}
+		return &problem{code: http.StatusConflict, word: "held", text: "Nothing was changed, because the action conflicts with the object's current state: " + why + "."}
 	case errors.Is(err, recipes.ErrDenied):
-		return &problem{code: http.StatusForbidden, word: "denied", text: "The service does not let this console do that: " + why + "."}
+		return &problem{code: http.StatusForbidden, word: "denied", text: "The backend denied the console permission for this action: " + why + "."}
 	case errors.Is(err, recipes.ErrUnavailable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errors.Is(err, recipes.ErrLost):
 		return &problem{
 			code: http.StatusServiceUnavailable, word: "unreachable",
-			text: "The service can't be reached, or has not answered in time. Look whether it was done before you try again: " + why + ".",
+			text: "The backend is unreachable or did not respond in time: " + why + ". Check whether the action took effect before you retry.",
 		}
 	}
-	return &problem{code: http.StatusInternalServerError, word: "failed", text: "It has failed: " + why + "."}
+	return &problem{code: http.StatusInternalServerError, word: "failed", text: "The action failed: " + why + "."}
 }
 
 // readActRequest reads what is to be done, and to what.
 func (c *Console) readActRequest(ec echo.Context) (*actRequest, error) {
 	if err := ec.Request().ParseForm(); err != nil {
 		if tooLong := (*http.MaxBytesError)(nil); errors.As(err, &tooLong) {
-			return nil, echo.NewHTTPError(http.StatusRequestEntityTooLarge, "That is too long for a form.")
+			return nil, echo.NewHTTPError(http.StatusRequestEntityTooLarge, "The form data is too large.")
 		}
-		return nil, echo.NewHTTPError(http.StatusBadRequest, "That is no form.")
+		return nil, echo.NewHTTPError(http.StatusBadRequest, "The request does not contain valid form data.")
 	}
 	v, err := c.objectView(ec)
 	if err != nil {
@@ -129,7 +129,7 @@ func (c *Console) readActRequest(ec echo.Context) (*actRequest, error) {
 			return d, nil
 		}
 	}
-	return nil, echo.NewHTTPError(http.StatusNotFound, "There is no such thing to do here.")
+	return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
 }
 
 // actPage is the handler of the page that says what would be done, and asks whether it is to be.
@@ -221,11 +221,11 @@ func (c *Console) perform(d *actRequest) (outcome, error) {
 		return outcome{}, &problem{code: http.StatusForbidden, word: "denied", text: refusal}
 	}
 	if d.reason() == "" {
-		return outcome{}, invalidField("reason", "A reason is needed: others are told why.")
+		return outcome{}, invalidField("reason", "Enter a reason for this action.")
 	}
 	ctx, over, ok := c.acting.begin()
 	if !ok {
-		return outcome{}, &problem{code: http.StatusServiceUnavailable, word: "unreachable", text: "This console is about to end. Nothing was done."}
+		return outcome{}, &problem{code: http.StatusServiceUnavailable, word: "unreachable", text: "The console is shutting down. Nothing was changed."}
 	}
 	if d.do == "ask" {
 		return outcome{do: d.do}, c.ask(ctx, d, over) // which may go on
@@ -255,11 +255,18 @@ func (c *Console) connect(ctx context.Context, d *actRequest) (*operate.Client, 
 	if client.Recipes == nil && !d.worksOnLeases() {
 		client.Close()
 		return nil, &problem{
-			code: http.StatusBadRequest, word: "invalid", text: "This backend has locks only, so the only available action is to break a lock.",
+			code: http.StatusBadRequest, word: "invalid", text: "This backend is a lease store, so the only available action is to break a lock.",
+		}
+	}
+	if history, ok := c.opts.Record.(noter); ok && client.Keep == nil { // a lease store has no audit log of its own
+		client.Keep = func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error {
+			return history.Note(ctx, d.service.recorded(), act, broken)
 		}
 	}
 	if client.Unnoted == nil {
-		client.Unnoted = func(err error) { c.opts.Warn("something was done by hand and not noted: " + err.Error()) }
+		client.Unnoted = func(err error) {
+			c.opts.Warn("an action succeeded, but could not be written to the audit log: " + err.Error())
+		}
 	}
 	return client, nil
 }

@@ -61,7 +61,7 @@ func (c *Console) ask(ctx context.Context, d *actRequest, over func()) (err erro
 	}()
 	length, err := d.duration("for")
 	if err == nil && length > maxAsk {
-		err = invalidField("for", "The console asks for %v at the longest.", maxAsk)
+		err = invalidField("for", "The timeout must not exceed %d hours.", maxAsk/time.Hour)
 	}
 	if err != nil {
 		return err
@@ -86,11 +86,11 @@ func (c *Console) ask(ctx context.Context, d *actRequest, over func()) (err erro
 	}
 	if len(lock.Holders()) == 0 {
 		d.found(lock)
-		return goneProblem("Nobody holds it any more, so nobody was asked.")
+		return goneProblem("The lock is no longer held, so no request was sent.")
 	}
 	if c.acting.asks.Add(1) > maxAsks {
 		c.acting.asks.Add(-1)
-		return &problem{code: http.StatusServiceUnavailable, word: "unreachable", text: fmt.Sprintf("This console asks for %d locks already.", maxAsks)}
+		return &problem{code: http.StatusServiceUnavailable, word: "unreachable", text: fmt.Sprintf("The console already has %d pending release requests. Try again later.", maxAsks)}
 	}
 	background = true
 	asked := make(chan error, 1)

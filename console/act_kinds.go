@@ -40,16 +40,16 @@ var stored = []recipes.Kind{ // kinds of which something stays stored
 func acts() []act {
 	kinds := func(kinds ...recipes.Kind) []recipes.Kind { return kinds }
 	return []act{
-		{"ask", "Ask for it", access.Ask, kinds(recipes.KindLock), false, nil, (*actRequest).askCommand},
+		{"ask", "Request release", access.Ask, kinds(recipes.KindLock), false, nil, (*actRequest).askCommand},
 		{"permits", "Set permits", access.Configure, kinds(recipes.KindSemaphore), false, setPermits, (*actRequest).permitsCommand},
 		{"requeue", "Requeue", access.Requeue, kinds(recipes.KindQueue), false, changeItems, (*actRequest).itemsCommand},
 		{"delete", "Delete items", access.Delete, kinds(recipes.KindQueue), true, changeItems, (*actRequest).itemsCommand},
 		{"pause", "Pause", access.Configure, kinds(recipes.KindQueue), false, pauseQueue, (*actRequest).pauseCommand},
 		{"resume", "Resume", access.Configure, kinds(recipes.KindQueue), false, resumeQueue, (*actRequest).resumeCommand},
-		{"limit", "Change the limit", access.Configure, kinds(recipes.KindLimiter), false, setLimit, (*actRequest).limitCommand},
-		{"lift", "Lift", access.Configure, kinds(recipes.KindBarrier), false, changeBarrier, (*actRequest).barrierCommand},
-		{"set", "Set", access.Configure, kinds(recipes.KindBarrier), false, changeBarrier, (*actRequest).barrierCommand},
-		{"value", "Set the value", access.Configure, kinds(recipes.KindRegister), false, setValue, (*actRequest).valueCommand},
+		{"limit", "Change limit", access.Configure, kinds(recipes.KindLimiter), false, setLimit, (*actRequest).limitCommand},
+		{"lift", "Lift barrier", access.Configure, kinds(recipes.KindBarrier), false, changeBarrier, (*actRequest).barrierCommand},
+		{"set", "Set barrier", access.Configure, kinds(recipes.KindBarrier), false, changeBarrier, (*actRequest).barrierCommand},
+		{"value", "Set value", access.Configure, kinds(recipes.KindRegister), false, setValue, (*actRequest).valueCommand},
 		{"break", "Break", access.Break, kinds(recipes.KindLock), true, breakLock, (*actRequest).breakCommand},
 		{"remove", "Remove", access.Delete, stored, true, removeObject, (*actRequest).removeCommand},
 	}
@@ -68,7 +68,7 @@ func (a act) fits(kind recipes.Kind, b Backend) bool {
 
 func breakLock(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
 	if typed := d.get("typed"); typed != d.object.Name && typed != termtext.Escape(d.object.Name) {
-		return outcome{}, invalidField("typed", "That is not the name of the lock. Nothing was done.")
+		return outcome{}, invalidField("typed", "The name you typed does not match the lock's name. The lock was not broken.")
 	}
 	id, token := d.entry()
 	for range 2 {
@@ -84,7 +84,7 @@ func breakLock(ctx context.Context, c *operate.Client, d *actRequest) (outcome, 
 			return outcome{}, err
 		}
 	}
-	return outcome{}, heldProblem("The lock is changing hands all the time. Nothing was done.")
+	return outcome{}, heldProblem("The lock keeps changing hands, so it was not broken.")
 }
 
 // entryValue is how the page names an entry that was seen.
@@ -109,9 +109,9 @@ func (d *actRequest) changedHands(lock recipes.Object) error {
 	d.form.Del("typed")
 	holders := lock.Holders()
 	if len(holders) == 0 {
-		return goneProblem("Nobody holds the lock any more. Nothing was done.")
+		return goneProblem("The lock is no longer held, so there was nothing to break.")
 	}
-	p := heldProblem("The lock has changed hands. Nothing was done. %s holds it now.", escape(holders[0].Owner.String(), maxShown))
+	p := heldProblem("The lock has changed hands, so it was not broken. The current holder is %s.", escape(holders[0].Owner.String(), maxShown))
 	p.holder = &holders[0]
 	return p
 }
@@ -119,7 +119,7 @@ func (d *actRequest) changedHands(lock recipes.Object) error {
 func setPermits(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
 	n, err := strconv.ParseInt(strings.TrimSpace(d.get("permits")), 10, 32)
 	if err != nil || n < 1 {
-		return outcome{}, invalidField("permits", "The permits are a number between 1 and %d.", math.MaxInt32)
+		return outcome{}, invalidField("permits", "The number of permits must be between 1 and %d.", math.MaxInt32)
 	}
 	return outcome{}, c.SetPermits(ctx, d.object.Name, int(n), d.reason())
 }
@@ -162,18 +162,18 @@ func changeItems(ctx context.Context, c *operate.Client, d *actRequest) (outcome
 			ids = d.letters(d.object)
 		}
 		if d.do == "delete" && len(ids) > d.seen() {
-			return outcome{}, heldProblem("There are %d such dead letters by now, more than were shown. Nothing was deleted.", len(ids))
+			return outcome{}, heldProblem("The number of matching dead letters has grown to %d since the page was loaded. Nothing was deleted.", len(ids))
 		}
 	}
 	if len(ids) == 0 {
-		return outcome{}, goneProblem("There are no such dead letters any more.")
+		return outcome{}, goneProblem("No matching dead letters remain.")
 	}
 	done, passed, err := c.Sweep(ctx, d.object.Name, do, ids, d.reason())
 	switch {
 	case done > 0: // what is left can be done next
 		return outcome{count: done, passed: passed, left: len(ids) - done - passed}, nil
 	case err == nil:
-		return outcome{}, heldProblem("Nothing was done: others have changed these items, or work on them.")
+		return outcome{}, heldProblem("Nothing was changed, because the items have been modified or are claimed by workers.")
 	}
 	return outcome{}, err
 }
@@ -187,7 +187,7 @@ func (d *actRequest) duration(field string) (time.Duration, error) {
 	if length, ok := when.Duration(text); ok {
 		return length, nil
 	}
-	return 0, invalidField(field, "“%s” is no time such as 15m, 2h or 1d.", escape(text, maxShown))
+	return 0, invalidField(field, "“%s” is not a valid duration. Use a value such as 15m, 2h or 1d.", escape(text, maxShown))
 }
 
 func pauseQueue(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
@@ -201,7 +201,7 @@ func pauseQueue(ctx context.Context, c *operate.Client, d *actRequest) (outcome,
 func resumeQueue(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
 	pause, err := c.Resume(ctx, d.object.Name, d.reason())
 	if err == nil && pause == nil {
-		err = goneProblem("This queue is not paused any more.")
+		err = goneProblem("This queue is not paused.")
 	}
 	return outcome{}, err
 }
@@ -209,12 +209,12 @@ func resumeQueue(ctx context.Context, c *operate.Client, d *actRequest) (outcome
 func setLimit(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
 	rate, err := ratelimit.ParseRate(strings.TrimSpace(d.get("rate")))
 	if err != nil {
-		return outcome{}, invalidField("rate", "“%s” is no rate such as 100/s, 5/10m or 1000/h.", escape(d.get("rate"), maxShown))
+		return outcome{}, invalidField("rate", "“%s” is not a valid rate. Use a value such as 100/s, 5/10m or 1000/h.", escape(d.get("rate"), maxShown))
 	}
 	burst := int64(0)
 	if text := strings.TrimSpace(d.get("burst")); text != "" {
 		if burst, err = strconv.ParseInt(text, 10, 64); err != nil || burst < 1 {
-			return outcome{}, invalidField("burst", "The burst is a number of 1 or more.")
+			return outcome{}, invalidField("burst", "The burst must be a whole number of at least 1.")
 		}
 	}
 	_, _, err = c.SetLimit(ctx, d.object.Name, func(before ratelimit.State) (ratelimit.Config, error) {
@@ -232,7 +232,7 @@ func changeBarrier(ctx context.Context, c *operate.Client, d *actRequest) (outco
 func setValue(ctx context.Context, c *operate.Client, d *actRequest) (outcome, error) {
 	version, err := strconv.ParseUint(d.get("version"), 10, 64)
 	if err != nil {
-		return outcome{}, invalidField("version", "The version is the number that the register's page has, or 0.")
+		return outcome{}, invalidField("version", "The version must be the register's current version, or 0 for a new register.")
 	}
 	// Forms have other line breaks than those who read the value.
 	value, err := operate.ParseValue([]byte(strings.ReplaceAll(d.get("value"), "\r\n", "\n")), false)
@@ -244,7 +244,7 @@ func setValue(ctx context.Context, c *operate.Client, d *actRequest) (outcome, e
 		written := recipes.Written{Version: now.Version, By: now.By, At: now.At}
 		d.found(recipes.Object{Kind: recipes.KindRegister, Name: d.object.Name, State: recipes.RegisterState{Written: written, Value: now.Value}})
 		d.form.Set("version", strconv.FormatUint(now.Version, 10))
-		return outcome{}, heldProblem("Someone else has changed the value since it was shown. Nothing was written: yours would replace what is there now.")
+		return outcome{}, heldProblem("The value has changed since you loaded the page, so nothing was written. Submit again to overwrite the current value.")
 	}
 	return outcome{}, err
 }
@@ -253,16 +253,16 @@ func removeObject(ctx context.Context, c *operate.Client, d *actRequest) (outcom
 	var err error
 	switch {
 	case d.object.State == nil:
-		return outcome{}, goneProblem("Nothing is stored of it any more.")
+		return outcome{}, goneProblem("This object has no stored state to remove.")
 	case d.object.Kind == recipes.KindLatch:
 		err = c.RemoveLatch(ctx, d.object.Name, d.reason())
 	default:
 		err = c.Remove(ctx, d.object, d.reason())
 	}
 	if errors.Is(err, recipes.ErrConflict) {
-		why := "someone uses it"
+		why := "the object is in use"
 		if d.object.Kind == recipes.KindLatch {
-			why = "the latch is not open, or was changed just now"
+			why = "the latch is not open, or it has just changed"
 		}
 		return outcome{}, heldProblem("Nothing was removed: %s.", why)
 	}

@@ -251,7 +251,7 @@ func TestActsOnWhatIsStored(t *testing.T) {
 	require.Equal(t, 7, limit)
 	response, page = s.send("/act", s.form("remove", recipes.KindSemaphore, "gpus"))
 	require.Equal(t, http.StatusConflict, response.code)
-	require.Contains(t, page, "Nothing was removed: someone uses it.")
+	require.Contains(t, page, "Nothing was removed: the object is in use.")
 	acts, err := s.client.Acts(ctx)
 	require.NoError(t, err)
 	require.Len(t, acts, 9)

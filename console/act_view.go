@@ -71,44 +71,74 @@ func (m actModel) participants() []participant {
 
 func (m actModel) since(t time.Time) string {
 	if t.IsZero() {
-		return "since when is not known"
+		return "since an unknown time"
 	}
-	return fmt.Sprintf("since %s UTC, %s", stamp(t), span(m.now.Sub(t)))
+	return fmt.Sprintf("since %s UTC (%s)", stamp(t), span(m.now.Sub(t)))
 }
 
 // behind is how many more wait than are listed.
 func (m actModel) behind() int { return len(m.object.Entries) - len(m.participants()) }
 
-// plan says in a sentence what will happen.
+// plan describes what the action will do.
 func (m actModel) plan() string {
 	switch m.do {
 	case "ask":
-		return "Those who hold the lock are told that you want it, and why. What they do about it is up to them. The console goes on asking until they have released it, or the time is over."
+		return "The lock's holders receive your release request and decide whether to honor it. " +
+			"The request stays active until they release the lock or the timeout expires."
 	case "break":
-		return "The lock is taken from the one that you choose, who is told so, and why. If the lock has changed hands by then, nothing is done. A holder that can't be reached may go on working until it looks at its lock."
+		return m.breakPlan()
 	case "permits":
-		return fmt.Sprintf("%d permits are held now. When there are more, those who wait are let in. When there are fewer, holders keep what they have.", newObjectView(&card{object: m.object, hub: &hub{}}, m.now).permits().Full)
+		held := newObjectView(&card{object: m.object, hub: &hub{}}, m.now).permits().Full
+		return plural(held, "permit is", "permits are") + " currently held. Raising the number of permits admits waiters. " +
+			"Lowering it does not take permits away from current holders."
 	case "requeue":
-		return "They are handed out again, with no attempt counted."
+		return "The dead letters are returned to the queue, and their attempt counts are reset."
 	case "delete":
-		return "They are removed for good. Items that somebody works on stay."
+		return "The items are deleted permanently. Items that a worker has claimed are not deleted."
 	case "pause":
-		return "Workers are handed nothing more. What they have already they may finish, and items can be put."
+		return "Workers stop receiving items, but can finish the items that they have claimed. Producers can still add items."
 	case "resume":
-		return "Workers are handed items again at once."
+		return "Workers start receiving items again immediately."
 	case "limit":
-		return "All processes that use the limiter follow within a second."
+		return "All clients of the limiter apply the new limit within a second."
 	case "lift":
-		return "Everybody passes who waits at the barrier, and all who come later."
+		return "All waiters pass the barrier, and processes that arrive later do not wait."
 	case "set":
-		return "Whoever comes to the barrier waits until it is lifted."
+		return "Processes that reach the barrier wait until it is lifted."
 	case "value":
 		if s, _ := m.object.State.(recipes.RegisterState); s.Hidden {
-			return "There is a value that you may not see. Yours takes its place if nobody else has changed it since this page was made."
+			return "You do not have permission to see the current value. Your value replaces it, unless it has changed since you loaded this page."
 		}
-		return "The value is written if nobody else has changed it since it was shown. What is JSON is stored as that, and any other text as a string."
+		return "Your value replaces the current one, unless the register has changed since you loaded this page. " +
+			"Valid JSON is stored as JSON, and any other text is stored as a string."
 	}
-	return "What is stored of it is removed for good: " + newObjectView(&card{object: m.object, hub: &hub{}}, m.now).summary().Shown + ". If somebody uses it, nothing is done."
+	return "The object's stored state (" + newObjectView(&card{object: m.object, hub: &hub{}}, m.now).summary().Shown +
+		") is removed permanently. Nothing is removed if the object is in use."
+}
+
+// breakPlan describes a break. Only coordination stores can notify the holder.
+func (m actModel) breakPlan() string {
+	const unchanged = " If the lock changes hands before you confirm, it is not broken."
+	if m.service.LocksOnly {
+		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
+			"This store cannot notify the holder, which keeps working until its next lease renewal fails (within a quarter of its TTL). " +
+			"Until then, two processes may both act as the holder." + unchanged
+	}
+	return "The selected holder is notified and loses the lock. A selected waiter is removed from the wait queue. " +
+		"A holder that is paused or unreachable may keep working until it detects the loss." + unchanged
+}
+
+// reasonHint describes where the reason goes.
+func (m actModel) reasonHint() string {
+	switch {
+	case m.service.LocksOnly && m.visitor.console.opts.Record == nil:
+		return "The holder does not see the reason, and it is not saved because this console does not record history."
+	case m.service.LocksOnly:
+		return "Saved in the audit log. The holder does not see the reason."
+	case m.do == "ask" || m.do == "break":
+		return "Sent to the holder and saved in the audit log."
+	}
+	return "Saved in the audit log."
 }
 
 // chosen are the items that were chosen.
@@ -245,10 +275,10 @@ func (a act) picks() bool { return a.do == "requeue" || a.do == "delete" }
 // doneText says what was done before the page was asked for. It knows few words, as anybody can make an address.
 func doneText(get func(string) string) string {
 	texts := map[string]string{
-		"ask": "The holder was asked to release it.", "break": "The lock was broken.", "permits": "The permits were set.",
-		"requeue": "Handed out again", "delete": "Deleted", "pause": "The queue was paused.", "resume": "The queue goes on.",
+		"ask": "The release request was sent.", "break": "The lock was broken.", "permits": "The number of permits was changed.",
+		"requeue": "Requeued", "delete": "Deleted", "pause": "The queue was paused.", "resume": "The queue was resumed.",
 		"limit": "The limit was changed.", "lift": "The barrier was lifted.", "set": "The barrier was set.",
-		"value": "The value was written.", "remove": "What was stored of it was removed.",
+		"value": "The value was written.", "remove": "The stored state was removed.",
 	}
 	text := texts[get("done")]
 	if text == "" || strings.HasSuffix(text, ".") {
@@ -258,12 +288,12 @@ func doneText(get func(string) string) string {
 		n, _ := strconv.Atoi(get(field))
 		return max(n, 0)
 	}
-	text += fmt.Sprintf(": %d.", number("count"))
+	text += " " + plural(number("count"), "item.", "items.")
 	if n := number("passed"); n > 0 {
-		text += fmt.Sprintf(" Others had changed %d, which stay as they are.", n)
+		text += " Skipped " + plural(n, "item", "items") + " that had changed in the meantime."
 	}
 	if n := number("left"); n > 0 {
-		text += fmt.Sprintf(" There was no time for %d more: do it again.", n)
+		text += " The action timed out with " + plural(n, "item", "items") + " remaining. Repeat it to continue."
 	}
 	return text
 }

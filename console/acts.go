@@ -97,10 +97,10 @@ func (m detailModel) done() []recipes.Act {
 
 // deeds say what somebody has done, after who it was.
 var deeds = map[recipes.Action]string{
-	recipes.ActAsk: " asked to release it", recipes.ActBreak: " took it from its holder", recipes.ActLimit: " changed its limit",
-	recipes.ActRequeue: " had dead letters handed out again", recipes.ActRemove: " removed", recipes.ActPause: " paused it",
-	recipes.ActResume: " resumed it", recipes.ActReset: " had its past forgotten",
-	recipes.ActAcknowledge: " acknowledged a problem", recipes.ActUnacknowledge: " took an acknowledgement back",
+	recipes.ActAsk: " requested release", recipes.ActBreak: " broke the lock", recipes.ActLimit: " changed the limit",
+	recipes.ActRequeue: " requeued dead letters", recipes.ActRemove: " removed", recipes.ActPause: " paused the queue",
+	recipes.ActResume: " resumed the queue", recipes.ActReset: " reset the state",
+	recipes.ActAcknowledge: " acknowledged a problem", recipes.ActUnacknowledge: " removed an acknowledgement",
 }
 
 // actSentence says who has done what, when and why.
@@ -113,7 +113,7 @@ func actSentence(a recipes.Act) sentence {
 	}
 	switch {
 	case a.Do == recipes.ActRemove:
-		s = s.say(" ").quote(cmp.Or(a.Part, "what was stored"))
+		s = s.say(" ").quote(cmp.Or(a.Part, "the stored state"))
 	case a.Do == recipes.ActRequeue && a.Part != "":
 		s = s.say(" (").quote(a.Part).say(")")
 	case a.Do == recipes.ActLimit && statejson.Change(a) != "":

@@ -64,11 +64,11 @@ func TestActsShow(t *testing.T) {
 	f.until(func() bool { return strings.Contains(f.parts["object"], "it hung") })
 	s.say(t, gone("deploy", "1"))
 	f.until(func() bool { return strings.Contains(f.parts["object"], "Nobody holds this lock") })
-	require.Contains(t, textOf(f.parts["object"]), "ann took it from its holder on", "who has broken it stays")
+	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock on", "who has broken it stays")
 	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
 
 	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")
-	require.Contains(t, textOf(page), "ann changed its limit ( 5 to 8 ) on", "of an object that is not there now")
+	require.Contains(t, textOf(page), "ann changed the limit ( 5 to 8 ) on", "of an object that is not there now")
 }
 
 // TestLinkToAJob follows links of holders to web pages, and to nothing else.

@@ -18,71 +18,71 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Health is what /healthz answers. Fields may be added, none is renamed or
-// changes its meaning.
+// Health is the response of /healthz. Future versions may add fields, but will not rename a field or change its meaning.
 type Health struct {
-	// Status is "ok" when all backends are live, "degraded" otherwise.
+	// Status is "ok" if all backends are live, and "degraded" otherwise.
 	Status string `json:"status"`
-	// Backends is empty for who asks under a host name that is not allowed, and where people have to say who they are.
+	// Backends is empty if the request's host name is not allowed or if authentication is enabled.
 	Backends []BackendStatus `json:"backends"`
 }
 
-// BackendStatus is the state of one backend.
+// BackendStatus describes the connection to one backend.
 type BackendStatus struct {
 	Name   string `json:"name"`
-	Engine string `json:"engine"` // "etcd", "zookeeper", "memory"
-	// State is "live"; "connecting" before the service was reached for the first
-	// time; or "lost" while it can't be reached, so that its locks may be out of date.
+	Engine string `json:"engine"` // the store, such as "etcd", "zookeeper" or "memory"
+	// State is "connecting" until the backend is first reached, "live" while it is reachable, and "lost" while it is
+	// unreachable. The objects of a lost backend may be out of date.
 	State string    `json:"state"`
-	Since time.Time `json:"since"` // of the state, by the console's clock
+	Since time.Time `json:"since"` // when State last changed, by the console's clock
 	Error string    `json:"error,omitempty"`
 }
 
-// Snapshot is what /api/objects answers, and with Locks instead of Objects what
-// /api/locks answers: the picture at one revision. Fields may be added, none is renamed
-// or changes its meaning. Texts that come from other processes are as those wrote them, but
-// in UTF-8: escape what you show.
+// Snapshot is the state of all objects at one revision. It is the response of /api/objects, which sets Objects, and of
+// /api/locks, which sets Locks. Future versions may add fields, but will not rename a field or change its meaning.
+//
+// Strings written by other processes are converted to valid UTF-8 but otherwise unchanged. Escape them before you
+// display them.
 type Snapshot struct {
-	Epoch    string          `json:"epoch"`    // one life of the console
-	Revision uint64          `json:"revision"` // grows with every change, within the epoch
-	Now      time.Time       `json:"now"`      // by the console's clock
+	Epoch    string          `json:"epoch"`    // identifies one run of the console
+	Revision uint64          `json:"revision"` // increases with every change within an epoch
+	Now      time.Time       `json:"now"`      // the current time by the console's clock
 	Backends []BackendStatus `json:"backends"`
 
-	Locks   *[]ObjectStatus `json:"locks,omitempty"`   // the locks alone
-	Objects *[]ObjectStatus `json:"objects,omitempty"` // all that exists; both by name and then backend
+	Locks   *[]ObjectStatus `json:"locks,omitempty"`   // locks only, sorted by name and then by backend
+	Objects *[]ObjectStatus `json:"objects,omitempty"` // all objects, in the same order
 }
 
-// ObjectStatus is one lock that somebody holds, or another object that exists.
+// ObjectStatus describes a held lock or any other existing object.
 type ObjectStatus struct {
 	Backend   string    `json:"backend"`
 	Name      string    `json:"name"`
-	Stale     bool      `json:"stale"`      // its backend is lost
-	HeldSince time.Time `json:"held_since"` // of a lock, see recipes.Object.HeldSince
-	Waiting   int       `json:"waiting"`
-	Queue     []Place   `json:"queue"` // those who take part: the holders, then who waits, in order
-	Kind      string    `json:"kind"`  // see recipes.Object.Kind
-	Word      string    `json:"state"` // "held" or "free", "open" or "closed", "set", "present"; "unknown" if it can't be shown
+	Stale     bool      `json:"stale"`      // whether the backend is unreachable
+	HeldSince time.Time `json:"held_since"` // for locks; see [recipes.Object.HeldSince]
+	Waiting   int       `json:"waiting"`    // the number of waiters; always 0 on lease stores, which do not track them
+	Queue     []Place   `json:"queue"`      // the holders, followed by the waiters in queue order
+	Kind      string    `json:"kind"`       // see [recipes.Object.Kind]
+	Word      string    `json:"state"`      // "held", "free", "open", "closed", "set", "present", or "unknown" if malformed
 	Summary   string    `json:"summary"`
 
-	statejson.State // what is stored, as docs/reference/json.md has it
+	statejson.State // the stored state, as described in docs/reference/json.md
 }
 
-// Place is one who takes part in an object.
+// Place is a queue entry: one holder of or waiter for an object.
 type Place struct {
 	State   string        `json:"state"` // "holder" or "waiting"
 	ID      string        `json:"id"`
 	Session string        `json:"session"`
-	Kind    string        `json:"kind"`  // the recipe; "" for another program's entry
-	Owner   recipes.Owner `json:"owner"` // zero for another program's entry
-	Since   time.Time     `json:"since"` // when it joined the queue, by its own clock
-	// Token is a decimal number, as a string: it can exceed what JavaScript's
-	// numbers hold. For who waits it is the least that the token will be.
+	Kind    string        `json:"kind"`  // the recipe; empty if the entry was not created by lockctl
+	Owner   recipes.Owner `json:"owner"` // zero if the entry was not created by lockctl
+	Since   time.Time     `json:"since"` // when the owner joined the queue, by the owner's clock
+	// Token is the fencing token in decimal. It is a string because it can exceed JavaScript's integer range. For a
+	// waiter, it is a lower bound on the token that the waiter will get.
 	Token     string          `json:"token"`
-	Value     []byte          `json:"value,omitempty"` // of another program's entry, in base64
-	Part      string          `json:"part,omitempty"`  // the item or the key that it is for
+	Value     []byte          `json:"value,omitempty"` // the raw value of an entry not created by lockctl, in base64
+	Part      string          `json:"part,omitempty"`  // the item or key that the entry refers to
 	Published json.RawMessage `json:"published,omitempty"`
-	Mode      string          `json:"mode,omitempty"`    // "shared"
-	Permits   int             `json:"permits,omitempty"` // of a semaphore
+	Mode      string          `json:"mode,omitempty"`    // "shared" for a shared hold
+	Permits   int             `json:"permits,omitempty"` // the number of semaphore permits
 }
 
 func (c *Console) health(ec echo.Context) error {
@@ -98,10 +98,10 @@ func (c *Console) health(ec echo.Context) error {
 	return ec.JSON(http.StatusOK, h)
 }
 
-// Readiness is what /readyz answers. Fields may be added, none is renamed or changes its meaning.
+// Readiness is the response of /readyz. Future versions may add fields, but will not rename a field or change its meaning.
 type Readiness struct {
-	// Status is "ready", with the code 200; or, with 503, "starting" until a backend has answered or is known
-	// to be away, and "stopped" after Run.
+	// Status is "ready" (HTTP 200), "starting" or "stopped" (both HTTP 503). The console is starting until at least one
+	// backend has responded or is known to be unreachable, and stopped after its Run method has returned.
 	Status string `json:"status"`
 }
 
@@ -202,7 +202,7 @@ func encodeObject(c *card, now time.Time) []byte {
 	return guarded(func() []byte { return must(objectStatus(c, now)) }, func(problem string) []byte {
 		return must(ObjectStatus{
 			Backend: c.backend.Name, Name: c.object.Name, Stale: c.stale, Queue: []Place{}, Kind: string(c.object.Kind),
-			Word: "unknown", Summary: "can't be shown: " + problem,
+			Word: "unknown", Summary: "malformed data: " + problem,
 		})
 	})
 }

@@ -61,7 +61,7 @@ func loadAssets() (*assets, error) {
 func (c *Console) asset(ec echo.Context) error {
 	file, ok := c.assets.files[ec.Param("name")]
 	if !ok {
-		return echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("There is no file “%s”.", escape(ec.Param("name"), 100)))
+		return echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("File “%s” not found.", escape(ec.Param("name"), 100)))
 	}
 	h := ec.Response().Header()
 	h.Set("Cache-Control", "public, max-age=31536000, immutable")

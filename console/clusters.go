@@ -45,7 +45,7 @@ func (c *Console) listQuery(ec echo.Context) (listQuery, error) {
 }
 
 func (c *Console) noBackend(name string) error {
-	return echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("There is no backend “%s” here.", escape(name, 100)))
+	return echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("Backend “%s” not found.", escape(name, 100)))
 }
 
 // cameFrom is what the list was asked for from which a link led to this page, so that another can lead back. Browsers

@@ -32,20 +32,20 @@ const (
 	maxBackendName    = 64
 )
 
-// A Watcher is what the console needs of a client: recipes.Client has it, and so have
-// recipes.LeaseClient and recipes.UnfencedClient.
+// A Watcher is the client interface that the console requires. [recipes.Client], [recipes.LeaseClient] and
+// [recipes.UnfencedClient] implement it.
 type Watcher interface {
-	// Engine is the name of the service.
+	// Engine returns the name of the store, such as "etcd".
 	Engine() string
-	// Watch reports all objects and their changes, see recipes.Client.Watch.
+	// Watch reports all objects and their changes. See [recipes.Client.Watch].
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 }
 
-// A LateWatcher is a Watcher that connects while it is watched, for a service that may be away when the console starts.
+// A LateWatcher is a [Watcher] that connects lazily, for a backend that may be unreachable when the console starts.
 type LateWatcher interface {
 	Watcher
-	// Connected waits until there is a client, or the context ends. The console reads acts and items of queues through that
-	// client, and does not close it.
+	// Connected blocks until the underlying client is connected or ctx is done. The console uses that client to read
+	// the audit log and queue items, and does not close it.
 	Connected(ctx context.Context) (Watcher, error)
 }
 
@@ -57,25 +57,24 @@ func connected(ctx context.Context, w Watcher) (Watcher, error) {
 	return w, nil
 }
 
-// A Backend is one service that is shown.
+// A Backend is a backend that the console displays.
 type Backend struct {
-	// Name tells the backends apart, in pages and addresses: 1 to 64 bytes of
-	// printable text without "/".
+	// Name identifies the backend in pages and URLs. It must be 1 to 64 bytes of printable text without "/".
 	Name string
-	// Former is another name by which addresses may still call the backend: what it was called before somebody named it.
-	// Defaults to none.
+	// Former is an optional alias that URLs may use for the backend, such as its name before it was renamed.
 	Former string
-	// Client is used to watch and to read, and for nothing else. The console does not close it. If it is a record.Follower, as
-	// those of package recipes are, the console can keep a record of what happens there.
+	// Client is used only to watch and read. The console does not close it. To record the backend's history, it must
+	// implement [record.Follower], as the clients of package recipes do.
 	Client Watcher
-	// Recorded is what a record calls the backend. Consoles that share a record should agree on it. Defaults to Name.
+	// Recorded is the backend's name in the history database. Consoles that share a database should use the same name.
+	// Defaults to Name.
 	Recorded string
-	// Act opens a client that changes objects in the name of a person, who is shown as the one who did it. The console closes
-	// it after the act. Nil: the console can't change anything there.
+	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
+	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)
-	// LocksOnly marks a lease store, on which breaking a lock is the only action. New sets it if Client is a
-	// *recipes.LeaseClient or a *recipes.UnfencedClient. Set it for other clients of a lease store, or pages offer actions
-	// that then fail.
+	// LocksOnly marks a lease store, where waiters are unknown and breaking a lock is the only action. [New] sets it if
+	// Client is a [*recipes.LeaseClient] or a [*recipes.UnfencedClient]. Set it for any other client of a lease store.
+	// Otherwise, pages report that there are no waiters and offer actions that fail.
 	LocksOnly bool
 }
 
@@ -108,58 +107,59 @@ func isNil(v any) bool {
 
 func (b Backend) recorded() string { return cmp.Or(b.Recorded, b.Name) }
 
-// A Recorder is a record that the console reads, and writes what happens into: a *record.Record. If it also has a method
-// Problem() error, which says why nothing can be written at present, the console's metrics have that.
+// A Recorder is a history database that the console reads and writes, usually a [*record.Record].
+//
+// A Recorder may also have a method Problem() error that returns the reason why writes are currently failing. The
+// console uses it for the lockctl_console_recorded metric.
 type Recorder interface {
 	record.Source
-	// Follow writes down what happens on a backend until the context ends.
+	// Follow records the events of a backend until ctx is done.
 	Follow(ctx context.Context, backend string, client record.Follower) error
 }
 
-// Options adjust a Console. A nil *Options means all defaults.
+// Options configures a [Console]. A nil *Options selects the defaults.
 type Options struct {
-	// BasePath is the path that the console is mounted below, such as "/locks".
-	// Requests are expected to have it. Defaults to "", the root.
+	// BasePath is the path under which the console is mounted, such as "/locks". Request paths must include it.
+	// Defaults to the root.
 	BasePath string
-	// AllowedHosts are host names, or host:port, under which the console answers
-	// besides localhost and all IP addresses. Name those that people and proxies use.
-	// Pages of these hosts may open the stream too.
+	// AllowedHosts lists the host names (or host:port pairs) that the console accepts in addition to localhost and IP
+	// addresses. Include the names that users and proxies use. Pages on these hosts may also open the update stream.
 	AllowedHosts []string
-	// Title is what the pages are headed with. Defaults to "lockctl".
+	// Title is displayed in the page header. Defaults to "lockctl".
 	Title string
-	// Version is shown at the foot of the pages. Defaults to nothing.
+	// Version, if set, is displayed in the page footer.
 	Version string
-	// AllowChanges lets everybody who reaches the console do all that it can, and see all values. It is for a console that
-	// only its user reaches, on a loopback address. Defaults to false: it only shows.
+	// AllowChanges lets anyone who can reach the console perform all actions and see all values. Use it only for a
+	// single-user console on a loopback address. By default, the console is read-only.
 	AllowChanges bool
-	// Access says who may do what. People are known by the headers of trusted proxies, programs by tokens. Who is not known
-	// sees nothing but whether the console works. Console.SetAccess replaces it. Defaults to nil: nobody is asked who they are.
+	// Access enables authentication and role-based access control. Users are identified by headers from trusted proxies,
+	// and programs by API tokens. Unauthenticated clients can see only the console's health status. Use
+	// [Console.SetAccess] to replace the policy. If Access is nil, authentication is disabled.
 	Access *access.Policy
-	// TrustedProxies are the addresses of proxies whose headers are true: who somebody is, see access.Policy, and which host
-	// the browser has asked for (X-Forwarded-Host). Defaults to none.
+	// TrustedProxies lists the addresses of the proxies whose headers the console trusts: the user and group headers
+	// (see [access.Policy]) and X-Forwarded-Host. By default, no proxy is trusted.
 	TrustedProxies []netip.Prefix
-	// MaxViewers bounds the pages that follow the stream at one time; more get the
-	// static page. Defaults to 1,000.
+	// MaxViewers limits the number of concurrent connections to the update stream. Additional browsers get a static
+	// page. Defaults to 1,000.
 	MaxViewers int
-	// Rules say what counts as a problem. Defaults to problems.Defaults.
+	// Rules define what counts as a problem. Defaults to [problems.Defaults].
 	Rules []problems.Rule
-	// OnProblem is called when problems begin or are over, one call after the other. It must return soon. Those that
-	// go on when a console starts begin anew, with the same ID, and so do those that are acknowledged, which they say then,
-	// and those that are so no more. With Access, the texts omit the errors of jobs and work items.
+	// OnProblem is called when problems start or are resolved. Calls are sequential and must return quickly. A problem is
+	// reported again, with the same ID, when the console restarts, when it is acknowledged (with Acknowledged set), and
+	// when the acknowledgement ends. If Access is set, problem texts omit the errors of jobs and queue items.
 	OnProblem func([]problems.Change)
-	// Record keeps what has happened, for pages and programs to look back. The console writes into it while it runs, and
-	// does not close it. Defaults to none.
+	// Record is the history database for the history page and API. The console writes to it while running and does not
+	// close it. If Record is nil, history is disabled.
 	Record Recorder
-	// Warn is told what does not keep the console from its work, such as a record that can't be written to. It can be
-	// called from several goroutines at the same time. Defaults to nothing.
+	// Warn, if set, receives non-fatal errors, such as a failure to write to the history database. It may be called
+	// concurrently.
 	Warn func(problem string)
-	// Now is the clock. Defaults to time.Now.
+	// Now returns the current time. Defaults to [time.Now].
 	Now func() time.Time
 }
 
-// A Console serves the pages and keeps the picture that they show. Make one with
-// New, and have Run at work while it serves. All methods may be called at the
-// same time.
+// A Console watches backends and serves the web console. Create one with [New], and keep [Console.Run] running while
+// it serves requests. Its methods are safe for concurrent use.
 type Console struct {
 	opts    Options
 	guard   guard
@@ -186,8 +186,8 @@ type Console struct {
 	givenNames  map[string]string // the names of those that have former ones too, by what the record calls them
 }
 
-// New makes a console for at least one backend. A nil opts means all defaults. It
-// sends nothing until Run. It returns recipes.ErrInvalid for input out of range.
+// New returns a console for one or more backends. A nil opts selects the defaults. The console does not contact the
+// backends until [Console.Run] is called. New returns [recipes.ErrInvalid] if a backend or an option is invalid.
 func New(backends []Backend, opts *Options) (*Console, error) {
 	o, err := opts.withDefaults()
 	if err != nil {
@@ -246,7 +246,7 @@ func (o *Options) withDefaults() (Options, error) {
 		return opts, &recipes.InvalidError{Field: "Options.BasePath", Problem: problem}
 	}
 	if opts.MaxViewers < 0 {
-		return opts, &recipes.InvalidError{Field: "Options.MaxViewers", Problem: "is negative"}
+		return opts, &recipes.InvalidError{Field: "Options.MaxViewers", Problem: "must not be negative"}
 	}
 	if opts.Record != nil && isNil(opts.Record) {
 		return opts, &recipes.InvalidError{Field: "Options.Record", Problem: "is a nil pointer; leave it unset to keep no history"}
@@ -282,13 +282,13 @@ func pathProblem(path string) string {
 	case path == "":
 		return ""
 	case path[0] != '/':
-		return `does not begin with "/"`
+		return `must begin with "/"`
 	case strings.HasSuffix(path, "/"):
-		return `ends with "/"`
+		return `must not end with "/"`
 	case strings.Contains(path, "//"), strings.Contains(path, "/."):
-		return `has an element that is empty or begins with "."`
+		return `has a path segment that is empty or begins with "."`
 	case strings.IndexFunc(path, func(r rune) bool { return !plain(r) }) >= 0:
-		return `has characters other than letters, digits and "-_.~/"`
+		return `may contain only letters, digits and "-_.~/"`
 	}
 	return ""
 }
@@ -301,7 +301,7 @@ func validateBackends(backends []Backend) error {
 	for i, b := range backends {
 		problem := backendNameProblem(b.Name)
 		if seen[b.Name] {
-			problem = fmt.Sprintf("%q is given twice", b.Name)
+			problem = fmt.Sprintf("%q is used by more than one backend", b.Name)
 		}
 		if problem != "" {
 			return &recipes.InvalidError{Field: fmt.Sprintf("backends[%d].Name", i), Problem: problem}
@@ -319,26 +319,24 @@ func backendNameProblem(name string) string {
 	case name == "":
 		return "is empty"
 	case len(name) > maxBackendName:
-		return fmt.Sprintf("is %d bytes long, more than %d", len(name), maxBackendName)
+		return fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxBackendName)
 	case !utf8.ValidString(name):
 		return "is not valid UTF-8"
 	case strings.Contains(name, "/"):
-		return `has a "/"`
+		return `must not contain "/"`
 	case strings.IndexFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) >= 0:
-		return "has characters that can't be shown"
+		return "contains unprintable characters"
 	}
 	return ""
 }
 
-// Run watches the backends until the context ends, and then ends the streams of
-// all viewers. It returns nil, after everything that the console started has
-// ended, or an error at once if it was called before.
+// Run watches the backends until ctx is done. It then closes all update streams, waits for the console's goroutines
+// to exit, and returns nil. Run may be called only once; later calls return an error immediately.
 //
-// A backend that can't be reached is tried again for ever, and so is one that
-// refuses the credentials; pages say so meanwhile.
+// If a backend is unreachable or rejects the credentials, Run retries indefinitely, and pages display the error.
 func (c *Console) Run(ctx context.Context) error {
 	if !c.started.CompareAndSwap(false, true) {
-		return errors.New("run the console: it was run before")
+		return errors.New("run the console: Run may be called only once")
 	}
 	var beside sync.WaitGroup
 	beside.Go(func() { c.judge.run(ctx) })
@@ -359,8 +357,8 @@ func (c *Console) Run(ctx context.Context) error {
 	return nil
 }
 
-// ServeHTTP implements http.Handler. An answer that nobody takes is given up after a minute without
-// progress, and so is a request whose body does not come.
+// ServeHTTP implements [http.Handler]. It aborts a response if the client reads nothing for a minute, and times out a
+// request whose body does not arrive.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	steady := newSteadyWriter(w, c.pace.stall)
 	if r.ContentLength != 0 { // nothing here needs a body, but net/http reads it before it answers

@@ -192,9 +192,17 @@ func (m detailModel) waiting() string { return strconv.Itoa(len(m.Waiters())) }
 // recordTitle heads what is known of finished holds.
 func (m detailModel) recordTitle() string {
 	if m.Kind == recipes.KindElection {
-		return "Finished terms"
+		return "Completed terms"
 	}
-	return "Finished holds"
+	return "Completed holds"
+}
+
+// recordEmpty is the empty state below recordTitle.
+func (m detailModel) recordEmpty() string {
+	if m.Kind == recipes.KindElection {
+		return "No completed terms yet. A term is counted if the console sees it start and end."
+	}
+	return "No completed holds yet. A hold is counted if the console sees it start and end."
 }
 
 // members is how many members a partition has.

@@ -1,6 +1,5 @@
-// Package console serves a live picture of the locks of one or several services
-// to browsers: who holds what, who waits behind whom, and for how long; and of the
-// groups, queues, registers and whatever else exists there.
+// Package console implements the lockctl web console. It shows the locks of one or more backends in real time,
+// with their holders, waiters and durations, along with groups, queues, registers and all other objects.
 //
 //	c, err := console.New([]console.Backend{{Name: "etcd", Client: client}}, nil)
 //	…
@@ -8,125 +7,128 @@
 //	server := http.Server{Addr: "127.0.0.1:8420", Handler: c, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute}
 //	err = server.ListenAndServe()
 //
-// A [Console] is an http.Handler. With Options.BasePath it can be mounted below a
-// path of a larger site. It only looks, unless Options.AllowChanges or
-// Options.Access lets people act on backends that have a Backend.Act.
-// WriteTimeout does not cut long answers off: the console extends it as long as they are read.
+// A [Console] is an [http.Handler]. Set [Options.BasePath] to mount it under a path of a larger site. The server's
+// WriteTimeout does not cut off long responses, because the console extends the deadline while the client is
+// reading.
 //
-// # Pages
+// The console is read-only by default. To enable operator actions, set [Backend.Act] and either
+// [Options.AllowChanges] or [Options.Access].
 //
-//	/                            what needs somebody, and all objects; ?q=, ?kind= and ?cluster= (a backend) filter, ?sort= orders;
-//	                             without JavaScript, ?show=all lifts the limit of 100 rows
+// # Routes
+//
+//	/                            open problems and all objects; filter with ?q=, ?kind= and ?cluster= (a backend),
+//	                             and sort with ?sort=; without JavaScript, ?show=all removes the limit of 100 rows
 //	/object?backend=B&kind=K&name=N
-//	                             one object, in a layout that suits its kind, also while
-//	                             there is none; without a kind a lock; ?show=all lifts the
-//	                             limit of 200 rows of a table
-//	/problems                    all that is wrong
-//	/acknowledge?id=ID           asks why a problem may go on, and for how long; POST says so
+//	                             one object, even if it does not exist yet; kind defaults to lock; ?show=all removes
+//	                             the limit of 200 rows per table; ?error=E selects a queue's dead letters by error
+//	/problems                    all problems
+//	/acknowledge?id=ID           the form that acknowledges a problem; POST submits it
 //	/history?backend=B&kind=K&name=N
-//	                             the holds of one object, and what was done to it by hand, if there is a record;
-//	                             ?at= and ?span=, or ?since= and ?until=, choose a time, in UTC
-//	/item?backend=B&name=N&id=I  an item of a queue, with what attempts at it have written, for who may see values;
-//	                             and /object?…&error=E has the dead letters of a queue that have failed for the same reason
-//	/api/objects                 the same picture as JSON, see [Snapshot]; ?q=, ?kind=, ?cluster=
-//	/api/locks                   the locks alone
-//	/api/history, /api/stats     the record as JSON: see docs/reference/history.md
+//	                             the holds and audit log of one object, if history is enabled; select a period (in
+//	                             UTC) with ?at= and ?span=, or with ?since= and ?until=
+//	/item?backend=B&name=N&id=I  a queue item and the output of its failed attempts; requires permission to see values
 //	/act?do=D&backend=B&kind=K&name=N
-//	                             what would be done to an object, and the command that does it; posted, it is done
-//	/api/act                     the same for programs, which post the fields of the form and get JSON
-//	/api/problems                what is wrong, see [Problems]; ?prefix=
-//	/healthz                     JSON, see [Health]; 200 while the console runs
-//	/readyz                      JSON, see [Readiness]; 200 while the console can serve, also
-//	                             if backends are away
-//	/metrics                     how the fleet is, for Prometheus: see docs/operations.md
-//	/socket                      the stream of changes, a websocket
-//	/assets/…                    style, script and icon, named by their content
+//	                             the confirmation form for an action, with the equivalent command; POST performs it
+//	/api/objects                 all objects as JSON, see [Snapshot]; filter with ?q=, ?kind= and ?cluster=
+//	/api/locks                   the same for locks only
+//	/api/history, /api/stats     the history as JSON, see docs/reference/history.md
+//	/api/act                     performs an action; POST the form's fields and receive JSON
+//	/api/problems                problems as JSON, see [Problems]; filter with ?prefix=
+//	/healthz                     liveness, see [Health]; 200 while the console is running
+//	/readyz                      readiness, see [Readiness]; 200 while the console can serve requests, even if
+//	                             backends are unreachable
+//	/metrics                     Prometheus metrics, see docs/operations.md
+//	/socket                      the update stream, a WebSocket
+//	/assets/…                    the stylesheet, scripts and icon, with content hashes in their names
 //
-// The pages are complete without JavaScript and show the state at the time of
-// their loading. With it they follow the stream.
+// All pages work without JavaScript and show the state at load time. With JavaScript, they receive live updates.
 //
-// # The stream
+// # Update stream
 //
-// The server numbers the changes of its picture: a revision, which means something
-// within one epoch, that is one life of the console. There are four views:
+// The console assigns a revision number to each change. Revisions are comparable only within an epoch, which
+// identifies one run of the console. A client subscribes to one of four views:
 //
 //	/socket?view=list                                 all objects, for programs
 //	/socket?view=object&backend=B&kind=K&name=N       one object
-//	/socket?view=problems                             what is wrong
+//	/socket?view=problems                             all problems
 //	/socket?view=rows&q=&kind=&cluster=&sort=&first=&count=
-//	                                                  a window of the list, as the page shows it
+//	                                                  a window of the list, as shown on the main page
 //
-// Who knows an epoch and a revision of the first three sends both when it connects
-// (epoch=E&revision=R), and is told what has changed since. The server's messages are JSON objects with a "type":
+// To resume one of the first three views, a client connects with epoch=E&revision=R and receives the changes since
+// that revision. If the console no longer has those changes, it sends a snapshot instead. Each server message is a
+// JSON object with a "type" field:
 //
-//	hello     epoch, revision, now (ms since 1970), assets (a version of the files)
-//	snapshot  rows and parts: all there is; the page forgets the rest
-//	changes   rows and parts: what is no longer as it was at the page's revision
-//	window    rows and parts that the page lacks, and what the window shows: see below
-//	beat      revision, now: sent every 5 s, so that silence means a dead link
+//	hello     epoch, revision, now (Unix time in milliseconds) and assets (the version of the static files)
+//	snapshot  all rows and parts; the client discards any others
+//	changes   the rows and parts that have changed since the client's revision, also used after a reconnect
+//	window    the rows and parts that the client lacks, and the window's position (see below)
+//	beat      revision and now; a heartbeat every 5 seconds, so that the client can detect a dead connection
 //
-// A row is {"key", "html"}, without "html" when it is gone; a part is {"id", "html"}.
-// A message that is one of several has "more": true; the revision counts with the
-// last. Replay after a reconnect and ordinary changes are the same message. When
-// the console no longer knows what changed since, it sends a snapshot.
+// A row is {"key", "html"}, and "html" is omitted if the row was removed. A part is a page section, {"id", "html"}.
+// If an update spans several messages, all but the last have "more": true, and the revision takes effect with the
+// last.
 //
-// The list is filtered, sorted and cut by the server, so that a page costs the same whether there are ten objects or
-// 50,000. As it is scrolled and filtered, the page sends questions on the same connection: the parameters of
-// view=rows as a JSON object, with a "number" of its own, and "still" while rows are not to leave the window. A window
-// message has the number of the latest question, "first", "length" (of the list), "found", "total", and "keys" if
-// rows came, went or moved. A window that begins further down stays with its first row when others come and go before
-// that: then "first" is another. Viewers with the same filter and order share one sorted list, which follows each
-// change and wakes those whose windows it concerns.
+// The server filters, sorts and paginates the list, so a page costs the same for 10 objects as for 50,000. When the
+// user scrolls or filters, the page sends a query on the same connection. The query is a JSON object with the
+// parameters of view=rows and a "number" that identifies it. It includes "still" while rows must stay in the window.
 //
-// The component that renders a row of the first page renders the rows that are
-// pushed, once for each change and for all viewers. A viewer has no queue: the server
-// keeps the objects in order of their last change, and a viewer is a position in that
-// order. A slow one skips what was overtaken. The first change is sent at once, later
-// ones at most ten times a second, and those of an object without a limit once. Long
-// messages are compressed.
+// A window message contains the number of the latest query, "first", "length" (of the list), "found" and "total".
+// It also contains "keys" if rows were added, removed or reordered. A window that is scrolled down stays anchored to
+// its first row, so "first" changes when rows are added or removed above it. Clients with the same filter and order
+// share one sorted list, and a change wakes only the clients whose windows it affects.
+//
+// Each row is rendered once per change for all clients, by the same component that renders the initial page. There
+// is no per-client queue. The server keeps objects in the order of their last change and tracks each client's
+// position in that order, so a slow client skips superseded states. The first change is sent immediately. Later
+// changes are sent at most ten times per second, or once per second for an object page with ?show=all. Long messages
+// are compressed.
 //
 // # Guarantees
 //
-//   - One watch per backend, however many viewers there are; one more if there is a record, and on etcd one for how
-//     holds end. Where people can act on what is there, one more, of a single entry, tells what they do.
-//   - Memory is bounded by what exists, by 1,000 more objects that existed lately, or an eighth of all,
-//     and a constant per viewer.
-//   - What may be out of date says so: a backend that can't be reached marks what it has
-//     as stale, a page that lost its connection marks itself.
-//   - What other processes wrote is shown as text, with control, invisible and
-//     bidirectional characters written out.
-//   - A page costs what it shows: of long or deeply nested values and of long tables it has the
-//     beginning, and no more than that is made. An object that can't be shown says so in its place.
-//   - A browser that takes nothing for a minute, or for 10 s from the stream, is given up. A slow
-//     one gets all.
+//   - The console uses one watch per backend, regardless of the number of clients. It uses one more if history is
+//     enabled, one more on etcd to learn how holds end, and a watch on a single entry if the backend has an audit log.
+//   - Memory use is bounded by the existing objects, the recently removed objects (up to 1,000 or one eighth of all
+//     objects, whichever is more), and a constant amount per client.
+//   - Data that may be out of date is marked as stale. This applies to the objects of an unreachable backend and to
+//     a page that has lost its connection.
+//   - Data written by other processes is displayed as text, with control, invisible and bidirectional characters
+//     escaped.
+//   - The cost of a page is proportional to what it displays. Long tables and long or deeply nested values are
+//     truncated before they are rendered. An object that cannot be rendered is replaced by an error message.
+//   - A client that reads nothing for a minute (10 seconds on the update stream) is disconnected. A slow client that
+//     keeps reading receives the whole response.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - Without Options.Access nobody is asked who they are. Whoever reaches the address sees all names, who holds what, what
-//     members say of themselves and the values of registers, though not those of work
-//     items: keep it on loopback, or behind a proxy that asks who they are.
-//   - The durations on an object's page live in memory, begin with the console, and are of the
-//     holds whose begin and end the watch saw. Options.Record keeps more, and for longer.
+//   - Authentication is disabled unless [Options.Access] is set. Anyone who can reach the console then sees all
+//     names, holders, member metadata and register values, but not the values of queue items. Listen on a loopback
+//     address, or run the console behind an authenticating proxy.
+//   - The hold durations on an object's page are kept in memory and cover only the holds that this console saw start
+//     and end. Set [Options.Record] to keep a persistent history.
+//   - Lease stores have no wait queue, so pages show their number of waiters as unknown. JSON and metrics report 0.
+//   - The history database does not store when a backend was observed. The history page therefore reports a lock
+//     as free only for periods that this console has observed since it started.
 //
 // # Security
 //
-// Requests are answered under IP addresses, localhost and the names that were allowed, so
-// that a page elsewhere cannot read it by pointing its own name at this address; only
-// /healthz and /readyz are answered under any name, and tell others no more than the status. /metrics is
-// answered under names that nobody on the Internet can have too: "console", "console.monitoring.svc". Sockets are
-// only for pages of the console itself, or of the hosts that were allowed. The
-// content policy admits the console's own files and no inline code.
+// To prevent DNS rebinding, the console accepts requests only for IP addresses, localhost and
+// [Options.AllowedHosts]. There are two exceptions. /healthz and /readyz accept any host name, but return only the
+// status if the name is not allowed. /metrics also accepts names that cannot be registered on the internet, such as
+// "console" and "console.monitoring.svc".
 //
-// # Time
+// WebSocket connections are accepted only from the console's own pages and from the allowed hosts. The content
+// security policy allows only the console's own files and no inline code.
 //
-// "Held for" is counted by the page from the moment at which the hold began, corrected
-// by the difference between the server's clock and its own. For a backend that is lost
-// it stands still. A moment that is to come is shown as that of a clock that is ahead.
+// # Clocks
 //
-// # Rows in use
+// The browser computes the age of a hold from its start time and corrects for the difference between its own clock
+// and the server's. Ages stop advancing while a backend is unreachable. A start time in the future is displayed as
+// clock skew.
 //
-// While the mouse or the focus is on the rows of the list they keep their places, and
-// change in place. What is gone stays for 5 s, as "free" or "gone".
+// # Row order
+//
+// While the pointer or the keyboard focus is in the list, rows are updated in place but not reordered. A removed
+// object stays in the list for 5 seconds, marked "free" or "gone".
 package console
 
 //go:generate go tool -modfile=../tools/go.mod templ generate

@@ -77,9 +77,9 @@ func (v objectView) allows() string {
 	c := v.limiter.Config
 	text := c.Rate.String()
 	if c.Policy == ratelimit.Window {
-		return text + " in any window"
+		return text + ", sliding window"
 	}
-	text += " burst " + strconv.FormatInt(c.Burst, 10)
+	text += ", burst " + strconv.FormatInt(c.Burst, 10)
 	if c.Slack > 0 {
 		text += ", slack " + strconv.FormatInt(c.Slack, 10)
 	}
@@ -111,7 +111,7 @@ func (m detailModel) flowBars() []flowBar {
 	most := m.flowMost()
 	var bars []flowBar
 	for i := range admitted {
-		title := fmt.Sprintf("%s ago: %s admitted, %s denied", time.Duration(flowSeconds-i)*time.Second, figure(admitted[i]), figure(denied[i]))
+		title := fmt.Sprintf("%s ago: %s admitted, %s rejected", time.Duration(flowSeconds-i)*time.Second, figure(admitted[i]), figure(denied[i]))
 		low := flowHeight * admitted[i] / most
 		high := flowHeight * denied[i] / most
 		for _, bar := range []struct {

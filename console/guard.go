@@ -35,7 +35,7 @@ func newGuard(allowed []string, proxies []netip.Prefix) (guard, error) {
 		if name == "" || strings.ContainsAny(name, "/*@?# ") || err != nil {
 			return g, &recipes.InvalidError{
 				Field:   "Options.AllowedHosts",
-				Problem: fmt.Sprintf("has %q, which is not a host or host:port", entry),
+				Problem: fmt.Sprintf("contains %q, which is not a host or host:port", entry),
 			}
 		}
 		if port != "" {
@@ -105,8 +105,8 @@ func (g guard) streams(r *http.Request) bool {
 
 // hint ends the message to a page that is taken for another site's, and may not be one.
 func (g guard) hint(r *http.Request) string {
-	return fmt.Sprintf(": it was asked for as “%s”. If a proxy changes that name, have the proxy keep it, or send it as "+
-		"X-Forwarded-Host and start the console with --trust-proxy and the proxy's address.", escape(g.host(r), 100))
+	return fmt.Sprintf(". The request was addressed to “%s”. If a proxy rewrites the Host header, configure it to preserve the header, or to send "+
+		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", escape(g.host(r), 100))
 }
 
 // maxForm is how many bytes a form may have.
@@ -120,7 +120,7 @@ func (c *Console) changes(next echo.HandlerFunc) echo.HandlerFunc {
 		asked := *r
 		asked.Host = c.guard.host(r)
 		if err := new(http.CrossOriginProtection).Check(&asked); err != nil {
-			return echo.NewHTTPError(http.StatusForbidden, "This was not sent from a page of this console"+c.guard.hint(r))
+			return echo.NewHTTPError(http.StatusForbidden, "Cross-origin requests are not allowed"+c.guard.hint(r))
 		}
 		r.Body = http.MaxBytesReader(ec.Response(), r.Body, maxForm)
 		return next(ec)
@@ -154,8 +154,8 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 		h.Set("Cache-Control", "no-store")
 		if r := ec.Request(); !c.guard.answers(r.Host) && !c.guard.proxied(r) && !c.open(ec.Path(), r.Host) {
 			return echo.NewHTTPError(http.StatusMisdirectedRequest, fmt.Sprintf(
-				"This console does not answer under the host name “%s”. Whoever runs it can allow the name (lockctl console --allow-host), "+
-					"or trust the proxy that asks for it (--trust-proxy).", escape(r.Host, 100)))
+				"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
+					"or pass the address of your proxy to --trust-proxy.", escape(r.Host, 100)))
 		}
 		return next(ec)
 	}

@@ -31,7 +31,7 @@ const (
 )
 
 // errNoRecord is the answer of a console that has no record.
-var errNoRecord = echo.NewHTTPError(http.StatusNotFound, "This console keeps no record: start it with --record.")
+var errNoRecord = echo.NewHTTPError(http.StatusNotFound, "This console does not record history. To enable history, start it with --record.")
 
 // history is the handler of /api/history. It answers with a statejson.History.
 func (c *Console) history(ec echo.Context) error {
@@ -46,17 +46,17 @@ func (c *Console) history(ec echo.Context) error {
 	limit, acts := maxPage, false
 	if text := values.Get("limit"); text != "" {
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > maxPage {
-			return badParameter("limit", text, fmt.Sprintf("it is a number from 1 to %d", maxPage))
+			return badParameter("limit", text, fmt.Sprintf("expected a number from 1 to %d", maxPage))
 		}
 	}
 	if text := values.Get("acts"); text != "" {
 		if acts, err = strconv.ParseBool(text); err != nil {
-			return badParameter("acts", text, "it is true or false")
+			return badParameter("acts", text, "expected true or false")
 		}
 	}
 	from, err := readCursor(values.Get("cursor"))
 	if err != nil {
-		return badParameter("cursor", values.Get("cursor"), "it is none of this console's")
+		return badParameter("cursor", values.Get("cursor"), "expected a cursor from a previous response")
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), recordPatience)
 	defer cancel()
@@ -118,14 +118,14 @@ func (c *Console) recordQuery(ec echo.Context, more ...string) (q record.Query, 
 	known := append([]string{"name", "prefix", "kind", "backend", "user", "since", "until"}, more...)
 	for name := range values {
 		if !slices.Contains(known, name) {
-			return q, echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("There is no parameter “%s”: it is one of %s.", escape(name, 100), strings.Join(known, ", ")))
+			return q, echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Unknown parameter “%s”. Valid parameters: %s.", escape(name, 100), strings.Join(known, ", ")))
 		}
 	}
 	q = record.Query{Name: values.Get("name"), Prefix: values.Get("prefix"), User: values.Get("user"), Backend: c.recorded(values.Get("backend"))}
 	for _, list := range values["kind"] {
 		for kind := range strings.SplitSeq(list, ",") {
 			if kind == "" || len(kind) > maxKind {
-				return q, badParameter("kind", list, "it is a kind, such as lock, or several with commas between them")
+				return q, badParameter("kind", list, "expected a kind, such as lock, or a comma-separated list of kinds")
 			}
 			q.Kinds = append(q.Kinds, recipes.Kind(kind))
 		}
@@ -133,15 +133,15 @@ func (c *Console) recordQuery(ec echo.Context, more ...string) (q record.Query, 
 	for name, at := range map[string]*time.Time{"since": &q.Since, "until": &q.Until} {
 		if text := values.Get(name); text != "" {
 			if *at, err = when.Parse(text, c.hub.now().UTC()); err != nil {
-				return q, badParameter(name, text, "it is a time, such as 24h or 2026-12-01T03:00:00Z")
+				return q, badParameter(name, text, "expected a time, such as 24h or 2026-12-01T03:00:00Z")
 			}
 		}
 	}
 	if !q.Until.IsZero() && !q.Since.Before(q.Until) {
-		return q, badParameter("until", values.Get("until"), "it is not after since")
+		return q, badParameter("until", values.Get("until"), "it must be later than “since”")
 	}
 	if v := c.visitor(ec); !v.mayRecall(c.named(values.Get("backend")), q) {
-		return q, echo.NewHTTPError(http.StatusForbidden, "You may not see all of this. Ask for a name, or by prefix= and backend= for names that you may see.")
+		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. Narrow it with name=, or with prefix= and backend=.")
 	}
 	return q, nil
 }
@@ -175,15 +175,15 @@ func (c *Console) given(recorded string) string {
 }
 
 func badParameter(name, value, problem string) error {
-	return echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Bad %s “%s”: %s.", name, escape(value, 100), problem))
+	return echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Invalid %s “%s”: %s.", name, escape(value, 100), problem))
 }
 
 func unreadable(err error) error {
 	problem := err.Error()
 	if errors.Is(err, context.DeadlineExceeded) {
-		problem = "it did not answer in time; ask for less, such as since=24h"
+		problem = "the query timed out; narrow it, for example with since=24h"
 	}
-	return echo.NewHTTPError(http.StatusServiceUnavailable, "The record can't be read: "+escape(problem, 300))
+	return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the history database: "+escape(problem, 300))
 }
 
 // answerJSON answers with one line of JSON.
@@ -219,7 +219,7 @@ func readCursor(text string) (c cursor, err error) {
 		c.Read, err = strconv.Atoi(read)
 	}
 	if err == nil && c.Read < 1 {
-		err = errors.New("nothing was read")
+		err = errors.New("the cursor's offset is not positive")
 	}
 	return c, err
 }

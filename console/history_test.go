@@ -130,14 +130,14 @@ func TestHistoryRefusals(t *testing.T) {
 	s := filled(1)
 	api := startWith(t, s) + "/api/"
 	for query, want := range map[string]string{
-		"history?limit=0":           "Bad limit “0”: it is a number from 1 to 1000.\n",
-		"history?limit=x%0a":        "Bad limit “x\\n”: it is a number from 1 to 1000.\n",
-		"history?acts=maybe":        "Bad acts “maybe”: it is true or false.\n",
-		"history?since=soon":        "Bad since “soon”: it is a time, such as 24h or 2026-12-01T03:00:00Z.\n",
-		"history?since=1h&until=2h": "Bad until “2h”: it is not after since.\n",
-		"history?kind=":             "Bad kind “”: it is a kind, such as lock, or several with commas between them.\n",
-		"history?cursor=x":          "Bad cursor “x”: it is none of this console's.\n",
-		"history?cursor=" + url.QueryEscape(cursor{At: night, Read: -1}.String()): "Bad cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: it is none of this console's.\n",
+		"history?limit=0":           "Bad limit “0”: expected a number from 1 to 1000.\n",
+		"history?limit=x%0a":        "Bad limit “x\\n”: expected a number from 1 to 1000.\n",
+		"history?acts=maybe":        "Bad acts “maybe”: expected true or false.\n",
+		"history?since=soon":        "Bad since “soon”: expected a time, such as 24h or 2026-12-01T03:00:00Z.\n",
+		"history?since=1h&until=2h": "Bad until “2h”: it must be later than “since”.\n",
+		"history?kind=":             "Bad kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
+		"history?cursor=x":          "Bad cursor “x”: expected a cursor from a previous response.\n",
+		"history?cursor=" + url.QueryEscape(cursor{At: night, Read: -1}.String()): "Bad cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
 		"history?title=x": "There is no parameter “title”: it is one of name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
 		"stats?limit=3":   "There is no parameter “limit”: it is one of name, prefix, kind, backend, user, since, until.\n",
 	} {
@@ -150,7 +150,7 @@ func TestHistoryRefusals(t *testing.T) {
 	s.problem.Store(&problem)
 	answer, body := get(t, api+"history")
 	require.Equal(t, http.StatusServiceUnavailable, answer.code)
-	require.Equal(t, "The record can't be read: the disk\\nis full\n", body)
+	require.Equal(t, "Cannot read the history database: the disk\\nis full\n", body)
 	answer, body = fetch(t, http.MethodGet, api+"history", http.Header{"Host": {"evil.example"}})
 	require.Equal(t, http.StatusMisdirectedRequest, answer.code)
 	require.NotContains(t, body, "<")
@@ -159,7 +159,7 @@ func TestHistoryRefusals(t *testing.T) {
 	for _, path := range []string{"/api/history", "/api/stats"} {
 		answer, body := get(t, without+path)
 		require.Equal(t, http.StatusNotFound, answer.code)
-		require.Equal(t, "This console keeps no record: start it with --record.\n", body)
+		require.Equal(t, "This console does not record history. To enable history, start it with --record.\n", body)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestTimeline(t *testing.T) {
 
 	_, page = get(t, url+deployHistory+"&at=2026-12-01T01:30&span=10m")
 	require.Equal(t, "On 2026-12-01 01:30:00 nobody had it.", explained(page))
-	require.Contains(t, page, "Nobody held it or waited for it then.")
+	require.Contains(t, page, "No holds are recorded for this period.")
 	for _, bad := range []string{"at=soon", "at=2026-12-01&span=x", "since=2026-12-02&until=2026-12-01", "at=2026-12-01&span=99999w"} {
 		answer, _ := get(t, url+deployHistory+"&"+bad)
 		require.Equal(t, http.StatusBadRequest, answer.code, bad)

@@ -36,6 +36,9 @@ type historyModel struct {
 	Acts    []pastAct
 	Older   string // the address of the next page, "" if there is none
 	Later   bool   // it is such a page
+
+	seen coverage
+	now  time.Time
 }
 
 // shown is the period that the page shows, whether it was asked for or not.
@@ -79,13 +82,13 @@ func (c *Console) historyPage(ec echo.Context) error {
 	}
 	from, err := readCursor(ec.QueryParam("cursor"))
 	if err != nil {
-		return badParameter("cursor", ec.QueryParam("cursor"), "it is none of this console's")
+		return badParameter("cursor", ec.QueryParam("cursor"), "expected a cursor from a previous response")
 	}
 	now := c.hub.now()
 	name := newText(v.object.Name)
 	m := historyModel{
 		pageModel: c.page(ec, "History of "+name.Shown), Name: name, Kind: newKindView(v.object.Kind), Backend: v.backend,
-		Object: c.hub.site.object(v.backend.Name, v.object), Later: from.Read > 0,
+		Object: c.hub.site.object(v.backend.Name, v.object), Later: from.Read > 0, seen: c.coverage(v.backend.Name, now), now: now,
 		Query: url.Values{"backend": {v.backend.Name}, "kind": {string(v.object.Kind)}, "name": {v.object.Name}},
 	}
 	if m.Period, err = readPeriod(ec.QueryParam, now); err != nil {
@@ -149,11 +152,36 @@ func (m *historyModel) read(ctx context.Context, s record.Source, q record.Query
 	}
 	if p.chosen() {
 		m.Line = newTimeline(p, shown, acts, now)
+		m.Line.shade(m.gaps(p))
 	}
-	if !p.At.IsZero() {
-		m.Recall = recall(p.At, shown, now)
+	if p.At.IsZero() {
+		return nil
 	}
-	return nil
+	in, err := readInstant(ctx, s, q, p.At)
+	m.Recall = in.describe(q.Kinds[0], m.seen, now)
+	return err
+}
+
+// gaps returns the parts of p, up to the present, that the console did not observe.
+func (m historyModel) gaps(p period) []period {
+	if p.Until.After(m.now) {
+		p.Until = m.now
+	}
+	return m.seen.gaps(p)
+}
+
+// emptyPeriod explains what it means that the selected period has no holds.
+func (m historyModel) emptyPeriod() string {
+	const observed = "This console was observing the backend, so there were no holds, unless a retention limit has deleted them."
+	switch {
+	case m.Period.From.After(m.now):
+		return "The period is in the future."
+	case len(m.gaps(m.Period)) > 0:
+		return "This console was not observing the backend during the shaded part of the timeline, so holds may be missing."
+	case !m.seen.exact:
+		return observed + " " + shortHolds
+	}
+	return observed
 }
 
 // latest is the period of the latest holds.
@@ -179,9 +207,9 @@ func moves(address string, p period, now time.Time) []move {
 		all = append(all, to("Later →", p.shifted(0.5)))
 	}
 	if p.length() > 10*leastPeriod {
-		all = append(all, to("Closer", p.scaled(1.0/3)))
+		all = append(all, to("Zoom in", p.scaled(1.0/3)))
 	}
-	return append(all, to("Wider", p.scaled(3)), move{"Latest", address})
+	return append(all, to("Zoom out", p.scaled(3)), move{"Latest", address})
 }
 
 func newPastHold(h recipes.HoldRecord, now time.Time) pastHold {

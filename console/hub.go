@@ -26,8 +26,8 @@ const (
 	retryDenied = 15 * time.Second
 )
 
-// errStopped is why backends are not live once the console has been stopped.
-var errStopped = errors.New("the console has been stopped")
+// errStopped is why backends are not live once the console has stopped.
+var errStopped = errors.New("the console has stopped")
 
 // A hub is the picture of all backends that every page is made from. Watches change
 // it, viewers read it.
@@ -100,6 +100,7 @@ type backend struct {
 	former string // another name for it, or ""
 	short  string // what tells it from the others
 	client Watcher
+	leases bool // see Backend.LocksOnly
 
 	state state
 	since time.Time // of the state
@@ -128,7 +129,7 @@ func newHub(backends []Backend, s site, now func() time.Time) *hub {
 	for i, b := range backends {
 		h.backends = append(h.backends, &backend{
 			name: b.Name, former: b.Former, short: short[i], client: b.Client, state: stateConnecting, since: now(),
-			count: newTally(), longest: sortedBy(order{column: "held"}),
+			leases: b.withDefaults().LocksOnly, count: newTally(), longest: sortedBy(order{column: "held"}),
 		})
 	}
 	h.revise()
@@ -271,7 +272,7 @@ func (h *hub) synced(b *backend) {
 func (h *hub) lose(b *backend, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	problem := "the watch ended"
+	problem := "the watch ended unexpectedly"
 	if err != nil {
 		problem = escape(err.Error(), 300)
 	}
@@ -444,7 +445,9 @@ func (h *hub) views() []backendView {
 }
 
 func (b *backend) view() backendView {
-	return backendView{Name: b.name, Short: b.short, Engine: b.client.Engine(), State: b.state, Since: b.since, Known: b.known, Error: b.err}
+	return backendView{
+		Name: b.name, Short: b.short, Engine: b.client.Engine(), Leases: b.leases, State: b.state, Since: b.since, Known: b.known, Error: b.err,
+	}
 }
 
 // shared is the view for all cards that are made while the backend stays as it is.

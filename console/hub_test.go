@@ -269,9 +269,9 @@ func TestHubKnowsWhatItDoesNotKnow(t *testing.T) {
 	require.Contains(t, said(h.current(free)), "This console has seen no mutex of this name.")
 	base := h.revision
 	h.lose(h.b, errors.New("gone"))
-	require.Contains(t, said(h.current(free)), "Nobody knows who holds this lock.")
+	require.Contains(t, said(h.current(free)), "The holder of this lock is unknown.")
 	u, _ := h.since(free, base)
-	require.Contains(t, said(u), "Nobody knows who holds this lock.")
+	require.Contains(t, said(u), "The holder of this lock is unknown.")
 }
 
 // TestHubRecordsEachHolder: a lock can have several holders, and they leave in any order.

@@ -52,7 +52,7 @@ func (c *Console) itemPage(ec echo.Context) error {
 	who, backend, name, id := c.visitor(ec), ec.QueryParam("backend"), ec.QueryParam("name"), ec.QueryParam("id")
 	b, ok := who.hub.backend(backend)
 	if !ok || name == "" || len(name) > maxName || id == "" || len(id) > maxName || !who.may(access.See, backend, name) {
-		return echo.NewHTTPError(http.StatusNotFound, "There is no such item here.")
+		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
 	}
 	queue := recipes.Object{Kind: recipes.KindQueue, Name: name}
 	m := itemModel{
@@ -61,30 +61,30 @@ func (c *Console) itemPage(ec echo.Context) error {
 		Command: "lockctl queue show " + termtext.ShellWord(name) + " " + termtext.ShellWord(id),
 	}
 	if !who.may(access.SeeValues, b.Name, name) {
-		m.Refusal = "The console does not show here what is stored of an item, nor why attempts have failed. " + who.refusal(access.SeeValues, b.Name, name)
+		m.Refusal = "The item's value and errors are hidden. " + who.refusal(access.SeeValues, b.Name, name)
 		return answer(ec, http.StatusOK, itemPage(m))
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemPatience)
 	defer cancel()
 	watcher, err := connected(ctx, c.services[b.Name].Client)
 	if err != nil {
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "The item can't be read: its backend does not answer yet.")
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
 	}
 	client, ok := watcher.(*recipes.Client)
 	if !ok {
-		m.Refusal = "The console can't read single items of this backend."
+		m.Refusal = "The console cannot read individual items from this backend."
 		return answer(ec, http.StatusOK, itemPage(m))
 	}
 	q, err := recipes.NewQueue[json.RawMessage](client, name, nil)
 	if err != nil {
-		return echo.NewHTTPError(http.StatusNotFound, "There is no such item here.")
+		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
 	}
 	item, err := q.Item(ctx, id)
 	switch {
 	case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrInvalid):
-		return echo.NewHTTPError(http.StatusNotFound, "The queue has no such item any more: it is done, or was removed.")
+		return echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
 	case err != nil:
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "The item can't be read: "+escape(err.Error(), 300))
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+escape(err.Error(), 300))
 	}
 	m.Item, m.Value = newItemView(&item.ItemInfo, c.hub.now()), laidOut(item.Raw)
 	for _, f := range slices.Backward(item.Failures) {

@@ -277,11 +277,11 @@ func TestPageOfEachKind(t *testing.T) {
 	url, _ := varied(t)
 	for object, wants := range map[string][]string{
 		"semaphore&name=pool":       {"Permits 2 of 5", "holder app web-1 7 2 ", "Finished holds"},
-		"election&name=main":        {"State led", "by app on ctl-1 in term 11264; next in succession is app on ctl-2 , which has waited", "Value 10.0.0.1:80", "1 leader app ctl-1 7 3 ", "2 candidate app ctl-2 7 7 ", "Finished terms"},
+		"election&name=main":        {"State led", "by app on ctl-1 in term 11264; next in succession is app on ctl-2 , which has waited", "Value 10.0.0.1:80", "1 leader app ctl-1 7 3 ", "2 candidate app ctl-2 7 7 ", "Completed terms"},
 		"mutex&name=job":            {"State held", "1 holder app app-1 7"},
 		"boss&name=boss":            {"State held", "1 holder app app-2 7"},
 		"group&name=web":            {"Members 2", "1 app web-2 7 {&#34;addr&#34;:&#34;10.0.0.2&#34;}", "2 app web-3 7 – "},
-		"queue&name=mail":           {"Ready 1 Delayed 1 Taken 1 Dead 1 Workers in line 1", "ready-1 ready 4 0 ", "delayed-1 delayed 0 0", "due in", "taken-1 taken 0 2 ", "app mail-1 7", "dead-1 dead 0 0", "nobody could", "1 waiting app mail-2 7"},
+		"queue&name=mail":           {"Ready 1 Delayed 1 Taken 1 Dead 1 Idle workers 1", "ready-1 ready 4 0 ", "delayed-1 delayed 0 0", "due in", "taken-1 taken 0 2 ", "app mail-1 7", "dead-1 dead 0 0", "nobody could", "1 waiting app mail-2 7"},
 		"register&name=config":      {"Version 30", "By app adm-1 7", "{ &#34;limit&#34;: 20, &#34;hosts&#34;: ["},
 		"counter&name=builds":       {"Count 42", "Version 31", "By app ci-1 7"},
 		"latch&name=ready":          {"State closed", "Counted 2 of 5", "By app web-4 7", "3 of 5 left"},
@@ -340,9 +340,9 @@ func TestStreamOfKinds(t *testing.T) {
 
 	s.say(t, pauseOf(51, app("adm-3")))
 	queue.until(func() bool {
-		return strings.Contains(textOf(queue.parts["object"]), "Goes on when resumed By app adm-3")
+		return strings.Contains(textOf(queue.parts["object"]), "Goes on manually By app adm-3")
 	})
-	require.Contains(t, textOf(queue.parts["object"]), "Reason &lt;new&gt; server These workers go on, as their version does not know pauses app mail-1")
+	require.Contains(t, textOf(queue.parts["object"]), "Reason &lt;new&gt; server Workers that ignore the pause because their version does not support it app mail-1")
 	list.until(func() bool { return strings.Contains(list.rows["etcd/queue/mail"], "paused") })
 	s.say(t, removed(pauseOf(51, app(""))))
 	queue.until(func() bool { return !strings.Contains(textOf(queue.parts["object"]), "Goes on") })

@@ -33,12 +33,12 @@ func newCounters() *counters {
 		seen: map[groupKey]bool{}, deserted: map[string]desertion{},
 		holds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "lockctl_fleet_hold_duration_seconds",
-			Help:    "How long locks were held, of the holds whose begin and end the console has seen. Those of elections and jobs last as long as a process leads.",
+			Help:    "Duration of the holds that the console saw start and end. For elections and jobs, a hold lasts as long as one process leads.",
 			Buckets: []float64{.01, .05, .1, .5, 1, 5, 15, 60, 300, 900, 3600, 14400, 86400},
 		}, groupLabels),
 		tokens: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "lockctl_fleet_limiter_tokens_total",
-			Help: "Tokens that limiters have admitted or refused since the console began, as far as processes have told the store: they do so about once in a period.",
+			Help: "Rate-limit tokens admitted or rejected since the console started. Clients report their counts to the backend about once per period.",
 		}, append(groupLabels[:len(groupLabels):len(groupLabels)], "outcome")),
 	}
 }

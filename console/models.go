@@ -152,6 +152,7 @@ type backendView struct {
 	Name   string
 	Short  string // what tells it from the others
 	Engine string
+	Leases bool // a lease store, whose waiters are unknown
 	State  state
 	Since  time.Time
 	Known  bool   // it was live once
@@ -161,6 +162,7 @@ type backendView struct {
 type summaryModel struct {
 	tally
 	Longest *card // the lock that is held for longest, or nil
+	Leases  bool  // a lease store is included, so the count of waiters is a lower bound
 }
 
 // A text is an untrusted text made fit to be shown: the whole of it is for the
@@ -381,6 +383,15 @@ func unknown(backends []backendView) []backendView {
 		}
 	}
 	return lacking
+}
+
+// backendNames returns the names of the backends as a comma-separated list.
+func backendNames(backends []backendView) string {
+	var names []string
+	for _, b := range backends {
+		names = append(names, b.Name)
+	}
+	return strings.Join(names, ", ")
 }
 
 // word is the state for people.

@@ -195,7 +195,7 @@ func newNeedView(h *hub, n need, c *card) needView {
 
 // knownSaid says who knows of a problem, why it may go on, and until when.
 func knownSaid(a problems.Acknowledgement) sentence {
-	return sentence{}.say("acknowledged by ").person(a.By).say(": ").quote(a.Reason).say("; comes back ").in(a.Until)
+	return sentence{}.say("acknowledged by ").person(a.By).say(": ").quote(a.Reason).say("; expires ").in(a.Until)
 }
 
 // foundSaid is a problem in the words of its rule.
@@ -229,10 +229,10 @@ func heldSaid(o recipes.Object, finished holds) sentence {
 		}
 	}
 	if !waited.IsZero() {
-		said = said.say(", the first ").since(waited)
+		said = said.say(", the longest ").since(waited)
 	}
 	if len(finished.recent) >= enoughHolds {
-		said = said.say("; usually %s", strings.Replace(span(finished.quantile(0.5)), ".0 ", " ", 1))
+		said = said.say("; a typical hold lasts %s", strings.Replace(span(finished.quantile(0.5)), ".0 ", " ", 1))
 	}
 	return said
 }

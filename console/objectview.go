@@ -69,7 +69,7 @@ func (v objectView) label() string {
 		return v.word()
 	}
 	if v.led {
-		return "led"
+		return "has leader"
 	}
 	return "no leader"
 }

@@ -18,9 +18,9 @@ func columns() []column {
 		{ID: "name", Title: "Name"},
 		{ID: "kind", Title: "Kind"},
 		{ID: "backend", Title: "Backend"},
-		{ID: "holder", Title: "Holder, state"},
+		{ID: "holder", Title: "Holder / state"},
 		{ID: "held", Falling: true},
-		{ID: "queue", Title: "Waiting", Falling: true},
+		{ID: "queue", Title: "Waiters", Falling: true},
 	}
 }
 

@@ -167,10 +167,10 @@ func (c *Console) objectView(ec echo.Context) (view, error) {
 	}
 	o := recipes.Object{Kind: recipes.Kind(cmp.Or(ec.FormValue("kind"), string(recipes.KindLock))), Name: ec.FormValue("name")}
 	if o.Name == "" || len(o.Name) > maxName || len(o.Kind) > maxKind {
-		return view{}, echo.NewHTTPError(http.StatusNotFound, "A name has 1 to 512 bytes.")
+		return view{}, echo.NewHTTPError(http.StatusNotFound, "An object name must be 1 to 512 bytes long.")
 	}
 	if !who.may(access.See, b.Name, o.Name) {
-		return view{}, echo.NewHTTPError(http.StatusForbidden, "You may not see this. "+who.refusal(access.See, b.Name, o.Name))
+		return view{}, echo.NewHTTPError(http.StatusForbidden, "You do not have permission to see this object. "+who.refusal(access.See, b.Name, o.Name))
 	}
 	return view{backend: b, object: o, whole: ec.QueryParam("show") == "all", reason: readReason(ec.QueryParam("error"))}, nil
 }
@@ -180,14 +180,14 @@ func (c *Console) failed(err error, ec echo.Context) {
 	if ec.Response().Committed {
 		return
 	}
-	code, what := http.StatusInternalServerError, "Something went wrong here."
+	code, what := http.StatusInternalServerError, "An internal error occurred."
 	var known *echo.HTTPError
 	if errors.As(err, &known) {
 		code, what = known.Code, http.StatusText(known.Code)
 		if said, ok := known.Message.(string); ok && said != what {
 			what = said
 		} else if code == http.StatusNotFound {
-			what = "There is no such page."
+			what = "Page not found."
 		}
 	}
 	if path := ec.Request().URL.Path; strings.HasPrefix(path, c.opts.BasePath+apiPath) || path == c.hub.site.socket() { // programs ask there

@@ -282,9 +282,9 @@ func TestPagesThatAreNotThere(t *testing.T) {
 	for path, want := range map[string]string{
 		"/lock?backend=nope&name=x":                           "There is no backend “nope” here.",
 		"/lock?backend=%E2%80%AE&name=x":                      "“\\u202e”",
-		"/lock?backend=etcd":                                  "A name has 1 to 512 bytes.",
+		"/lock?backend=etcd":                                  "An object name must be 1 to 512 bytes long.",
 		"/lock?backend=etcd&name=" + strings.Repeat("x", 513): "1 to 512 bytes",
-		"/nothing":               "There is no such page.",
+		"/nothing":               "Page not found.",
 		"/assets/console.js":     "There is no file",
 		"/assets/../console.go":  "There is no file",
 		"/assets/%2e%2e/main.go": "There is no file",
@@ -436,8 +436,8 @@ func TestEmptyListSaysWhatItKnows(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	_, page := get(t, url)
-	require.Contains(t, page, "is connecting. What it has is not known yet.")
-	require.Contains(t, page, "Nothing to show yet.")
+	require.Contains(t, page, "is connecting. Its objects have not been loaded yet.")
+	require.Contains(t, page, "No objects to show yet.")
 	s.say(t, event(driver.Reset), event(driver.Synced))
 	live(t, c)
 	_, page = get(t, url)
@@ -445,7 +445,7 @@ func TestEmptyListSaysWhatItKnows(t *testing.T) {
 	s.say(t, lost("connection refused"))
 	eventually(t, "the loss should show", func() bool { _, page = get(t, url); return strings.Contains(page, "is unreachable") })
 	require.Contains(t, page, "connection refused")
-	require.Contains(t, page, "Nothing to show yet.")
+	require.Contains(t, page, "No objects to show yet.")
 }
 
 func TestDeniedBackend(t *testing.T) {

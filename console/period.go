@@ -24,7 +24,7 @@ func readPeriod(get func(string) string, now time.Time) (p period, err error) {
 	for name, t := range map[string]*time.Time{"since": &p.From, "until": &p.Until, "at": &p.At} {
 		if text := get(name); text != "" {
 			if *t, err = when.Parse(text, now.UTC()); err != nil {
-				return p, badParameter(name, text, "it is a time, such as 2026-12-01T03:00Z, in UTC unless it names a zone")
+				return p, badParameter(name, text, "expected a time, such as 2026-12-01T03:00Z (UTC unless it includes a time zone)")
 			}
 		}
 	}
@@ -40,12 +40,12 @@ func readPeriod(get func(string) string, now time.Time) (p period, err error) {
 		}
 		span, ok := when.Duration(text)
 		if !ok || span > mostPeriod {
-			return p, badParameter("span", text, "it is a duration, such as 10m, 1h or 7d")
+			return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
 		}
 		p = around(p.At, span, p.At)
 	}
 	if p.chosen() && p.length() < leastPeriod {
-		return p, badParameter("until", p.Until.Format(time.RFC3339), "it is not after since")
+		return p, badParameter("until", p.Until.Format(time.RFC3339), "it must be later than “since”")
 	}
 	return p, nil
 }

@@ -25,13 +25,14 @@ const (
 	judgeEvery = time.Minute
 )
 
-// Problems is what /api/problems answers. Fields may be added, none is renamed or changes its meaning.
+// Problems is the response of /api/problems. Future versions may add fields, but will not rename a field or change its
+// meaning.
 type Problems struct {
-	Now      time.Time          `json:"now"` // by the console's clock
+	Now      time.Time          `json:"now"` // the current time by the console's clock
 	Backends []BackendStatus    `json:"backends"`
-	Problems []problems.Problem `json:"problems"` // the most urgent first
-	// Unknown explains why Problems may be incomplete, as just after a start. Unless it is empty and all Backends are live, an
-	// empty list of problems does not mean that nothing is wrong.
+	Problems []problems.Problem `json:"problems"` // sorted with the most urgent first
+	// Unknown lists the reasons why Problems may be incomplete, for example just after startup. An empty Problems means
+	// that nothing is wrong only if Unknown is empty and all Backends are live.
 	Unknown []string `json:"unknown,omitempty"`
 }
 
@@ -169,7 +170,7 @@ func (j *judge) look(n news) []problems.Change {
 		}
 	}
 	if n.whole {
-		j.monitor.Anew(now, objects)
+		j.monitor.Resync(now, objects)
 	} else {
 		objects()
 	}
@@ -307,7 +308,7 @@ func (c *Console) problems(ec echo.Context) error {
 }
 
 var problemsMetric = prometheus.NewDesc("lockctl_problems",
-	"Problems by the rule that finds them. /api/problems and \"lockctl problems --console\" name them.",
+	"Number of unacknowledged problems by rule. To list them, use /api/problems or \"lockctl problems --console\".",
 	[]string{"backend", "rule", "severity"}, nil)
 
 // Describe implements prometheus.Collector.

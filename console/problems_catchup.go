@@ -19,6 +19,8 @@ type catchUp struct {
 	judge   *judge
 	synced  chan struct{} // closed when the feed first reaches the present
 
+	observed observer
+
 	mu     sync.Mutex
 	missed latestTerms // of the feed, until synced is closed
 }
@@ -30,6 +32,7 @@ func newCatchUp(client record.Follower, backend string, j *judge) *catchUp {
 // Follow implements record.Follower.
 func (c *catchUp) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
+		defer c.observed.stop()
 		for event, err := range c.Follower.Follow(ctx, from) {
 			if err == nil {
 				c.observe(&event)
@@ -42,6 +45,7 @@ func (c *catchUp) Follow(ctx context.Context, from recipes.Position) iter.Seq2[r
 }
 
 func (c *catchUp) observe(e *recipes.Event) {
+	c.observed.handle(e, c.judge.hub.now())
 	if e.Type == recipes.EventHold && !e.Hold.Ended.Exact() {
 		c.judge.rememberLoss(c.backend, e.Hold)
 	}

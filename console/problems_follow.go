@@ -44,7 +44,7 @@ func (j *judge) hear(ctx context.Context, name string, client record.Follower) e
 			return err
 		case event.Type == recipes.EventReached && event.Position.Revision == 0:
 			return nil
-		case event.Type == recipes.EventHold && problems.Matters(event.Hold):
+		case event.Type == recipes.EventHold && problems.Relevant(event.Hold):
 			j.ended(name, event.Hold, j.hub.now())
 		}
 	}

@@ -56,7 +56,7 @@ func (c *Console) restore(ctx context.Context, what, backend string, read func()
 			return
 		}
 		if !warned {
-			c.opts.Warn(fmt.Sprintf("can't restore the %s of %s from the history, retrying: %v", what, backend, err))
+			c.opts.Warn(fmt.Sprintf("cannot restore the %s of %s from the history, retrying: %v", what, backend, err))
 		}
 		backoff.Pause(ctx)
 	}

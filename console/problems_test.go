@@ -120,8 +120,8 @@ func (j judgedHub) needs() string {
 func TestNeeds(t *testing.T) {
 	t.Parallel()
 	j := newJudged(t)
-	require.Equal(t, "Nothing needs you, as far as can be seen.", j.needs(), "nobody has looked")
-	require.Equal(t, "Nothing needs you.", j.after(0))
+	require.Equal(t, "No problems found so far, but some checks are incomplete.", j.needs(), "nobody has looked")
+	require.Equal(t, "No problems need attention.", j.after(0))
 	for i := range enoughHolds {
 		j.hold("deploy", true, fmt.Sprint("x", i))
 		j.now = j.now.Add(14 * time.Second)
@@ -154,7 +154,7 @@ func TestNeedsOfOthers(t *testing.T) {
 	require.NotContains(t, needs(), "deploy")
 	j.hold("billing/a", true)
 	require.Contains(t, j.after(time.Second), "deploy")
-	require.Equal(t, "Nothing needs you.", needs())
+	require.Equal(t, "No problems need attention.", needs())
 	j.leave(theirs.hub)
 	require.Len(t, j.hubs, 1)
 }
@@ -181,7 +181,7 @@ func TestNeedsAreToldOnce(t *testing.T) {
 	}
 	for _, p := range panes {
 		defer p.close()
-		require.Contains(t, string(told(p)), "Nothing needs you.")
+		require.Contains(t, string(told(p)), "No problems need attention.")
 	}
 	j.hold("other", true, "1")
 	require.Nil(t, told(panes[0]), "it is as it was")
@@ -291,7 +291,7 @@ func TestAcknowledgeRefused(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, response.StatusCode)
 	over, page := get(t, address+"/acknowledge?id=1")
 	require.Equal(t, http.StatusNotFound, over.code)
-	require.Contains(t, page, "This problem is over.")
+	require.Contains(t, page, "This problem has been resolved.")
 }
 
 // TestAcknowledgementsEnd with what they are of.
@@ -307,16 +307,16 @@ func TestAcknowledgementsEnd(t *testing.T) {
 	j.hold("deploy", true, "1")
 	require.Contains(t, j.after(5*time.Hour), "warning: deploy")
 	acknowledge()
-	require.Contains(t, j.needs(), "Nothing needs you. 1 acknowledged warning: deploy")
-	require.Contains(t, j.after(time.Hour), "Nothing needs you. 1 acknowledged")
+	require.Contains(t, j.needs(), "No problems need attention. 1 acknowledged warning: deploy")
+	require.Contains(t, j.after(time.Hour), "No problems need attention. 1 acknowledged")
 	j.hold("deploy", true)
-	require.Equal(t, "Nothing needs you.", j.after(time.Second))
+	require.Equal(t, "No problems need attention.", j.after(time.Second))
 	j.hold("deploy", true, "2")
 	j.after(2 * time.Minute)
 	require.Regexp(t, "^warning: deploy", j.after(5*time.Hour), "another hold")
 
 	// A console that is started again is told what was said before, of this hold and of the one before.
-	for held, want := range map[time.Duration]string{5 * time.Hour: "Nothing needs you. 1 acknowledged", 10 * time.Hour: "warning: deploy"} {
+	for held, want := range map[time.Duration]string{5 * time.Hour: "No problems need attention. 1 acknowledged", 10 * time.Hour: "warning: deploy"} {
 		again := newJudged(t)
 		again.now = noon.Add(held)
 		acknowledged := noon.Add(5 * time.Hour)
@@ -383,7 +383,7 @@ func TestBrowserProblems(t *testing.T) {
 	contend(t, address, "billing/boss", leads)
 	page.until("document.querySelector('#object').innerText.includes('Led for')")
 	page.click("#up")
-	page.until("document.querySelector('#needs')?.innerText.trim() === 'Nothing needs you.'")
+	page.until("document.querySelector('#needs')?.innerText.trim() === 'No problems need attention.'")
 }
 
 // TestAcknowledgementsAreShared by the consoles of a service, also by one that is started later.

@@ -50,13 +50,13 @@ func (r *recording) run(ctx context.Context, into Recorder, warn func(problem st
 			return
 		}
 		r.works.Store(false)
-		problem := "its record has ended"
+		problem := "the recorder stopped unexpectedly"
 		if err != nil {
 			problem = err.Error()
 		}
 		if problem != said || time.Since(begun) > recordPause {
 			said = problem
-			warn("what happens on " + r.backend.Name + " is not recorded: " + problem)
+			warn("cannot record the history of " + r.backend.Name + ": " + problem)
 		}
 		retry.Sleep(ctx, recordPause)
 	}

@@ -210,7 +210,7 @@ func withError(p problems.Problem, c *card) problems.Problem {
 		return p
 	}
 	found := guarded(func() []problems.Problem {
-		return problems.Look(c.hub.quoting[i:i+1], source(*c.backend), []recipes.Object{c.object}, c.now())
+		return problems.Evaluate(c.hub.quoting[i:i+1], source(*c.backend), []recipes.Object{c.object}, c.now())
 	}, func(string) []problems.Problem { return nil })
 	if len(found) == 1 {
 		p.Text = found[0].Text

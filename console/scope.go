@@ -51,7 +51,7 @@ func (s *scopes) of(r access.Rights) *hub {
 	var backends []Backend
 	for _, b := range s.whole.backends {
 		if r.MayIn(access.See, b.name) {
-			backends = append(backends, Backend{Name: b.name, Former: b.former, Client: b.client})
+			backends = append(backends, Backend{Name: b.name, Former: b.former, Client: b.client, LocksOnly: b.leases})
 		}
 	}
 	if len(backends) == 0 {

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -90,22 +89,35 @@ func (s sentence) person(o recipes.Owner) sentence {
 	return append(s, phrase{Quote: name, Who: true, Title: newText(o.String()).Whole})
 }
 
-// next says who comes next, and how many wait behind.
-func (s sentence) next(o recipes.Object, word string) sentence {
-	waiting := o.Waiters()
-	if len(waiting) == 0 {
-		return s.say("; nobody waits.")
+// next appends a sentence about the waiters of a lock, or the other candidates of an election.
+func (m detailModel) next(s sentence) sentence {
+	waiting, election := m.Waiters(), m.Kind == recipes.KindElection
+	switch {
+	case m.Backend.Leases && election:
+		return s.say(" The other candidates are unknown because this store does not track them.")
+	case m.Backend.Leases:
+		return s.say(" %s", waitersUnknown)
+	case len(waiting) == 0 && election:
+		return s.say(" There are no other candidates.")
+	case len(waiting) == 0:
+		return s.say(" There are no waiters.")
+	case election:
+		s = s.say(" The next candidate is ")
+	default:
+		s = s.say(" The next waiter is ")
 	}
 	first := waiting[0]
-	s = s.say("; %s ", word).owner(first).say(", which ")
-	if o.Kind == recipes.KindSemaphore && first.Permits > 1 {
-		s = s.say("wants %d permits and ", first.Permits)
+	if s = s.owner(first).say(", which "); m.Kind == recipes.KindSemaphore && first.Permits > 1 {
+		s = s.say("needs %d permits and ", first.Permits)
 	}
 	if s = s.say("has waited ").since(first.Since); len(waiting) > 1 {
-		s = s.say(", and %d more", len(waiting)-1)
+		s = s.say(", followed by %d more", len(waiting)-1)
 	}
 	return s.say(".")
 }
+
+// waitersUnknown explains why a lease store has no count of waiters.
+const waitersUnknown = "The number of waiters is unknown because lease stores have no wait queue."
 
 // said is the object in a sentence, nothing for those of which the facts say it all.
 func (m detailModel) said() sentence {
@@ -134,14 +146,14 @@ func (m detailModel) lockSaid() sentence {
 	var s sentence
 	switch {
 	case m.Kind == recipes.KindElection && !m.led:
-		return s.say("Nobody leads yet: first in line is ").owner(first).next(m.Object, "then comes")
+		return m.next(s.say("No leader yet. The first candidate is ").owner(first).say("."))
 	case m.led:
-		return s.say("Led ").since(m.leader.Since).say(" by ").owner(first).say(" in term %d", m.leader.Term).next(m.Object, "next in succession is")
+		return m.next(s.say("Led ").since(m.leader.Since).say(" by ").owner(first).say(" in term %d.", m.leader.Term))
 	}
 	if s = s.say("Held ").since(since).say(" by ").owner(first); m.more() > 0 {
 		s = s.say(" and %d more", m.more())
 	}
-	return s.next(m.Object, "next is")
+	return m.next(s.say("."))
 }
 
 // jobSaid says what a job does, or did last, and when it goes on.
@@ -149,28 +161,24 @@ func (m detailModel) jobSaid() (s sentence) {
 	j := m.job
 	switch {
 	case j.Running:
-		if s = s.say("Running ").since(j.Current.Started).say(" by ").owner(*j.Holder); j.Current.Attempt > 1 {
-			s = s.say(", in attempt %d", j.Current.Attempt)
+		if s = s.owner(*j.Holder).say(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
+			s = s.say(" (attempt %d)", j.Current.Attempt)
 		}
 	case j.Holder != nil:
-		s = s.say("Idle, held by ").owner(*j.Holder)
+		s = s.say("Idle. The job's lock is held by ").owner(*j.Holder)
 	default:
-		s = s.say("Nobody runs it")
+		s = s.say("No process is running this job")
 	}
-	if !j.Next.IsZero() {
-		s = s.say("; the next tick is ").due(j.Next)
+	if s = s.say("."); !j.Next.IsZero() {
+		s = s.say(" The next tick is ").due(j.Next).say(".")
 	}
 	if last := j.Last; last != nil {
-		s = s.say("; the last one ")
-		if last.Outcome != job.Completed && last.Outcome != job.Failed {
-			s = s.say("was ")
-		}
-		s = s.quote(string(last.Outcome)).say(" ").ago(last.Tick)
+		s = s.say(" Last run: ").quote(string(last.Outcome)).say(" (scheduled ").ago(last.Tick).say(").")
 	}
 	if j.Waiting > 0 {
-		s = s.say("; %d more can take over", j.Waiting)
+		s = s.say(" %s on standby.", plural(j.Waiting, "other process is", "other processes are"))
 	}
-	return s.say(".")
+	return s
 }
 
 // queueSaid says whether there is work, and who does it.
@@ -189,16 +197,16 @@ func (m detailModel) queueSaid() (s sentence) {
 	}
 	switch ready {
 	case 0:
-		s = s.say("No item is ready")
+		s = s.say("No items are ready.")
 	case 1:
-		s = s.say("1 item is ready, ").since(oldest)
+		s = s.say("1 item is ready and has waited ").since(oldest).say(".")
 	default:
-		s = s.say("%d items are ready, the oldest ", ready).since(oldest)
+		s = s.say("%d items are ready, and the oldest has waited ", ready).since(oldest).say(".")
 	}
-	if busy, free := m.Holding, len(m.Waiters()); busy+free == 0 {
-		s = s.say("; no worker is there.")
+	if busy, idle := m.Holding, len(m.Waiters()); busy+idle == 0 {
+		s = s.say(" There are no workers.")
 	} else {
-		s = s.say("; workers: %d busy, %d free.", busy, free)
+		s = s.say(" Workers: %d busy, %d idle.", busy, idle)
 	}
 	return s
 }
@@ -210,11 +218,11 @@ func (m detailModel) limiterSaid() (s sentence) {
 	}
 	switch admitted, denied := m.lately(); {
 	case m.limiter.Degraded():
-		return s.say("Some processes can't reach the service, and decide by themselves.")
+		return s.say("Some clients cannot reach the backend and are making rate-limit decisions locally.")
 	case denied != "0":
-		return s.say("More is wanted than it allows: requests are turned away.")
+		return s.say("Demand exceeds the limit, so some requests are being rejected.")
 	case admitted != "0":
-		return s.say("All get what they ask for.")
+		return s.say("All requests are being admitted.")
 	}
-	return s.say("Nobody has asked for anything in the last seconds.")
+	return s.say("No requests in the last few seconds.")
 }

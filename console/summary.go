@@ -127,6 +127,7 @@ func (h *hub) summary(of sumsOf) []part {
 	return h.sums.of(of, func() []part {
 		m := summaryModel{tally: h.counted(of.cluster)}
 		for _, b := range h.cluster(of.cluster) {
+			m.Leases = m.Leases || b.leases
 			if c, ok := b.longest.Min(); ok && (m.Longest == nil || order{column: "held"}.before(c, m.Longest)) {
 				m.Longest = c
 			}

@@ -108,11 +108,14 @@ func hostOf(link string) string {
 }
 
 // objects is how many objects, "1 object" or "2 objects".
-func objects(n int) string {
+func objects(n int) string { return plural(n, "object", "objects") }
+
+// plural returns n followed by the singular or the plural form.
+func plural(n int, one, many string) string {
 	if n == 1 {
-		return "1 object"
+		return "1 " + one
 	}
-	return fmt.Sprintf("%d objects", n)
+	return fmt.Sprintf("%d %s", n, many)
 }
 
 // decimal is a number with up to two decimals.

@@ -26,6 +26,7 @@ const (
 // A timeline pictures a period of an object's past. Places are in percent of its width, heights in pixels.
 type timeline struct {
 	Bars   []timeBar
+	Gaps   []timeBar // the periods that the console did not observe
 	Acts   []timeMark
 	Scale  []timeMark
 	At     string // where the moment is that was asked about, "" for none
@@ -84,7 +85,7 @@ func newTimeline(p period, holds []recipes.HoldRecord, acts []recipes.Act, now t
 		for _, b := range l.bars {
 			bar := timeBar{X: percent(b.from), Width: percent(b.to - b.from), Y: laneTop + i*laneStep, Class: b.class, Title: b.title}
 			if b.holds > 1 {
-				bar.Title = strconv.Itoa(b.holds) + " that are too short to be told apart"
+				bar.Title = strconv.Itoa(b.holds) + " holds or waits; zoom in to see them separately"
 			} else if b.to-b.from >= labelled && labels < maxLabels {
 				labels++
 				bar.Label = b.label
@@ -106,6 +107,14 @@ func newTimeline(p period, holds []recipes.HoldRecord, acts []recipes.Act, now t
 	}
 	t.Height = laneTop + max(len(t.lanes), 1)*laneStep
 	return t
+}
+
+// shade marks the periods that the console did not observe.
+func (t *timeline) shade(gaps []period) {
+	for _, gap := range gaps {
+		from, to := t.place(gap.From), t.place(gap.Until)
+		t.Gaps = append(t.Gaps, timeBar{X: percent(from), Width: percent(max(to-from, pixel))})
+	}
 }
 
 func percent(x float64) string { return decimal(x) + "%" }
@@ -233,5 +242,6 @@ func scale(p period) []timeMark {
 
 // describe says to those who don't see it what the timeline has.
 func (t *timeline) describe() string {
-	return fmt.Sprintf("A timeline of %d holds and waits, and of %d acts by hand. The tables have them in words.", t.Holds, len(t.Acts))
+	return fmt.Sprintf("Timeline of %s and %s. The tables below list the same data.",
+		plural(t.Holds, "hold or wait", "holds and waits"), plural(len(t.Acts), "operator action", "operator actions"))
 }

@@ -75,7 +75,7 @@ func (c *Console) hintFor(ctx context.Context, who visitor, v view) *hint {
 	for last, err := range c.historyFor(who).Holds(ctx, q) {
 		if err == nil && !last.Granted.IsZero() {
 			by := recipes.Entry{Kind: last.Kind, Owner: last.Owner}
-			hint.Last = sentence{}.say("It was last held by ").owner(by).say(", from ").ago(last.Granted.At).say(".")
+			hint.Last = sentence{}.say("The last recorded holder was ").owner(by).say(", which acquired it ").ago(last.Granted.At).say(".")
 		}
 	}
 	return hint

@@ -103,7 +103,7 @@ type message struct {
 func (c *Console) socket(ec echo.Context) error {
 	r := ec.Request()
 	if !c.guard.streams(r) {
-		return echo.NewHTTPError(http.StatusForbidden, "The stream is for pages of this console"+c.guard.hint(r))
+		return echo.NewHTTPError(http.StatusForbidden, "Cross-origin connections to the update stream are not allowed"+c.guard.hint(r))
 	}
 	who := c.visitor(ec)
 	v := viewer{hub: who.hub, pace: c.pace, allowed: who.seesTheSame}
@@ -114,7 +114,7 @@ func (c *Console) socket(ec echo.Context) error {
 		return err
 	}
 	if !c.enter() {
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "There are too many viewers, or the console is being stopped.")
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "The console has reached its limit of live connections or is shutting down.")
 	}
 	defer c.leave()
 	upgrader := websocket.Upgrader{

@@ -23,17 +23,19 @@ type visitor struct {
 	proxied bool        // the request came from a trusted proxy
 }
 
-// SetAccess replaces Options.Access for all requests from now on. The stream of a user whose view has changed receives no
-// further update. Within 5 seconds that stream is closed, and pending release requests of users who lost the right to ask are
-// withdrawn. A policy without rules refuses every request. The policy must not be changed afterwards.
+// SetAccess replaces [Options.Access] for all subsequent requests. A policy without rules denies every request. The
+// caller must not modify the policy afterward.
 //
-// It returns recipes.ErrInvalid for nil, and for a console that was made without Options.Access.
+// If the new policy changes what a user can see, the user's update stream stops immediately and is closed within 5
+// seconds. Pending release requests of users who lose the [access.Ask] permission are withdrawn within the same time.
+//
+// SetAccess returns [recipes.ErrInvalid] if policy is nil or if the console was created without Options.Access.
 func (c *Console) SetAccess(policy *access.Policy) error {
 	switch {
 	case policy == nil:
 		return &recipes.InvalidError{Field: "policy", Problem: "is nil"}
 	case c.opts.Access == nil:
-		return &recipes.InvalidError{Field: "policy", Problem: "is for a console that was made with Options.Access"}
+		return &recipes.InvalidError{Field: "policy", Problem: "requires a console that was created with Options.Access"}
 	}
 	c.policy.Store(policy)
 	return nil
@@ -41,7 +43,7 @@ func (c *Console) SetAccess(policy *access.Policy) error {
 
 const (
 	visitorKey = "visitor"
-	noRules    = "No access rules are in effect, so this console refuses every request. Check its access file and its log."
+	noRules    = "No access rules are in effect, so this console denies every request. Check its access file and its log."
 )
 
 // visitor says who sends a request.
@@ -70,15 +72,15 @@ func (c *Console) meet(next echo.HandlerFunc) echo.HandlerFunc {
 				return echo.NewHTTPError(http.StatusUnauthorized, noRules)
 			case errors.Is(err, access.ErrUnknown):
 				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
-				return echo.NewHTTPError(http.StatusUnauthorized, "This console has to know who you are: people come through a proxy "+
-					"that asks for a login, from an address that lockctl console --trust-proxy names, and programs have a token.")
+				return echo.NewHTTPError(http.StatusUnauthorized, "Authentication is required. Sign in through an authenticating proxy "+
+					"that the console trusts (lockctl console --trust-proxy), or send an API token.")
 			case err != nil:
 				return echo.NewHTTPError(http.StatusUnauthorized, capital(err.Error())+".")
 			}
 			v.name, v.rights = who.Name, v.policy.Rights(who)
 			if v.hub = c.scopes.of(v.rights); v.hub == nil {
 				return echo.NewHTTPError(http.StatusForbidden, fmt.Sprintf(
-					"%s may see nothing here. Rules have to name you, or one of your groups (%s).", known(who.Name), known(strings.Join(who.Groups, ", "))))
+					"User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).", known(who.Name), known(strings.Join(who.Groups, ", "))))
 			}
 		}
 		ec.Set(visitorKey, v)
@@ -90,7 +92,7 @@ func (c *Console) meet(next echo.HandlerFunc) echo.HandlerFunc {
 func (c *Console) whole(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		if v := c.visitor(ec); !v.mayAll(access.See, "", "") {
-			return echo.NewHTTPError(http.StatusForbidden, "This is for those who may see everything.")
+			return echo.NewHTTPError(http.StatusForbidden, "This endpoint requires the “see” permission for all objects.")
 		}
 		return next(ec)
 	}
@@ -140,21 +142,22 @@ func (v visitor) seesTheSame() bool { return v.again().rights.Scope() == v.right
 // refusal says, in a sentence, why the visitor may not do that, and who may.
 func (v visitor) refusal(do access.Verb, backend, name string) string {
 	if v.policy == nil {
-		return "This console only shows: whoever runs it can start it with --allow-changes."
+		return "This console is read-only. To enable actions, start it with --allow-changes or --access."
 	}
 	who := v.policy.Who(do, backend, name)
 	if len(who) == 0 {
-		return fmt.Sprintf("No rule gives anybody the right “%s” here.", do)
+		return fmt.Sprintf("This requires the “%s” permission, which no access rule grants for this object.", do)
 	}
-	return fmt.Sprintf("Only these have the right “%s” here: %s.", do, known(strings.Join(who, ", ")))
+	return fmt.Sprintf("This requires the “%s” permission, which is granted to: %s.", do, known(strings.Join(who, ", ")))
 }
 
-// owner is who acts are noted for.
+// owner returns the identity that the visitor's actions are attributed to. The label repeats the signed-in user because
+// Owner.String omits User, and it is what holders, logs and the history print, including those of older versions.
 func (v visitor) owner() recipes.Owner {
 	o := recipes.Self()
 	o.Program = "console"
 	if v.name != "" {
-		o.User = v.name
+		o.User, o.Label = v.name, v.name
 	}
 	return o
 }

@@ -1,5 +1,7 @@
-// Package access says who may do what in the console: a file of rules names groups of people, and what they may do to which
-// objects. Who somebody is, a proxy that asks for a login says in headers; programs have tokens.
+// Package access implements authentication and role-based access control (RBAC) for the console.
+//
+// A [Policy] is a list of rules, usually read from a YAML file. Each rule grants users or groups permissions on a set
+// of objects. Users are identified by headers from an authenticating proxy, and programs by API tokens.
 package access
 
 import (
@@ -7,35 +9,35 @@ import (
 	"strings"
 )
 
-// A Verb is something that people may be allowed to do.
+// A Verb is a permission that a [Rule] can grant.
 type Verb string
 
-// The verbs. Whoever may do anything to an object may also see it.
+// The permissions. Any permission on an object implies [See].
 const (
-	See       Verb = "see"        // that objects exist, who holds them and who waits
-	SeeValues Verb = "see-values" // stored values, metadata, why work has failed, and rate-limit keys
-	Ask       Verb = "ask"        // ask a holder to release a lock, and acknowledge problems
-	Break     Verb = "break"      // take a lock from its holder
-	Requeue   Verb = "requeue"    // hand dead letters out again
-	Delete    Verb = "delete"     // remove items, and what is stored of an object
-	Configure Verb = "configure"  // pause queues, set limits and values, lift barriers
+	See       Verb = "see"        // see objects and their holders and waiters
+	SeeValues Verb = "see-values" // see stored values, metadata, errors of jobs and items, and rate-limit keys
+	Ask       Verb = "ask"        // request the release of locks, and acknowledge problems
+	Break     Verb = "break"      // break locks
+	Requeue   Verb = "requeue"    // requeue dead letters
+	Delete    Verb = "delete"     // delete queue items and the stored state of objects
+	Configure Verb = "configure"  // pause and resume queues, set limits and values, and set or lift barriers
 )
 
-// Verbs are all that there are.
+// Verbs returns all permissions.
 func Verbs() []Verb { return []Verb{See, SeeValues, Ask, Break, Requeue, Delete, Configure} }
 
-// A Rule lets some people do something to some objects. What no rule allows is refused.
+// A Rule grants permissions on a set of objects to users and groups. Anything that no rule grants is denied.
 type Rule struct {
-	Groups []string // whom it is for: all members of these groups,
-	Users  []string // and these people. Both are compared exactly
+	Groups []string // the groups that the rule applies to, matched exactly
+	Users  []string // the users that the rule applies to, matched exactly
 
-	Clusters []string // backends as the console calls them; none stands for all
-	// Names are the objects. One that ends with "/" or "*" stands for all names that begin so; none for all.
+	Clusters []string // backend names as shown in the console; empty matches all backends
+	// Names lists object names. A name that ends with "/" or "*" is a prefix. An empty list matches all objects.
 	Names []string
-	May   []Verb
+	May   []Verb // the permissions that the rule grants
 }
 
-// A Person is who sends a request.
+// A Person is an authenticated user or program.
 type Person struct {
 	Name   string
 	Groups []string
@@ -70,10 +72,10 @@ func beginning(pattern string) (string, bool) {
 	return pattern, strings.HasSuffix(pattern, "/")
 }
 
-// Rights are what somebody may do.
+// Rights is the set of permissions of one [Person].
 type Rights struct{ rules []Rule }
 
-// Rights are those of a person.
+// Rights returns the permissions that the policy grants to who.
 func (p *Policy) Rights(who Person) Rights {
 	var r Rights
 	for _, rule := range p.Rules {
@@ -84,17 +86,18 @@ func (p *Policy) Rights(who Person) Rights {
 	return r
 }
 
-// May reports whether they include to do that to an object.
+// May reports whether r includes a permission on the named object. The cluster is the backend's name.
 func (r Rights) May(do Verb, cluster, name string) bool {
 	return slices.ContainsFunc(r.rules, func(rule Rule) bool { return rule.allows(do, cluster, name, false) })
 }
 
-// MayAll reports whether they include to do that to all objects whose names begin so. A cluster "" stands for all.
+// MayAll reports whether r includes a permission on all objects whose names begin with prefix. An empty cluster means
+// all backends.
 func (r Rights) MayAll(do Verb, cluster, prefix string) bool {
 	return slices.ContainsFunc(r.rules, func(rule Rule) bool { return rule.allows(do, cluster, prefix, true) })
 }
 
-// MayIn reports whether they include to do that to anything in a cluster.
+// MayIn reports whether r includes a permission on at least one object name in the given backend.
 func (r Rights) MayIn(do Verb, cluster string) bool {
 	return slices.ContainsFunc(r.rules, func(rule Rule) bool {
 		rule.Names = nil
@@ -102,7 +105,8 @@ func (r Rights) MayIn(do Verb, cluster string) bool {
 	})
 }
 
-// Scope is a text that is the same for rights that let people see the same, including which problems they may acknowledge.
+// Scope returns a key for what r can see and which problems it can acknowledge. Rights with the same key can share a
+// view.
 func (r Rights) Scope() string {
 	var all []string
 	for _, rule := range r.rules {
@@ -121,7 +125,7 @@ func (r Rights) Scope() string {
 	return strings.Join(slices.Compact(all), "\x03")
 }
 
-// Who are the groups and people that may do that to an object, for those who may not.
+// Who returns the sorted names of the groups and users that have a permission on the named object.
 func (p *Policy) Who(do Verb, cluster, name string) []string {
 	var all []string
 	for _, rule := range p.Rules {

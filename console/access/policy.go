@@ -17,32 +17,34 @@ import (
 	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
-// The headers in which proxies say who somebody is, unless a policy names others.
+// The default headers in which a proxy passes the authenticated user and the user's groups.
 const (
 	DefaultUserHeader   = "X-Forwarded-User"
 	DefaultGroupsHeader = "X-Forwarded-Groups"
 )
 
-// A Policy says who may do what, and how people are known.
+// A Policy defines how requests are authenticated and which permissions each user has.
 type Policy struct {
 	Rules  []Rule
 	Tokens []Token
-	// UserHeader and GroupsHeader are the headers of trusted proxies. "" stands for the defaults.
+	// UserHeader and GroupsHeader name the headers that trusted proxies set. They default to [DefaultUserHeader] and
+	// [DefaultGroupsHeader].
 	UserHeader, GroupsHeader string
-	// GroupsSeparator is what the header has between groups. Defaults to a comma.
+	// GroupsSeparator separates the group names in GroupsHeader. Defaults to a comma.
 	GroupsSeparator string
 
 	warnings []string      // see Warnings
 	clusters []clusterName // that the file's rules name
 }
 
-// A Token is what a program says to be known, as "Authorization: Bearer …".
+// A Token is an API token. A program authenticates by sending it in an "Authorization: Bearer" header.
 type Token struct {
-	Name   string // as whom the program is known
+	Name   string // the user name that the token authenticates as
 	Groups []string
-	// File is the name of a file that has the token. It is read for each request: to remove or empty it revokes the token.
+	// File is the path of a file that contains the token. The file is read on every request, so deleting or emptying it
+	// revokes the token.
 	File string
-	// Hash is the SHA-256 of the token, if there is no File.
+	// Hash is the SHA-256 hash of the token. It is used if File is empty.
 	Hash []byte
 }
 
@@ -73,16 +75,17 @@ func (t Token) is(text string) bool {
 	return text != "" && subtle.ConstantTimeCompare(sum[:], t.hash()) == 1
 }
 
-// ErrUnknown says that a request does not tell who sends it.
-var ErrUnknown = errors.New("nobody has said who you are")
+// ErrUnknown is returned by [Policy.Identify] if a request has no credentials.
+var ErrUnknown = errors.New("authentication required")
 
-// Identify says who sends a request: the person that a proxy names, if the request comes from a trusted one, or else the
-// program that has the token. It returns ErrUnknown if nobody says so, and another error for a wrong token.
+// Identify authenticates a request. If fromProxy is true, meaning that the request came from a trusted proxy, it uses
+// the user header if present. Otherwise, it uses the API token. It returns [ErrUnknown] if the request has no
+// credentials, and a different error if they are invalid.
 func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 	if fromProxy {
 		users := r.Header.Values(cmp.Or(p.UserHeader, DefaultUserHeader))
 		if len(users) > 1 { // the proxy has left what the browser has sent
-			return Person{}, errors.New("the proxy names several users: have it remove the headers that browsers send")
+			return Person{}, errors.New("the request has more than one user header; configure the proxy to strip that header from incoming requests")
 		}
 		if len(users) == 1 && strings.TrimSpace(users[0]) != "" {
 			who := Person{Name: strings.TrimSpace(users[0])}
@@ -104,13 +107,14 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 			return Person{Name: t.Name, Groups: t.Groups}, nil
 		}
 	}
-	return Person{}, errors.New("that token is not known here")
+	return Person{}, errors.New("the API token is not valid")
 }
 
-// Read reads a policy from a file in YAML. Its errors say what is wrong, and in which line.
+// Read parses a policy from YAML data. Its errors include the file name and line number.
 //
-// An empty list of rules, tokens, groups, users or verbs is valid and grants nothing, so that removing the last entry of a
-// list revokes that entry. A file without a "rules" field is an error. Show Policy.Warnings to the operator.
+// An empty list of rules, tokens, groups, users or permissions is valid and grants nothing, so removing the last entry of
+// a list revokes that entry. A file without a "rules" field is an error. Callers should show [Policy.Warnings] to the
+// operator.
 func Read(file string, data []byte) (*Policy, error) {
 	p := reader{Reader: yamlfile.Reader{File: file}, secrets: map[[sha256.Size]byte]tokenUse{}}
 	err := p.Read(data, yamlfile.Fields{
@@ -123,7 +127,7 @@ func Read(file string, data []byte) (*Policy, error) {
 	case err != nil:
 		return nil, err
 	case !p.hasRules:
-		return nil, &yamlfile.Error{File: file, Problem: `has no rules: add some, or write "rules: []" to refuse every request`}
+		return nil, &yamlfile.Error{File: file, Problem: `has no rules: add a rule, or write "rules: []" to deny every request`}
 	}
 	p.warnings = p.Reader.Warnings
 	return &p.Policy, nil
@@ -153,9 +157,9 @@ func (r *reader) rules(node *yaml.Node) error {
 		case err != nil:
 			return err
 		case !hasWho:
-			return r.Errorf(item, "is for nobody: name groups or users")
+			return r.Errorf(item, `the rule applies to no one: add "groups" or "users"`)
 		case !hasMay:
-			return r.Errorf(item, "allows nothing: say what they may, such as [see, ask], or all")
+			return r.Errorf(item, `the rule grants no permissions: add "may: [see, ask]" or "may: all", for example`)
 		}
 		r.Rules = append(r.Rules, rule)
 		return nil
@@ -176,7 +180,7 @@ func (r *reader) some(node *yaml.Node, to *[]string) error {
 		return err
 	}
 	if len(*to) == 0 {
-		return r.Errorf(node, "is empty: remove the rule to allow none, or this field to allow all")
+		return r.Errorf(node, "the list is empty: remove the rule to match nothing, or remove this field to match everything")
 	}
 	return nil
 }
@@ -200,7 +204,7 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 			if hint := yamlfile.Unbracketed(node); hint != "" {
 				return r.Errorf(node, "%s", hint)
 			}
-			return r.Errorf(node, `%q has a "*" before its end`, name)
+			return r.Errorf(node, `invalid pattern %q: "*" is allowed only at the end`, name)
 		}
 	}
 	return nil
@@ -220,7 +224,7 @@ func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
 	}
 	for _, word := range words {
 		if !slices.Contains(Verbs(), Verb(word)) {
-			return r.Errorf(node, "%q is none of %s, or all", word, strings.Trim(fmt.Sprint(Verbs()), "[]"))
+			return r.Errorf(node, "unknown permission %q: use %s, or all", word, strings.ReplaceAll(strings.Trim(fmt.Sprint(Verbs()), "[]"), " ", ", "))
 		}
 		*to = append(*to, Verb(word))
 	}
@@ -240,16 +244,16 @@ func (r *reader) tokens(node *yaml.Node) error {
 		case err != nil:
 			return err
 		case t.Name == "":
-			return r.Errorf(item, "has no name, under which its program is known")
+			return r.Errorf(item, `the token has no "name": add one to identify the program that uses it`)
 		case (t.File == "") == (hash == ""):
-			return r.Errorf(item, "has either a file with the token, or the sha256 of it")
+			return r.Errorf(item, `the token needs exactly one of "file" and "sha256"`)
 		case t.File != "":
 			if t.secret() == "" {
-				return r.Errorf(item, "its file can't be read, is empty, or is no regular file: %s", t.File)
+				return r.Errorf(item, "the token file is unreadable, empty, or not a regular file: %s", t.File)
 			}
 		default:
 			if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != sha256.Size {
-				return r.Errorf(item, "its sha256 is not one of 64 hexadecimal digits")
+				return r.Errorf(item, `"sha256" must be 64 hexadecimal digits`)
 			}
 		}
 		r.checkUnique(item, t)
@@ -263,7 +267,7 @@ func (r *reader) header(node *yaml.Node, to *string) error {
 		return err
 	}
 	if strings.ContainsAny(*to, " :\t\r\n") {
-		return r.Errorf(node, "%q is not the name of a header", *to)
+		return r.Errorf(node, "%q is not a valid header name", *to)
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 // A clusterName is a backend that a rule names, and where in the file it does.
 type clusterName struct{ name, at string }
 
-// Warnings returns the likely mistakes in the file that Read accepted, each with its line and a fix. Backends are the names of
-// the console's backends. A Policy that was not read from a file has no warnings.
+// Warnings returns likely mistakes in a file that [Read] accepted, each with a line number and a suggested fix. The
+// backends argument lists the names of the console's backends. A Policy that was not read from a file has no warnings.
 func (p *Policy) Warnings(backends []string) []string {
 	all := slices.Clone(p.warnings)
 	quoted := make([]string, len(backends))
@@ -39,7 +39,7 @@ type tokenUse struct {
 func (r *reader) checkUnique(item *yaml.Node, t Token) {
 	sum := [sha256.Size]byte(t.hash())
 	if first, ok := r.secrets[sum]; ok {
-		r.Warnf(item, "token %q has the same secret as token %q in line %d, so only that entry applies, and removing one of them "+
+		r.Warnf(item, "token %q has the same secret as token %q on line %d, so only that entry applies, and removing one of them "+
 			"does not revoke the secret: give each token its own secret", t.Name, first.name, first.line)
 		return
 	}

@@ -345,7 +345,7 @@
     url.protocol = location.protocol;
     const answer = await fetch(url, { redirect: 'manual' }).catch(() => null); // nobody answers: others say that
     let why = '';
-    if (answer && answer.type === 'opaqueredirect') why = 'You may have to sign in again: reload the page.';
+    if (answer && answer.type === 'opaqueredirect') why = 'Your session may have expired. Reload the page to sign in again.';
     else if (answer && [401, 403, 421].includes(answer.status)) why = await answer.text();
     refused(why);
   }
@@ -403,7 +403,7 @@
       document.title = state === 'stale' ? `▲ stale · ${title}` : title;
     }
     const quiet = state === 'live' || state === 'connecting';
-    byID('link-since').textContent = quiet ? '' : `since ${age(Date.now() - heard)}`;
+    byID('link-since').textContent = quiet ? '' : `last update ${age(Date.now() - heard)} ago`;
   }
 
   function tick() {

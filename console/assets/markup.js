@@ -69,7 +69,7 @@ function age(ms) {
 // until is how long a moment takes to come. The tick of a job can be overdue.
 function until(time, ms) {
   if (time.dataset.soon === undefined) return age(ms);
-  return ms <= -1000 ? `overdue ${age(-ms)}` : time.dataset.soon + age(ms);
+  return ms <= -1000 ? `overdue by ${age(-ms)}` : time.dataset.soon + age(ms);
 }
 
 const AHEAD = 3000; // ms by which clocks may differ without a word about it
@@ -96,7 +96,7 @@ function count(root) {
 function settle(root) {
   for (const time of root.querySelectorAll('time[data-ms]')) {
     const ahead = Number(time.dataset.ms) - clock(time) > AHEAD;
-    time.title = `since ${new Date(Number(time.dataset.ms)).toLocaleString()}${ahead ? ', by a clock that is ahead of the console’s' : ''}`;
+    time.title = `since ${new Date(Number(time.dataset.ms)).toLocaleString()}${ahead ? ' (reported by a clock that is ahead of the console’s)' : ''}`;
   }
   for (const time of root.querySelectorAll('time[data-until]')) {
     time.title = new Date(Number(time.dataset.until)).toLocaleString();
