@@ -14,12 +14,12 @@ import (
 )
 
 func (a *app) barrierCommand() *cobra.Command {
-	return parentCommand("barrier", "Have others wait, or begin and end together",
-		`A barrier that is set keeps those waiting who call lockctl barrier wait, until it is lifted. It
-stays set when those who set it are gone.
+	return parentCommand("barrier", "Block processes at a barrier, or start them together",
+		`While a barrier is set, "barrier wait" blocks until "barrier lift" is run. The barrier stays set after
+the process that set it exits.
 
-lockctl barrier enter is for those who begin together: it waits until so many are there.
-What it waits at has nothing to do with a barrier of the same name that is set and lifted.`,
+"barrier enter" uses a double barrier, which lets a fixed number of processes start and finish together.
+A double barrier is independent of an ordinary barrier with the same name.`,
 		a.barrierSetCommand(), a.barrierLiftCommand(), a.barrierWaitCommand(), a.barrierEnterCommand())
 }
 
@@ -27,7 +27,7 @@ func (a *app) barrierSetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "set NAME",
 		Short:   "Set a barrier",
-		Long:    `Set a barrier. One that is set stays as it is.`,
+		Long:    `Set a barrier. Setting a barrier that is already set has no effect.`,
 		Example: `  lockctl barrier set maintenance`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -40,7 +40,7 @@ func (a *app) barrierLiftCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "lift NAME",
 		Short:   "Lift a barrier",
-		Long:    `Lift a barrier, so that all pass who wait, and all who come later. One that is not set stays as it is.`,
+		Long:    `Lift a barrier, which unblocks all current and future waiters. Lifting a barrier that is not set has no effect.`,
 		Example: `  lockctl barrier lift maintenance`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -71,9 +71,9 @@ func (a *app) barrierWaitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait NAME",
 		Short: "Wait until a barrier is lifted",
-		Long: `Wait until a barrier is lifted, and not at all if it is not set.
+		Long: `Wait until a barrier is lifted. If the barrier is not set, return immediately.
 
-Exit code: 75 if it was still set after --timeout.`,
+Exits with code 75 if the barrier is still set after --timeout.`,
 		Example: `  lockctl barrier wait maintenance --timeout 1h && ./start`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -107,7 +107,7 @@ type waitOptions struct {
 
 func (o *waitOptions) flags(flags *pflag.FlagSet) {
 	waitFlags(flags, &o.timeout)
-	flags.BoolVarP(&o.verbose, "verbose", "v", false, "tell on standard error what happens")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log progress to standard error")
 }
 
 // wait waits for a barrier or a latch.
@@ -123,19 +123,25 @@ func (a *app) barrierEnterCommand() *cobra.Command {
 	o := enterOptions{}
 	cmd := &cobra.Command{
 		Use:   "enter NAME --count N [-- CMD ARGS...]",
-		Short: "Begin together with others, and end together",
-		Long: `Wait until exactly N are there, run a command, and wait until the commands of all N have ended. Who
-comes late is in the next round. Who dies has left. Without a command it only waits for the
-others to come. All must use the same N.
+		Short: "Start and finish together with other processes",
+		Long: `Wait until N participants have arrived, run a command, and then wait until all N commands have finished.
+Without a command, only wait for the other participants to arrive.
 
-The command finds LOCKCTL_NAME, LOCKCTL_OWNER and LOCKCTL_DEADLINE in its environment. If others are
-about to take this one for dead, the command and all that it has started get TERM, then KILL before.
+All participants must use the same --count. Each round has exactly N participants, so later arrivals join
+the next round. A participant that dies counts as having left.
 
-Exit code: the command's own, 128+n if signal n ended it or the waiting, or
-   64 bad input, or another N       76 taken for dead while the command ran
-   69 service unavailable           77 access denied
-   75 not all were there within --timeout, or someone took the place away
-  126 command can't be run         127 command not found`,
+The command receives LOCKCTL_NAME, LOCKCTL_OWNER and LOCKCTL_DEADLINE in its environment. If the session
+is about to expire, the command and its child processes receive SIGTERM and then SIGKILL, before the
+other participants consider this one dead.
+
+lockctl exits with the command's exit code, 128+n if signal n killed it or interrupted the wait, or:
+   64  invalid input, or --count differs from the barrier's count
+   69  backend unavailable
+   75  --timeout expired, or another client removed this waiter
+   76  this participant was considered dead while the command was running
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl barrier enter load-test --count 5 -- ./client.sh`,
 		Args:    arguments(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -149,9 +155,9 @@ Exit code: the command's own, 128+n if signal n ended it or the waiting, or
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.count, "count", 0, "the `NUMBER` that begin together")
+	flags.IntVar(&o.count, "count", 0, "`NUMBER` of participants (required)")
 	waitFlags(flags, &o.timeout)
-	o.flags(flags, "others take this one for dead `DURATION` after it died")
+	o.flags(flags, "`DURATION` after which a crashed participant is considered dead")
 	return cmd
 }
 
@@ -213,9 +219,9 @@ func (s *session) leave(ctx context.Context, crossing *recipes.Crossing, result 
 }
 
 func (a *app) latchCommand() *cobra.Command {
-	return parentCommand("latch", "Wait until something has happened a number of times",
-		`A latch is closed until it was counted down as often as it says, and then open for good. It stays
-when those who use it are gone. All must use the same --count.`,
+	return parentCommand("latch", "Wait for a number of events with a countdown latch",
+		`A countdown latch stays closed until it has been counted down --count times, and then stays open. The
+latch persists after the processes that use it exit. All processes must use the same --count.`,
 		a.latchDownCommand(), a.latchWaitCommand(), a.latchRmCommand())
 }
 
@@ -223,8 +229,8 @@ func (a *app) latchDownCommand() *cobra.Command {
 	count := 0
 	cmd := &cobra.Command{
 		Use:     "down NAME --count N",
-		Short:   "Count a latch down by one",
-		Long:    `Count a latch down by one, and print how often it still has to be counted down.`,
+		Short:   "Count down a latch by one",
+		Long:    `Count down a latch by one, and print the remaining count.`,
 		Example: `  lockctl latch down migrated/shards --count 16`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -246,7 +252,7 @@ func (a *app) latchDownCommand() *cobra.Command {
 			}
 			left, err := latch.CountDown(ctx)
 			if err == nil && before == 0 { // such as one that is left over from an earlier use of the name
-				a.say("latch %q was open already: nothing was counted; lockctl latch rm frees its name", args[0])
+				a.say("latch %q was already open, so nothing was counted; to reuse the name, run \"lockctl latch rm\" first", args[0])
 			}
 			switch {
 			case err != nil:
@@ -258,7 +264,7 @@ func (a *app) latchDownCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "how `OFTEN` it is counted down until it opens")
+	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER` of countdowns that open the latch (required)")
 	return cmd
 }
 
@@ -268,9 +274,9 @@ func (a *app) latchWaitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait NAME --count N",
 		Short: "Wait until a latch is open",
-		Long: `Wait until a latch was counted down as often as it says.
+		Long: `Wait until a latch has been counted down to zero.
 
-Exit code: 75 if it was not open after --timeout.`,
+Exits with code 75 if the latch is still closed after --timeout.`,
 		Example: `  lockctl latch wait migrated/shards --count 16 && ./switch-over`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -292,7 +298,7 @@ Exit code: 75 if it was not open after --timeout.`,
 			return a.writeIfJSON(newLatchJSON(c, args[0], 0))
 		},
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "how `OFTEN` it is counted down until it opens")
+	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER` of countdowns that open the latch (required)")
 	o.flags(cmd.Flags())
 	return cmd
 }
@@ -301,9 +307,9 @@ func (a *app) latchRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm NAME",
 		Short: "Remove an open latch",
-		Long: `Remove an open latch, so that its name can be used again.
+		Long: `Remove an open latch so that its name can be reused.
 
-Exit code: 75 if it is not open.`,
+Exits with code 75 if the latch is not open.`,
 		Example: `  lockctl latch rm migrated/shards`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -327,7 +333,7 @@ func newLatchJSON(c *connection, name string, left int) stateJSON {
 
 func checkCount(count int) error {
 	if count < 1 {
-		return usageError("--count is needed, a number of 1 or more")
+		return usageError("--count is required and must be at least 1")
 	}
 	return nil
 }

@@ -34,10 +34,14 @@ func (a *app) consoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console",
-		Long: `Serve the live web console for one or several backends until interrupted. It listens on the
-loopback interface unless told otherwise. Whoever can reach it can see all locks, unless --access says
-who may see what. It only shows, unless --allow-changes or --access lets people break locks, requeue dead letters
-and do by hand what else lockctl does.`,
+		Long: `Serve the live web console for one or more backends until interrupted.
+
+By default, the console listens on the loopback interface, is read-only, and has authentication
+disabled: anyone who can connect can see every lock.
+
+Use --access to enable authentication and role-based access control (RBAC). Roles can permit actions
+such as breaking locks and requeuing dead letters. For local use, --allow-changes permits all actions
+without authentication.`,
 		Example: `  lockctl console --backend prod=etcd://10.0.0.1:2379 --backend staging=zk://10.0.0.2:2181
   lockctl console --record sqlite:/var/lib/lockctl/history.db
   lockctl console --listen :8700 --base-path /locks --allow-host ops.example.com`,
@@ -46,12 +50,13 @@ and do by hand what else lockctl does.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.listen, "listen", consoleAddress, "`ADDRESS` to listen on")
-	flags.StringVar(&o.basePath, "base-path", "", "`PATH` that all pages are below, such as /locks")
-	flags.StringArrayVar(&o.hosts, "allow-host", nil, "host `NAME` that pages are asked for under, besides localhost and IP addresses; repeatable")
+	flags.StringVar(&o.basePath, "base-path", "", "URL `PATH` prefix for all pages, such as /locks")
+	flags.StringArrayVar(&o.hosts, "allow-host", nil, "host `NAME` to accept in requests, in addition to localhost and IP addresses (repeatable)")
 	o.watching.add(flags)
 	o.access.add(flags)
 	o.changes.add(flags)
-	o.record.add(cmd, "keep a record of what happens in the database with this `URL`, such as sqlite:FILE or\npostgres://host/db (default $"+recordVariable+", else none)")
+	o.record.add(cmd, "`URL` of the database to record history in, such as sqlite:FILE or postgres://host/db\n"+
+		"(default: $"+recordVariable+"; if unset, history is not recorded)")
 	rare(flags, "allow-host", "base-path")
 	return cmd
 }

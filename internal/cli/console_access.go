@@ -37,9 +37,9 @@ type accessOptions struct {
 }
 
 func (o *accessOptions) add(flags *pflag.FlagSet) {
-	flags.StringVar(&o.file, "access", "", "`FILE` that says who may see and do what; without it nobody is asked who they are")
-	flags.StringArrayVar(&o.proxies, "trust-proxy", nil, "`ADDRESS`, or network such as 10.0.0.0/8, of a proxy that says who somebody is,\n"+
-		"and under which name the console was asked for; repeatable")
+	flags.StringVar(&o.file, "access", "", "access policy `FILE`; enables authentication and RBAC")
+	flags.StringArrayVar(&o.proxies, "trust-proxy", nil, "IP `ADDRESS` or network (such as 10.0.0.0/8) of a reverse proxy whose identity and "+
+		"forwarded-host headers are trusted (repeatable)")
 }
 
 // read reads what the flags name.
@@ -50,7 +50,7 @@ func (o *accessOptions) read() error {
 			network, err = netip.PrefixFrom(addr, addr.BitLen()), nil
 		}
 		if err != nil {
-			return usageError("--trust-proxy %q is no IP address such as 10.0.0.7, and no network such as 10.0.0.0/8", text)
+			return usageError("--trust-proxy %q is not an IP address (such as 10.0.0.7) or a network (such as 10.0.0.0/8)", text)
 		}
 		o.networks = append(o.networks, network.Masked())
 	}
@@ -71,7 +71,7 @@ func (o *accessOptions) parse(text []byte) error {
 		return usageError("%w", err)
 	}
 	if len(o.proxies) == 0 && len(policy.Tokens) == 0 && o.policy == nil { // later, that is to revoke the last token
-		return usageError("with --access people are known by a proxy, which --trust-proxy names, and programs by tokens in %s: there are neither", o.file)
+		return usageError("--access requires a way to authenticate: specify an authenticating proxy with --trust-proxy, or add API tokens to %s", o.file)
 	}
 	o.policy, o.text = policy, text
 	return nil
@@ -127,7 +127,7 @@ func (r *accessReloader) poll() {
 	changed, err := r.load()
 	if err == nil {
 		if changed {
-			r.say("%s has changed, and its new rules apply", r.file)
+			r.say("reloaded the access policy from %s", r.file)
 			r.warn(r.say)
 		}
 		r.behind, r.logged = 0, ""
@@ -146,9 +146,9 @@ func (r *accessReloader) poll() {
 	}
 	r.logged = err.Error()
 	if r.closed() {
-		r.say("the console refuses every request until the file of --access is fixed: %s", r.logged)
+		r.say("the console is denying all requests until the --access file is fixed: %s", r.logged)
 	} else {
-		r.say("the earlier rules of --access still apply: %s; fix the file within %v, or the console refuses every request",
+		r.say("the previous access policy still applies: %s; fix the file within %v, or the console will deny all requests",
 			r.logged, time.Duration(accessGrace-r.behind)*accessPause)
 	}
 }

@@ -25,10 +25,10 @@ type changeOptions struct {
 }
 
 func (o *changeOptions) add(flags *pflag.FlagSet) {
-	flags.BoolVar(&o.allow, "allow-changes", false, "let everybody who reaches the console do all that it can: break locks, pause queues, see all values;\n"+
-		"only with a loopback address")
-	flags.StringArrayVar(&o.urls, "act-backend", nil, "`URL` of a backend that is shown, as another user: who changes something does it by this one; repeatable\n"+
-		"(also those in $"+actVariable+")")
+	flags.BoolVar(&o.allow, "allow-changes", false, "let anyone who can connect see all values and perform all actions, such as breaking locks and "+
+		"pausing queues; requires a loopback address")
+	flags.StringArrayVar(&o.urls, "act-backend", nil, "backend `URL` with write credentials, used for console actions on a monitored backend "+
+		"(repeatable; adds to $"+actVariable+")")
 	rare(flags, "act-backend")
 }
 
@@ -36,10 +36,9 @@ func (o *changeOptions) add(flags *pflag.FlagSet) {
 func (o *changeOptions) read(a *app, listen string, rules bool, shown []backend) error {
 	switch {
 	case o.allow && rules:
-		return usageError("--allow-changes lets everybody do all, and --access says who may do what: give one of them")
+		return usageError("specify either --allow-changes or --access, not both; with --access, roles determine who can make changes")
 	case o.allow && !isLoopback(listen):
-		return usageError("--allow-changes lets everybody do all who reaches the console, so it needs a loopback address, and --listen %s is none: "+
-			"see --access for a console that others reach", listen)
+		return usageError("--allow-changes requires a loopback address, but --listen is %s; use --access for remote users", listen)
 	}
 	named, err := a.readBackends(o.urls, true, "--act-backend", actVariable)
 	if err != nil {
@@ -52,7 +51,7 @@ func (o *changeOptions) read(a *app, listen string, rules bool, shown []backend)
 	o.backends = append(named, more...)
 	for _, b := range o.backends {
 		if !slices.ContainsFunc(shown, b.sameAs) {
-			return usageError("--act-backend %s: the console does not show this backend", b.name())
+			return usageError("--act-backend %s does not match any backend that the console monitors", b.name())
 		}
 	}
 	return nil

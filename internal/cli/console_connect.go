@@ -37,9 +37,9 @@ func openSome(ctx context.Context, backends []backend) ([]watchCloser, error) {
 		switch {
 		case err == nil:
 		case answered && pending(err):
-			late := &lateBackend{backend: backends[i], state: "does not answer yet", ready: make(chan struct{})}
+			late := &lateBackend{backend: backends[i], state: "is unreachable; retrying in the background", ready: make(chan struct{})}
 			if errors.Is(err, recipes.ErrNoStore) {
-				late.state = "has no table or file for locks yet: it is looked for again and again"
+				late.state = "has no lock table or database file yet; retrying in the background"
 			}
 			clients[i] = late
 		default:

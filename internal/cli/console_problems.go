@@ -27,9 +27,9 @@ type watchOptions struct {
 }
 
 func (o *watchOptions) add(flags *pflag.FlagSet) {
-	flags.StringVar(&o.rules, "rules", "", "`FILE` that says what counts as a problem, and who is told")
+	flags.StringVar(&o.rules, "rules", "", "`FILE` with problem rules and webhooks")
 	flags.StringArrayVar(&o.webhooks, "webhook", nil,
-		"`URL` that is told when a problem begins and when it is over; repeatable\n(also those in $LOCKCTL_WEBHOOK)")
+		"`URL` to notify when a problem is detected or resolved (repeatable; adds to $LOCKCTL_WEBHOOK)")
 }
 
 // read reads the files that the flags name, and makes a sender.
@@ -40,10 +40,11 @@ func (o *watchOptions) read(a *app) (err error) {
 	receivers := o.config.Webhooks
 	for _, address := range o.webhooks {
 		if _, user := backendurl.CutUser(address); hasPassword(user) {
-			return usageError("--webhook has a password, which others can see in the list of processes: give the URL in %s", webhookVariable)
+			return usageError("--webhook contains a password, which other users can see in the process list; set the URL in %s instead", webhookVariable)
 		}
 		if strings.Contains(address, "://hooks.") { // as those of Slack
-			a.say("others can see the webhook's address in the list of processes, and use it: give the URL in %s, or by url-file in --rules", webhookVariable)
+			a.say("warning: other users can see the webhook URL in the process list and post to it; set it in %s, or use url-file in the --rules file",
+				webhookVariable)
 		}
 		receivers = append(receivers, problems.Webhook{URL: address})
 	}

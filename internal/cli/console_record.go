@@ -38,9 +38,9 @@ func (a *app) keepRecord(ctx context.Context, from recordFlag) (*keptRecord, err
 	case err != nil || url == "":
 		return nil, err
 	case ofConsole(url) && from != "":
-		return nil, usageError("--record is a database here, such as sqlite:FILE or postgres://host/db")
+		return nil, usageError("--record must be a database URL, such as sqlite:FILE or postgres://host/db, not the URL of a console")
 	case ofConsole(url):
-		a.say("%s names another console's record: this one keeps none", recordVariable)
+		a.say("%s is the URL of a console, not a database, so this console will not record history", recordVariable)
 		return nil, nil
 	}
 	k := &keptRecord{app: a, url: url}
@@ -80,10 +80,10 @@ func (k *keptRecord) trouble(err error) {
 	switch {
 	case err == nil && k.said != "":
 		k.said = ""
-		k.app.say("what happens is recorded again")
+		k.app.say("history recording has resumed")
 	case err != nil && k.said == "":
 		k.said = err.Error()
-		k.app.say("what happens is not recorded: %s", k.said)
+		k.app.say("history is not being recorded: %s", k.said)
 	}
 }
 

@@ -31,9 +31,9 @@ func demoWorkers() []demoWorker {
 			[]string{"jobs/send-invoices"}, 7 * time.Second, 3 * time.Second},
 		{recipes.Owner{Program: "invoice-mailer", Host: "app-3", PID: 2230, User: "app"},
 			[]string{"jobs/send-invoices"}, 8 * time.Second, 2 * time.Second},
-		{recipes.Owner{Program: "pg-backup", Host: "db-1", PID: 811, User: "postgres", Label: "nightly, full"},
+		{recipes.Owner{Program: "pg-backup", Host: "db-1", PID: 811, User: "postgres", Label: "nightly full backup"},
 			[]string{"db/orders/maintenance"}, 25 * time.Second, 8 * time.Second},
-		{recipes.Owner{Program: "migrate", Host: "build-4", PID: 30412, User: "ci", Label: "orders 0042_add_index"},
+		{recipes.Owner{Program: "migrate", Host: "build-4", PID: 30412, User: "ci", Label: "0042_add_orders_index"},
 			[]string{"db/orders/maintenance"}, 12 * time.Second, 15 * time.Second},
 		{recipes.Owner{Program: "vacuum", Host: "db-2", PID: 794, User: "postgres"},
 			[]string{"db/orders/maintenance", "db/users/maintenance"}, 6 * time.Second, 4 * time.Second},
@@ -41,7 +41,7 @@ func demoWorkers() []demoWorker {
 			[]string{"deploy/production"}, 18 * time.Second, 10 * time.Second},
 		{recipes.Owner{Program: "deploy.sh", Host: "build-4", PID: 30977, User: "ci", Label: "release 1.14.3"},
 			[]string{"deploy/staging", "deploy/production"}, 14 * time.Second, 6 * time.Second},
-		{recipes.Owner{Program: "terraform", Host: "laptop-mira", PID: 5120, User: "mira", Label: "resize the queue"},
+		{recipes.Owner{Program: "terraform", Host: "laptop-mira", PID: 5120, User: "mira", Label: "add NAT gateway"},
 			[]string{"deploy/production", "infra/network"}, 20 * time.Second, 12 * time.Second},
 		{recipes.Owner{Program: "catalog-worker", Host: "worker-1", PID: 402, User: "app"},
 			[]string{"shards/catalog/07", "shards/catalog/12", "shards/catalog/31"}, 4 * time.Second, time.Second},
@@ -231,7 +231,7 @@ func mailActors() []demoActor {
 		case 1:
 			opts.Delay = d.about(30 * time.Second)
 		}
-		_, err = queue.Put(d.ctx, "your order is on its way", opts)
+		_, err = queue.Put(d.ctx, "Your order has shipped", opts)
 		return err
 	}}
 	return append(senders, shop)
@@ -255,7 +255,7 @@ func releaseActors() []demoActor {
 			return latch.Remove(d.ctx)
 		}
 	})
-	freeze := demoActor{recipes.Owner{Program: "change-freeze", Host: "laptop-mira", PID: 6011, User: "mira", Label: "month end"}, func(d demo) error {
+	freeze := demoActor{recipes.Owner{Program: "change-freeze", Host: "laptop-mira", PID: 6011, User: "mira", Label: "month-end close"}, func(d demo) error {
 		barrier, err := d.client.Barrier("deploy/freeze")
 		if err != nil {
 			return err

@@ -30,17 +30,17 @@ const (
 	devProgram = "lockctl-dev"
 )
 
-// ServerOptions say how to run the server of dev.
+// ServerOptions configure the etcd server that "lockctl dev" runs.
 type ServerOptions struct {
-	Dir     string        // where it keeps its data
-	Listen  string        // the address for clients
-	LogFile string        // where its warnings go
-	History time.Duration // for how long it keeps old revisions
+	Dir     string        // data directory
+	Listen  string        // address that clients connect to
+	LogFile string        // file that receives the server's warnings
+	History time.Duration // how long old revisions are retained
 }
 
-// A Server is a running server.
+// A Server is a running etcd server.
 type Server interface {
-	Err() <-chan error // what it failed with
+	Err() <-chan error // receives the error if the server fails
 	Close()
 }
 
@@ -57,18 +57,19 @@ func (a *app) devCommand() *cobra.Command {
 	o := devOptions{}
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a server and the console on this machine",
-		Long: `Run an etcd server and the web console on this machine, for trying things out,
-until interrupted. Both listen on the loopback interface only. The data stay in the
-user's cache directory from one time to the next. The server is in a program of its
-own, lockctl-dev, which is looked for beside this one and in PATH.`,
+		Short: "Run a local etcd server and the web console for development",
+		Long: `Run an etcd server and the web console for local development until interrupted. Both listen on the
+loopback interface only. Data is kept between runs in your user cache directory.
+
+The server is in a separate executable, lockctl-dev, which must be in the same directory as lockctl or
+in PATH.`,
 		Example: `  lockctl dev
   lockctl dev --demo --fresh`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case len(a.backends) > 0:
-				return usageError("--backend is not for dev, which runs a server of its own: see --listen")
+				return usageError("dev runs its own server and does not accept --backend; use --listen to change its address")
 			case cmd.Flags().Changed("data-dir") && o.dataDir == "": // perhaps a variable that is not set
 				return usageError("--data-dir is empty")
 			}
@@ -79,11 +80,11 @@ own, lockctl-dev, which is looked for beside this one and in PATH.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.listen, "listen", devAddress, "loopback `ADDRESS` of the server")
+	flags.StringVar(&o.listen, "listen", devAddress, "loopback `ADDRESS` of the etcd server")
 	flags.StringVar(&o.console, "console-listen", consoleAddress, "loopback `ADDRESS` of the console")
-	flags.StringVar(&o.dataDir, "data-dir", "", "`DIRECTORY` for the data (default: in the user's cache directory)")
-	flags.BoolVar(&o.fresh, "fresh", false, "forget the data of earlier runs")
-	flags.BoolVar(&o.demo, "demo", false, "run some workers, so that there is something to see")
+	flags.StringVar(&o.dataDir, "data-dir", "", "data `DIRECTORY` (default: lockctl/dev in your user cache directory)")
+	flags.BoolVar(&o.fresh, "fresh", false, "delete the data from previous runs before starting")
+	flags.BoolVar(&o.demo, "demo", false, "run simulated workers that generate sample activity")
 	rare(flags, "listen", "console-listen", "data-dir")
 	return cmd
 }
@@ -143,7 +144,7 @@ func (a *app) dev(ctx context.Context, o devOptions) (err error) {
 	go func() {
 		select {
 		case err := <-server.Err():
-			end(fmt.Errorf("the server has failed, see %s: %w", logFile(dir), err))
+			end(fmt.Errorf("the etcd server failed (see %s): %w", logFile(dir), err))
 		case <-serving.Done():
 		}
 	}()
@@ -163,7 +164,7 @@ func (a *app) runDevProgram() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the server is in %s, a program of its own that is neither beside this one nor in PATH: "+
+		return fmt.Errorf("cannot find %s next to lockctl or in PATH; install it with: "+
 			"go install github.com/lockctl/lockctl/cmd/...@latest", devProgram)
 	}
 	if err := unix.Exec(path, append([]string{devProgram}, a.Args...), a.Env); err != nil {
@@ -176,7 +177,7 @@ func (a *app) startServer(ctx context.Context, listen, dir string) (Server, erro
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if data, err := os.Stat(filepath.Join(serverDir(dir), "member", "snap", "db")); err == nil && data.Size() > longHistory {
-		a.say("removing the history of earlier runs, which can take minutes: --fresh forgets everything at once")
+		a.say("compacting the data from previous runs, which can take minutes; use --fresh to delete the data instead")
 	}
 	server, err := a.StartServer(ctx, ServerOptions{
 		Dir: serverDir(dir), Listen: listen, LogFile: logFile(dir), History: history,
@@ -198,7 +199,7 @@ const devMark = "lockctl-dev.lock"
 func checkOurs(dir string) error {
 	_, unmarked := os.Stat(filepath.Join(dir, devMark))
 	if _, err := os.Stat(serverDir(dir)); err == nil && unmarked != nil {
-		return usageError("%s was not made by \"lockctl dev\": name another directory with --data-dir", serverDir(dir))
+		return usageError("%s was not created by \"lockctl dev\"; choose another directory with --data-dir", serverDir(dir))
 	}
 	return nil
 }
@@ -209,27 +210,27 @@ func claimDataDir(o devOptions) (dir string, release func(), err error) {
 	if dir == "" {
 		cache, err := os.UserCacheDir()
 		if err != nil {
-			return "", nil, usageError("there is no cache directory for the data, name one with --data-dir: %w", err)
+			return "", nil, usageError("cannot find the user cache directory (%w); specify a data directory with --data-dir", err)
 		}
 		dir = filepath.Join(cache, "lockctl", "dev")
 	} else if err := checkOurs(dir); err != nil {
 		return "", nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", nil, fmt.Errorf("make the data directory: %w", err)
+		return "", nil, fmt.Errorf("create the data directory: %w", err)
 	}
 	release, err = lockFile(filepath.Join(dir, devMark))
 	switch {
 	case errors.Is(err, errFileLocked):
-		return "", nil, fmt.Errorf("another \"lockctl dev\" uses %s: stop it, or give this one a directory and addresses "+
-			"of its own with --data-dir, --listen and --console-listen", dir)
+		return "", nil, fmt.Errorf("another \"lockctl dev\" is using %s; stop it, or set --data-dir, --listen and "+
+			"--console-listen to run a second instance", dir)
 	case err != nil:
 		return "", nil, fmt.Errorf("lock the data directory: %w", err)
 	}
 	if o.fresh {
 		if err := os.RemoveAll(serverDir(dir)); err != nil {
 			release()
-			return "", nil, fmt.Errorf("forget the data: %w", err)
+			return "", nil, fmt.Errorf("delete the data from previous runs: %w", err)
 		}
 	}
 	return dir, release, nil
@@ -280,11 +281,11 @@ func listen(address, flag string) (net.Listener, error) {
 		_, err = net.LookupPort("tcp", port)
 	}
 	if err != nil {
-		return nil, usageError("%s %q is not an address, such as %s", flag, address, consoleAddress)
+		return nil, usageError("%s %q is not a valid address: expected HOST:PORT, such as %s", flag, address, consoleAddress)
 	}
 	listener, err := net.Listen("tcp", address)
 	if errors.Is(err, unix.EADDRINUSE) {
-		return nil, fmt.Errorf("address %s is in use by another program: choose another with %s", address, flag)
+		return nil, fmt.Errorf("address %s is already in use; choose another with %s", address, flag)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", address, err)
@@ -313,11 +314,11 @@ func (a *app) welcome(o devOptions, dir string) error {
   server   etcd://%s
   data     %s
 
-In other terminals:
+Try these commands in other terminals:
     %slockctl watch
     lockctl hold jobs/daily -- sleep 10
 
-Stop it with Ctrl-C.
+Press Ctrl-C to stop.
 `, o.console, o.listen, dir, with)
 	return err
 }

@@ -17,9 +17,9 @@ import (
 )
 
 func (a *app) groupCommand() *cobra.Command {
-	return parentCommand("group", "Be a member of a group, and see who is",
-		`A group is a set of members that are alive, each with whatever it wants the others to know. One that
-dies is a member no more when its TTL has passed.`,
+	return parentCommand("group", "Join a group, or list and watch its members",
+		`A group tracks a set of live processes, for example for service discovery. Each member can publish
+metadata, such as its address. A member that dies is removed when its session TTL expires.`,
 		a.groupJoinCommand(), a.groupLsCommand(), a.groupWatchCommand())
 }
 
@@ -27,18 +27,21 @@ func (a *app) groupJoinCommand() *cobra.Command {
 	o := joinOptions{}
 	cmd := &cobra.Command{
 		Use:   "join NAME [-- CMD ARGS...]",
-		Short: "Be a member of a group while a command runs",
-		Long: `Join a group, run a command, and leave when the command and all that it has started have ended.
-Without a command, be a member until interrupted.
+		Short: "Join a group while a command runs",
+		Long: `Join a group, run a command, and leave the group when the command and its child processes have exited.
+Without a command, remain a member until interrupted.
 
-The command finds LOCKCTL_NAME, LOCKCTL_ID (the member's), LOCKCTL_OWNER and LOCKCTL_DEADLINE in its
-environment. If the membership is about to be lost, the command and all that it has started get
-TERM, then KILL before the others see that the member has gone.
+The command receives LOCKCTL_NAME, LOCKCTL_ID (the member ID), LOCKCTL_OWNER and LOCKCTL_DEADLINE in its
+environment. If the membership is about to be lost, the command and its child processes receive SIGTERM
+and then SIGKILL, before the other members see this member leave.
 
-Exit code: the command's own, 128+n if signal n ended it, or
-   64 bad input                     76 membership lost
-   69 service unavailable           77 access denied
-  126 command can't be run         127 command not found`,
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input
+   69  backend unavailable
+   76  the membership was lost
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl group join web --meta '{"address": "10.0.0.7:8080"}' -- ./serve`,
 		Args:    arguments(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,9 +58,9 @@ Exit code: the command's own, 128+n if signal n ended it, or
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.meta, "meta", "", "`VALUE` that the others see: JSON, or any other text; \"-\" reads standard input (default: none)")
+	flags.StringVar(&o.meta, "meta", "", "metadata `VALUE` to publish, as JSON or plain text; \"-\" reads standard input")
 	textFlag(flags, &o.text, "the value of --meta")
-	o.flags(flags, "the others see that this member has gone `DURATION` after it died")
+	o.flags(flags, "`DURATION` after which a crashed member is removed from the group")
 	return cmd
 }
 
@@ -115,7 +118,7 @@ func (s *session) belong(ctx context.Context, m *recipes.Membership, o joinOptio
 			return err
 		}
 	} else {
-		s.say("a member of %s as %s until interrupted", l.what, m.ID())
+		s.say("joined %s as %s; remaining a member until interrupted", l.what, m.ID())
 	}
 	lost := s.waitForSignal(ctx, l)
 	if lost == nil {
@@ -210,10 +213,11 @@ func newMemberJSON(m recipes.Member) memberJSON {
 func (a *app) groupWatchCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "watch NAME",
-		Short: "Show who joins a group and who leaves",
-		Long: `Show the members of a group, and then who joins, leaves, or shows something else, until interrupted.
-With -o json each change is an object with all members there are then. While the service can't
-be reached nothing is written; what has changed meanwhile follows.`,
+		Short: "Watch a group for membership changes",
+		Long: `List the members of a group, then report joins, departures and metadata changes until interrupted. With
+-o json, each change is printed as an object that contains the full member list.
+
+While the backend is unreachable, nothing is printed. Changes are reported after it reconnects.`,
 		Example: `  lockctl group watch web -o json | jq -c '[.members[].meta.address]'`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

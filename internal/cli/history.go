@@ -22,12 +22,12 @@ type recordOptions struct {
 }
 
 func (o *recordOptions) add(cmd *cobra.Command) {
-	o.record.add(cmd, "`URL` of a console, such as http://host:8700, or of the database that it writes to,\n"+
-		"such as sqlite:FILE or postgres://host/db (default $"+recordVariable+", else what the\nservice itself still knows)")
+	o.record.add(cmd, "history source: the `URL` of a console (http://host:8700) or of a history database (sqlite:FILE or postgres://host/db)\n"+
+		"(default: $"+recordVariable+", or the backend itself)")
 	flags := cmd.Flags()
-	flags.StringVar(&o.since, "since", "", "only what went on after that `TIME`: 7d, 90m, yesterday, 2026-12-01 or\n\"2026-12-01 03:00\"")
-	flags.StringVar(&o.until, "until", "", "only what went on before that `TIME`")
-	flags.StringVar(&o.user, "by", "", "only what this `USER` has held or done, a login name")
+	flags.StringVar(&o.since, "since", "", "start `TIME` of the period, such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\"")
+	flags.StringVar(&o.until, "until", "", "end `TIME` of the period, in the same formats as --since")
+	flags.StringVar(&o.user, "by", "", "filter by `USER` (a login name)")
 	o.kinds.add(cmd)
 	inCSV(cmd)
 }
@@ -54,9 +54,9 @@ func (o *recordOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 	}
 	switch {
 	case q.Since.After(now):
-		return q, usageError("--since %s has not come yet", o.since)
+		return q, usageError("--since %s is in the future", o.since)
 	case !q.Until.IsZero() && !q.Since.Before(q.Until):
-		return q, usageError("--until %s is not after --since %s", o.until, o.since)
+		return q, usageError("--until %s must be later than --since %s", o.until, o.since)
 	}
 	return q, nil
 }
@@ -68,14 +68,16 @@ func (a *app) historyCommand() *cobra.Command {
 	limit := record.DefaultLimit
 	cmd := &cobra.Command{
 		Use:   "history [NAME]",
-		Short: "Show who held what, and what was done by hand",
-		Long: `Show who held a lock and when, for how long they waited and held it, and how that ended: the latest first. Elections,
-jobs, shards and items of queues have a history too. Without a NAME, show that of everything.
+		Short: "Show past lock holders, or the audit log",
+		Long: `Show the holds of a lock, newest first: the owner, the wait time, the hold time and the outcome.
+Elections, jobs, shards and queue items have a history too. Without NAME, show the history of all
+objects. With --audit, show the audit log of operator actions instead.
 
-A console that was started with --record writes the history down. Without a record, this shows what the service itself
-still knows. Times are in UTC; those of --since and --until are local.`,
+` + historySourceHelp + `
+
+Output times are in UTC. --since and --until use local time unless they include a time zone.`,
 		Example: `  lockctl history deploy/production --since 7d
-  lockctl history --by "$USER" --acts
+  lockctl history --by "$USER" --audit
   lockctl history --prefix jobs/ --since yesterday --until today -o csv >jobs.csv`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -87,18 +89,20 @@ still knows. Times are in UTC; those of --since and --until are local.`,
 			case len(args) > 0 && q.Name == "": // which would be no name in particular
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
 			case len(args) > 0 && cmd.Flags().Changed("prefix"):
-				return usageError("a NAME and --prefix exclude each other")
+				return usageError("specify either NAME or --prefix, not both")
 			case limit < 0:
-				return usageError("-n %d is negative", limit)
+				return usageError("-n must not be negative")
 			}
 			return a.history(cmd.Context(), o.record, q, limit, acts)
 		},
 	}
 	o.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&prefix, "prefix", "", "only names that begin with `PREFIX`")
-	flags.BoolVar(&acts, "acts", false, "show what people have done by hand instead, such as break")
-	flags.IntVarP(&limit, "number", "n", limit, "show `N` at the most, the latest; 0 for all")
+	flags.StringVar(&prefix, "prefix", "", "filter by name `PREFIX`")
+	flags.BoolVar(&acts, "audit", false, "show the audit log of operator actions, such as breaking a lock")
+	flags.BoolVar(&acts, "acts", false, "alias for --audit")
+	flags.IntVarP(&limit, "number", "n", limit, "show only the newest `N` entries; 0 shows all")
+	rare(flags, "acts")
 	return cmd
 }
 
@@ -113,13 +117,21 @@ func (a *app) history(ctx context.Context, from recordFlag, q record.Query, limi
 		q.Limit = -1
 	}
 	if acts {
-		return writeRows(a, r.source.Acts(ctx, q), limit, actTable(q), statejson.NewAct, actSheet)
+		found, err := writeRows(a, r.source.Acts(ctx, q), limit, actTable(q), statejson.NewAct, actSheet)
+		if err == nil {
+			a.explainHistory(ctx, r, q, auditEntries, found)
+		}
+		return err
 	}
-	return writeRows(a, r.source.Holds(ctx, q), limit, holdTable(q, time.Now()), statejson.NewHold, holdSheet)
+	found, err := writeRows(a, r.source.Holds(ctx, q), limit, holdTable(q, time.Now()), statejson.NewHold, holdSheet)
+	if err == nil {
+		a.explainHistory(ctx, r, q, holdEntries, found)
+	}
+	return err
 }
 
-// writeRows writes the first of a list, up to a limit, in the format that the user wants. For people it is a table.
-func writeRows[T, J any](a *app, all iter.Seq2[T, error], limit int, t table[T], form func(T) J, layout sheetOf[J]) error {
+// writeRows writes up to limit rows in the selected output format, and reports whether there were any.
+func writeRows[T, J any](a *app, all iter.Seq2[T, error], limit int, t table[T], form func(T) J, layout sheetOf[J]) (bool, error) {
 	var w sheet
 	if a.output == formatCSV {
 		w = a.newSheet(layout.head...)
@@ -140,7 +152,7 @@ func writeRows[T, J any](a *app, all iter.Seq2[T, error], limit int, t table[T],
 			t.rows = append(t.rows, one)
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
 	}
 	var err error
@@ -151,7 +163,7 @@ func writeRows[T, J any](a *app, all iter.Seq2[T, error], limit int, t table[T],
 		err = t.write(a)
 	}
 	if err == nil && more {
-		a.say("there are more: -n 0 shows all")
+		a.say("more entries are available; use -n 0 to show all")
 	}
-	return err
+	return rows > 0, err
 }

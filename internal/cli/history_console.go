@@ -43,7 +43,7 @@ const consoleTokenVariable = "LOCKCTL_CONSOLE_TOKEN"
 func (a *app) newRemoteConsole(address string) (*remoteConsole, error) {
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.RawQuery != "" || base.Fragment != "" {
-		return nil, usageError("the URL is not the address of a console, such as http://host:8700")
+		return nil, usageError("invalid console URL: expected an address such as http://host:8700")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.ResponseHeaderTimeout = recordTimeout
@@ -147,7 +147,7 @@ func (r *remoteConsole) get(ctx context.Context, what string, values url.Values,
 		if cause := (*url.Error)(nil); errors.As(err, &cause) { // which has the whole address
 			err = cause.Err
 		}
-		return &exit{exitUnavailable, fmt.Errorf("ask %s: %w", r.shown, err)}
+		return &exit{exitUnavailable, fmt.Errorf("query the console at %s: %w", r.shown, err)}
 	}
 	defer func() { _ = response.Body.Close() }() // all of it was read, or nobody needs the rest
 	if response.StatusCode != http.StatusOK {
@@ -157,13 +157,13 @@ func (r *remoteConsole) get(ctx context.Context, what string, values url.Values,
 		return r.noConsole()
 	}
 	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
-		return &exit{exitUnavailable, fmt.Errorf("read the answer of %s: %w", r.shown, err)}
+		return &exit{exitUnavailable, fmt.Errorf("read the response from %s: %w", r.shown, err)}
 	}
 	return nil
 }
 
 func (r *remoteConsole) noConsole() error {
-	return usageError("%s is no console, such as http://host:8700, or one of an earlier version", r.shown)
+	return usageError("%s is not a lockctl console, or its version is too old; expected an address such as http://host:8700", r.shown)
 }
 
 // refused is the error of an answer that has none of the record.

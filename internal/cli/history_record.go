@@ -27,7 +27,7 @@ func (r recordFlag) url(a *app) (string, error) {
 		return a.env(recordVariable), nil
 	}
 	if _, user := backendurl.CutUser(string(r)); hasPassword(user) || secretIn(string(r)) != "" {
-		return "", usageError("--record has a password, which others can see in the list of processes: give the URL in %s", recordVariable)
+		return "", usageError("--record contains a password, which other users can see in the process list; set the URL in %s instead", recordVariable)
 	}
 	return string(r), nil
 }
@@ -83,7 +83,7 @@ func (a *app) readRecord(ctx context.Context, url string) (source record.Source,
 		return remote, remote.close, nil
 	case "sqlite", "postgres", "postgresql":
 	default: // those who open databases know of no consoles
-		return nil, nil, usageError("the record's URL must begin with http:, https:, sqlite: or postgres:")
+		return nil, nil, usageError("the history URL must start with http:, https:, sqlite: or postgres:")
 	}
 	r, err := recordurl.Open(ctx, url, &recordurl.Options{Options: record.Options{ReadOnly: true}, Warn: a.warnOfRecord})
 	if err != nil {
@@ -92,4 +92,4 @@ func (a *app) readRecord(ctx context.Context, url string) (source record.Source,
 	return r, r.Close, nil
 }
 
-func (a *app) warnOfRecord(problem string) { a.say("record: %s", problem) }
+func (a *app) warnOfRecord(problem string) { a.say("history: %s", problem) }

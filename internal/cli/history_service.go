@@ -45,7 +45,7 @@ func (k ownRecord) Stats(ctx context.Context, q record.Query) (record.Stats, err
 func (k ownRecord) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	list, err := &recordlist.List{}, error(nil)
 	if k.client == nil {
-		err = usageError("%s does not keep what was done by hand: name a record with --record", k.backend.name())
+		err = usageError("%s has no audit log of its own; specify a history database with --record or %s", k.backend.name(), recordVariable)
 	} else {
 		var acts []recipes.Act
 		acts, err = k.client.Acts(ctx)

@@ -28,9 +28,6 @@ type recordColumn[T any] struct {
 
 func (t table[T]) write(a *app) error {
 	if len(t.rows) == 0 {
-		if isTerminal(a.Stdout) {
-			a.say("there is nothing to list")
-		}
 		return nil
 	}
 	return t.layOut().Write(a.Stdout)
@@ -71,7 +68,7 @@ func holdTable(q record.Query, now time.Time) table[record.Hold] {
 		{head: "WAITED", right: true, cell: func(h record.Hold) string { return lasted(statejson.Waited(statejson.AsOf(now, h.HoldRecord))) }},
 		{head: "HELD", right: true, cell: func(h record.Hold) string { return lasted(statejson.Held(statejson.AsOf(now, h.HoldRecord))) }},
 		{head: "TOKEN", right: true, cell: func(h record.Hold) string { return statejson.Token(h.Token) }},
-		{head: "END", cell: func(h record.Hold) string { return termtext.Escape(statejson.Ending(h.HoldRecord)) }},
+		{head: "OUTCOME", cell: func(h record.Hold) string { return termtext.Escape(statejson.Ending(h.HoldRecord)) }},
 	}...)}
 }
 
@@ -80,7 +77,7 @@ func actTable(q record.Query) table[record.Act] {
 	all := columns{
 		{head: "WHEN", cell: func(a record.Act) string { return moment(a.At) }},
 		{head: "BACKEND", varies: true, cell: func(a record.Act) string { return termtext.Escape(a.Backend) }},
-		{head: "ACT", cell: func(a record.Act) string { return termtext.Escape(string(a.Do)) }},
+		{head: "ACTION", cell: func(a record.Act) string { return termtext.Escape(string(a.Do)) }},
 		{head: "KIND", cell: func(a record.Act) string { return termtext.Escape(string(a.Kind)) }},
 	}
 	if q.Name == "" {

@@ -30,6 +30,7 @@ type objectJSON struct {
 	Kind    string            `json:"kind"`
 	Summary string            `json:"summary"` // for people
 
+	WaitersUnknown bool `json:"waiters_unknown,omitempty"` // Waiters is empty because the backend has no wait queue
 	statejson.State
 }
 
@@ -88,7 +89,7 @@ func newObjectJSON(b backend, engine string, o recipes.Object) objectJSON {
 	out := objectJSON{
 		Backend: b.name(), Engine: engine, Name: o.Name, Word: statejson.Word(o), Since: statejson.Time(o.HeldSince),
 		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: statejson.Summary(o, now),
-		State: statejson.New(o.State, now),
+		State: statejson.New(o.State, now), WaitersUnknown: b.waitersUnknown(),
 	}
 	for _, e := range o.Holders() {
 		out.Holders = append(out.Holders, statejson.NewEntry(e))

@@ -19,14 +19,15 @@ import (
 )
 
 func (a *app) limitCommand() *cobra.Command {
-	cmd := parentCommand("limit", "Rate limits that all processes share (also: ratelimit)",
-		`Rate limits that all processes on all machines share: so many tokens in so much time, of which
-up to a burst wait to be used. Programs use them through the package ratelimit; scripts take
-tokens with take, or run a command for each with run.
+	cmd := parentCommand("limit", "Manage and use distributed rate limits (alias: ratelimit)",
+		`Manage rate limiters that are shared by all processes on all machines. A limiter grants rate-limit
+tokens at a fixed rate. Its burst is the number of tokens that can accumulate and be taken at once.
+Scripts use "limit take" or "limit run", and Go programs use the ratelimit package.
 
-With 5/m and a burst of 5, five can come at once, and then one every 12 seconds. The burst is one
-second's tokens if it is not set, which is 1 for such a rate. Only take has all five come at once
-then, and no more in any minute.`,
+For example, a rate of 5/m with a burst of 5 allows five requests at once, and then one every 12
+seconds. The default burst is one second's worth of tokens, and at least 1, so 5/m alone allows one
+request every 12 seconds. The exception is "limit take", which defaults to the window policy for such
+rates: at most five requests in any minute, even all at once.`,
 		a.limitSetCommand(), a.limitShowCommand(), a.limitListCommand(), a.limitTakeCommand(), a.limitRunCommand(), a.limitRemoveCommand(),
 		a.limitPruneCommand())
 	cmd.Aliases = []string{"ratelimit"}
@@ -47,14 +48,16 @@ type limitOptions struct {
 // limitFlags are the flags of limitOptions.
 var limitFlags = []string{"rate", "burst", "slack", "policy", "mode", "period"}
 
-func (o *limitOptions) flags(flags *pflag.FlagSet, or string) {
-	flags.StringVar(&o.rate, "rate", "", "`RATE` such as 100/s, 5/10m or 1000/h"+or)
-	flags.Int64Var(&o.burst, "burst", 0, "how many `TOKENS` can wait to be used, and so be taken at once, beside the rate\n"+
-		"(default: a second's, but at least 1: so set it for a rate such as 5/m)")
-	flags.Int64Var(&o.slack, "slack", 0, "by how many `TOKENS` burst and rate may be exceeded in some window, for fewer commits (default: 0)")
-	flags.StringVar(&o.policy, "policy", "", "bucket, or window: no more than the rate's tokens in any window of its time (default: bucket)")
-	flags.StringVar(&o.mode, "mode", "", "leased: processes take tokens for the time to come; exact: a commit for each decision (default: leased)")
-	flags.DurationVar(&o.period, "period", 0, "for what `DURATION` a process takes tokens at a time (default: 1s)")
+// flags adds the flags. rateNote is appended to the help of --rate, and policy describes the default of --policy.
+func (o *limitOptions) flags(flags *pflag.FlagSet, rateNote, policy string) {
+	flags.StringVar(&o.rate, "rate", "", "`RATE` such as 100/s, 5/10m or 1000/h"+rateNote)
+	flags.Int64Var(&o.burst, "burst", 0, "number of `TOKENS` that can accumulate and be taken at once\n"+
+		"(default: one second's worth, and at least 1)")
+	flags.Int64Var(&o.slack, "slack", 0, "number of `TOKENS` by which the limit may be exceeded, in exchange for fewer backend writes (default: 0)")
+	flags.StringVar(&o.policy, "policy", "", "rate-limiting `POLICY`: bucket (token bucket) or window (sliding window)\n(default: "+policy+")")
+	flags.StringVar(&o.mode, "mode", "", "decision `MODE`: leased (processes lease tokens in batches) or exact (one backend write per admitted request)\n"+
+		"(default: leased)")
+	flags.DurationVar(&o.period, "period", 0, "in leased mode, the `DURATION` that each batch of tokens covers (default: 1s)")
 	o.changed = flags.Changed
 	rare(flags, "slack", "policy", "mode", "period")
 }
@@ -90,11 +93,11 @@ func (o *limitOptions) change(c ratelimit.Config) (ratelimit.Config, error) {
 	}
 	switch {
 	case o.given("burst") && o.burst < 1:
-		return c, usageError("--burst %d is less than 1", o.burst)
+		return c, usageError("--burst must be at least 1, not %d", o.burst)
 	case o.given("burst") && c.Policy == ratelimit.Window:
-		return c, usageError("--burst is for the policy bucket: a window has none")
+		return c, usageError("--burst requires --policy bucket; the window policy has no burst")
 	case c.Rate == ratelimit.Rate{}:
-		return c, usageError("--rate is needed")
+		return c, usageError("--rate is required")
 	}
 	return c, limitFlag(c.Validate())
 }
@@ -112,19 +115,21 @@ func (a *app) limitSetCommand() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "set NAME [--rate RATE] [--burst TOKENS]",
-		Short: "Store what a limiter allows, or change it",
-		Long: `Store what a limiter allows, or change it while it is used. Processes follow within a second.
-What is not given stays as it is; with another rate, the burst becomes that of a second
-unless it is given.
+		Short: "Create a limiter or change its settings",
+		Long: `Create a limiter or change its settings. Running processes apply the change within a second.
 
-The limiter NAME/KEY is that of a key, and follows NAME until it is set itself.`,
+Settings that you omit keep their current values, with one exception: changing --rate without --burst
+resets the burst to one second's worth of tokens.
+
+To override the limit for one key, use NAME/KEY as the name. A key follows the settings of limiter NAME
+until you override them.`,
 		Example: `  lockctl limit set api --rate 100/s --burst 20
   lockctl limit set api --rate 200/s
   lockctl limit set sms --rate 17/30s --policy window`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if !o.given(limitFlags...) {
-				return usageError("nothing is given to set; see %s --help", cmd.CommandPath())
+				return usageError("specify at least one setting, such as --rate; see %s --help", cmd.CommandPath())
 			}
 			if o.given("rate") {
 				if _, err := o.change(ratelimit.Config{}); err != nil {
@@ -136,22 +141,35 @@ The limiter NAME/KEY is that of a key, and follows NAME until it is set itself.`
 				return err
 			}
 			defer c.close(&err)
+			inherited := ""
 			before, s, err := a.operator(c).SetLimit(ctx, args[0], func(before ratelimit.State) (ratelimit.Config, error) {
-				if !before.Set && !o.given("rate") {
-					return ratelimit.Config{}, usageError("limiter %q: no limit is set that could be changed; --rate makes one", args[0])
+				if before.Set || o.given("rate") {
+					return o.change(before.Config)
 				}
-				return o.change(before.Config)
+				// An unused key has no stored state, but it does have a limit: that of its limiter.
+				parent, config, err := parentLimiter(ctx, c.client, args[0])
+				switch {
+				case err != nil:
+					return config, err
+				case parent == "":
+					return config, usageError("limiter %q does not exist; specify --rate to create it", args[0])
+				}
+				inherited = parent
+				return o.change(config)
 			}, reason)
 			if err != nil {
 				return err
 			}
+			if inherited != "" {
+				a.say("limiter %q now has its own limit (%s) and will not follow changes to limiter %q", args[0], operate.Allows(s.Config), inherited)
+			}
 			if was, is := before.Config.Burst, s.Config.Burst; is < was && s.Config.Policy == ratelimit.Bucket && !o.given("burst") {
-				a.say("limiter %q: the burst is %d now, and was %d: --burst %d keeps it", args[0], is, was, was)
+				a.say("limiter %q: the burst was reduced from %d to %d; add --burst %d to keep the previous burst", args[0], was, is, was)
 			}
 			return a.writeIfJSON(newLimiterJSON(newNamed(c.backend, c.client, args[0]), s))
 		},
 	}
-	o.flags(cmd.Flags(), "")
+	o.flags(cmd.Flags(), "", "bucket")
 	reasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
@@ -159,13 +177,14 @@ The limiter NAME/KEY is that of a key, and follows NAME until it is set itself.`
 func (a *app) limitShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show NAME",
-		Short: "Show a limiter: what it allows, who has tokens, and whom it refuses",
-		Long: `Show what a limiter allows, how many tokens were there when it was written last, which processes
-have taken some that they may not have spent, and which keys were refused most.
+		Short: "Show a limiter's settings, token leases and rejected keys",
+		Long: `Show a limiter's settings, the tokens that were available at its last update, the tokens leased to each
+process, and the keys with the most rejected tokens. RECENT counts the last five to ten minutes, and
+TOTAL counts since the key entered the list.
 
-The limiter NAME/KEY is that of a key. If nothing is stored of it, it has all its tokens.
+To show one key, use NAME/KEY as the name. A key with no stored state has all of its tokens available.
 
-Exit code: 75 if nothing is stored.`,
+Exits with code 75 if the limiter or key has no stored state.`,
 		Example: `  lockctl limit show api
   lockctl limit show logins/ann`,
 		Args: arguments(1, 1),
@@ -189,36 +208,54 @@ Exit code: 75 if nothing is stored.`,
 	}
 }
 
-// lookAtLimiter is ratelimit.Look with what the limiter has refused.
+// lookAtLimiter is ratelimit.Inspect with what the limiter has refused.
 func lookAtLimiter(ctx context.Context, client *recipes.Client, name string) (ratelimit.State, error) {
-	s, err := ratelimit.Look(ctx, client, name) // which says what is wrong with the name, or with what is stored
+	s, err := ratelimit.Inspect(ctx, client, name) // which says what is wrong with the name, or with what is stored
 	if err != nil || !s.Set {
 		return s, err
 	}
-	s.Refused, err = ratelimit.LookRefused(ctx, client, name)
+	s.Refused, err = ratelimit.TopRefused(ctx, client, name)
 	return s, err
+}
+
+// parentLimiter returns the name and configuration of the limiter that name would be a key of: the longest stored prefix
+// of name that ends before a slash. The returned name is empty if there is no such limiter.
+func parentLimiter(ctx context.Context, client *recipes.Client, name string) (string, ratelimit.Config, error) {
+	for at := strings.LastIndex(name, "/"); at > 0; at = strings.LastIndex(name[:at], "/") {
+		switch s, err := ratelimit.Inspect(ctx, client, name[:at]); {
+		case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDenied):
+			// This prefix is not a limiter that the caller can use.
+		case err != nil:
+			return "", ratelimit.Config{}, err
+		case s.Set:
+			return name[:at], s.Config, nil
+		}
+	}
+	return "", ratelimit.Config{}, nil
 }
 
 // unusedKey is the error where nothing is stored. If the name is that of a limiter and a key, the key
 // has all its tokens, and setting a limit would have it follow the limiter no more.
 func unusedKey(ctx context.Context, client *recipes.Client, name string) error {
-	for at := strings.LastIndex(name, "/"); at > 0; at = strings.LastIndex(name[:at], "/") {
-		if s, err := ratelimit.Look(ctx, client, name[:at]); err == nil && s.Set {
-			return &exit{exitNotAcquired, fmt.Errorf("limiter %q: nothing is stored of the key %q, so it has all its tokens (%s)",
-				name[:at], name[at+1:], operate.Allows(s.Config))}
-		}
+	parent, config, err := parentLimiter(ctx, client, name)
+	switch {
+	case err != nil:
+		return err
+	case parent == "":
+		return unsetLimit(name)
 	}
-	return unsetLimit(name)
+	return &exit{exitNotAcquired, fmt.Errorf("limiter %q: key %q has no stored state, so all of its tokens are available (%s)",
+		parent, name[len(parent)+1:], operate.Allows(config))}
 }
 
 func unsetLimit(name string) error {
-	return &exit{exitNotAcquired, fmt.Errorf("limiter %q: %w; lockctl limit set makes one", name, ratelimit.ErrUnset)}
+	return &exit{exitNotAcquired, fmt.Errorf("limiter %q: %w; set one with \"lockctl limit set\"", name, ratelimit.ErrUnset)}
 }
 
 func (a *app) limitListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [PREFIX]",
-		Short: "List the limiters",
+		Short: "List limiters",
 		Example: `  lockctl limit ls
   lockctl limit ls api/ -o json`,
 		Args: arguments(0, 1),
@@ -242,9 +279,9 @@ func (a *app) limitRemoveCommand() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "rm NAME",
-		Short: "Forget a limiter",
-		Long: `Forget what a limiter allows, and who has tokens. Programs that use it and say what it should allow make it
-anew, with all of its burst. A limiter that is not there is no error.`,
+		Short: "Remove a limiter",
+		Long: `Remove a limiter's settings and token leases. A program that still uses the limiter and specifies a
+limit recreates it with a full burst. Removing a limiter that does not exist is not an error.`,
 		Example: `  lockctl limit rm api/ann`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -268,28 +305,30 @@ func (a *app) limitPruneCommand() *cobra.Command {
 	var unused, timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "prune NAME",
-		Short: "Forget the keys of a limiter that nobody needs any more",
-		Long: `Remove what is stored of the keys of a limiter whose tokens have all been there again for a while, and
-print how many. That is by the clocks of machines: they should differ by less. Keys that were set by
-hand stay. Programs remove the keys that they leave alone; what is left is of those that crashed or
-closed, and of limit take and limit run with --key.
+		Short: "Remove the stored state of idle keys",
+		Long: `Remove the stored state of a limiter's idle keys, and print the number of keys removed. A key is idle
+once all of its tokens have been available for --unused. Idle time is measured with wall clocks, so the
+clock skew between machines must be less than --unused. Keys that have their own limit are kept.
 
-Exit code: 75 if it was not done within --timeout. What is removed is removed, and the next goes on.`,
+Go programs remove their idle keys automatically. Pruning is needed for keys left behind by programs
+that crashed or exited, and by "limit take" and "limit run" with --key.
+
+Exits with code 75 if pruning does not finish within --timeout. Run the command again to continue.`,
 		Example: `  lockctl limit prune api
   lockctl job prune-api --every 1h -- lockctl limit prune api`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case unused < 0:
-				return usageError("--unused %v is less than 0", unused)
+				return usageError("--unused must not be negative")
 			case timeout <= 0:
-				return usageError("--timeout %v is not positive", timeout)
+				return usageError("--timeout must be positive, not %v", timeout)
 			}
 			return a.limitPrune(cmd.Context(), args[0], unused, timeout)
 		},
 	}
-	cmd.Flags().DurationVar(&unused, "unused", time.Hour, "leave keys alone until all of their tokens have been there for `DURATION`")
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after `DURATION`")
+	cmd.Flags().DurationVar(&unused, "unused", time.Hour, "remove only keys that have been idle for at least `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "stop after `DURATION`")
 	return cmd
 }
 
@@ -321,15 +360,20 @@ func (a *app) limitTakeCommand() *cobra.Command {
 	o := limitUse{}
 	cmd := &cobra.Command{
 		Use:   "take NAME",
-		Short: "Take tokens if they are there",
-		Long: `Take tokens of a limiter if they are there, by one commit, and exit with 0; or with 75 if they are
-not. With --rate, a limiter that is not there is made first. What is stored counts otherwise, and
-standard error tells if it is something else. With --key, they are taken of the key's own budget.
+		Short: "Take rate-limit tokens without waiting",
+		Long: `Take rate-limit tokens from a limiter in a single backend write, or fail immediately if not enough are
+available. With --key, take them from that key's separate budget.
 
-5/m allows five in any minute, at whatever moments; --burst 5 makes that five at once, and then
-one every 12 seconds.
+` + limitCreateHelp + `
 
-Exit code: 75 if not that many tokens are there, or no limit is set; 64 if there are never so many.`,
+If the rate's interval is longer than a second and you omit --burst and --policy, a new limiter uses the
+window policy: --rate 5/m allows at most five tokens in any minute. Adding --burst 5 selects the bucket
+policy, which allows five at once and then one every 12 seconds.
+
+Exit codes:
+   0  the tokens were taken
+  64  invalid input, or more tokens requested than the limit can ever grant
+  75  not enough tokens are available, or the limiter does not exist`,
 		Example: `  lockctl limit take api && curl https://api.example.org/
   lockctl limit take logins --key "$user" --rate 5/m --burst 5   # five at once, then five a minute
   lockctl limit take sms -n 3 --rate 17/30s --policy window      # never more than 17 in 30 seconds`,
@@ -346,10 +390,14 @@ Exit code: 75 if not that many tokens are there, or no limit is set; 64 if there
 			return a.limitTake(cmd.Context(), args[0], o, options)
 		},
 	}
-	o.flags(cmd.Flags(), "how many `TOKENS`")
+	o.flags(cmd.Flags(), "number of `TOKENS` to take", "window if the rate's interval is longer than 1s and --burst is omitted, otherwise bucket")
 	quietFlag(cmd.Flags())
 	return cmd
 }
+
+// limitCreateHelp is the paragraph that the help texts of limit take and limit run share.
+const limitCreateHelp = `If the limiter does not exist, --rate creates it. Otherwise, the stored settings apply, and a warning is
+printed to standard error if the flags differ from them.`
 
 // limitUse are the flags that say what is taken, and of what.
 type limitUse struct {
@@ -358,17 +406,17 @@ type limitUse struct {
 	limit  limitOptions
 }
 
-func (o *limitUse) flags(flags *pflag.FlagSet, number string) {
+func (o *limitUse) flags(flags *pflag.FlagSet, number, policy string) {
 	flags.Int64VarP(&o.tokens, "number", "n", 1, number)
-	flags.StringVar(&o.key, "key", "", "of which `KEY` of the limiter, such as a user: each has a budget of its own")
-	o.limit.flags(flags, ", if nothing is stored")
+	flags.StringVar(&o.key, "key", "", "use the separate budget of `KEY`, such as a username")
+	o.limit.flags(flags, "; creates the limiter if it does not exist", policy)
 }
 
 // options are those of a limiter that is made from the flags, if any is given.
 func (o *limitUse) options() (*ratelimit.Options, error) {
 	switch {
 	case o.tokens < 1:
-		return nil, usageError("--number %d is less than 1", o.tokens)
+		return nil, usageError("--number must be at least 1, not %d", o.tokens)
 	case o.limit.given("key") && o.key == "": // perhaps a variable that is not set
 		return nil, usageError("--key is empty")
 	case !o.limit.given(limitFlags...):
@@ -405,8 +453,9 @@ func (a *app) limitTake(ctx context.Context, name string, o limitUse, options *r
 	case a.json():
 		return &exit{code: exitNotAcquired}
 	}
-	return &exit{exitNotAcquired, contended{fmt.Errorf("limiter %q: %d of %d tokens are there; try again after %v (%s)",
-		name, d.Remaining, o.tokens, d.RetryAfter.Round(time.Millisecond), operate.Allows(ratelimit.Config{Rate: d.Rate, Burst: d.Limit, Policy: d.Policy}))}}
+	return &exit{exitNotAcquired, contended{fmt.Errorf("limiter %q: %s requested, %d available; retry in %v (%s)",
+		name, count(int(o.tokens), "token"), d.Remaining, d.RetryAfter.Round(time.Millisecond),
+		operate.Allows(ratelimit.Config{Rate: d.Rate, Burst: d.Limit, Policy: d.Policy}))}}
 }
 
 // noteTimeout is how long a refusal may take longer for people to be shown it.
@@ -432,16 +481,22 @@ func (a *app) limitRunCommand() *cobra.Command {
 	o := limitRunOptions{}
 	cmd := &cobra.Command{
 		Use:   "run NAME -- CMD [ARGS...]",
-		Short: "Run a command when a limiter lets it",
-		Long: `Wait for a token of a limiter, and then run a command. With --rate, a limiter that is not
-there is made first. What is stored counts otherwise, and standard error tells if it is something
-else. With --key, the token is of the key's own budget. The command finds LOCKCTL_NAME in its
-environment. Signals are passed on to it and all that it has started.
+		Short: "Wait for a rate-limit token, then run a command",
+		Long: `Wait for a rate-limit token, then run a command. With --key, take the token from that key's separate
+budget.
 
-Exit code: the command's own, 128+n if signal n ended it, or
-   64 bad input, too many tokens    77 access denied
-   69 service unavailable          126 command can't be run
-   75 no token within --timeout    127 command not found`,
+` + limitCreateHelp + `
+
+The command receives the limiter's name in LOCKCTL_NAME. Signals are forwarded to the command and its
+child processes.
+
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input, or more tokens requested than the limit can ever grant
+   69  backend unavailable
+   75  no token within --timeout, or the limiter does not exist
+   77  access denied
+  126  command cannot be run
+  127  command not found`,
 		Example: `  lockctl limit run api -- curl https://api.example.org/
   lockctl limit run mails --rate 100/m --burst 10 --timeout 30s -- ./send.sh`,
 		Args: arguments(1, 1<<10),
@@ -462,9 +517,9 @@ Exit code: the command's own, 128+n if signal n ended it, or
 	}
 	flags := cmd.Flags()
 	waitFlags(flags, &o.timeout)
-	flags.StringVar(&o.label, "label", "", "`TEXT` to show beside the owner")
-	flags.BoolVarP(&o.verbose, "verbose", "v", false, "tell on standard error what happens")
-	o.limitUse.flags(flags, "how many `TOKENS` a run takes")
+	flags.StringVar(&o.label, "label", "", "descriptive `TEXT` to show next to the owner")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log progress to standard error")
+	o.limitUse.flags(flags, "number of `TOKENS` to take before running the command", "bucket")
 	return cmd
 }
 

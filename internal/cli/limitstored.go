@@ -40,7 +40,7 @@ func (a *app) tellStored(ctx context.Context, client *recipes.Client, name, key 
 		if key != "" {
 			ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 			defer cancel()
-			if s, err := ratelimit.Look(ctx, client, ratelimit.KeyName(name, key)); err == nil && s.Own {
+			if s, err := ratelimit.Inspect(ctx, client, ratelimit.KeyName(name, key)); err == nil && s.Own {
 				of, stored = ratelimit.KeyName(name, key), s.Config
 			}
 		}
@@ -52,7 +52,7 @@ func (a *app) tellStored(ctx context.Context, client *recipes.Client, name, key 
 			text += ", " + modeText(stored)
 		}
 		said = true
-		a.say("limiter %q: %s is stored, and counts; to change it: %s", of, text, a.setLimit(of, o, stored))
+		a.say("limiter %q: using the stored limit (%s), which differs from the flags; change it with: %s", of, text, a.setLimit(of, o, stored))
 	}
 }
 

@@ -88,13 +88,13 @@ func newDecisionJSON(named namedJSON, n int64, d ratelimit.Decision) decisionJSO
 // limiterRows are what a limiter is, as rows of a name and a value.
 func limiterRows(s ratelimit.State) [][2]string {
 	rows := [][2]string{
-		{"allows", operate.Allows(s.Config)}, {"mode", modeText(s.Config)}, {"there", fmt.Sprint(s.Level)},
-		{"out", fmt.Sprintf("%d at %s", s.Out(), processCount(len(s.Processes)))},
-		{"admitted", fmt.Sprint(s.Admitted)}, {"denied", fmt.Sprint(s.Denied)},
-		{"written", age(s.At, time.Now()) + " ago"}, // tokens that have come since are not in it
+		{"limit", operate.Allows(s.Config)}, {"mode", modeText(s.Config)}, {"available", fmt.Sprint(s.Level)},
+		{"leased", fmt.Sprintf("%d to %s", s.Out(), processCount(len(s.Processes)))},
+		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
+		{"updated", age(s.At, time.Now()) + " ago"}, // tokens that have come since are not in it
 	}
 	if s.Degraded() {
-		rows = append(rows, [2]string{"degraded", "a process has made decisions without the service"})
+		rows = append(rows, [2]string{"degraded", "a process made decisions while the backend was unreachable"})
 	}
 	return rows
 }
@@ -102,7 +102,7 @@ func limiterRows(s ratelimit.State) [][2]string {
 // modeText says how its decisions are made.
 func modeText(c ratelimit.Config) string {
 	if c.Mode == ratelimit.Leased {
-		return string(c.Mode) + " for " + c.Period.String()
+		return string(c.Mode) + ", period " + c.Period.String()
 	}
 	return string(c.Mode)
 }
@@ -117,7 +117,7 @@ func processCount(n int) string {
 // writeLimiter shows what is known of a limiter.
 func writeLimiter(w io.Writer, name string, s ratelimit.State) error {
 	for _, row := range append([][2]string{{"limiter", name}}, limiterRows(s)...) {
-		if _, err := fmt.Fprintf(w, "%-8s  %s\n", row[0], termtext.Escape(row[1])); err != nil {
+		if _, err := fmt.Fprintf(w, "%-9s  %s\n", row[0], termtext.Escape(row[1])); err != nil {
 			return err
 		}
 	}
@@ -126,11 +126,11 @@ func writeLimiter(w io.Writer, name string, s ratelimit.State) error {
 
 // refusedTable shows which keys were refused most.
 func refusedTable(s ratelimit.State, now time.Time) termtext.Table {
-	table := termtext.Table{Header: []string{"REFUSED KEY", "LAST MINUTES", "IN ALL"}, Right: []bool{false, true, true}}
+	table := termtext.Table{Header: []string{"REJECTED KEY", "RECENT", "TOTAL"}, Right: []bool{false, true, true}}
 	for _, r := range s.Refused {
 		key := cell(r.Key)
 		if r.Key == "" {
-			key = "(none)"
+			key = "(requests without a key)"
 		}
 		table.Rows = append(table.Rows, []string{key, fmt.Sprint(r.Lately(now)), fmt.Sprint(r.Tokens)})
 	}
@@ -139,7 +139,7 @@ func refusedTable(s ratelimit.State, now time.Time) termtext.Table {
 
 // processesTable shows who has tokens.
 func processesTable(s ratelimit.State) termtext.Table {
-	table := termtext.Table{Header: []string{"PROCESS", "OUT", "DEMAND/S", ""}, Right: []bool{false, true, true, false}}
+	table := termtext.Table{Header: []string{"PROCESS", "LEASED", "DEMAND/S", ""}, Right: []bool{false, true, true, false}}
 	for _, p := range s.Processes {
 		note := ""
 		if p.Degraded {
@@ -153,7 +153,7 @@ func processesTable(s ratelimit.State) termtext.Table {
 // writeLimiters lists limiters. One whose record can't be read is told of.
 func (a *app) writeLimiters(b backend, client *recipes.Client, objects []recipes.Object) error {
 	table := termtext.Table{
-		Header: []string{"NAME", "RATE", "BURST", "MODE", "THERE", "OUT", "PROCESSES", "ADMITTED", "DENIED"},
+		Header: []string{"NAME", "RATE", "BURST", "MODE", "AVAILABLE", "LEASED", "PROCESSES", "ADMITTED", "REJECTED"},
 		Right:  []bool{false, true, true, false, true, true, true, true, true},
 	}
 	for _, o := range objects {

@@ -18,9 +18,12 @@ func (a *app) lsCommand() *cobra.Command {
 	var kinds kindsFlag
 	cmd := &cobra.Command{
 		Use:   "ls [PREFIX]",
-		Short: "List the locks in use, and everything else",
-		Long: `List the locks that someone holds or waits for, and the groups, queues, registers and
-whatever else exists, by name. With a PREFIX only those whose names begin with it.`,
+		Short: "List locks and other objects",
+		Long: `List the locks that are held or have waiters, and all other objects, such as groups, queues and
+registers, sorted by name. With PREFIX, list only the objects whose names start with PREFIX.
+
+Lease stores (Kubernetes, SQL databases, Redis and DynamoDB) have no wait queue, so the number of
+waiters is shown as unknown.`,
 		Example: `  lockctl ls
   lockctl ls jobs/ -o json
   lockctl ls --kind lock,election`,
@@ -37,9 +40,12 @@ func (a *app) showCommand() *cobra.Command {
 	var kinds kindsFlag
 	cmd := &cobra.Command{
 		Use:   "show NAME",
-		Short: "Show one lock with its queue, or whatever else has the name",
-		Long: `Show who holds a lock and who waits for it, in order; and the group, queue, register or
-whatever else has the same name, with who takes part and what is stored.`,
+		Short: "Show a lock or another object in detail",
+		Long: `Show the holders of a lock and its waiters, in queue order. For any other object with that name,
+such as a group, queue or register, show its participants and stored state.
+
+Lease stores (Kubernetes, SQL databases, Redis and DynamoDB) have no wait queue, so their waiters
+cannot be shown.`,
 		Example: `  lockctl show jobs/daily
   lockctl show emails --kind queue`,
 		Args: arguments(1, 1),
@@ -56,7 +62,7 @@ whatever else has the same name, with who takes part and what is stored.`,
 type kindsFlag []recipes.Kind
 
 func (k *kindsFlag) add(cmd *cobra.Command) {
-	cmd.Flags().Var(k, "kind", "only objects of these `KIND`s, separated by commas: "+kindNames()+";\nlock is any lock (default: all)")
+	cmd.Flags().Var(k, "kind", "filter by `KIND` (comma-separated): "+kindNames()+"; \"lock\" matches every kind of lock")
 }
 
 func kindNames() string {
@@ -78,7 +84,7 @@ func (k *kindsFlag) Set(text string) error {
 	for word := range strings.SplitSeq(text, ",") {
 		kind := recipes.Kind(strings.TrimSpace(word))
 		if !slices.Contains(recipes.Kinds(), kind) {
-			return fmt.Errorf("%q is none of %s", word, kindNames())
+			return fmt.Errorf("unknown kind %q; valid kinds are %s", word, kindNames())
 		}
 		*k = append(*k, kind)
 	}
@@ -108,11 +114,11 @@ func (a *app) ls(ctx context.Context, filter recipes.Filter) (err error) {
 	}
 	if len(objects) == 0 {
 		if isTerminal(a.Stdout) {
-			a.say("there is nothing to list")
+			a.say("no objects found")
 		}
 		return nil
 	}
-	return objectsTable(objects, time.Now()).Write(a.Stdout)
+	return objectsTable(c.backend, objects, time.Now()).Write(a.Stdout)
 }
 
 func (a *app) show(ctx context.Context, name string, kinds []recipes.Kind) (err error) {
@@ -140,7 +146,7 @@ func (a *app) show(ctx context.Context, name string, kinds []recipes.Kind) (err 
 		if i > 0 {
 			fmt.Fprintln(a.Stdout)
 		}
-		if err := writeObject(a.Stdout, o, now); err != nil {
+		if err := writeObject(a.Stdout, c.backend, o, now); err != nil {
 			return err
 		}
 	}
@@ -157,8 +163,11 @@ func (a *app) writeObjects(b backend, engine string, objects []recipes.Object) e
 	return nil
 }
 
+// waitersUnknown reports whether the backend is a lease store, whose waiters leave no trace that could be counted.
+func (b backend) waitersUnknown() bool { return b.engine.locksOnly }
+
 // objectsTable shows objects, one a row.
-func objectsTable(objects []recipes.Object, now time.Time) termtext.Table {
+func objectsTable(b backend, objects []recipes.Object, now time.Time) termtext.Table {
 	table := termtext.Table{
 		Header: []string{"NAME", "KIND", "HELD FOR", "WAITING", "TOKEN", "STATE"},
 		Right:  []bool{false, false, true, true, true, false},
@@ -168,7 +177,10 @@ func objectsTable(objects []recipes.Object, now time.Time) termtext.Table {
 		if isLock(o) && len(o.Entries) > 0 {
 			held, token = age(o.HeldSince, now), statejson.Token(o.Entries[0].Token)
 		}
-		if len(o.Entries) > 0 && o.Kind != recipes.KindGroup {
+		switch {
+		case b.waitersUnknown():
+			waiting = "unknown"
+		case len(o.Entries) > 0 && o.Kind != recipes.KindGroup:
 			waiting = fmt.Sprint(len(o.Waiters()))
 		}
 		table.Rows = append(table.Rows, []string{

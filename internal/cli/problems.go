@@ -32,17 +32,23 @@ func (a *app) problemsCommand() *cobra.Command {
 	o := problemsOptions{}
 	cmd := &cobra.Command{
 		Use:   "problems [PREFIX]",
-		Short: "List what is wrong: long holds and waits, late jobs, dead letters",
-		Long: `List what is wrong now: locks that are held for too long, jobs that nobody runs, dead letters and
-so on. With a PREFIX only objects whose names begin with it. --print-rules prints what counts as a
-problem, as a file that can be changed and given to --rules.
+		Short: "List problems, such as long holds, late jobs and dead letters",
+		Long: `List current problems, such as locks that have been held too long, jobs that no process is running,
+and dead letters. With PREFIX, check only the objects whose names start with PREFIX.
 
-It looks once. A console remembers what it has seen, so it also knows of elections without a leader,
-locks that were lost, backends that are away, and what people have acknowledged, which then counts
-no more: --console asks that.
+Rules define what counts as a problem. To customize them, save the output of --print-rules to a file,
+edit the file, and pass it to --rules.
 
-Exit code: 0 if nothing is wrong, 1 if there are only warnings, 2 if something is critical, and 69
-or another one above 63 if that could not be found out.`,
+By default, this command checks the backends once. With --console, it fetches the problems from a
+running console instead. A console monitors the backends continuously, so it also detects elections
+without a leader, lost locks and unreachable backends. Problems that were acknowledged in the console
+do not affect the exit code, and appear only in JSON output.
+
+Exit codes:
+    0  no problems
+    1  warnings only
+    2  at least one critical problem
+  64+  the check failed (for example, 69 if a backend is unavailable)`,
 		Example: `  lockctl problems
   lockctl problems jobs/ --rules rules.yml
   lockctl problems --console http://127.0.0.1:8700/ -o json`,
@@ -55,10 +61,10 @@ or another one above 63 if that could not be found out.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.rules, "rules", "", "`FILE` that changes and adds to the default rules")
-	flags.StringVar(&o.console, "console", "", "`URL` of a console whose list is shown (default $LOCKCTL_CONSOLE)")
-	flags.BoolVar(&o.printRules, "print-rules", false, "print the rules in force and end")
-	flags.BoolVar(&o.nagios, "nagios", false, "write and exit as a plugin of Nagios and its like does: 3 if it could not be found out")
+	flags.StringVar(&o.rules, "rules", "", "rules `FILE` that overrides and extends the default rules")
+	flags.StringVar(&o.console, "console", "", "`URL` of a console to fetch the problems from (default: $LOCKCTL_CONSOLE)")
+	flags.BoolVar(&o.printRules, "print-rules", false, "print the effective rules and exit")
+	flags.BoolVar(&o.nagios, "nagios", false, "use the output format and exit codes of a Nagios plugin (3 if the check failed)")
 	rare(flags, "nagios")
 	return cmd
 }
@@ -166,7 +172,7 @@ func (b backend) problems(ctx context.Context, rules []problems.Rule, prefix str
 	if err != nil {
 		return nil, because(answering, err)
 	}
-	return problems.Look(rules, problems.Source{Name: b.called(), Engine: s.Engine()}, objects, time.Now()), nil
+	return problems.Evaluate(rules, problems.Source{Name: b.called(), Engine: s.Engine()}, objects, time.Now()), nil
 }
 
 // verdict is the exit code: something critical counts more than that not everything is known, and that more than
@@ -198,7 +204,7 @@ func (a *app) writeProblems(found []problems.Problem) error {
 	}
 	several := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Backend != found[0].Backend })
 	table := termtext.Table{
-		Header: []string{"SEVERITY", "RULE", "NAME", "FOR", "PROBLEM"},
+		Header: []string{"SEVERITY", "RULE", "NAME", "AGE", "PROBLEM"},
 		Right:  []bool{false, false, false, true, false},
 	}
 	now := time.Now()

@@ -24,9 +24,9 @@ func (a *app) consoleOf(o problemsOptions) (string, error) {
 	case o.console == "":
 		return a.env(consoleVariable), nil
 	case itself:
-		return "", usageError("--console shows what that console has found by its own rules: leave out --rules, --print-rules and --backend")
+		return "", usageError("--console cannot be combined with --rules, --print-rules or --backend, because the console uses its own rules and backends")
 	case hasPassword(user):
-		return "", usageError("--console has a password, which others can see in the list of processes: give the URL in %s", consoleVariable)
+		return "", usageError("--console contains a password, which other users can see in the process list; set the URL in %s instead", consoleVariable)
 	}
 	return o.console, nil
 }
@@ -35,7 +35,7 @@ func (a *app) consoleOf(o problemsOptions) (string, error) {
 // everything is.
 func (a *app) askConsole(ctx context.Context, address, prefix string) ([]problems.Problem, error) {
 	if scheme := schemeOf(address); scheme != "http" && scheme != "https" {
-		return nil, usageError("the console's URL must begin with http: or https:, such as http://127.0.0.1:8700/")
+		return nil, usageError("the console URL must start with http: or https:, such as http://127.0.0.1:8700/")
 	}
 	remote, err := a.newRemoteConsole(address)
 	if err != nil {
@@ -56,14 +56,14 @@ func (a *app) askConsole(ctx context.Context, address, prefix string) ([]problem
 		}
 	}
 	if len(unknown) > 0 {
-		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console can't reach %s", strings.Join(unknown, ", "))}
+		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console cannot reach %s", strings.Join(unknown, ", "))}
 	}
 	if n := len(answer.Unknown); n > 0 {
 		reason := answer.Unknown[0]
 		if n > 1 {
 			reason += fmt.Sprintf(" (and %d more)", n-1)
 		}
-		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console's list may be incomplete, try again later: %s", oneline.Text(reason))}
+		return answer.Problems, &exit{exitUnavailable, fmt.Errorf("the console's problem list may be incomplete, try again later: %s", oneline.Text(reason))}
 	}
 	return answer.Problems, nil
 }

@@ -19,13 +19,15 @@ type (
 )
 
 func (a *app) queueCommand() *cobra.Command {
-	return parentCommand("queue", "Hand out work, each item to one worker at a time",
-		`A queue hands out items of work. Each goes to one worker at a time, which acknowledges it or gives
-it back; one whose worker dies is handed out again. An item that has failed too often becomes
-a dead letter, which stays until it is removed or put back.`,
+	return parentCommand("queue", "Add, process and manage work queue items",
+		`A work queue delivers each item to one worker at a time. The worker either acknowledges the item,
+which removes it, or returns it to be retried. If the worker dies, the item is redelivered.
+
+An item that fails too many times becomes a dead letter. Dead letters stay in the queue until you
+remove or requeue them.`,
 		a.queuePutCommand(), a.queueTakeCommand(), a.queueLsCommand(), a.queueShowCommand(), a.queuePauseCommand(), a.queueResumeCommand(),
-		a.itemsCommand("rm", "Remove items that nobody works on, dead letters or not", "no such item, or someone works on it", recipes.ActRemove),
-		a.itemsCommand("requeue", "Hand dead letters out again, with no attempt counted", "no such dead letter", recipes.ActRequeue))
+		a.itemsCommand("rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker", recipes.ActRemove),
+		a.itemsCommand("requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
 }
 
 // withQueue connects, and has do use the queue.
@@ -45,9 +47,14 @@ func (a *app) withQueue(ctx context.Context, name string, until bound, do func(c
 func (a *app) queueLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls NAME",
-		Short: "List the items of a queue",
-		Long: `List the items of a queue in the order in which they are handed out, and then its dead letters: which
-are ready, which are delayed, who works on which, and why the dead are dead.`,
+		Short: "List the items in a queue",
+		Long: `List the items in a queue in delivery order, followed by the dead letters. Each item is in one of
+these states:
+
+  ready    waiting for a worker
+  delayed  not deliverable until the time shown
+  taken    claimed by the worker shown
+  dead     a dead letter, for the reason shown`,
 		Example: `  lockctl queue ls mails
   lockctl queue ls mails -o json | jq -r 'select(.state == "dead").id'`,
 		Args: arguments(1, 1),
@@ -111,9 +118,10 @@ func (a *app) itemsCommand(use, short, refusal string, do recipes.Action) *cobra
 	cmd := &cobra.Command{
 		Use:   use + " NAME ID...",
 		Short: short,
-		Long: short + `, which lockctl queue ls shows.
+		Long: short + `. Use "lockctl queue ls" to find item IDs.
 
-Exit code: 75 at the first ID for which there is ` + refusal + `; those before it are done.`,
+The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
+code 75. Earlier changes are not undone.`,
 		Example: `  lockctl queue ls mails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` mails`,
 		Args:    values("queue "+use+" NAME ID...", 2, 1<<20),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

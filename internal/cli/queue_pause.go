@@ -19,11 +19,13 @@ func (a *app) queuePauseCommand() *cobra.Command {
 	var end time.Time
 	cmd := &cobra.Command{
 		Use:   "pause NAME",
-		Short: "Hand no items out, to no worker, for a while",
-		Long: `Have a queue hand out nothing until lockctl queue resume, or until a time. Workers wait. Items that they
-have already are not touched, and items can be put. To pause it again changes until when, and why.
+		Short: "Pause delivery to all workers",
+		Long: `Stop delivering items until you run "lockctl queue resume", or until the time set by --for or --until.
+Idle workers wait, items that are already claimed are not affected, and you can still add items.
+Pausing a paused queue replaces the end time and the reason.
 
-Workers of versions that don't know this go on all the same. Those that are there are named.`,
+Workers that run a version without pause support keep claiming items. The command lists any such
+workers that it detects.`,
 		Example: `  lockctl queue pause mails --reason "new mail server"
   lockctl queue pause mails --for 90m
   lockctl queue pause mails --until 15:30`,
@@ -31,9 +33,9 @@ Workers of versions that don't know this go on all the same. Those that are ther
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch given := cmd.Flags().Changed; {
 			case given("for") && given("until"):
-				return usageError("give either --for or --until")
+				return usageError("specify either --for or --until, not both")
 			case given("for") && o.For <= 0:
-				return usageError("--for %v is not positive", o.For)
+				return usageError("--for must be positive, not %v", o.For)
 			case given("until"):
 				if end, err = momentAfter(time.Now(), until); err != nil {
 					return err
@@ -55,9 +57,9 @@ Workers of versions that don't know this go on all the same. Those that are ther
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&o.For, "for", 0, "go on after `DURATION` (default: with lockctl queue resume)")
-	flags.StringVar(&until, "until", "", "go on at `TIME`: 15:30 or \"2026-03-01 15:30\" by the local clock, or 2026-03-01T15:30:00Z")
-	flags.StringVar(&o.Reason, "reason", "", "`TEXT` that people are shown")
+	flags.DurationVar(&o.For, "for", 0, "resume automatically after `DURATION` (default: stay paused until resumed)")
+	flags.StringVar(&until, "until", "", "resume automatically at `TIME`, such as 15:30 or \"2026-03-01 15:30\" (local time), or 2026-03-01T15:30:00Z")
+	flags.StringVar(&o.Reason, "reason", "", "`REASON` to show in listings, the console and the audit log")
 	return cmd
 }
 
@@ -69,16 +71,16 @@ func (a *app) writePause(named namedJSON, objects []recipes.Object) error {
 	}
 	now := time.Now()
 	if !state.Paused(now) {
-		a.say("queue %q is not paused any more", named.Name)
+		a.say("queue %q has already resumed", named.Name)
 		return nil
 	}
 	working := state.Count(now)[recipes.ItemTaken]
-	text := "until lockctl queue resume"
+	text := `until you run "lockctl queue resume"`
 	if until := state.Pause.Until; !until.IsZero() {
-		text = "until " + moment(until) + ", for " + age(now, until.Add(time.Second/2))
+		text = "until " + moment(until) + " (" + age(now, until.Add(time.Second/2)) + " from now)"
 	}
 	if working > 0 {
-		text += "; " + count(working, "item") + " still worked on"
+		text += "; " + count(working, "item") + " still in progress"
 	}
 	a.say("queue %q is paused %s", named.Name, text)
 	for _, worker := range state.Pause.IgnoredBy {
@@ -89,7 +91,7 @@ func (a *app) writePause(named namedJSON, objects []recipes.Object) error {
 
 // heedless says that a worker does not heed a pause.
 func heedless(worker recipes.Owner) string {
-	return termtext.Escape(worker.String()) + " goes on taking items: its version does not know pauses"
+	return termtext.Escape(worker.String()) + " will keep claiming items because its version does not support pausing"
 }
 
 // unlessPaused is why a worker got no item within its time, and that the queue is paused if it is.
@@ -103,7 +105,7 @@ func (w worker) unlessPaused(ctx context.Context, err error) error {
 	if unread != nil || pause == nil {
 		return err
 	}
-	return &exit{exitNotAcquired, fmt.Errorf("%w; it is %s", err, termtext.Escape(pause.String()))}
+	return &exit{exitNotAcquired, fmt.Errorf("%w; the queue is %s", err, termtext.Escape(pause.String()))}
 }
 
 // pauseJSON is what queue pause writes.
@@ -143,9 +145,9 @@ func momentAfter(now time.Time, text string) (time.Time, error) {
 	}
 	switch {
 	case err != nil:
-		return at, usageError("--until %q is no time such as 15:30, \"2026-03-01 15:30\" or 2026-03-01T15:30:00Z", text)
+		return at, usageError("--until %q is not a valid time: use a value such as 15:30, \"2026-03-01 15:30\" or 2026-03-01T15:30:00Z", text)
 	case !at.After(now):
-		return at, usageError("--until %s has passed", text)
+		return at, usageError("--until %s is in the past", text)
 	}
 	return at, nil
 }
@@ -153,8 +155,8 @@ func momentAfter(now time.Time, text string) (time.Time, error) {
 func (a *app) queueResumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "resume NAME",
-		Short:   "Hand items out again after a pause",
-		Long:    `End the pause of a queue, so that workers go on at once. One that is not paused stays as it is.`,
+		Short:   "Resume a paused queue",
+		Long:    `Resume a paused queue. Workers continue immediately. Resuming a queue that is not paused has no effect.`,
 		Example: `  lockctl queue resume mails`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -16,14 +16,17 @@ func (a *app) queuePutCommand() *cobra.Command {
 	var text bool
 	cmd := &cobra.Command{
 		Use:   "put NAME VALUE|-",
-		Short: "Put an item into a queue",
-		Long: `Put an item into a queue, and print its ID. A VALUE that is JSON is stored as that, and any other
-as a string, as by lockctl set; "-" reads it from standard input. With --text the worker
-gets every byte, even spaces and line breaks around JSON.
+		Short: "Add an item to a queue",
+		Long: `Add an item to a queue and print its ID. As with "lockctl set", VALUE is stored as JSON if it is valid
+JSON, and as a string otherwise. Use "-" to read the value from standard input. With --text, the worker
+receives the exact bytes, including any whitespace around JSON.
 
-While the queue has an item of the same --id, also one that a worker has or a dead letter, nothing is
-added, and a line on standard error says so. With --replace the new one takes its place, so that the latest
-is always worked on. One that a worker has is followed by the new one, and not handed out again.`,
+Use --id to make the command idempotent. If the queue already contains an item with that ID, even a
+claimed item or a dead letter, nothing is added and a notice is printed to standard error.
+
+With --replace, the new item replaces the existing one, so the latest value is always processed. If a
+worker has claimed the existing item, the new item is delivered after that attempt ends, and the old item
+is not retried.`,
 		Example: `  lockctl queue put mails '{"to": "ann@example.org"}'
   lockctl queue put reports --id 2026-03 --delay 1h --priority 5 - <request.txt
   lockctl queue put webhooks --text - <signed-body.json
@@ -32,11 +35,11 @@ is always worked on. One that a worker has is followed by the new one, and not h
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch {
 			case o.Delay < 0:
-				return usageError("--delay %v is negative", o.Delay)
+				return usageError("--delay must not be negative")
 			case cmd.Flags().Changed("id") && o.ID == "":
 				return usageError("--id is empty")
 			case o.Replace && o.ID == "":
-				return usageError("--replace needs an --id")
+				return usageError("--replace requires --id")
 			}
 			value, err := a.readItem(args[1], text)
 			if err != nil {
@@ -52,10 +55,10 @@ is always worked on. One that a worker has is followed by the new one, and not h
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.Priority, "priority", 0, "items of a higher `NUMBER` are handed out first")
-	flags.DurationVar(&o.Delay, "delay", 0, "don't hand it out before `DURATION` has passed")
-	flags.StringVar(&o.ID, "id", "", "name the item `ID` (default: a new one)")
-	flags.BoolVar(&o.Replace, "replace", false, "take the place of an item of the same --id, or follow it if a worker has it")
+	flags.IntVar(&o.Priority, "priority", 0, "priority of the item; a higher `NUMBER` is delivered first")
+	flags.DurationVar(&o.Delay, "delay", 0, "delay delivery by `DURATION`")
+	flags.StringVar(&o.ID, "id", "", "`ID` of the item (default: generated)")
+	flags.BoolVar(&o.Replace, "replace", false, "replace an existing item that has the same --id")
 	textFlag(flags, &text, "VALUE")
 	return cmd
 }
@@ -63,7 +66,8 @@ is always worked on. One that a worker has is followed by the new one, and not h
 // writePut tells what became of an item that was put.
 func (a *app) writePut(named namedJSON, result recipes.PutResult, now time.Time) error {
 	if !result.Added {
-		a.say("queue %q has an item %s already%s: nothing was added; --replace puts the new one in its place", named.Name, termtext.Escape(result.ID), fate(result.Found, now))
+		a.say("queue %q already contains item %s%s, so nothing was added; use --replace to replace it",
+			named.Name, termtext.Escape(result.ID), fate(result.Found, now))
 	}
 	if !a.json() {
 		return a.writePlain(result.ID)
@@ -83,11 +87,11 @@ func fate(item *recipes.ItemInfo, now time.Time) string {
 	}
 	switch item.State(now) {
 	case recipes.ItemDead:
-		return ", a dead letter"
+		return " (a dead letter)"
 	case recipes.ItemTaken:
-		return ", which " + termtext.Escape(item.Worker.String()) + " works on"
+		return " (claimed by " + termtext.Escape(item.Worker.String()) + ")"
 	}
-	return ", which waits"
+	return " (waiting for a worker)"
 }
 
 // putJSON is what queue put writes.

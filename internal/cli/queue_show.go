@@ -17,11 +17,11 @@ import (
 func (a *app) queueShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show NAME ID",
-		Short: "Show an item, and why its attempts have failed",
-		Long: `Show an item of a queue, dead letter or not: its value, and of each of the last 10 attempts that failed
-the exit code and the last 2 KiB that the command wrote to standard error.
+		Short: "Show an item and its failed attempts",
+		Long: `Show the value of an item or dead letter, and its last 10 failed attempts. Each attempt includes the
+command's exit code and the last 2 KiB of its standard error.
 
-Exit code: 75 if there is no such item.`,
+Exits with code 75 if the item does not exist.`,
 		Example: `  lockctl queue show mails 4f2b`,
 		Args:    values("queue show NAME ID", 2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -58,9 +58,9 @@ func writeItem(w io.Writer, item queuedItem, now time.Time) error {
 	if item.Dead != "" {
 		fmt.Fprintf(&b, ": %s", termtext.Escape(item.Dead))
 	}
-	fmt.Fprintf(&b, "\nput at %s by %s\n\n%s\n", moment(item.At), termtext.Escape(item.By.String()), termtext.Escape(briefValue(item.Raw)))
+	fmt.Fprintf(&b, "\nadded at %s by %s\n\n%s\n", moment(item.At), termtext.Escape(item.By.String()), termtext.Escape(briefValue(item.Raw)))
 	for _, f := range item.Failures {
-		fmt.Fprintf(&b, "\nattempt %d failed at %s by %s: %s\n", f.Attempt, moment(f.At), termtext.Escape(f.By.String()), termtext.Escape(f.Error))
+		fmt.Fprintf(&b, "\nattempt %d by %s failed at %s: %s\n", f.Attempt, termtext.Escape(f.By.String()), moment(f.At), termtext.Escape(f.Error))
 		for line := range strings.Lines(f.Output) {
 			fmt.Fprintf(&b, "  %s\n", termtext.Escape(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
 		}

@@ -18,34 +18,46 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+const queueTakeHelp = `Wait for an item, claim it, and run a command with the item on standard input. A string is passed
+without quotes, and any other value is passed as the stored JSON. With --follow, keep processing items
+until interrupted. With --ack instead of a command, print the item and then remove it.
+
+If the command exits with code 0, the item is acknowledged and removed. Otherwise, the item is retried
+after --retry-after, or becomes a dead letter after --max-attempts attempts. The end of the command's
+standard error is saved with a failed item; see "lockctl queue show". If the worker dies, the item is
+redelivered.
+
+Termination signals are forwarded to the running command. If the command then exits with code 0, the
+item counts as complete. For programs that exit with 0 even when they are interrupted, use --finish,
+which redelivers the item in that case.
+
+Environment variables set for the command:
+  LOCKCTL_ITEM      the item, unless it exceeds 64 KiB or contains a NUL byte
+  LOCKCTL_NAME      the queue name
+  LOCKCTL_ID        the item ID
+  LOCKCTL_ATTEMPT   the attempt number, starting at 1
+  LOCKCTL_TOKEN     the fencing token
+  LOCKCTL_OWNER     the identity of this worker
+  LOCKCTL_DEADLINE  when the claim expires unless it is renewed
+
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input
+   69  backend unavailable
+   75  no item arrived within --timeout
+   76  the claim was lost while the item was being processed
+   77  access denied
+  126  command cannot be run
+  127  command not found
+
+With --follow, lockctl exits with code 0 when interrupted, and otherwise only with 64, 69 (at startup),
+75, 77, 126 or 127.`
+
 func (a *app) queueTakeCommand() *cobra.Command {
 	o := takeOptions{}
 	cmd := &cobra.Command{
 		Use:   "take NAME -- CMD [ARGS...]",
-		Short: "Work on an item of a queue",
-		Long: `Wait for an item of a queue, and run a command with it on standard input. If the command's exit code
-is 0 the item is done and removed; after any other it is handed out again when --retry-after
-has passed, or becomes a dead letter if that was the last attempt. If this worker dies it is
-handed out again too. With --follow go on with the next item, until interrupted.
-
-A signal that asks lockctl to end is handed to the command, if one runs. A command that then ends
-with 0 is done with its item, unless --finish is given: use that for programs that end with 0
-whenever they are told to.
-
-A string is given as it is, anything else as the JSON that was put. The command also finds it as LOCKCTL_ITEM in its
-environment, if it has at most 64 KiB and no zero byte, and LOCKCTL_NAME (the queue), LOCKCTL_ID,
-LOCKCTL_ATTEMPT (1 at first), LOCKCTL_TOKEN (the fencing token), LOCKCTL_OWNER and LOCKCTL_DEADLINE.
-
-What a command that fails has written to standard error last is kept with its item, see queue show.
-
-With --ack and no command, print the item and remove it once it is written.
-
-Exit code: the command's own, 128+n if signal n ended it, or
-   64 bad input                     76 item lost while it was worked on
-   69 service unavailable           77 access denied
-   75 no item came within --timeout
-  126 command can't be run         127 command not found
-With --follow: 0 when interrupted, otherwise 64, 69 (at first), 75, 77, 126 or 127.`,
+		Short: "Claim an item and process it with a command",
+		Long:  queueTakeHelp,
 		Example: `  lockctl queue take mails -- ./send.sh
   lockctl queue take mails --follow --finish 1m --retry-after 5m -- ./send.sh
   lockctl queue take mails --ack`,
@@ -58,13 +70,13 @@ With --follow: 0 when interrupted, otherwise 64, 69 (at first), 75, 77, 126 or 1
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVarP(&o.follow, "follow", "f", false, "go on with the next item, until interrupted")
-	flags.BoolVar(&o.ack, "ack", false, "without a command: print the item, then remove it")
-	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "hand an item out again `DURATION` after the command has failed")
-	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "an item that was handed out `NUMBER` times becomes a dead letter; the same for all workers")
+	flags.BoolVarP(&o.follow, "follow", "f", false, "keep processing items until interrupted")
+	flags.BoolVar(&o.ack, "ack", false, "print the item and remove it, instead of running a command")
+	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "wait `DURATION` before retrying a failed item")
+	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "`NUMBER` of attempts before an item becomes a dead letter; use the same value for all workers")
 	waitFlags(flags, &o.timeout)
 	o.attemptOptions.flags(flags, "item")
-	o.sessionOptions.flags(flags, "an item is handed out again `DURATION` after its worker died")
+	o.sessionOptions.flags(flags, "`DURATION` after which the item of a crashed worker is redelivered")
 	rare(flags, "max-attempts", "retry-after")
 	return cmd
 }
@@ -85,15 +97,15 @@ func (o *takeOptions) set(args []string, dash int, given func(flag string) bool)
 	}
 	switch {
 	case len(o.command) == 0 && !o.ack:
-		return usageError("put a command behind \"--\" that works on the item, or use --ack to print and remove it")
+		return usageError("specify a command after \"--\" to process the item, or use --ack to print and remove it")
 	case o.ack && (given("finish") || given("max-run")):
-		return usageError("--finish and --max-run are for a command: --ack has none")
+		return usageError("--finish and --max-run require a command and cannot be combined with --ack")
 	case len(o.command) > 0 && o.ack:
-		return usageError("--ack is without a command: an exit code of 0 says that the item is done")
+		return usageError("--ack cannot be combined with a command; the item is acknowledged when the command exits with code 0")
 	case o.retryAfter < 0:
-		return usageError("--retry-after %v is negative", o.retryAfter)
+		return usageError("--retry-after must not be negative")
 	case o.maxAttempts < 1:
-		return usageError("--max-attempts %d is less than 1", o.maxAttempts)
+		return usageError("--max-attempts must be at least 1, not %d", o.maxAttempts)
 	}
 	return o.check(given)
 }
@@ -145,7 +157,7 @@ func (w *worker) follow(ctx context.Context) error {
 		case err == nil, errors.As(err, &e) && e.err == nil: // the command's exit code, which was told
 		case unavailable && away:
 		case unavailable, isLost(err):
-			w.say("%v; going on", err)
+			w.say("%v; continuing", err)
 		default:
 			return err
 		}
@@ -159,13 +171,13 @@ func (w *worker) follow(ctx context.Context) error {
 // one waits for an item and works on it. It returns the signal that asked lockctl to end
 // meanwhile, if one came.
 func (w *worker) one(ctx context.Context) (asked os.Signal, err error) {
-	w.detail("waiting for an item of queue %q", w.name)
+	w.detail("waiting for an item from queue %q", w.name)
 	var ignored []os.Signal
 	if w.o.follow { // whoever sends them can't know whether there is a command just then
 		ignored = commandSignals
 	}
 	waiting, stop := cancelOnSignal(ctx, w.signals, ignored...)
-	i, err := inLine(waiting, w.session, fmt.Sprintf("queue %q has no item to hand out", w.name), w.queue.Take)
+	i, err := inLine(waiting, w.session, fmt.Sprintf("claim an item from queue %q", w.name), w.queue.Take)
 	stop()
 	if err != nil {
 		return nil, because(waiting, w.unlessPaused(ctx, err))
@@ -190,7 +202,7 @@ func (w *worker) work(i *item) (asked os.Signal, err error) {
 		return nil, w.giveBack(i, err, "")
 	}
 	defer stop()
-	w.detail("working on item %s, attempt %d", i.ID(), i.Attempt())
+	w.detail("processing item %s, attempt %d", i.ID(), i.Attempt())
 	l := lease{Lease: i, what: w.what(i), env: w.itemEnv(i, text), stdin: input}
 	errorEnd := newErrorEnd(w.Stdout, w.Stderr)
 	l.stdout, l.stderr = errorEnd.files()
@@ -233,7 +245,7 @@ func (w *worker) itemEnv(i *item, text string) []string {
 func feed(text string) (input *os.File, stop func(), err error) {
 	r, pipe, err := os.Pipe()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a pipe for the item: %w", err)
+		return nil, nil, fmt.Errorf("create a pipe for the item: %w", err)
 	}
 	var writing sync.WaitGroup
 	writing.Go(func() {
@@ -282,16 +294,16 @@ func (w *worker) done(i *item) error {
 // giveBack returns an item that was not done because of result, after the command had written that.
 func (w *worker) giveBack(i *item, result error, written string) error {
 	why := recipes.Failure{Error: result.Error(), Output: written}
-	fate := fmt.Sprintf("is handed out again in %v", w.o.retryAfter)
+	fate := fmt.Sprintf("will be retried in %v", w.o.retryAfter)
 	if i.Attempt() >= w.o.maxAttempts {
-		fate = "is a dead letter now"
+		fate = "is now a dead letter"
 	}
 	return w.putBack(i, func(ctx context.Context) error { return i.Fail(ctx, w.o.retryAfter, why) }, fate, result)
 }
 
 // release gives back an item that is not at fault: the attempt does not count.
 func (w *worker) release(i *item, result error) error {
-	return w.putBack(i, i.Release, "is handed out again", result)
+	return w.putBack(i, i.Release, "was returned to the queue", result)
 }
 
 // putBack gives an item back because of result, which goes before what the service
@@ -332,7 +344,7 @@ func (w *worker) settle(i *item, do func(context.Context) error) error {
 			return err
 		}
 		if !told && i.Context().Err() == nil {
-			w.say("%v; trying again", err)
+			w.say("%v; retrying", err)
 		}
 		retry.Sleep(i.Context(), 100*time.Millisecond)
 	}

@@ -17,11 +17,12 @@ import (
 func (a *app) getCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "get NAME",
-		Short: "Print the value of a register",
-		Long: `Print the value of a register: a string as it is, anything else as the JSON that was stored. On a
-terminal, characters that it would act on are escaped. With -o json there is the version too, for cas.
+		Short: "Print the value of a register (a shared value)",
+		Long: `Print the value of a register, which is a small, versioned value shared through the backend. A string is
+printed without quotes, and any other value as JSON. On a terminal, control characters are escaped. With
+-o json, the output includes the version, which "lockctl cas" requires.
 
-Exit code: 75 if the register has no value.`,
+Exits with code 75 if the register has no value.`,
 		Example: `  lockctl get config/limit`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -34,10 +35,13 @@ func (a *app) setCommand() *cobra.Command {
 	var text bool
 	cmd := &cobra.Command{
 		Use:   "set NAME VALUE|-",
-		Short: "Write the value of a register",
-		Long: `Write the value of a register, whatever it was, and print its new version. A VALUE that
-is JSON is stored as that, and any other as a string. So is a number that others would write in
-another way, such as 7401e52 or 1.10. "-" reads the VALUE from standard input.`,
+		Short: "Set the value of a register",
+		Long: `Set the value of a register unconditionally, and print the new version. A register is a small, versioned
+value shared through the backend.
+
+VALUE is stored as JSON if it is valid JSON, and as a string otherwise. A number with an exponent, such as
+7401e52, is also stored as a string, because it is more likely to be a commit hash. Use "-" to read the
+value from standard input.`,
 		Example: `  lockctl set config/limit 20
   lockctl set config/hosts - <hosts.json
   lockctl set config/greeting --text "$GREETING"`,
@@ -58,12 +62,14 @@ func (a *app) casCommand() *cobra.Command {
 	var text bool
 	cmd := &cobra.Command{
 		Use:   "cas NAME VERSION VALUE|-",
-		Short: "Write the value of a register if it is still at a version",
-		Long: `Write the value of a register if it is still at VERSION, which lockctl get -o json, set and cas tell,
-and print its new version. Version 0 means that the register has no value. Values are those of
-lockctl set.
+		Short: "Set a register only if its version matches (compare-and-swap)",
+		Long: `Set the value of a register only if its current version is VERSION, and print the new version. VALUE is
+interpreted as in "lockctl set".
 
-Exit code: 75 if it is at another version.`,
+Use the version printed by "lockctl get -o json", "lockctl set" or "lockctl cas". Version 0 matches a
+register that has no value.
+
+Exits with code 75 if the version does not match.`,
 		Example: `  lockctl cas config/limit 0 20
   lockctl cas config/limit 45 21`,
 		Args: values("cas NAME VERSION VALUE|-", 3, 3),

@@ -20,12 +20,13 @@ func (a *app) rmCommand() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "rm NAME [--kind KIND]",
-		Short: "Remove what is stored of a register, a queue or whatever else nobody uses",
-		Long: `Remove what is stored under a name, for good: the value of a register or a counter, all items
-of a queue, a latch, a barrier, the results of a once, a limiter, the limit of a semaphore,
-what is known of a job. A lock that is held is not removed: see ask and break.
+		Short: "Delete a register, queue or other stored object",
+		Long: `Permanently delete a stored object: a register, a counter, a queue with all of its items, a latch, a
+barrier, the results of a Once, a rate limiter, a semaphore's limit, or a job's state.
 
-Exit code: 75 if someone uses it, and nothing was removed.`,
+This command does not release a held lock. Use "lockctl ask" or "lockctl break" for that.
+
+Exits with code 75, without deleting the object, if the object is in use.`,
 		Example: `  lockctl rm config/old
   lockctl rm mails --kind queue`,
 		Args: arguments(1, 1),
@@ -33,7 +34,7 @@ Exit code: 75 if someone uses it, and nothing was removed.`,
 			return a.rm(cmd.Context(), args[0], kinds, reason)
 		},
 	}
-	cmd.Flags().Var(&kinds, "kind", "remove the one of this `KIND`, if the name is that of several: "+kindNames())
+	cmd.Flags().Var(&kinds, "kind", "`KIND` of object to delete, if several objects share the name: "+kindNames())
 	reasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
@@ -53,14 +54,14 @@ func (a *app) rm(ctx context.Context, name string, kinds []recipes.Kind, reason 
 	objects = slices.DeleteFunc(objects, func(o recipes.Object) bool { return o.State == nil })
 	switch {
 	case len(objects) == 0:
-		a.say("nothing is stored of %s", termtext.Escape(name))
+		a.say("nothing to delete: no stored object is named %s", termtext.Escape(name))
 		return nil
 	case len(objects) > 1 && len(kinds) == 0:
 		var found []string
 		for _, o := range objects {
 			found = append(found, string(o.Kind))
 		}
-		return usageError("%s is the name of several: choose with --kind: %s", termtext.Escape(name), strings.Join(found, ", "))
+		return usageError("several objects are named %s; choose one with --kind: %s", termtext.Escape(name), strings.Join(found, ", "))
 	}
 	removing, done := context.WithTimeout(ctx, removeTimeout)
 	defer done()

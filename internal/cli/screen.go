@@ -76,7 +76,7 @@ func (s *screen) lines(now time.Time, width, height int) []string {
 	state := "live"
 	switch {
 	case s.lost != nil:
-		state = "UNREACHABLE, trying again: " + termtext.Escape(s.lost.Error())
+		state = "UNREACHABLE, retrying: " + termtext.Escape(s.lost.Error())
 	case !s.synced:
 		state = "connecting"
 	}
@@ -91,10 +91,10 @@ func (s *screen) lines(now time.Time, width, height int) []string {
 	rows := max(height-len(lines)-1, 1) // the table's header takes one line
 	more := ""
 	if len(objects) > rows {
-		more = fmt.Sprintf("… and %d more: watch a longer prefix", len(objects)-rows+1)
+		more = fmt.Sprintf("… and %d more; use a longer prefix to see them", len(objects)-rows+1)
 		objects = objects[:rows-1]
 	}
-	for _, line := range objectsTable(objects, now).Lines() {
+	for _, line := range objectsTable(s.backend, objects, now).Lines() {
 		lines = append(lines, termtext.Clip(line, width))
 	}
 	if more != "" {

@@ -20,9 +20,9 @@ const maxCell = 60
 
 // writeObject shows one object with all that takes part in it, in a layout that suits
 // its kind.
-func writeObject(w io.Writer, o recipes.Object, now time.Time) error {
+func writeObject(w io.Writer, b backend, o recipes.Object, now time.Time) error {
 	o = election.InOrder(o)
-	if _, err := fmt.Fprintln(w, title(o, now)); err != nil {
+	if _, err := fmt.Fprintln(w, title(b, o, now)); err != nil {
 		return err
 	}
 	var tables []termtext.Table
@@ -65,20 +65,20 @@ func writeTables(w io.Writer, tables ...termtext.Table) error {
 }
 
 // title says in a line or two how the object is.
-func title(o recipes.Object, now time.Time) string {
+func title(b backend, o recipes.Object, now time.Time) string {
 	name := termtext.Escape(o.Name)
 	if isLock(o) {
-		return lockTitle(name, o, now)
+		return lockTitle(b, name, o, now)
 	}
 	if o.Gone() {
-		return fmt.Sprintf("%s: there is no %s of that name", name, o.Kind)
+		return fmt.Sprintf("%s: no such %s", name, o.Kind)
 	}
-	text := fmt.Sprintf("%s, a %s: ", name, o.Kind)
+	text := fmt.Sprintf("%s (%s): ", name, o.Kind)
 	switch s := o.State.(type) {
 	case recipes.RegisterState:
 		return text + fmt.Sprintf("version %d, written %s", s.Version, written(s.Written))
 	case recipes.LatchState:
-		return text + summary(o, now) + ", last counted " + written(s.Written)
+		return text + summary(o, now) + ", last counted down " + written(s.Written)
 	case recipes.BarrierState:
 		return text + "set " + written(s.Written)
 	}
@@ -95,9 +95,13 @@ func title(o recipes.Object, now time.Time) string {
 	return text
 }
 
-func lockTitle(name string, o recipes.Object, now time.Time) string {
+func lockTitle(b backend, name string, o recipes.Object, now time.Time) string {
 	text := name + " is free"
-	if len(o.Entries) > 0 {
+	switch {
+	case len(o.Entries) == 0:
+	case b.waitersUnknown():
+		text = name + " is held, waiters unknown (this backend has no wait queue)"
+	default:
 		text = fmt.Sprintf("%s is held, %s", name, count(len(o.Waiters()), "waiter"))
 	}
 	if _, ok := o.State.(recipes.SemaphoreState); ok {
@@ -151,7 +155,7 @@ func entriesTable(o recipes.Object, entries []recipes.Entry) termtext.Table {
 
 // entryColumns are what is worth showing of the entries of an object.
 func entryColumns(o recipes.Object) []entryColumn {
-	columns := []entryColumn{{"", false, func(i int, e recipes.Entry) string { return place(o, i, e) }}}
+	columns := []entryColumn{{"ROLE", false, func(i int, e recipes.Entry) string { return place(o, i, e) }}}
 	switch o.Kind {
 	case recipes.KindElection:
 		candidates := election.Candidates(o)
@@ -183,43 +187,43 @@ func entryColumns(o recipes.Object) []entryColumn {
 	return columns
 }
 
-// place says what an entry does: "holds", or "waits 2" for the second that waits.
+// place names the role of an entry: "holder", or "waiter 2" for the second waiter.
 func place(o recipes.Object, i int, e recipes.Entry) string {
 	if i >= o.Holding {
 		if o.Kind == recipes.KindOnce || o.Kind == recipes.KindPartition {
-			return "waits"
+			return "waiter"
 		}
-		return fmt.Sprintf("waits %d", i-o.Holding+1)
+		return fmt.Sprintf("waiter %d", i-o.Holding+1)
 	}
 	switch o.Role(i) {
 	case recipes.RoleMember:
 		return "member"
 	case recipes.RoleOwner:
-		return "owns"
+		return "owner"
 	case recipes.RoleInside:
-		return "inside"
+		return "entered"
 	case recipes.RoleWorker:
-		return "runs"
+		return "worker"
 	}
 	if e.Shared {
-		return "shares"
+		return "shared holder"
 	}
-	return "holds"
+	return "holder"
 }
 
 // itemsTable shows the items of a queue.
 func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 	table := termtext.Table{
-		Header: []string{"ITEM", "STATE", "PRIORITY", "ATTEMPTS", "PUT", "BY", ""},
+		Header: []string{"ITEM", "STATE", "PRIORITY", "ATTEMPTS", "ADDED", "ADDED BY", "DETAILS"},
 		Right:  []bool{false, false, true, true, false, false, false},
 	}
 	for _, item := range s.Items {
 		state, note := item.State(now), ""
 		switch state {
 		case recipes.ItemTaken:
-			note = "taken by " + termtext.Escape(item.Worker.String())
+			note = "claimed by " + termtext.Escape(item.Worker.String())
 			if item.Follows {
-				note = "follows the one " + note
+				note = "waiting for the item it replaces, " + note
 			}
 		case recipes.ItemDelayed:
 			note = "due " + moment(item.Due)

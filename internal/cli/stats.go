@@ -23,10 +23,14 @@ func (a *app) statsCommand() *cobra.Command {
 	var o recordOptions
 	cmd := &cobra.Command{
 		Use:   "stats [PREFIX]",
-		Short: "Sum up how long people waited, and held what they got",
-		Long: `Sum up the history of locks, or of all that have names which begin with PREFIX: how long it took to get them, how long
-they were held, how many holds were lost, and which hours and names were the busiest. Durations are summed up where they
-are known exactly.`,
+		Short: "Summarize wait times and hold times",
+		Long: `Summarize the history: wait times, hold times, the number of lost holds, and the busiest hours and
+objects. With PREFIX, include only the objects whose names start with PREFIX.
+
+Wait and hold times count only if they are known exactly. P50 is shown for 5 or more samples, and P99
+for 100 or more.
+
+` + historySourceHelp,
 		Example: `  lockctl stats jobs/ --since 24h
   lockctl stats --kind election --since 2026-12-01 --until 2027-01-01 -o json`,
 		Args: arguments(0, 1),
@@ -56,24 +60,29 @@ func (a *app) stats(ctx context.Context, from recordFlag, q record.Query) (err e
 	}
 	switch a.output {
 	case formatJSON:
-		return a.writeJSON(statejson.NewStats(s))
+		err = a.writeJSON(statejson.NewStats(s))
 	case formatCSV:
-		return a.writeStatsSheet(statejson.NewStats(s))
+		err = a.writeStatsSheet(statejson.NewStats(s))
+	default:
+		err = a.writeStats(s)
 	}
-	return a.writeStats(s)
+	if err == nil {
+		a.explainHistory(ctx, r, q, holdEntries, s.Holds+s.GaveUp > 0)
+	}
+	return err
 }
 
 // writeStats writes stats for people.
 func (a *app) writeStats(s record.Stats) error {
 	fmt.Fprintln(a.Stdout, strings.Join([]string{
-		count(int(s.Holds), "hold"), strconv.FormatInt(s.Broken, 10) + " broken", strconv.FormatInt(s.Expired, 10) + " ended with their sessions",
-		count(int(s.GaveUp), "wait") + " given up",
+		count(int(s.Holds), "hold"), strconv.FormatInt(s.Broken, 10) + " broken", strconv.FormatInt(s.Expired, 10) + " lost when a session ended",
+		count(int(s.GaveUp), "abandoned wait"),
 	}, ", "))
-	times := termtext.Table{Header: []string{"", "KNOWN OF", "MEAN", "P50", "P99", "LONGEST"}, Right: []bool{false, true, true, true, true, true}}
+	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, Right: []bool{false, true, true, true, true, true}}
 	for _, row := range []struct {
 		head string
 		record.Times
-	}{{"waited", s.Waits}, {"held", s.Held}} {
+	}{{"wait time", s.Waits}, {"hold time", s.Held}} {
 		if row.Count > 0 {
 			times.Rows = append(times.Rows, []string{
 				row.head, strconv.FormatInt(row.Count, 10), short(row.Mean), percentile(row.P50, row.Count, statejson.EnoughForP50),

@@ -17,7 +17,7 @@ const mostInput = 1 << 20
 
 // textFlag is --text of a command that takes a value.
 func textFlag(flags *pflag.FlagSet, text *bool, what string) {
-	flags.BoolVar(text, "text", false, "store "+what+" as a string, byte for byte, even if it is JSON")
+	flags.BoolVar(text, "text", false, "store "+what+" verbatim as a string, even if it is valid JSON")
 }
 
 // readValue is the JSON of an argument, or of standard input for "-". A single line from there
@@ -82,13 +82,13 @@ func parseValue(data []byte, text bool) (json.RawMessage, error) {
 // notUTF8 says what to do about a value in another encoding.
 func notUTF8(data []byte) error {
 	if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
-		return usageError("the value is not UTF-8 but seems to be UTF-16: convert it first, as by iconv -f UTF-16 -t UTF-8")
+		return usageError("the value appears to be UTF-16, not UTF-8; convert it with: iconv -f UTF-16 -t UTF-8")
 	}
 	at := 0
 	for r, size := utf8.DecodeRune(data); r != utf8.RuneError || size > 1; r, size = utf8.DecodeRune(data[at:]) {
 		at += size
 	}
-	return usageError("the value is not UTF-8 at byte %d: convert text, as by iconv -f LATIN1 -t UTF-8, and encode what is none, as by base64", at+1)
+	return usageError("the value is not valid UTF-8 at byte %d; convert text with iconv -f LATIN1 -t UTF-8, or encode binary data with base64", at+1)
 }
 
 // plainValue is a string as it is, and anything else as JSON.

@@ -97,11 +97,11 @@ func inLine[T any](ctx context.Context, s *session, what string, wait func(conte
 				}
 				stood = stood || errors.Is(err, recipes.ErrLost) || s.client != nil && s.client.SessionID() != began
 			}
-			if !stood || ctx.Err() != nil || !operate.Passing(err) {
+			if !stood || ctx.Err() != nil || !operate.Retryable(err) {
 				return got, err
 			}
 			if !away {
-				s.say("%v; waiting in line again", placeLost(what, err))
+				s.say("%v; rejoining the wait queue", placeLost(what, err))
 			}
 			away = true
 		}
@@ -121,7 +121,7 @@ func (s *session) connect(ctx context.Context) (id string, err error) {
 // as they were.
 func placeLost(what string, err error) error {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
-		return &loss{what + ": place in line", lost}
+		return &loss{what + ": queue entry", lost}
 	}
 	return err
 }
@@ -136,16 +136,16 @@ func within[T any](ctx context.Context, timeout time.Duration, what string, wait
 	defer cancel()
 	got, err := wait(bounded)
 	late := bounded.Err() != nil && ctx.Err() == nil
-	unreachable := errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) && operate.Passing(err)
+	unreachable := errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) && operate.Retryable(err)
 	switch {
 	case late && unreachable:
-		return got, &exit{exitUnavailable, fmt.Errorf("%s: gave up after %v, as the service can't be reached", what, timeout)}
+		return got, &exit{exitUnavailable, fmt.Errorf("%s: timed out after %v because the backend is unreachable", what, timeout)}
 	case late && errors.Is(err, context.DeadlineExceeded):
 		ahead := ""
 		if held := (*recipes.HeldError)(nil); errors.As(err, &held) {
-			ahead = fmt.Sprintf(", with %s ahead", held.Who())
+			ahead = fmt.Sprintf(" waiting for %s", held.Who())
 		}
-		return got, &exit{exitNotAcquired, contended{fmt.Errorf("%s: gave up after %v%s", what, timeout, ahead)}}
+		return got, &exit{exitNotAcquired, contended{fmt.Errorf("%s: timed out after %v%s", what, timeout, ahead)}}
 	case unreachable && errors.Is(err, recipes.ErrLost): // nobody else need have it
 		return got, &exit{exitUnavailable, placeLost(what, err)}
 	}

@@ -17,18 +17,22 @@ func (a *app) watchCommand() *cobra.Command {
 	var kinds kindsFlag
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
-		Short: "Show locks, and everything else, as they change",
-		Long: `Show the locks, groups, queues and whatever else exists whose names begin with PREFIX,
-and every change to them, until interrupted. On a terminal it is a table that refreshes;
-otherwise a line per change, and with -o json a JSON object per line. When the service
-can't be reached it says so, goes on trying, and says when it has caught up.`,
+		Short: "Watch locks and other objects for changes",
+		Long: `Show all objects, such as locks, groups and queues, and then report changes until interrupted. With
+PREFIX, watch only the objects whose names start with PREFIX.
+
+On a terminal, the output is a live table. Otherwise, each change is printed as a line of text, or
+as a JSON object with -o json.
+
+If the backend becomes unreachable, watch reports the outage, keeps retrying, and reports when it
+has caught up.`,
 		Example: `  lockctl watch
   lockctl watch jobs/ -o json | jq -r '.lock.holders[]?.host'
   lockctl watch --exact jobs/daily --kind lock`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if exact && len(args) == 0 {
-				return usageError("--exact needs a name; see lockctl watch --help")
+				return usageError("--exact requires a name; see lockctl watch --help")
 			}
 			if exact && args[0] == "" { // which would be no name in particular
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
@@ -40,7 +44,7 @@ can't be reached it says so, goes on trying, and says when it has caught up.`,
 			return untilInterrupted(a.watch(cmd.Context(), filter))
 		},
 	}
-	cmd.Flags().BoolVar(&exact, "exact", false, "only what is called exactly so")
+	cmd.Flags().BoolVar(&exact, "exact", false, "treat the argument as a full name instead of a prefix")
 	kinds.add(cmd)
 	return cmd
 }
@@ -171,12 +175,12 @@ func (v *lineViewer) change(c recipes.Change) error {
 	switch c.Kind {
 	case recipes.WatchLost:
 		if !v.lost {
-			v.app.say("%s can't be reached, trying again: %v", v.backend.name(), c.Err)
+			v.app.say("%s is unreachable, retrying: %v", v.backend.name(), c.Err)
 		}
 		v.lost = true
 	case recipes.WatchSynced:
 		if v.lost {
-			v.app.say("%s is reached again", v.backend.name())
+			v.app.say("%s is reachable again", v.backend.name())
 		}
 		v.synced, v.lost = true, false
 	case recipes.ObjectChanged:
@@ -217,7 +221,11 @@ func (v *lineViewer) tell(lock recipes.Object) string {
 	if holder.Token != 0 {
 		token = "token " + statejson.Token(holder.Token)
 	}
-	return fmt.Sprintf("%s by %s%s  %s  %d waiting", verb, who(holder), more, token, len(lock.Waiters()))
+	waiting := fmt.Sprintf("%d waiting", len(lock.Waiters()))
+	if v.backend.waitersUnknown() {
+		waiting = "waiters unknown"
+	}
+	return fmt.Sprintf("%s by %s%s  %s  %s", verb, who(holder), more, token, waiting)
 }
 
 func (v *lineViewer) tick(time.Time) error { return nil }
