@@ -1,24 +1,42 @@
-// Package lockctl has no code: it is the top of a module for programs on many machines that
-// take turns, agree on a leader, or share one budget. The packages below it do that, on etcd
-// or ZooKeeper, and for locks and elections also on Kubernetes, databases, Redis and DynamoDB.
+// Package lockctl is the root of a toolkit for distributed locks, leader election, scheduled jobs, work
+// queues and rate limits. It contains no code itself; import the packages listed below.
 //
-// To connect, import the package of the store:
+// # Connecting
 //
-//   - etcd, zk: all recipes
-//   - k8s, sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis, dynamodb: locks and elections
-//   - recipes/memory: all recipes in one process, for unit tests
+// Import the driver for your store, and call its Dial or Open function to get a client:
 //
-// Its Dial and Open give a client, from which the rest is made:
+//   - etcd, zk: the coordination stores etcd and ZooKeeper, which support every recipe
+//   - k8s, sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis, dynamodb: the lease stores, which support
+//     mutexes and elections only
+//   - recipes/memory: an in-process store that supports every recipe, for unit tests
 //
-//   - recipes: locks, semaphores, queues, groups, partitions, barriers, shared values
-//   - election: one leader, and a successor when it dies
-//   - job: scheduled work that one process runs at each tick
-//   - ratelimit: one rate limit for all processes; middleware for HTTP, echo and gRPC
-//   - console: the live web page that shows all of it, as a handler
+// # Packages
 //
-// The context of a lock's holder ends before the store gives the lock to another, as long as the
-// process runs. A process that was paused can't notice, so each hold has a fencing token, by
-// which a resource refuses late writes.
+// These packages build on the client:
 //
-// The command lockctl does the same for shells, cron and CI: see cmd/lockctl, and the pages in docs.
+//   - recipes: locks, semaphores, work queues, groups, partitions, barriers and shared values
+//   - election: leader election with automatic failover
+//   - job: scheduled jobs that run in one process per tick
+//   - ratelimit: rate limits shared by all processes, with middleware for net/http, Echo and gRPC
+//   - console: an HTTP handler that serves a live web console for all of the above
+//
+// The lockctl command (cmd/lockctl) offers the same features to shell scripts, cron jobs and CI pipelines.
+// The docs directory contains guides and reference pages.
+//
+// # Guarantees
+//
+// As long as the holder's process is running, its context is canceled before the store can grant the lock to
+// another owner.
+//
+// # Non-guarantees
+//
+// A paused process cannot notice that it has lost a lock, and may keep working when it resumes. Each hold
+// therefore carries a fencing token, a number that increases from one holder to the next. The protected
+// resource can use the token to reject late writes.
+//
+// # Failure handling
+//
+// A holder that cannot renew its session or lease in time loses the lock, and its context is canceled. The
+// lock of a crashed process is released when its TTL expires. Errors match the sentinel errors of package
+// recipes, which documents the failure modes in detail.
 package lockctl

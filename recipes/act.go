@@ -11,38 +11,39 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An Act is something that a person has done to an object by hand. Its texts were written by another process: treat them
-// as untrusted.
+// An Act is an audit entry: the record of an action that an operator performed on an object. Its strings were
+// written by another process; treat them as untrusted.
 type Act struct {
-	Do   Action `json:"do"` // what was done, such as ActBreak
+	Do   Action `json:"do"` // the action, such as ActBreak
 	Kind Kind   `json:"kind"`
 	Name string `json:"name"`
-	Part string `json:"part,omitempty"` // the item; or the ID of the hold that was broken or asked for
-	// Before and After say what was changed, for people: "5" and "8".
+	Part string `json:"part,omitempty"` // the item ID, or the ID of the hold that was broken or requested
+	// Before and After describe the change in human-readable form, such as "5" and "8".
 	Before string    `json:"before,omitempty"`
 	After  string    `json:"after,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	By     Owner     `json:"by"`
-	At     time.Time `json:"at"` // by the clock of By
+	At     time.Time `json:"at"` // by the clock of the process in By
 }
 
-// An Action is what is done in an Act. Programs may use others than these: a word, as a Kind is.
+// An Action identifies the operation that an [Act] records. Programs may define their own actions, with the
+// same syntax as a [Kind].
 type Action string
 
-// The actions of this project's command and its console.
+// The actions recorded by the lockctl command and the console.
 const (
-	ActAsk     Action = "ask"     // a holder was asked to release a lock
-	ActBreak   Action = "break"   // a lock was taken from its holder
-	ActLimit   Action = "limit"   // a limit was set: of a limiter or a semaphore
-	ActRequeue Action = "requeue" // a dead letter is handed out again
-	ActRemove  Action = "remove"  // what was stored of an object, or an item, was removed
+	ActAsk     Action = "ask"     // a release request was sent to a lock's holder
+	ActBreak   Action = "break"   // a lock was broken (force-released)
+	ActLimit   Action = "limit"   // the limit of a rate limiter or semaphore was set
+	ActRequeue Action = "requeue" // a dead letter was requeued
+	ActRemove  Action = "remove"  // an object's stored state, or a queue item, was removed
 	ActPause   Action = "pause"   // a queue was paused
 	ActResume  Action = "resume"  // a queue was resumed
-	ActReset   Action = "reset"   // what was known of a job was forgotten
-	ActSet     Action = "set"     // a barrier was set, or the value of a register
+	ActReset   Action = "reset"   // a job's stored state was cleared
+	ActSet     Action = "set"     // a barrier or a register's value was set
 	ActLift    Action = "lift"    // a barrier was lifted
-	// A problem is known, and not to be repeated until Act.After, in RFC 3339; and that was taken back. Act.Part is the rule
-	// that finds it.
+	// ActAcknowledge silences a problem until the time in Act.After (RFC 3339), and ActUnacknowledge reverses
+	// that. For both, Act.Part is the rule that detected the problem.
 	ActAcknowledge   Action = "acknowledge"
 	ActUnacknowledge Action = "unacknowledge"
 )
@@ -64,12 +65,14 @@ func (c *Client) acts() *Register[actLog] {
 	return &Register[actLog]{client: c, name: at.Name, queue: at}
 }
 
-// NoteAct stores that a person has done something by hand, for Acts and Follow to tell. By and At default to this
-// client's owner and to now. Texts are stored as those of an Owner are. It is for what people do: the service keeps the
-// latest 100 acts, or fewer long ones, of all programs.
+// NoteAct appends an entry to the audit log, which [Client.Acts] and [Client.Follow] report. By defaults to
+// this client's owner and At to the current time. Strings are escaped and truncated as described for [Owner].
 //
-// Break and Ask do this by themselves. It costs a read and a commit. Errors are ErrInvalid for the name, and otherwise
-// those of Register.Update.
+// Use NoteAct only for operator actions. All programs share one audit log, and the backend keeps only the
+// latest 100 entries, or fewer if they are long. [Client.Break] and [Client.Ask] write their own entries.
+//
+// NoteAct costs one read and one commit. It returns [ErrInvalid] for an invalid name, and otherwise the
+// errors of [Register.Update].
 func (c *Client) NoteAct(ctx context.Context, act Act) error {
 	if err := validateName(act.Name); err != nil {
 		return err
@@ -106,7 +109,8 @@ func encodedSize(log actLog) int {
 	return len(data)
 }
 
-// Acts returns what people have done by hand lately, the latest first. It is one read. Errors are those of Register.Get.
+// Acts returns the recent entries of the audit log, newest first. It costs one read and returns the errors of
+// [Register.Get].
 func (c *Client) Acts(ctx context.Context) ([]Act, error) {
 	log, err := c.acts().Get(ctx)
 	if err != nil {
@@ -116,8 +120,8 @@ func (c *Client) Acts(ctx context.Context) ([]Act, error) {
 	return log.Value.Acts, nil
 }
 
-// WatchActs yields what Acts returns, and again whenever somebody has done something. It ends as Client.Watch does. It is
-// one watch of one entry.
+// WatchActs yields the result of [Client.Acts], first immediately and then whenever an entry is added. The
+// sequence ends under the same conditions as [Client.Watch]. It costs one watch on a single value.
 func (c *Client) WatchActs(ctx context.Context) iter.Seq2[[]Act, error] {
 	return func(yield func([]Act, error) bool) {
 		for log, err := range c.acts().Watch(ctx) {

@@ -8,28 +8,29 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Barrier keeps everybody waiting for as long as it is set. It belongs to no
-// session: it stays when those who set it are gone. All methods may be called at
-// the same time. To keep others out for as long as a process lives, use a Mutex.
+// A Barrier blocks all waiters for as long as it is set. It is not tied to a session, so it stays set after
+// the process that set it exits. To block others only while a process is alive, use a [Mutex]. A Barrier is
+// safe for concurrent use.
 //
-// Setting and lifting cost a read and a commit, waiting costs a watch.
+// Set and Lift each cost one read and one commit. Wait costs one watch.
 type Barrier struct {
 	state *Register[struct{}] // has a value while the barrier is set
 }
 
-// Barrier makes a barrier called name, by the rules of Client.Mutex. It sends
-// nothing. Barriers have names of their own. It returns ErrInvalid for a bad name.
+// Barrier returns the barrier with the given name, without contacting the backend. Names follow the rules of
+// [Client.Mutex], but barriers have their own namespace. It returns [ErrInvalid] for an invalid name.
 func (c *Client) Barrier(name string) (*Barrier, error) {
 	state, err := newRegister[struct{}](c, driver.SpaceBarrier, name)
 	return &Barrier{state}, err
 }
 
-// Name is the name of the barrier.
+// Name returns the name of the barrier.
 func (b *Barrier) Name() string { return b.state.name }
 
-// Set sets the barrier. One that is set stays as it is. Errors are ErrUnavailable,
-// after which it may or may not be set and Set can be called again, ErrDenied and
-// ErrClosed.
+// Set sets the barrier. It does nothing if the barrier is already set.
+//
+// Set returns [ErrUnavailable], [ErrDenied] or [ErrClosed]. After ErrUnavailable the outcome is unknown, and
+// it is safe to retry.
 func (b *Barrier) Set(ctx context.Context) error {
 	_, err := b.state.CompareAndSwap(ctx, 0, struct{}{})
 	if errors.Is(err, ErrConflict) { // it is set
@@ -38,8 +39,8 @@ func (b *Barrier) Set(ctx context.Context) error {
 	return err
 }
 
-// Lift lets everybody pass who waits, and all who come later until it is set
-// again. One that is not set stays as it is. Errors are as for Set.
+// Lift unblocks all waiters. Later callers of Wait pass immediately until the barrier is set again. Lift does
+// nothing if the barrier is not set. It returns the same errors as [Barrier.Set].
 func (b *Barrier) Lift(ctx context.Context) error {
 	v, err := b.state.Get(ctx)
 	if err != nil || v.Version == 0 {
@@ -52,17 +53,16 @@ func (b *Barrier) Lift(ctx context.Context) error {
 	return err
 }
 
-// IsSet reports whether the barrier is set. Errors are those of Register.Get.
+// IsSet reports whether the barrier is set. It returns the errors of [Register.Get].
 func (b *Barrier) IsSet(ctx context.Context) (bool, error) {
 	v, err := b.state.Get(ctx)
 	return v.Version != 0, err
 }
 
-// Wait returns when the barrier is not set, or was lifted after Wait saw it set,
-// even if it was set again at once. While the service can't be reached the wait
-// goes on.
+// Wait blocks while the barrier is set. Once Wait has seen the barrier set, any lift unblocks it, even if the
+// barrier is set again immediately. Wait keeps waiting while the backend is unreachable.
 //
-// It returns the context's error when that ends first, ErrDenied or ErrClosed.
+// It returns the context's error if ctx is done first. Other errors are [ErrDenied] and [ErrClosed].
 func (b *Barrier) Wait(ctx context.Context) error {
 	var first uint64
 	for v, err := range b.state.Watch(ctx) {

@@ -18,22 +18,20 @@ const (
 	defaultBreakGrace     = 2 * time.Second
 )
 
-// ClientOptions are what every engine's client has in common. A nil
-// *ClientOptions means all defaults.
+// ClientOptions holds the options that are common to all drivers. A nil *ClientOptions selects the defaults.
 type ClientOptions struct {
-	// Owner is how this client presents itself in the queues. Fields that are
-	// empty default to those of Self.
+	// Owner identifies this client in the entries it creates. Empty fields default to the values from [Self].
 	Owner Owner
-	// ConnectTimeout bounds the opening of a session, whatever the caller's
-	// context allows. Defaults to 5 s.
+	// ConnectTimeout limits the time to open a session, even if the caller's context allows longer. Defaults
+	// to 5 s.
 	ConnectTimeout time.Duration
-	// CloseTimeout bounds Close, and what has to be finished after a caller's context has
-	// ended, such as the release by Do. Defaults to 5 s.
+	// CloseTimeout limits the duration of Close. It also limits cleanup that must run after a caller's
+	// context is done, such as the release in [Mutex.Do]. Defaults to 5 s.
 	CloseTimeout time.Duration
-	// BreakGrace is for how long Break lets a holder end its work and leave by
-	// itself, before Break removes its entry. Defaults to 2 s.
+	// BreakGrace is how long [Client.Break] waits for a holder to stop working and release the lock before it
+	// removes the holder's entry. Defaults to 2 s.
 	BreakGrace time.Duration
-	// Trace is told of what the client does. Defaults to nil: nobody is, which costs nothing.
+	// Trace receives the client's events. Defaults to nil, which disables tracing and has no overhead.
 	Trace *Trace
 }
 
@@ -77,13 +75,12 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 	return opts, nil
 }
 
-// A Client makes recipes on one service. It has one session there, opened when
-// first needed, shared by everything made from the client, and renewed until
-// the client is closed. When the session is lost, every hold of the client is
-// lost with it, and the next call that needs one opens a new session.
+// A Client creates recipes on one backend. All of its recipes share a single session, which the client opens
+// on first use and renews until it is closed. If the session is lost, so are all of the client's holds, and
+// the next call that needs a session opens a new one.
 //
-// Make one with the Open or Dial function of an engine, one per process and
-// service. All methods may be called at the same time.
+// Create a Client with a driver's Open or Dial function, and use one per process and backend. A Client is
+// safe for concurrent use.
 type Client struct {
 	view  view
 	store driver.Store // nil over a store of leases, which has no sessions and registers
@@ -119,10 +116,10 @@ type connection struct {
 	err     error
 }
 
-// NewClient is for authors of engines; others call an engine's Open or Dial. It makes a client
-// over the engine's store, and closes the store when it is closed. It sends nothing.
-// A nil opts means all defaults. It returns ErrInvalid for options that are out
-// of range.
+// NewClient returns a client that uses store, without contacting the backend. It is intended for driver
+// authors; applications call a driver's Open or Dial function instead. Closing the client closes the store.
+//
+// A nil opts selects the defaults. NewClient returns [ErrInvalid] if an option is out of range.
 func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 	if opts != nil {
 		store = tracedStore(store, opts.Trace)
@@ -155,26 +152,29 @@ func (c *Client) fault(err error) error {
 	return fault(err)
 }
 
-// Engine is the name of the service: "etcd", "zookeeper" or "memory".
+// Engine returns the name of the store: "etcd", "zookeeper" or "memory".
 func (c *Client) Engine() string { return c.view.Engine() }
 
-// Owner is how this client presents itself in the queues.
+// Owner returns the identity that this client writes to its entries.
 func (c *Client) Owner() Owner { return c.opts.Owner }
 
-// Trace is that of the ClientOptions, or nil. It is for recipes outside this package.
+// Trace returns ClientOptions.Trace, which may be nil. It is intended for recipes in other packages.
 func (c *Client) Trace() *Trace { return c.opts.Trace }
 
-// Connect opens the client's session if there is none. Nobody has to call it: what needs a session
-// opens one. It is for who wants to know early whether the service grants one. It returns
-// ErrUnavailable, also when ctx ends first, ErrDenied or ErrClosed.
+// Connect opens the client's session if it has none. Calling Connect is optional, because sessions are opened
+// on demand. Use it to fail early if the backend does not grant a session.
+//
+// Connect returns [ErrUnavailable] (including when ctx is done first), [ErrDenied] or [ErrClosed].
 func (c *Client) Connect(ctx context.Context) error {
 	_, err := c.session(ctx)
 	return err
 }
 
-// Ping asks the service for something small, and returns nil if it has answered: for health checks. It opens no
-// session. A service that has lost its majority does not answer, for which it waits no longer than ConnectTimeout. Errors are
-// ErrUnavailable, ErrDenied and ErrClosed.
+// Ping performs a small read and returns nil if the backend replies. It is intended for health checks and
+// does not open a session. Ping waits at most ConnectTimeout; a cluster that has lost its quorum does not
+// reply.
+//
+// It returns [ErrUnavailable], [ErrDenied] or [ErrClosed].
 func (c *Client) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
 	defer cancel()
@@ -185,8 +185,8 @@ func (c *Client) Ping(ctx context.Context) error {
 	return nil
 }
 
-// SessionID is the id of the present session as the service's own tools show
-// it, or "" while there is none.
+// SessionID returns the ID of the current session in the format that the store's own tools use, or "" if
+// there is no session.
 func (c *Client) SessionID() string {
 	if s := c.present(); s != nil {
 		return s.drv.ID()
@@ -204,11 +204,11 @@ func (c *Client) present() *session {
 	return c.current
 }
 
-// Close gives up everything the client holds and waits for, and ends its
-// session. Contexts of holds end with a LostError whose reason is LostClosed,
-// waiting calls return ErrClosed. It returns an error, within CloseTimeout, if
-// the service did not confirm; what is left then goes when the session's TTL has
-// passed. Further calls return the same.
+// Close releases all of the client's holds, abandons its waits and ends its session. The context of each hold
+// is canceled with a [*LostError] whose Reason is [LostClosed], and blocked calls return [ErrClosed].
+//
+// Close returns an error if the backend does not confirm within CloseTimeout. Any remaining entries then
+// expire with the session's TTL. Subsequent calls return the same result.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() { c.closeErr = c.close() })
 	return c.closeErr

@@ -15,7 +15,7 @@ import (
 func ExampleSemaphore() {
 	c := client()
 	defer c.Close()
-	uploads, err := c.Semaphore("uploads", 3, nil) // three at a time, among all processes
+	uploads, err := c.Semaphore("uploads", 3, nil) // three permits, shared by all processes
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -33,16 +33,16 @@ func ExampleSemaphore() {
 		log.Fatal(err)
 	}
 	defer second.Unlock(ctx)
-	fmt.Println("both")
+	fmt.Println("both acquired")
 	// Output:
 	// true
 	// <nil>
-	// both
+	// both acquired
 }
 
 func ExampleMulti() {
 	ctx := context.Background()
-	stock, money := client(), client() // two services, perhaps
+	stock, money := client(), client() // these could be two different backends
 	defer stock.Close()
 	defer money.Close()
 	item, err := stock.Mutex("item/7", nil)
@@ -76,7 +76,7 @@ func ExampleLatch() {
 		log.Fatal(err)
 	}
 	ctx := context.Background()
-	for range 2 { // each member, when it is ready
+	for range 2 { // each member counts down when it is ready
 		left, err := ready.CountDown(ctx)
 		fmt.Println(left, err)
 	}
@@ -96,7 +96,7 @@ func ExampleBarrier() {
 	}
 	ctx := context.Background()
 	fmt.Println(maintenance.Set(ctx))
-	go maintenance.Lift(ctx) // when the work is done
+	go maintenance.Lift(ctx) // called when the maintenance is finished
 	fmt.Println(maintenance.Wait(ctx))
 	// Output:
 	// <nil>
@@ -107,7 +107,7 @@ func ExampleDoubleBarrier() {
 	ctx := context.Background()
 	server := memory.NewServer()
 	var wg sync.WaitGroup
-	for range 2 { // each of them in a process of its own
+	for range 2 { // normally each member is a separate process
 		c, err := memory.Open(server, nil)
 		if err != nil {
 			log.Fatal(err)
@@ -122,7 +122,7 @@ func ExampleDoubleBarrier() {
 			if err != nil {
 				log.Fatal(err)
 			}
-			fmt.Println("both are here")
+			fmt.Println("both members arrived")
 			if err := inside.Leave(ctx); err != nil {
 				log.Fatal(err)
 			}
@@ -130,8 +130,8 @@ func ExampleDoubleBarrier() {
 	}
 	wg.Wait()
 	// Output:
-	// both are here
-	// both are here
+	// both members arrived
+	// both members arrived
 }
 
 func ExampleGroup() {
@@ -154,14 +154,14 @@ func ExampleGroup() {
 			fmt.Println(string(m.Meta))
 		}
 		if len(members) == 0 {
-			fmt.Println("nobody")
+			fmt.Println("no members")
 			return
 		}
-		go me.Leave(ctx) // others see it at once
+		go me.Leave(ctx) // watchers are notified immediately
 	}
 	// Output:
 	// "10.0.0.7:8080"
-	// nobody
+	// no members
 }
 
 func ExampleOnce() {
@@ -171,7 +171,7 @@ func ExampleOnce() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for range 2 { // a request that is sent again
+	for range 2 { // simulates a retried request
 		receipt, err := payments.Do(context.Background(), "order-17", func(ctx context.Context, hold *recipes.Hold) (string, error) {
 			fmt.Println("charging")
 			return "receipt 4711", ctx.Err()
@@ -188,24 +188,24 @@ func ExamplePartition() {
 	c := client()
 	defer c.Close()
 	orders, err := c.Partition("orders", 16, &recipes.PartitionOptions{
-		Member: "host-1",              // a name that outlasts a restart
-		Settle: 10 * time.Millisecond, // more in earnest
+		Member: "host-1",              // a name that is stable across restarts
+		Settle: 10 * time.Millisecond, // use a longer time in production
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx, stop := context.WithCancel(context.Background()) // in a service, one that ends with it
+	ctx, stop := context.WithCancel(context.Background()) // in production, cancel it on shutdown
 	err = orders.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error {
-		// Hand shard.Token() to what the work changes, and stop when ctx ends.
+		// Pass shard.Token() to the resource that the work changes, and stop when ctx is done.
 		if shard.Index() == orders.ShardOf("order-17") {
-			fmt.Println("order 17 is worked on here")
+			fmt.Println("this member owns order 17")
 			stop()
 		}
-		<-ctx.Done() // another's now, lost, or the end: nobody else works on it before this returns
+		<-ctx.Done() // the shard was reassigned or lost, or Run is stopping
 		return nil
 	})
 	fmt.Println(errors.Is(err, context.Canceled))
 	// Output:
-	// order 17 is worked on here
+	// this member owns order 17
 	// true
 }

@@ -8,41 +8,40 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Counter is a number that all processes count with. It is a Register of an
-// int64, and stays when its users are gone. All methods may be called at the same
-// time. Each Add costs a read and a commit, and another of each for every Add of
-// others that came in between.
+// A Counter is an integer shared by all processes. It is built on a [Register] of int64 and persists after
+// its users exit. A Counter is safe for concurrent use.
+//
+// Add costs one read and one commit, plus one more of each for every concurrent Add that it conflicts with.
 type Counter struct {
 	register *Register[int64]
 }
 
-// Counter makes a counter called name, by the rules of Client.Mutex. Registers
-// and counters of the same name are different things. It sends nothing. It returns
-// ErrInvalid for a bad name.
+// Counter returns the counter with the given name, without contacting the backend. Names follow the rules of
+// [Client.Mutex]. A counter is unrelated to a register of the same name. It returns [ErrInvalid] for an
+// invalid name.
 func (c *Client) Counter(name string) (*Counter, error) {
 	register, err := newRegister[int64](c, driver.SpaceCounter, name)
 	return &Counter{register}, err
 }
 
-// NewCounter is Client.Counter.
+// NewCounter is equivalent to [Client.Counter].
 //
-// Deprecated: use Client.Counter.
+// Deprecated: Use [Client.Counter].
 func NewCounter(c *Client, name string) (*Counter, error) { return c.Counter(name) }
 
-// Name is the name of the counter.
+// Name returns the name of the counter.
 func (c *Counter) Name() string { return c.register.name }
 
-// Get returns the number, 0 if nobody has counted yet. Errors are those of
-// Register.Get.
+// Get returns the counter's value, which is 0 before the first Add. It returns the errors of [Register.Get].
 func (c *Counter) Get(ctx context.Context) (int64, error) {
 	v, err := c.register.Get(ctx)
 	return v.Value, err
 }
 
-// Add adds delta, which may be negative, and returns the new number. It returns
-// ErrInvalid, and adds nothing, if the number would not fit into 64 bits; other
-// errors are those of Register.Update. With ErrUnavailable it may or may not have
-// been added.
+// Add adds delta, which may be negative, and returns the new value.
+//
+// If the result would overflow an int64, Add returns [ErrInvalid] and leaves the counter unchanged. Other
+// errors are those of [Register.Update]. After [ErrUnavailable], delta may or may not have been added.
 func (c *Counter) Add(ctx context.Context, delta int64) (int64, error) {
 	v, err := c.register.Update(ctx, func(n int64) (int64, error) {
 		if delta > 0 && n > math.MaxInt64-delta || delta < 0 && n < math.MinInt64-delta {

@@ -1,8 +1,9 @@
-// Package recipes coordinates processes on many machines, by locks that one of them
-// holds at a time and by other recipes. It also shows who holds and who waits.
+// Package recipes provides distributed locks and other primitives, called recipes, that coordinate processes
+// across machines. It also lets you inspect the holders and waiters of each. The package depends on no other
+// module.
 //
-// A [Client] comes from an engine: etcd.Open or etcd.Dial, zk.Open or zk.Dial,
-// memory.Open. It makes recipes such as [Mutex]; locking one gives a [Hold].
+// Get a [Client] from a driver: etcd.Dial, zk.Dial, their Open counterparts, or memory.Open. The client
+// creates recipes such as [Mutex], and acquiring a lock returns a [Hold].
 //
 //	client, err := etcd.Dial(ctx, "etcd://127.0.0.1:2379", nil)
 //	…
@@ -13,54 +14,72 @@
 //		return run(ctx, hold.Token())
 //	})
 //
-// Besides Mutex there are [RWMutex] and [Semaphore], and [Multi] holds several locks
-// as one. [Latch], [Barrier] and [DoubleBarrier] make processes wait for each other.
-// [Register] and [Counter] are values that all see, [Group] is who is alive, and
-// [Once] runs an operation once for each key. [Queue] hands out work, and [Partition]
-// divides shards among members. The package needs no other module.
+// # Recipes
 //
-// All of them can be seen from outside: [Client.Objects] lists them, and [Client.Watch]
-// follows them, with who takes part and what is stored.
+//   - [Mutex], [RWMutex] and [Semaphore] are locks. [Multi] acquires several locks as a unit.
+//   - [Latch], [Barrier] and [DoubleBarrier] make processes wait for each other.
+//   - [Register] and [Counter] are shared values.
+//   - [Group] tracks which processes are alive.
+//   - [Once] runs an operation once per key and records the result.
+//   - [Queue] distributes work items among workers.
+//   - [Partition] divides shards among members.
+//
+// [Client.Objects] lists the objects that these recipes create, with their participants and stored state.
+// [Client.Watch] streams changes to them.
+//
+// These recipes require a coordination store (etcd or ZooKeeper). The drivers for lease stores (Kubernetes,
+// SQL databases, Redis and DynamoDB) return a [LeaseClient], which provides only [LeaseMutex].
+//
+// # Terminology
+//
+//   - A backend is one configured instance of a store, such as an etcd cluster.
+//   - A session is a client's registration with the backend. It expires unless the client renews it within
+//     its TTL (time to live).
+//   - An entry is the record that represents a holder or waiter in a lock's wait queue. The backend deletes a
+//     session's entries when the session ends.
+//   - A hold is one acquisition of a lock. A hold that ends without being released is lost.
+//   - A fencing token is a number that increases from one hold to the next; see [Hold.Token].
+//   - A commit is one write to the backend. Costs are stated in commits, reads and watches.
 //
 // # Guarantees
 //
-//   - At most one hold of a lock exists at a time, by the order of the service.
-//   - A hold's context ends before the service can give the lock to another, as
-//     long as the process runs: the deadline is computed from the moment the last
-//     successful renewal was sent and needs no reply to be noticed.
-//   - Each hold has a token larger than the tokens of all earlier holds.
-//   - Waiting is first come, first served, in the order in which the service
-//     received the requests. A release wakes one waiter, or all readers that are
-//     next. Goroutines of one process that share a Mutex count as one waiter: see
-//     [Mutex].
-//   - A wait that was given up leaves nothing behind. If the service can't be
-//     reached at that moment, the removal is repeated until it confirms or until
-//     the session is over.
-//   - Unlock never removes another's hold, however late or often it runs.
+//   - A mutex has at most one hold at a time, as ordered by the backend.
+//   - As long as the process is running, a hold's context is canceled before the backend can grant the lock
+//     to another owner. The deadline is computed locally from the time the last successful renewal was sent,
+//     so enforcing it requires no reply from the backend.
+//   - Each hold's fencing token is larger than those of all earlier holds.
+//   - Waiters are served in FIFO order, as the backend received their requests. A release wakes one waiter,
+//     or all readers at the head of the wait queue. Goroutines that share a [Mutex] count as one waiter.
+//   - An abandoned wait leaves no entry behind. If the backend is unreachable, the client retries the removal
+//     until it is confirmed or the session ends.
+//   - [Hold.Unlock] never releases another owner's hold, however late or often it is called.
 //
 // # Non-guarantees
 //
-//   - A process that is paused, or whose clock runs at another rate, can go on
-//     working after its hold was lost, until it looks at its context. Only a
-//     resource that checks the token refuses such late work.
-//   - An entry that someone removes in the service itself, without Client.Break, is
-//     noticed by a waiter when its turn comes and by a holder at Unlock, not at once.
-//   - After the service itself was restored from a backup, tokens can repeat.
-//   - Locks are not reentrant. A Lock whose context comes from a hold of the same
-//     lock is refused with ErrDeadlock; one with another context waits for itself.
+//   - A process that is paused, or whose clock runs at a different rate, can keep working after its hold is
+//     lost, until it next checks its context. Only a resource that checks the fencing token can reject such
+//     late work.
+//   - An entry that is deleted directly in the backend, instead of with [Client.Break], is not noticed
+//     immediately. A waiter finds out when its turn comes, and a holder when it calls Unlock.
+//   - Fencing tokens can repeat after the backend is restored from a backup.
+//   - Locks are not reentrant. Lock returns [ErrDeadlock] if its context is derived from a hold of the same
+//     lock. With an unrelated context, it blocks behind the caller's own hold.
 //
-// # Time
+// # Clocks
 //
-// Only durations matter, never the time of day on another machine. The times in
-// [Owner] entries are for people. A machine that was suspended is noticed by the
-// wall clock. As that may just have been set, the service is asked at once whether the
-// session lives, and a hold ends if there is no answer within an eighth of the TTL.
+// Locks depend only on durations, never on another machine's wall clock. The timestamps in entries are
+// informational.
 //
-// # Failure
+// The client uses the local wall clock to detect that the machine was suspended. Because a jump can also mean
+// that the clock was set, the client immediately asks the backend whether the session is still alive. Its
+// holds are lost if no reply arrives within one eighth of the TTL.
 //
-// A caller can always tell what happened: see [ErrHeld], [ErrLost],
-// [ErrUnavailable], [ErrDenied], [ErrInvalid], [ErrConflict], [ErrDeadlock] and
-// [ErrClosed].
-// While the service is away a wait goes on, and holds stay, for as long as the
-// session can last: seven eighths of its TTL after the last renewal.
+// # Failure handling
+//
+// Use [errors.Is] to classify an error: see [ErrHeld], [ErrLost], [ErrUnavailable], [ErrDenied],
+// [ErrInvalid], [ErrConflict], [ErrDeadlock], [ErrSessionFull] and [ErrClosed]. [Retryable] reports whether a
+// call is worth repeating.
+//
+// While the backend is unreachable, waiters keep waiting and holds remain valid for as long as the session
+// can last, which is seven eighths of its TTL after the last renewal.
 package recipes

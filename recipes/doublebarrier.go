@@ -13,29 +13,29 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A DoubleBarrier has an exact number of members begin together and end together,
-// again and again. Enter waits until so many are there, Leave waits until all of
-// them have left. All methods may be called at the same time.
+// A DoubleBarrier makes a fixed number of members start and finish a round of work together. Enter blocks
+// until that many members have arrived, and Leave blocks until all of them have left. The barrier can be
+// reused for any number of rounds. A DoubleBarrier is safe for concurrent use.
 //
 // # Guarantees
 //
-//   - A round begins when the exact number of members is there at one moment: the
-//     first in line. Who comes late, or early for the next round, waits until all of
-//     this round have left, and is then in the next.
-//   - Who gives up in time is not counted, nor is who has died: the round waits for
-//     another. If the round begins while a member gives up, either the member is in
-//     it, and Enter says so, or it is not counted.
-//   - A member that dies inside has left.
+//   - A round starts when the required number of members are present at the same time, and it admits exactly
+//     that many, in arrival order. Additional members wait until the current round has ended, and then join
+//     the next round.
+//   - A member that withdraws in time or crashes is not counted, so the round waits for a replacement. If a
+//     round starts while a member is withdrawing, either the member is in the round and its Enter succeeds,
+//     or the member is not counted.
+//   - A member that crashes during a round counts as having left.
 //
 // # Non-guarantees
 //
-//   - A member that loses its session as the round begins may have been counted. It
-//     has left then. So may one that gives up while the service does not answer.
+//   - A member that loses its session just as a round starts may still be counted, and is then treated as
+//     having left. The same applies to a member that withdraws while the backend is not responding.
 //
 // # Costs
 //
-// Entering is one commit, and one more for each round; the beginning of a round
-// wakes all its members. Who gives up writes once, which wakes those who wait.
+// Entering costs one commit per member, plus one per round. The start of a round wakes all of its members.
+// Withdrawing costs one write, which wakes the waiting members.
 type DoubleBarrier struct {
 	lockable
 	rounds *Register[rounds]
@@ -68,9 +68,9 @@ func (r *rounds) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// DoubleBarrier makes a double barrier called name for count members, by the rules
-// of Client.Mutex. It sends nothing. It returns ErrInvalid if the name is unfit or
-// count is not 1 to 2000.
+// DoubleBarrier returns the double barrier with the given name for count members, without contacting the
+// backend. Names follow the rules of [Client.Mutex]. It returns [ErrInvalid] if the name is invalid or count
+// is not between 1 and 2000.
 func (c *Client) DoubleBarrier(name string, count int) (*DoubleBarrier, error) {
 	if count < 1 || count > maxMembers {
 		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxMembers, count)}
@@ -84,18 +84,23 @@ func (c *Client) DoubleBarrier(name string, count int) (*DoubleBarrier, error) {
 	return &DoubleBarrier{l, state, count, newTemplate(KindDoubleBarrier, "", l.owner)}, err
 }
 
-// Name is the name of the double barrier.
+// Name returns the name of the double barrier.
 func (b *DoubleBarrier) Name() string { return b.name }
 
-// Enter waits until the round begins. When the context ends first it withdraws,
-// for which it waits for the service, CloseTimeout for each of two requests at the
-// most, and returns the context's error; if the round began before it could, it returns
-// nil and is inside.
+// Enter blocks until a round that includes the caller starts.
 //
-// It returns ErrConflict if others use another count, ErrLost when the session
-// ends, ErrUnavailable when no session can be opened, and with the context's error
-// when the service did not confirm that it withdrew, ErrDeadlock when the context
-// is that of a member inside, ErrDenied and ErrClosed.
+// If ctx is done first, Enter withdraws and returns the context's error. Withdrawing takes up to two
+// requests, each limited by CloseTimeout. If the round starts before the withdrawal takes effect, Enter
+// succeeds and the caller is in the round.
+//
+// Enter can also return:
+//
+//   - [ErrConflict] if other members use a different count
+//   - [ErrLost] if the session ends
+//   - [ErrUnavailable] if no session can be opened, or together with the context's error if the backend did
+//     not confirm the withdrawal
+//   - [ErrDeadlock] if ctx is derived from a [Crossing] of the same barrier
+//   - [ErrDenied] or [ErrClosed]
 func (b *DoubleBarrier) Enter(ctx context.Context) (*Crossing, error) {
 	if holdsAlready(ctx, b.client, b.queue) {
 		return nil, fmt.Errorf("double barrier %q: already entered: %w", b.name, ErrDeadlock)
@@ -286,26 +291,27 @@ func setOf(ids []string) map[string]bool {
 	return set
 }
 
-// A Crossing is one member's being inside a DoubleBarrier, from Enter to Leave.
-// The zero value is of no use. All methods may be called at the same time.
+// A Crossing represents one member's participation in a round of a [DoubleBarrier], from Enter to Leave. The
+// zero value is not usable. A Crossing is safe for concurrent use.
 type Crossing struct {
 	barrier *DoubleBarrier
 	hold    *Hold
 	members []string // of the round
 }
 
-// Context ends when the member's session is lost, so that others see it as having
-// left, or when Leave begins. See Hold.Context.
+// Context returns a context that is canceled when Leave is called or the member's session is lost. Other
+// members treat a lost session as the member having left. See [Hold.Context].
 func (c *Crossing) Context() context.Context { return c.hold.Context() }
 
-// Deadline is when the member's session is lost if no further renewal succeeds.
+// Deadline returns the time at which the member's session will be lost unless a renewal succeeds.
 func (c *Crossing) Deadline() time.Time { return c.hold.Deadline() }
 
-// Leave leaves, and waits until all members of the round have left or died. When
-// the context ends first it returns the context's error; the member has left all
-// the same, in the background if need be, and Leave can be called again to wait.
-// If the member's session was lost it waits as well and returns ErrLost. While the
-// service can't be reached the wait goes on.
+// Leave leaves the round and blocks until all other members have left or crashed. It keeps waiting while the
+// backend is unreachable.
+//
+// If ctx is done first, Leave returns the context's error. The member still leaves, in the background if
+// necessary, and you can call Leave again to resume waiting. If the member's session was lost, Leave still
+// waits for the other members and then returns [ErrLost].
 func (c *Crossing) Leave(ctx context.Context) error {
 	left := c.hold.Unlock(ctx)
 	if left != nil && !errors.Is(left, ErrLost) {

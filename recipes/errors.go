@@ -8,66 +8,67 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The errors that callers tell apart with errors.Is. Where more is known, the
-// error also is a *HeldError, a *LostError or an *InvalidError, for errors.As.
+// Sentinel errors, for use with [errors.Is]. When more detail is available, [errors.As] can extract a
+// [*HeldError], [*LostError] or [*InvalidError].
 var (
-	// ErrHeld says that someone else holds the lock: TryLock found it taken, or the
-	// context ended while Lock waited in line. The error is a *HeldError.
+	// ErrHeld means that another owner holds the lock: either TryLock found it held, or the context was done
+	// while Lock was waiting. The error is a *HeldError.
 	ErrHeld = errors.New("held by another owner")
 
-	// ErrLost says that a hold, or a place in the queue, ended without being given
-	// up. The error is a *LostError.
+	// ErrLost means that a hold or a queue entry ended without being released. The error is a *LostError.
 	ErrLost = errors.New("lost")
 
-	// ErrUnavailable says that the service could not be reached, did not answer, or refused
-	// for a reason that can pass, such as that it has no space.
+	// ErrUnavailable means that the backend was unreachable, did not reply, or rejected the request for a
+	// temporary reason, such as being out of space.
 	ErrUnavailable = errors.New("backend unavailable")
 
-	// ErrDenied says that the service refused the credentials or their permission.
+	// ErrDenied means that the backend rejected the credentials, or that they lack a required permission.
 	ErrDenied = errors.New("access denied")
 
-	// ErrInvalid says that the caller's input is at fault. The error is an
-	// *InvalidError, which names the field.
+	// ErrInvalid means that an argument or option is invalid. The error is an *InvalidError, which names the
+	// field.
 	ErrInvalid = errors.New("invalid input")
 
-	// ErrConflict says that the name is in use by another kind of recipe, or with
-	// another limit.
+	// ErrConflict means that the request conflicts with the state in the backend. For example, the name is in
+	// use by another kind of recipe, the stored limit differs, or a register is at another version.
 	ErrConflict = errors.New("conflicts with stored state")
 
-	// ErrDeadlock says that the caller holds the lock already: the context given to
-	// Lock is derived from the hold's. The call would wait for itself.
+	// ErrDeadlock means that the caller already holds the lock: the context passed to Lock is derived from
+	// the context of a hold of that lock. The call would otherwise block behind the caller's own hold.
 	ErrDeadlock = errors.New("deadlock: the caller already holds the lock")
 
-	// ErrSessionFull says that the client's session has no room for another hold, wait, claim,
+	// ErrSessionFull means that the client's session has no room for another hold, wait, claim,
 	// membership or shard. Nothing was stored, and existing holds are unaffected. No recipe retries
 	// it: release something, or use more clients. Only ZooKeeper has such a limit; see
 	// zk.Options.MaxSessionBytes.
 	ErrSessionFull = driver.ErrSessionFull
 
-	// ErrClosed says that the client was closed.
+	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("client closed")
 )
 
-// A HeldError says who stood in the way. It matches ErrHeld, and the error of
-// the context if that ended the waiting.
+// A HeldError identifies the owner that blocked an attempt to acquire a lock. It matches [ErrHeld], and also
+// the context's error if the context ended the wait.
 type HeldError struct {
 	Name string
-	// Holder is who holds the lock. When a context ended the waiting it is the
-	// owner that was directly ahead in line, who may have been waiting as well.
-	// It is zero if another program wrote an entry that can't be read, and where the service
-	// did not tell it: etcd names who is ahead only by the entry in a line of more than 17, and of 8 or more
-	// for a client that has had the lock a moment ago.
+	// Holder is the owner that blocked the caller. If the context ended a wait in the wait queue, Holder is
+	// the caller's immediate predecessor, which may be another waiter rather than the lock's holder. Use
+	// [Client.Inspect] to find the actual holder.
+	//
+	// Holder is zero if another program wrote the entry in an unknown format, or if the backend did not
+	// report the owner. etcd reports only the ID of the predecessor's entry if the wait queue has more than
+	// 17 entries, or 8 or more if this client has just held the lock.
 	Holder Owner
-	// Since is when Holder joined the queue, by Holder's clock.
+	// Since is when Holder joined the wait queue, by Holder's clock.
 	Since time.Time
-	// Err is the context's error, nil for TryLock.
+	// Err is the context's error. It is nil for TryLock.
 	Err error
 
 	foreign bool   // another program wrote the entry, and not in our form
 	what    string // what that is, where it is known
 }
 
-// Error implements error.
+// Error implements the error interface.
 func (e *HeldError) Error() string {
 	if e.Err != nil {
 		return fmt.Sprintf("lock %q: gave up waiting for %s, which holds the lock or is ahead in the wait queue: %v", e.Name, e.Who(), e.Err)
@@ -75,8 +76,9 @@ func (e *HeldError) Error() string {
 	return fmt.Sprintf("lock %q is held by %s", e.Name, e.Who())
 }
 
-// Who names the holder for people, as far as it is known: "backup@db-1:4121", "another program" or
-// "another owner". Another process may have written it: treat it as untrusted text.
+// Who returns a human-readable description of Holder, such as "backup@db-1:4121". If the owner is unknown, it
+// returns "another program" or "another owner". The text may come from another process; treat it as
+// untrusted.
 func (e *HeldError) Who() string {
 	switch {
 	case e.Holder != (Owner{}):
@@ -92,7 +94,7 @@ func (e *HeldError) Who() string {
 // foreignOwner stands for the owner of an entry that another program made.
 const foreignOwner = "another program"
 
-// Unwrap makes errors.Is match ErrHeld and the context's error.
+// Unwrap returns [ErrHeld] and the context's error, if any, for [errors.Is].
 func (e *HeldError) Unwrap() []error {
 	if e.Err == nil {
 		return []error{ErrHeld}
@@ -100,28 +102,28 @@ func (e *HeldError) Unwrap() []error {
 	return []error{ErrHeld, e.Err}
 }
 
-// A Reason says why something was lost.
+// A Reason is the cause of a [LostError].
 type Reason int
 
-// The reasons of a LostError.
+// The possible values of LostError.Reason.
 const (
-	// LostUnknown: the service says that the entry is gone, and not why.
+	// LostUnknown means that the entry no longer exists and the backend did not report why.
 	LostUnknown Reason = iota
-	// LostExpired: no renewal succeeded before the local deadline. The service may
-	// or may not have ended the session by now.
+	// LostExpired means that no renewal succeeded before the local deadline. The session may or may not have
+	// expired in the backend.
 	LostExpired
-	// LostSession: the service says that the session is over.
+	// LostSession means that the backend reported that the session has ended.
 	LostSession
-	// LostBroken: someone removed the entry while its session lived on. If they
-	// did so with Client.Break, LostError.By and Why say who and why.
+	// LostBroken means that the entry was removed while its session was still alive. If Client.Break removed
+	// it, LostError.By and LostError.Why identify the caller and the reason.
 	LostBroken
-	// LostClosed: the client was closed while the lock was held.
+	// LostClosed means that the client was closed while the lock was held.
 	LostClosed
-	// LostMaxHold: the lock was held for as long as MutexOptions.MaxHold allows.
+	// LostMaxHold means that the hold reached MutexOptions.MaxHold.
 	LostMaxHold
 )
 
-// String implements fmt.Stringer.
+// String returns a human-readable description of the reason.
 func (r Reason) String() string {
 	switch r {
 	case LostExpired:
@@ -139,19 +141,19 @@ func (r Reason) String() string {
 	}
 }
 
-// A LostError says why a hold, or a place in the queue, is no more. It matches
-// ErrLost, and ErrClosed if the client was closed.
+// A LostError reports why a hold or a queue entry was lost. It matches [ErrLost], and also [ErrClosed] if the
+// client was closed.
 type LostError struct {
-	Name   string // the lock, "" where a whole session was lost
+	Name   string // the name of the lock, or "" if the error describes a whole session
 	Reason Reason
-	Err    error // what the service or the last renewal said, or nil
-	// By and Why are what was told to Client.Break, and empty otherwise. Another
-	// process wrote them: treat them as untrusted text.
+	Err    error // the underlying error from the backend or the last renewal, or nil
+	// By and Why are the caller of [Client.Break] and the reason it gave. They are empty if the lock was lost
+	// in another way. Another process wrote them; treat them as untrusted.
 	By  Owner
 	Why string
 }
 
-// Error implements error.
+// Error implements the error interface.
 func (e *LostError) Error() string {
 	what := "session"
 	if e.Name != "" {
@@ -166,7 +168,7 @@ func (e *LostError) Error() string {
 	return fmt.Sprintf("%s lost: %s", what, e.Reason)
 }
 
-// Unwrap makes errors.Is match ErrLost and the cause.
+// Unwrap returns [ErrLost] and the underlying causes, for [errors.Is].
 func (e *LostError) Unwrap() []error {
 	errs := []error{ErrLost}
 	if e.Reason == LostClosed {
@@ -178,17 +180,16 @@ func (e *LostError) Unwrap() []error {
 	return errs
 }
 
-// An InvalidError names the field of the caller's input that is at fault.
-// It matches ErrInvalid.
+// An InvalidError identifies an invalid argument or option. It matches [ErrInvalid].
 type InvalidError struct {
 	Field   string // such as "name" or "MutexOptions.Label"
 	Problem string // such as "is empty"
 }
 
-// Error implements error.
+// Error implements the error interface.
 func (e *InvalidError) Error() string { return fmt.Sprintf("invalid input: %s %s", e.Field, e.Problem) }
 
-// Unwrap makes errors.Is match ErrInvalid.
+// Unwrap returns [ErrInvalid], for [errors.Is].
 func (e *InvalidError) Unwrap() error { return ErrInvalid }
 
 // fault turns an error of a driver into one of this package's. Errors of
@@ -221,13 +222,15 @@ func permanent(err error) bool {
 		errors.Is(err, driver.ErrRefused) || errors.Is(err, ErrSessionFull) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrConflict)
 }
 
-// Retryable reports whether a call that failed with this error may well work when it is made
-// again: the service was away, the session was lost, or another held the lock. Wait a moment
-// before, as the reason may last. It is false for nil, and for what will fail again until
-// something else changes, such as ErrDenied, ErrInvalid, ErrConflict, ErrSessionFull and ErrClosed.
+// Retryable reports whether a call that failed with err may succeed if retried: the backend was unavailable,
+// the session was lost, or another owner held the lock. Back off before retrying, because the condition may
+// persist.
 //
-// After ErrUnavailable the first call may have been carried out: the call's documentation says
-// what that means.
+// Retryable returns false for nil and for errors that recur until something else changes, such as
+// [ErrDenied], [ErrInvalid], [ErrConflict], [ErrSessionFull] and [ErrClosed].
+//
+// A call that returned [ErrUnavailable] may still have taken effect. See the documentation of each method for
+// the consequences.
 func Retryable(err error) bool {
 	return !errors.Is(err, ErrClosed) &&
 		(errors.Is(err, ErrUnavailable) || errors.Is(err, ErrLost) || errors.Is(err, ErrHeld))

@@ -10,8 +10,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// The examples run in memory. With etcd.Dial or zk.Dial in place of memory.Open
-// they are the same.
+// The examples use the in-memory store. They work the same way with etcd.Dial or zk.Dial in place of
+// memory.Open.
 func client() *recipes.Client {
 	c, err := memory.Open(memory.NewServer(), nil)
 	if err != nil {
@@ -28,7 +28,7 @@ func ExampleMutex_Do() {
 		log.Fatal(err)
 	}
 	err = mutex.Do(context.Background(), func(ctx context.Context, hold *recipes.Hold) error {
-		// Hand hold.Token() to what the lock protects, and stop when ctx ends.
+		// Pass hold.Token() to the protected resource, and stop when ctx is done.
 		fmt.Println("charging")
 		return ctx.Err()
 	})
@@ -45,7 +45,7 @@ func ExampleMutex_Lock() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx := context.Background() // bounds the waiting only
+	ctx := context.Background() // limits only the wait, not the hold
 	hold, err := mutex.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
@@ -190,7 +190,7 @@ func ExampleRWMutex() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("rebuilt the index alone")
+	fmt.Println("rebuilt the index under the write lock")
 	if err := index.Downgrade(ctx, hold); err != nil {
 		log.Fatal(err)
 	}
@@ -198,11 +198,11 @@ func ExampleRWMutex() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("searching it beside others")
+	fmt.Println("searching under a shared read lock")
 	fmt.Println(other.Unlock(ctx), hold.Unlock(ctx))
 	// Output:
-	// rebuilt the index alone
-	// searching it beside others
+	// rebuilt the index under the write lock
+	// searching under a shared read lock
 	// <nil> <nil>
 }
 
@@ -277,14 +277,14 @@ func ExampleQueue() {
 			fmt.Println("not sent to", item.Value, item.Return(ctx, 0))
 			continue
 		}
-		// Send it in item.Context(), and stop when that ends.
-		fmt.Println("sent to", item.Value, "in attempt", item.Attempt(), item.Ack(ctx))
+		// Send the mail using item.Context(), and stop if it is canceled.
+		fmt.Println("sent to", item.Value, "on attempt", item.Attempt(), item.Ack(ctx))
 	}
 	// Output:
-	// sent to eve in attempt 1 <nil>
-	// sent to ann in attempt 1 <nil>
+	// sent to eve on attempt 1 <nil>
+	// sent to ann on attempt 1 <nil>
 	// not sent to bob <nil>
-	// sent to bob in attempt 2 <nil>
+	// sent to bob on attempt 2 <nil>
 	// done <nil>
 }
 
@@ -333,7 +333,7 @@ func ExampleClient_Ask() {
 	go func() {
 		request := <-hold.Asked()
 		fmt.Println("asked:", request.Why)
-		_ = hold.Unlock(ctx) // Ask waits for it
+		_ = hold.Unlock(ctx) // Ask returns after this release
 	}()
 	fmt.Println(c.Ask(ctx, "deploy", "an urgent fix"))
 	// Output:

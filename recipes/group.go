@@ -12,45 +12,46 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Group is a set of members that are alive, each with metadata: the instances of
-// a service with their addresses, say. A member that dies leaves when its session
-// is over. All methods may be called at the same time.
+// A Group tracks a set of live members and their metadata, such as the instances of an application and their
+// addresses. A member that crashes is removed when its session expires. A Group is safe for concurrent use.
 //
-// Joining, an update and leaving are one commit each. A watch costs the service
-// one watch, and an event for each change.
+// Joining, updating metadata and leaving cost one commit each. Watch costs one watch, plus one event per
+// change.
 type Group struct {
 	lockable
 }
 
-// Group makes a group called name, by the rules of Client.Mutex. It sends nothing.
-// Groups have names of their own. It returns ErrInvalid for a bad name.
+// Group returns the group with the given name, without contacting the backend. Names follow the rules of
+// [Client.Mutex], but groups have their own namespace. It returns [ErrInvalid] for an invalid name.
 func (c *Client) Group(name string) (*Group, error) {
 	l, err := c.lockable(name, nil)
 	l.queue.Space = driver.SpaceGroup
 	return &Group{l}, err
 }
 
-// Name is the name of the group.
+// Name returns the name of the group.
 func (g *Group) Name() string { return g.name }
 
-// A Member is one member of a group as others see it. Owner, Since and Meta were
-// written by another process: treat them as untrusted.
+// A Member describes one member of a [Group]. Owner, Since and Meta were written by another process; treat
+// them as untrusted.
 type Member struct {
-	ID      string    // names this membership; joining again makes another
-	Session string    // the session it lives in, as the service's own tools show it
-	Owner   Owner     // who it says it is
-	Since   time.Time // when it joined, by its own clock
-	// Meta is whatever it wants others to know, as JSON; nil for nothing.
+	ID      string    // identifies this membership; joining again creates a new ID
+	Session string    // the member's session ID, as shown by the store's own tools
+	Owner   Owner     // the member's self-reported identity
+	Since   time.Time // when the member joined, by its own clock
+	// Meta is the member's metadata as JSON, or nil if it has none.
 	Meta json.RawMessage
 }
 
-// Join makes the caller a member, with metadata that is stored as JSON of at most
-// 64 KiB; nil means none. A client can join more than once. The context bounds the
-// joining only.
+// Join adds the caller to the group. meta is stored as JSON of at most 64 KiB; pass nil for no metadata. A
+// client can join more than once. ctx limits only the call, not the lifetime of the membership.
 //
-// It returns ErrInvalid if the metadata can't be stored, ErrUnavailable when no
-// session can be opened or the service does not answer before the context ends,
-// ErrLost when the session ends, ErrDenied and ErrClosed.
+// Join can return:
+//
+//   - [ErrInvalid] if the metadata cannot be stored
+//   - [ErrUnavailable] if no session can be opened, or the backend does not reply before ctx is done
+//   - [ErrLost] if the session ends
+//   - [ErrDenied] or [ErrClosed]
 func (g *Group) Join(ctx context.Context, meta any) (*Membership, error) {
 	shows, err := publication("meta", meta)
 	if err != nil {
@@ -68,8 +69,8 @@ func (g *Group) Join(ctx context.Context, meta any) (*Membership, error) {
 	return &Membership{hold}, nil
 }
 
-// Members returns the members in the order in which they joined, as of one moment.
-// It needs no session. It returns ErrUnavailable, ErrDenied or ErrClosed.
+// Members returns a consistent snapshot of the members, in the order they joined. It does not need a session.
+// It returns [ErrUnavailable], [ErrDenied] or [ErrClosed].
 func (g *Group) Members(ctx context.Context) ([]Member, error) {
 	entries, err := g.client.list(ctx, g.scope())
 	if err != nil {
@@ -93,14 +94,12 @@ func readMember(e driver.Entry) (m Member, ok bool) {
 	return Member{ID: e.ID, Session: e.Session, Owner: n.Owner, Since: strictjson.Time(n.Since), Meta: strictjson.Repair(n.Published)}, true
 }
 
-// Watch yields the members as they are, and again after each change: who joined,
-// left, died, or has other metadata. A consumer that is slower than the changes
-// gets the latest state and not every one in between; the final state is never
-// missed, whatever happens to the connection. While the service can't be reached
-// it yields nothing.
+// Watch yields the current members, and yields them again whenever a member joins, leaves, crashes or updates
+// its metadata. Each slice is in join order, and the consumer may retain it.
 //
-// The slices are in the order of joining and the consumer's to keep. The sequence
-// ends as that of Client.Watch does.
+// A slow consumer skips intermediate states and receives the latest one. The final state is always delivered,
+// even across reconnects. Watch yields nothing while the backend is unreachable. The sequence ends under the
+// same conditions as [Client.Watch].
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
 	scope := g.scope()
 	return func(yield func([]Member, error) bool) {
@@ -141,27 +140,29 @@ func membersOf(queue []Entry) []Member {
 
 func sameMember(a, b Member) bool { return a.ID == b.ID && string(a.Meta) == string(b.Meta) }
 
-// A Membership is the caller's own being a member, from Join to Leave. The zero
-// value is of no use. All methods may be called at the same time.
+// A Membership represents the caller's membership in a [Group], from Join to Leave. The zero value is not
+// usable. A Membership is safe for concurrent use.
 type Membership struct {
 	hold *Hold
 }
 
-// ID is the ID that others see in Member.
+// ID returns the membership's ID, which other processes see as Member.ID.
 func (m *Membership) ID() string { return m.hold.place.own().ID }
 
-// Context ends when the membership is lost with its session, before others see it
-// gone, or when Leave begins. See Hold.Context. A lost membership does not come
-// back by itself: join again.
+// Context returns a context that is canceled when Leave is called or the session is lost. On a loss, it is
+// canceled before other processes see the member disappear. A lost membership is not restored automatically;
+// call Join again. See [Hold.Context].
 func (m *Membership) Context() context.Context { return m.hold.Context() }
 
-// Deadline is when the membership is lost if no further renewal succeeds.
+// Deadline returns the time at which the membership will be lost unless a renewal succeeds.
 func (m *Membership) Deadline() time.Time { return m.hold.Deadline() }
 
-// Update replaces the metadata; the place in the order stays. Updates at the same
-// time are done one after the other. It returns ErrInvalid if the metadata can't be
-// stored, ErrLost if the membership is over, or ErrUnavailable with the context's
-// error if that ended first: it then may or may not have been done.
+// Update replaces the member's metadata without changing its position in the join order. Concurrent updates
+// are serialized.
+//
+// Update returns [ErrInvalid] if the metadata cannot be stored, and [ErrLost] if the membership has ended. If
+// ctx is done first, the error matches both [ErrUnavailable] and the context's error, and the update may or
+// may not have been applied.
 func (m *Membership) Update(ctx context.Context, meta any) error {
 	shows, err := publication("meta", meta)
 	if err != nil {
@@ -170,5 +171,5 @@ func (m *Membership) Update(ctx context.Context, meta any) error {
 	return m.hold.rewrite(ctx, "update membership in group", func(n *note) { n.Published = shows })
 }
 
-// Leave ends the membership. It is as Hold.Unlock.
+// Leave ends the membership. It behaves like [Hold.Unlock].
 func (m *Membership) Leave(ctx context.Context) error { return m.hold.Unlock(ctx) }

@@ -6,96 +6,102 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An Event is one message of Client.Follow.
+// An Event is one element of the sequence that [Client.Follow] yields.
 type Event struct {
 	Type EventType
-	Hold HoldRecord // with EventHold
-	Act  Act        // with EventAct
-	Job  Object     // with EventJob: its Name and State, for job.StateOf
-	// Position is up to where all was told, with EventReached; and as of when it is told what there is, with EventBegun.
+	Hold HoldRecord // set for EventHold
+	Act  Act        // set for EventAct
+	Job  Object     // set for EventJob: the job's Name and State, for job.StateOf
+	// Position is set for two event types. For EventReached, it is the position up to which all events have
+	// been delivered. For EventBegun, it is the position of the snapshot that follows.
 	Position Position
-	Err      error // with EventLost: what happened
+	Err      error // set for EventLost: the connection error
 }
 
-// An EventType says what an Event tells.
+// An EventType identifies what an [Event] reports.
 type EventType int
 
-// The types of events, see Client.Follow.
+// The event types. See [Client.Follow].
 const (
-	// EventBegun: every hold and waiter follows that there was at Event.Position, and then what has happened since.
+	// EventBegun starts a snapshot. It is followed by every holder and waiter that existed at Event.Position,
+	// and then by the changes since that position.
 	EventBegun EventType = iota + 1
-	// EventHold: a hold has begun, was granted, has changed or has ended. Event.Hold has all that is known of it.
+	// EventHold reports that a hold was requested, granted, changed or ended. Event.Hold contains everything
+	// known about the hold.
 	EventHold
-	// EventAct: a person has done something. It can be told several times.
+	// EventAct reports an operator action. The same action can be reported more than once.
 	EventAct
-	// EventJob: what is known of a job was written, as when one of its ticks begins and ends.
+	// EventJob reports that a job's state was written, for example when a run starts or ends.
 	EventJob
-	// EventSynced: the present is reached. Holds that were told before EventBegun, and not since, are over: nobody saw
-	// how and when.
+	// EventSynced reports that the stream has caught up with the present. A hold that was reported before
+	// EventBegun but not after it has ended, at an unknown time and for an unknown reason.
 	EventSynced
-	// EventReached: everything up to Event.Position was told.
+	// EventReached reports that all events up to Event.Position have been delivered.
 	EventReached
-	// EventLost: the service can't be reached. Client.Follow goes on trying.
+	// EventLost reports that the backend is unreachable. Client.Follow keeps retrying.
 	EventLost
 )
 
-// A Position is from where Client.Follow goes on. Of services that don't keep what has happened, At alone is set.
+// A Position is a point from which [Client.Follow] can resume. For stores that keep no change history, only
+// At is set.
 type Position struct {
 	driver.Position
-	// At is when the service was there, by the local clock.
+	// At is when the backend was at this position, by the local clock.
 	At time.Time
 }
 
-// A Moment is when something has happened, by the clock of who watched: At, or if nobody watched just then, some time
-// after After and not later than At. It is zero if it has not happened.
+// A Moment is the time of an event, by the observer's clock. If the event was observed as it happened, At is
+// its time. Otherwise the event happened later than After and no later than At. The zero Moment means that
+// the event has not happened.
 type Moment struct {
 	At    time.Time
-	After time.Time // zero if At is the moment
+	After time.Time // zero if At is exact
 }
 
-// IsZero reports whether it has not happened.
+// IsZero reports whether the event has not happened.
 func (m Moment) IsZero() bool { return m.At.IsZero() }
 
-// Exact reports whether somebody watched then.
+// Exact reports whether the event was observed as it happened, so that At is its exact time.
 func (m Moment) Exact() bool { return m.After.IsZero() }
 
-// An Ending says how a hold has ended, or a wait.
+// An Ending describes how a hold or a wait ended.
 type Ending string
 
-// The endings.
+// The possible values of HoldRecord.End.
 const (
-	EndReleased Ending = "released" // by who held it; or who waited has given up
-	EndBroken   Ending = "broken"   // by another, see HoldRecord.By
-	EndSession  Ending = "session"  // together with its session: that was closed, or has expired
-	EndDone     Ending = "done"     // a work item was acknowledged, or the work of a job's tick has completed
-	EndReturned Ending = "returned" // a work item was given back
-	EndDead     Ending = "dead"     // a work item became a dead letter
-	EndFailed   Ending = "failed"   // the work of a job's tick failed, see HoldRecord.Reason
-	EndUnknown  Ending = "unknown"  // nobody saw it, or the service does not tell
+	EndReleased Ending = "released" // the holder released the lock, or the waiter stopped waiting
+	EndBroken   Ending = "broken"   // the lock was broken; see HoldRecord.By
+	EndSession  Ending = "session"  // the session was closed or expired
+	EndDone     Ending = "done"     // a queue item was acknowledged, or a job run completed
+	EndReturned Ending = "returned" // a queue item was returned to the queue
+	EndDead     Ending = "dead"     // a queue item became a dead letter
+	EndFailed   Ending = "failed"   // a job run failed; see HoldRecord.Reason
+	EndUnknown  Ending = "unknown"  // the end was not observed, or the store does not report the cause
 )
 
-// A HoldRecord is what can be known of one who waited for something and held it, long after. All texts in it were
-// written by other processes: treat them as untrusted.
+// A HoldRecord is the history of one hold, from the request to its end. Its strings were written by other
+// processes; treat them as untrusted.
 //
-// Goroutines of one process that take a lock one after the other can share what the service sees as one hold.
+// Goroutines that pass a [Mutex] to each other within a process can appear as a single hold.
 type HoldRecord struct {
-	Kind    Kind   // of the lock, or KindQueue, KindPartition and KindOnce
-	Name    string // of the lock, or what else it is
-	Part    string // the item, the shard, or the key of a Once
-	ID      string // names it among all that had that name, together with Token
-	Session string // in which it lived
+	Kind    Kind   // the kind of lock, or KindQueue, KindPartition or KindOnce
+	Name    string // the name of the object
+	Part    string // the item ID, the shard number, or the key of a Once
+	ID      string // together with Token, identifies the hold among all holds of the object
+	Session string // the ID of the owner's session
 	Owner   Owner
 	Token   uint64 // the fencing token
-	Shared  bool   // it held together with others
-	Permits int    // of a semaphore
-	// Since is when the owner asked for it, by the owner's clock or the service's.
+	Shared  bool   // whether the hold is shared (a read lock)
+	Permits int    // the number of permits, for a semaphore
+	// Since is when the owner requested the hold, by the owner's or the backend's clock.
 	Since time.Time
-	// Granted is zero for who waits still, or has never held it. With EndUnknown it may have, for a moment that nobody saw.
+	// Granted is zero if the owner is still waiting or never acquired the lock. If End is EndUnknown, the
+	// owner may have held the lock briefly without being observed.
 	Granted Moment
-	// Ended is zero as long as it waits or holds.
+	// Ended is zero while the owner is waiting or holding.
 	Ended Moment
-	End   Ending // how it has ended; "" as long as it has not
-	// By is who has broken it, and Reason why it was broken or has failed, if that is known.
+	End   Ending // how the hold ended, or "" if it has not
+	// By is the owner that broke the lock, and Reason is why the lock was broken or the run failed, if known.
 	By     Owner
 	Reason string
 }

@@ -21,19 +21,23 @@ const (
 	noticedWithin = 10 * time.Second
 )
 
-// Follow tells of every hold, and of what people do by hand, one after the other: of locks, elections, jobs, the items
-// of queues, shards and the keys of a Once. It begins with EventBegun, then all holds and waiters that there are, and
-// EventSynced. Each further EventHold has all that is known of the hold, so one that ends while nobody reads comes
-// whole.
+// Follow streams the history of all holds and operator actions, in order. It covers locks, elections, jobs,
+// queue items, shards and the keys of a [Once].
 //
-// From a position that an earlier Follow has told with EventReached it goes on there, as far as the service keeps what
-// has happened: etcd does until it is compacted, and tells of its last 100,000 changes. From the zero position it
-// begins with the present. ZooKeeper tells what it shows to a watch, which can leave out a hold that was short. Stores
-// of leases are asked again and again, after LeaseOptions.Poll. For a consumer that is slow it stops, and begins again
-// with EventBegun from the position that it has told last.
+// The stream starts with [EventBegun], the existing holders and waiters, and [EventSynced]. Every [EventHold]
+// carries the full record, so a hold that ends while the consumer is not reading still arrives complete. If
+// the consumer falls too far behind, Follow restarts with EventBegun from the last position that it reported.
 //
-// The sequence ends when the context does, without an error, when the consumer breaks off, or with an error when
-// trying again can't help: ErrDenied or ErrClosed. It needs no session, and costs what a Watch of everything does.
+// With the zero Position, Follow starts at the present. With a position from an earlier [EventReached], it
+// resumes there if the store still has that history. Stores differ in what they report:
+//
+//   - etcd keeps its history until compaction. Follow replays at most the last 100,000 changes.
+//   - ZooKeeper reports only what a watch sees, so short holds can be missed.
+//   - Lease stores are polled every LeaseOptions.Poll.
+//
+// The sequence ends without an error when ctx is done or the consumer stops iterating. It ends with an error
+// if retrying cannot help: [ErrDenied] or [ErrClosed]. Follow does not need a session, and costs as much as
+// an unfiltered [Client.Watch].
 func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -11,13 +11,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Latch opens when it was counted down as often as it says, and stays open. It
-// belongs to no session: it stays when its users are gone, and a process that dies
-// before it counts down keeps it closed. All methods may be called at the same
-// time. For processes that wait for each other see DoubleBarrier.
+// A Latch is a countdown latch: it opens after it has been counted down a given number of times, and then
+// stays open. It is not tied to a session, so it persists after its users exit. If a process crashes before
+// counting down, the latch stays closed. To make processes wait for each other, see [DoubleBarrier]. A Latch
+// is safe for concurrent use.
 //
-// Counting down costs a read and a commit, and another of each for every count of
-// others that came in between. Waiting costs a watch.
+// CountDown costs one read and one commit, plus one more of each for every concurrent CountDown that it
+// conflicts with. Wait costs one watch.
 type Latch struct {
 	state *Register[latchState]
 	count int
@@ -44,9 +44,9 @@ func (s *latchState) UnmarshalJSON(data []byte) error {
 // errNothingToDo ends an update that finds what it was to bring about.
 var errNothingToDo = errors.New("nothing to do")
 
-// Latch makes a latch called name that is to be counted down from count, by the
-// rules of Client.Mutex. It sends nothing. Latches have names of their own. It
-// returns ErrInvalid if the name is unfit or count is less than 1.
+// Latch returns the latch with the given name and initial count, without contacting the backend. Names follow
+// the rules of [Client.Mutex], but latches have their own namespace. It returns [ErrInvalid] if the name is
+// invalid or count is less than 1.
 func (c *Client) Latch(name string, count int) (*Latch, error) {
 	if count < 1 || count > math.MaxInt32 {
 		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, count)}
@@ -55,13 +55,14 @@ func (c *Client) Latch(name string, count int) (*Latch, error) {
 	return &Latch{state, count}, err
 }
 
-// Name is the name of the latch.
+// Name returns the name of the latch.
 func (l *Latch) Name() string { return l.state.name }
 
-// CountDown counts once and returns how often it has to be counted down still. An
-// open latch stays as it is. It returns ErrConflict if others count from another
-// number; other errors are those of Register.Update. With ErrUnavailable it may or
-// may not have counted.
+// CountDown decrements the latch and returns the remaining count. It does nothing if the latch is already
+// open.
+//
+// It returns [ErrConflict] if the stored latch has a different initial count. Other errors are those of
+// [Register.Update]. After [ErrUnavailable], the latch may or may not have been decremented.
 func (l *Latch) CountDown(ctx context.Context) (left int, err error) {
 	v, err := l.state.Update(ctx, func(s latchState) (latchState, error) {
 		if s.ID == "" {
@@ -90,8 +91,8 @@ func (l *Latch) conflict(s latchState) error {
 	return fmt.Errorf("latch %q: %w: the initial count is %d, not %d", l.state.name, ErrConflict, s.Total, l.count)
 }
 
-// Left returns how often the latch has to be counted down until it opens. Errors
-// are those of Register.Get, and ErrConflict if others count from another number.
+// Left returns the remaining count. It returns [ErrConflict] if the stored latch has a different initial
+// count, and otherwise the errors of [Register.Get].
 func (l *Latch) Left(ctx context.Context) (int, error) {
 	v, err := l.state.Get(ctx)
 	switch {
@@ -105,17 +106,16 @@ func (l *Latch) Left(ctx context.Context) (int, error) {
 	return v.Value.Left, nil
 }
 
-// Wait returns when the latch is open, and at once if it is. A latch that was
-// opened and removed, and perhaps used again, since Wait saw it counted counts as
-// open. While the service can't be reached, the wait goes on.
+// Wait blocks until the latch is open. It keeps waiting while the backend is unreachable.
 //
-// Wait can miss a latch that it has not seen counted: one that is counted down for the
-// first time, opened and removed before the watch tells of it, which is a moment, or as
-// long as the service can't be reached. It then waits for the next latch of that name.
-// So remove a latch only when nobody waits for it any more, or give the next one a new name.
+// Once Wait has seen the latch partly counted down, it returns even if the latch is quickly opened, removed
+// and reused. However, Wait misses a latch whose first countdown, opening and removal all happen before the
+// watch reports any of them, and then waits for the next latch of that name. This window is normally brief,
+// but it lasts as long as the backend is unreachable. To be safe, remove a latch only when it has no waiters,
+// or use a new name each time.
 //
-// It returns the context's error when that ends first, ErrConflict if others count
-// from another number, ErrDenied or ErrClosed.
+// Wait returns the context's error if ctx is done first, and [ErrConflict] if the stored latch has a
+// different initial count. Other errors are [ErrDenied] and [ErrClosed].
 func (l *Latch) Wait(ctx context.Context) error {
 	id := ""
 	for v, err := range l.state.Watch(ctx) {
@@ -137,10 +137,11 @@ func (l *Latch) Wait(ctx context.Context) error {
 	return fmt.Errorf("latch %q: still closed: %w", l.state.name, ctx.Err())
 }
 
-// Remove removes an open latch, so that its name can be used again. See Wait for who may
-// miss that it was open. It returns
-// ErrConflict for one that is not open, nil for one that does not exist, and the
-// errors of Register.Delete.
+// Remove deletes an open latch so that its name can be reused. A waiter can miss a latch that is removed too
+// soon; see [Latch.Wait].
+//
+// Remove returns nil if the latch does not exist and [ErrConflict] if it is still closed. Other errors are
+// those of [Register.Delete].
 func (l *Latch) Remove(ctx context.Context) error {
 	v, err := l.state.Get(ctx)
 	if err != nil || v.Version == 0 {

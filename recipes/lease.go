@@ -20,22 +20,24 @@ const (
 	leastLeasePoll   = time.Millisecond
 )
 
-// ErrNoStore says that there is no table, database or file yet that would keep leases. Dial functions return it, beside
-// ErrInvalid or ErrUnavailable, if their options have them make nothing.
+// ErrNoStore means that the table, database or file for leases does not exist yet. Dial functions return it,
+// together with [ErrInvalid] or [ErrUnavailable], if their options forbid creating the storage.
 var ErrNoStore = errors.New("lease storage has not been created yet")
 
-// LeaseOptions adjust a LeaseClient. A nil *LeaseOptions means all defaults.
+// LeaseOptions configures a [LeaseClient]. A nil *LeaseOptions selects the defaults.
 type LeaseOptions struct {
-	// TTL is for how long a lock outlives its holder, 100 ms at the least. It is
-	// renewed after a quarter of it. Defaults to 15 s.
+	// TTL is how long a lease lasts without renewal, and therefore how long a lock can outlive a crashed
+	// holder. Leases are renewed every quarter of the TTL. The minimum is 100 ms. Defaults to 15 s.
 	TTL time.Duration
-	// Poll is the longest pause before who waits for a lock asks the store again. It begins
-	// at a 32nd of that and doubles. Where the store tells of releases it is Poll from the
-	// start, except for a LeaseMutex that got the lock less than 1 ms ago: that asks every 1 to 2 ms,
-	// until it finds the same holder twice. Watch asks once in a Poll. Defaults to 1 s.
+	// Poll is the maximum polling interval of a waiter, and the polling interval of Watch. Defaults to 1 s.
+	//
+	// A waiter starts at Poll/32 and doubles the interval after each attempt. If the store notifies waiters
+	// of releases, they use the full interval from the start. The exception on such stores is a LeaseMutex
+	// that acquired the lock less than 1 ms earlier: it polls every 1 to 2 ms until it sees the same holder
+	// twice.
 	Poll time.Duration
-	// Client has what all clients have in common. Its ConnectTimeout bounds each
-	// request to the store.
+	// Client holds the options that are common to all drivers. Its ConnectTimeout limits each request to the
+	// backend.
 	Client ClientOptions
 }
 
@@ -59,20 +61,21 @@ func (o *LeaseOptions) withDefaults() (LeaseOptions, error) {
 	return opts, nil
 }
 
-// A LeaseClient makes locks on a store of leases: a database, Redis, DynamoDB, Kubernetes. Such a
-// store has no queues, so the client has no recipes that need order, and who waits for
-// a lock gets it in any order. Each lock that is held is a lease of its own, renewed
-// until it is released.
+// A LeaseClient creates mutexes on a lease store: a SQL database, Redis, DynamoDB or Kubernetes. Lease stores
+// have no wait queues, so waiters acquire a lock in no particular order, and recipes that depend on ordering
+// are not available. Each hold is a separate lease, which the client renews until the lock is released.
 //
-// Make one with the Open or Dial function of a store's package, one per process and
-// store. All methods may be called at the same time.
+// Create a LeaseClient with a driver's Open or Dial function, and use one per process and backend. A
+// LeaseClient is safe for concurrent use.
 type LeaseClient struct {
 	*leaseCore
 }
 
-// NewLeaseClient is for authors of stores; others call the Open or Dial of a store's package. It
-// makes a client over a store whose leases have fencing tokens, and closes the store when it is
-// closed. It sends nothing. A nil opts means all defaults. It returns ErrInvalid for options that are out of range.
+// NewLeaseClient returns a client for a store whose leases have fencing tokens, without contacting the
+// backend. It is intended for driver authors; applications call a driver's Open or Dial function instead.
+// Closing the client closes leaser.
+//
+// A nil opts selects the defaults. NewLeaseClient returns [ErrInvalid] if an option is out of range.
 func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, error) {
 	core, err := newLeaseCore(leaser, opts)
 	if err != nil {
@@ -117,57 +120,59 @@ func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) 
 	}, nil
 }
 
-// Engine is the name of the store, such as "postgres".
+// Engine returns the name of the store, such as "postgres".
 func (c *leaseCore) Engine() string { return c.leaser.Engine() }
 
-// Owner is how this client presents itself.
+// Owner returns the identity that this client writes to its leases.
 func (c *leaseCore) Owner() Owner { return c.client.Owner() }
 
-// TTL is for how long a lock outlives its holder.
+// TTL returns how long a lease lasts without renewal.
 func (c *leaseCore) TTL() time.Duration { return c.ttl }
 
-// Ping asks the store for something small, as Client.Ping does.
+// Ping checks that the backend is reachable. See [Client.Ping].
 func (c *leaseCore) Ping(ctx context.Context) error { return c.client.Ping(ctx) }
 
-// Objects lists the locks that are held, see Client.Objects. Who waits isn't known to
-// the store.
+// Objects lists the locks that are currently held; see [Client.Objects]. Lease stores do not track waiters,
+// so the result never includes any.
 func (c *leaseCore) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	return c.client.Objects(ctx, filter)
 }
 
-// Watch reports locks as Client.Watch does. It asks the store again and again, after
-// LeaseOptions.Poll, so it may miss a holder that was quick.
+// Watch streams changes to locks; see [Client.Watch]. It polls the backend every LeaseOptions.Poll, so it can
+// miss short holds.
 func (c *leaseCore) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, error] {
 	return c.client.Watch(ctx, filter)
 }
 
-// Follow tells of holds as Client.Follow does, as far as Watch sees them. At is all that counts of a position.
+// Follow streams the history of holds; see [Client.Follow]. Like Watch, it polls and can miss short holds.
+// Only the At field of a [Position] is used.
 func (c *leaseCore) Follow(ctx context.Context, from Position) iter.Seq2[Event, error] {
 	return c.client.Follow(ctx, from)
 }
 
-// Inspect looks at the lock called name, and does not take it. What it returns has no entries if
-// nobody holds the lock.
+// Inspect returns the state of the named lock without acquiring it. The result has no entries if the lock is
+// free.
 func (c *leaseCore) Inspect(ctx context.Context, name string) (Object, error) {
 	return c.client.Inspect(ctx, name)
 }
 
-// Lock looks at the lock called name. It does not take it.
+// Lock returns the state of the named lock. Despite its name, it does not acquire the lock.
 //
-// Deprecated: use Inspect, which says so, or the client's Mutex and its Lock to take it.
+// Deprecated: Use Inspect to read a lock's state, or [LeaseMutex.Lock] to acquire it.
 func (c *leaseCore) Lock(ctx context.Context, name string) (Object, error) {
 	return c.Inspect(ctx, name)
 }
 
-// Break takes a lock from who holds it: it removes the lease as it was seen by Inspect,
-// Objects or Watch, and never another. The holder learns of it when it next renews the
-// lease, a quarter of its TTL later at the most: its context ends then, with a
-// *LostError whose reason is LostUnknown. Until then it goes on, so that only a resource
-// that checks the token refuses its work.
+// Break force-releases a lock. It removes exactly the lease that entry describes, as returned by Inspect,
+// Objects or Watch, and never a later one.
 //
-// It returns nil when the store has confirmed; ErrConflict, and touches nothing, if the
-// lease is not there any more; ErrInvalid, ErrDenied or ErrClosed; and ErrUnavailable
-// or the context's error, after which the lease may or may not be gone.
+// The holder is not notified. It finds out at its next renewal, within a quarter of its TTL, when its context
+// is canceled with a [*LostError] whose Reason is [LostUnknown]. Until then it keeps working, and only a
+// resource that checks the fencing token can reject that work.
+//
+// Break returns nil once the backend has confirmed the removal. If the lease no longer exists, it changes
+// nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error, the lease may or may not
+// have been removed. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
 func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	if err := validateName(name); err != nil {
 		return err
@@ -198,10 +203,11 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	}
 }
 
-// Close gives up everything the client holds and waits for. Contexts of holds end with
-// a LostError whose reason is LostClosed, waiting calls return ErrClosed. It returns an
-// error, within CloseTimeout, if the store did not confirm; what is left then goes when
-// its TTL has passed. Further calls return the same.
+// Close releases all of the client's holds and abandons its waits. The context of each hold is canceled with
+// a [*LostError] whose Reason is [LostClosed], and blocked calls return [ErrClosed].
+//
+// Close returns an error if the backend does not confirm within CloseTimeout. Any remaining leases then
+// expire with their TTL. Subsequent calls return the same result.
 func (c *leaseCore) Close() error {
 	c.closeOnce.Do(func() { c.closeErr = c.close() })
 	return c.closeErr

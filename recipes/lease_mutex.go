@@ -12,9 +12,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// LeaseMutexOptions adjust a LeaseMutex. A nil *LeaseMutexOptions means all defaults.
+// LeaseMutexOptions configures a [LeaseMutex]. A nil *LeaseMutexOptions selects the defaults.
 type LeaseMutexOptions struct {
-	// Label, MinHold, MaxHold, Kind and Publish are as in MutexOptions.
+	// Label, MinHold, MaxHold, Kind and Publish have the same meaning as in [MutexOptions].
 	Label   string
 	MinHold time.Duration
 	MaxHold time.Duration
@@ -22,13 +22,13 @@ type LeaseMutexOptions struct {
 	Publish any
 }
 
-// A LeaseMutex is a lock that one holder at a time has, among all processes that use
-// the same store and name. Who waits gets it in any order: the store keeps no queue.
+// A LeaseMutex is a distributed mutual exclusion lock on a lease store. It has at most one holder among all
+// processes that use the same backend and name. The store keeps no wait queue, so waiters acquire the lock in
+// no particular order. Most callers should use [LeaseMutex.Do].
 //
-// It is made by LeaseClient.Mutex, sends nothing until it is used, and needs no closing.
-// All methods may be called at the same time. It is not reentrant: a context that comes
-// from a hold of the same lock and client is refused with ErrDeadlock. Most callers want
-// Do.
+// Create a LeaseMutex with [LeaseClient.Mutex]. It does not contact the backend until it is used, does not
+// need to be closed, and is safe for concurrent use. It is not reentrant: locking with a context derived from
+// a hold of the same lock and client returns [ErrDeadlock].
 type LeaseMutex struct {
 	lockable
 	core *leaseCore
@@ -41,8 +41,8 @@ type LeaseMutex struct {
 	granted time.Time
 }
 
-// Mutex makes a lock called name, by the rules of Client.Mutex. A nil opts means all
-// defaults. It returns ErrInvalid when the name or an option is out of range.
+// Mutex returns the mutex with the given name. Names follow the rules of [Client.Mutex]. A nil opts selects
+// the defaults. It returns [ErrInvalid] if the name or an option is invalid.
 func (c *LeaseClient) Mutex(name string, opts *LeaseMutexOptions) (*LeaseMutex, error) {
 	return c.mutex(name, opts)
 }
@@ -61,22 +61,23 @@ func (c *leaseCore) mutex(name string, opts *LeaseMutexOptions) (*LeaseMutex, er
 	return &LeaseMutex{lockable: l, core: c, note: l.note(KindMutex, ""), line: make(chan struct{}, 1)}, nil
 }
 
-// Name is the name of the lock.
+// Name returns the name of the lock.
 func (m *LeaseMutex) Name() string { return m.name }
 
-// Lock waits until the lock is held. The context bounds the waiting, not the life of
-// the hold; when it ends the error matches the context's, and ErrHeld if someone else
-// holds the lock, else ErrUnavailable. What a request to the store may have done that
-// got no reply is undone in the background.
+// Lock blocks until it acquires the lock, and retries through backend failures. ctx limits only the wait, not
+// the lifetime of the hold.
 //
-// While Lock waits it rides out failures of the store. It returns ErrDenied when the
-// store refuses the credentials, ErrDeadlock when the context is that of a hold of the
-// same lock, and ErrClosed when the client is closed.
+// If ctx is done first, the error matches the context's error. It also matches [ErrHeld] if another owner
+// holds the lock, and [ErrUnavailable] otherwise. If an unanswered request may have acquired the lease, the
+// client releases it in the background.
+//
+// Lock also returns [ErrDenied] if the backend rejects the credentials, [ErrDeadlock] if ctx is derived from
+// a hold of the same lock, and [ErrClosed] if the client is closed.
 func (m *LeaseMutex) Lock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, m.lock)
 }
 
-// LockBy is for recipes outside this package, see Mutex.LockBy.
+// LockBy is intended for recipes in other packages. See [Mutex.LockBy].
 func (m *LeaseMutex) LockBy(ctx context.Context, take func(lock func(context.Context) (*Hold, error)) (*Hold, error)) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(context.Context) (*Hold, error) { return take(m.lock) })
 }
@@ -119,11 +120,12 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 	}
 }
 
-// TryLock returns the lock if nobody has it, and otherwise a *HeldError at once. Other
-// errors are ErrUnavailable, and as for Lock.
+// TryLock acquires the lock if it is free, and otherwise returns a [*HeldError] immediately. It can also
+// return [ErrUnavailable] and the errors of [LeaseMutex.Lock].
 //
-// DynamoDB and Kubernetes let no lease expire by themselves. If the holder seems dead there,
-// TryLock waits until that is sure or the lease is renewed, for the holder's TTL at most.
+// DynamoDB and Kubernetes do not expire leases themselves. On these stores, if the holder appears to have
+// crashed, TryLock waits until the lease has certainly expired or is renewed. This takes at most the holder's
+// TTL.
 func (m *LeaseMutex) TryLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, m.tryLock)
 }
@@ -147,7 +149,7 @@ func (m *LeaseMutex) tryLock(ctx context.Context) (*Hold, error) {
 	return nil, m.inWay(w.holder, nil)
 }
 
-// Do locks, calls f and unlocks, as Mutex.Do.
+// Do acquires the lock, calls f and releases the lock. See [Mutex.Do].
 func (m *LeaseMutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) error) error {
 	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An UnfencedClient makes locks on a store of leases that can't give fencing tokens,
-// such as Redlock. Its holds have a type of their own, without a Token method: code that
-// needs a token does not compile against it. Apart from that it is a LeaseClient.
+// An UnfencedClient is like a [LeaseClient], but for stores that cannot issue fencing tokens, such as
+// Redlock. Its holds have a separate type without a Token method, so code that needs a fencing token fails to
+// compile.
 type UnfencedClient struct {
 	*leaseCore
 }
 
-// NewUnfencedClient is for authors of stores whose leases have no fencing tokens. It is otherwise
-// NewLeaseClient.
+// NewUnfencedClient is like [NewLeaseClient], but for stores whose leases have no fencing tokens. It is
+// intended for driver authors.
 func NewUnfencedClient(leaser driver.Leaser, opts *LeaseOptions) (*UnfencedClient, error) {
 	core, err := newLeaseCore(leaser, opts)
 	if err != nil {
@@ -24,14 +24,14 @@ func NewUnfencedClient(leaser driver.Leaser, opts *LeaseOptions) (*UnfencedClien
 	return &UnfencedClient{core}, nil
 }
 
-// An UnfencedMutex is a LeaseMutex whose holds have no fencing token. A holder that was
-// paused, or whose clock stood still, may go on working after another has the lock, and
-// nothing can refuse what it does then.
+// An UnfencedMutex is a [LeaseMutex] whose holds have no fencing token. A holder that was paused, or whose
+// clock stopped, may keep working after another owner has acquired the lock, and the protected resource
+// cannot reject that work.
 type UnfencedMutex struct {
 	mutex *LeaseMutex
 }
 
-// An UnfencedHold is a Hold without a fencing token.
+// An UnfencedHold is a [Hold] without a fencing token.
 type UnfencedHold struct {
 	hold *Hold
 }
@@ -41,7 +41,7 @@ var (
 	_ Locker[*Hold]         = (*LeaseMutex)(nil)
 )
 
-// Mutex makes a lock called name, as LeaseClient.Mutex.
+// Mutex returns the mutex with the given name. See [LeaseClient.Mutex].
 func (c *UnfencedClient) Mutex(name string, opts *LeaseMutexOptions) (*UnfencedMutex, error) {
 	m, err := c.mutex(name, opts)
 	if err != nil {
@@ -50,20 +50,20 @@ func (c *UnfencedClient) Mutex(name string, opts *LeaseMutexOptions) (*UnfencedM
 	return &UnfencedMutex{m}, nil
 }
 
-// Name is the name of the lock.
+// Name returns the name of the lock.
 func (m *UnfencedMutex) Name() string { return m.mutex.Name() }
 
-// Lock waits until the lock is held, as LeaseMutex.Lock.
+// Lock blocks until it acquires the lock. See [LeaseMutex.Lock].
 func (m *UnfencedMutex) Lock(ctx context.Context) (*UnfencedHold, error) {
 	return unfenced(m.mutex.Lock(ctx))
 }
 
-// TryLock returns the lock if nobody has it, as LeaseMutex.TryLock.
+// TryLock acquires the lock if it is free. See [LeaseMutex.TryLock].
 func (m *UnfencedMutex) TryLock(ctx context.Context) (*UnfencedHold, error) {
 	return unfenced(m.mutex.TryLock(ctx))
 }
 
-// Do locks, calls f and unlocks, as Mutex.Do.
+// Do acquires the lock, calls f and releases the lock. See [Mutex.Do].
 func (m *UnfencedMutex) Do(ctx context.Context, f func(ctx context.Context, hold *UnfencedHold) error) error {
 	return do(ctx, m.Lock, m.mutex.minHold+m.mutex.client.opts.CloseTimeout, f)
 }
@@ -75,25 +75,25 @@ func unfenced(h *Hold, err error) (*UnfencedHold, error) {
 	return &UnfencedHold{h}, nil
 }
 
-// Context ends when the lock is lost, or when Unlock begins: see Hold.Context.
+// Context returns a context that is canceled when the lock is lost or Unlock is called. See [Hold.Context].
 func (h *UnfencedHold) Context() context.Context { return h.hold.Context() }
 
-// Deadline is the moment at which the hold is lost if no further renewal succeeds.
+// Deadline returns the time at which the hold will be lost unless a renewal succeeds.
 func (h *UnfencedHold) Deadline() time.Time { return h.hold.Deadline() }
 
-// Owner is how the holder presents itself.
+// Owner returns the holder's identity.
 func (h *UnfencedHold) Owner() Owner { return h.hold.Owner() }
 
-// Name is the name of the lock.
+// Name returns the name of the lock.
 func (h *UnfencedHold) Name() string { return h.hold.Name() }
 
-// SessionID names the lease.
+// SessionID returns the ID of the lease.
 func (h *UnfencedHold) SessionID() string { return h.hold.SessionID() }
 
-// Publish shows a value to everybody who looks at the lock: see Hold.Publish.
+// Publish attaches a value to the hold, visible to anyone who inspects the lock. See [Hold.Publish].
 func (h *UnfencedHold) Publish(ctx context.Context, value any) error {
 	return h.hold.Publish(ctx, value)
 }
 
-// Unlock gives the lock up: see Hold.Unlock.
+// Unlock releases the lock. See [Hold.Unlock].
 func (h *UnfencedHold) Unlock(ctx context.Context) error { return h.hold.Unlock(ctx) }

@@ -12,25 +12,26 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Break takes a lock from who holds it, or a place in line from who waits: it
-// removes the entry as it was seen in the queue of the lock called name, by Inspect,
-// Objects or Watch, and never another. The reason, any text but "", is told to the
-// owner, as readable as the texts of an Owner: a holder's context ends with a *LostError
-// whose reason is LostBroken and which says who and why, a waiter's Lock returns that error.
+// Break force-releases the named lock, or evicts a waiter from its wait queue. It removes exactly the given
+// entry, as returned by [Client.Inspect], [Client.Objects] or [Client.Watch], and never a later one.
 //
-// The owner is told first. Its context ends, its work gets half of BreakGrace to
-// stop (or an eighth of its session's TTL, if that is less), and it removes the
-// entry itself. If it has not done so within ClientOptions.BreakGrace, Break
-// removes the entry. An owner that could not be told, because it is paused or cut
-// off, may go on working until it looks: only a resource that checks the token
-// refuses such late work. A waiter that missed the notification gets its error when the
-// entry ahead of it leaves.
+// The reason must not be empty. It is escaped and truncated as described for [Owner], and is delivered to the
+// entry's owner in a [*LostError] whose Reason is [LostBroken]. That error is the cause of a holder's
+// context, or the result of a waiter's Lock.
 //
-// Break returns nil when the entry is gone by the word of the service. It returns
-// ErrConflict, and touches nothing, if the entry is not in the queue any more when
-// Break begins; ErrInvalid, ErrDenied or ErrClosed; and ErrUnavailable or the
-// context's error, after which the entry may or may not be gone. It costs three
-// reads and three or four commits.
+// Break notifies the owner first. The owner cancels its context, gives its work half of
+// ClientOptions.BreakGrace to stop (at most one eighth of its session's TTL), and removes the entry itself.
+// If the entry still exists after BreakGrace, Break removes it.
+//
+// A holder that is paused or disconnected misses the notification and may keep working until it notices the
+// loss. Only a resource that checks the fencing token can reject such late work. A waiter that misses the
+// notification gets its error when its predecessor leaves the wait queue.
+//
+// Break returns nil once the backend has confirmed that the entry is gone. If the entry no longer exists when
+// Break starts, it changes nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error,
+// the entry may or may not have been removed. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
+//
+// Break costs three reads and three or four commits.
 func (c *Client) Break(ctx context.Context, name string, entry Entry, reason string) error {
 	if err := validateAsking(name, reason); err != nil {
 		return err
@@ -73,15 +74,19 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 // noticeTime is for how long a notice stays whose owner did not heed it.
 const noticeTime = 10 * time.Second
 
-// Ask asks those who hold the lock called name to release it, for a reason as that of
-// Break, and waits until all of them have done so; see Hold.Asked. It returns
-// nil then, and at once if nobody holds the lock. Those who wait in line are not
-// asked, and may hold the lock when Ask returns.
+// Ask sends a release request to the current holders of the named lock, and blocks until all of them have
+// released it. Holders receive the request from [Hold.Asked]. The reason follows the same rules as in
+// [Client.Break].
 //
-// When ctx ends first, the request is withdrawn and the error is a *HeldError that names a holder and matches the
-// context's error. Other errors are ErrUnavailable, also when ctx ends before the service has confirmed the request,
-// ErrDenied, ErrInvalid, ErrLost if the session ended meanwhile, and ErrClosed. It costs a read and three commits for
-// each holder.
+// Ask returns nil immediately if the lock is free. Waiters do not receive the request, so one of them may
+// hold the lock by the time Ask returns.
+//
+// If ctx is done first, Ask withdraws the request and returns a [*HeldError] that names a holder and matches
+// the context's error. If ctx is done before the backend has confirmed the request, the error is
+// [ErrUnavailable] instead. Ask returns [ErrLost] if the session ends. Other errors are ErrUnavailable,
+// [ErrDenied], [ErrInvalid] and [ErrClosed].
+//
+// Ask costs one read and three commits per holder.
 func (c *Client) Ask(ctx context.Context, name, reason string) error {
 	if err := validateAsking(name, reason); err != nil {
 		return err

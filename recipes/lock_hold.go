@@ -29,11 +29,10 @@ func token(entry driver.Entry) uint64 {
 	return entry.Revision << handoffBits
 }
 
-// A Hold is a lock that is held. It lasts until Unlock, or until it is lost.
-// The zero value is of no use; Lock and TryLock make holds. All methods may be
-// called at the same time.
+// A Hold represents one acquisition of a lock. It lasts until Unlock is called or the lock is lost. Run the
+// protected work with [Hold.Context], and pass [Hold.Token] to the resource that the lock protects.
 //
-// Do the work under Context, and hand Token to whatever the lock protects.
+// Holds are returned by Lock and TryLock; the zero value is not usable. A Hold is safe for concurrent use.
 type Hold struct {
 	// A program may hold a hundred thousand locks. What they have in common is the lock's,
 	// what few need is made when needed.
@@ -129,22 +128,22 @@ func comesFrom(ctx context.Context, such func(*Hold) bool) bool {
 	return h != nil
 }
 
-// Context ends when the lock is lost, before the service can give it to anyone
-// else, or when Unlock begins. context.Cause then is a *LostError for a loss.
-// It has the values of the context that Lock was called with, and neither its
-// deadline nor its cancellation.
+// Context returns a context that is canceled when Unlock is called or the lock is lost. On a loss, it is
+// canceled before the backend can grant the lock to another owner, and [context.Cause] returns a
+// [*LostError].
+//
+// The context inherits the values of the context passed to Lock, but not its deadline or cancellation.
 func (h *Hold) Context() context.Context { return h.ctx }
 
-// Token is the fencing token: larger than the token of every earlier holder of
-// the lock, whatever the session, and never 0. It fits into 63 bits. Let the
-// protected resource remember the largest token it has seen and refuse smaller
-// ones; then a holder that does not know yet that it has lost the lock can do no
-// harm. Only the order of tokens means anything.
+// Token returns the hold's fencing token, which is larger than that of every earlier holder of the lock,
+// across all sessions. Fencing tokens are nonzero and fit in 63 bits. Only their order is meaningful.
+//
+// The protected resource should remember the largest token it has seen and reject smaller ones. This prevents
+// writes from a holder that has not yet noticed that it lost the lock.
 func (h *Hold) Token() uint64 { return h.token }
 
-// Deadline is the moment at which the hold is lost if no further renewal
-// succeeds, or when MaxHold ends. Renewals move it on, by the local monotonic
-// clock.
+// Deadline returns the time at which the hold will be lost unless a renewal succeeds, or the end of MaxHold
+// if that is earlier. Each renewal extends the deadline. It is measured on the local monotonic clock.
 func (h *Hold) Deadline() time.Time {
 	s := h.place.session
 	s.mu.Lock()
@@ -156,22 +155,23 @@ func (h *Hold) Deadline() time.Time {
 	return deadline
 }
 
-// Owner is how the holder presents itself in the queue.
+// Owner returns the holder's identity, as written to its entry.
 func (h *Hold) Owner() Owner { return h.lock.owner }
 
-// Name is the name of the lock.
+// Name returns the name of the lock.
 func (h *Hold) Name() string { return h.lock.name }
 
-// SessionID is the id of the session that the hold lives in, as the service's
-// own tools show it.
+// SessionID returns the ID of the hold's session, in the format that the store's own tools use.
 func (h *Hold) SessionID() string { return h.place.session.drv.ID() }
 
-// Pin is for authors of engines: it returns the hold's entry as the engine made it, for functions
-// such as etcd.Guard and zk.Guard. From then on the entry is this hold's alone:
-// Unlock removes it, and neither passes it on to another goroutine nor retains it, see
-// Mutex. So whoever sees the entry there knows that the hold is not over.
+// Pin returns the hold's driver-level entry. It is intended for driver authors, to implement functions such
+// as etcd.Guard and zk.Guard.
 //
-// It returns ErrLost if the hold is over and its entry was passed on or retained.
+// After Pin, the entry belongs to this hold alone: Unlock removes it instead of handing it to another
+// goroutine or retaining it (see [Mutex]). The existence of the entry therefore proves that the hold has not
+// ended.
+//
+// Pin returns [ErrLost] if the hold has ended and its entry was already handed off or retained.
 func (h *Hold) Pin() (driver.Entry, error) {
 	s := h.place.session
 	s.mu.Lock()
@@ -192,18 +192,17 @@ func (h *Hold) keepPlace() bool {
 	return true
 }
 
-// Unlock gives the lock up. The hold's context ends first, then the entry is
-// removed, provided that it is still this hold's own.
+// Unlock releases the lock. It cancels the hold's context and then removes the entry, provided that the entry
+// still belongs to this hold. It returns nil once the backend has confirmed the release, and is safe to call
+// again. If the hold was already lost, Unlock changes nothing and returns [ErrLost].
 //
-// It returns nil when the service has confirmed, and again when called again.
-// With MutexOptions.MinHold the entry stays until that time has passed. Where
-// another goroutine waits for the same Mutex, the entry may become its hold's, and
-// with MutexOptions.Retain it may stay: see Mutex.
-// It returns ErrLost if the hold was lost before, and touches nothing then.
-// When ctx ends first, or had ended, it returns the context's error while the
-// release goes on in the background until the service confirms it; Close of the
-// client waits for that. A context that comes from the hold's own ends by Unlock
-// itself: Unlock then waits for MinHold and CloseTimeout at the most.
+// The entry is not always removed immediately. With MutexOptions.MinHold, it remains until that time has
+// passed. It may also be handed to another goroutine that is waiting on the same [Mutex], or kept because of
+// MutexOptions.Retain.
+//
+// If ctx is done before the release is confirmed, Unlock returns the context's error. The release continues
+// in the background, and [Client.Close] waits for it. A ctx derived from the hold's own context is a special
+// case, because Unlock itself cancels it: Unlock then waits for at most MinHold plus CloseTimeout.
 func (h *Hold) Unlock(ctx context.Context) error {
 	if comesFrom(ctx, func(from *Hold) bool { return from == h }) {
 		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.minHold+h.lock.client.opts.CloseTimeout)

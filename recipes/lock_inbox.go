@@ -13,12 +13,12 @@ import (
 // one watch for the session's life, from the first time that it holds or waits.
 // Nothing depends on a notice being read: Break removes the entry in any case.
 
-// A Request asks a holder to release its lock, see Hold.Asked. By and Why were
-// written by another process: treat them as untrusted text.
+// A Request is a release request: it asks a holder to release its lock. See [Hold.Asked]. By and Why were
+// written by another process; treat them as untrusted.
 type Request struct {
-	By  Owner     // who asks
-	Why string    // for what reason
-	At  time.Time // when, by the clock of who asks
+	By  Owner     // the requester
+	Why string    // the reason
+	At  time.Time // when the request was sent, by the requester's clock
 }
 
 // The kinds of notices.
@@ -156,10 +156,11 @@ func (h *Hold) askedChan() chan Request {
 	return h.asked
 }
 
-// Asked receives when someone asks for the lock to be released, see Client.Ask.
-// What becomes of that is up to the holder. Of several requests that were not
-// received yet the latest is kept. It is always the same channel, and never
-// closed. A hold of a lock with MutexOptions.Path can't be asked.
+// Asked returns a channel that receives the release requests sent with [Client.Ask]. The holder decides
+// whether to honor them. The channel buffers only the latest request and is never closed. Every call returns
+// the same channel.
+//
+// Locks that use MutexOptions.Path cannot receive release requests.
 func (h *Hold) Asked() <-chan Request {
 	s := h.place.session
 	s.mu.Lock()

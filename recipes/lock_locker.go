@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Held is what every kind of hold has in common. See Hold for the meaning of
-// the methods.
+// Held is the interface that all hold types implement. See [Hold] for the meaning of each method.
 type Held interface {
 	Context() context.Context
 	Deadline() time.Time
@@ -14,19 +13,18 @@ type Held interface {
 	Unlock(ctx context.Context) error
 }
 
-// A Locker is any lock whose holds are of type H. Locks that fence are
-// Locker[*Hold]. A store that cannot fence has a hold type of its own, without
-// a Token method, so that code which needs a token doesn't compile against it.
+// A Locker is a lock whose holds have type H. Locks that issue fencing tokens implement Locker[*Hold]. Stores
+// that cannot issue them use a hold type without a Token method, so code that needs a fencing token fails to
+// compile.
 //
-// Code that needs no token accepts both:
+// Code that does not need a fencing token can accept both:
 //
 //	func guard[H recipes.Held](lock recipes.Locker[H]) { … }
 type Locker[H Held] interface {
-	// Lock waits in line until the lock is held. The context bounds the waiting,
-	// not the life of the hold.
+	// Lock blocks until it acquires the lock. ctx limits only the wait, not the lifetime of the hold.
 	Lock(ctx context.Context) (H, error)
-	// TryLock returns at once, with ErrHeld if another holds the lock. In some stores it
-	// waits for the lease of a holder that seems dead: see LeaseMutex.TryLock.
+	// TryLock acquires the lock if it is free, and otherwise returns ErrHeld immediately. On some stores, it
+	// waits for the lease of an apparently crashed holder to expire; see [LeaseMutex.TryLock].
 	TryLock(ctx context.Context) (H, error)
 }
 

@@ -12,35 +12,35 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Multi is several locks that are held together or not at all. They may be of
-// any kind, and of clients of different services.
+// A Multi acquires several locks as a unit: the caller gets all of them or none. The locks can be of any kind
+// and can belong to different backends. They are acquired sequentially, so the cost is the sum of their
+// costs.
 //
-// It is made by NewMulti, sends nothing until it is used, and needs no closing. All
-// methods may be called at the same time. Taking it costs what its locks cost, one
-// after the other.
+// Create a Multi with [NewMulti]. It does not contact a backend until it is used, does not need to be closed,
+// and is safe for concurrent use.
 //
 // # Guarantees
 //
-//   - Locks are taken in the order of their names. Processes that call the same
-//     locks by the same names, and take them by a Multi alone, don't deadlock.
-//   - A hold is lost as soon as any of its locks is.
-//   - While it waits for one lock and loses another, it gives up.
+//   - Locks are acquired in name order. Processes cannot deadlock if they use the same names for the same
+//     locks and acquire them only through a Multi.
+//   - The combined hold is lost as soon as any of its locks is lost.
+//   - If one lock is lost while Lock is waiting for another, Lock fails.
 //
 // # Non-guarantees
 //
-//   - Locks that were taken stay taken while it waits for the next, and keep others
-//     out for that time. There is no moment at which all are taken at once.
-//   - There is no token for all together: each protected resource checks that of
-//     its own lock.
+//   - Acquisition is not atomic. Locks that are already acquired stay held, and block other owners, while
+//     Lock waits for the next one.
+//   - There is no combined fencing token. Each protected resource must check the token of its own lock.
 type Multi struct {
 	names []string // sorted
 	locks map[string]Locker[*Hold]
 }
 
-// NewMulti makes a Multi of locks by their names, which decide the order and
-// need not be the names of the locks themselves: with locks on several services,
-// add the service. It returns ErrInvalid if there is none, one is nil, or a name
-// is not as Client.Mutex wants it.
+// NewMulti returns a [Multi] for the given locks. The map keys determine the acquisition order and need not
+// match the locks' own names. For locks on different backends, include the backend in the key.
+//
+// NewMulti returns [ErrInvalid] if the map is empty, a lock is nil, or a key violates the naming rules of
+// [Client.Mutex].
 func NewMulti(locks map[string]Locker[*Hold]) (*Multi, error) {
 	if len(locks) == 0 {
 		return nil, &InvalidError{Field: "locks", Problem: "is empty"}
@@ -67,16 +67,15 @@ func isNil(lock Locker[*Hold]) bool {
 
 var _ Locker[*MultiHold] = (*Multi)(nil)
 
-// Lock waits until all locks are held. When one can't be had, those taken are
-// released in the background, and the error is that one's: see Mutex.Lock. A Multi
-// that has the same lock twice gets ErrDeadlock.
+// Lock blocks until it has acquired all locks. If acquiring one fails, Lock returns that error (see
+// [Mutex.Lock]) and releases the others in the background. It returns [ErrDeadlock] if the Multi contains the
+// same lock twice.
 func (m *Multi) Lock(ctx context.Context) (*MultiHold, error) {
 	return m.take(ctx, Locker[*Hold].Lock)
 }
 
-// TryLock returns all locks if each is free, and otherwise the error of the first
-// that is not, after the order of the names. Those taken are released in the
-// background.
+// TryLock acquires all locks if they are all free. Otherwise it returns the error for the first lock, in name
+// order, that it could not acquire, and releases the others in the background.
 func (m *Multi) TryLock(ctx context.Context) (*MultiHold, error) {
 	return m.take(ctx, Locker[*Hold].TryLock)
 }
@@ -118,8 +117,8 @@ type borrowed struct {
 
 func (b borrowed) Value(key any) any { return b.values.Value(key) }
 
-// A MultiHold is all locks of a Multi, held. The zero value is of no use. All
-// methods may be called at the same time.
+// A MultiHold represents the holds of all locks in a [Multi]. The zero value is not usable. A MultiHold is
+// safe for concurrent use.
 type MultiHold struct {
 	names []string
 	holds []*Hold // in the order of names
@@ -130,12 +129,11 @@ type MultiHold struct {
 
 var _ Held = (*MultiHold)(nil)
 
-// Context ends when any of the locks is lost, or when Unlock begins. Its cause is
-// that of the first hold that ended. Locks that are not lost stay held until
-// Unlock.
+// Context returns a context that is canceled when Unlock is called or any of the locks is lost. Its cause is
+// that of the first hold to end. The remaining locks stay held until Unlock.
 func (h *MultiHold) Context() context.Context { return h.ctx }
 
-// Deadline is the earliest of the holds' deadlines.
+// Deadline returns the earliest deadline among the holds.
 func (h *MultiHold) Deadline() time.Time {
 	deadline := h.holds[0].Deadline()
 	for _, hold := range h.holds[1:] {
@@ -146,11 +144,11 @@ func (h *MultiHold) Deadline() time.Time {
 	return deadline
 }
 
-// Owner is how the holder presents itself in the queue of the first lock.
+// Owner returns the holder's identity for the first lock.
 func (h *MultiHold) Owner() Owner { return h.holds[0].Owner() }
 
-// Tokens are the fencing tokens by the names given to NewMulti. Each is to be
-// checked by what its own lock protects.
+// Tokens returns the fencing tokens, keyed by the names passed to [NewMulti]. Each protected resource should
+// check the token of its own lock.
 func (h *MultiHold) Tokens() map[string]uint64 {
 	tokens := make(map[string]uint64, len(h.holds))
 	for i, hold := range h.holds {
@@ -159,9 +157,9 @@ func (h *MultiHold) Tokens() map[string]uint64 {
 	return tokens
 }
 
-// Holds are the holds of the locks, by the names given to NewMulti: for what asks
-// for a single one, such as Hold.Asked and etcd.Guard. To unlock one of them ends
-// the context of all.
+// Holds returns the individual holds, keyed by the names passed to [NewMulti]. Use them with APIs that need a
+// single hold, such as [Hold.Asked] and etcd.Guard. Unlocking any one of them cancels the MultiHold's
+// context.
 func (h *MultiHold) Holds() map[string]*Hold {
 	holds := make(map[string]*Hold, len(h.holds))
 	for i, hold := range h.holds {
@@ -170,9 +168,9 @@ func (h *MultiHold) Holds() map[string]*Hold {
 	return holds
 }
 
-// Unlock gives all locks up, the last one first, without waiting for one before
-// giving up the next. It returns the errors of all holds, joined: see Hold.Unlock.
-// So it returns ErrLost if any was lost.
+// Unlock releases all locks. It starts the releases in reverse order, without waiting for one to finish
+// before starting the next. It returns the joined errors of [Hold.Unlock], so the result matches [ErrLost] if
+// any lock was lost.
 func (h *MultiHold) Unlock(ctx context.Context) error {
 	h.cancel(errReleaseCause)
 	h.abandon()

@@ -10,35 +10,34 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// MutexOptions adjust a Mutex or an RWMutex. A nil *MutexOptions means all
-// defaults.
+// MutexOptions configures a [Mutex], [RWMutex] or [Semaphore]. A nil *MutexOptions selects the defaults.
 type MutexOptions struct {
-	// Label is shown beside the owner, and can be any text: see Owner. Defaults to the
-	// label of the client's owner.
+	// Label is free-form text that is displayed next to the owner; see [Owner]. Defaults to the label of the
+	// client's owner.
 	Label string
-	// Path is a path of the service, taken as it is, for excluding other programs
-	// that lock it by the same layout. The mutex's name is then only for messages
-	// and errors. Defaults to a place under the client's root, made from the name.
+	// Path is a raw path in the backend at which to lock. Use it to share a lock with other programs that use
+	// the same layout. The mutex's name then appears only in messages and errors. Defaults to a path derived
+	// from the name, under the client's root.
 	Path string
-	// MinHold is the shortest time for which a hold keeps others out, also when it
-	// is unlocked earlier: Unlock waits for it, and goes on in the background when
-	// its context ends. Closing the client or losing the session ends it. Defaults
-	// to 0.
+	// MinHold is the minimum time that a hold excludes other owners, even if it is unlocked sooner. Unlock
+	// waits for MinHold to pass, and finishes in the background if its context is done first. Closing the
+	// client or losing the session releases the lock regardless. Defaults to 0.
 	MinHold time.Duration
-	// MaxHold is the longest time for which a hold lasts; then it is lost, with
-	// LostMaxHold. Defaults to no limit.
+	// MaxHold is the maximum duration of a hold. When it elapses, the hold is lost with [LostMaxHold].
+	// Defaults to no limit.
 	MaxHold time.Duration
-	// Retain is for how long after Unlock the lock stays with this process while nobody
-	// else wants it. Until then the same Mutex locks it without asking the service. To
-	// others it looks held. It is given up when another enters the queue, asks for it or
-	// breaks it; when the watch that tells of others fails; and after 4095 times. It has no
-	// effect on a Mutex with MinHold, Kind or Publish. Defaults to 0: not at all.
+	// Retain is how long this process keeps an uncontended lock after Unlock. During that time, the same
+	// Mutex can reacquire the lock without contacting the backend, and other processes see the lock as held.
+	//
+	// A retained lock is released as soon as another owner joins the wait queue, requests its release or
+	// breaks it. It is also released if the watch on the wait queue fails, and after 4095 reacquisitions.
+	// Retain has no effect together with MinHold, Kind or Publish. Defaults to 0, which disables retention.
 	Retain time.Duration
-	// Kind is what the entries are shown as, for recipes that are made of a lock. It
-	// changes nothing else. Defaults to the lock's own kind, such as "mutex".
+	// Kind overrides the kind that the lock's entries report. It is intended for recipes that are built on a
+	// lock, and does not affect locking. Defaults to the lock's own kind, such as "mutex".
 	Kind Kind
-	// Publish is what the entries show from the start, as JSON of at most 64 KiB:
-	// see Hold.Publish. Defaults to nothing.
+	// Publish is the initial published value of the lock's entries, stored as JSON of at most 64 KiB. See
+	// [Hold.Publish]. Defaults to none.
 	Publish any
 }
 
@@ -141,28 +140,26 @@ func (l *lockable) refuseReentry(ctx context.Context) error {
 	return nil
 }
 
-// A Mutex is a lock that one holder at a time has, among all processes that use
-// the same service, root and name. Waiting is first come, first served.
+// A Mutex is a distributed mutual exclusion lock. It has at most one holder among all processes that use the
+// same backend, root and name. Waiters are served in FIFO order. Most callers should use [Mutex.Do].
 //
-// It is made by Client.Mutex, sends nothing until it is used, and needs no
-// closing. All methods may be called at the same time. It is not reentrant: a
-// context that comes from a hold of the same mutex and client is refused with
-// ErrDeadlock. Most callers want Do.
+// Create a Mutex with [Client.Mutex]. It does not contact the backend until it is used, does not need to be
+// closed, and is safe for concurrent use. It is not reentrant: locking with a context derived from a hold of
+// the same mutex and client returns [ErrDeadlock].
 //
-// Goroutines that use the same Mutex line up inside the process, in order, and pass
-// the lock on: up to 4095 times, and for 20 ms at most, so that others wait for one
-// hold longer at the most that began within that time. Each hold has a larger token
-// than the one before, and none of them costs the service anything; in the queue
-// they are one entry. Those that use Mutexes of their own, or one with MinHold, each
-// stand in the queue.
+// Goroutines that share a Mutex wait in a local FIFO queue and share one entry in the backend. They hand the
+// lock to each other without contacting the backend, and each hold still gets a larger fencing token than the
+// last. Handoffs stop after 20 ms or 4095 handoffs, so other processes wait only until the hold in progress
+// at that point has ended. Goroutines that use separate Mutex values, or a Mutex with MinHold, Kind or
+// Publish, each have their own entry.
 type Mutex struct {
 	lockable
 }
 
-// Mutex makes a mutex called name: 1 to 512 bytes of UTF-8 without control
-// characters. Names may contain "/", which means nothing: "a" and "a/b" never
-// block each other. A nil opts means all defaults. It returns ErrInvalid when
-// the name or an option is out of range.
+// Mutex returns the mutex with the given name. A name is 1 to 512 bytes of UTF-8 without control characters.
+// Names may contain "/", but are not hierarchical: "a" and "a/b" never block each other.
+//
+// A nil opts selects the defaults. Mutex returns [ErrInvalid] if the name or an option is invalid.
 func (c *Client) Mutex(name string, opts *MutexOptions) (*Mutex, error) {
 	l, err := c.lockable(name, opts)
 	if err != nil {
@@ -178,43 +175,47 @@ func (c *Client) Mutex(name string, opts *MutexOptions) (*Mutex, error) {
 	return m, nil
 }
 
-// Name is the name of the mutex.
+// Name returns the name of the mutex.
 func (m *Mutex) Name() string { return m.name }
 
-// Lock waits in line until the lock is held. The context bounds the waiting,
-// not the life of the hold; when it ends, the place in the queue is given up and
-// the error matches the context's and ErrHeld, or ErrUnavailable if the service
-// did not even confirm the place.
+// Lock joins the wait queue and blocks until it acquires the lock. It keeps waiting through backend restarts
+// and failures for as long as the session lasts. ctx limits only the wait, not the lifetime of the hold.
 //
-// While Lock waits it rides out restarts and failures of the service for as long
-// as the session can last. It returns ErrLost when the session ends or the place
-// is removed by someone else, ErrUnavailable when no session can be opened,
-// ErrDenied when the service refuses the credentials, ErrDeadlock when the context
-// is that of a hold of the same mutex, and ErrClosed when the client is closed.
+// If ctx is done first, Lock leaves the wait queue. The error matches the context's error and [ErrHeld], or
+// [ErrUnavailable] instead of ErrHeld if the backend never confirmed the queue entry.
+//
+// Lock can also return:
+//
+//   - [ErrLost] if the session ends or another client removes the queue entry
+//   - [ErrUnavailable] if no session can be opened
+//   - [ErrDenied] if the backend rejects the credentials
+//   - [ErrDeadlock] if ctx is derived from a hold of the same mutex
+//   - [ErrClosed] if the client is closed
 func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.plain, false) })
 }
 
-// LockBy is for recipes outside this package, whose holder has more to do than to lock. take does
-// all of that, by a function that locks as Lock does. A Trace hears of one wait, and of the hold that
-// take returns, but not of others.
+// LockBy is intended for recipes in other packages whose acquisition involves more than locking. It calls
+// take, which performs the whole acquisition using a lock function that behaves like [Mutex.Lock]. A [Trace]
+// sees a single wait and only the hold that take returns.
 func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context) (*Hold, error)) (*Hold, error)) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(context.Context) (*Hold, error) {
 		return take(func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.plain, false) })
 	})
 }
 
-// TryLock returns the lock if nobody has it or waits for it, and otherwise a
-// *HeldError at once. If the lock was taken while TryLock entered the queue, it
-// leaves again in the background. Other errors are as for Lock.
+// TryLock acquires the lock if it has no holder and no waiters, and otherwise returns a [*HeldError]
+// immediately. If TryLock loses a race after joining the wait queue, it removes its entry in the background.
+// Other errors are those of [Mutex.Lock].
 func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.plain, false) })
 }
 
-// Do locks, calls f and unlocks, also when f panics. The context given to f ends
-// when the lock is lost or when ctx ends; so ctx bounds the waiting and the work.
-// Do returns f's error joined with that of the release: ErrLost if the lock was
-// lost while f ran, even if f returned nil.
+// Do acquires the lock, calls f and releases the lock, even if f panics. The context passed to f is canceled
+// when the lock is lost or ctx is done, so ctx limits both the wait and the work.
+//
+// Do returns f's error joined with any error from the release. If the lock was lost while f was running, the
+// result matches [ErrLost] even if f returned nil.
 func (m *Mutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) error) error {
 	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
 }

@@ -21,15 +21,14 @@ func publication(field string, value any) (json.RawMessage, error) {
 	return encodeValue(field, value, maxPublished)
 }
 
-// Publish shows a value, as JSON of at most 64 KiB, to everybody who looks at the
-// lock: it is Entry.Published of the hold's entry, until another takes its place or
-// the entry is gone. nil shows nothing. It costs one write; calls at the same time
-// are done one after the other.
+// Publish attaches a value to the hold, stored as JSON of at most 64 KiB. Anyone who inspects the lock sees
+// it as Entry.Published until it is replaced or the entry is removed. Pass nil to clear the value. Each call
+// costs one write, and concurrent calls are serialized.
 //
-// It returns nil when the service has confirmed, so the hold was there at that
-// moment; ErrLost if the hold is lost or released; ErrInvalid for a value that
-// can't be stored; ErrUnavailable with the context's error if that ended first: the
-// value then may or may not show, until the next Publish that returns nil.
+// Publish returns nil once the backend has confirmed the write, which proves that the hold still existed at
+// that moment. It returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if the value cannot be
+// stored. If ctx is done first, the error matches both [ErrUnavailable] and the context's error, and the
+// value may or may not be visible until the next successful Publish.
 func (h *Hold) Publish(ctx context.Context, value any) error {
 	shows, err := publication("value", value)
 	if err != nil {

@@ -8,26 +8,25 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An RWMutex is a lock that is held by one writer or by any number of readers.
-// Writers and readers stand in one queue: readers that come after a writer wait
-// for it, so writers don't starve, and readers behind the same writer are granted
-// together. A Mutex of the same name is a writer.
+// An RWMutex is a distributed reader/writer lock, held by either one writer or any number of readers. Readers
+// and writers share one FIFO wait queue. A reader that arrives after a writer waits for that writer, so
+// writers do not starve, and consecutive readers acquire the lock together. A [Mutex] of the same name acts
+// as a writer.
 //
-// It is made by Client.RWMutex, sends nothing until it is used, and needs no
-// closing. All methods may be called at the same time. It is not reentrant, as
-// Mutex is not; a reader that calls Lock in the context of its hold gets
-// ErrDeadlock, and Upgrade is there for what it wants.
+// Create an RWMutex with [Client.RWMutex]. It does not contact the backend until it is used, does not need to
+// be closed, and is safe for concurrent use. Like Mutex, it is not reentrant: a reader that calls Lock with
+// its hold's context gets [ErrDeadlock], and should call [RWMutex.Upgrade] instead.
 //
-// A writer's release costs each reader behind it one event and one read of the
+// When a writer releases the lock, each reader waiting behind it costs one event and one read of the wait
 // queue.
 type RWMutex struct {
 	lockable
 	exclusive, shared template
 }
 
-// RWMutex makes a reader/writer lock; names and options are those of Mutex.
-// Options.Path makes it exclude other programs as a writer does; their readers
-// and ours don't share.
+// RWMutex returns the reader/writer lock with the given name. Names and options are the same as for
+// [Client.Mutex]. With MutexOptions.Path, other programs are always excluded as if by a writer: their readers
+// cannot share the lock with this package's readers.
 func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
 	l, err := c.lockable(name, opts)
 	if err != nil {
@@ -40,34 +39,32 @@ func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
 	}, nil
 }
 
-// Name is the name of the lock.
+// Name returns the name of the lock.
 func (m *RWMutex) Name() string { return m.name }
 
-// Lock waits until the lock is held for writing. It is as Mutex.Lock.
+// Lock blocks until it acquires the lock for writing. See [Mutex.Lock].
 func (m *RWMutex) Lock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.exclusive, false) })
 }
 
-// TryLock is as Mutex.TryLock.
+// TryLock tries to acquire the lock for writing. See [Mutex.TryLock].
 func (m *RWMutex) TryLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.exclusive, false) })
 }
 
-// RLock waits until the lock is held for reading. Tokens of readers that hold
-// together differ, and are all smaller than the next writer's. Otherwise it is as
-// Mutex.Lock.
+// RLock blocks until it acquires the lock for reading. Concurrent readers have distinct fencing tokens, all
+// smaller than the next writer's. In other respects RLock behaves like [Mutex.Lock].
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.shared, true) })
 }
 
-// TryRLock returns the lock for reading if no writer has it or waits for it, and
-// otherwise a *HeldError at once, which names the writer. Other errors are as for
-// Lock.
+// TryRLock acquires the lock for reading if no writer holds it or is waiting for it. Otherwise it immediately
+// returns a [*HeldError] that names the writer. Other errors are those of [RWMutex.Lock].
 func (m *RWMutex) TryRLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.shared, true) })
 }
 
-// RLocker is the lock for reading, as a Locker.
+// RLocker returns a [Locker] that acquires the lock for reading.
 func (m *RWMutex) RLocker() Locker[*Hold] { return reader{m} }
 
 type reader struct{ m *RWMutex }
@@ -77,22 +74,25 @@ func (r reader) TryLock(ctx context.Context) (*Hold, error) { return r.m.TryRLoc
 
 var _ Locker[*Hold] = (*RWMutex)(nil)
 
-// Downgrade turns a writer's hold into a reader's, without a moment in which
-// another writer could get in. Readers behind it are granted the lock too. The
-// hold goes on with its token. It does no harm to a reader's hold.
+// Downgrade atomically converts a write hold to a read hold, so no other writer can acquire the lock in
+// between. Readers waiting directly behind the hold acquire the lock too. The hold keeps its fencing token.
+// Downgrading a read hold is harmless.
 //
-// It returns ErrLost if the hold is lost or released, ErrInvalid if it is of
-// another lock, or ErrUnavailable, and then may or may not have been done.
+// Downgrade returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if it belongs to another
+// lock. After [ErrUnavailable], the hold may or may not have been downgraded.
 func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 	return m.rewrite(ctx, hold, modeShared)
 }
 
-// Upgrade turns a reader's hold into a writer's if it is the only one: at once,
-// or not at all. With other readers there, holding or waiting, it returns a
-// *HeldError that names one of them, and the hold is a reader's still. So two
-// readers that upgrade at the same time don't wait for each other; both may be
-// refused. Errors are those of Downgrade otherwise; after ErrUnavailable the hold
-// may be either, and keeps other writers out in any case. It does nothing to a writer's hold.
+// Upgrade converts a read hold to a write hold if the caller is the only reader. It never waits, and does
+// nothing to a write hold.
+//
+// If other readers hold the lock or are waiting for it, Upgrade returns a [*HeldError] that names one of
+// them, and the hold remains a read hold. Two readers that upgrade concurrently therefore cannot deadlock,
+// but both may fail.
+//
+// Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], the hold may be in either mode, and
+// still excludes other writers.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	if m.owns(hold) && hold.isWriter() { // a waiting reader would make the attempt fail, and be let in
 		return nil

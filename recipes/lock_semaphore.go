@@ -12,36 +12,33 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Semaphore is a lock with a limited number of permits, of which each holder
-// takes one or more. Waiting is first come, first served: a request for many
-// permits is not passed by smaller ones that came later.
+// A Semaphore is a distributed lock with a limited number of permits. Each holder acquires one or more.
+// Waiters are served in FIFO order, so a large request is never overtaken by later, smaller ones.
 //
-// The limit is stored in the service, so that all who use the name agree on it. It
-// stays when nobody uses the semaphore, and SetLimit changes it at any time.
+// The limit is stored in the backend so that all users of the name agree on it. It persists while the
+// semaphore is unused, and [Semaphore.SetLimit] can change it at any time.
 //
-// A semaphore shares its name and its queue with Mutex and RWMutex: a hold of
-// those is as a hold of all permits, so that a Mutex of the same name keeps
-// everybody out.
+// A semaphore shares its namespace and wait queue with [Mutex] and [RWMutex]. A hold of either counts as all
+// permits, so a Mutex of the same name excludes every other holder.
 //
-// It is made by Client.Semaphore, sends nothing until it is used, and needs no
-// closing. All methods may be called at the same time. It is not reentrant: a
-// context that comes from a hold of the same name is refused with ErrDeadlock, as
-// holders that wait for more permits can wait for each other. Ask for all that is
-// needed at once.
+// Create a Semaphore with [Client.Semaphore]. It does not contact the backend until it is used, does not need
+// to be closed, and is safe for concurrent use. It is not reentrant, because holders that wait for additional
+// permits could deadlock: acquiring with a context derived from a hold of the same name returns
+// [ErrDeadlock]. Acquire all the permits you need in one call.
 //
 // # Costs
 //
-// An acquire and a release are one commit each. The first use of a Semaphore reads
-// the limit, or stores it; each acquire reads it once more, and if others are
-// ahead reads the queue, which on ZooKeeper is one read for each entry.
+// Acquiring and releasing cost one commit each. The first use of a Semaphore reads or stores the limit, and
+// every acquisition reads the limit again. If there are entries ahead, an acquisition also reads the wait
+// queue, which on ZooKeeper costs one read per entry.
 //
-// Of those who wait, the first watches each holder and the limit, and each of the
-// others watches the last one ahead that waits. A release therefore wakes one waiter. A
-// waiter that is admitted with others behind it writes its entry once, which wakes
-// the next. So a release costs a wake-up, and for each waiter that it admits a
-// commit and another wake-up. (On ZooKeeper watches can't be taken back: a client
-// also hears of the end of entries that it has watched for holds that it was granted
-// since.)
+// The first waiter watches every holder and the limit, and each later waiter watches the nearest waiter ahead
+// of it. A release therefore wakes one waiter. If that waiter is admitted and others are behind it, it
+// updates its entry, which wakes the next one. In total, a release costs one wake-up, plus one commit and one
+// wake-up for each waiter that it admits.
+//
+// ZooKeeper watches cannot be removed, so a client is also notified about entries that it watched during
+// waits that have since succeeded.
 type Semaphore struct {
 	lockable
 	limits *Register[permitLimit]
@@ -63,13 +60,12 @@ func (l *permitLimit) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// Semaphore makes a semaphore called name with a limit of permits; name and
-// options are those of Mutex, without Path. A limit of 0 means the one that is
-// stored. It returns ErrInvalid when the name, the limit or an option is out of
-// range.
+// Semaphore returns the semaphore with the given name and limit. A limit of 0 means to use the stored limit.
+// Names and options are the same as for [Client.Mutex], except that Path is not supported. It returns
+// [ErrInvalid] if the name, the limit or an option is invalid.
 //
-// The first call that needs the limit stores it if there is none, and otherwise
-// fails with ErrConflict if another one is stored. Later changes are followed.
+// The first call that needs the limit stores it if the backend has none, and fails with [ErrConflict] if the
+// backend has a different one. After that, the semaphore follows changes to the stored limit.
 func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semaphore, error) {
 	l, err := c.lockable(name, opts)
 	if err != nil {
@@ -85,16 +81,15 @@ func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semapho
 	return &Semaphore{lockable: l, limits: limits, asked: limit}, err
 }
 
-// Name is the name of the semaphore.
+// Name returns the name of the semaphore.
 func (s *Semaphore) Name() string { return s.name }
 
-// Acquire waits in line until so many permits are held. Unlock of the hold gives
-// them all back. Tokens grow in the order of the queue; those of holders that hold
-// together differ.
+// Acquire blocks until it acquires the given number of permits. Unlocking the hold releases all of them.
+// Fencing tokens increase in wait queue order, and concurrent holders have distinct tokens.
 //
-// It returns ErrInvalid if permits is less than 1 or more than the limit, also when
-// the limit is lowered to less while it waits, and ErrConflict for the limit as
-// told at Client.Semaphore. Otherwise it is as Mutex.Lock.
+// Acquire returns [ErrInvalid] if permits is less than 1 or exceeds the limit, including when the limit is
+// lowered during the wait. It returns [ErrConflict] if the stored limit differs, as described for
+// [Client.Semaphore]. In other respects it behaves like [Mutex.Lock].
 func (s *Semaphore) Acquire(ctx context.Context, permits int) (*Hold, error) {
 	return s.traced(ctx, KindSemaphore, func(ctx context.Context) (*Hold, error) { return s.acquire(ctx, permits) })
 }
@@ -113,10 +108,10 @@ func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
 	return r.grant(ctx)
 }
 
-// TryAcquire returns a hold of so many permits if they are free and nobody waits,
-// and otherwise a *HeldError at once, which names the last in line. If the permits
-// were taken while it entered the queue, it leaves again in the background. Other
-// errors are as for Acquire.
+// TryAcquire acquires the given number of permits if they are free and there are no waiters. Otherwise it
+// immediately returns a [*HeldError] that names the owner of the last entry in the wait queue. If TryAcquire
+// loses a race after joining the wait queue, it removes its entry in the background. Other errors are those
+// of [Semaphore.Acquire].
 func (s *Semaphore) TryAcquire(ctx context.Context, permits int) (*Hold, error) {
 	return s.traced(ctx, KindSemaphore, func(ctx context.Context) (*Hold, error) { return s.tryAcquire(ctx, permits) })
 }
@@ -152,7 +147,7 @@ func (s *Semaphore) Lock(ctx context.Context) (*Hold, error) { return s.Acquire(
 // TryLock tries to acquire one permit.
 func (s *Semaphore) TryLock(ctx context.Context) (*Hold, error) { return s.TryAcquire(ctx, 1) }
 
-// Locker is the semaphore as a Locker that takes so many permits.
+// Locker returns a [Locker] that acquires the given number of permits.
 func (s *Semaphore) Locker(permits int) Locker[*Hold] { return weighted{s, permits} }
 
 type weighted struct {
@@ -165,8 +160,8 @@ func (w weighted) TryLock(ctx context.Context) (*Hold, error) { return w.s.TryAc
 
 var _ Locker[*Hold] = (*Semaphore)(nil)
 
-// Limit returns the limit that is stored. It returns ErrConflict if there is none
-// and the semaphore was made without one. Other errors are those of Register.Get.
+// Limit returns the stored limit. It returns [ErrConflict] if no limit is stored and the semaphore was
+// created with a limit of 0. Other errors are those of [Register.Get].
 func (s *Semaphore) Limit(ctx context.Context) (int, error) {
 	if err := s.agree(ctx); err != nil {
 		return 0, err
@@ -178,14 +173,16 @@ func (s *Semaphore) Limit(ctx context.Context) (int, error) {
 	return limit, nil
 }
 
-// LastLimit is the limit that was seen last, without asking for it: after a call that
-// took permits or was refused, the one that it went by. It is 0 before the first use.
+// LastLimit returns the most recently observed limit, without contacting the backend. After an attempt to
+// acquire permits, successful or not, this is the limit that applied to the attempt. It returns 0 before the
+// first use.
 func (s *Semaphore) LastLimit() int { return int(s.known.Load()) }
 
-// SetLimit changes the limit for all who use the semaphore, whatever it was. When
-// it is raised, those who wait are admitted. When it is lowered, holders keep what
-// they have, and nobody is admitted until enough of them have left. Errors are
-// ErrInvalid and those of Register.Update.
+// SetLimit unconditionally changes the limit for all users of the semaphore. Raising the limit admits
+// waiters. If the limit is lowered, holders keep their permits, and no waiter is admitted until enough have
+// been released.
+//
+// SetLimit returns [ErrInvalid] or the errors of [Register.Update].
 func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	if limit < 1 || limit > math.MaxInt32 {
 		return &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, limit)}

@@ -23,37 +23,37 @@ const (
 	maxKeep     = 1000
 )
 
-// OnceOptions adjust a Once. A nil *OnceOptions means all defaults.
+// OnceOptions configures a [Once]. A nil *OnceOptions selects the defaults.
 type OnceOptions struct {
-	// Keep is how many results are kept, at most 1000; the oldest goes first, also
-	// when all together would be more than 192 KiB. Defaults to 100. All who use the
-	// name should use the same.
+	// Keep is the number of results to retain, at most 1000. The oldest results are evicted when there are
+	// more than Keep, or when their total size exceeds 192 KiB. All users of a name should set the same
+	// value. Defaults to 100.
 	Keep int
 }
 
-// A Once runs operations by their keys: the first caller with a key runs it and
-// records its result, and all others with that key get the result without running
-// it, for as long as it is kept. All methods may be called at the same time.
+// A Once deduplicates operations by key. The first caller with a key runs the operation and records its
+// result. As long as that result is retained, other callers with the same key receive it without running the
+// operation. A Once is safe for concurrent use.
 //
 // # Guarantees
 //
-//   - Every caller with a key that is kept gets the one result that was recorded.
-//   - An operation that fails is not recorded; the next caller runs it again.
+//   - While a key is retained, every caller with that key receives the same recorded result.
+//   - A failed operation is not recorded, so the next caller runs it again.
 //
 // # Non-guarantees
 //
-//   - An operation may run more than once, if a caller dies, or loses its session,
-//     after it has begun and before the result is recorded. Give the hold's token to
-//     what the operation changes. Only that can make it happen once.
-//   - A key is forgotten after as many others as are kept.
+//   - An operation can run more than once if a caller crashes or loses its session after starting the
+//     operation and before recording the result. Exactly-once effects require the cooperation of the resource
+//     that the operation changes, so pass it the hold's fencing token.
+//   - A key is evicted after OnceOptions.Keep newer keys have been recorded.
 //
-// Where the results already go to a database, a unique constraint on the key there
-// is simpler and does more.
+// If the results are written to a database anyway, a unique constraint on the key is simpler and gives
+// stronger guarantees.
 //
 // # Costs
 //
-// A caller that finds a result makes one read. One that runs the operation makes
-// three commits: in and out of the queue of the key, and the results, which are one
+// A caller that finds a recorded result costs one read. A caller that runs the operation costs three commits:
+// two to join and leave the key's wait queue, and one to write the results, which are stored as a single
 // value.
 type Once[T any] struct {
 	client  *Client
@@ -88,9 +88,9 @@ func (all onceResults) verbatim() json.RawMessage {
 	return fmt.Appendf(nil, "[%s]", bytes.Join(encoded, []byte(",")))
 }
 
-// NewOnce makes a Once called name, by the rules of NewRegister. It sends nothing.
-// A nil opts means all defaults. It returns ErrInvalid when the name or an option
-// is out of range.
+// NewOnce returns the [Once] with the given name, without contacting the backend. Names follow the rules of
+// [NewRegister]. A nil opts selects the defaults. It returns [ErrInvalid] if the name or an option is
+// invalid.
 func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error) {
 	keep := defaultKeep
 	if opts != nil && opts.Keep != 0 {
@@ -103,26 +103,26 @@ func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error)
 	return &Once[T]{client: c, name: name, keep: keep, results: results}, err
 }
 
-// Name is the name of the Once.
+// Name returns the name of the Once.
 func (o *Once[T]) Name() string { return o.name }
 
-// Do returns the result recorded for the key, or else runs f and records what it
-// returns, as JSON of at most 64 KiB. Callers with the same key wait for each
-// other, in line. The name and the key together have up to 511 bytes. The context
-// given to f ends when ctx does, or when the place that keeps others out is lost;
-// f should stop then.
+// Do returns the result recorded for key. If there is none, it calls f and records the result as JSON of at
+// most 64 KiB. The name and key together can be at most 511 bytes long.
 //
-// Once a result is recorded Do returns it and no error, also if the place in line was
-// lost or could not be given back.
+// Callers with the same key are serialized by a lock, in FIFO order. The context passed to f is canceled when
+// ctx is done or that lock is lost, and f should then stop.
 //
-// An error of f is returned and nothing recorded. If f was run and another's result
-// is recorded, because the place was lost, Do returns that result. If f was run and
-// recording failed, Do returns f's result and that error: ErrInvalid for a result
-// that can't be stored, ErrUnavailable, ErrDenied or ErrClosed; the next caller may
-// run it again.
+// The outcome depends on what was recorded:
 //
-// Otherwise errors are those of Mutex.Lock, and ErrConflict if what is recorded is
-// not a T.
+//   - Once a result is recorded, Do returns it with a nil error, even if the lock was lost or could not be
+//     released. If the lock was lost while f was running, this may be another caller's result.
+//   - If f fails, Do records nothing and returns f's error.
+//   - If f succeeds but recording fails, Do returns f's result together with the error, and the next caller
+//     may run the operation again. The error is [ErrInvalid] if the result cannot be stored, or else
+//     [ErrUnavailable], [ErrDenied] or [ErrClosed].
+//
+// Do returns [ErrConflict] if the recorded result cannot be decoded as a T. Other errors are those of
+// [Mutex.Lock].
 func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context, hold *Hold) (T, error)) (T, error) {
 	var none T
 	line, err := o.line(key)

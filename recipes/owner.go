@@ -20,23 +20,24 @@ import (
 // maxText is the greatest length of each text of an Owner, and of a reason, in bytes.
 const maxText = 256
 
-// An Owner says who holds a lock or waits for it. It is written into every
-// entry, for people to read; nothing depends on it. Any text will do: what can't be
-// seen in one is stored as an escape, such as \n, and one of more than 256 bytes is
-// shortened, with "…" at its end. Treat the texts of other processes' owners as
-// untrusted.
+// An Owner identifies the process that holds or waits for a lock. It is written to every entry for display,
+// and locking does not depend on it.
+//
+// Any text is accepted. Control characters and invalid UTF-8 are stored as escape sequences such as \n, and
+// strings longer than 256 bytes are truncated with "…". Treat the owners of other processes as untrusted
+// input.
 type Owner struct {
-	Program string `json:"program,omitempty"` // the program's name
-	Host    string `json:"host,omitempty"`    // the host's name
-	PID     int    `json:"pid,omitempty"`     // the process on that host
-	User    string `json:"user,omitempty"`    // the login name it runs as
-	Label   string `json:"label,omitempty"`   // whatever the user wants shown
-	// Link is a page about what it is doing, such as that of a CI job. It begins with http:// or https:// and has up to
-	// 1,024 bytes; another text is not stored.
+	Program string `json:"program,omitempty"` // the program name
+	Host    string `json:"host,omitempty"`    // the hostname
+	PID     int    `json:"pid,omitempty"`     // the process ID
+	User    string `json:"user,omitempty"`    // the login name of the process's user
+	Label   string `json:"label,omitempty"`   // free-form text to display
+	// Link is the URL of a page about the owner's work, such as a CI job. It must start with http:// or
+	// https:// and be at most 1,024 bytes long; other values are dropped.
 	Link string `json:"link,omitempty"`
 }
 
-// Self describes this process: program, host, process id and user.
+// Self returns the [Owner] of the current process: its program name, hostname, process ID and user.
 func Self() Owner {
 	owner := Owner{PID: os.Getpid()}
 	if len(os.Args) > 0 {
@@ -49,7 +50,7 @@ func Self() Owner {
 	return owner
 }
 
-// String is "program@host:pid (label)", without what is not known.
+// String formats the owner as "program@host:pid (label)", omitting empty parts.
 func (o Owner) String() string {
 	var b strings.Builder
 	b.WriteString(o.Program)

@@ -27,28 +27,23 @@ const (
 	maxPartitionName = driver.MaxName - len(shardSeparator) - len("4095")
 )
 
-// PartitionOptions adjust a Partition. A nil *PartitionOptions means all defaults.
+// PartitionOptions configures a [Partition]. A nil *PartitionOptions selects the defaults.
 type PartitionOptions struct {
-	// Member is the name by which shards are assigned to the caller, at most 256
-	// bytes of UTF-8 without control characters. With one that outlasts a restart,
-	// such as that of a host, a member that comes back gets the shards that it had, as
-	// far as its share allows.
-	// Of several members of one name the first to join gets the shards and the others
-	// stand by. Defaults to a new name for each Run.
+	// Member is the name under which shards are assigned to the caller: at most 256 bytes of UTF-8 without
+	// control characters. If the name is stable across restarts, such as a hostname, a returning member gets
+	// its previous shards back, up to its share. If several members use the same name, the first to join gets
+	// the shards and the others stand by. Defaults to a new random name for each Run.
 	Member string
-	// Weight is how large a share of the shards the caller is to have, in proportion
-	// to the weights of the others: 1 to 100. What is no whole number is rounded up or
-	// down. Defaults to 1.
+	// Weight is the caller's share of the shards relative to the weights of the other members, from 1 to 100.
+	// Fractional shares are rounded up or down. Defaults to 1.
 	Weight int
-	// Settle is for how long a shard has to be another member's before the caller
-	// gives it up, so that a member which joins and leaves at once moves nothing. The
-	// caller itself begins to ask for shards half of it after it has joined, so that
-	// those who start together share at once. Shards of a member that leaves or dies
-	// are asked for without delay. Defaults to 1 s.
+	// Settle is how long a shard must be assigned to another member before the caller hands it over. The
+	// delay prevents a short-lived member from moving any shards. A new member also waits for half of Settle
+	// before requesting shards, so that members that start together get even shares immediately. The shards
+	// of a member that leaves or crashes are requested without delay. Defaults to 1 s.
 	Settle time.Duration
-	// OnError is told of what Run gets over by itself: errors of the work, and the
-	// loss of the session or of the service. It is called by several goroutines at the
-	// same time, and must return soon. Defaults to none.
+	// OnError is called with the errors that Run recovers from: errors from the work function, a lost
+	// session, or an unavailable backend. It may be called concurrently and must return quickly. Optional.
 	OnError func(err error)
 }
 
@@ -78,51 +73,48 @@ func (o *PartitionOptions) withDefaults() (PartitionOptions, error) {
 	return opts, nil
 }
 
-// A Partition divides shards, which are numbered from 0, among its members. Each
-// member runs the work on the shards that it owns. It is made by Client.Partition,
-// sends nothing until it is used, and needs no closing. All methods may be called at
-// the same time. Most callers want Run and ShardOf.
+// A Partition divides a fixed number of shards, numbered from 0, among its members. Each member runs a work
+// function for every shard that it owns. Most callers need only [Partition.Run] and [Partition.ShardOf].
 //
 //	err := p.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error {
 //		return consume(ctx, shard.Index(), shard.Token())
 //	})
 //
+// Create a Partition with [Client.Partition]. It does not contact the backend until it is used, does not need
+// to be closed, and is safe for concurrent use.
+//
 // # Guarantees
 //
-//   - A shard has one owner at a time: it is a lock, with the guarantees of one. The
-//     context of the work ends before another can own the shard, and Token is larger
-//     than that of every earlier owner.
-//   - A shard is given up only when the work on it has returned, however long that
-//     takes. Only the loss of the session does not wait for it.
-//   - Shares are even: those of two members differ by one shard at most, or by their
-//     weights. Of as many members as there are shards each has one.
-//   - No more shards move than must. A member that joins takes its share and no other
-//     shard moves; the shards of one that leaves or dies are divided among the others
-//     and no other shard moves. If several come or go within Settle, a few more can.
-//   - Work on a shard that moves is told to stop only when the next owner waits for
-//     the shard. It is without an owner from when its work stops until the release has
-//     woken that one, and few of many at a time. A shard whose next owner lives but
-//     can't take it stays where it is.
-//   - Members with another number of shards are refused.
+//   - Each shard is a lock, so it has one owner at a time. The work's context is canceled before another
+//     member can own the shard, and the fencing token is larger than that of every earlier owner.
+//   - A shard is released only after its work function has returned, however long that takes. The only
+//     exception is a lost session.
+//   - Shares are even: members of equal weight differ by at most one shard, and other shares are proportional
+//     to the weights. With as many members as shards, each member has one.
+//   - Rebalancing moves as few shards as possible. A new member takes only its own share. When a member
+//     leaves or crashes, only its shards move. A few more shards may move if several members join or leave
+//     within Settle.
+//   - Work on a moving shard is canceled only once the next owner is waiting for it. The shard is idle from
+//     the time its work stops until the release wakes the next owner, and only a few shards are idle at once.
+//     If the next owner is alive but cannot acquire the shard, the shard does not move.
+//   - A member that uses a different shard count is rejected.
 //
 // # Non-guarantees
 //
-//   - Shares are even only while all members know how to make them so. With one of a
-//     version that does not, all divide shards as it does, by rendezvous hashing: each
-//     has n/m of n shards among m members, give or take the square root of that.
-//   - A shard of a member that dies is without an owner until its session is over.
-//   - A member that is paused can go on working on a shard after it was given to
-//     another. Let what it writes to check the Token.
-//   - The number of shards can't be changed while there are members.
+//   - Shares are even only if every member supports even assignment. While a member runs an older version
+//     that does not, all members fall back to rendezvous hashing. With n shards and m members, each then has
+//     n/m shards, plus or minus the square root of n/m.
+//   - The shards of a crashed member are not reassigned until its session expires.
+//   - A paused member can keep working on a shard after the shard was reassigned. The resource that it writes
+//     to should check [Shard.Token].
+//   - The shard count cannot be changed while the partition has members.
 //
 // # Costs
 //
-// A member that joins makes one commit and one watch, of the members and not of
-// shards; leaving makes two. Each shard that moves costs two commits, one to ask for
-// it and one to give it up, a look at its queue, and wakes its next owner alone.
-// Members whose shares have changed then make a commit each, to say what they have,
-// which all members read. Nothing else is sent, other than what keeps the session and
-// the watch alive.
+// Joining costs one commit and one watch, which covers the members but not the shards. Leaving costs two
+// commits. Moving a shard costs two commits (to request and to release it) and a read of its wait queue, and
+// wakes only the next owner. Each member whose share changed then makes one commit to publish its shards,
+// which all members read. The only other traffic keeps the session and the watch alive.
 type Partition struct {
 	client *Client
 	name   string
@@ -131,11 +123,12 @@ type Partition struct {
 	group  *Group
 }
 
-// Partition makes a partition called name of a number of shards, 1 to 4096, on which
-// all members must agree. The name has 1 to 507 bytes, otherwise the rules of
-// Client.Mutex apply; partitions have names of their own. A nil opts means all
-// defaults. It sends nothing, and returns ErrInvalid when the name, the number or an
-// option is out of range.
+// Partition returns the partition with the given name and shard count, without contacting the backend. The
+// shard count must be between 1 and 4096, and all members must use the same count. Names follow the rules of
+// [Client.Mutex], but are limited to 507 bytes, and partitions have their own namespace.
+//
+// A nil opts selects the defaults. Partition returns [ErrInvalid] if the name, the shard count or an option
+// is invalid.
 func (c *Client) Partition(name string, shards int, opts *PartitionOptions) (*Partition, error) {
 	group, err := c.Group(name)
 	if err != nil {
@@ -155,14 +148,14 @@ func (c *Client) Partition(name string, shards int, opts *PartitionOptions) (*Pa
 	return &Partition{client: c, name: name, shards: shards, opts: o, group: group}, nil
 }
 
-// Name is the name of the partition.
+// Name returns the name of the partition.
 func (p *Partition) Name() string { return p.name }
 
-// Shards is how many shards there are.
+// Shards returns the number of shards.
 func (p *Partition) Shards() int { return p.shards }
 
-// ShardOf is the shard that a key belongs to, the same in every process and version:
-// the first eight bytes of the key's SHA-256, big-endian, modulo the number of shards.
+// ShardOf returns the shard that key belongs to. The result is stable across processes and versions: it is
+// the first eight bytes of the key's SHA-256 hash, read as a big-endian integer, modulo the number of shards.
 func (p *Partition) ShardOf(key string) int { return shardOf(key, p.shards) }
 
 // queue is where those are who want a shard.
@@ -182,47 +175,46 @@ func (p *Partition) shardOf(name string) (shard int, ok bool) {
 	return shard, err == nil && shard >= 0 && p.queue(shard).Name == name
 }
 
-// A Shard is one shard that the caller owns, for as long as the context lasts that
-// the work was given. All methods may be called at the same time.
+// A Shard is a shard that the caller owns. Ownership is valid until the context passed to the work function
+// is canceled. A Shard is safe for concurrent use.
 type Shard struct {
 	index int
 	hold  *Hold
 }
 
-// Index is the number of the shard: 0 or more, and less than the number of shards.
+// Index returns the shard's number, from 0 to the shard count minus 1.
 func (s *Shard) Index() int { return s.index }
 
-// Token is the fencing token: larger than that of every earlier owner of the shard,
-// and never 0. See Hold.Token.
+// Token returns the fencing token, which is nonzero and larger than that of every earlier owner of the shard.
+// See [Hold.Token].
 func (s *Shard) Token() uint64 { return s.hold.Token() }
 
-// Deadline is the moment at which the shard is lost if no further renewal succeeds.
+// Deadline returns the time at which the shard will be lost unless a renewal succeeds.
 func (s *Shard) Deadline() time.Time { return s.hold.Deadline() }
 
-// Run makes the caller a member, and runs work for each shard that it owns, in a
-// goroutine for each, until ctx ends. The context that work gets ends when the shard
-// is to go to another member, when it is lost with the session, or when Run ends;
-// context.Cause is a *LostError for a loss. Work has to stop then, and return: until
-// it has, the shard is kept, unless it is lost.
+// Run joins the partition and, until ctx is done, calls work in a separate goroutine for each shard that the
+// caller owns. Run can be called more than once, even concurrently; each call is a separate member.
 //
-// When work returns an error while it owns the shard, OnError is told, and work is
-// called again, with the same Shard, after a pause that grows from 100 ms to 10 s.
-// When it returns nil, it is not called again, and the shard is kept without work
-// until it moves. To have a member that can't do its work let others do it, end ctx.
+// The context passed to work is canceled when the shard is reassigned, the session is lost, or Run is
+// stopping. For a loss, [context.Cause] returns a [*LostError]. work must then stop and return. The member
+// keeps the shard until work returns, unless the shard is lost.
 //
-// When ctx ends, others learn at once that the member is about to leave. Work on a
-// shard is told to stop when another member waits for the shard; at once if there is
-// no other; and after Settle, or CloseTimeout if that is shorter, in any case. Run
-// returns when all work has, with an error that matches the cause of ctx.
+// If work returns an error while the member owns the shard, Run reports it to OnError and calls work again
+// with the same [Shard], backing off from 100 ms to 10 s. If work returns nil, it is not called again, and
+// the member keeps the idle shard until it is reassigned. A member that cannot do its work should cancel ctx
+// so that other members take over.
 //
-// When the session is lost, the contexts of all shards end before others can own
-// them. When all work has stopped, Run joins again, and goes on. It rides out that
-// the service can't be reached. It returns only errors that trying again can't help:
-// ErrConflict if a member that joined earlier has another number of shards, ErrDenied,
-// ErrInvalid, ErrSessionFull and ErrClosed. Closing the client loses its shards at once, whatever
-// still drains: end Run before.
+// When ctx is done, the other members are notified immediately that this member is leaving. The work on each
+// shard is canceled once another member is waiting for that shard, or immediately if there are no other
+// members. In any case it is canceled after Settle or CloseTimeout, whichever is shorter. Run returns when
+// all work has returned, with an error that matches the cause of ctx.
 //
-// Run may be called more than once, also at the same time: each call is a member.
+// If the session is lost, the contexts of all shards are canceled before other members can own them. Run
+// waits for all work to stop and then joins again. It also keeps retrying while the backend is unreachable.
+//
+// Run fails only with errors that retrying cannot fix: [ErrConflict] if an earlier member uses a different
+// shard count, [ErrDenied], [ErrInvalid], [ErrSessionFull] and [ErrClosed]. Closing the client gives up its
+// shards immediately, even if work is still draining, so stop Run before you close the client.
 func (p *Partition) Run(ctx context.Context, work func(ctx context.Context, shard *Shard) error) error {
 	if work == nil {
 		return &InvalidError{Field: "work", Problem: "is nil"}

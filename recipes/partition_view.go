@@ -7,26 +7,26 @@ import (
 	"time"
 )
 
-// A ShardOwner is who owns a shard, as others see it. Member, Owner, Since and Next
-// were written by other processes: treat them as untrusted.
+// A ShardOwner describes the current owner of a shard. Member, Owner, Since and Next were written by other
+// processes; treat them as untrusted.
 type ShardOwner struct {
 	Shard   int
-	Member  string    // the name of the member that owns it
-	Session string    // the session it lives in, as the service's own tools show it
-	Owner   Owner     // who it says it is
-	Since   time.Time // when it asked for the shard, by its own clock
-	// Token is the fencing token, 0 if nobody owns the shard; only Shard is set then.
+	Member  string    // the name of the member that owns the shard
+	Session string    // the member's session ID, as shown by the store's own tools
+	Owner   Owner     // the member's self-reported identity
+	Since   time.Time // when the member requested the shard, by its own clock
+	// Token is the fencing token. If the shard has no owner, Token is 0 and only Shard is set.
 	Token uint64
-	// Next is the name of the member that waits for the shard, "" if none does.
+	// Next is the name of the member that is waiting for the shard, or "" if there is none.
 	Next string
 }
 
-// Owners returns who owns each shard, in order. Each is as of one moment, not all as
-// of the same. It needs no session, and costs one read on etcd, and one and a few for
-// each shard on ZooKeeper.
+// Owners returns the owner of each shard, in shard order. Each element is consistent, but the slice is not an
+// atomic snapshot. Owners does not need a session. It costs one read on etcd. On ZooKeeper, it costs one read
+// plus a few per shard.
 //
-// It returns ErrConflict if there are owners with another number of shards,
-// ErrUnavailable, ErrDenied or ErrClosed.
+// It returns [ErrConflict] if the current owners use a different shard count. Other errors are
+// [ErrUnavailable], [ErrDenied] and [ErrClosed].
 func (p *Partition) Owners(ctx context.Context) ([]ShardOwner, error) {
 	entries, err := p.client.list(ctx, p.scope())
 	if err != nil {
@@ -49,16 +49,16 @@ func (p *Partition) Owners(ctx context.Context) ([]ShardOwner, error) {
 	return owners, nil
 }
 
-// Watch yields who owns each shard, in order, and then each shard whose owner, or
-// whose next one, is another. A consumer that is slower than the changes gets the
-// latest state of each shard and not every one in between; the final state is never
-// missed, whatever happens to the connection. While the service can't be reached it
-// yields nothing.
+// Watch yields the owner of each shard in shard order, and then yields a shard again whenever its owner or
+// next owner changes. Members do not need to call Watch.
 //
-// It ends as Client.Watch does, and with ErrConflict if there are owners with another
-// number of shards. It needs no session, and costs the service one watch on etcd, and
-// one for each shard and each of those who own it or wait for it on ZooKeeper. Members
-// need no such watch.
+// A slow consumer skips intermediate states and receives the latest state of each shard. The final state is
+// always delivered, even across reconnects. Watch yields nothing while the backend is unreachable. The
+// sequence ends under the same conditions as [Client.Watch], or with [ErrConflict] if the current owners use
+// a different shard count.
+//
+// Watch does not need a session. It costs one watch on etcd. On ZooKeeper, it costs one watch for each shard,
+// owner and waiter.
 func (p *Partition) Watch(ctx context.Context) iter.Seq2[ShardOwner, error] {
 	return func(yield func(ShardOwner, error) bool) {
 		shown := p.nobody() // before synced, what is to be shown
@@ -127,18 +127,17 @@ func (p *Partition) owner(name string, queue []Entry) (owner ShardOwner, ok bool
 	return owner, ok && shard < p.shards, nil
 }
 
-// A PartitionMember is what an entry of a partition, as Client.Objects and Client.Watch
-// show it, says of the member that it is of. Another process wrote it: treat it as
-// untrusted.
+// A PartitionMember describes the member behind one of a partition's entries, as returned by [Client.Objects]
+// and [Client.Watch]. Another process wrote it; treat it as untrusted.
 type PartitionMember struct {
-	Name    string // the name by which shards are assigned
-	Shards  int    // how many the partition has, as far as the member knows
-	Weight  int    // of the member's own entry; 0 for those of its shards
-	Leaving bool   // it wants no shards any more
+	Name    string // the name under which shards are assigned
+	Shards  int    // the shard count that the member uses
+	Weight  int    // the member's weight; 0 in the entries for its shards
+	Leaving bool   // whether the member is leaving and takes no more shards
 }
 
-// PartitionMemberOf reads an entry of a partition: a member's, or that of the owner of a
-// shard or who waits for one. Other entries give ok == false.
+// PartitionMemberOf decodes an entry of a partition, which represents a member, a shard's owner or a waiter
+// for a shard. For any other entry, ok is false.
 func PartitionMemberOf(e Entry) (m PartitionMember, ok bool) {
 	n, ok := readMemberNote(e.Published)
 	return PartitionMember{Name: n.Member, Shards: n.Shards, Weight: n.Weight, Leaving: n.Leaving}, ok

@@ -19,9 +19,7 @@ const (
 	maxQueueName = driver.MaxName - len(driver.PartSeparator) - maxItemID
 )
 
-// A Queue hands out work: each item to one worker at a time. It is made by
-// NewQueue, sends nothing until it is used, and needs no closing. All methods may
-// be called at the same time.
+// A Queue is a distributed work queue that delivers each item to one worker at a time.
 //
 //	item, err := queue.Take(ctx)
 //	…
@@ -30,62 +28,67 @@ const (
 //	}
 //	return item.Ack(ctx)
 //
-// To stop in good order, end the context of Take, finish the item at hand or give it back with
-// Release, and then close the client.
+// To shut down gracefully, cancel the context passed to Take, finish the current item or give it back with
+// [Item.Release], and then close the client.
+//
+// Create a Queue with [NewQueue]. It does not contact the backend until it is used, does not need to be
+// closed, and is safe for concurrent use.
 //
 // # Guarantees
 //
-//   - An item that Put has confirmed stays until it is acknowledged, or becomes a
-//     dead letter and is removed as such.
-//   - At least once: an item whose worker dies, closes its client or loses its
-//     session is handed out again, with the next Attempt and a larger Token.
-//   - One at a time: an item's context ends before the item can be handed to
-//     another, as a Hold's does.
-//   - Acknowledged once: after a loss Ack and Return fail with ErrLost, and change
-//     nothing of what the next worker has.
-//   - Attempts are counted before the item is handed out, so that a crash counts.
-//   - Items come in order of priority, the largest first, and of the moment of Put
-//     within a priority. One that was returned, or whose worker died, is back in
-//     its old place.
-//   - Workers that find no item wait in line, and only the first of them looks for
-//     items: a new item wakes one worker, however many there are.
-//   - While the queue is paused (see Pause), workers wait.
-//   - Of all that is put under one ID with PutOptions.Replace, the last is worked on last.
+//   - Once Put has succeeded, the item stays in the queue until it is acknowledged or explicitly removed. An
+//     item that runs out of attempts is kept as a dead letter.
+//   - Delivery is at least once. If a worker crashes, closes its client or loses its session, its item is
+//     redelivered with the next attempt number and a larger fencing token.
+//   - An item has one worker at a time. As with a [Hold], its context is canceled before it can be delivered
+//     to another worker.
+//   - An item is acknowledged only once. After a claim is lost, Ack and Return fail with [ErrLost] and do not
+//     affect the next worker.
+//   - An attempt is counted before the item is delivered, so crashes count as attempts.
+//   - Items are delivered highest priority first, and in FIFO order within a priority. An item that is
+//     returned, or whose worker crashes, keeps its original position.
+//   - Idle workers form a wait queue, and only the first of them watches for items. A new item therefore
+//     wakes one worker, however many there are.
+//   - Workers wait while the queue is paused; see [Queue.Pause].
+//   - Of the values put under one ID with PutOptions.Replace, the last one put is processed last.
 //
 // # Non-guarantees
 //
-//   - A worker that is paused can go on working on an item after it was handed to
-//     another. Let what it writes to check the Token.
-//   - A worker sees the queue by way of a watch; an item put a moment ago may be
-//     overtaken by one that was seen already. And so that workers don't get in each
-//     other's way, an item may be overtaken by others of its priority: by twice as many
-//     as other processes work on, and by 63 at the most.
-//   - In the moment of Pause, for the same reason, an item can still be handed out.
-//   - The end of a delay is a time of day, by the clock of who gave it, compared
-//     with the clock of who takes: clocks that differ shift it by their difference.
-//   - When the first worker in line dies, nobody looks for items until its session is
-//     over: all others can wait for as long as the TTL, also if it had no item.
-//   - An attempt can be counted that nobody got to see: its worker died, or its
-//     Take ended, just then.
+//   - A paused worker can keep processing an item after the item was redelivered. The resource that it writes
+//     to should check [Item.Token].
+//   - Ordering is approximate. Workers see the queue through a watch, so an item that was just put may be
+//     overtaken by one that is already visible. To reduce contention, an item may also be overtaken by others
+//     of the same priority: by up to twice the number of items that other processes are working on, and by at
+//     most 63.
+//   - An item may still be delivered just after Pause, because the watch lags.
+//   - A delay is stored as a wall-clock time from the clock of the process that set it, and is compared with
+//     the worker's clock. Clock skew lengthens or shortens the delay accordingly.
+//   - If the first idle worker crashes, no worker watches for items until its session expires. The other idle
+//     workers can be blocked for up to the TTL, even if the crashed worker had no item.
+//   - An attempt can be counted without being delivered, if the worker crashes or its Take is canceled at
+//     that moment.
 //
 // # Costs
 //
-// Put is one commit, after up to two reads with PutOptions.Replace. Take is two, the
-// claim and the count of the attempt, and two reads of the item; and two commits
-// more if it waits in line, as the first of a process does, and each when there is
-// no item or only one. Ack and Return are two. ZooKeeper adds the nodes that entries
-// are kept in. The first worker in line reads the whole queue and then has a watch
-// on it, which stays for two seconds after the last Take of the process; dead
-// letters count as part of the queue. Queues are meant for thousands of items, not
-// for millions.
+//   - Put costs one commit, plus up to two reads with PutOptions.Replace.
+//   - Take costs two reads and two commits, which claim the item and count the attempt. Joining the wait
+//     queue costs two more commits. This happens on a process's first Take, and whenever at most one item is
+//     available.
+//   - Ack and Return cost two commits each.
+//   - On ZooKeeper, the parent nodes of the entries cost additional commits.
+//
+// The first idle worker reads the whole queue, including dead letters, and then watches it. The watch stays
+// open for at least two seconds after the process's last Take. Queues are designed for thousands of items,
+// not millions.
 //
 // # Limits
 //
-// An item's value is at most 256 KiB as JSON, in UTF-8, with up to 200 levels of arrays and objects. Put
-// refuses another with ErrInvalid; one that is in the queue already is handed out as it is.
+// An item's value must encode to at most 256 KiB of UTF-8 JSON, nested at most 200 levels deep. Put rejects
+// other values with [ErrInvalid]. An item that is already in the queue is delivered even if it exceeds these
+// limits.
 //
-// An entry that another program has left there and that is no item is a dead letter, which says why:
-// workers pass over it, and Remove removes it.
+// Malformed data that another program wrote to the queue appears as a dead letter that explains the problem.
+// Workers skip it, and [Queue.Remove] deletes it.
 type Queue[T any] struct {
 	client   *Client
 	name     string
@@ -98,17 +101,17 @@ type Queue[T any] struct {
 	unpaused time.Time // when the queue was last seen not to be paused; zero for never
 }
 
-// QueueOptions adjust a Queue. A nil *QueueOptions means all defaults.
+// QueueOptions configures a [Queue]. A nil *QueueOptions selects the defaults.
 type QueueOptions struct {
-	// MaxAttempts is how often an item is handed out before it becomes a dead
-	// letter. The worker that hands it out applies its own; let all have the same.
-	// Defaults to 10.
+	// MaxAttempts is the number of times an item is delivered before it becomes a dead letter. Each worker
+	// applies its own setting, so configure all workers alike. Defaults to 10.
 	MaxAttempts int
 }
 
-// NewQueue makes a queue called name: 1 to 447 bytes, otherwise by the rules of
-// Client.Mutex. A nil opts means all defaults. Values are stored as JSON. It sends
-// nothing, and returns ErrInvalid when the name or an option is out of range.
+// NewQueue returns the queue with the given name, without contacting the backend. Values are stored as JSON.
+// Names follow the rules of [Client.Mutex], but are limited to 447 bytes.
+//
+// A nil opts selects the defaults. NewQueue returns [ErrInvalid] if the name or an option is invalid.
 func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], error) {
 	if err := validateName(name); err != nil {
 		return nil, err
@@ -134,7 +137,7 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 	return q, nil
 }
 
-// Name is the name of the queue.
+// Name returns the name of the queue.
 func (q *Queue[T]) Name() string { return q.name }
 
 // item is where an item is stored.
@@ -147,15 +150,14 @@ func (q *Queue[T]) scope(space string) driver.Scope {
 	return driver.Scope{Space: space, Name: q.name + driver.PartSeparator, Prefix: true}
 }
 
-// Take waits for an item that is due and nobody works on, and claims it. The
-// context bounds the waiting, not the work: that ends with the item's own.
+// Take blocks until an item is due and unclaimed, and then claims it. It keeps waiting through backend
+// failures and lost sessions. ctx limits only the wait; use [Item.Context] for the work.
 //
-// An item whose value is not a T becomes a dead letter, and so does one that has
-// no attempt left because its worker was lost in the last.
+// Take turns an item into a dead letter if its value cannot be decoded as a T, or if its worker was lost
+// during the last allowed attempt.
 //
-// Waiting rides out failures of the service and the loss of the session. Errors
-// are the context's, ErrUnavailable when no session can be opened or the item's
-// state can't be read, ErrDenied, ErrSessionFull and ErrClosed.
+// Take returns the context's error if ctx is done first, and [ErrUnavailable] if no session can be opened or
+// the item's state cannot be read. Other errors are [ErrDenied], [ErrSessionFull] and [ErrClosed].
 func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
 	t := q.client.opts.Trace
 	if t == nil {

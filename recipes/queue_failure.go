@@ -15,22 +15,22 @@ const (
 	maxOutput = 2 << 10
 )
 
-// A Failure is why an attempt at an item has failed, as its worker tells.
+// A Failure is a worker's report of why an attempt failed.
 type Failure struct {
-	// Error is what was wrong, in a line. More than 256 bytes are cut off.
+	// Error is a one-line description of the failure. It is truncated to 256 bytes.
 	Error string `json:"error"`
-	// Output is what was written about it. Of more than 2 KiB, the end is kept.
+	// Output is the attempt's diagnostic output. Only the last 2 KiB are kept.
 	Output string `json:"output,omitempty"`
 
-	// Attempt is 1 at first, and begins again when a dead letter is handed out again. This, At and By are filled in by
-	// Item.Fail.
+	// Attempt is the attempt number. It starts at 1, and restarts when a dead letter is requeued. [Item.Fail]
+	// sets Attempt, At and By.
 	Attempt int       `json:"attempt"`
-	At      time.Time `json:"at"` // by the clock of By
+	At      time.Time `json:"at"` // by the worker's clock
 	By      Owner     `json:"by"` // the worker
 }
 
-// Fail is Return for an attempt that has failed, and says why. The reasons of the last 10 are kept with the item: List and
-// DeadLetters return them.
+// Fail is like [Item.Return], but also records why the attempt failed. The last 10 failures are stored with
+// the item, and [Queue.List] and [Queue.DeadLetters] return them.
 //
 //	return item.Fail(ctx, time.Minute, recipes.Failure{Error: err.Error()})
 func (i *Item[T]) Fail(ctx context.Context, delay time.Duration, why Failure) error {
@@ -40,7 +40,8 @@ func (i *Item[T]) Fail(ctx context.Context, delay time.Duration, why Failure) er
 // failedIn is how ItemInfo.Dead begins after a failure that was told. The attempt follows, and behind ": " the error.
 const failedIn = "it failed in attempt "
 
-// WithoutError is what the item shows without what workers have said of their failures: that can be as private as its value.
+// WithoutError returns a copy of i with the workers' error messages removed. These messages can be as
+// sensitive as the item's value.
 func (i ItemInfo) WithoutError() ItemInfo {
 	i.LastError = ""
 	if attempt, _, ok := strings.Cut(i.Dead, ": "); ok && strings.HasPrefix(attempt, failedIn) {

@@ -16,11 +16,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An Item is a piece of work that this worker has claimed. It is the worker's until
-// Ack, Return or Release succeeds, or until the claim is lost. Queue.Take makes items. All
-// methods may be called at the same time.
+// An Item is a queue item that this worker has claimed with [Queue.Take]. The claim lasts until Ack, Return,
+// Fail or Release succeeds, or until it is lost. An Item is safe for concurrent use.
 type Item[T any] struct {
-	// Value is what was put.
+	// Value is the value that was passed to Put.
 	Value T
 
 	queue *Queue[T]
@@ -40,42 +39,45 @@ type settling struct {
 	err  error
 }
 
-// ID is the ID of the item, as Put returned it.
+// ID returns the item's ID, as returned by Put.
 func (i *Item[T]) ID() string { return i.id }
 
-// Attempt counts how often the item was handed out, this time included: 1 at
-// first.
+// Attempt returns how many times the item has been delivered, including this delivery. The first attempt is
+// 1.
 func (i *Item[T]) Attempt() int { return i.rec.Attempts }
 
-// Context ends when the claim is lost, before the item can be handed to anyone
-// else, or when Ack, Return or Release has succeeded. context.Cause then is a *LostError
-// for a loss. It has the values of the context that Take was called with.
+// Context returns a context that is canceled when the claim is lost, or when Ack, Return, Fail or Release
+// succeeds. On a loss, it is canceled before the item can be delivered to another worker, and [context.Cause]
+// returns a [*LostError]. The context inherits the values of the context passed to Take.
 func (i *Item[T]) Context() context.Context { return i.hold.ctx }
 
-// Deadline is when the claim is lost if no further renewal succeeds.
+// Deadline returns the time at which the claim will be lost unless a renewal succeeds.
 func (i *Item[T]) Deadline() time.Time { return i.hold.Deadline() }
 
-// Token is a fencing token, larger than that of every earlier attempt at the item;
-// see Hold.Token.
+// Token returns the claim's fencing token, which is larger than that of every earlier attempt for this item.
+// See [Hold.Token].
 func (i *Item[T]) Token() uint64 { return i.hold.Token() }
 
-// Ack removes the item: its work is done. After Ack, Return or Release has succeeded, all
-// do nothing and return nil; while one of them is under way, a call of any waits for that.
+// Ack marks the item as done and removes it from the queue.
 //
-// It returns ErrLost, and changes nothing of what the next worker has, if the
-// claim was lost; the work may be done again then. So it does if the item is gone, the claim
-// was lost, and the service did not tell who has removed the item: another may have done the
-// work again. When ctx ends before that is known it
-// returns ErrUnavailable with the context's error, while it goes on in the background until the
-// service has answered or the client is closed. Other errors are ErrDenied, after
-// which it may be called again, and ErrClosed.
+// Once Ack, Return, Fail or Release has succeeded, further calls to any of them do nothing and return nil. If
+// one of them is in progress, a concurrent call waits for its result.
+//
+// If the claim was lost, Ack returns [ErrLost] without affecting the next worker, and the item may be
+// processed again. Ack also returns ErrLost if the claim was lost and the item is gone, but it is unknown
+// which worker removed it. In that case another worker may have repeated the work.
+//
+// If ctx is done before the outcome is known, the error matches both [ErrUnavailable] and the context's
+// error. The acknowledgment then continues in the background until the backend replies or the client is
+// closed. Other errors are [ErrDenied], after which Ack can be retried, and [ErrClosed].
 func (i *Item[T]) Ack(ctx context.Context) error {
 	return i.settle(ctx, "acknowledge", func() *itemRecord { return nil })
 }
 
-// Return gives the item back, to be handed out in its old place once the delay has
-// passed. If it has no attempt left it becomes a dead letter. It returns
-// ErrInvalid for a negative delay; otherwise it is as Ack. Fail is the same, and says why.
+// Return gives the item back to the queue, to be redelivered at its original position after delay. If no
+// attempts remain, the item becomes a dead letter. To record why the attempt failed, use [Item.Fail] instead.
+//
+// Return returns [ErrInvalid] if delay is negative. Other errors are those of [Item.Ack].
 func (i *Item[T]) Return(ctx context.Context, delay time.Duration) error {
 	return i.giveBack(ctx, delay, nil)
 }
@@ -106,9 +108,8 @@ func (i *Item[T]) giveBack(ctx context.Context, delay time.Duration, why *Failur
 	})
 }
 
-// Release gives the item back as if it had not been handed out: the attempt does not
-// count. It is for a worker that has to stop, and not for an item that failed. Otherwise it
-// is as Return without a delay.
+// Release gives the item back to the queue without counting the attempt. Use it when the worker has to stop,
+// not when the item failed. In other respects it behaves like [Item.Return] with no delay.
 func (i *Item[T]) Release(ctx context.Context) error {
 	return i.settle(ctx, "release", func() *itemRecord {
 		rec := i.rec

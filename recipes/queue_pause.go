@@ -11,26 +11,26 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// PauseOptions adjust a pause. A nil *PauseOptions means all defaults.
+// PauseOptions configures [Queue.Pause]. A nil *PauseOptions selects the defaults.
 type PauseOptions struct {
-	// For is how long the pause lasts. Defaults to 0: until Resume.
+	// For is the duration of the pause. Defaults to 0, which pauses the queue until Resume is called.
 	For time.Duration
-	// Reason is shown to people. Any text will do, which is stored as the texts of an Owner are.
+	// Reason is free-form text to display. It is escaped and truncated as described for [Owner].
 	Reason string
 }
 
-// A QueuePause says that a queue hands nothing out; see Queue.Pause.
+// A QueuePause describes the pause of a queue. See [Queue.Pause].
 type QueuePause struct {
-	Written           // who has paused it, and when
-	Until   time.Time // by the clock of By; zero for until Resume
+	Written           // who paused the queue, and when
+	Until   time.Time // the end of the pause by the pausing process's clock; zero if it lasts until Resume
 	Reason  string
-	// IgnoredBy are workers that take items all the same, because their version of this package
-	// does not know pauses. It is set in a QueueState.
+	// IgnoredBy lists the workers that keep taking items because their version of this package does not
+	// support pausing. It is set only in a [QueueState].
 	IgnoredBy []Owner
 }
 
-// String says who has paused the queue, until when and why, for people. It has texts of other processes
-// as they wrote them.
+// String returns a human-readable description of who paused the queue, until when and why. It includes text
+// from other processes without escaping it.
 func (p *QueuePause) String() string {
 	text := "paused by " + p.By.String()
 	if !p.Until.IsZero() {
@@ -76,19 +76,20 @@ func isPause(at driver.Queue) bool {
 	return at.Space == driver.SpaceClaim && strings.HasSuffix(at.Name, driver.PartSeparator)
 }
 
-// Pause has the queue hand out nothing, to no worker, until Resume or until the time is over. Items
-// that workers have already are not touched, and Put goes on. The queue need not have items. To pause it
-// again replaces the pause. It belongs to no session, and Client.Remove removes it with the queue.
+// Pause stops the delivery of items to all workers until [Queue.Resume] is called or the pause expires. Items
+// that are already claimed are unaffected, and Put still works. An empty queue can be paused, and pausing
+// again replaces the current pause. The pause is not tied to a session; [Client.Remove] deletes it with the
+// queue.
 //
-// Workers learn of it by their watch: one that is just about to take an item may get it still. Those
-// of versions that don't know pauses go on, see QueuePause.IgnoredBy.
+// Workers learn about the pause through a watch, so a worker that is about to claim an item may still get it.
+// Workers whose version does not support pausing keep taking items; see QueuePause.IgnoredBy.
 //
-// Workers count the time themselves if they were there when it began, or if the service tells the
-// time, as ZooKeeper does. Another, such as one that was started during the pause and finds nobody in
-// line, goes by its time of day, for itself alone.
+// A worker measures a timed pause without relying on its wall clock if it saw the pause start, or if the
+// store reports its own time, as ZooKeeper does. Otherwise, for example if it starts during the pause and no
+// other worker is waiting, it uses its wall clock. Any clock skew then affects only that worker.
 //
-// It costs a read and a commit. Errors are ErrInvalid, ErrUnavailable, after which it may or may not
-// be paused and Pause can be called again, ErrDenied and ErrClosed.
+// Pause costs one read and one commit. It returns [ErrInvalid], [ErrUnavailable], [ErrDenied] or [ErrClosed].
+// After ErrUnavailable the outcome is unknown, and it is safe to retry.
 func (q *Queue[T]) Pause(ctx context.Context, opts *PauseOptions) error {
 	if opts == nil {
 		opts = &PauseOptions{}
@@ -103,8 +104,8 @@ func (q *Queue[T]) Pause(ctx context.Context, opts *PauseOptions) error {
 	return nil
 }
 
-// Resume ends a pause: workers go on at once. A queue that is not paused stays as it is. Costs and errors
-// are those of Pause.
+// Resume ends a pause, and workers continue immediately. It does nothing if the queue is not paused. Its
+// costs and errors are the same as for [Queue.Pause].
 func (q *Queue[T]) Resume(ctx context.Context) error {
 	stored, err := q.client.value(ctx, q.pause().queue) // which need not be readable
 	if err == nil && stored.ID != "" {
@@ -118,8 +119,8 @@ func (q *Queue[T]) Resume(ctx context.Context) error {
 	return nil
 }
 
-// Paused returns the pause of the queue, or nil if it is not paused. It costs a read. Errors are
-// ErrUnavailable, ErrDenied and ErrClosed.
+// Paused returns the queue's current pause, or nil if it is not paused. It costs one read, and returns
+// [ErrUnavailable], [ErrDenied] or [ErrClosed].
 func (q *Queue[T]) Paused(ctx context.Context) (*QueuePause, error) {
 	entry, err := q.client.value(ctx, q.pause().queue)
 	if err != nil {

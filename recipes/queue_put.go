@@ -11,59 +11,63 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// PutOptions adjust an item. A nil *PutOptions means all defaults.
+// PutOptions configures a new item. A nil *PutOptions selects the defaults.
 type PutOptions struct {
-	// Priority comes before the order of arrival: larger ones first. Defaults to 0.
+	// Priority orders the items: higher priorities are delivered first, regardless of arrival order. Defaults
+	// to 0.
 	Priority int
-	// Delay is for how long the item is not handed out. Defaults to 0.
+	// Delay is how long to wait before the item can be delivered. Defaults to 0.
 	Delay time.Duration
-	// ID names the item: at most 64 bytes of UTF-8 without control characters.
-	// While the queue has an item of that ID, also as a dead letter or while a worker has it, no other is
-	// added, unless Replace is set; Queue.Add tells. Defaults to a new one.
+	// ID identifies the item: at most 64 bytes of UTF-8 without control characters. If the queue already
+	// contains an item with this ID, including a claimed item or a dead letter, nothing is added unless
+	// Replace is set. [Queue.Add] reports whether the item was added. Defaults to a new random ID.
 	ID string
-	// Replace has the latest value put under an ID be the one that is worked on. It needs an ID, which
-	// names what the work is about, such as a user whose data is to be copied.
+	// Replace makes the new value supersede any existing item with the same ID, so that the latest value is
+	// the one processed. It requires an ID, which should identify the subject of the work, such as a user
+	// whose data must be copied. If several values are put concurrently, one of them wins.
 	//
-	// An item that waits, or is a dead letter, is replaced with all that is known of it, such as its
-	// attempts. One that waits keeps its place in its priority. One that a worker has is left to the worker, and the
-	// new one follows: it is handed out when that worker has acknowledged the old one, has returned it or was
-	// lost, and the old one is not handed out again. Of several that are put at the same time, one is the
-	// latest.
+	// A waiting item or a dead letter is replaced entirely, including its attempt count. A waiting item keeps
+	// its position within its priority.
 	//
-	// A worker whose version of this package does not know Replace is told that it has lost the item, when
-	// it acknowledges it; nothing else is different.
+	// A claimed item stays with its worker. The new value is delivered after that worker acknowledges or
+	// returns the old one, or loses its claim. The old value is never redelivered.
+	//
+	// The only difference for a worker whose version of this package does not support Replace is that its Ack
+	// reports the item as lost.
 	Replace bool
 }
 
-// A PutResult says what became of a value that was put.
+// A PutResult is the outcome of [Queue.Add].
 type PutResult struct {
-	// ID is the item's.
+	// ID is the item's ID.
 	ID string
-	// Added reports whether the value is in the queue. It is not if the queue had an item of that ID, and
-	// PutOptions.Replace was not set.
+	// Added reports whether the value was added. It is false if the queue already contained an item with this
+	// ID and PutOptions.Replace was not set.
 	Added bool
-	// Found is the item of that ID that the queue had, as it was then. With Added it was replaced or, if it
-	// has a Worker, is followed by the new one. It is nil if there was none, and if none was added and the
-	// service did not tell what there was.
+	// Found describes the item that already had this ID, as it was before the call. If Added is true, that
+	// item was replaced or, if it has a Worker, will be followed by the new one. Found is nil if there was no
+	// such item, or if nothing was added and the existing item could not be read.
 	Found *ItemInfo
 }
 
-// Put adds an item, as JSON of at most 256 KiB, and returns its ID. A nil opts means all
-// defaults. It does not tell whether the queue had an item of that ID, and so has not added this one: with
-// PutOptions.ID, use Add.
+// Put adds an item and returns its ID. The value is stored as JSON of at most 256 KiB. A nil opts selects the
+// defaults. Put does not report whether it skipped a duplicate ID, so use [Queue.Add] if you set
+// PutOptions.ID.
 //
-// A lost reply is settled by the ID, and nothing is ever sent twice. Where that
-// can't tell, the error is ErrUnavailable, comes with the ID, and the item may or
-// may not be in the queue, or have been worked on already. To put it again with
-// PutOptions.ID is safe as long as nobody has acknowledged it. Other errors are
-// ErrInvalid, ErrDenied and ErrClosed.
+// If the backend's reply is lost, Put looks up the ID to determine the outcome; it never sends the item
+// twice. If the outcome is still unknown, Put returns the ID together with [ErrUnavailable]. The item may
+// then be in the queue, already processed, or never added. Retrying with that ID in PutOptions.ID creates no
+// duplicate unless the item has already been acknowledged.
+//
+// Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
 func (q *Queue[T]) Put(ctx context.Context, value T, opts *PutOptions) (id string, err error) {
 	result, err := q.put(ctx, value, opts, false)
 	return result.ID, err
 }
 
-// Add is Put, and tells whether the value was added, and what the queue had under its ID. That costs
-// up to two reads if the queue had an item. Errors are those of Put, with the ID.
+// Add is like [Queue.Put], but also reports whether the value was added and which item already had its ID. If
+// such an item exists, Add costs up to two additional reads. It returns the same errors as Put, and likewise
+// returns the ID with them.
 func (q *Queue[T]) Add(ctx context.Context, value T, opts *PutOptions) (PutResult, error) {
 	return q.put(ctx, value, opts, true)
 }

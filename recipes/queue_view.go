@@ -255,28 +255,27 @@ func (v *itemView) free(now time.Time, most int) (first []freeItem, all int, wai
 	return first, all, wait
 }
 
-// A QueuedItem is an item as seen from outside. What is in it was written by
-// other processes.
+// A QueuedItem is a read-only view of a queue item. Its contents were written by other processes.
 type QueuedItem[T any] struct {
 	ItemInfo
-	Value T               // the zero value if what is stored is not a T
-	Raw   json.RawMessage // the value as it is stored, but for what other readers of JSON may refuse
-	// Failures are those that workers have told of, up to the last 10 attempts, in order.
+	Value T               // the zero value if the stored value cannot be decoded as a T
+	Raw   json.RawMessage // the stored JSON, repaired where strict parsers would reject it
+	// Failures holds the last 10 failures that workers reported, oldest first.
 	Failures []Failure
 }
 
-// List returns the items that wait or are worked on, in the order in which they
-// would be handed out if all were due. It costs two reads, of all that the queue
-// has. Errors are ErrUnavailable, ErrDenied, ErrClosed and the context's.
+// List returns the waiting and claimed items, in the order in which they would be delivered if all were due.
+// It costs two reads, which fetch the whole queue. It returns [ErrUnavailable], [ErrDenied], [ErrClosed] or
+// the context's error.
 func (q *Queue[T]) List(ctx context.Context) ([]QueuedItem[T], error) { return q.list(ctx, false) }
 
-// DeadLetters returns the items that are not handed out any more, in the same
-// order. They stay until Revive or Remove. Costs and errors are those of List.
+// DeadLetters returns the items that are no longer delivered. They stay in the queue until [Queue.Revive] or
+// [Queue.Remove] is called. The order, costs and errors are the same as for [Queue.List].
 func (q *Queue[T]) DeadLetters(ctx context.Context) ([]QueuedItem[T], error) {
 	return q.list(ctx, true)
 }
 
-// Len is how many items List would return. Costs and errors are those of List.
+// Len returns the number of items that [Queue.List] would return. It has the same costs and errors.
 func (q *Queue[T]) Len(ctx context.Context) (int, error) {
 	items, err := q.List(ctx)
 	return len(items), err
@@ -290,8 +289,8 @@ func (q *Queue[T]) list(ctx context.Context, dead bool) ([]QueuedItem[T], error)
 	return slices.DeleteFunc(items, func(item QueuedItem[T]) bool { return (item.Dead != "") != dead }), nil
 }
 
-// Item returns one item, dead letter or not. It costs two small reads. It returns ErrConflict if the queue has no such item;
-// other errors are those of List.
+// Item returns the item or dead letter with the given ID. It costs two small reads. It returns [ErrConflict]
+// if there is no such item, and otherwise the errors of [Queue.List].
 func (q *Queue[T]) Item(ctx context.Context, id string) (QueuedItem[T], error) {
 	var none QueuedItem[T]
 	if problem := textProblem(id, maxItemID); problem != "" || id == "" {
@@ -339,9 +338,8 @@ func (q *Queue[T]) read(ctx context.Context, items, claimed driver.Scope) ([]Que
 	return found, nil
 }
 
-// Revive hands a dead letter out again, in its old place and with no attempt
-// counted. It returns ErrConflict if the queue has no dead letter of that ID;
-// other errors are those of Ack.
+// Revive requeues a dead letter at its original position and resets its attempt count. It returns
+// [ErrConflict] if there is no dead letter with the given ID, and otherwise the errors of [Item.Ack].
 func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 	return q.settleIdle(ctx, "revive", id, func(rec *itemRecord) (*itemRecord, error) {
 		switch {
@@ -355,8 +353,8 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 	})
 }
 
-// Remove removes an item that nobody works on: one that waits, or a dead letter. It
-// returns ErrConflict if the queue has no such item; other errors are those of Ack.
+// Remove deletes a waiting item or a dead letter. It returns [ErrConflict] if the item does not exist or is
+// claimed by a worker, and otherwise the errors of [Item.Ack].
 func (q *Queue[T]) Remove(ctx context.Context, id string) error {
 	return q.settleIdle(ctx, "remove", id, func(*itemRecord) (*itemRecord, error) { return nil, nil })
 }

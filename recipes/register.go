@@ -25,34 +25,31 @@ const (
 	spaceLetters = "abcdefghijklmnopqrstuvwxyz0123456789-"
 )
 
-// A Register is a small value that all processes see, with a version that changes
-// whenever it is written: the recipe of optimistic concurrency. Read, compute,
-// and write if nobody else wrote in between; no lock is needed.
+// A Register is a small, versioned value shared by all processes. Every write changes the version, which
+// enables optimistic concurrency control without a lock: read the value, compute a new one, and write it only
+// if the version is unchanged. Most callers should use [Register.Update].
 //
-// The value is stored as JSON, and stays when its writers are gone. That of a
-// json.RawMessage comes back with the bytes that were written, but for space around
-// them, unless they are more than 256 KiB. All methods may be called at the same time.
-// Most callers want Update.
+// The value is stored as JSON and persists after its writers exit. A [json.RawMessage] of up to 256 KiB is
+// returned byte for byte, except for leading and trailing whitespace. A Register is safe for concurrent use.
 //
 // # Limits
 //
-// A value has at most 256 KiB as JSON, in UTF-8, and up to 200 levels of arrays and objects: others
-// read it too, and many programs read no more. Writing another is refused with ErrInvalid. What an
-// earlier version has stored beyond that is read as it is, and can be changed.
+// So that other programs can parse it, a value must encode to at most 256 KiB of UTF-8 JSON, nested at most
+// 200 levels deep. Writing any other value returns [ErrInvalid]. A value that an earlier version of this
+// package stored beyond these limits can still be read and updated.
 type Register[T any] struct {
 	client *Client
 	name   string
 	queue  driver.Queue
 }
 
-// A Versioned is the value of a register at one version.
+// A Versioned is the value of a [Register] at a specific version.
 type Versioned[T any] struct {
-	// Value is the zero value of T when the register has none.
+	// Value is the zero value of T if the register has no value.
 	Value T
-	// Version is 0 when the register has no value. It grows with every write, also
-	// over a removal.
+	// Version is 0 if the register has no value. It increases with every write, even across a deletion.
 	Version uint64
-	// By is who wrote it, and At when, by the writer's clock.
+	// By is the writer, and At is the time of the write by the writer's clock.
 	By Owner
 	At time.Time
 }
@@ -77,17 +74,19 @@ func (e envelope) encode() []byte {
 	return withLast(data, "value", value)
 }
 
-// NewRegister makes a register called name, by the rules of Client.Mutex. It
-// sends nothing. Registers and locks of the same name have nothing to do with
-// each other. It returns ErrInvalid for a bad name.
+// NewRegister returns the register with the given name, without contacting the backend. Names follow the
+// rules of [Client.Mutex]. A register is unrelated to a lock of the same name. It returns [ErrInvalid] for an
+// invalid name.
 func NewRegister[T any](c *Client, name string) (*Register[T], error) {
 	return newRegister[T](c, driver.SpaceRegister, name)
 }
 
-// NewRegisterIn is for authors of recipes outside of this package. It is NewRegister for those that
-// keep what they remember in a space of their own: 1 to 64 lower-case letters,
-// digits and hyphens. Registers of one name in different spaces have nothing to do
-// with each other. It returns ErrInvalid for a bad space or name.
+// NewRegisterIn is like [NewRegister], but places the register in a separate namespace, called a space. It is
+// intended for recipes in other packages that need to store their own state. Registers with the same name in
+// different spaces are unrelated.
+//
+// A space is 1 to 64 lowercase letters, digits or hyphens. NewRegisterIn returns [ErrInvalid] if the space or
+// the name is invalid.
 func NewRegisterIn[T any](c *Client, space, name string) (*Register[T], error) {
 	if space == "" || len(space) > maxSpace || strings.Trim(space, spaceLetters) != "" {
 		return nil, &InvalidError{Field: "space", Problem: fmt.Sprintf("must be 1 to %d lowercase letters, digits or hyphens", maxSpace)}
@@ -102,21 +101,24 @@ func newRegister[T any](c *Client, space, name string) (*Register[T], error) {
 	return &Register[T]{client: c, name: name, queue: driver.Queue{Space: space, Name: name}}, nil
 }
 
-// Name is the name of the register.
+// Name returns the name of the register.
 func (r *Register[T]) Name() string { return r.name }
 
-// Get returns the present value. A register without one has version 0 and no
-// error. Errors are ErrUnavailable, ErrDenied, ErrClosed, and ErrConflict if what
-// is stored is not a T.
+// Get returns the current value. If the register has no value, Get returns version 0 and a nil error.
+//
+// It returns [ErrConflict] if the stored value cannot be decoded as a T. Other errors are [ErrUnavailable],
+// [ErrDenied] and [ErrClosed].
 func (r *Register[T]) Get(ctx context.Context) (Versioned[T], error) {
 	_, value, err := r.read(ctx)
 	return value, err
 }
 
-// CompareAndSwap writes a value, as JSON of at most 256 KiB, if the register is still at
-// the version; version 0 means that it has none yet. It returns what is there now, with
-// ErrConflict if that is another version. With ErrUnavailable the outcome may be unknown;
-// Get tells what it was, unless others have written since.
+// CompareAndSwap writes value, as JSON of at most 256 KiB, if the register is still at the given version.
+// Version 0 means that the register has no value. It returns the register's resulting state, together with
+// [ErrConflict] if the version did not match.
+//
+// After [ErrUnavailable], the outcome may be unknown. Call Get to determine it, which works unless another
+// process has written since.
 func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value T) (Versioned[T], error) {
 	old, present, err := r.read(ctx)
 	if err != nil {
@@ -129,12 +131,11 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 	return written, err
 }
 
-// Update reads the value, has f compute the next one, and writes that if nobody
-// else wrote in between; otherwise it does so again, for as long as the context
-// lets it. f can be called several times and must not depend on that. An error of
-// f ends Update, which returns it and writes nothing.
+// Update reads the value, calls f to compute a new one, and writes the result if the register has not changed
+// in the meantime. On a conflict, it retries until ctx is done, so f must be safe to call more than once. If
+// f returns an error, Update writes nothing and returns that error.
 //
-// With ErrUnavailable the outcome may be unknown, as for CompareAndSwap.
+// After [ErrUnavailable], the outcome may be unknown; see [Register.CompareAndSwap].
 func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Versioned[T], error) {
 	known, err := r.Snapshot(ctx)
 	for backoff := (retry.Backoff{First: retry.First / 4, Last: retry.Last / 4}); ; {
@@ -159,8 +160,8 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 	}
 }
 
-// Delete removes the value if the register is still at the version. Errors are as
-// for CompareAndSwap; removing what is not there is none.
+// Delete removes the value if the register is still at the given version. Deleting an empty register with
+// version 0 succeeds. Errors are those of [Register.CompareAndSwap].
 func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 	old, present, err := r.read(ctx)
 	switch {
@@ -177,10 +178,11 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// Watch yields the present value, then each change; a consumer that is slower than
-// the changes gets the latest value and not every one in between. It ends as
-// Client.Watch does. While the service can't be reached it yields nothing. A value that is
-// not a T is yielded as ErrConflict, and the sequence goes on.
+// Watch yields the current value and then each change. A slow consumer skips intermediate values and receives
+// the latest one. Watch yields nothing while the backend is unreachable.
+//
+// If a value cannot be decoded as a T, Watch yields [ErrConflict] and continues. The sequence ends under the
+// same conditions as [Client.Watch].
 func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] {
 	scope := driver.Scope{Space: r.queue.Space, Name: r.queue.Name}
 	return func(yield func(Versioned[T], error) bool) {

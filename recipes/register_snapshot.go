@@ -8,34 +8,35 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Snapshot is the value of a register at one version, which it can replace without reading it
-// again. It is for programs that write often, and know the present value from their last write;
-// others use Register.Update or CompareAndSwap.
+// A Snapshot is a version of a [Register] that can be replaced without reading the register again. It is
+// intended for programs that write frequently and know the current value from their last write. Other
+// programs should use [Register.Update] or [Register.CompareAndSwap].
 type Snapshot[T any] struct {
 	Versioned[T]
-	// Stored is when the service made this version, by the service's clock; it is zero
-	// on a service that does not tell, as etcd, and where there is no value.
+	// Stored is when this version was written, by the backend's clock. It is zero if the register has no
+	// value, or if the store does not report the time (etcd does not).
 	Stored time.Time
 
 	register *Register[T]
 	entry    driver.Entry
 }
 
-// Snapshot is Get for a value that is to be replaced.
+// Snapshot is like [Register.Get], but returns a [Snapshot] that can be swapped or deleted.
 func (r *Register[T]) Snapshot(ctx context.Context) (Snapshot[T], error) {
 	entry, value, err := r.read(ctx)
 	return Snapshot[T]{value, entry.Created, r, entry}, err
 }
 
-// Known reports whether the snapshot tells of the register: that of a Swap that failed
+// Known reports whether the snapshot describes the register's state. The snapshot returned by a failed Swap
 // may not.
 func (s Snapshot[T]) Known() bool { return s.entry.Queue != (driver.Queue{}) }
 
-// Swap writes a value if the snapshot is still the present one, and returns the new snapshot.
-// Otherwise it returns ErrConflict, which on some services costs a commit all the same, with
-// what others have written if that is Known. The snapshot must come from a register.
+// Swap writes value if the snapshot is still current, and returns the new snapshot. The receiver must have
+// been obtained from a register.
 //
-// With ErrUnavailable the outcome may be unknown, as for Register.CompareAndSwap.
+// If the snapshot is stale, Swap returns [ErrConflict]; on some stores this still costs a commit. The
+// returned snapshot then holds the conflicting value if [Snapshot.Known] reports true. After
+// [ErrUnavailable], the outcome may be unknown; see [Register.CompareAndSwap].
 func (s Snapshot[T]) Swap(ctx context.Context, value T) (Snapshot[T], error) {
 	r := s.register
 	if r.client.ctx.Err() != nil {
@@ -49,7 +50,7 @@ func (s Snapshot[T]) Swap(ctx context.Context, value T) (Snapshot[T], error) {
 	return Snapshot[T]{written, entry.Created, r, entry}, err
 }
 
-// Delete removes the value if the snapshot is still the present one. Errors are those of Swap.
+// Delete removes the value if the snapshot is still current. Errors are those of [Snapshot.Swap].
 func (s Snapshot[T]) Delete(ctx context.Context) error {
 	r := s.register
 	switch {
@@ -64,18 +65,18 @@ func (s Snapshot[T]) Delete(ctx context.Context) error {
 	return nil
 }
 
-// Replace writes a value if known is still the present one. known comes from a register with the
-// same client and name.
+// Replace writes value if known is still current. known must come from a register with the same client and
+// name.
 //
-// Deprecated: use Snapshot.Swap.
+// Deprecated: Use [Snapshot.Swap].
 func (r *Register[T]) Replace(ctx context.Context, known Snapshot[T], value T) (Snapshot[T], error) {
 	known.register = r
 	return known.Swap(ctx, value)
 }
 
-// Remove removes the value if known is still the present one.
+// Remove deletes the value if known is still current.
 //
-// Deprecated: use Snapshot.Delete.
+// Deprecated: Use [Snapshot.Delete].
 func (r *Register[T]) Remove(ctx context.Context, known Snapshot[T]) error {
 	known.register = r
 	return known.Delete(ctx)

@@ -5,116 +5,118 @@ import (
 	"time"
 )
 
-// A Trace is a set of functions that a client calls when something happens, in the manner of package
-// net/http/httptrace: ClientOptions.Trace takes one. Any of them may be nil.
+// A Trace is a set of hooks that a client calls when events occur, in the style of [net/http/httptrace].
+// Install one with ClientOptions.Trace. Any hook may be nil.
 //
-// They are called in the goroutine in which it happens, and several at the same time, so they return quickly
-// and don't call the client. A hold that is lost has ended before any of them hears of it. Fields
-// can be added to the structs that they get.
+// Hooks are called synchronously and may be called concurrently. They must return quickly and must not call
+// the client. A lost hold's context is canceled before any hook reports the loss. Future versions may add
+// fields to the structs that hooks receive.
 //
-// Packages under telemetry make traces for log/slog, OpenTelemetry and Prometheus. JoinTraces makes one of several.
+// The packages under telemetry provide traces for log/slog, OpenTelemetry and Prometheus. Use [JoinTraces] to
+// combine several.
 type Trace struct {
-	// Waiting is called when a call asks for a lock, to lead, or for an item of a queue, also if it gets
-	// that at once. Granted or GaveUp follows, in the same goroutine.
+	// Waiting is called when a caller requests a lock, leadership or a queue item, even if the request is
+	// granted immediately. It is followed by Granted or GaveUp in the same goroutine.
 	Waiting func(ctx context.Context, hold HoldInfo)
-	// Granted is called before the call returns that was waiting. The context of the hold has the values
-	// of the context that is returned, such as a span for what is done under the lock. Return ctx itself if there are none to add.
-	// Released or Lost follows.
+	// Granted is called just before the waiting call returns a hold. The hold's context inherits the values
+	// of the returned context, such as a span for the work done under the lock. Return ctx to add no values.
+	// Granted is followed by Released or Lost.
 	Granted func(ctx context.Context, hold HoldInfo) context.Context
-	// GaveUp is called when a call returns without a hold. HoldInfo.Err says why: ErrHeld, for one.
+	// GaveUp is called when a call returns without a hold. HoldInfo.Err is the cause, such as [ErrHeld].
 	GaveUp func(ctx context.Context, hold HoldInfo)
-	// Released is called when Unlock begins, or when an item was acknowledged or given back. ctx is the
-	// context of the hold.
+	// Released is called when Unlock starts, or when an item has been acknowledged or given back. ctx is the
+	// hold's context.
 	Released func(ctx context.Context, hold HoldInfo)
-	// Lost is called when a hold ends otherwise. HoldInfo.Err is the *LostError. ctx is the context of the
-	// hold.
+	// Lost is called when a hold ends without being released. HoldInfo.Err is the [*LostError], and ctx is
+	// the hold's context.
 	Lost func(ctx context.Context, hold HoldInfo)
 
-	// TickStarted is called before package job runs the work for a tick. The work's context has the values
-	// of the one that is returned. TickEnded follows.
+	// TickStarted is called before package job runs the work for a tick. The work's context inherits the
+	// values of the returned context. TickStarted is followed by TickEnded.
 	TickStarted func(ctx context.Context, tick TickInfo) context.Context
-	// TickEnded is called when the work has returned. ctx has the values of what TickStarted has returned.
+	// TickEnded is called when the work has returned. ctx carries the values of the context that TickStarted
+	// returned.
 	TickEnded func(ctx context.Context, tick TickInfo)
 
-	// Decided is called for each decision of a limiter of package ratelimit.
+	// Decided is called for each decision that a limiter from package ratelimit makes.
 	Decided func(ctx context.Context, decision DecisionInfo)
 
-	// SessionOpened is called when the service has confirmed a session.
+	// SessionOpened is called when the backend confirms a new session.
 	SessionOpened func(session SessionInfo)
-	// SessionRenewed is called after each renewal of a session, or of a lease, that has worked or failed.
+	// SessionRenewed is called after each attempt to renew a session or lease, whether or not it succeeded.
 	SessionRenewed func(session SessionInfo)
-	// SessionEnded is called when a session ends. SessionInfo.Err is the *LostError if it was lost, and nil if the client
-	// was closed.
+	// SessionEnded is called when a session ends. SessionInfo.Err is the [*LostError] if the session was
+	// lost, and nil if the client was closed.
 	SessionEnded func(session SessionInfo)
 
-	// Requested is called after each request to the service, but not for those that wait for something to
-	// happen there.
+	// Requested is called after each request to the backend, except for watches and other requests that block
+	// until something changes.
 	Requested func(ctx context.Context, request RequestInfo)
 }
 
-// A HoldInfo says what is waited for or held.
+// A HoldInfo describes a wait or a hold to a [Trace].
 type HoldInfo struct {
-	Engine string // the name of the service, as Client.Engine
+	Engine string // the name of the store; see Client.Engine
 	Kind   Kind   // such as KindMutex, KindElection or KindQueue
-	Name   string // of the lock, election or queue
-	Item   string // the ID of the item, of a queue
-	Owner  Owner  // who waits or holds
-	Token  uint64 // the fencing token; 0 before the grant, and in stores that have none
+	Name   string // the name of the lock, election or queue
+	Item   string // the item ID, for a queue
+	Owner  Owner  // the waiter or holder
+	Token  uint64 // the fencing token; 0 before the grant and on stores without fencing tokens
 
-	Waited   time.Duration // how long the call has waited; 0 for Waiting
-	Held     time.Duration // how long the hold has lasted, for Released and Lost
-	Returned bool          // for Released: the item was not acknowledged, but given back
-	Err      error         // for GaveUp and Lost
+	Waited   time.Duration // time spent waiting; 0 for Waiting
+	Held     time.Duration // for Released and Lost: the duration of the hold
+	Returned bool          // for Released: whether the item was given back instead of acknowledged
+	Err      error         // for GaveUp and Lost: the cause
 }
 
-// A TickInfo says what package job runs.
+// A TickInfo describes a job run to a [Trace].
 type TickInfo struct {
 	Engine  string
-	Name    string    // of the job
-	Tick    time.Time // the moment that the schedule names
-	Attempt int       // counts the starts of the work for this tick, from 1
+	Name    string    // the name of the job
+	Tick    time.Time // the scheduled time
+	Attempt int       // the attempt number for this tick, starting at 1
 	Owner   Owner
 	Token   uint64
 
-	Took time.Duration // for TickEnded
-	Err  error         // for TickEnded: why the work has failed, or nil
+	Took time.Duration // for TickEnded: the duration of the run
+	Err  error         // for TickEnded: the run's error, or nil
 }
 
-// A DecisionInfo says what a limiter has decided.
+// A DecisionInfo describes a rate limiter's decision to a [Trace].
 type DecisionInfo struct {
 	Engine   string
-	Name     string // of the limiter
-	Key      string // "" for the limiter's own budget
-	Tokens   int64  // how many were asked for
-	OK       bool   // they were there
-	Degraded bool   // it was decided without the service
+	Name     string // the name of the limiter
+	Key      string // the key, or "" for the limiter's own budget
+	Tokens   int64  // the number of rate-limit tokens requested
+	OK       bool   // whether the request was admitted
+	Degraded bool   // whether the decision was made without the backend
 
-	Waited time.Duration // how long the call has lasted
-	Err    error         // why nothing was decided, or nil
+	Waited time.Duration // the duration of the call
+	Err    error         // the error that prevented a decision, or nil
 }
 
-// A SessionInfo says what has become of a session.
+// A SessionInfo describes a session event to a [Trace].
 type SessionInfo struct {
 	Engine string
-	ID     string        // as the service's own tools show it
-	Lease  string        // the name of the lock, for a lease, which is renewed as sessions are
-	TTL    time.Duration // for how long the service keeps it without a renewal
+	ID     string        // the session ID, as shown by the store's own tools
+	Lease  string        // the name of the lock, if this is the renewal of a lease
+	TTL    time.Duration // how long the backend keeps the session without a renewal
 
-	Took time.Duration // the opening or renewal
-	Err  error         // why a renewal has failed, or a session was lost
+	Took time.Duration // how long it took to open or renew the session
+	Err  error         // why the renewal failed or the session was lost
 }
 
-// A RequestInfo says how a request went.
+// A RequestInfo describes a completed backend request to a [Trace].
 type RequestInfo struct {
 	Engine string
-	Op     string // what was asked for: connect, renew, list, swap, enter, ahead, update, leave, acquire, release or close
-	Name   string // of the lock or other object; "" where there is none, or several
+	Op     string // connect, renew, list, swap, enter, ahead, update, leave, acquire, release or close
+	Name   string // the name of the object, or "" if the request covers none or several
 	Took   time.Duration
-	Err    error // nil also if the answer was no, such as that another has the lock
+	Err    error // nil on success, and for a negative answer such as "the lock is held"
 }
 
-// JoinTraces makes a trace that calls the functions of several, in order. The context that one Granted or
-// TickStarted returns is the next one's. Traces that are nil count as empty.
+// JoinTraces returns a trace that calls the hooks of the given traces in order. For Granted and TickStarted,
+// each hook receives the context that the previous one returned. Nil traces are ignored.
 func JoinTraces(traces ...*Trace) *Trace {
 	var all Trace
 	for _, t := range traces {

@@ -9,9 +9,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// A program can hear of what it is interested in, such as what it has lost.
+// This example sets only the hooks it needs, to report acquired and lost locks.
 func ExampleTrace() {
-	var options memory.Options // or etcd.Options, or those of another engine
+	var options memory.Options // or etcd.Options, or the options of another driver
 	options.Client.Trace = &recipes.Trace{
 		Granted: func(ctx context.Context, hold recipes.HoldInfo) context.Context {
 			fmt.Println("got", hold.Kind, hold.Name)
@@ -32,7 +32,7 @@ func ExampleTrace() {
 	if _, err := mutex.Lock(context.Background()); err != nil {
 		log.Fatal(err)
 	}
-	client.Close() // instead of an Unlock
+	client.Close() // closing without Unlock loses the hold
 	// Output:
 	// got mutex jobs/daily
 	// lost mutex jobs/daily because lock "jobs/daily" lost: the client was closed

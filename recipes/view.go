@@ -8,14 +8,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Filter selects objects. The zero value selects all.
+// A Filter selects objects. The zero value selects all objects.
 type Filter struct {
-	// Kinds are the kinds to select; KindLock stands for all kinds of locks. Defaults
-	// to all kinds.
+	// Kinds lists the kinds to select. [KindLock] matches every kind of lock. Defaults to all kinds.
 	Kinds []Kind
-	// Name selects the objects called exactly so.
+	// Name selects the objects with exactly this name.
 	Name string
-	// Prefix selects those whose names begin with it. Give either Name or Prefix.
+	// Prefix selects the objects whose names start with it. It cannot be combined with Name.
 	Prefix string
 }
 
@@ -66,15 +65,15 @@ func (f Filter) has(o Object) bool {
 	})
 }
 
-// Objects returns the objects that the filter selects, sorted by name and then by
-// kind: what has entries, or is stored. Locks made with MutexOptions.Path are not among
-// them, nor are the values of work items. Each queue of the service is as of one moment,
-// not all as of the same.
+// Objects returns the objects that match the filter, sorted by name and then by kind. An object exists if it
+// has entries or stored state. The result omits locks that use MutexOptions.Path, and the values of queue
+// items. Each wait queue is read consistently, but the result as a whole is not an atomic snapshot.
 //
-// It needs no session. It reads all that the objects are made of: one read on etcd, or
-// with Kinds or Name one for each space that they can be in, one to three for each kind;
-// and on ZooKeeper one for each space, queue and entry. It returns ErrUnavailable,
-// ErrDenied, ErrClosed, ErrInvalid or the context's error.
+// Objects does not need a session. On etcd it costs one read. If the filter sets Kinds or Name, it instead
+// costs one read for each namespace that the objects can be stored in, which is one to three per kind. On
+// ZooKeeper it costs one read for each namespace, wait queue and entry.
+//
+// It returns [ErrUnavailable], [ErrDenied], [ErrClosed], [ErrInvalid] or the context's error.
 func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	if err := filter.validate(); err != nil {
 		return nil, err
@@ -103,9 +102,11 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	return p.objects(), nil
 }
 
-// Inspect looks at the lock called name, whatever its kind; it does not take it, which
-// Mutex.Lock does. What it returns has no entries if nobody wants the lock, and no State if
-// it is a semaphore. It is one read, of the queue alone. Errors are those of Objects.
+// Inspect returns the state of the named lock, of any kind, without acquiring it. The result has no entries
+// if the lock has no holders or waiters.
+//
+// Inspect costs one read. Because it reads only the wait queue, State is nil even for a semaphore. Errors are
+// those of [Client.Objects].
 func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	if err := validateName(name); err != nil {
 		return Object{}, err
@@ -121,9 +122,9 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	return lock.look(name), nil
 }
 
-// Waiters is for recipes outside this package: it returns the waiters behind an exclusive hold, in order. On ZooKeeper it
-// costs less than Client.Inspect, and may miss those that came after this client got the lock. A store of leases knows
-// of none. Errors are those of Client.Inspect.
+// Waiters returns the waiters behind an exclusive hold, in order. It is intended for recipes in other
+// packages. On ZooKeeper it is cheaper than [Client.Inspect], but may miss waiters that arrived after this
+// client acquired the lock. On lease stores it always returns nil. Errors are those of Client.Inspect.
 func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	if h.place.session.queues == nil {
 		return nil, nil
@@ -144,9 +145,9 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	return lock.look(h.lock.name).Waiters(), nil
 }
 
-// Lock looks at the lock called name. It does not take it.
+// Lock returns the state of the named lock. Despite its name, it does not acquire the lock.
 //
-// Deprecated: use Inspect, which says so, or Client.Mutex and Mutex.Lock to take it.
+// Deprecated: Use [Client.Inspect] to read a lock's state, or [Mutex.Lock] to acquire it.
 func (c *Client) Lock(ctx context.Context, name string) (Object, error) { return c.Inspect(ctx, name) }
 
 func (c *Client) list(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {

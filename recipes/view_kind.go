@@ -9,8 +9,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Kind says what an Object is: the recipe that made it. It is a word of up to 64
-// letters, digits and characters of "-_.~:@+,=".
+// A Kind identifies the recipe that created an [Object]. It consists of up to 64 letters, digits and
+// characters from "-_.~:@+,=".
 type Kind string
 
 // maxKind is the greatest length of a kind, in bytes.
@@ -22,16 +22,16 @@ func (k Kind) plain() bool {
 	return k != "" && len(k) <= maxKind && driver.Escape(string(k)) == string(k)
 }
 
-// The kinds of objects. MutexOptions.Kind makes more kinds of locks.
+// The built-in kinds. MutexOptions.Kind can define additional kinds of locks.
 const (
-	// KindLock is a lock of which no more is known: nobody wants it, or what holds it
-	// says no kind, or none of a lock. In a Filter it stands for all kinds of locks.
+	// KindLock is a lock whose specific kind is unknown, because it has no entries or its holder does not
+	// report a valid kind of lock. In a Filter, it matches every kind of lock.
 	KindLock          Kind = "lock"
 	KindMutex         Kind = "mutex"
 	KindRWMutex       Kind = "rwmutex"
 	KindSemaphore     Kind = "semaphore"
-	KindElection      Kind = "election" // of package election
-	KindJob           Kind = "job"      // of package job
+	KindElection      Kind = "election" // see package election
+	KindJob           Kind = "job"      // see package job
 	KindGroup         Kind = "group"
 	KindQueue         Kind = "queue"
 	KindRegister      Kind = "register"
@@ -41,7 +41,7 @@ const (
 	KindDoubleBarrier Kind = "double-barrier"
 	KindOnce          Kind = "once"
 	KindPartition     Kind = "partition"
-	KindLimiter       Kind = "limiter" // of package ratelimit
+	KindLimiter       Kind = "limiter" // see package ratelimit
 )
 
 // A family is what all objects have in common that share their names. To have a new recipe
@@ -118,8 +118,8 @@ func register(kind Kind, name string, read func(driver.Entry) State) *family {
 	}
 }
 
-// Kinds returns the kinds of this package and of packages election, job and ratelimit, KindLock first
-// and the kinds of locks before the others.
+// Kinds returns the kinds defined by this package and by packages election, job and ratelimit. [KindLock]
+// comes first, followed by the other kinds of locks and then the rest.
 func Kinds() []Kind {
 	var kinds []Kind
 	for _, f := range families {
@@ -139,9 +139,8 @@ func (k Kind) family() *family {
 	return families[0]
 }
 
-// Family is the kind that stands for all that share their names with k: KindLock for
-// every kind of lock, and for any other kind that kind. Of one name there is one
-// object of each family.
+// Family returns the kind that represents k's namespace: [KindLock] for every kind of lock, and k itself for
+// any other kind. A name identifies at most one object in each family.
 func (k Kind) Family() Kind { return k.family().kind }
 
 // spaces are where the parts of objects of the kind are stored.

@@ -13,73 +13,74 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An Object is what can be seen of one lock, group, queue, register, or whatever else
-// a recipe has made, at one moment. Client.Objects lists objects, Client.Watch follows
-// them. What is in it was written by other processes: treat it as untrusted text. It is
-// shared with others: do not change it.
+// An Object is a snapshot of a lock, group, queue, register or other recipe. [Client.Objects] lists objects,
+// and [Client.Watch] streams changes to them.
+//
+// An Object's contents were written by other processes; treat them as untrusted. They may be shared with
+// other callers and must not be modified.
 type Object struct {
-	// Kind is the recipe. That of a lock is the kind of the first entry, so it can
-	// change while the lock is the same one.
+	// Kind identifies the recipe. A lock takes the kind of its first entry, so its kind can change over time.
 	Kind Kind
 	Name string
-	// Entries are those who take part, as long as they live: first the Holders, who
-	// have what they came for, then the Waiters, each in order.
+	// Entries lists the live participants: first the holders and then the waiters, each in order.
 	Entries []Entry
-	// Holding is how many of the entries are holders.
+	// Holding is the number of entries that are holders.
 	Holding int
-	// HeldSince is since when the first of the present holders of a lock holds it. Watch
-	// reports the moment at which it saw that one become a holder, by the local clock. Before
-	// it saw that, and from Objects and Lock, it is when the holder joined the queue, which is
-	// earlier if it had to wait. Of a lock that is free it is when Watch saw it become so. It
-	// is zero for other kinds.
+	// HeldSince is when a lock's first current holder acquired it. If Watch observed the acquisition,
+	// HeldSince is the local time of that observation. Otherwise, and always from Objects and Inspect, it is
+	// when the holder joined the wait queue, which is earlier if the holder had to wait.
+	//
+	// For a free lock, HeldSince is when Watch saw the lock become free. It is zero for objects other than
+	// locks.
 	HeldSince time.Time
-	// HoldingSince has the same for each of a lock's Holders, in their order.
+	// HoldingSince is the equivalent of HeldSince for each of a lock's holders, in order.
 	HoldingSince []time.Time
-	// State is what is stored beside the entries: a SemaphoreState, JobState, QueueState,
-	// RegisterState (of a register or a counter), LatchState, BarrierState,
-	// DoubleBarrierState, OnceState or LimiterState. It is nil for other kinds, and where nothing is
-	// stored.
+	// State is the object's stored state: a SemaphoreState, JobState, QueueState, RegisterState (for
+	// registers and counters), LatchState, BarrierState, DoubleBarrierState, OnceState or LimiterState. It is
+	// nil for other kinds, or if nothing is stored.
 	State State
 }
 
-// Key names the object among all of a client's. It stays the same while the kind of a
-// lock changes.
+// Key returns a string that uniquely identifies the object among a client's objects. It does not change when
+// a lock's kind changes.
 func (o Object) Key() string { return string(o.Kind.Family()) + "/" + o.Name }
 
-// Gone reports whether there is nothing of the object: nobody takes part, and nothing is
-// stored.
+// Gone reports whether the object has no entries and no stored state.
 func (o Object) Gone() bool { return len(o.Entries) == 0 && o.State == nil }
 
-// Holders are the entries that hold the lock: the first, and if that is shared those
-// behind it that are shared too, or if it is a semaphore's those behind it that have
-// their permits as well. Of a group they are all members, of a queue the workers that
-// have an item, of a double barrier those inside, and of a Once those who run the
-// operation of a key.
+// Holders returns the entries that currently hold the object:
+//
+//   - for a lock, the first entry and, if it is a reader, the readers directly behind it
+//   - for a semaphore, the entries that hold permits
+//   - for a group, all members
+//   - for a partition, all members and then the owner of each shard
+//   - for a queue, the workers that have claimed an item
+//   - for a double barrier, the members of the current round
+//   - for a Once, the callers that are running an operation
 func (o Object) Holders() []Entry { return o.Entries[:o.Holding] }
 
-// Waiters are the entries that wait: for the lock, for an item, for the round to begin,
-// or for the operation of their key to be done.
+// Waiters returns the entries that are waiting for a lock, an item, the start of a round, or the result for
+// their key.
 func (o Object) Waiters() []Entry { return o.Entries[o.Holding:] }
 
-// An Entry is one who takes part in an object, as seen from outside.
-// Everything in it but ID, Session and Token was written by another process:
-// treat it as untrusted text.
+// An Entry describes one participant in an [Object], such as a holder or a waiter. All fields except ID,
+// Session and Token were written by another process; treat them as untrusted.
 type Entry struct {
-	ID      string    // names the entry within its object
-	Session string    // the session it lives in, as the service's own tools show it
-	Kind    Kind      // the recipe that made it; "" for another program's entry
-	Part    string    // the item of a queue that it works on, the key of a Once that it is for, or the shard of a partition
-	Shared  bool      // it holds together with other shared entries
-	Permits int       // how many of a semaphore's permits it takes; 0 for other kinds
-	Owner   Owner     // who it says it is
-	Since   time.Time // when it joined the queue, by its own clock or else the service's
-	// Token is the fencing token of the holder, or what it will be at the least
-	// once the entry holds the lock; it is below the tokens of all entries behind.
+	ID      string    // identifies the entry within its object
+	Session string    // the entry's session ID, as shown by the store's own tools
+	Kind    Kind      // the recipe that created the entry, or "" if another program did
+	Part    string    // the ID of a queue item, the key of a Once, or the shard of a partition
+	Shared  bool      // whether the entry can hold the lock together with other shared entries
+	Permits int       // the number of permits for a semaphore; 0 for other kinds
+	Owner   Owner     // the owner's self-reported identity
+	Since   time.Time // when the entry was created, by the owner's clock or else the backend's
+	// Token is a holder's fencing token. For a waiter, it is a lower bound on the token that the waiter will
+	// get. It is smaller than the tokens of all later entries.
 	Token uint64
-	// Published is what the entry's owner shows, as JSON, nil for nothing: see
-	// Hold.Publish. Of a group's member it is the metadata.
+	// Published is the JSON value that the owner published, or nil; see [Hold.Publish]. For a group member,
+	// it is the metadata.
 	Published json.RawMessage
-	// Value is what another program wrote, for entries whose Kind is "".
+	// Value is the raw content of an entry that another program wrote. It is set only if Kind is "".
 	Value []byte
 
 	pausable bool  // it is of a worker that heeds pauses
@@ -129,7 +130,7 @@ func keepEntry(e driver.Entry) Entry {
 	return entry
 }
 
-// Equal reports whether both entries show the same.
+// Equal reports whether the two entries have the same exported fields.
 func (e Entry) Equal(other Entry) bool {
 	return e.ID == other.ID && e.Session == other.Session && e.Kind == other.Kind && e.Part == other.Part && e.Owner == other.Owner &&
 		e.Shared == other.Shared && e.Permits == other.Permits && e.Since.Equal(other.Since) && e.Token == other.Token &&
@@ -144,20 +145,20 @@ func (e Entry) who() string {
 	return e.Owner.String()
 }
 
-// A Role says what part an entry has in its object.
+// A Role describes an entry's function in its object.
 type Role string
 
-// The roles of entries. A Kind has one for holders, and may have one for waiters.
+// The roles of entries. Each Kind has one role for its holders, and may also have waiters.
 const (
-	RoleHolder Role = "holder" // holds the lock, or is first in line for an election
-	RoleMember Role = "member" // is in the group or the partition
+	RoleHolder Role = "holder" // holds the lock, or is the first candidate in an election
+	RoleMember Role = "member" // is a member of the group or partition
 	RoleOwner  Role = "owner"  // owns the shard
-	RoleInside Role = "inside" // is in the round of the double barrier
-	RoleWorker Role = "worker" // works on the item, or runs the operation of the key
+	RoleInside Role = "inside" // is in the double barrier's current round
+	RoleWorker Role = "worker" // is processing a queue item, or running the operation of a Once
 	RoleWaiter Role = "waiter"
 )
 
-// Role is the part that the entry with that index has.
+// Role returns the role of the entry at index i.
 func (o Object) Role(i int) Role {
 	if i >= o.Holding {
 		return RoleWaiter
@@ -168,8 +169,8 @@ func (o Object) Role(i int) Role {
 	return o.Kind.family().holder
 }
 
-// Summary says in one line how the object is, at that time of day, for people. Who
-// waits is not in it. It has texts of other processes as they wrote them.
+// Summary returns a one-line, human-readable description of the object's state at time now. It does not
+// mention the waiters of a lock. It includes text from other processes without escaping it.
 func (o Object) Summary(now time.Time) string {
 	f := o.Kind.family()
 	switch {

@@ -8,16 +8,22 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Remove removes what is stored of an object that nobody uses, so that its name can be used
-// anew: the value of a register or a counter, a latch, a barrier, the count of a double
-// barrier, the results of a Once, all items of a queue and its pause, a limiter, the limit of a semaphore,
-// what is known of a job. KindLock stands for both of the last; other locks, groups and
-// partitions store nothing. Removing what is not there is no error.
+// Remove deletes the stored state of an unused object so that its name can be reused. Removing an object that
+// does not exist is not an error. Depending on the kind, Remove deletes:
 //
-// It returns ErrConflict, and removes nothing, if someone takes part: holds the lock, waits in
-// its line, works on an item. It does not keep anyone from beginning to meanwhile. Other errors
-// are ErrInvalid, ErrUnavailable, ErrDenied and ErrClosed; some of it may be gone then, so call
-// it again. It costs up to three reads, and a commit for each value.
+//   - a register, counter, latch, barrier or rate limiter
+//   - the member count of a double barrier
+//   - the results of a [Once]
+//   - all items of a queue, and its pause
+//   - the limit of a semaphore, or the state of a job; [KindLock] selects both
+//
+// Groups, partitions and other locks have no stored state.
+//
+// If the object has a holder, waiter or worker, Remove deletes nothing and returns [ErrConflict]. It does not
+// prevent a process from starting to use the object during the call. Other errors are [ErrInvalid],
+// [ErrUnavailable], [ErrDenied] and [ErrClosed]. The removal may then be incomplete, so call Remove again.
+//
+// Remove costs up to three reads, plus one commit per stored value.
 func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err

@@ -9,23 +9,23 @@ import (
 	"unicode/utf8"
 )
 
-// A State is what is stored of an object beside its entries.
+// A State is the persistent data of an [Object], as opposed to its entries.
 type State interface {
 	// summary says it in a few words.
 	summary(o Object, now time.Time) string
 }
 
-// Written says who has written what is stored, and when.
+// Written identifies the last write to a stored value.
 type Written struct {
-	Version uint64    // grows with every write
-	By      Owner     // who wrote last
-	At      time.Time // when, by the clock of By
+	Version uint64    // increases with every write
+	By      Owner     // the writer
+	At      time.Time // the time of the write, by the writer's clock
 }
 
 func (w Written) written() Written { return w }
 
-// WrittenOf says who has written what is stored of an object, and when. It reports false for
-// what has many writers, as a QueueState, and for nil.
+// WrittenOf returns the last write to s. ok is false if s is nil or has no single writer, as with a
+// [QueueState].
 func WrittenOf(s State) (w Written, ok bool) {
 	if one, ok := s.(interface{ written() Written }); ok {
 		return one.written(), true
@@ -33,86 +33,85 @@ func WrittenOf(s State) (w Written, ok bool) {
 	return Written{}, false
 }
 
-// SemaphoreState is the limit of a semaphore.
+// SemaphoreState is the stored state of a semaphore.
 type SemaphoreState struct {
 	Written
-	Limit int // of permits that are held at the same time
+	Limit int // the maximum number of permits that can be held at once
 }
 
-// JobState is what package job remembers of a job, for job.StateOf to read.
+// JobState is the stored state of a job. Decode it with job.StateOf.
 type JobState struct {
 	Written
 	Record json.RawMessage
 }
 
-// LimiterState is what package ratelimit stores of a limiter, for ratelimit.StateOf to
-// read.
+// LimiterState is the stored state of a rate limiter. Decode it with ratelimit.StateOf.
 type LimiterState struct {
 	Written
 	Record  json.RawMessage
-	Refused json.RawMessage // which keys were refused most; nil if that is not known
+	Refused json.RawMessage // the most frequently rejected keys, or nil if unknown
 }
 
-// RegisterState is the value of a register or a counter, and of any other kind what is stored if
-// that kind can't read it.
+// RegisterState is the value of a register or counter. It also represents the stored state of any other kind
+// of object if that state cannot be decoded.
 type RegisterState struct {
 	Written
-	Value json.RawMessage // nil if it is not stored as a register stores it, or if it is hidden
-	// Hidden says that whoever passes the state on keeps the value back, as the console does for people who may not see it.
+	Value json.RawMessage // nil if the value is hidden or not in the register format
+	// Hidden reports that the value was redacted. For example, the console hides values from users who lack
+	// permission to see them.
 	Hidden bool
 }
 
-// LatchState is how far a latch was counted down.
+// LatchState is the stored state of a latch.
 type LatchState struct {
 	Written
-	Count int // from which it was counted
-	Left  int // until it opens; 0 when it is open
+	Count int // the initial count
+	Left  int // the remaining count; 0 if the latch is open
 }
 
-// BarrierState is there while a barrier is set; Written says who has set it.
+// BarrierState is the stored state of a barrier. It exists only while the barrier is set, and Written
+// identifies the owner that set it.
 type BarrierState struct{ Written }
 
-// DoubleBarrierState is the latest round of a double barrier.
+// DoubleBarrierState describes the latest round of a double barrier.
 type DoubleBarrierState struct {
 	Written
-	Count int    // of members in a round
-	Round uint64 // its number, 0 before the first
+	Count int    // the number of members per round
+	Round uint64 // the round number; 0 before the first round
 }
 
-// OnceState has the keys of a Once whose results are recorded, the oldest first.
+// OnceState lists the keys for which a [Once] has recorded results, oldest first.
 type OnceState struct {
 	Written
 	Keys []string
 }
 
-// QueueState has the items of a queue in the order in which they would be handed out if
-// all were due, and the dead letters behind them.
+// QueueState is the stored state of a queue. Items are in the order in which they would be delivered if all
+// were due, followed by the dead letters.
 type QueueState struct {
 	Items []*ItemInfo
 	Pause *QueuePause // nil if the queue is not paused; see Paused
 }
 
-// Paused reports whether the queue is paused at that time of day. A pause can end by itself.
+// Paused reports whether the queue is paused at time now, taking the expiry of a timed pause into account.
 func (s QueueState) Paused(now time.Time) bool { return s.Pause != nil && !s.Pause.over(now) }
 
-// An ItemInfo is what can be seen of a queue's item, but for its value. What is in it
-// was written by other processes.
+// An ItemInfo describes a queue item without its value. Its contents were written by other processes.
 type ItemInfo struct {
 	ID       string
 	Priority int
-	Attempts int       // how often it was handed out
-	By       Owner     // who put it
-	At       time.Time // when, by the clock of By
-	Due      time.Time // not handed out before; zero for at once
-	// Worker is who works on it, nil for nobody.
+	Attempts int       // the number of deliveries so far
+	By       Owner     // the producer
+	At       time.Time // when the item was put, by the producer's clock
+	Due      time.Time // the earliest delivery time; zero if there is no delay
+	// Worker is the worker that has claimed the item, or nil.
 	Worker *Owner
-	// Follows reports that Worker works on an earlier item of that ID, which this one has replaced: see
-	// PutOptions.Replace. This one is handed out after that.
+	// Follows reports that Worker is still processing an earlier value that this item replaced. This item is
+	// delivered afterward. See PutOptions.Replace.
 	Follows bool
-	// Dead says why the item is a dead letter, "" if it is none.
+	// Dead is the reason that the item became a dead letter, or "" if it is not one.
 	Dead string
-	// LastError is what was wrong in the last attempt that failed, as its worker told: the Error of the Failure, and the last
-	// line of its Output.
+	// LastError summarizes the most recent [Failure]: its Error, followed by the last line of its Output.
 	LastError string
 
 	first uint64 // orders items of the same priority
@@ -125,18 +124,18 @@ func (i *ItemInfo) workedOn(by Entry) {
 	i.Worker, i.claim, i.Follows = &by.Owner, by.ID, by.ID == i.after
 }
 
-// An ItemState says what can become of an item.
+// An ItemState is the delivery state of a queue item.
 type ItemState string
 
-// The states of items.
+// The states of a queue item.
 const (
-	ItemReady   ItemState = "ready"   // can be handed out
-	ItemDelayed ItemState = "delayed" // is not due yet
-	ItemTaken   ItemState = "taken"   // a worker has it
-	ItemDead    ItemState = "dead"    // is a dead letter
+	ItemReady   ItemState = "ready"   // available for delivery
+	ItemDelayed ItemState = "delayed" // not due yet
+	ItemTaken   ItemState = "taken"   // claimed by a worker
+	ItemDead    ItemState = "dead"    // a dead letter
 )
 
-// State is the item's state at that time of day.
+// State returns the item's state at time now.
 func (i *ItemInfo) State(now time.Time) ItemState {
 	switch {
 	case i.Dead != "":
@@ -160,7 +159,7 @@ func (i *ItemInfo) compare(o *ItemInfo) int {
 	return cmp.Or(cmp.Compare(o.Priority, i.Priority), cmp.Compare(i.first, o.first), strings.Compare(i.ID, o.ID))
 }
 
-// Count returns how many items are in each state at that time of day.
+// Count returns the number of items in each state at time now.
 func (s QueueState) Count(now time.Time) map[ItemState]int {
 	counts := map[ItemState]int{}
 	for _, item := range s.Items {

@@ -13,41 +13,41 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A ChangeKind says what a Change reports.
+// A ChangeKind identifies what a [Change] reports.
 type ChangeKind int
 
-// The kinds of changes, see Client.Watch.
+// The kinds of changes. See [Client.Watch].
 const (
-	// ObjectChanged: an object is not as it was reported last.
+	// ObjectChanged reports a new, changed or removed object.
 	ObjectChanged ChangeKind = iota + 1
-	// WatchSynced: everything is reported as it is; from here on the picture is live.
+	// WatchSynced reports that the current state has been delivered in full. Later changes are live.
 	WatchSynced
-	// WatchLost: the service can't be reached, so the picture may be out of date.
-	// The watch goes on trying, and WatchSynced follows when it has caught up.
+	// WatchLost reports that the backend is unreachable, so the delivered state may be stale. The watch keeps
+	// retrying, and reports WatchSynced when it has caught up.
 	WatchLost
 )
 
-// A Change is one message of Client.Watch.
+// A Change is one element of the sequence that [Client.Watch] yields.
 type Change struct {
 	Kind   ChangeKind
-	Object Object // with ObjectChanged; see Object.Gone
-	Err    error  // with WatchLost: what happened
+	Object Object // set for ObjectChanged; see Object.Gone
+	Err    error  // set for WatchLost: the connection error
 }
 
-// Watch reports the objects that the filter selects: first each as it is, then
-// WatchSynced, then each change; one that is gone, or is a lock of another kind now, is
-// reported as Gone. A consumer that is slower than the changes gets the latest state of
-// each object and not every state in between; memory is bounded by what exists. No final
-// state is ever missed.
+// Watch streams the objects that match the filter: first the current state of each, then [WatchSynced], and
+// then every change. If an object is removed, or a lock changes to a kind that the filter excludes, Watch
+// yields an object for which [Object.Gone] is true.
 //
-// The sequence ends when the context does, without an error, when the consumer
-// breaks off, or with an error when trying again cannot help: ErrInvalid,
-// ErrDenied or ErrClosed. It needs no session.
+// A slow consumer skips intermediate states and receives the latest state of each object, so memory use is
+// bounded by the number of objects. The final state is always delivered.
 //
-// It costs the service one watch on etcd, whatever the filter. So it does on ZooKeeper from 3.6 on
-// if no name or prefix is given, and otherwise one for each space, queue and entry. If what the filter
-// selects is kept in several spaces, as that of queues, semaphores, double barriers and Onces, the watch
-// is on all spaces.
+// The sequence ends without an error when ctx is done or the consumer stops iterating. It ends with an error
+// if retrying cannot help: [ErrInvalid], [ErrDenied] or [ErrClosed].
+//
+// Watch does not need a session. On etcd it costs one watch with any filter. On ZooKeeper 3.6 and later, it
+// costs one watch if the filter has no name or prefix. Otherwise it costs one watch for each namespace, wait
+// queue and entry. If the selected kinds span several namespaces, as queues, semaphores, double barriers and
+// Onces do, the watch covers all namespaces.
 func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if err := filter.validate(); err != nil {

@@ -1,5 +1,5 @@
-// Package leasetest is the conformance suite of stores of leases: what every
-// driver.Leaser has to do, on a real server, as users of package recipes see it.
+// Package leasetest is the conformance suite for lease store drivers. It tests a driver.Leaser against a real
+// server, through the API of package recipes.
 package leasetest
 
 import (
@@ -12,36 +12,36 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// A Server is a running store, as the suite needs it. Whatever its methods start they
-// end with the test's Cleanup; whatever goes wrong fails the test.
+// A Server gives the suite access to a running backend. Its methods must register a cleanup for anything they
+// start, and must fail the test on any error.
 type Server interface {
-	// Open makes a client. The suite closes it.
+	// Open returns a new client, which the suite closes.
 	Open(t testing.TB, o Options) Client
 
-	// URL names the store to the OpenFunc of the package's Main, in another process. It
-	// returns "" for a store of this process only.
+	// URL returns the address that a child process passes to the OpenFunc given to Main. It returns "" if the
+	// backend is reachable only from this process.
 	URL() string
 
-	// Link makes a connection to the store that can be disturbed, to be used by one
-	// client through Options.Link. It returns nil for a store that has no connections.
+	// Link returns a connection to the backend that supports fault injection. One client uses it through
+	// Options.Link. Link returns nil if the store does not use connections.
 	Link(t testing.TB) Link
 
-	// Restart stops the store, waits until it is down, and starts it again on the same
-	// address with the same data. It returns false for a store that has no server.
+	// Restart stops the backend, waits until it is down, and starts it again with the same address and data.
+	// It returns false if the store has no server.
 	Restart(t testing.TB) bool
 }
 
-// Options say what client the suite wants.
+// Options describes a client that the suite needs.
 type Options struct {
-	TTL   time.Duration // of leases
-	Poll  time.Duration // see recipes.LeaseOptions; 0 for the default
-	Label string        // of its owner
-	Link  Link          // to connect through; nil means directly
+	TTL   time.Duration // the lease TTL
+	Poll  time.Duration // see recipes.LeaseOptions; 0 selects the default
+	Label string        // the owner's label
+	Link  Link          // the link to connect through, or nil to connect directly
 	Trace *recipes.Trace
 }
 
-// Lease returns the options as packages of stores take them. A client whose connection is not
-// disturbed is patient with a busy machine.
+// Lease converts the options to the form that drivers accept. A client without a Link gets long timeouts, so
+// that it tolerates a busy machine.
 func (o Options) Lease() recipes.LeaseOptions {
 	lease := recipes.LeaseOptions{TTL: o.TTL, Poll: o.Poll}
 	lease.Client.Owner.Label = o.Label
@@ -52,10 +52,10 @@ func (o Options) Lease() recipes.LeaseOptions {
 	return lease
 }
 
-// A Link is a connection to the store that can be disturbed.
+// A Link is a connection to the backend that supports fault injection.
 type Link = recipetest.Link
 
-// A Client is a recipes.LeaseClient or recipes.UnfencedClient.
+// A Client is a [recipes.LeaseClient] or a [recipes.UnfencedClient].
 type Client interface {
 	Mutex(name string, opts *recipes.LeaseMutexOptions) (Mutex, error)
 	Lock(ctx context.Context, name string) (recipes.Object, error)
@@ -65,14 +65,14 @@ type Client interface {
 	Close() error
 }
 
-// A Mutex is a recipes.LeaseMutex or recipes.UnfencedMutex.
+// A Mutex is a [recipes.LeaseMutex] or a [recipes.UnfencedMutex].
 type Mutex interface {
 	Lock(ctx context.Context) (Hold, error)
 	TryLock(ctx context.Context) (Hold, error)
 	Do(ctx context.Context, f func(ctx context.Context, hold Hold) error) error
 }
 
-// A Hold is a recipes.Hold or recipes.UnfencedHold.
+// A Hold is a [recipes.Hold] or a [recipes.UnfencedHold].
 type Hold interface {
 	recipes.Held
 	Name() string
@@ -89,12 +89,12 @@ func token(h Hold) (uint64, bool) {
 	return fenced.Token(), true
 }
 
-// Fenced makes a client of the suite of one whose leases have tokens.
+// Fenced adapts a client with fencing tokens to the [Client] interface.
 func Fenced(c *recipes.LeaseClient) Client {
 	return client[*recipes.Hold, *recipes.LeaseMutex]{c, c.Mutex}
 }
 
-// Unfenced makes a client of the suite of one whose leases have no tokens.
+// Unfenced adapts a client without fencing tokens to the [Client] interface.
 func Unfenced(c *recipes.UnfencedClient) Client {
 	return client[*recipes.UnfencedHold, *recipes.UnfencedMutex]{c, c.Mutex}
 }

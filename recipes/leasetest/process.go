@@ -26,12 +26,11 @@ import (
 // processEnv has the URL of the store in a process that the suite has started.
 const processEnv = "LEASETEST_STORE"
 
-// An OpenFunc makes a client of the store that a URL of Server.URL names.
+// An OpenFunc returns a client for a URL from Server.URL.
 type OpenFunc func(ctx context.Context, url string, o Options) (Client, error)
 
-// Main runs the tests of a package that runs the suite, and then looks for goroutines
-// that are left. The package's TestMain calls it: the suite starts the test binary again
-// for clients in other processes.
+// Main runs a package's tests and then checks for leaked goroutines. A package that runs the suite must call
+// Main from TestMain, because the suite re-executes the test binary to run clients in other processes.
 func Main(m *testing.M, open OpenFunc) {
 	url := os.Getenv(processEnv)
 	if url == "" {

@@ -73,8 +73,8 @@ func Run(t *testing.T, start func(t testing.TB) Server) {
 	RunOnly(t, start)
 }
 
-// RunOnly runs the tests of the suite that have these names, such as "Wakes", or all if there
-// are none: for a second way to reach a store that was tested, those for what it does by itself.
+// RunOnly runs the named tests, such as "Wakes", or all tests if names is empty. Use it to run only the
+// relevant tests against a second configuration of a store.
 func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 	alone, shared := choose(t, names)
 	server := start(t)
@@ -94,7 +94,7 @@ func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 	})
 }
 
-// Names are the names of all tests of the suite.
+// Names returns the names of all tests in the suite.
 func Names() []string {
 	var names []string
 	for _, tc := range slices.Concat(alone, shared) {

@@ -1,15 +1,15 @@
-// Package memory is an engine inside the process. It is the reference for
-// authors of engines, and lets programs test what they build on recipes without
-// a server, in virtual time too (testing/synctest).
+// Package memory is an in-process store and its driver. Use it to test code that is built on package recipes
+// without running a server. It also works with the fake clock of [testing/synctest], and serves as the
+// reference implementation for driver authors.
 //
-// A [Server] is the service; clients of one process share it and exclude each
-// other. A [Link] between a client and the server can be disturbed.
+// A [Server] acts as the backend: clients that share a Server compete for the same locks. A [Link] injects
+// network faults between a client and the Server.
 //
 // # Guarantees
 //
-// Those of package recipes, among the clients of one Server.
+// The guarantees of package recipes apply among the clients of one Server.
 //
 // # Non-guarantees
 //
-// Nothing is stored and nothing leaves the process.
+// Nothing is persisted or shared with other processes.
 package memory

@@ -23,7 +23,7 @@ func Example() {
 	}
 	err = mutex.Do(ctx, func(ctx context.Context, hold *recipes.Hold) error {
 		fmt.Println("holding", hold.Name())
-		return ctx.Err() // the context ends if the lock is lost
+		return ctx.Err() // the context is canceled if the lock is lost
 	})
 	fmt.Println(err)
 	// Output:

@@ -10,9 +10,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A LeaseServer is a store of leases in memory, for tests of what is built on
-// recipes.LeaseClient. The zero value is one without leases. All methods may be called
-// at the same time.
+// A LeaseServer is an in-memory lease store for testing code that is built on [recipes.LeaseClient]. The zero
+// value is an empty store that is ready to use. A LeaseServer is safe for concurrent use.
 type LeaseServer struct {
 	mu     sync.Mutex
 	leases map[string]*leasedName
@@ -25,16 +24,16 @@ type leasedName struct {
 	until        time.Time
 }
 
-// LeaseOptions adjust a client of a LeaseServer. A nil *LeaseOptions means all defaults.
+// LeaseOptions configures a client of a [LeaseServer]. A nil *LeaseOptions selects the defaults.
 type LeaseOptions struct {
-	// Link is the connection to the server. Defaults to one that always works.
+	// Link is the connection to the server. Defaults to a link that never fails.
 	Link *Link
-	// Lease has the options that all clients of leases share.
+	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
-// OpenLeases makes a client of the server. A nil opts means all defaults. It returns
-// ErrInvalid for options that are out of range.
+// OpenLeases returns a client of the server. A nil opts selects the defaults. It returns [recipes.ErrInvalid]
+// if an option is out of range.
 func OpenLeases(server *LeaseServer, opts *LeaseOptions) (*recipes.LeaseClient, error) {
 	var o LeaseOptions
 	if opts != nil {

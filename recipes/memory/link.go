@@ -12,9 +12,8 @@ var errCut = errors.New("connection to the memory server was cut")
 // errStalled is what a watch reports while the link is stalled.
 var errStalled = errors.New("connection to the memory server is stalled")
 
-// A Link is the connection between a client and a Server, for tests that disturb
-// it. The zero value is a link that works. All methods may be called at the same
-// time.
+// A Link is a simulated connection between a client and a [Server], which tests use to inject faults. The
+// zero value is a healthy link. A Link is safe for concurrent use.
 type Link struct {
 	mu       sync.Mutex
 	changed  chan struct{} // closed at each change, then replaced
@@ -24,23 +23,22 @@ type Link struct {
 	cuts     int
 }
 
-// StallRequests keeps requests from reaching the server until Resume.
+// StallRequests blocks requests to the server until Resume is called.
 func (l *Link) StallRequests() { l.set(func() { l.requests = true }) }
 
-// StallReplies keeps replies and notifications from reaching the client until
-// Resume.
+// StallReplies blocks replies and notifications to the client until Resume is called.
 func (l *Link) StallReplies() { l.set(func() { l.replies = true }) }
 
-// StallBoth stalls both ways until Resume.
+// StallBoth blocks traffic in both directions until Resume is called.
 func (l *Link) StallBoth() { l.set(func() { l.requests, l.replies = true, true }) }
 
-// Resume ends all stalls; what has waited goes on.
+// Resume ends all stalls and delivers the blocked traffic.
 func (l *Link) Resume() { l.set(func() { l.requests, l.replies = false, false }) }
 
-// LoseReply has the next request carried out and its reply lost.
+// LoseReply lets the next request take effect but drops its reply.
 func (l *Link) LoseReply() { l.set(func() { l.lose = true }) }
 
-// Cut fails every request that waits.
+// Cut fails all pending requests.
 func (l *Link) Cut() { l.set(func() { l.cuts++ }) }
 
 func (l *Link) set(change func()) {

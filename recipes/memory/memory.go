@@ -13,22 +13,22 @@ import (
 
 const defaultTTL = 15 * time.Second
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Root separates the locks of clients with different roots. Defaults to
+	// Root is the client's namespace. Clients with different roots do not share locks. Defaults to
 	// "/lockctl".
 	Root string
 	// TTL is how long the server keeps a session without a renewal. Defaults to
 	// 15 s.
 	TTL time.Duration
-	// Link is the connection to the server. Defaults to one that always works.
+	// Link is the connection to the server. Defaults to a link that never fails.
 	Link *Link
-	// Client has the options that all engines share.
+	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 }
 
-// Open makes a client of the server. A nil opts means all defaults. It returns
-// ErrInvalid for options that are out of range.
+// Open returns a client of the server. A nil opts selects the defaults. It returns [recipes.ErrInvalid] if an
+// option is out of range.
 func Open(server *Server, opts *Options) (*recipes.Client, error) {
 	var client recipes.ClientOptions
 	if opts != nil {
@@ -41,8 +41,9 @@ func Open(server *Server, opts *Options) (*recipes.Client, error) {
 	return recipes.NewClient(store, &client)
 }
 
-// NewStore makes the store of a client, for tests that put something between the two.
-// Options.Client is not used. It returns ErrInvalid for options that are out of range.
+// NewStore returns the [driver.Store] that [Open] would use, for tests that wrap it before passing it to
+// [recipes.NewClient]. It ignores Options.Client, and returns [recipes.ErrInvalid] if an option is out of
+// range.
 func NewStore(server *Server, opts *Options) (driver.Store, error) {
 	var o Options
 	if opts != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Server is a coordination service in memory. The zero value is not usable;
-// NewServer makes one. All methods may be called at the same time.
+// A Server is an in-memory coordination store. Create one with [NewServer]; the zero value is not usable. A
+// Server is safe for concurrent use.
 type Server struct {
 	mu       sync.Mutex
 	version  uint64
@@ -57,16 +57,16 @@ type watch struct {
 	pending []driver.Event
 }
 
-// Counts says what the server has done so far.
+// Counts holds the number of operations that a [Server] has performed.
 type Counts struct {
-	Commits  int // changes
-	Reads    int // lists and positions read
-	Watches  int // subscriptions made
-	Renewals int // renewals of sessions
+	Commits  int // writes
+	Reads    int // reads of lists and wait queue positions
+	Watches  int // watches started
+	Renewals int // session renewals
 	Events   int // notifications sent
 }
 
-// NewServer makes a server without sessions or entries.
+// NewServer returns an empty server.
 func NewServer() *Server {
 	return &Server{
 		sessions: map[string]*record{},
@@ -85,8 +85,7 @@ func (s *Server) Expire(sessionID string) {
 	}
 }
 
-// Restart breaks off all requests that wait for something. Sessions and entries
-// stay.
+// Restart simulates a server restart by aborting all blocking requests. Sessions and entries are preserved.
 func (s *Server) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +93,7 @@ func (s *Server) Restart() {
 	s.restart = make(chan struct{})
 }
 
-// Remove deletes the first entry of the queue of the lock called name.
+// Remove deletes the first entry in the wait queue of the named lock.
 func (s *Server) Remove(root, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,15 +103,15 @@ func (s *Server) Remove(root, name string) {
 	}
 }
 
-// Counts returns what the server has done so far.
+// Counts returns the number of operations that the server has performed so far.
 func (s *Server) Counts() Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.count
 }
 
-// Left describes the entries below the root, and the open sessions if root is
-// "".
+// Left describes the entries that remain under root. If root is "", it describes all entries and all open
+// sessions.
 func (s *Server) Left(root string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

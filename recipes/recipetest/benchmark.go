@@ -12,10 +12,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Benchmark measures locking and unlocking one mutex: by one client, which never
-// waits, and by several that take turns without a pause. An operation is a lock
-// and its release. open makes a client with a session of its own; all clients are
-// of one service.
+// Benchmark measures locking and unlocking one mutex, both uncontended and with several clients competing
+// continuously. One operation is an acquisition and its release. open must return a new client with its own
+// session, always on the same backend.
 //
 //	func BenchmarkMutex(b *testing.B) {
 //		server := startServer(b)

@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// BenchmarkRecipes measures each recipe but Mutex, for which see Benchmark: the work of
-// those who use it, without waiting for others unless that is what it is for. open is as
-// for Benchmark. What one operation is, the name of the sub-benchmark says.
+// BenchmarkRecipes measures every recipe except Mutex, which [Benchmark] covers. Recipes are measured without
+// contention, unless waiting for other clients is their purpose. The name of each sub-benchmark lists the
+// calls that make up one operation. open has the same meaning as in Benchmark.
 func BenchmarkRecipes(b *testing.B, open func() (*recipes.Client, error)) {
 	for _, bm := range []struct {
 		name string
@@ -49,7 +49,7 @@ func BenchmarkRecipes(b *testing.B, open func() (*recipes.Client, error)) {
 	})
 }
 
-// Loop measures an operation, which is done once before, so that the session is open.
+// Loop benchmarks op. It first calls op once, untimed, so that the session is already open.
 func Loop(b *testing.B, op func(ctx context.Context) error) {
 	b.Helper()
 	ctx := context.Background()

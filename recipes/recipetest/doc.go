@@ -1,11 +1,11 @@
-// Package recipetest is the conformance suite of lockctl: what every engine must
-// do, on a real server, under faults, and at what cost. An engine's test calls
-// [Run] with a function that starts a [Server].
+// Package recipetest is the conformance suite for coordination store drivers. It checks a driver's behavior,
+// fault tolerance and request costs against a real server. A driver's test calls [Run] with a function that
+// starts a [Server].
 //
 //	func TestConformance(t *testing.T) {
 //		recipetest.Run(t, recipetest.Limits{CycleCommits: 2}, startServer)
 //	}
 //
-// Most tests share one server and run in parallel, each below a root of its own.
-// Tests that restart the server or look at its cost start their own.
+// Most tests share one server and run in parallel, each under its own root. Tests that restart the server or
+// measure costs start their own.
 package recipetest

@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Past is what Client.Follow has told. All methods may be called at the same time.
+// A Past collects the events from [recipes.Client.Follow]. It is safe for concurrent use.
 type Past struct {
 	mu       sync.Mutex
 	holds    map[string]recipes.HoldRecord // by object and ID
@@ -25,12 +25,13 @@ type Past struct {
 	err      error
 }
 
-// A Follower is a client of which a Past is made.
+// A Follower is a client whose history a [Past] can collect.
 type Follower interface {
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]
 }
 
-// Follow follows the client until the test ends, or until stop is called, which returns when nothing more is told.
+// Follow collects the client's history until the test ends or stop is called. stop returns after the last
+// event has been collected.
 func Follow(t testing.TB, c Follower, from recipes.Position) (p *Past, stop func()) {
 	t.Helper()
 	p = &Past{holds: map[string]recipes.HoldRecord{}, ended: make(chan struct{})}
@@ -71,14 +72,14 @@ func (p *Past) take(ev recipes.Event, err error) {
 	}
 }
 
-// Position is up to where all was told.
+// Position returns the position up to which all events have been received.
 func (p *Past) Position() recipes.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.position
 }
 
-// Holds are the holds of that name, the first first.
+// Holds returns the holds of the named object, oldest first.
 func (p *Past) Holds(name string) (holds []recipes.HoldRecord) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,7 +92,7 @@ func (p *Past) Holds(name string) (holds []recipes.HoldRecord) {
 	return holds
 }
 
-// Lines has a line for each hold of that name.
+// Lines returns a one-line description of each hold of the named object.
 func (p *Past) Lines(name string) (lines []string) {
 	for _, hold := range p.Holds(name) {
 		line := fmt.Sprintf("%s %s", hold.Kind, hold.Owner.Label)
@@ -120,13 +121,13 @@ func (p *Past) Lines(name string) (lines []string) {
 	return lines
 }
 
-// Shows waits for those lines.
+// Shows waits until [Past.Lines] returns the given lines.
 func (p *Past) Shows(t testing.TB, name string, lines ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("the history of %s to be %q", name, lines), func() bool { return slices.Equal(lines, p.Lines(name)) })
 }
 
-// Acts has a line for each act, once.
+// Acts returns a one-line description of each audit entry, without duplicates.
 func (p *Past) Acts() (lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,89 +7,86 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Server is a running service with an engine on it, as the suite needs it.
-// Whatever its methods start they end with the test's Cleanup; whatever goes
-// wrong fails the test.
+// A Server gives the suite access to a running backend and its driver. Its methods must register a cleanup
+// for anything they start, and must fail the test on any error.
 type Server interface {
-	// Open makes a client. The suite closes it.
+	// Open returns a new client, which the suite closes.
 	Open(t testing.TB, o Options) *recipes.Client
 
-	// Link makes a connection to the service that can be disturbed, to be used by
-	// one client through Options.Link.
+	// Link returns a connection to the backend that supports fault injection. One client uses it through
+	// Options.Link.
 	Link(t testing.TB) Link
 
-	// Expire ends a session as the service does when its TTL has passed. It does
-	// not tell the client, beyond what the service itself tells it.
+	// Expire ends a session as if its TTL had passed. The client receives only the notifications that the
+	// backend itself sends.
 	Expire(t testing.TB, sessionID string)
 
-	// Restart stops the service, waits until it is down, and starts it again on
-	// the same address with the same data. Sessions survive if the service lets them.
+	// Restart stops the backend, waits until it is down, and starts it again with the same address and data.
+	// Sessions survive if the store supports that.
 	Restart(t testing.TB)
 
-	// Cost returns what the service has done so far for all clients, whoever opened
-	// them. The suite looks at differences, on a server that nobody else uses.
+	// Cost returns the backend's cumulative operation counts for all clients, including clients that the
+	// suite did not open. The suite compares differences on a dedicated server.
 	Cost(t testing.TB) Cost
 
-	// Foreign puts something into the queue of the lock that is not an entry of any
-	// lock, if the service allows such things there.
+	// Foreign writes data that is not a lock entry into the lock's wait queue, if the store allows that.
 	Foreign(t testing.TB, root, name string)
 
-	// Reap removes what the service keeps for the empty queue of the lock, as a
-	// service that cleans up by itself may do at any time.
+	// Reap removes whatever the backend keeps for the lock's empty wait queue, as a store with automatic
+	// cleanup may do at any time.
 	Reap(t testing.TB, root, name string)
 
-	// Remove deletes the first entry of the lock's queue behind its owner's back.
+	// Remove deletes the first entry in the lock's wait queue without notifying its owner.
 	Remove(t testing.TB, root, name string)
 
-	// Left lists what is stored below the root that is there only while someone
-	// holds, waits or has a session: keys, ephemeral nodes, leases.
+	// Left lists the data under root that should exist only during a hold, a wait or a session, such as keys,
+	// ephemeral nodes and leases.
 	Left(t testing.TB, root string) []string
 }
 
-// A Guarder is a Server whose engine can make a write to the service itself depend
-// on holds. The tests of that are skipped on a Server that is none.
+// A Guarder is a [Server] whose driver can make a write to the backend conditional on holds. The tests for
+// guarded writes are skipped if the Server does not implement Guarder.
 type Guarder interface {
-	// GuardedWrite writes the value somewhere in the service, in one request that is
-	// guarded by all of the holds, and reports whether it was written. It fails the
-	// test if the request fails for another reason than that a hold is over.
+	// GuardedWrite writes value to the backend in one request that is guarded by all of the holds, and
+	// reports whether the write was applied. It fails the test if the request fails for any reason other than
+	// an ended hold.
 	GuardedWrite(t testing.TB, value string, holds ...*recipes.Hold) bool
 }
 
-// Options say what client the suite wants.
+// Options describes a client that the suite needs.
 type Options struct {
-	Root  string         // where the client keeps its locks; each test has its own
-	TTL   time.Duration  // of its session
-	Label string         // of its owner
-	Link  Link           // to connect through; nil means directly
-	Trace *recipes.Trace // for its ClientOptions; the tests of that are skipped if Open leaves it out
+	Root  string         // the client's root; each test has its own
+	TTL   time.Duration  // the session TTL
+	Label string         // the owner's label
+	Link  Link           // the link to connect through, or nil to connect directly
+	Trace *recipes.Trace // for ClientOptions.Trace; the trace tests are skipped if Open ignores it
 }
 
-// A Link is a connection to the service that can be disturbed.
+// A Link is a connection to the backend that supports fault injection.
 type Link interface {
-	// StallRequests, StallReplies and StallBoth stop the traffic that way. Nothing
-	// is lost: it goes on with Resume.
+	// StallRequests, StallReplies and StallBoth block traffic in the named direction. No data is lost; Resume
+	// delivers it.
 	StallRequests()
 	StallReplies()
 	StallBoth()
 	Resume()
-	// LoseReply delivers the next request, loses its reply and breaks the
-	// connection.
+	// LoseReply delivers the next request, drops its reply and breaks the connection.
 	LoseReply()
 	// Cut breaks the connection.
 	Cut()
 }
 
-// Cost is what a service did.
+// Cost holds the number of operations that a backend has performed.
 type Cost struct {
-	Commits  int // writes, by the service's own count where it has one
+	Commits  int // writes, from the backend's own counter if it has one
 	Reads    int // read requests
-	Watches  int // requests to watch, where they are not reads
-	Renewals int // keep-alives of sessions and of watches, of whatever kind
+	Watches  int // watch requests that are not counted as reads
+	Renewals int // keep-alives of any kind, for sessions and watches
 	Events   int // notifications sent to clients
 	Other    int // all other requests
 }
 
-// Sub returns the difference.
+// Sub returns c minus before.
 func (c Cost) Sub(before Cost) Cost {
 	return Cost{
 		Commits:  c.Commits - before.Commits,
@@ -101,11 +98,11 @@ func (c Cost) Sub(before Cost) Cost {
 	}
 }
 
-// Limits say what one operation may cost on an engine.
+// Limits sets the maximum cost of individual operations for a driver.
 type Limits struct {
-	CycleCommits int // an uncontended Lock and Unlock
-	CycleReads   int
-	WakeReads    int // from a release to the next grant
-	TurnReads    int // of each turn, of two clients that take turns as fast as they can
-	ViewWatches  int // one Client.Watch of all objects; 0 for one that grows with them
+	CycleCommits int // commits for an uncontended Lock and Unlock
+	CycleReads   int // reads for an uncontended Lock and Unlock
+	WakeReads    int // reads between a release and the next grant
+	TurnReads    int // reads per hold when two clients alternate as fast as they can
+	ViewWatches  int // watches for an unfiltered Client.Watch; 0 if it grows with the number of objects
 }

@@ -34,15 +34,14 @@ var (
 	eventually = testwait.Eventually
 )
 
-// Run runs the suite. start is called for one server that many tests share, and
-// again for each test that needs a server of its own. Tests run in parallel, as many at a
-// time as "go test -parallel" allows.
+// Run runs the suite. It calls start once for a server that most tests share, and again for each test that
+// needs a dedicated server. Tests run in parallel, up to the limit set by "go test -parallel".
 func Run(t *testing.T, limits Limits, start func(t testing.TB) Server) {
 	RunSome(t, limits, start)
 }
 
-// RunSome runs the tests with these names, or all if there are none. A second way to reach
-// the same service, such as a cluster of it, needs only those for which it may matter.
+// RunSome runs the named tests, or all tests if names is empty. Use it to run only the relevant tests against
+// a second configuration of a store, such as a cluster.
 func RunSome(t *testing.T, limits Limits, start func(t testing.TB) Server, names ...string) {
 	for _, name := range names {
 		if !slices.Contains(Names(), name) {
@@ -251,7 +250,7 @@ var own = []test{
 	{"CostOfView", testCostOfView},
 }
 
-// Names are the names of all tests of the suite.
+// Names returns the names of all tests in the suite.
 func Names() []string {
 	var names []string
 	for _, tc := range slices.Concat(shared, own) {

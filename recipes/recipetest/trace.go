@@ -14,8 +14,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Heard is what a client has told its Trace, a line for each hold, session and kind of request. All methods may be
-// called at the same time.
+// Heard records the events that a client reports to its trace: a line for each hold and session event, and
+// the kinds of requests. It is safe for concurrent use.
 type Heard struct {
 	mu       sync.Mutex
 	lines    []string
@@ -26,7 +26,7 @@ type Heard struct {
 // spanKey is the key of what Granted adds to the context of a hold.
 type spanKey struct{}
 
-// Trace is to be given to a client.
+// Trace returns the trace to install in a client.
 func (h *Heard) Trace() *recipes.Trace {
 	hold := func(what string) func(context.Context, recipes.HoldInfo) {
 		return func(ctx context.Context, i recipes.HoldInfo) { h.note(ctx, what, i) }
@@ -92,7 +92,8 @@ func (h *Heard) add(line string) {
 	h.lines = append(h.lines, line)
 }
 
-// Expect waits until as many lines were told since the last call, and compares them.
+// Expect waits until len(lines) events have been recorded since the last call, and requires them to equal
+// lines.
 func (h *Heard) Expect(t testing.TB, lines ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d more events", len(lines)), func() bool {
@@ -106,7 +107,7 @@ func (h *Heard) Expect(t testing.TB, lines ...string) {
 	h.lines = nil
 }
 
-// Requests are the kinds of requests so far, in order of the alphabet.
+// Requests returns the kinds of requests made so far, in alphabetical order.
 func (h *Heard) Requests() (ops []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,7 +118,7 @@ func (h *Heard) Requests() (ops []string) {
 	return ops
 }
 
-// Renewals is how many renewals were told.
+// Renewals returns the number of renewals reported so far.
 func (h *Heard) Renewals() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
