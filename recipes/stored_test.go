@@ -76,7 +76,7 @@ func TestForeignItems(t *testing.T) {
 	defer other.close()
 	defer c.Close()
 	for id, item := range map[string]struct{ value, why string }{
-		"zone":     {`{"write":"x","at":"2026-03-01T12:00:00+24:00","value":7}`, "zone that does not exist"},
+		"zone":     {`{"write":"x","at":"2026-03-01T12:00:00+24:00","value":7}`, "invalid UTC offset"},
 		"year":     {`{"write":"x","at":"9999-12-31T23:59:59-01:00","value":7}`, "year 10000"},
 		"due":      {`{"write":"x","at":"2026-03-01T12:00:00Z","due":"0000-01-01T00:00:00+01:00"}`, "year -1"},
 		"attempts": {`{"write":"x","attempts":-2000000000,"value":7}`, "attempt count is -2000000000"},
