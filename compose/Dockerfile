@@ -1,4 +1,4 @@
-# lockctl alone, built by cluster.sh: nothing of it comes from a registry.
+# An image that contains only the lockctl binary. cluster.sh builds it without pulling from a registry.
 FROM scratch
 COPY lockctl /lockctl
 ENTRYPOINT ["/lockctl"]

@@ -1,8 +1,11 @@
 #!/bin/sh
-# Starts and stops the clusters of this directory: cluster.sh up | down | ps | logs.
-# Works with "docker compose" and with docker-compose 1.29. Image names come from the
-# environment: ETCD_IMAGE, ZOOKEEPER_IMAGE, LOCKCTL_IMAGE. Where no registry can be
-# reached, images.sh makes images of those names.
+# Starts and stops the etcd and ZooKeeper clusters defined in this directory.
+#
+#	cluster.sh up | down | ps | logs
+#
+# Works with "docker compose" and with docker-compose 1.29. Set ETCD_IMAGE, ZOOKEEPER_IMAGE or
+# LOCKCTL_IMAGE to override the image names. If no registry is reachable, run images.sh first to
+# build the images locally.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -22,12 +25,12 @@ compose() {
 console_image() {
 	dir=$(mktemp -d)
 	trap 'rm -rf "$dir"' EXIT
-	trap 'exit 130' INT TERM # not every shell runs the other trap then
+	trap 'exit 130' INT TERM # some shells skip the EXIT trap on a signal
 	(cd "$here/.." && GOOS=linux CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags '-s -w' -o "$dir/lockctl" ./cmd/lockctl)
 	docker build --quiet --tag "${LOCKCTL_IMAGE:-lockctl:dev}" --file "$here/Dockerfile" "$dir" >/dev/null
 }
 
-# healthy waits until every member says that it is. "up --wait" is not in 1.29.
+# healthy waits until every server passes its health check. docker-compose 1.29 lacks "up --wait".
 healthy() {
 	for _ in $(seq 120); do
 		sick=
@@ -39,7 +42,7 @@ healthy() {
 		sleep 1
 	done
 	compose ps >&2
-	echo "cluster.sh: not all members became healthy" >&2
+	echo "cluster.sh: timed out waiting for all servers to become healthy; run cluster.sh logs for details" >&2
 	return 1
 }
 

@@ -1,5 +1,5 @@
-# The console against both clusters, at http://127.0.0.1:8700/. Use it together
-# with etcd.yml and zookeeper.yml, which have its networks.
+# A console for both clusters, served at http://127.0.0.1:8700/. Use this file together with
+# etcd.yml and zookeeper.yml, which define its networks.
 
 services:
   console:

@@ -1,4 +1,4 @@
-# Three members of etcd. Clients reach them on ports of the loopback interface.
+# A three-member etcd cluster. The client ports are published on the loopback interface.
 
 x-etcd: &etcd
   image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.7.3}

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Makes images of the names that the compose files use, where no registry can be
-# reached: a small Debian by debootstrap, with ZooKeeper from Debian's packages, and
-# etcd built from its Go modules. Needs root, debootstrap, go and docker, and takes
-# a few minutes. The images take the same settings as the official ones do, as far as
-# the compose files make use of them.
+# Builds the images that the Compose files use, for hosts that cannot reach a registry. The ZooKeeper
+# image is a minimal Debian system with ZooKeeper from Debian's packages, and etcd is built from its
+# Go modules. The images support the subset of the official images' settings that the Compose files use.
+#
+# Requires root, debootstrap, go and docker, and takes a few minutes.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -14,14 +14,14 @@ mirror=${MIRROR:-http://deb.debian.org/debian}
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-trap 'exit 130' INT TERM # not every shell runs the other trap then
+trap 'exit 130' INT TERM # some shells skip the EXIT trap on a signal
 
 for tool in debootstrap go docker; do
-	command -v "$tool" >/dev/null || { echo "images.sh: $tool is missing" >&2; exit 1; }
+	command -v "$tool" >/dev/null || { echo "images.sh: $tool is not installed" >&2; exit 1; }
 done
 
-# etcd: the server of the version that the project is built with, and its etcdctl.
-# Both are static, so that the image has nothing else.
+# etcd: build the server and etcdctl at the version in go.mod. Both binaries are statically
+# linked, so the image needs nothing else.
 version=$(cd "$here/.." && go list -m -f '{{.Version}}' go.etcd.io/etcd/server/v3)
 mkdir "$work/build" "$work/etcd"
 (
@@ -64,8 +64,8 @@ tar -C "$work/etcd" -c . | docker import \
 	--change 'ENV PATH=/usr/local/bin' --change 'EXPOSE 2379 2380' \
 	--change 'CMD ["/usr/local/bin/etcd"]' - "$etcd_image"
 
-# ZooKeeper: Debian with a Java runtime and the jars. Debian's package of ZooKeeper
-# depends on a lot that the server doesn't use; the jars are taken without that.
+# ZooKeeper: Debian with a Java runtime and the required jars. The jars are extracted directly,
+# because Debian's ZooKeeper package has many dependencies that the server does not use.
 root=$work/zookeeper
 debootstrap --variant=minbase --include=bash,ca-certificates "$suite" "$root" "$mirror"
 mount -t proc proc "$root/proc"
@@ -84,7 +84,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/zookeeper/data" "$work/zookeeper/datalog"
 cat >"$work/zookeeper/entrypoint.sh" <<'ENTRYPOINT'
 #!/bin/bash
-# Writes the configuration that the environment asks for, and runs the server.
+# Generates the configuration from the environment and runs the server.
 set -eu
 {
 	echo "dataDir=/data"

@@ -1,5 +1,5 @@
-# An ensemble of three ZooKeeper servers. Clients reach them on ports of the
-# loopback interface. The tick is short, so that sessions may be short too.
+# A three-server ZooKeeper ensemble. The client ports are published on the loopback interface.
+# The tick time is short so that clients can use short session timeouts.
 
 x-zookeeper: &zookeeper
   image: ${ZOOKEEPER_IMAGE:-zookeeper:3.8}
@@ -13,7 +13,7 @@ x-zookeeper: &zookeeper
     ZOO_4LW_COMMANDS_WHITELIST: srvr,mntr,ruok
     ZOO_ADMINSERVER_ENABLED: "false"
   healthcheck:
-    # A server that has no quorum answers without a mode.
+    # The "srvr" response has no "Mode:" line until the server has joined a quorum.
     test: ["CMD", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/2181; printf srvr >&3; grep -q ^Mode: <&3"]
     interval: 2s
     timeout: 5s

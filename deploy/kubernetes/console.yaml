@@ -1,4 +1,5 @@
-# The console for the Leases of its namespace. It only shows, to whoever reaches the Service.
+# A read-only console for the Leases in its own namespace. Authentication is disabled, so any client that
+# can reach the Service can see all locks.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,5 @@
-# The same CronJob in several clusters, whose runs never overlap. The Secret has the URL of a store that
-# all of them reach. lockctl is in the application's image.
+# Apply this CronJob in several clusters, and a lock prevents their runs from overlapping. The Secret holds
+# the URL of a backend that all the clusters can reach. The application's image must contain lockctl.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

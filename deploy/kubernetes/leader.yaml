@@ -1,5 +1,6 @@
-# The application runs in one of the pods, and the Service leads there. lockctl is in its image.
-# Needs role.yaml and role-pod-label.yaml.
+# Leader election for a Deployment. The application runs only in the leader's pod, and the Service routes
+# traffic to that pod. The application's image must contain lockctl.
+# Requires role.yaml and role-pod-label.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -22,7 +23,7 @@ spec:
             - {name: LOCKCTL_BACKEND, value: "k8s://"}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-          # Probes ask lockctl: in the pods that wait there is no application.
+          # Probe lockctl rather than the application, which does not run in the standby pods.
           livenessProbe:
             httpGet: {path: /healthz, port: 8701}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}

@@ -1,5 +1,7 @@
-# Pods that start together migrate one after the other: the first does the work, and the others find it
-# done. None serves before. lockctl is in the application's image. Needs role.yaml.
+# Runs a database migration under a lock. Pods that start together run the init container one at a time:
+# the first applies the migration, and the others find nothing to do. No pod serves traffic before the
+# migration is complete. The application's image must contain lockctl.
+# Requires role.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

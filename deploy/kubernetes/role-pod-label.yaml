@@ -1,5 +1,5 @@
-# What "lockctl elect --pod-label" needs besides role.yaml. Kubernetes can't limit this to labels: the
-# account may change all pods of the namespace, also their images.
+# The permissions that "lockctl elect --pod-label" requires in addition to role.yaml. Kubernetes RBAC cannot
+# restrict "patch" to labels, so the service account can modify any pod in the namespace, including its image.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

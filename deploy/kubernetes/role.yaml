@@ -1,4 +1,4 @@
-# What a pod needs to keep locks and elections in its own namespace.
+# The permissions that a pod requires to use locks and elections in its own namespace.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,6 @@
-# The application runs in all pods, and asks http://127.0.0.1:8701/leader before what only the leader does.
-# Needs role.yaml, role-pod-label.yaml, and Kubernetes 1.29 or later.
+# Leader election with a sidecar. The application runs in every pod, and checks http://127.0.0.1:8701/leader
+# before it does work that is reserved for the leader.
+# Requires role.yaml, role-pod-label.yaml, and Kubernetes 1.29 or later.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -17,8 +18,8 @@ spec:
       initContainers:
         - name: lockctl
           image: lockctl:v0.1.0
-          # This makes it a native sidecar, which gets TERM when the application has ended. Among
-          # "containers" it would resign while that still works.
+          # This makes lockctl a native sidecar, which receives SIGTERM only after the application has exited.
+          # As a regular container, it would resign while the application was still working.
           restartPolicy: Always
           args: [elect, scheduler, --again, --pod-label, leader=scheduler, --listen, ":8701"]
           env:

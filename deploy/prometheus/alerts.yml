@@ -1,10 +1,12 @@
-# Alerts on what the console of lockctl tells. docs/operations.md says what to do for each.
+# Prometheus alerting rules for the lockctl console's metrics. docs/operations.md has a runbook for each alert.
 #
-# Thresholds and severities are those of the default rules of "lockctl problems", whose page is docs/reference/problems.md. Alerts on
-# lockctl_problems go by the rules that the console was given.
+# Thresholds and severities match the default rules of "lockctl problems" (see docs/reference/problems.md).
+# The alerts on lockctl_problems use the thresholds in the console's own rules file instead.
 #
-# "max by" makes one alert of what several consoles see. To leave out a group of names, such as locks that are
-# meant to be held for ever, add a matcher: lockctl_fleet_lock_longest_hold_seconds{group!="daemons/"}.
+# "max by" merges the series from several consoles into one alert. To exclude a group of names, such as locks
+# that are meant to be held indefinitely, add a matcher:
+#
+#   lockctl_fleet_lock_longest_hold_seconds{group!="daemons/"}
 groups:
   - name: lockctl
     rules:
@@ -13,8 +15,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: The lockctl console {{ $labels.instance }} can't be scraped.
-          description: Locks work without it, but nobody is told of problems with them.
+          summary: Prometheus cannot scrape the lockctl console {{ $labels.instance }}.
+          description: Locks keep working, but problems with them are not reported while the console is down.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
       - alert: LockctlBackendAway
@@ -22,24 +24,24 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No console can reach {{ $labels.backend }}.
-          description: If programs can't either, they lose their locks and get no new ones.
+          summary: No console can reach backend {{ $labels.backend }}.
+          description: If applications cannot reach the backend either, they lose their locks and cannot acquire new ones.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlbackendaway
 
       - alert: LockctlNoLeader
         expr: max by (backend, rule) (lockctl_problems{rule="no-leader"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Elections without a leader on {{ $labels.backend }}: {{ $value }}."
-          description: The console's /api/problems names them, and so does "lockctl problems --console URL".
+          summary: "Elections without a leader on backend {{ $labels.backend }}: {{ $value }}."
+          description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnoleader
 
       - alert: LockctlLockLost
         expr: max by (backend, rule) (lockctl_problems{rule="lock-lost"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Locks on {{ $labels.backend }} whose holder's session has ended while it held them: {{ $value }}."
-          description: The console's /api/problems names them, and so does "lockctl problems --console URL".
+          summary: "Locks lost on backend {{ $labels.backend }} because the holder's session ended: {{ $value }}."
+          description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllocklost
 
       - alert: LockctlLockHeldLong
@@ -47,7 +49,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A {{ $labels.kind }} in {{ $labels.group }} on {{ $labels.backend }} has been held for {{ $value | humanizeDuration }}.
+          summary: A {{ $labels.kind }} in group {{ $labels.group }} on backend {{ $labels.backend }} has been held for {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllockheldlong
 
       - alert: LockctlLongWait
@@ -55,7 +57,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Somebody has waited for {{ $value | humanizeDuration }} for a {{ $labels.kind }} in {{ $labels.group }} on {{ $labels.backend }}.
+          summary: A client has been waiting {{ $value | humanizeDuration }} for a {{ $labels.kind }} in group {{ $labels.group }} on backend {{ $labels.backend }}.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllongwait
 
       - alert: LockctlQueueOld
@@ -63,7 +65,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: An item of a queue in {{ $labels.group }} on {{ $labels.backend }} has been due for {{ $value | humanizeDuration }}.
+          summary: A queue item in group {{ $labels.group }} on backend {{ $labels.backend }} is still unfinished {{ $value | humanizeDuration }} after it became due.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlqueueold
 
       - alert: LockctlDeadLetters
@@ -71,15 +73,15 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Dead letters in queues of {{ $labels.group }} on {{ $labels.backend }}: {{ $value }}."
+          summary: "Dead letters in group {{ $labels.group }} on backend {{ $labels.backend }}: {{ $value }}."
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadletters
 
       - alert: LockctlJobFailed
         expr: max by (backend, group, outcome) (lockctl_fleet_jobs{outcome=~"failed|abandoned"}) > 0
-        for: 5m # a retry may help
+        for: 5m # allow time for a retry to succeed
         labels: {severity: warning}
         annotations:
-          summary: "The last runs of jobs in {{ $labels.group }} on {{ $labels.backend }}: {{ $value }} {{ $labels.outcome }}."
+          summary: "Jobs in group {{ $labels.group }} on backend {{ $labels.backend }} whose last run has the outcome {{ $labels.outcome }}: {{ $value }}."
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobfailed
 
       - alert: LockctlJobLate
@@ -87,5 +89,5 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A job in {{ $labels.group }} on {{ $labels.backend }} should have run {{ $value | humanizeDuration }} ago.
+          summary: A job in group {{ $labels.group }} on backend {{ $labels.backend }} should have started {{ $value | humanizeDuration }} ago.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljoblate

@@ -1,4 +1,4 @@
-# Tests of the alerts: promtool test rules alerts_test.yml
+# Unit tests for alerts.yml. Run them with: promtool test rules alerts_test.yml
 rule_files:
   - alerts.yml
 evaluation_interval: 1m
@@ -18,11 +18,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lockctl, instance: a}
             exp_annotations:
-              summary: "The lockctl console a can't be scraped."
-              description: "Locks work without it, but nobody is told of problems with them."
+              summary: "Prometheus cannot scrape the lockctl console a."
+              description: "Locks keep working, but problems with them are not reported while the console is down."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
-  - name: a backend that no console can reach; one alone may have lost its own network
+  - name: an unreachable backend alerts only when no console can reach it
     interval: 1m
     input_series:
       - series: 'lockctl_fleet_backend_up{backend="etcd", instance="a"}'
@@ -38,8 +38,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, backend: etcd}
             exp_annotations:
-              summary: "No console can reach etcd."
-              description: "If programs can't either, they lose their locks and get no new ones."
+              summary: "No console can reach backend etcd."
+              description: "If applications cannot reach the backend either, they lose their locks and cannot acquire new ones."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlbackendaway
 
   - name: an election without a leader, seen by two consoles, and a lost lock
@@ -60,16 +60,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, backend: etcd, rule: no-leader}
             exp_annotations:
-              summary: "Elections without a leader on etcd: 1."
-              description: "The console's /api/problems names them, and so does \"lockctl problems --console URL\"."
+              summary: "Elections without a leader on backend etcd: 1."
+              description: "To list the affected objects, run \"lockctl problems --console URL\" or request /api/problems from the console."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnoleader
       - eval_time: 2m
         alertname: LockctlLockLost
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, rule: lock-lost}
             exp_annotations:
-              summary: "Locks on etcd whose holder's session has ended while it held them: 2."
-              description: "The console's /api/problems names them, and so does \"lockctl problems --console URL\"."
+              summary: "Locks lost on backend etcd because the holder's session ended: 2."
+              description: "To list the affected objects, run \"lockctl problems --console URL\" or request /api/problems from the console."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllocklost
 
   - name: a lock that is held for hours
@@ -86,7 +86,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, kind: mutex, group: jobs/}
             exp_annotations:
-              summary: "A mutex in jobs/ on etcd has been held for 4h 2m 0s."
+              summary: "A mutex in group jobs/ on backend etcd has been held for 4h 2m 0s."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllockheldlong
 
   - name: a long wait
@@ -103,10 +103,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, kind: mutex, group: jobs/}
             exp_annotations:
-              summary: "Somebody has waited for 32m 0s for a mutex in jobs/ on etcd."
+              summary: "A client has been waiting 32m 0s for a mutex in group jobs/ on backend etcd."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllongwait
 
-  - name: an item that nobody finishes
+  - name: an unfinished queue item
     interval: 1m
     input_series:
       - series: 'lockctl_fleet_queue_oldest_item_age_seconds{backend="etcd", kind="queue", group="jobs/", instance="a"}'
@@ -120,7 +120,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, group: jobs/}
             exp_annotations:
-              summary: "An item of a queue in jobs/ on etcd has been due for 1h 2m 0s."
+              summary: "A queue item in group jobs/ on backend etcd is still unfinished 1h 2m 0s after it became due."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlqueueold
 
   - name: dead letters
@@ -139,10 +139,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, group: jobs/}
             exp_annotations:
-              summary: "Dead letters in queues of jobs/ on etcd: 3."
+              summary: "Dead letters in group jobs/ on backend etcd: 3."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadletters
 
-  - name: a job that fails, and one that fails once
+  - name: a job alerts only when it keeps failing
     interval: 1m
     input_series:
       - series: 'lockctl_fleet_jobs{backend="etcd", kind="job", group="jobs/", instance="a", outcome="failed"}'
@@ -158,10 +158,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, group: jobs/, outcome: failed}
             exp_annotations:
-              summary: "The last runs of jobs in jobs/ on etcd: 1 failed."
+              summary: "Jobs in group jobs/ on backend etcd whose last run has the outcome failed: 1."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobfailed
 
-  - name: a job that nobody runs
+  - name: a job that has not started on time
     interval: 1m
     input_series:
       - series: 'lockctl_fleet_job_late_seconds{backend="etcd", kind="job", group="jobs/", instance="a"}'
@@ -175,5 +175,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, backend: etcd, group: jobs/}
             exp_annotations:
-              summary: "A job in jobs/ on etcd should have run 12m 0s ago."
+              summary: "A job in group jobs/ on backend etcd should have started 12m 0s ago."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljoblate

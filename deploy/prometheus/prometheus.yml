@@ -1,5 +1,5 @@
-# Scrapes the consoles of lockctl and evaluates the alerts beside this file. In a Prometheus that you have, add the
-# job and the file of rules to its configuration.
+# Scrapes the lockctl console and evaluates the alerting rules in alerts.yml. If you already run Prometheus,
+# copy the scrape job and the rule_files entry into your configuration.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,7 +8,7 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  - job_name: lockctl # the alert LockctlConsoleDown looks for this name
+  - job_name: lockctl # the LockctlConsoleDown alert selects this job name
     # metrics_path: /locks/metrics   # for a console with --base-path /locks
     static_configs:
       - targets: ["lockctl-console:8700"]

@@ -1,4 +1,5 @@
-# The Debian and RPM packages. $FILES has what all platforms share, $BIN the commands of one.
+# Defines the Debian and RPM packages. $FILES contains the platform-independent files, and $BIN contains
+# the binaries for one platform.
 name: lockctl
 arch: ${ARCH}
 version: ${VERSION}
@@ -7,10 +8,10 @@ maintainer: The lockctl maintainers
 homepage: https://github.com/lockctl/lockctl
 license: Apache-2.0
 description: |-
-  locks, elections and jobs for programs on many machines
+  distributed locks, leader election and scheduled jobs
   lockctl runs a command under a distributed lock, as an elected leader or on a
-  schedule. It keeps its state in etcd, ZooKeeper, Kubernetes, a database, Redis
-  or DynamoDB, and has a live web console.
+  schedule. It stores its state in etcd, ZooKeeper, Kubernetes, a SQL database,
+  Redis or DynamoDB, and includes a live web console.
 recommends: [ca-certificates]
 rpm:
   buildhost: localhost
@@ -31,5 +32,5 @@ contents:
   - {src: $FILES/NOTICES, dst: /usr/share/doc/lockctl/NOTICES, expand: true, file_info: *text}
   - {src: deploy/systemd/*.service, dst: /usr/lib/systemd/system/, file_info: *text}
   - {dst: /etc/lockctl, type: dir, file_info: {mode: 0755}}
-  # It may have a password, and systemd reads it as root.
+  # The file may contain a password. systemd reads it as root, so no other user needs access.
   - {src: deploy/systemd/lockctl.env, dst: /etc/lockctl/lockctl.env, type: config|noreplace, file_info: {mode: 0600}}

@@ -1,6 +1,7 @@
 #!/bin/sh
 set -e
-# Only at a removal, which dpkg calls "remove" and rpm "0". The user stays, since files may be its own.
+# Run only on removal (dpkg passes "remove" and rpm passes "0"), not on upgrade. The lockctl user is kept,
+# because it may still own files.
 [ "$1" = remove ] || [ "$1" = 0 ] || exit 0
 if [ -d /run/systemd/system ]; then
 	systemctl stop lockctl-console.service 'lockctl-job@*.service' 'lockctl-hold@*.service' || true
