@@ -1,5 +1,5 @@
-// Package migrate has what a program runs while it moves from another library's lock to one of lockctl:
-// it holds both. docs/guides/migrating.md has the steps.
+// Package migrate shows how to move from another library's lock to a lockctl lock by holding both during
+// the rollout. See docs/guides/migrating.md for the steps.
 package migrate
 
 import (
@@ -9,11 +9,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Work is what the lock protects. Its context ends when either lock is lost.
+// Work is the work that the locks protect. Its context is canceled when either lock is lost.
 type Work func(ctx context.Context, token uint64) error
 
-// FromPath works under the lock that Curator or etcd's concurrency package has at a path, and under the
-// next one, which may be in any store.
+// FromPath runs work while it holds two locks: the lock that Curator or etcd's concurrency package keeps at
+// a path, and the new lock, next, which can be in any store.
 func FromPath(ctx context.Context, client *recipes.Client, next recipes.Locker[*recipes.Hold], work Work) error {
 	old, err := client.Mutex("old/payouts", &recipes.MutexOptions{Path: "/locks/payouts"})
 	if err != nil {
@@ -31,10 +31,10 @@ func FromPath(ctx context.Context, client *recipes.Client, next recipes.Locker[*
 	return errors.Join(err, hold.Unlock(ctx))
 }
 
-// FromRedsync works under the next lock, and that of redsync on the servers of the client. A Multi takes
-// only locks with tokens, so one is held inside the other.
+// FromRedsync runs work while it holds both the new lock, next, and redsync's lock on the Redlock servers.
+// The calls are nested because a [recipes.Multi] accepts only locks that have fencing tokens.
 func FromRedsync(ctx context.Context, redlock *recipes.UnfencedClient, next *recipes.Mutex, work Work) error {
-	old, err := redlock.Mutex("payouts", nil) // the name that redsync's NewMutex was given
+	old, err := redlock.Mutex("payouts", nil) // the name passed to redsync's NewMutex
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// FromShedLock works under the next lock and a row of ShedLock. As there, a run that finds either held
-// is skipped, with recipes.ErrHeld.
+// FromShedLock runs work while it holds both the new lock, next, and a ShedLock row. Like ShedLock, it skips
+// the run if either lock is held, and returns [recipes.ErrHeld].
 func FromShedLock(ctx context.Context, old ShedLock, next recipes.Locker[*recipes.Hold], work Work) error {
 	hold, err := next.TryLock(ctx)
 	if err != nil {
@@ -23,12 +23,13 @@ func FromShedLock(ctx context.Context, old ShedLock, next recipes.Locker[*recipe
 	return errors.Join(err, hold.Unlock(ctx))
 }
 
-// A ShedLock is a lock in that library's table in PostgreSQL, whose times are in UTC, as with usingDbTime().
+// A ShedLock is a lock in ShedLock's PostgreSQL table. The table must store times in UTC, as it does with
+// usingDbTime().
 type ShedLock struct {
 	DB   *sql.DB
-	Name string // as in @SchedulerLock, and so are the times
+	Name string // the name in @SchedulerLock
 
-	AtMostFor, AtLeastFor time.Duration
+	AtMostFor, AtLeastFor time.Duration // lockAtMostFor and lockAtLeastFor in @SchedulerLock
 }
 
 const (
@@ -38,13 +39,14 @@ const (
 		ON CONFLICT (name) DO UPDATE
 		SET (locked_by, locked_at, lock_until) = (excluded.locked_by, excluded.locked_at, excluded.lock_until)
 		WHERE present.lock_until <= excluded.locked_at`
-	// The row stays: ShedLock remembers which rows exist, and would never insert it again.
+	// Keep the row, because ShedLock caches which rows exist and would never insert it again.
 	releaseRow = `
 		UPDATE shedlock SET lock_until = greatest(timezone('UTC', now()), locked_at + $3 * interval '1 millisecond')
 		WHERE name = $1 AND locked_by = $2`
 )
 
-// Try calls work if the row is free. Nothing renews it, so the context ends before AtMostFor has passed.
+// Try calls work if the lock is free. ShedLock rows are not renewed, so the context passed to work is
+// canceled before AtMostFor elapses.
 func (l ShedLock) Try(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, l.AtMostFor-l.AtMostFor/8)
 	defer cancel()
@@ -54,7 +56,7 @@ func (l ShedLock) Try(ctx context.Context, work func(context.Context) error) err
 		return err
 	}
 	if taken, err := result.RowsAffected(); taken == 0 {
-		return fmt.Errorf("row %q of ShedLock: %w", l.Name, cmp.Or(err, recipes.ErrHeld))
+		return fmt.Errorf("ShedLock row %q: %w", l.Name, cmp.Or(err, recipes.ErrHeld))
 	}
 	err = work(ctx)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)

@@ -1,15 +1,15 @@
-// Command service sends mails, and shows how a whole program uses lockctl. Any number of replicas
-// run at the same time. All accept mails and send them, at the rate that the provider allows them
-// together. One of them writes the report each night, and one listens for mails that came back.
+// Command service is an email service that shows how a complete program uses lockctl. You can run any
+// number of replicas. Every replica accepts and sends emails, and together they stay within the provider's
+// rate limit. One replica writes the nightly report, and an elected leader listens for bounces.
 //
-// With "lockctl dev" running, start two of them:
+// With "lockctl dev" running, start two replicas and submit an email:
 //
 //	go run ./examples/service -listen 127.0.0.1:8081
 //	go run ./examples/service -listen 127.0.0.1:8082
 //	curl 127.0.0.1:8081 -d '{"to": "ann@example.org", "text": "Hello"}'
 //
-// Interrupt one, and it finishes the mail at hand before it ends. service.go has all that needs
-// coordination, and service_test.go tests it without a server.
+// An interrupted replica finishes sending its current email before it exits. All coordination code is in
+// service.go, and service_test.go tests it without a server.
 package main
 
 import (
@@ -31,8 +31,8 @@ import (
 )
 
 func main() {
-	backend := flag.String("backend", cmp.Or(os.Getenv("LOCKCTL_BACKEND"), "etcd://127.0.0.1:23790"), "`URL` of the etcd")
-	listen := flag.String("listen", "127.0.0.1:8080", "`ADDRESS` to accept mails at")
+	backend := flag.String("backend", cmp.Or(os.Getenv("LOCKCTL_BACKEND"), "etcd://127.0.0.1:23790"), "etcd backend `URL`")
+	listen := flag.String("listen", "127.0.0.1:8080", "HTTP listen `address`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -41,8 +41,8 @@ func main() {
 	}
 }
 
-// run runs a replica until ctx ends. First no more requests are accepted, then the work is finished, and
-// the client comes last, as both need it.
+// run runs a replica until ctx is canceled. On shutdown, it stops accepting requests and finishes the work
+// in progress. It closes the client last, because both the HTTP server and the workers use it.
 func run(ctx context.Context, backend, listen string) error {
 	client, err := etcd.Dial(ctx, backend, nil)
 	if err != nil {
@@ -71,7 +71,7 @@ func run(ctx context.Context, backend, listen string) error {
 	return group.Wait()
 }
 
-// logged is work that only says what it would do.
+// logged is a stand-in for the real work that only logs each call.
 var logged = Work{
 	Send: func(_ context.Context, id string, mail Mail) error {
 		slog.Info("send", "id", id, "to", mail.To)
@@ -82,7 +82,7 @@ var logged = Work{
 		return nil
 	},
 	Listen: func(ctx context.Context) error {
-		slog.Info("listen for returned mails")
+		slog.Info("listen for bounces")
 		<-ctx.Done()
 		return ctx.Err()
 	},

@@ -18,25 +18,25 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Mail is an item of the queue.
+// A Mail is an email in the work queue.
 type Mail struct {
 	To   string `json:"to"`
 	Text string `json:"text"`
 }
 
-// Work is what the service does, apart from the question of which replica does it when.
+// Work is the service's business logic, without any coordination between replicas.
 type Work struct {
-	// Send sends a mail. After a crash it can be called again with the same ID, by which
-	// a provider recognises a mail that it has.
+	// Send sends an email. After a crash, it can be called again with the same ID, which lets
+	// the provider detect the duplicate.
 	Send func(ctx context.Context, id string, mail Mail) error
-	// Report writes the report of the day that ends with the tick.
+	// Report writes the report for the day that ends at tick.
 	Report func(ctx context.Context, tick time.Time) error
-	// Listen receives the provider's news of mails that came back, until ctx ends. The
-	// provider allows one connection.
+	// Listen receives bounce notifications from the provider until ctx is canceled. The provider
+	// allows only one connection.
 	Listen func(ctx context.Context) error
 }
 
-// sendTimeout bounds the work on one mail, and so how long the service takes to stop.
+// sendTimeout limits the time spent on one email, which also bounds the shutdown time.
 const sendTimeout = 20 * time.Second
 
 // A Service is one replica.
@@ -48,13 +48,13 @@ type Service struct {
 	listener *election.Election
 }
 
-// New makes a replica. Those whose clients use the same service and root work together.
+// New returns a replica. Replicas coordinate with each other if their clients use the same backend and root.
 func New(client *recipes.Client, work Work) (*Service, error) {
 	mails, err := recipes.NewQueue[Mail](client, "mails", nil)
 	if err != nil {
 		return nil, err
 	}
-	// The provider takes ten mails a second from all replicas together.
+	// The provider accepts ten emails per second in total, across all replicas.
 	provider, err := ratelimit.New(client, "mails/provider", &ratelimit.Options{
 		Config: ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 10},
 	})
@@ -63,8 +63,8 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	}
 	report, err := job.New(client, "mails/report", &job.Options{
 		Cron:     "0 3 * * *",
-		Delivery: job.AtLeastOnce, // run it again if the replica dies meanwhile
-		Missed:   job.RunOnce,     // if no replica ran at three, do it later
+		Delivery: job.AtLeastOnce, // run the tick again if the replica crashes during the run
+		Missed:   job.RunOnce,     // catch up if no replica was running at 03:00
 	})
 	if err != nil {
 		return nil, err
@@ -76,7 +76,8 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	return &Service{work, mails, provider, report, listener}, nil
 }
 
-// Run takes part in the work until ctx ends. It returns when what had begun is finished.
+// Run does this replica's share of the work until ctx is canceled. It returns after the work in progress
+// has finished.
 func (s *Service) Run(ctx context.Context) error {
 	group, running := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.sendMails(running) })
@@ -88,22 +89,22 @@ func (s *Service) Run(ctx context.Context) error {
 	group.Go(func() error {
 		return election.Run(running, s.listener, func(ctx context.Context, _ *election.Lead) error {
 			if err := s.work.Listen(ctx); err != nil && ctx.Err() == nil {
-				slog.Warn("the connection for returned mails broke", "error", err)
+				slog.Warn("bounce connection failed", "error", err)
 			}
-			return nil // the next leader connects, which may be this one again
+			return nil // resign; the next leader, possibly this replica, reconnects
 		}, &election.RunOptions{Again: true})
 	})
 	err := group.Wait()
-	if ctx.Err() != nil { // it was asked to stop
+	if ctx.Err() != nil { // a requested shutdown is not an error
 		err = nil
 	}
 
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	return cmp.Or(err, s.provider.Close(closing)) // others get the tokens that it has not used
+	return cmp.Or(err, s.provider.Close(closing)) // Close returns unused rate-limit tokens
 }
 
-// sendMails sends one mail after the other, until ctx ends.
+// sendMails sends emails one at a time until ctx is canceled.
 func (s *Service) sendMails(ctx context.Context) error {
 	for {
 		item, err := s.mails.Take(ctx)
@@ -113,7 +114,7 @@ func (s *Service) sendMails(ctx context.Context) error {
 		case ctx.Err() != nil || !recipes.Retryable(err):
 			return err
 		default:
-			slog.Warn("no mails to be had", "error", err)
+			slog.Warn("cannot claim an email; retrying", "error", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(time.Second):
@@ -122,8 +123,8 @@ func (s *Service) sendMails(ctx context.Context) error {
 	}
 }
 
-// send sends a mail. It works in the item's context, which ends if another replica may take the
-// item. The service's own may end meanwhile: what has begun is finished.
+// send sends one email. It uses the item's context, which is canceled before another replica can claim the
+// item. It ignores the service's context, so that a shutdown does not interrupt an email in progress.
 func (s *Service) send(item *recipes.Item[Mail]) {
 	ctx, cancel := context.WithTimeout(item.Context(), sendTimeout)
 	defer cancel()
@@ -133,25 +134,25 @@ func (s *Service) send(item *recipes.Item[Mail]) {
 	}
 	settle := item.Ack
 	if err != nil {
-		slog.Warn("a mail was not sent", "id", item.ID(), "attempt", item.Attempt(), "error", err)
+		slog.Warn("failed to send an email", "id", item.ID(), "attempt", item.Attempt(), "error", err)
 		why := recipes.Failure{Error: err.Error()}
 		settle = func(ctx context.Context) error { return item.Fail(ctx, time.Minute, why) }
 	}
 	if err := settle(item.Context()); err != nil {
-		slog.Warn("the mail may be sent again", "id", item.ID(), "error", err)
+		slog.Warn("failed to record the result; the email may be sent again", "id", item.ID(), "error", err)
 	}
 }
 
-// ServeHTTP accepts a mail: POST {"to": …, "text": …}. A caller that repeats its request with the
-// same Idempotency-Key adds no second mail while the first one waits.
+// ServeHTTP enqueues the email in a POST request with the body {"to": …, "text": …}. A retry with the same
+// Idempotency-Key header does not add a duplicate while the first email is still in the queue.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var mail Mail
 	if r.Method != http.MethodPost {
-		http.Error(w, "send mails with POST", http.StatusMethodNotAllowed)
+		http.Error(w, "method not allowed: use POST", http.StatusMethodNotAllowed)
 		return
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&mail); err != nil || mail.To == "" {
-		http.Error(w, `send {"to": "ann@example.org", "text": "…"}`, http.StatusBadRequest)
+		http.Error(w, `invalid body: expected {"to": "ann@example.org", "text": "…"}`, http.StatusBadRequest)
 		return
 	}
 	id, err := s.mails.Put(r.Context(), mail, &recipes.PutOptions{ID: r.Header.Get("Idempotency-Key")})
@@ -159,7 +160,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, recipes.ErrInvalid):
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:
-		slog.Error("a mail was not accepted", "error", err)
+		slog.Error("failed to enqueue an email", "error", err)
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 	default:
 		w.WriteHeader(http.StatusAccepted)

@@ -13,15 +13,15 @@ import (
 )
 
 var (
-	// ErrNotHeld says that the hold is over, so nothing was written.
-	ErrNotHeld = errors.New("refused: the lock is not held any more")
-	// ErrStale says that a later holder of the lock has been there, so nothing was
-	// written. Whoever gets it has lost the lock.
-	ErrStale = errors.New("refused: a later holder of the lock has been here")
+	// ErrNotHeld is returned when a write is rejected because the lock was lost or released.
+	ErrNotHeld = errors.New("rejected: the lock is not held")
+	// ErrStale is returned when a request is rejected because a later holder has presented a
+	// larger fencing token. The caller has lost the lock.
+	ErrStale = errors.New("rejected: stale fencing token")
 )
 
-// WriteHeld writes a key on the condition that the hold is not over. It is for keys
-// in the etcd that the lock is kept in.
+// WriteHeld writes a key only if the lock is still held. The key must be in the same etcd
+// cluster as the lock.
 func WriteHeld(ctx context.Context, client *clientv3.Client, hold *recipes.Hold, key, value string) error {
 	guard, err := etcd.Guard(hold)
 	if err != nil {
@@ -37,8 +37,8 @@ func WriteHeld(ctx context.Context, client *clientv3.Client, hold *recipes.Hold,
 	return nil
 }
 
-// Write writes a key unless a later holder has been there: its token is stored in a
-// key beside it. The lock can be kept anywhere.
+// Write writes a key unless a larger fencing token is stored in its companion key. The lock
+// can be in any store.
 func Write(ctx context.Context, client *clientv3.Client, token uint64, key, value string) error {
 	if _, err := fenced(ctx, client, token, key, clientv3.OpPut(key, value)); err != nil {
 		return fmt.Errorf("write key %q with token %d: %w", key, token, err)
@@ -46,9 +46,9 @@ func Write(ctx context.Context, client *clientv3.Client, token uint64, key, valu
 	return nil
 }
 
-// Read reads a key, "" if there is none. From then on all earlier holders are
-// refused, although nothing was written yet: what was read stays true until the
-// reader, or a later holder, writes.
+// Read returns the value of a key, or "" if the key does not exist. It also stores the token,
+// which fences out all earlier holders. The value therefore stays current until the caller or
+// a later holder writes it.
 func Read(ctx context.Context, client *clientv3.Client, token uint64, key string) (string, error) {
 	resp, err := fenced(ctx, client, token, key, clientv3.OpGet(key))
 	if err != nil {
@@ -60,13 +60,13 @@ func Read(ctx context.Context, client *clientv3.Client, token uint64, key string
 	return "", nil
 }
 
-// fenced does op and stores the token beside the key, unless a larger one is stored
-// there: all in one transaction.
+// fenced runs op and stores the token in the companion key, in one transaction. It returns
+// ErrStale if a larger token is already stored.
 func fenced(ctx context.Context, client *clientv3.Client, token uint64, key string, op clientv3.Op) (*etcdserverpb.ResponseOp, error) {
 	fence := key + ".token"
-	// etcd has no "<=", and compares values as text.
+	// etcd has no "<=" operator, and it compares values as strings.
 	notLater := clientv3.Compare(clientv3.Value(fence), "<", text(token+1))
-	none := clientv3.Compare(clientv3.CreateRevision(fence), "=", 0) // then notLater is not met
+	none := clientv3.Compare(clientv3.CreateRevision(fence), "=", 0) // notLater is false for a missing key
 	do := []clientv3.Op{clientv3.OpPut(fence, text(token)), op}
 	resp, err := client.Txn(ctx).If(notLater).Then(do...).
 		Else(clientv3.OpTxn([]clientv3.Cmp{none}, do, nil)).Commit()
@@ -82,6 +82,6 @@ func fenced(ctx context.Context, client *clientv3.Client, token uint64, key stri
 	return nil, ErrStale
 }
 
-// text is a token in a form whose order as text is that of the numbers: the largest
-// has 19 digits.
+// text pads a token to 19 digits, the length of the largest token, so that string order
+// matches numeric order.
 func text(token uint64) string { return fmt.Sprintf("%019d", token) }

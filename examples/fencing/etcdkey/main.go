@@ -1,5 +1,5 @@
-// Command etcdkey writes a key in etcd under a lock in the same etcd. The write of a
-// former holder is refused.
+// Command etcdkey writes an etcd key while it holds a lock in the same cluster. etcd rejects
+// a write from a former holder.
 package main
 
 import (
@@ -19,10 +19,10 @@ import (
 func main() { demo.Main("etcdkey", run) }
 
 func run(ctx context.Context, p *demo.Program) error {
-	endpoints := p.String("endpoints", demo.Env("ETCDCTL_ENDPOINTS", "127.0.0.1:23790"), "etcd's `addresses`, separated by commas")
-	ttl := p.Duration("ttl", 10*time.Second, "how long the lock outlives its holder")
-	stored := p.Bool("stored", false, "compare with a token stored beside the key, not with the lock's own entry")
-	key := p.String("key", "/report/daily", "the `key`")
+	endpoints := p.String("endpoints", demo.Env("ETCDCTL_ENDPOINTS", "127.0.0.1:23790"), "comma-separated etcd `addresses`")
+	ttl := p.Duration("ttl", 10*time.Second, "time until the lock expires after its holder stops responding")
+	stored := p.Bool("stored", false, "check a token stored in a companion key instead of using a guard")
+	key := p.String("key", "/report/daily", "`key` to write")
 	p.Parse()
 	etcdClient, err := clientv3.New(clientv3.Config{
 		Endpoints:         strings.Split(*endpoints, ","),

@@ -1,5 +1,5 @@
-// Package guarded writes to the database that the lock is kept in, in a transaction that fails
-// for a former holder.
+// Package guarded writes to the database that stores the lock, using a guarded transaction that
+// fails for a former holder.
 package guarded
 
 import (
@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-// WriteHeld writes a row, of the table in package row, unless the lock is lost or released: the
-// error is recipes.ErrLost then.
+// WriteHeld updates a row in the report table, which package row defines. It returns
+// [recipes.ErrLost] if the lock was lost or released.
 func WriteHeld(ctx context.Context, pool *pgxpool.Pool, hold *recipes.Hold, name, value string) error {
 	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		if err := postgres.GuardPgx(ctx, tx, hold, nil); err != nil {

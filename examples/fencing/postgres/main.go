@@ -1,5 +1,5 @@
-// Command postgres writes a row in PostgreSQL under a lock. The row refuses the
-// write of a former holder.
+// Command postgres writes a PostgreSQL row while it holds a lock. The row stores the fencing
+// token, so a write from a former holder is rejected.
 package main
 
 import (
@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the "pgx" driver
 
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/row"
@@ -18,11 +18,11 @@ import (
 func main() { demo.Main("postgres", run) }
 
 func run(ctx context.Context, p *demo.Program) error {
-	backend := p.String("backend", demo.Env("LOCKCTL_BACKEND", "etcd://127.0.0.1:23790"), "`URL` of the lock service")
-	database := p.String("database", os.Getenv("DATABASE_URL"), "`URL` of the database: postgres://user@host/name")
+	backend := p.String("backend", demo.Env("LOCKCTL_BACKEND", "etcd://127.0.0.1:23790"), "`URL` of the backend that stores the lock")
+	database := p.String("database", os.Getenv("DATABASE_URL"), "database `URL`, such as postgres://user@host/name")
 	p.Parse()
 	if *database == "" {
-		p.Refuse("give the database's URL with -database or DATABASE_URL")
+		p.Refuse("no database URL: set -database or DATABASE_URL")
 	}
 	db, err := sql.Open("pgx", *database)
 	if err != nil {
@@ -40,7 +40,7 @@ func run(ctx context.Context, p *demo.Program) error {
 	}
 	return mutex.Do(ctx, func(ctx context.Context, hold *recipes.Hold) error {
 		if _, err := db.ExecContext(ctx, row.Schema); err != nil {
-			return fmt.Errorf("make tables: %w", err)
+			return fmt.Errorf("create tables: %w", err)
 		}
 		late, err := p.Pause(hold)
 		if err != nil {

@@ -143,17 +143,17 @@ func testGuarded(t *testing.T, w *world) {
 func testWrongInput(t *testing.T, w *world) {
 	nowhere := "postgres://127.0.0.1:1/reports"
 	for says, args := range map[string][]string{
-		"give one VALUE to write, not 0": {"-database", nowhere},
-		"or DATABASE_URL":                {"-database=", "value"},
-		"not defined: -datebase":         {"-datebase", nowhere, "value"},
+		"expected one VALUE to write, got 0": {"-database", nowhere},
+		"or DATABASE_URL":                    {"-database=", "value"},
+		"not defined: -datebase":             {"-datebase", nowhere, "value"},
 	} {
 		pausetest.Rejected(t, 2, says, args...)
 	}
 	for says, args := range map[string][]string{
-		"must begin with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", nowhere, "value"},
+		"must start with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", nowhere, "value"},
 		"has a bad server":                 {"-backend", "etcd://127.0.0.1:port", "-database", nowhere, "value"},
-		"make tables: cannot parse":        {"-backend", w.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
-		"make tables: failed to connect":   {"-backend", w.Backend, "-database", nowhere, "value"},
+		"create tables: cannot parse":      {"-backend", w.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
+		"create tables: failed to connect": {"-backend", w.Backend, "-database", nowhere, "value"},
 	} {
 		pausetest.Rejected(t, 1, says, args...)
 	}

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Writes a row in PostgreSQL under a lock:
+# Writes a PostgreSQL row under a lock:
 #
 #	export DATABASE_URL=postgres://user@host/name
 #	lockctl hold report -- ./write.sh daily VALUE
 #
-# The row refuses the write of a former holder; the exit code is 1 then. The table is
-# that of package row.
+# If the lock has passed to a later holder that has already used the row, the write is rejected
+# and the script exits with code 1. The report table is defined in ../row/row.go.
 set -eu
 
 written=$(
@@ -18,6 +18,6 @@ RETURNING 1
 SQL
 )
 if [ "$written" != 1 ]; then
-	echo "write row $1 with token $LOCKCTL_TOKEN: refused: a later holder of the lock has been here" >&2
+	echo "write row $1 with token $LOCKCTL_TOKEN: rejected: stale fencing token" >&2
 	exit 1
 fi

@@ -1,5 +1,5 @@
-// Command sqlite adds a line to a journal in an SQLite file, which processes of one
-// machine share, under a lock: in a transaction that a former holder can't enter.
+// Command sqlite appends a line to a journal while it holds a lock. The journal is in a SQLite
+// file that several local processes share, and a fenced transaction rejects former holders.
 package main
 
 import (
@@ -7,7 +7,7 @@ import (
 	"database/sql"
 	"fmt"
 
-	_ "modernc.org/sqlite" // the driver "sqlite"
+	_ "modernc.org/sqlite" // registers the "sqlite" driver
 
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/row"
@@ -17,8 +17,8 @@ import (
 func main() { demo.Main("sqlite", run) }
 
 func run(ctx context.Context, p *demo.Program) error {
-	backend := p.String("backend", demo.Env("LOCKCTL_BACKEND", "etcd://127.0.0.1:23790"), "`URL` of the lock service")
-	file := p.String("file", "fencing.db", "the database's `file`")
+	backend := p.String("backend", demo.Env("LOCKCTL_BACKEND", "etcd://127.0.0.1:23790"), "`URL` of the backend that stores the lock")
+	file := p.String("file", "fencing.db", "SQLite database `file`")
 	p.Parse()
 	db, err := open(*file)
 	if err != nil {
@@ -36,7 +36,7 @@ func run(ctx context.Context, p *demo.Program) error {
 	}
 	return mutex.Do(ctx, func(ctx context.Context, hold *recipes.Hold) error {
 		if _, err := db.ExecContext(ctx, row.Schema); err != nil {
-			return fmt.Errorf("make tables: %w", err)
+			return fmt.Errorf("create tables: %w", err)
 		}
 		late, err := p.Pause(hold)
 		if err != nil {
@@ -51,12 +51,12 @@ func run(ctx context.Context, p *demo.Program) error {
 	})
 }
 
-// open opens a file that other processes use too, for whose writes it waits.
+// open opens the database with a busy timeout, so that it waits for writes by other processes.
 func open(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
 }
 
-// add adds a line to the journal: it reads, computes and writes.
+// add appends a line to the journal in a read-modify-write transaction.
 func add(ctx context.Context, db *sql.DB, lock string, token uint64, line string) (number int, err error) {
 	err = row.Do(ctx, db, lock, token, func(tx *sql.Tx) error {
 		if err := tx.QueryRowContext(ctx, `SELECT count(*) + 1 FROM journal`).Scan(&number); err != nil {

@@ -46,7 +46,7 @@ func TestPausedHolder(t *testing.T) {
 func TestWrongInput(t *testing.T) {
 	t.Parallel()
 	_, backend := pausetest.Etcd(t)
-	pausetest.Rejected(t, 2, "give one VALUE to write, not 2", "two", "values")
-	pausetest.Rejected(t, 1, "make tables: unable to open", "-backend", backend,
+	pausetest.Rejected(t, 2, "expected one VALUE to write, got 2", "two", "values")
+	pausetest.Rejected(t, 1, "create tables: unable to open", "-backend", backend,
 		"-file", filepath.Join(t.TempDir(), "missing", "fencing.db"), "value")
 }

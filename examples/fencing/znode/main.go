@@ -1,5 +1,5 @@
-// Command znode writes a znode in ZooKeeper under a lock in the same ZooKeeper. The
-// write of a former holder is refused.
+// Command znode writes a znode while it holds a lock in the same ZooKeeper ensemble. ZooKeeper
+// rejects a write from a former holder.
 package main
 
 import (
@@ -20,10 +20,10 @@ import (
 func main() { demo.Main("znode", run) }
 
 func run(ctx context.Context, p *demo.Program) error {
-	servers := p.String("servers", demo.Env("ZOOKEEPER_SERVERS", "127.0.0.1:2181"), "ZooKeeper's `addresses`, separated by commas")
-	ttl := p.Duration("ttl", 10*time.Second, "how long the lock outlives its holder")
-	stored := p.Bool("stored", false, "compare with a token stored in the znode, not with the lock's own node")
-	path := p.String("path", "/report-daily", "the znode's `path`")
+	servers := p.String("servers", demo.Env("ZOOKEEPER_SERVERS", "127.0.0.1:2181"), "comma-separated ZooKeeper `addresses`")
+	ttl := p.Duration("ttl", 10*time.Second, "time until the lock expires after its holder stops responding")
+	stored := p.Bool("stored", false, "check a token stored in the znode instead of using a guard")
+	path := p.String("path", "/report-daily", "`path` of the znode to write")
 	p.Parse()
 	conn, _, err := gozk.Connect(strings.Split(*servers, ","), *ttl, gozk.WithLogger(quiet{}))
 	if err != nil {
@@ -62,14 +62,14 @@ func run(ctx context.Context, p *demo.Program) error {
 	})
 }
 
-// versionOf is the version of a znode's data. It makes the znode if there is none.
+// versionOf returns the version of a znode's data. It creates the znode if necessary.
 func versionOf(ctx context.Context, conn *gozk.Conn, path string) (version int32, err error) {
 	err = again(ctx, func() error {
 		_, err := conn.Create(path, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 		if err != nil && !errors.Is(err, gozk.ErrNodeExists) {
 			return err
 		}
-		if _, err := conn.Sync(path); err != nil { // what earlier holders wrote has to be seen
+		if _, err := conn.Sync(path); err != nil { // catch up with writes by earlier holders
 			return err
 		}
 		_, stat, err := conn.Exists(path)
@@ -79,14 +79,14 @@ func versionOf(ctx context.Context, conn *gozk.Conn, path string) (version int32
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("make znode %s: %w", path, err)
+		return 0, fmt.Errorf("create znode %s: %w", path, err)
 	}
 	return version, nil
 }
 
-// again repeats a request whose answer was lost with the connection, as it often is
-// after a pause; the library connects anew by itself. The request may have been done
-// the first time, so gozk.ErrBadVersion can then be of its own making.
+// again retries a request after a connection error, which is common after a pause. The ZooKeeper
+// library reconnects automatically. The first attempt may have succeeded, so a retry can fail
+// with gozk.ErrBadVersion because of its own earlier write.
 func again(ctx context.Context, request func() error) error {
 	for {
 		err := request()
@@ -101,14 +101,14 @@ func again(ctx context.Context, request func() error) error {
 	}
 }
 
-// lost reports whether the error is the connection's, and not an answer.
+// lost reports whether err is a connection error rather than a response from the server.
 func lost(err error) bool {
 	var broken net.Error
 	return errors.As(err, &broken) || errors.Is(err, gozk.ErrConnectionClosed) ||
 		errors.Is(err, gozk.ErrSessionExpired) || errors.Is(err, gozk.ErrNoServer)
 }
 
-// quiet leaves out the library's log: errors are returned.
+// quiet discards the ZooKeeper library's log output. Errors are returned to the caller instead.
 type quiet struct{}
 
 func (quiet) Printf(string, ...any) {}

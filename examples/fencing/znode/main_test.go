@@ -47,8 +47,8 @@ func TestServer(t *testing.T) {
 	}
 	t.Run("WrongPath", func(t *testing.T) {
 		t.Parallel()
-		pausetest.Rejected(t, 1, "make znode report", "-servers", server.Addrs()[0], "-path", "report", "value")
-		pausetest.Rejected(t, 1, "make znode /a/b: zk: node does not exist", "-servers", server.Addrs()[0], "-path", "/a/b", "value")
+		pausetest.Rejected(t, 1, "create znode report", "-servers", server.Addrs()[0], "-path", "report", "value")
+		pausetest.Rejected(t, 1, "create znode /a/b: zk: node does not exist", "-servers", server.Addrs()[0], "-path", "/a/b", "value")
 	})
 }
 
@@ -170,7 +170,7 @@ func testTokens(t *testing.T, w *world) {
 
 	_, err = w.conn.Set(w.path, []byte("something else"), -1)
 	require.NoError(t, err)
-	require.ErrorContains(t, Write(w.conn, 1, w.path, "value"), "does not begin with a token")
+	require.ErrorContains(t, Write(w.conn, 1, w.path, "value"), "does not start with a token")
 }
 
 // testAtOnce has many holders write at the same time: what stays is the last one's.
@@ -193,7 +193,7 @@ func testAtOnce(t *testing.T, w *world) {
 
 func TestWrongInput(t *testing.T) {
 	t.Parallel()
-	pausetest.Rejected(t, 2, "give one VALUE to write, not 0")
+	pausetest.Rejected(t, 2, "expected one VALUE to write, got 0")
 	pausetest.Rejected(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
 	pausetest.Rejected(t, 1, "Options.TTL is not between", "-ttl", "-1s", "value")
 	pausetest.Rejected(t, 1, "connection refused", "-servers", "127.0.0.1:1", "value")

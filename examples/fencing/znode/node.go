@@ -13,26 +13,26 @@ import (
 )
 
 var (
-	// ErrNotHeld says that the hold is over, so nothing was written.
-	ErrNotHeld = errors.New("refused: the lock is not held any more")
-	// ErrStale says that a later holder of the lock has been there, so nothing was
-	// written. Whoever gets it has lost the lock.
-	ErrStale = errors.New("refused: a later holder of the lock has been here")
+	// ErrNotHeld is returned when a write is rejected because the lock was lost or released.
+	ErrNotHeld = errors.New("rejected: the lock is not held")
+	// ErrStale is returned when a request is rejected because a later holder has presented a
+	// larger fencing token. The caller has lost the lock.
+	ErrStale = errors.New("rejected: stale fencing token")
 )
 
-// WriteHeld writes a znode on the condition that the hold is not over. It is for
-// znodes in the ZooKeeper that the lock is kept in.
+// WriteHeld writes a znode only if the lock is still held. The znode must be in the same
+// ZooKeeper ensemble as the lock.
 //
-// The version is that of the data as it was read under the lock, or -1 for any. It
-// tells of writes by others who did not ask for the lock: the error then is
-// gozk.ErrBadVersion.
+// version is the data version that the caller read under the lock, or -1 to match any version.
+// If another client has written the znode without acquiring the lock, the versions differ and
+// WriteHeld returns gozk.ErrBadVersion.
 func WriteHeld(conn *gozk.Conn, hold *recipes.Hold, path, value string, version int32) error {
 	guard, err := zk.Guard(hold)
 	if err != nil {
 		return err
 	}
 	answers, err := conn.Multi(guard, &gozk.SetDataRequest{Path: path, Data: []byte(value), Version: version})
-	if len(answers) > 0 && errors.Is(answers[0].Error, gozk.ErrNoNode) { // the guard's
+	if len(answers) > 0 && errors.Is(answers[0].Error, gozk.ErrNoNode) { // the guard failed
 		err = ErrNotHeld
 	}
 	if err != nil {
@@ -41,8 +41,8 @@ func WriteHeld(conn *gozk.Conn, hold *recipes.Hold, path, value string, version 
 	return nil
 }
 
-// Write writes a znode unless a later holder has been there: its token is stored
-// before the value. The lock can be kept anywhere.
+// Write writes a znode unless it contains a larger fencing token. The token is stored in front
+// of the value. The lock can be in any store.
 func Write(conn *gozk.Conn, token uint64, path, value string) error {
 	_, err := fenced(conn, token, path, func(string) string { return value })
 	if err != nil {
@@ -51,9 +51,8 @@ func Write(conn *gozk.Conn, token uint64, path, value string) error {
 	return nil
 }
 
-// Read reads a znode's value. From then on all earlier holders are refused, although
-// nothing was changed yet: what was read stays true until the reader, or a later
-// holder, writes.
+// Read returns a znode's value. It also stores the token, which fences out all earlier holders.
+// The value therefore stays current until the caller or a later holder writes it.
 func Read(conn *gozk.Conn, token uint64, path string) (string, error) {
 	value, err := fenced(conn, token, path, func(old string) string { return old })
 	if err != nil {
@@ -62,11 +61,11 @@ func Read(conn *gozk.Conn, token uint64, path string) (string, error) {
 	return value, nil
 }
 
-// fenced replaces the value and stores the token, unless a larger one is stored. The
-// write is on condition that nobody has written since the token was read.
+// fenced replaces the value and stores the token, or returns ErrStale if a larger token is
+// stored. The write is conditional on the version at which the token was read.
 //
-// The znode must exist, and must not be deleted: it would forget the token, and its
-// version would begin anew.
+// The znode must exist and must never be deleted, because deleting it would discard the token
+// and reset the version.
 func fenced(conn *gozk.Conn, token uint64, path string, change func(old string) string) (string, error) {
 	for {
 		data, stat, err := conn.Get(path)
@@ -85,16 +84,16 @@ func fenced(conn *gozk.Conn, token uint64, path string, change func(old string) 
 		if !errors.Is(err, gozk.ErrBadVersion) {
 			return value, err
 		}
-		if _, err := conn.Sync(path); err != nil { // the server may have been behind
+		if _, err := conn.Sync(path); err != nil { // the server may be lagging
 			return "", err
 		}
 	}
 }
 
-// encode is a token and a value as they are stored.
+// encode returns the stored form of a token and a value.
 func encode(token uint64, value string) []byte { return fmt.Appendf(nil, "%d\n%s", token, value) }
 
-// decode is the opposite of encode. A new node is empty.
+// decode is the inverse of encode. It returns zero values for a new, empty znode.
 func decode(data []byte) (token uint64, value string, err error) {
 	if len(data) == 0 {
 		return 0, "", nil
@@ -102,7 +101,7 @@ func decode(data []byte) (token uint64, value string, err error) {
 	first, value, _ := strings.Cut(string(data), "\n")
 	token, err = strconv.ParseUint(first, 10, 63)
 	if err != nil {
-		return 0, "", fmt.Errorf("does not begin with a token: %w", err)
+		return 0, "", fmt.Errorf("data does not start with a token: %w", err)
 	}
 	return token, value, nil
 }

@@ -2,7 +2,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryOneTime;
 
-/** Curator SERVERS: locks and unlocks in turn, at each byte of its input, and answers with a line. */
+/** Usage: Curator SERVERS. Each input byte alternately acquires or releases the lock and prints a line. */
 public class Curator {
   public static void main(String[] args) throws Exception {
     try (var client = CuratorFrameworkFactory.newClient(args[0], new RetryOneTime(100))) {

@@ -5,7 +5,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.provider.jdbc.JdbcLockProvider;
 import org.postgresql.ds.PGSimpleDataSource;
 
-/** ShedLock JDBC-URL: locks and unlocks in turn, at each byte of its input, and answers with a line. */
+/** Usage: ShedLock JDBC-URL. Each input byte alternately acquires or releases the lock and prints a line. */
 public class ShedLock {
   public static void main(String[] args) throws Exception {
     var database = new PGSimpleDataSource();

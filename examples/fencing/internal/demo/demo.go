@@ -1,5 +1,5 @@
-// Package demo is what the programs beside it have in common: flags, and a pause
-// between taking the lock and writing.
+// Package demo contains the code that the fencing examples share: common flags, and an optional
+// pause between acquiring the lock and writing.
 package demo
 
 import (
@@ -25,22 +25,22 @@ const (
 	exitUsage  = 2
 )
 
-// A Program is one run of a program. Its own flags are added before Parse.
+// A Program is one run of an example. Add the example's own flags before calling Parse.
 type Program struct {
 	*flag.FlagSet
-	Lock  string // the lock's name
-	Value string // what to write
+	Lock  string // name of the lock
+	Value string // value to write
 
 	wait *bool
-	ctx  context.Context // ends when the program is interrupted
+	ctx  context.Context // canceled when the program is interrupted
 }
 
-// Main runs a program and ends the process if it fails.
+// Main runs an example and exits with code 1 if it fails.
 func Main(name string, run func(ctx context.Context, p *Program) error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	p := &Program{FlagSet: flag.NewFlagSet(name, flag.ExitOnError), ctx: ctx}
-	p.StringVar(&p.Lock, "lock", "examples/"+name, "the lock's `name`")
-	p.wait = p.Bool("wait", false, "wait for Enter between taking the lock and writing")
+	p.StringVar(&p.Lock, "lock", "examples/"+name, "`name` of the lock")
+	p.wait = p.Bool("wait", false, "wait for Enter between acquiring the lock and writing")
 	p.Usage = func() {
 		fmt.Fprintf(p.Output(), "usage: go run ./examples/fencing/%s [flags] VALUE\n", name)
 		p.PrintDefaults()
@@ -53,23 +53,23 @@ func Main(name string, run func(ctx context.Context, p *Program) error) {
 	}
 }
 
-// Parse reads the command line, and ends the process if it is wrong.
+// Parse parses the command line and exits if it is invalid.
 func (p *Program) Parse() {
-	_ = p.FlagSet.Parse(os.Args[1:]) // ends the process on error
+	_ = p.FlagSet.Parse(os.Args[1:]) // exits on error
 	if p.NArg() != 1 {
-		p.Refuse("give one VALUE to write, not %d", p.NArg())
+		p.Refuse("expected one VALUE to write, got %d", p.NArg())
 	}
 	p.Value = p.Arg(0)
 }
 
-// Refuse ends the process because of what the command line says.
+// Refuse prints a usage error and exits with code 2.
 func (p *Program) Refuse(format string, args ...any) {
 	fmt.Fprintf(p.Output(), "%s: %s\n", p.Name(), fmt.Sprintf(format, args...))
 	p.Usage()
 	os.Exit(exitUsage)
 }
 
-// Env is the value of an environment variable or, if that is not set, a default.
+// Env returns the value of an environment variable, or fallback if the variable is unset or empty.
 func Env(variable, fallback string) string {
 	if value := os.Getenv(variable); value != "" {
 		return value
@@ -77,7 +77,7 @@ func Env(variable, fallback string) string {
 	return fallback
 }
 
-// Dial makes a client of the lock service at a URL, of whatever kind.
+// Dial connects to the etcd or ZooKeeper backend at url.
 func Dial(ctx context.Context, url string) (*recipes.Client, error) {
 	switch scheme, _, _ := strings.Cut(url, "://"); scheme {
 	case "etcd":
@@ -85,15 +85,15 @@ func Dial(ctx context.Context, url string) (*recipes.Client, error) {
 	case "zk":
 		return zk.Dial(ctx, url, nil)
 	}
-	return nil, errors.New("backend URL must begin with etcd:// or zk://")
+	return nil, errors.New("backend URL must start with etcd:// or zk://")
 }
 
-// Pause says that the lock is held, waits for Enter if -wait was given, and returns
-// a context that does not end when the lock is lost.
+// Pause reports that the lock is held and, if -wait is set, waits for Enter. It returns a
+// context that is not canceled when the lock is lost.
 //
-// Work under a lock belongs under the hold's own context. But a process can be
-// paused right after it has looked at that, and then it is as if it had not. The
-// returned context stands for such a pause.
+// Real programs should work under the hold's own context. However, a process can be paused
+// immediately after it checks that context, which makes the check useless. The returned
+// context simulates such a pause.
 func (p *Program) Pause(hold *recipes.Hold) (late context.Context, err error) {
 	fmt.Printf("lock %q held, token %d\n", hold.Name(), hold.Token())
 	if *p.wait {
@@ -103,7 +103,7 @@ func (p *Program) Pause(hold *recipes.Hold) (late context.Context, err error) {
 		}
 	}
 	if err := context.Cause(hold.Context()); err != nil {
-		fmt.Printf("%v; writing all the same\n", err)
+		fmt.Printf("%v; writing anyway\n", err)
 	}
 	return p.ctx, nil
 }
@@ -111,10 +111,10 @@ func (p *Program) Pause(hold *recipes.Hold) (late context.Context, err error) {
 // enter waits for a line on standard input, or until the program is interrupted.
 func (p *Program) enter() error {
 	line := make(chan error, 1)
-	go func() { // ends with the process, if not before
+	go func() { // runs until it has read a line or the process exits
 		_, err := bufio.NewReader(os.Stdin).ReadString('\n')
 		if errors.Is(err, io.EOF) {
-			err = errors.New("standard input has ended")
+			err = errors.New("standard input was closed")
 		}
 		line <- err
 	}()
