@@ -151,7 +151,7 @@ func testWrongInput(t *testing.T, w *world) {
 	}
 	for says, args := range map[string][]string{
 		"must start with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", nowhere, "value"},
-		"has a bad server":                 {"-backend", "etcd://127.0.0.1:port", "-database", nowhere, "value"},
+		"has an invalid server":            {"-backend", "etcd://127.0.0.1:port", "-database", nowhere, "value"},
 		"create tables: cannot parse":      {"-backend", w.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
 		"create tables: failed to connect": {"-backend", w.Backend, "-database", nowhere, "value"},
 	} {
