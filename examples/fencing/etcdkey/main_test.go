@@ -149,5 +149,5 @@ func TestWrongInput(t *testing.T) {
 	pausetest.Rejected(t, 2, "expected one VALUE to write, got 0")
 	pausetest.Rejected(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
 	pausetest.Rejected(t, 1, "Options.TTL must be between", "-ttl", "-1s", "value")
-	pausetest.Rejected(t, 1, "etcd at 127.0.0.1:1: no answer within", "-endpoints", "127.0.0.1:1", "value")
+	pausetest.Rejected(t, 1, "etcd at 127.0.0.1:1: no response within", "-endpoints", "127.0.0.1:1", "value")
 }

@@ -4,7 +4,7 @@
 #	export DATABASE_URL=postgres://user@host/name
 #	lockctl hold report -- ./write.sh daily VALUE
 #
-# If the lock has passed to a later holder that has already used the row, the write is rejected
+# If the row already stores a larger fencing token, the write is rejected
 # and the script exits with code 1. The report table is defined in ../row/row.go.
 set -eu
 
