@@ -1,73 +1,72 @@
-# What each target needs it installs: `make setup` once on a Debian machine.
+# On Debian, each target installs its dependencies through `make setup`.
 
 GO      ?= go
 TOOL     = $(GO) tool -modfile=tools/go.mod
-# Without C, debug information and gRPC's pages for debugging, which keep the linker from leaving out what nobody calls,
-# the commands start sooner and have half of the size. Images and benchmarks have the same.
+# Release builds omit cgo, debug information and gRPC's debug pages, which defeat dead code elimination. That halves
+# the size of the binaries and speeds up their start. Images and benchmarks use the same settings.
 RELEASE  = CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '-s -w'
 TIMEOUT ?= 15m
-# Tests wait for most of their time, so more of them run than there are processors.
+# Tests spend most of their time waiting, so run more of them than there are CPUs.
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -timeout $(TIMEOUT) -parallel $(PARALLEL)
-# go-zookeeper races with itself when it connects again (over lastZxid). The
-# detector would report that as ours, so it looks at everything but that package.
+# go-zookeeper has a data race on lastZxid when it reconnects, so exclude it from the race detector.
 RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false
-# "make test" looks for races where that is cheap: in all recipes, on the engine in memory,
-# and in what clients of the services do at the same time. "make soak" does everywhere.
+# "make test" uses the race detector where it is cheap: for the in-memory recipes, and for the drivers'
+# concurrency tests. "make soak" uses it everywhere.
 RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
 
-# What "make soak" tests, and how many times.
+# The packages and the repeat count for "make soak".
 PKG      ?= ./...
 COUNT    ?= 1
 soak: TIMEOUT = 60m
-# It has more clients in each test.
+# Soak tests have more clients each.
 soak: PARALLEL = 2
-# These take the machine for themselves, without the race detector, which slows them down.
+# The chaos tests run alone and without the race detector, which slows them down.
 FAULTS    = ^(TestFaults|TestMutants)$$
 
-# What "make chaos" does. A seed of 0 draws one.
+# Settings for "make chaos". Seed 0 picks a random seed.
 ENGINE   ?= etcd
 DURATION ?= 10m
 SEED     ?= 0
 REPORT   ?= chaos-$(ENGINE).html
-# For how many seconds "make fuzz" looks, all targets together.
+# The total duration of "make fuzz", in seconds.
 FUZZ     ?= 3600
-# The seed of the runs with faults in "make soak".
+# The seed for the chaos tests in "make soak".
 SOAK_SEED ?= 7
 
-.PHONY: all build release test soak fuzz setup kubernetes vet lint api generate generated table bench chaos cluster-up cluster-down clean
+.PHONY: all build release test soak fuzz setup kubernetes vet lint api generate generated bench chaos cluster-up cluster-down clean
 
 all: build test
 
-build: ## the commands as they are released, into bin/
+build: ## build the release binaries into bin/
 	$(RELEASE) -o bin/ ./cmd/...
 
-release: ## archives, packages and the image of the changelog's first version, or of VERSION, into dist/
+release: ## build archives, packages and the image into dist/; VERSION defaults to the changelog's first heading
 	$(GO) -C tools/release run . -version '$(VERSION)'
 
-test: setup lint generated api ## every behaviour once, on real servers: what CI runs
+test: setup lint generated api ## run the tests against real servers, as CI does
 	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
 	$(TESTS) $(RACE) $(RECIPES)
 	$(TESTS) $(RACE) -short ./ratelimit
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
 	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
-soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ## the rest too, with the race detector everywhere; PKG='./etcd ./chaos' for some packages
+soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)
 	$(if $(filter ./...,$(PKG)),SOAK=1 $(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .)
 
-fuzz: ## looks for input that breaks a parser, for FUZZ seconds
+fuzz: ## fuzz every parser for FUZZ seconds in total
 	./tools/fuzz.sh $(FUZZ)
 
-setup: ## the servers and tools of the tests, where they are missing
+setup: ## install missing test servers and tools
 	./tools/setup.sh
 
-kubernetes: ## builds the API server for tests, once, into the user's cache directory
+kubernetes: ## build the Kubernetes API server for tests, once, into the user's cache directory
 	./tools/kubernetes.sh build
 
-vet: # the libraries must also compile where an int has 32 bits
+vet: # the libraries must also compile on 32-bit platforms
 	$(GO) vet ./...
 	GOARCH=386 $(GO) build ./recipes/... ./etcd ./zk
 
@@ -76,34 +75,30 @@ lint:
 	lint=$$($(TOOL) -n golangci-lint) && cd tools/release && "$$lint" run ./...
 	lint=$$($(TOOL) -n golangci-lint) && cd tools && "$$lint" run ./...
 
-api: ## fails if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
+api: ## fail if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
 	$(GO) -C tools test ./apigate
 	$(GO) -C tools run ./apigate
 
-generate: ## the Go files made from templates
+generate: ## generate Go files from the templates
 	$(GO) generate ./...
 
-generated: generate ## fails if generated files in the tree are not current
+generated: generate ## fail if generated files are out of date
 	git diff --exit-code -- '*_templ.go'
 	$(GO) mod tidy -diff
 	$(GO) -C tools/release mod tidy -diff
 
-table: setup ## the README's table of recipes and engines, from what the suites run
-	$(GO) test -json -timeout $(TIMEOUT) -run '^(TestConformance|TestElection|TestJob|TestRateLimit)$$' ./etcd ./zk ./recipes/memory \
-		| $(GO) run ./internal/recipetable README.md
-
-bench: ## measures against peers; pages with all figures, into bin/
+bench: ## benchmark against other libraries, and write the reports into bin/
 	mkdir -p bin
 	$(GO) run ./bench -nodes 1,3 -o bin/performance.md
 	$(GO) run ./bench rates -o bin/performance-rates.md
 
-chaos: setup ## faults for DURATION on a cluster of ENGINE (etcd or zookeeper), from SEED; writes REPORT
+chaos: setup ## inject faults into an ENGINE cluster (etcd or zookeeper) for DURATION, and write REPORT
 	$(GO) run ./chaos -engine $(ENGINE) -duration $(DURATION) -seed $(SEED) -report $(REPORT)
 
-cluster-up: ## three members of etcd, three of ZooKeeper and the console, in containers
+cluster-up: ## start etcd and ZooKeeper clusters and the console in containers
 	./compose/cluster.sh up
 
-cluster-down: ## the opposite, with their data
+cluster-down: ## remove those containers and their data
 	./compose/cluster.sh down
 
 clean:
