@@ -47,7 +47,12 @@ func TestDocs(t *testing.T) {
 	for _, file := range manual(t) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			testPage(t, user.at(t, server, strings.ReplaceAll(file, "/", "-")), readPage(t, filepath.Join(checkout, file)))
+			reader, p := user.at(t, server, strings.ReplaceAll(file, "/", "-")), readPage(t, filepath.Join(checkout, file))
+			if file == tutorial {
+				testTutorial(t, reader, p, readme)
+				return
+			}
+			testPage(t, reader, p)
 		})
 	}
 }

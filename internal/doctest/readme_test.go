@@ -36,6 +36,6 @@ func testReadme(t *testing.T, user shell, p page, lines []string, server string)
 
 // shape is a table without what differs from one run to the next.
 func shape(table string) string {
-	table = regexp.MustCompile(`\d+m?s?|@\S+`).ReplaceAllString(table, "…")
+	table = regexp.MustCompile(`\d+(\.\d+)?m?s?|@\S+`).ReplaceAllString(table, "…")
 	return strings.Join(strings.Fields(table), " ")
 }

@@ -15,8 +15,28 @@ var scenarios = []scenario{
 	// README.md
 	{part: "lockctl watch -o json | jq '.lock", shows: `"kind": `},
 	{part: "lockctl elect billing", shows: `\./serve runs`},
-	{part: "lockctl job reports", look: "lockctl ls", shows: `reports +job .* next `},
+	{part: "lockctl job reports --cron", look: "lockctl ls", shows: `reports +job .* next `},
 	{part: "lockctl queue take mails --follow --finish 30s -- ./send.sh", shows: `\./send\.sh runs`},
+
+	// docs/guides
+	{part: "lockctl job reports/nightly --cron", look: "lockctl ls", shows: `reports/nightly +job .* next `},
+	{part: "lockctl job reports/nightly --state", shows: `0 3 \* \* \*`},
+	{part: "lockctl elect scheduler --value", shows: `\./serve runs`},
+	{part: "lockctl elect scheduler --observe", beside: []string{"lockctl elect scheduler --value laptop:8080"}, shows: `laptop:8080`},
+	{
+		part:   "lockctl ask scheduler",
+		before: []string{"lockctl elect scheduler --release-when-asked >leader.log 2>&1 & until lockctl ls | grep -q 'led by'; do :; done"},
+		look:   "cat leader.log", shows: `kernel upgrade`,
+	},
+	{part: "lockctl queue take emails", shows: `\./send\.sh runs`},
+	{
+		part: "lockctl queue show emails",
+		before: []string{
+			"lockctl queue put emails --id welcome-ann --replace hello",
+			"! lockctl queue take emails --max-attempts 1 -- sh -c 'echo mailbox full >&2; exit 1'",
+		},
+		shows: `(?s)welcome-ann +dead.*mailbox full`,
+	},
 
 	// docs/reference/cli.md, and docs/cli/
 	{part: "| psql -v token", elsewhere: true}, // examples/fencing/shell, with PostgreSQL
