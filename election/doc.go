@@ -1,9 +1,7 @@
-// Package election elects a leader among processes, and tells everybody who it
-// is.
+// Package election provides leader election among processes, and lets any process observe the leader.
 //
-// A candidate campaigns, waits in line, and leads until it resigns or its session
-// ends. Leading it can proclaim a value, such as its address, and change it.
-// Whoever wants to know observes the election.
+// A candidate campaigns by joining a wait queue. Once elected, it leads until it resigns or its session
+// ends. The leader can publish a value, such as its address, and update it while it leads.
 //
 //	e, err := election.New(client, "scheduler", nil)
 //	…
@@ -11,60 +9,58 @@
 //		return schedule(ctx, lead.Term())
 //	}, &election.RunOptions{Value: address, Again: true})
 //
-// An election is a lock whose holder shows that it leads: "lockctl ls", "lockctl
-// show" and the console show it as one of kind "election", and a recipes.Mutex of
-// the same name excludes its leader, and the other way round.
+// An election is a lock whose holder publishes that it is the leader. "lockctl ls", "lockctl show" and the
+// console list it with the kind "election". The leader and the holder of a [recipes.Mutex] with the same
+// name exclude each other.
 //
-// NewOnLeases makes an election on a store of leases, such as a database. Its comment
-// says what is different there.
+// To run an election on a lease store, such as a SQL database, see [NewOnLeases], which describes the
+// differences.
 //
 // # Guarantees
 //
-//   - At most one leader at a time, with the guarantees of package recipes: the
-//     context of a Lead ends before the next candidate can be elected.
-//   - The term is the fencing token: it grows from leader to leader. Let whatever
-//     the leader changes refuse smaller terms.
-//   - A Lead exists only after the service has confirmed, in one write, that the
-//     candidate's entry is there and leads. A campaign whose session died is an
-//     error.
-//   - Who is seen to lead was elected: an entry that is first but has not confirmed
-//     its election is no leader yet, and is never reported as one.
-//   - Between two leaders an observer is told that there is none. While the service
-//     can't be reached it is told that the leader is not known, instead of being
-//     left with one that may not lead any more.
-//   - A leader that resigns leads until the work that it started with Lead.Go, or in
-//     Run, has ended. Nobody else is elected while it drains.
-//   - If all candidates have the same priority, they are elected first come, first
-//     served; otherwise see Options.Priority.
+//   - There is at most one leader at a time, with the same guarantees as in package recipes: the context of
+//     a [Lead] is canceled before the next candidate can be elected.
+//   - The term is a fencing token: it increases with each new leader. Resources that the leader modifies
+//     should reject writes with a lower term.
+//   - A Lead exists only after the backend has confirmed, in a single write, that the candidate's queue
+//     entry still exists and is the leader. If the session expires during a campaign, the campaign fails.
+//   - Only elected candidates are reported as leaders. A candidate that is first in the wait queue but has
+//     not yet confirmed its election is never reported.
+//   - Observers always see "no leader" between two leaders. While the backend is unreachable, they see
+//     "leader unknown" rather than a leader that may be stale.
+//   - A resigning leader keeps its leadership until the work that it started with [Lead.Go] or [Run] has
+//     returned. No other candidate is elected while that work drains.
+//   - Candidates are elected in FIFO order if they all have the same priority. Otherwise, see
+//     [Options.Priority].
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - A leader that was cut off from the service knows that it lost the lead before
-//     others see it: to them it leads until its session is over.
-//   - An observer that is slower than the changes is told of the latest leader and
-//     not of every leader in between. It never misses the final state.
-//   - A candidate of a higher priority doesn't depose a leader.
-//   - Values and owners were written by other processes: treat them as untrusted text.
+//   - A leader that is partitioned from the backend detects the loss before other processes do. They see it
+//     as the leader until its session expires.
+//   - A slow observer receives the latest leader and may skip intermediate ones. It never misses the final
+//     state.
+//   - A candidate with a higher priority does not preempt the current leader.
+//   - Values and owners are written by other processes. Treat them as untrusted text.
 //
 // # Costs
 //
-// A campaign and a resignation are three commits and one read of the line. That is one commit more
-// than a lock and its release: the leader says that it leads.
+// Campaigning and resigning together cost three commits and one read of the wait queue. That is one commit
+// more than acquiring and releasing a lock, because the leader publishes its election.
 //
 // # Time
 //
-// See package recipes. Leader.Since is by the leader's clock, for people.
+// See package recipes. [Leader.Since] comes from the leader's clock and is for display only.
 //
-// # Failure
+// # Errors
 //
-// Errors are those of package recipes, and ErrNoLeader. When the client is closed
-// its leads are lost at once, whatever still drains: resign before.
+// This package returns the errors of package recipes, and [ErrNoLeader]. Closing the client ends its
+// leadership immediately, even if work is still draining, so resign first.
 //
-// recipes.ClientOptions.Trace is told of each campaign and each lead, and why it was lost.
+// [recipes.ClientOptions.Trace] receives every campaign and term, including the reason for a loss.
 //
 // # Compatibility
 //
-// The leader's entry has, in the JSON object that all entries have, an object
-// "published" with an object "lead" with "term" (decimal, a string), "value" and
-// "since". Elections of other libraries on the same service are other elections.
+// Every queue entry is stored as a JSON object. The leader's entry also contains the object
+// "published.lead", with the fields "term" (a decimal string), "value" and "since". Elections do not
+// interoperate with those of other libraries on the same backend.
 package election

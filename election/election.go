@@ -19,28 +19,27 @@ const retryPause = 100 * time.Millisecond
 // maxValue is the greatest size of a proclaimed value, in bytes.
 const maxValue = 8 << 10
 
-// ErrNoLeader says that there is no leader at present. Leader returns it.
+// ErrNoLeader is returned by [Election.Leader] when the election currently has no leader.
 var ErrNoLeader = errors.New("no leader")
 
-// ErrResigned is the cause of the end of a lead that was given up. It is a
-// context.Canceled too.
+// ErrResigned is the cause with which the context of a [Lead] is canceled when the leader resigns. It also
+// matches [context.Canceled].
 var ErrResigned = fmt.Errorf("resigned: %w", context.Canceled)
 
-// Options adjust a candidate. A nil *Options means all defaults.
+// Options configure a candidate. A nil *Options selects all defaults.
 type Options struct {
-	// Label is shown beside the owner, and can be any text: see recipes.Owner. Defaults
-	// to the label of the client's owner.
+	// Label is free-form text that is displayed next to the owner; see [recipes.Owner]. Defaults to the
+	// label of the client's owner.
 	Label string
-	// Priority lets candidates of a higher one be elected first, once the leader has
-	// gone. It never deposes a leader. Whoever comes first in line and sees a
-	// candidate of a higher priority waiting goes to the end of the line, so
-	// candidates of the same priority can pass each other then. Defaults to 0.
+	// Priority determines which candidate is elected next: higher values go first. It never preempts the
+	// current leader. A candidate that reaches the front of the wait queue while one with a higher priority
+	// is waiting moves to the back, which can reorder candidates of equal priority. Defaults to 0.
 	Priority int
 }
 
-// An Election is one candidate's, or observer's, access to an election. It is made
-// by New, sends nothing until it is used, and needs no closing. All methods may be
-// called at the same time. Most callers want Run and Observe.
+// An Election is a handle through which a process campaigns in or observes an election. Create one with
+// [New]. It sends no requests until it is used, does not need to be closed, and is safe for concurrent use.
+// Most callers need only [Run] and [Election.Observe].
 type Election struct {
 	client   client
 	name     string
@@ -61,8 +60,8 @@ type client interface {
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 }
 
-// New makes an election called name, by the rules of Client.Mutex. A nil opts means
-// all defaults. It returns ErrInvalid when the name or an option is out of range.
+// New returns the election with the given name, which follows the rules of [recipes.Client.Mutex]. A nil
+// opts selects all defaults. New returns [recipes.ErrInvalid] if the name or an option is invalid.
 func New(c *recipes.Client, name string, opts *Options) (*Election, error) {
 	var o Options
 	if opts != nil {
@@ -77,11 +76,11 @@ func New(c *recipes.Client, name string, opts *Options) (*Election, error) {
 	return &Election{client: c, name: name, priority: o.Priority, mutex: mutex}, nil
 }
 
-// NewOnLeases makes an election on a store of leases, such as a database. It is as one
-// made by New, but for this: candidates are elected in any order, and are not seen
-// before, and observers ask the store from time to time, so that they may miss a leader
-// that was quick. It returns ErrInvalid too for a Priority, which such a store can't
-// heed.
+// NewOnLeases is like [New] for a lease store, such as a SQL database. The election differs as follows:
+//
+//   - Candidates are elected in no particular order, and are not visible until they are elected.
+//   - Observers poll the backend, so they may miss a short-lived leader.
+//   - Priorities are not supported. A nonzero Priority results in [recipes.ErrInvalid].
 func NewOnLeases(c *recipes.LeaseClient, name string, opts *Options) (*Election, error) {
 	var o Options
 	if opts != nil {
@@ -97,17 +96,17 @@ func NewOnLeases(c *recipes.LeaseClient, name string, opts *Options) (*Election,
 	return &Election{client: c, name: name, mutex: mutex}, nil
 }
 
-// Name is the name of the election.
+// Name returns the name of the election.
 func (e *Election) Name() string { return e.name }
 
-// A Leader is who leads an election.
+// A Leader describes the leader of an election.
 type Leader struct {
-	Term  uint64        // the fencing token: larger than every earlier leader's; 0 for a leader of client-go
-	Value string        // what it has proclaimed last
-	Owner recipes.Owner // who it says it is
-	// Session is the session that it leads in, as the service's own tools show it.
+	Term  uint64        // the fencing token, higher than all earlier terms; 0 for a leader elected by client-go
+	Value string        // the value that the leader last proclaimed
+	Owner recipes.Owner // the leader's self-reported identity
+	// Session is the ID of the leader's session, as the store's own tools display it.
 	Session string
-	// Since is when it was elected, by its own clock.
+	// Since is the time of the election, according to the leader's clock.
 	Since time.Time
 }
 
@@ -125,9 +124,11 @@ type leading struct {
 	Since time.Time `json:"since"`
 }
 
-// Leader asks who leads: ErrNoLeader if nobody does. It is a linearizable read,
-// which needs no session: who leads since before the call is seen. Other errors are
-// ErrUnavailable, ErrDenied, ErrClosed and the context's.
+// Leader returns the current leader, or [ErrNoLeader] if there is none. The read is linearizable, so it
+// reflects every election that completed before the call. It does not need a session.
+//
+// Leader can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or the
+// context's error.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	lock, err := e.client.Inspect(ctx, e.name)
 	if err != nil {
@@ -140,16 +141,17 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	return leader, nil
 }
 
-// Campaign waits in line until it is elected, and leads with the value, at most
-// 8 KiB of UTF-8, proclaimed. The context bounds the waiting, not the lead.
+// Campaign joins the wait queue and blocks until this candidate is elected. It then proclaims value, which
+// must be at most 8 KiB of UTF-8. The context limits only the wait, not the leadership.
 //
-// When the context ends, the place in line is given up and the error matches the
-// context's. Campaign returns ErrLost when the session ends or the place is removed
-// by someone else, ErrInvalid for the value, and otherwise the errors of
-// recipes.Mutex.Lock. With the context of a lead in the same election it returns
-// ErrDeadlock.
+// In addition to the errors of [recipes.Mutex.Lock], Campaign returns:
 //
-// It costs the writes and reads of a Lock, a look at the waiters and one write more.
+//   - an error that matches the context's error if ctx is done, in which case it leaves the wait queue
+//   - [recipes.ErrLost] if the session ends or another process removes the queue entry
+//   - [recipes.ErrInvalid] if value is invalid
+//   - [recipes.ErrDeadlock] if ctx derives from the context of a [Lead] in the same election
+//
+// A campaign costs the same as acquiring a lock, plus one read of the waiters and one write.
 func (e *Election) Campaign(ctx context.Context, value string) (*Lead, error) {
 	if err := checkValue(value); err != nil {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// The examples run in memory. With etcd.Dial or zk.Dial in place of memory.Open
-// they are the same.
+// The examples use the in-memory store. They work unchanged with etcd.Dial or zk.Dial in place of
+// memory.Open.
 func client() *recipes.Client {
 	c, err := memory.Open(memory.NewServer(), nil)
 	if err != nil {
@@ -27,9 +27,9 @@ func ExampleRun() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx := context.Background() // in a service, one that ends with it
+	ctx := context.Background() // in a server, use a context that is canceled on shutdown
 	err = election.Run(ctx, e, func(ctx context.Context, lead *election.Lead) error {
-		// Hand lead.Term() to what the leader changes, and stop when ctx ends.
+		// Pass lead.Term() to the resources that the leader modifies, and return when ctx is done.
 		leader, err := e.Leader(ctx)
 		fmt.Println("leading:", leader.Value, leader.Term == lead.Term())
 		return err
@@ -47,13 +47,13 @@ func ExampleElection_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx := context.Background() // bounds the waiting only
+	ctx := context.Background() // limits only the wait, not the leadership
 	lead, err := e.Campaign(ctx, "starting")
 	if err != nil {
 		log.Fatal(err)
 	}
 	lead.Go(func(ctx context.Context) {
-		<-ctx.Done() // lost, or resigned: nobody else leads before this returns
+		<-ctx.Done() // leadership was lost or resigned; Resign waits for this function to return
 		fmt.Println("work has stopped")
 	})
 	if err := lead.Proclaim(ctx, "ready"); err != nil {

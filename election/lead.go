@@ -9,11 +9,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Lead is an election that was won. It lasts until Resign, or until it is lost.
-// Campaign makes leads; the zero value is of no use. All methods may be called at
-// the same time.
+// A Lead represents one term of leadership. It lasts until the leader calls [Lead.Resign] or leadership is
+// lost. [Election.Campaign] returns a Lead; the zero value is not usable. A Lead is safe for concurrent use.
 //
-// Do the work under Context, or in Go, and hand Term to whatever the leader changes.
+// Run the leader's work under [Lead.Context] or with [Lead.Go], and pass [Lead.Term] to every resource that
+// the work modifies.
 type Lead struct {
 	election *Election
 	hold     *recipes.Hold
@@ -34,41 +34,41 @@ func newLead(e *Election, hold *recipes.Hold) *Lead {
 	return l
 }
 
-// Context ends when the lead is lost, before anyone else can be elected, or when
-// Resign begins. context.Cause then is a *recipes.LostError or ErrResigned. It has
-// the values of the context that Campaign was called with, and neither its deadline
-// nor its cancellation.
+// Context returns a context that is canceled when Resign is called or when leadership is lost, before
+// another candidate can be elected. [context.Cause] then returns [ErrResigned] or a [*recipes.LostError].
+// The context carries the values of the context passed to Campaign, but not its deadline or cancellation.
 func (l *Lead) Context() context.Context { return l.ctx }
 
-// Term is the fencing token: larger than the term of every earlier leader, and
-// never 0. See recipes.Hold.Token.
+// Term returns the fencing token. It is higher than the term of every earlier leader and is never 0. See
+// [recipes.Hold.Token].
 func (l *Lead) Term() uint64 { return l.hold.Token() }
 
-// Deadline is the moment at which the lead is lost if no further renewal succeeds.
+// Deadline returns the time at which leadership will be lost unless another renewal succeeds.
 func (l *Lead) Deadline() time.Time { return l.hold.Deadline() }
 
-// Owner is how the leader presents itself.
+// Owner returns the identity that the leader reports to other processes.
 func (l *Lead) Owner() recipes.Owner { return l.hold.Owner() }
 
-// Name is the name of the election.
+// Name returns the name of the election.
 func (l *Lead) Name() string { return l.election.name }
 
-// SessionID is the id of the session that the lead lives in.
+// SessionID returns the ID of the leader's session.
 func (l *Lead) SessionID() string { return l.hold.SessionID() }
 
-// Hold is the hold that the lead stands on, for what asks for one, such as
-// etcd.Guard. Give the lead up with Resign: the hold's Unlock does not wait for work
-// that Go has started.
+// Hold returns the underlying hold, for functions that require one, such as etcd.Guard. To give up
+// leadership, call [Lead.Resign]; the hold's Unlock method does not wait for work started with [Lead.Go].
 func (l *Lead) Hold() *recipes.Hold { return l.hold }
 
-// Asked receives when someone asks the leader to resign, with recipes.Client.Ask or "lockctl ask".
-// What becomes of that is up to the leader. See recipes.Hold.Asked.
+// Asked returns a channel that receives requests to resign, which are sent with [recipes.Client.Ask] or
+// "lockctl ask". The leader decides whether to honor them. See [recipes.Hold.Asked].
 func (l *Lead) Asked() <-chan recipes.Request { return l.hold.Asked() }
 
-// Proclaim replaces the value that others see. It returns nil when the service has
-// confirmed it, at a moment at which the lead was held; ErrLost if the lead is lost,
-// ErrResigned after Resign, ErrInvalid for the value, or ErrUnavailable, and then
-// others may see either value until the next Proclaim that returns nil.
+// Proclaim replaces the value that observers see. It returns nil once the backend has confirmed that the
+// value was written during this term.
+//
+// It returns [recipes.ErrLost] if leadership was lost, [ErrResigned] after Resign, and [recipes.ErrInvalid]
+// if value is invalid. After [recipes.ErrUnavailable], observers may see either the old or the new value
+// until a later call succeeds.
 func (l *Lead) Proclaim(ctx context.Context, value string) error {
 	if err := checkValue(value); err != nil {
 		return err
@@ -90,9 +90,8 @@ func (l *Lead) publish(ctx context.Context, value string) error {
 	})
 }
 
-// Go runs f in a goroutine under Context, and keeps the lead until f has returned:
-// nobody else is elected before, unless the lead is lost. It reports false, and runs
-// nothing, when the lead has ended.
+// Go calls f in a new goroutine with [Lead.Context]. Unless leadership is lost, no other candidate is
+// elected until f returns. If the term has already ended, Go returns false without calling f.
 func (l *Lead) Go(f func(ctx context.Context)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,12 +130,12 @@ func (l *Lead) stop(cause error) {
 	}
 }
 
-// Resign gives the lead up. The lead's context ends first; when everything that Go
-// has started has returned, the entry is removed and the next candidate elected.
+// Resign gives up leadership. It cancels [Lead.Context], waits for all functions started with [Lead.Go] to
+// return, and then removes the queue entry so that the next candidate is elected.
 //
-// It returns nil when the service has confirmed, and again when called again.
-// It returns ErrLost if the lead was lost before. When ctx ends first, or had ended,
-// it returns the context's error and the rest goes on in the background.
+// Resign returns nil once the backend has confirmed the removal, and is idempotent. It returns
+// [recipes.ErrLost] if leadership was already lost. If ctx is done first, Resign returns the context's error
+// and the resignation continues in the background.
 func (l *Lead) Resign(ctx context.Context) error {
 	l.stop(ErrResigned)
 	select {

@@ -8,17 +8,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A State says what a View shows.
+// A State is the status of an election in a [View].
 type State int
 
-// The states of an election, as an observer sees it.
+// The states that an observer can see.
 const (
-	// Led: Leader leads.
+	// Led means that the election has a leader, which View.Leader describes.
 	Led State = iota + 1
-	// Vacant: nobody leads. Candidates may be waiting.
+	// Vacant means that the election has no leader. Candidates may be waiting.
 	Vacant
-	// Unknown: the service can't be reached, so who leads is not known. The observer
-	// goes on trying.
+	// Unknown means that the backend is unreachable, so the leader is unknown. The observer keeps retrying.
 	Unknown
 )
 
@@ -35,23 +34,24 @@ func (s State) String() string {
 	return fmt.Sprintf("State(%d)", int(s))
 }
 
-// A View is an election as an observer sees it.
+// A View is an observer's snapshot of an election.
 type View struct {
 	State  State
-	Leader Leader // when Led
-	Err    error  // when Unknown: what happened
+	Leader Leader // set if State is Led
+	Err    error  // the cause, if State is Unknown
 }
 
-// Observe yields the election as it is, then each change: a new leader, a new value
-// of the same leader, no leader, or that it is not known. Between two leaders it
-// yields Vacant, if only for a moment. A consumer that is slower than the changes
-// gets the latest state and not every one in between.
+// Observe returns an iterator that yields the current state of the election and then every change: a new
+// leader, a new value from the same leader, no leader, or an unknown leader. It always yields [Vacant]
+// between two leaders, even if only briefly. A slow consumer receives the latest state and may skip
+// intermediate ones.
 //
-// The sequence ends when the context does, without an error, when the consumer
-// breaks off, or with an error when trying again cannot help: ErrDenied or
-// ErrClosed. It resumes by itself after the service could not be reached. It needs
-// no session, and costs the service one watch on etcd, and one for the line and
-// each candidate on ZooKeeper.
+// The iterator resumes automatically after the backend has been unreachable. It stops without an error when
+// ctx is done or the consumer breaks out of the loop. It yields an error and stops only if retrying cannot
+// help, that is, on [recipes.ErrDenied] or [recipes.ErrClosed].
+//
+// Observe does not need a session. It uses one watch on etcd. On ZooKeeper, it uses one watch for the wait
+// queue and one per candidate.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[View, error] {
 	return func(yield func(View, error) bool) {
 		o := observer{yield: yield}

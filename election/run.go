@@ -18,18 +18,17 @@ const (
 	resignTimeout = 5 * time.Second
 )
 
-// RunOptions adjust Run. A nil *RunOptions means all defaults.
+// RunOptions configure [Run]. A nil *RunOptions selects all defaults.
 type RunOptions struct {
-	// Value is proclaimed when elected. Defaults to "".
+	// Value is the value to proclaim when elected. Defaults to "".
 	Value string
-	// Again has Run campaign again after the lead was lost, after lead has returned
-	// nil, and when the service could not be reached. Without it Run ends with the
-	// first lead, or the first error.
+	// Again makes Run campaign again when leadership is lost, when the lead function returns nil, and when
+	// the backend is unreachable. By default, Run returns after the first term or the first error.
 	Again bool
-	// Pause is the time before a further campaign. Defaults to 1 s.
+	// Pause is the delay before campaigning again. Defaults to 1 second.
 	Pause time.Duration
-	// Observe is told of the election as Election.Observe yields it, from one
-	// goroutine, while Run runs. It must return soon. Defaults to none.
+	// Observe, if not nil, is called with each view that [Election.Observe] yields until Run returns. Calls
+	// come from a single goroutine and must return quickly.
 	Observe func(View)
 }
 
@@ -47,19 +46,20 @@ func (o *RunOptions) withDefaults() (RunOptions, error) {
 	return opts, nil
 }
 
-// Run campaigns and calls lead when it is elected. The context that lead gets ends
-// when the lead is lost or ctx ends. When lead has returned, or panicked, and
-// everything that it started with Lead.Go has ended, Run resigns: so the lead is
-// kept until the work has stopped.
+// Run campaigns in e and calls lead once elected. The context passed to lead is canceled when leadership is
+// lost or ctx is done. Run resigns after lead has returned or panicked and all functions started with
+// [Lead.Go] have returned, so the process remains the leader until its work has stopped.
 //
-// Run returns lead's error joined with that of the resignation: ErrLost if the lead
-// was lost while lead ran, even if lead returned nil. Errors of the campaign are as
-// for Campaign.
+// Run returns the error from lead joined with any error from resigning. If leadership was lost while lead
+// was running, the error matches [recipes.ErrLost] even if lead returned nil. If the campaign fails, Run
+// returns the error from [Election.Campaign].
 //
-// With RunOptions.Again it goes on until ctx ends, and then returns an error that
-// matches its cause, or until lead returns an error of its own while it leads, or the campaign or the
-// observer one that trying again can't help: ErrInvalid, ErrDenied, ErrDeadlock or
-// ErrClosed.
+// With [RunOptions.Again], Run keeps campaigning until one of the following happens:
+//
+//   - ctx is done. Run returns an error that matches the context's cause.
+//   - lead returns an error while the process is still the leader.
+//   - The campaign or the observer fails with an error that retrying cannot fix: [recipes.ErrInvalid],
+//     [recipes.ErrDenied], [recipes.ErrDeadlock] or [recipes.ErrClosed].
 func Run(ctx context.Context, e *Election, lead func(ctx context.Context, lead *Lead) error, opts *RunOptions) error {
 	o, err := opts.withDefaults()
 	if err != nil {

@@ -11,8 +11,11 @@ import (
 // maxText is how much of a text of another process is worth a place in a log, in columns.
 const maxText = 80
 
-// String is such as: scheduler@db-1:4121 in term 135168, with value "10.0.0.7:8080". Texts of other
-// processes are escaped, and long ones cut.
+// String returns a description such as
+//
+//	scheduler@db-1:4121 in term 135168, with value "10.0.0.7:8080"
+//
+// Text written by other processes is escaped, and truncated if it is long.
 func (l Leader) String() string {
 	text := fmt.Sprintf("%s in term %d", plain(l.Owner.String()), l.Term)
 	if l.Value != "" {
@@ -21,7 +24,7 @@ func (l Leader) String() string {
 	return text
 }
 
-// LogValue has the owner, the term and the value, with texts as in String.
+// LogValue implements [slog.LogValuer]. It logs the owner, term and value, escaped as in [Leader.String].
 func (l Leader) LogValue() slog.Value { return slog.GroupValue(l.attributes()...) }
 
 func (l Leader) attributes() []slog.Attr {
@@ -32,7 +35,7 @@ func (l Leader) attributes() []slog.Attr {
 	return attributes
 }
 
-// String says who leads, or "no leader", or why that is not known. See Leader.String.
+// String returns the leader (see [Leader.String]), "no leader", or the reason why the leader is unknown.
 func (v View) String() string {
 	switch v.State {
 	case Led:
@@ -45,7 +48,7 @@ func (v View) String() string {
 	return v.State.String()
 }
 
-// LogValue has the state, and what Leader.LogValue has or the error.
+// LogValue implements [slog.LogValuer]. It logs the state, along with the leader or the error.
 func (v View) LogValue() slog.Value {
 	attributes := []slog.Attr{slog.String("state", v.State.String())}
 	switch v.State {

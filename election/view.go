@@ -10,17 +10,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Candidate is one in the line of an election, as seen from outside. What is in it
-// was written by another process.
+// A Candidate is an entry in the wait queue of an election. Its contents were written by another process.
 type Candidate struct {
 	Entry    recipes.Entry
 	Priority int
-	// Leads says that it has been elected, see LeaderOf.
+	// Leads reports whether the candidate has been elected. See [LeaderOf].
 	Leads bool
 }
 
-// Candidates returns those in the line of an election, in order, as recipes.Client
-// shows it. The first leads, unless it was not elected yet.
+// Candidates returns the candidates of an election that [recipes.Client] has listed, in queue order. The
+// first candidate is the leader, unless it has not yet confirmed its election.
 func Candidates(o recipes.Object) []Candidate {
 	candidates := make([]Candidate, 0, len(o.Entries))
 	for i, e := range o.Entries {
@@ -30,9 +29,9 @@ func Candidates(o recipes.Object) []Candidate {
 	return candidates
 }
 
-// InOrder returns an election with its candidates in the order in which they would lead: after the first in line by
-// priority, and then first come, first served. What recipes.Client shows is in the order in which they came. Other
-// objects are returned as they are.
+// InOrder returns o with its candidates in the order in which they would be elected, rather than in the
+// arrival order that [recipes.Client] reports. The first entry stays in place, and the waiters are sorted by
+// priority and then by arrival. Objects other than elections are returned unchanged.
 func InOrder(o recipes.Object) recipes.Object {
 	if o.Kind != recipes.KindElection || len(o.Waiters()) < 2 {
 		return o
@@ -44,8 +43,8 @@ func InOrder(o recipes.Object) recipes.Object {
 	return o
 }
 
-// WithoutValue returns an election whose leader is there and says nothing, for those who may see no values. Other objects
-// are returned as they are.
+// WithoutValue returns o with the leader's value redacted, for users who are not allowed to see values.
+// Objects other than elections are returned unchanged.
 func WithoutValue(o recipes.Object) recipes.Object {
 	for i, e := range o.Entries {
 		c := readCandidacy(e)
@@ -59,8 +58,8 @@ func WithoutValue(o recipes.Object) recipes.Object {
 	return o
 }
 
-// LeaderOf returns who leads an election, as recipes.Client shows it: the first in
-// line, if it says that it leads.
+// LeaderOf returns the leader of an election that [recipes.Client] has listed. The leader is the first entry
+// in the wait queue, provided that it has confirmed its election. Otherwise, ok is false.
 func LeaderOf(o recipes.Object) (leader Leader, ok bool) {
 	if len(o.Entries) == 0 {
 		return Leader{}, false
@@ -75,8 +74,8 @@ func LeaderOf(o recipes.Object) (leader Leader, ok bool) {
 	}, true
 }
 
-// Summary says in one line who leads an election, for people. It has texts of other
-// processes as they wrote them.
+// Summary returns a one-line, human-readable description of an election's leader. Text written by other
+// processes is not escaped for display.
 func Summary(o recipes.Object) string {
 	leader, ok := LeaderOf(o)
 	switch {

@@ -1,8 +1,9 @@
-// Package job runs a scheduled job once per tick across a fleet, and not once per
-// instance.
+// Package job provides distributed cron: it runs a scheduled job once across a fleet, rather than once per
+// process.
 //
-// Every process makes the job with the same schedule and calls Run. One of them runs
-// the work; which ticks are done with is remembered in the service.
+// A tick is a time at which the job is scheduled, and a run is one execution of the job's work for a tick.
+// Every process creates the job with the same schedule and calls [Job.Run]. One process does the work, and
+// the backend records which ticks have been handled.
 //
 //	j, err := job.New(client, "reports/daily", &job.Options{Cron: "0 3 * * *"})
 //	…
@@ -10,92 +11,87 @@
 //		return report(ctx, run.Tick, run.Token)
 //	})
 //
-// A job is a lock whose holder runs the ticks: "lockctl ls", "lockctl show" and the
-// console show it as one of kind "job", and a recipes.Mutex of the same name excludes
-// it, and the other way round. Inspect, and "lockctl job NAME --state", tell the last
-// tick, the next one, and who runs what since when.
+// A job is a lock whose holder runs the ticks. "lockctl ls", "lockctl show" and the console list it with the
+// kind "job". A job and a [recipes.Mutex] with the same name exclude each other. [Inspect] and
+// "lockctl job NAME --state" report the last tick, the next tick and the run in progress.
 //
 // # Guarantees
 //
-//   - A tick is claimed by a compare-and-swap on the job's state before its work
-//     starts, and the claim is refused if a holder with a larger token has written the
-//     state. So a tick has one first attempt in the whole fleet, whatever clocks,
-//     pauses and sessions do; with AtMostOnce it is the only one.
-//   - With AtLeastOnce a tick whose work failed, or whose process died or lost the
-//     lock, is run again, up to MaxAttempts times. Attempts count when they start.
-//   - The context of the work ends before another process can start any work of the
-//     job, and the lock is kept until the work has returned, also when Run is to end.
-//   - What the work returned is recorded only by a process that holds the lock and if
-//     nobody has decided about the tick since. Work that returns nil after the lock
-//     was lost has not completed.
-//   - The last tick, and whether it completed, outlive every process of the fleet.
-//   - A job that starts for the first time, or with another schedule, begins with the
-//     next tick. It does not catch up with ticks from before.
+//   - Before a run starts, its process claims the tick with a compare-and-swap on the job's state. The claim
+//     fails if a holder with a higher fencing token has written the state. A tick therefore never has more
+//     than one first attempt across the fleet, regardless of clock skew, process pauses and expired
+//     sessions. With [AtMostOnce], there are no further attempts.
+//   - With [AtLeastOnce], a tick is retried if its run fails or its process dies or loses the lock, up to
+//     MaxAttempts attempts in total. An attempt counts as soon as it starts.
+//   - A run's context is canceled before another process can start any run of the job. The lock is not
+//     released until the work function returns, even during shutdown.
+//   - The outcome of a run is recorded only if its process holds the lock and no other process has handled
+//     the tick in the meantime. A run that returns nil after the lock was lost does not count as completed.
+//   - The last tick and its outcome persist even if every process exits.
+//   - A job that is new or has a new schedule starts with the next tick. It does not catch up on earlier
+//     ticks.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - With AtMostOnce a tick can be lost: its process died after the claim.
-//   - With AtLeastOnce work can be done twice: its process died after the work and
-//     before that was recorded. Run.Tick is the key to recognise that by, and Run.Token
-//     lets what the work changes refuse a process that was paused.
-//   - A process that is stopped or suspended can't look at its context; see package
-//     recipes. Its work may then run beside another's for a later tick.
-//   - Ticks are run by the clock of the process that holds the lock: as early, or as
-//     late, as that is wrong.
-//   - With SkipMissed, ticks that come while no process holds the lock are lost if that
-//     lasts longer than Options.Grace.
+//   - With AtMostOnce, a tick is lost if its process dies after claiming it.
+//   - With AtLeastOnce, work is repeated if a process dies after finishing a run but before recording it.
+//     Use [Run.Tick] as an idempotency key, and [Run.Token] to reject writes from a process that was paused.
+//   - A stopped or suspended process cannot check its context (see package recipes). When it resumes, its
+//     run may overlap with another process's run of a later tick.
+//   - Ticks follow the lock holder's clock. If that clock is wrong, they run early or late by the same
+//     amount.
+//   - With [SkipMissed], a tick is skipped if no process acquires the lock within [Options.Grace] of it.
 //
-// # One process in line, or a race at each tick
+// # Why one process runs every tick
 //
-// All processes wait in the line of one lock, and the first runs every tick until it
-// ends. The alternative, that all wake at the tick and race for a lock, was not taken:
+// All processes wait for one lock, and the holder runs every tick until it exits. The alternative is for all
+// processes to wake at each tick and race for a lock. The two designs compare as follows:
 //
-//   - Costs. A tick costs two commits and two reads of the state, however many
-//     processes there are; between ticks nothing but keep-alives is sent. In a race each
-//     process reads at each tick, and those that come at once commit too.
-//   - Clock skew. One clock decides at a time. In a race the fastest always wins, and a
-//     slow one comes after the lock is free again. Here it finds the tick recorded.
-//   - Fairness. Who came first runs all ticks. Where the work is heavy, Options.Rotate
-//     passes the lock on after each tick, for two commits and a few reads more.
+//   - Cost. A tick costs two commits and two reads of the state, regardless of the number of processes, and
+//     only keep-alives are sent between ticks. In a race, every process reads at every tick, and those that
+//     arrive simultaneously also commit.
+//   - Clock skew. Only one clock matters at a time. In a race, the fastest clock always wins, and a process
+//     with a slow clock can find the lock already released. Here, such a process finds the tick recorded.
+//   - Fairness. The first process to arrive runs all ticks. To spread heavy work, set [Options.Rotate], which
+//     hands over the lock after each tick at the cost of two more commits and a few reads.
 //
-// What it costs: when the holder dies, a tick waits until its session is over, at most
-// the TTL, where in a race another process would take it at once.
+// The drawback is slower failover. If the holder dies, the next tick is delayed until the holder's session
+// expires, which takes at most one TTL. In a race, another process would run that tick immediately.
 //
 // # Time
 //
-// Ticks are a function of the time alone: multiples of Every since 1970, or the moments
-// of the expression in the named zone, by default UTC. The clock is looked at every ten
-// seconds while a tick is waited for, so that one that was set, or has stood still with
-// the machine, is noticed.
+// Ticks depend only on the time. They are either multiples of Every since the Unix epoch, or the times that
+// match the cron expression in its time zone (UTC by default). While waiting for a tick, the holder checks
+// the clock every ten seconds, so it notices if the clock was set or the machine was suspended.
 //
-// A clock that is set back runs no tick again: the job goes on when it has passed the
-// last one. A clock that was far ahead leaves the job with a last tick in the future,
-// and so without ticks until then; Inspect shows that, and Reset ends it.
+// Setting the clock back never repeats a tick: the job resumes when the clock passes the last tick. A clock
+// that was far ahead leaves the job with a last tick in the future, and nothing runs until then. [Inspect]
+// shows this condition, and [Reset] clears it.
 //
-// An expression that limits the days of the month and those of the week ticks on days that fit
-// either, also where one of the fields begins with a star, as in "0 3 */2 * 1".
+// An expression that restricts both the day of the month and the day of the week matches days that satisfy
+// either field. This also applies if one of the fields starts with an asterisk, as in "0 3 */2 * 1".
 //
-// Where a zone's clocks are changed, an expression that names hours ticks once a day
-// still: one that falls into the hour left out is counted on from the hour before (02:30
-// becomes 03:30), and of an hour that comes twice the first counts. An expression that
-// allows all hours ticks by the time that passes. The library that reads expressions,
-// github.com/robfig/cron, would leave the former out and run the latter twice.
+// An expression that specifies hours neither skips nor repeats a tick at a daylight saving time transition.
+// A tick in the skipped hour is shifted forward (02:30 becomes 03:30), and a tick in the repeated hour runs
+// only at the first occurrence. This differs from github.com/robfig/cron, which parses the expressions but
+// would skip the former tick and run the latter twice. An expression that matches every hour follows elapsed
+// time.
 //
-// # Failure
+// # Failures
 //
-// While the service is away no tick is claimed, and work goes on for as long as the
-// lock can last. Then the missed ticks are for Options.Missed. Run tries again until its
-// context ends; Options.Notify tells of it. Errors are those of package recipes.
+// While the backend is unreachable, no tick is claimed, and a run in progress continues until the lock is
+// lost. Afterward, [Options.Missed] determines what happens to the missed ticks. Job.Run retries until its
+// context is done, and reports the outage to [Options.Notify]. Errors are those of package recipes.
 //
-// Work that hangs keeps the job from ticking. Options.MaxRun ends its context after a time, and
-// Options.Overrun is told when the next tick can't start.
+// A run that hangs blocks all later ticks. [Options.MaxRun] cancels a run's context after a timeout, and
+// [Options.Overrun] is called when a run blocks the next tick.
 //
-// recipes.ClientOptions.Trace is told how long the work for each tick took, and why it failed.
+// [recipes.ClientOptions.Trace] receives the duration and error of every run.
 //
 // # Compatibility
 //
-// The state is a register in the space "job", under the job's name, with fields of its
-// own that grow and are not renamed. Processes with other options share a job: those of
-// whoever holds the lock count. A schedule that differs from the stored one replaces it
-// when its process becomes the holder, without catching up.
+// A job's state is stored in a register that has the job's name, in the space "job". Fields may be added to
+// the state but are never renamed. Processes with different options can share a job; the options of the lock
+// holder apply. If a new holder's schedule differs from the stored one, it replaces the stored schedule, and
+// the job does not catch up on earlier ticks.
 package job

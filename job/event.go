@@ -7,37 +7,37 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// An EventKind says what an Event tells.
+// An EventKind identifies the type of an [Event].
 type EventKind int
 
-// The kinds of events, see Options.Notify.
+// The kinds of events. See [Options.Notify].
 const (
-	// Holding: this process holds the job's lock, and runs its ticks from here on. Next
-	// is the next one.
+	// Holding means that this process has acquired the job's lock and will run its ticks. Event.Next is the
+	// next tick.
 	Holding EventKind = iota + 1
-	// Started: the work for a tick starts. Each is followed by one Ended or Unrecorded.
+	// Started means that a run is starting. It is always followed by one Ended or Unrecorded event.
 	Started
-	// Ended: an attempt has ended as Attempt says, and that is recorded. Again says
-	// that another follows, Err why it failed. An attempt that was Abandoned was another
-	// process's, or this one's before it lost the lock.
+	// Ended means that an attempt has ended and its outcome was recorded. Event.Attempt has the outcome,
+	// Event.Err is the error of a failed attempt, and Event.Again reports whether the tick will be retried.
+	// An Abandoned attempt belongs to another process, or to this one before it lost the lock.
 	Ended
-	// Unrecorded: an attempt of this process has ended, and how could not be recorded,
-	// for the reason Err. Attempt.Outcome says what the work returned.
+	// Unrecorded means that an attempt by this process has ended, but its outcome could not be recorded.
+	// Event.Err is the reason, and Event.Attempt.Outcome reflects what the work function returned.
 	Unrecorded
-	// Skipped: ticks are not run, by Options.Missed. Tick is the latest of them, Skipped
-	// how many they are; 1000 means that many or more.
+	// Skipped means that missed ticks were skipped according to Options.Missed. Event.Tick is the latest of
+	// them. Event.Skipped is their number, capped at 1000.
 	Skipped
-	// Asked: Request asks for the job's lock. The next in line gets it once the tick
-	// that runs has ended.
+	// Asked means that a release request, Event.Request, was received. The lock passes to the next waiter
+	// after the current run ends.
 	Asked
-	// Lost: the lock, or the place in line, was lost, Err says why. This process waits
-	// in line again.
+	// Lost means that this process lost the lock or its queue entry, and is rejoining the wait queue.
+	// Event.Err is the reason.
 	Lost
-	// Unreachable: the service did not answer, Err says how. Run goes on trying, and
-	// tells it again only after something else has happened.
+	// Unreachable means that the backend did not respond. Event.Err has the details. Job.Run keeps retrying,
+	// and does not repeat this event until an event of another kind has occurred.
 	Unreachable
-	// Overrun: the work for a tick goes on while Next comes, which so can't start. It is told to
-	// Options.Overrun only, once for each attempt.
+	// Overrun means that a run is still in progress at the next tick, Event.Next, and is blocking it. The
+	// event is delivered only to Options.Overrun, at most once per attempt.
 	Overrun
 )
 
@@ -54,17 +54,17 @@ func (k EventKind) String() string {
 	return names[k]
 }
 
-// An Event is something that has happened to a job, as one process saw it. To log it, print it,
-// or hand it to package log/slog.
+// An Event describes something that happened to a job, as observed by one process. It can be printed or
+// passed to package log/slog.
 type Event struct {
 	Kind    EventKind
-	Attempt Attempt         // of Started, Overrun, Ended and Unrecorded
-	Again   bool            // of Ended
-	Token   uint64          // of Holding: the fencing token
-	Next    time.Time       // of Holding, zero if there is none for five years; of Overrun
-	Tick    time.Time       // of Skipped
-	Skipped int             // of Skipped
-	Request recipes.Request // of Asked: untrusted text
-	Err     error           // of Ended, Unrecorded, Lost and Unreachable
-	Name    string          // of the job
+	Attempt Attempt         // set for Started, Overrun, Ended and Unrecorded
+	Again   bool            // set for Ended: whether the tick will be retried
+	Token   uint64          // set for Holding: the fencing token
+	Next    time.Time       // set for Holding and Overrun: the next tick, or zero if none is within five years
+	Tick    time.Time       // set for Skipped: the latest skipped tick
+	Skipped int             // set for Skipped: the number of skipped ticks
+	Request recipes.Request // set for Asked; contains untrusted text
+	Err     error           // set for Ended, Unrecorded, Lost and Unreachable
+	Name    string          // the name of the job
 }

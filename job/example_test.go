@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// The examples run in memory. With etcd.Dial or zk.Dial in place of memory.Open they
-// are the same.
+// The examples use the in-memory store. They work unchanged with etcd.Dial or zk.Dial in place of
+// memory.Open.
 func client() *recipes.Client {
 	c, err := memory.Open(memory.NewServer(), nil)
 	if err != nil {
@@ -22,7 +22,7 @@ func client() *recipes.Client {
 	return c
 }
 
-// A job that ticks every second, in one process of however many call Run.
+// This job runs every second in a single process, no matter how many processes call Run.
 func ExampleJob_Run() {
 	c := client()
 	defer c.Close()
@@ -30,10 +30,10 @@ func ExampleJob_Run() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background()) // in a service, one that ends with it
+	ctx, cancel := context.WithCancel(context.Background()) // in a server, cancel on shutdown
 	err = j.Run(ctx, func(ctx context.Context, run *job.Run) error {
-		// Stop when ctx ends. Recognise what was done by run.Tick, and hand run.Token
-		// to what is changed.
+		// Return when ctx is done. Use run.Tick as an idempotency key, and pass run.Token to the
+		// resources that the run modifies.
 		fmt.Println("whole seconds:", run.Tick.Nanosecond() == 0, "attempt:", run.Attempt)
 		cancel()
 		return nil
@@ -53,9 +53,9 @@ func ExampleOptions() {
 		log.Fatal(err)
 	}
 	nightly := job.Options{
-		Cron: "30 2 * * *", Location: berlin, // also in the nights when clocks are changed
+		Cron: "30 2 * * *", Location: berlin, // runs once a night, even at a daylight saving transition
 		Delivery: job.AtLeastOnce, MaxAttempts: 5,
-		Missed: job.RunOnce, // if all was down at night, run it in the morning
+		Missed: job.RunOnce, // if every process was down overnight, run once in the morning
 	}
 	fmt.Println(nightly.Validate())
 	fmt.Println(job.Options{Cron: "30 2 * *"}.Validate())

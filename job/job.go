@@ -20,108 +20,103 @@ const (
 	maxText = 256
 )
 
-// Delivery says what becomes of a tick whose work did not complete.
+// Delivery determines whether a tick is retried when its run does not complete.
 type Delivery int
 
-// The deliveries.
+// The delivery guarantees.
 const (
-	// AtMostOnce: the tick is recorded as done before its work starts. If the work
-	// fails, or its process dies, the tick is not run again.
+	// AtMostOnce marks a tick as handled before its run starts. If the run fails or its process dies, the
+	// tick is not retried.
 	AtMostOnce Delivery = iota + 1
-	// AtLeastOnce: the tick is recorded as done after its work has returned nil. If the
-	// work fails, or its process dies, the tick is run again, by whichever process holds
-	// the job then, up to Options.MaxAttempts times in all.
+	// AtLeastOnce marks a tick as handled after its run returns nil. If the run fails or its process dies,
+	// the current lock holder retries the tick, up to Options.MaxAttempts attempts in total.
 	AtLeastOnce
 )
 
-// Missed says what becomes of ticks that nobody ran when they came: all processes
-// were down, the service was away, or the work for an earlier tick took so long.
+// Missed is the policy for ticks that did not run on time because all processes were down, the backend was
+// unreachable, or an earlier run was still in progress.
 type Missed int
 
 // The policies for missed ticks.
 const (
-	// SkipMissed: they are not run. A tick is missed if it came while the work for an
-	// earlier one went on, or is older than Options.Grace.
+	// SkipMissed does not run missed ticks. A tick counts as missed if it fell during an earlier run or is
+	// older than Options.Grace.
 	SkipMissed Missed = iota + 1
-	// RunOnce: however many they are, the work runs once, for the latest.
+	// RunOnce runs only the latest missed tick, no matter how many were missed.
 	RunOnce
-	// RunEach: the work runs for each, the oldest first; for the latest
-	// Options.MaxMissed of them.
+	// RunEach runs each missed tick, oldest first. It runs at most the latest Options.MaxMissed ticks.
 	RunEach
 )
 
-// Options say when a job runs, and how. All who use a job should use the same. Every
-// or Cron is needed, so nil is not enough; all other fields have defaults.
+// Options specify when and how a job runs. All processes that share a job should use the same options.
+// Exactly one of Every and Cron is required, so a nil *Options is invalid. All other fields are optional.
 type Options struct {
-	// Every is the time between ticks, 1 s to 366 days. Ticks are whole multiples of it
-	// since the beginning of 1970 in UTC, so that all processes agree on them: with
-	// 15 minutes at :00, :15, :30 and :45. Either Every or Cron is given.
+	// Every is the interval between ticks, from 1 second to 366 days. Ticks are multiples of the interval
+	// since the Unix epoch, so all processes agree on them. For example, an interval of 15 minutes ticks at
+	// :00, :15, :30 and :45.
 	Every time.Duration
-	// Cron is an expression of five fields: minute, hour, day of the month, month, day
-	// of the week (0 to 6, 0 is Sunday); or of six, the first of which is the second.
-	// "@hourly", "@daily", "@weekly", "@monthly" and "@yearly" are known too, and
-	// "@every 15m" means the same as Every. "CRON_TZ=Europe/Berlin " in front names the
-	// zone. A day matches if both of its fields do or, where neither is "*", if one does.
+	// Cron is a cron expression with five fields: minute, hour, day of the month, month and day of the week
+	// (0 to 6, where 0 is Sunday). An optional leading sixth field specifies the second. If neither day field
+	// is "*", a day needs to match only one of them.
+	//
+	// The shorthands "@hourly", "@daily", "@weekly", "@monthly" and "@yearly" are also accepted, and
+	// "@every 15m" is equivalent to setting Every. A prefix such as "CRON_TZ=Europe/Berlin " sets the time
+	// zone.
 	Cron string
-	// Location is the zone that Cron is read in, of the time zone database; only its
-	// name counts. It can't be time.Local, which differs between machines. Defaults to
-	// UTC.
+	// Location is the time zone in which Cron is interpreted. Only its name is used, and the name must be in
+	// the IANA time zone database. time.Local is not allowed, because it can differ between machines.
+	// Defaults to UTC.
 	Location *time.Location
 
-	// Delivery defaults to AtMostOnce.
+	// Delivery determines whether an incomplete run is retried. Defaults to AtMostOnce.
 	Delivery Delivery
-	// MaxAttempts is how often the work is started for one tick at most, with
-	// AtLeastOnce: 1 to 1000. An attempt counts when it starts, so that work which kills
-	// its process does not go on for ever. Defaults to 3.
+	// MaxAttempts is the maximum number of attempts per tick with AtLeastOnce, from 1 to 1000. An attempt
+	// counts as soon as it starts, so a run that crashes its process is not retried forever. Defaults to 3.
 	MaxAttempts int
-	// RetryPause is the time from an attempt that failed to the next. After a process
-	// has died the next starts at once. Defaults to 10 s.
+	// RetryPause is the delay between a failed attempt and the next one. There is no delay if the previous
+	// attempt's process died. Defaults to 10 seconds.
 	RetryPause time.Duration
 
-	// Missed defaults to SkipMissed.
+	// Missed is the policy for missed ticks. Defaults to SkipMissed.
 	Missed Missed
-	// MaxMissed is how many ticks RunEach catches up with at most: 1 to 1000. Defaults
-	// to 10.
+	// MaxMissed is the maximum number of ticks that RunEach catches up on, from 1 to 1000. Defaults to 10.
 	MaxMissed int
-	// Grace is how late a tick may be run that is not missed, with SkipMissed. It should
-	// be longer than the TTL of a session, which is what it takes to replace a process
-	// that has died. Defaults to 1 minute.
+	// Grace is how late a tick can start before SkipMissed skips it. It should be longer than the session
+	// TTL, which is how long it takes to replace a process that has died. Defaults to 1 minute.
 	Grace time.Duration
 
-	// MaxRun is the longest time that the work for one tick may take. Then its context ends, with
-	// the cause ErrMaxRun, and the attempt has failed, also if the work returns nil. Work that does
-	// not return then keeps the job from ticking still. Defaults to no limit; see Overrun.
+	// MaxRun is the timeout for one run. When it elapses, the run's context is canceled with the cause
+	// ErrMaxRun, and the attempt counts as failed even if the work function returns nil. A work function that
+	// ignores the cancellation still blocks later ticks; see Overrun. Defaults to no timeout.
 	MaxRun time.Duration
-	// Finish is for how long the work may go on when Run is to end: its context ends only after
-	// that, while no further tick starts. Let the process live so long. Defaults to 0: the work's
-	// context ends with that of Run.
+	// Finish is the grace period for shutdown. After the context passed to Job.Run is done, no new run starts,
+	// and a run in progress has this long before its own context is canceled. Keep the process alive for that
+	// period. Defaults to 0, which cancels the run immediately.
 	Finish time.Duration
 
-	// MinHold is the shortest time, from the start of the work for a tick, for which the
-	// job's lock is not given to another process, also when Run is to end: Run then
-	// returns only after it. What keeps a process whose clock is behind from running a
-	// tick again is that the tick is recorded; MinHold also keeps it from running the
-	// next tick too soon after, with Rotate. A process that dies holds nothing. Defaults
-	// to 0.
+	// MinHold is the minimum time for which the job's lock is held after a run starts. It also applies during
+	// shutdown, so it can delay the return of Job.Run. It has no effect if the process dies. Defaults to 0.
+	//
+	// MinHold is not needed to stop a process with a slow clock from repeating a tick, because ticks are
+	// recorded. With Rotate, it keeps the next holder from starting the next tick too soon after this one.
 	MinHold time.Duration
-	// Rotate gives the lock to the next process in line after each tick, if there is
-	// one, so that the processes run the job in turns. Defaults to one process that runs
-	// it until it ends.
+	// Rotate passes the lock to the next waiter, if any, after each tick, so that the processes take turns.
+	// By default, one process runs every tick until it exits.
 	Rotate bool
 
-	// Label is shown beside the owner, and can be any text: see recipes.Owner. Defaults
-	// to the label of the client's owner.
+	// Label is free-form text that is displayed next to the owner; see [recipes.Owner]. Defaults to the
+	// label of the client's owner.
 	Label string
-	// Notify is told what happens, from the goroutine that runs Run. It must return
-	// soon. Defaults to none.
+	// Notify, if not nil, is called for each event, on the goroutine that called Job.Run. It must return
+	// quickly.
 	Notify func(Event)
-	// Overrun is told, with an Event of that kind, when the work for a tick keeps the next one
-	// from starting, as work that hangs does: once for each attempt. It is called while the work
-	// goes on, from another goroutine, and must return soon. Defaults to none.
+	// Overrun, if not nil, is called with an Overrun event when a run blocks the next tick, for example
+	// because it hangs. It is called at most once per attempt, on another goroutine, while the run is still
+	// in progress. It must return quickly.
 	Overrun func(Event)
 }
 
-// Validate returns the error that New would return for the options.
+// Validate returns the error that [New] would return for these options.
 func (o Options) Validate() error {
 	_, err := o.plan()
 	return err
@@ -167,9 +162,9 @@ func orDefault[T comparable](value, otherwise T) T {
 	return value
 }
 
-// A Job is one process's part in a scheduled job. It is made by New, sends nothing
-// until it is used, and needs no closing. All methods may be called at the same time;
-// each call to Run is one more that waits in line.
+// A Job is a handle through which a process takes part in a scheduled job. Create one with [New]. It sends no
+// requests until it is used, does not need to be closed, and is safe for concurrent use. Each call to
+// [Job.Run] joins the wait queue separately.
 type Job struct {
 	client  *recipes.Client
 	name    string
@@ -184,9 +179,9 @@ type Job struct {
 	overrun func(Event)
 }
 
-// New makes a job called name, by the rules of Client.Mutex. It sends nothing. It
-// returns ErrInvalid when the name or an option is out of range, or the schedule is
-// missing, can't be read or never comes.
+// New returns the job with the given name, which follows the rules of [recipes.Client.Mutex]. It sends no
+// requests. It returns [recipes.ErrInvalid] if the name or an option is invalid, or if the schedule is
+// missing, cannot be parsed or never matches.
 func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	var o Options
 	if opts != nil {
@@ -222,8 +217,8 @@ func register(c *recipes.Client, name string) (*recipes.Register[record], error)
 	return state, nil
 }
 
-// Name is the name of the job.
+// Name returns the name of the job.
 func (j *Job) Name() string { return j.name }
 
-// State asks for what is known of the job, see Inspect.
+// State returns the current state of the job. See [Inspect].
 func (j *Job) State(ctx context.Context) (State, error) { return Inspect(ctx, j.client, j.name) }

@@ -38,7 +38,7 @@ var (
 	lastTick  = time.Unix(0, math.MaxInt64).Add(-horizon)
 )
 
-// UnmarshalJSON refuses what no job has stored.
+// UnmarshalJSON rejects values that no job writes.
 func (r *record) UnmarshalJSON(data []byte) error {
 	type plain record
 	if err := json.Unmarshal(data, (*plain)(r)); err != nil {
@@ -72,40 +72,39 @@ func (r *record) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// An Outcome says how an attempt has ended.
+// An Outcome describes how an attempt ended.
 type Outcome string
 
-// The outcomes of an Attempt.
+// The outcomes of an [Attempt].
 const (
-	// Running: it has not ended, or nobody has said how.
+	// Running means that the attempt has not ended, or that its outcome has not been recorded.
 	Running Outcome = ""
-	// Completed: the work returned nil.
+	// Completed means that the work function returned nil.
 	Completed Outcome = "completed"
-	// Failed: the work returned an error, or panicked.
+	// Failed means that the work function returned an error or panicked.
 	Failed Outcome = "failed"
-	// Abandoned: its process died, or lost the job's lock, before it had recorded how
-	// the work ended. Some of the work, or all of it, may have been done.
+	// Abandoned means that the process died or lost the job's lock before recording the outcome. Some or all
+	// of the work may have been done.
 	Abandoned Outcome = "abandoned"
 )
 
-// An Attempt is one start of the work for a tick, as it is stored. What it says of
-// its process was written by that process: treat it as untrusted text.
+// An Attempt is the stored record of one run. Its contents were written by the process that performed the
+// run; treat them as untrusted text.
 type Attempt struct {
 	Tick    time.Time `json:"tick"`
-	Attempt int       `json:"attempt"`          // counts from 1
+	Attempt int       `json:"attempt"`          // starts at 1
 	Missed  int       `json:"missed,omitempty"` // see Run.Missed
-	// Token is the fencing token of the hold that it ran under, and Session the session
-	// of that.
+	// Token and Session are the fencing token and session ID of the hold under which the attempt ran.
 	Token   uint64        `json:"token,string"`
 	Session string        `json:"session"`
 	By      recipes.Owner `json:"by"`
-	// Started is by the clock of its process, and Ended is so much later as the work took,
-	// whatever that clock was set to meanwhile. Ended is zero while it runs, and after it
-	// was abandoned.
+	// Started is the start time according to the clock of the attempt's process. Ended is Started plus the
+	// duration of the run, so it is unaffected by clock changes during the run. Ended is zero if the attempt
+	// is running or was abandoned.
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Outcome Outcome   `json:"outcome,omitempty"`
-	// Error is the first 256 bytes of why it failed.
+	// Error is the reason for a failure, truncated to 256 bytes.
 	Error string `json:"error,omitempty"`
 }
 

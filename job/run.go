@@ -20,56 +20,52 @@ const (
 	settleTimeout = 5 * time.Second
 )
 
-// ErrMaxRun is why work has failed that went on for longer than Options.MaxRun. It is the cause
-// with which the context of the work ends then.
+// ErrMaxRun is the error of a run that exceeded [Options.MaxRun]. It is also the cause with which the run's
+// context is canceled.
 var ErrMaxRun = errors.New("the run exceeded MaxRun")
 
-// A Run is one start of the work for one tick. All methods may be called at the same
-// time.
+// A Run describes one execution of the work function for a tick. It is safe for concurrent use.
 type Run struct {
-	// Tick is the moment that the schedule names, in UTC. With AtLeastOnce it is the key
-	// by which to recognise what an earlier attempt has done.
+	// Tick is the scheduled time, in UTC. With AtLeastOnce, use it as an idempotency key to detect work that
+	// an earlier attempt has already done.
 	Tick time.Time
-	// Attempt counts the starts of the work for this tick, from 1.
+	// Attempt is the number of this attempt at the tick, starting at 1.
 	Attempt int
-	// Missed is how many earlier ticks were missed that this run stands for, with
-	// RunOnce; 999 means that many or more.
+	// Missed is the number of earlier missed ticks that this run covers with RunOnce. It is capped at 999.
 	Missed int
-	// Token is the fencing token: larger than the token of every process that held the
-	// job's lock before, and the same for all ticks that are run under one hold. Let what
-	// the work changes refuse smaller ones.
+	// Token is the fencing token. It is higher than the token of every earlier holder of the job's lock, and
+	// the same for all runs during one hold. Resources that the run modifies should reject lower tokens.
 	Token uint64
 
 	hold *recipes.Hold
 }
 
-// Deadline is the moment at which the job's lock is lost if no further renewal
-// succeeds, see recipes.Hold.Deadline.
+// Deadline returns the time at which the job's lock will be lost unless another renewal succeeds. See
+// [recipes.Hold.Deadline].
 func (r *Run) Deadline() time.Time { return r.hold.Deadline() }
 
-// Owner is how the process presents itself.
+// Owner returns the identity that this process reports to others.
 func (r *Run) Owner() recipes.Owner { return r.hold.Owner() }
 
-// Name is the name of the job.
+// Name returns the name of the job.
 func (r *Run) Name() string { return r.hold.Name() }
 
-// Run waits in line for the job's lock, and then runs work for each tick, one at a
-// time, in the goroutine that called it. The context that work gets ends when the
-// lock is lost, before another process can start the work, or when ctx ends; work
-// should return then.
+// Run waits for the job's lock and then calls work for each tick, sequentially, on the calling goroutine. The
+// context passed to work is canceled when ctx is done, or when the lock is lost and before another process
+// can start a run. The work function should then return promptly.
 //
-// To stop in good order, end ctx and wait until Run has returned. No further tick starts. Work that
-// can't be finished in time returns an error, so that the tick is run again with AtLeastOnce: nil
-// says that it is done, also when ctx has ended. Options.Finish gives it time to finish.
+// Run records the result of work (see [Delivery]) and continues with the next tick. If work panics, Run
+// records a failure, releases the lock and propagates the panic. If the lock is lost or the backend is
+// unreachable, Run rejoins the wait queue.
 //
-// What work returns is recorded, see Delivery, and Run goes on. When work panics,
-// that is recorded as a failure and the lock released, and the panic goes on too.
-// When the lock is lost, or the service can't be reached, Run waits in line again.
+// To shut down gracefully, cancel ctx and wait for Run to return. No new run starts, and [Options.Finish]
+// gives the current run time to finish. A run that cannot finish should return an error, so that
+// [AtLeastOnce] retries the tick. Returning nil marks the tick as completed even after ctx is canceled.
 //
-// Run ends when ctx does, once work has returned, and then returns an error that
-// matches the context's cause; or with an error that trying again can't help:
-// ErrInvalid, ErrDenied, ErrDeadlock, ErrClosed, and ErrConflict if what is stored is
-// not a job's. If the release could not be confirmed, the error says so too.
+// When ctx is done, Run waits for work to return and then returns an error that matches the context's cause.
+// It returns earlier only on an error that retrying cannot fix: [recipes.ErrInvalid], [recipes.ErrDenied],
+// [recipes.ErrDeadlock], [recipes.ErrClosed], or [recipes.ErrConflict] if the stored value is not a job's
+// state. The error also reports if the release of the lock could not be confirmed.
 func (j *Job) Run(ctx context.Context, work func(ctx context.Context, run *Run) error) error {
 	if work == nil {
 		return &recipes.InvalidError{Field: "work", Problem: "is nil"}

@@ -12,38 +12,40 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A State is what is known of a job.
+// A State is a snapshot of a job.
 type State struct {
-	// Schedule is when it ticks, in the form of Options.Cron: "@every 15m0s" or
-	// "CRON_TZ=UTC 0 3 * * *". It is "" for a job that no process has held yet, and then
-	// all else but Holder and Waiting is zero.
+	// Schedule is the job's schedule in the format of Options.Cron, such as "@every 15m0s" or
+	// "CRON_TZ=UTC 0 3 * * *". It is "" if no process has held the job's lock yet, in which case all fields
+	// except Holder and Waiting are zero.
 	Schedule string
-	// Completed is the latest tick whose work has completed, zero if none has.
+	// Completed is the latest tick whose run completed, or zero if there is none.
 	Completed time.Time
-	// Owed is the first tick after Completed, zero if none has completed. If it is before that of Last, which has
-	// failed, then more than one has.
+	// Owed is the first tick after Completed, or zero if no run has completed. If Last failed and Owed is
+	// before Last.Tick, more than one consecutive tick has not completed.
 	Owed time.Time
-	// Last is the attempt that has ended last, nil if none has.
+	// Last is the attempt that ended most recently, or nil if there is none.
 	Last *Attempt
-	// Current is the attempt for the tick that has begun and is not done with: it runs,
-	// it has failed and will be repeated, or its process died. nil if there is none.
+	// Current is the attempt for a tick that has started but is unfinished: it is running, it failed and
+	// will be retried, or its process died. It is nil if there is no such tick.
 	Current *Attempt
-	// Running says that Current runs: its process holds the job's lock.
+	// Running reports whether Current is in progress in the process that holds the job's lock.
 	Running bool
-	// Next is the next tick after Current, or else after those that are done with or
-	// skipped. If it is in the past, nobody has got to it: Current runs still, no process is
-	// there, or it can't reach the service. It is zero if there is none for five years.
+	// Next is the first tick after Current, or after the last handled or skipped tick if Current is nil. It
+	// is zero if there is no tick within five years. A time in the past means that the tick is overdue:
+	// Current is still running, no process is running the job, or the holder cannot reach the backend.
 	Next time.Time
-	// Holder is who holds the job's lock, and runs its ticks; nil if nobody does.
+	// Holder is the process that holds the job's lock and runs its ticks, or nil if there is none.
 	Holder *recipes.Entry
-	// Waiting is how many processes wait in line to do so.
+	// Waiting is the number of processes waiting for the job's lock.
 	Waiting int
 }
 
-// Inspect asks for what is known of the job called name, without knowing its schedule.
-// It is two reads, each linearizable, and needs no session. It returns ErrUnavailable,
-// ErrDenied, ErrClosed, ErrInvalid for the name, ErrConflict if what is stored is not
-// a job's, or the context's error.
+// Inspect returns the current state of the named job. The caller does not need to know the schedule. Inspect
+// makes two reads, each of which is linearizable, and does not need a session.
+//
+// It returns [recipes.ErrInvalid] if the name is invalid, and [recipes.ErrConflict] if the stored value is
+// not a job's state. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or
+// the context's error.
 func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
 	stored, err := register(c, name)
 	if err != nil {
@@ -60,8 +62,8 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	return newState(v.Value, line)
 }
 
-// StateOf is what is known of a job, as recipes.Client shows it in its lists and
-// watches. It returns ErrConflict if what is stored is not a job's.
+// StateOf returns the state of a job that [recipes.Client] has listed or watched. It returns
+// [recipes.ErrConflict] if the stored value is not a job's state.
 func StateOf(o recipes.Object) (State, error) {
 	var r record
 	if stored, ok := o.State.(recipes.JobState); ok {
@@ -102,14 +104,13 @@ func newState(r record, line recipes.Object) (State, error) {
 // resetReason is what a holder is told.
 const resetReason = "the job was reset"
 
-// Reset forgets what is known of the job called name: it begins anew, with the next
-// tick after now. It is the remedy when a clock that was far ahead has recorded a tick
-// of the future, and after the service was restored from another one's backup.
+// Reset clears the state of the named job, so that it starts over with the next tick after the current time.
+// Use it if a clock that was far ahead has recorded a future tick, or after restoring the backend from the
+// backup of another one. Reset does nothing if no process has held the job's lock yet.
 //
-// Whoever holds the job's lock is asked to let go, as by Client.Ask, and Reset waits
-// for that. The outcome of what it runs is not recorded, and a tick of this very
-// moment may be run again. Errors are those of Register.Update and Client.Ask. A job
-// that nobody has held yet is none.
+// Reset sends the lock holder a release request, as [recipes.Client.Ask] does, and waits for the release. The
+// outcome of a run in progress is not recorded, and a tick that coincides with the reset may run twice. Reset
+// returns the errors of [recipes.Register.Update] and [recipes.Client.Ask].
 func Reset(ctx context.Context, c *recipes.Client, name string) error {
 	stored, err := recipes.NewRegisterIn[json.RawMessage](c, driver.SpaceJob, name)
 	if err != nil {

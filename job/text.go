@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// String says in a line what has happened. Texts of other processes are escaped.
+// String returns a one-line description of the event. Text written by other processes is escaped.
 func (e Event) String() string { return termtext.Escape(e.text()) }
 
 func (e Event) text() string {
@@ -61,8 +61,8 @@ func (e Event) end() string {
 	return text
 }
 
-// LogValue has what happened as attributes: event, which is the kind or, of Ended, the outcome;
-// name; and what the kind tells.
+// LogValue implements [slog.LogValuer]. It logs the attributes "event" and "name", followed by the fields
+// that are set for the event's kind. The "event" attribute is the kind, or the outcome for an [Ended] event.
 func (e Event) LogValue() slog.Value {
 	kind := e.Kind.String()
 	if e.Kind == Ended {
@@ -91,8 +91,8 @@ func (e Event) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// String says in a line which attempt it is, whose, and how it has ended. Texts of other
-// processes are escaped.
+// String returns a one-line description of the attempt, including its owner and outcome. Text written by
+// other processes is escaped.
 func (a Attempt) String() string {
 	text := fmt.Sprintf("tick %s, attempt %d, by %s: ", exactly(a.Tick), a.Attempt, a.By)
 	if a.Outcome == Running {
@@ -108,7 +108,7 @@ func (a Attempt) String() string {
 	return termtext.Escape(text)
 }
 
-// LogValue has the attempt as attributes.
+// LogValue implements [slog.LogValuer].
 func (a Attempt) LogValue() slog.Value {
 	attrs := append(a.attempted(), slog.Time("started", a.Started))
 	if a.Outcome != Running {
@@ -129,11 +129,11 @@ func (a Attempt) attempted() []slog.Attr {
 	return append(attrs, slog.String("by", termtext.Escape(a.By.String())))
 }
 
-// String says in a line what runs, or what ran last, and when the job ticks next. Texts of other
-// processes are escaped.
+// String returns a one-line description of the current or last run and the next tick. Text written by other
+// processes is escaped.
 func (s State) String() string { return termtext.Escape(s.summary()) }
 
-// LogValue has the state as attributes, without those that are zero.
+// LogValue implements [slog.LogValuer]. It omits times, attempts and the holder if they are not set.
 func (s State) LogValue() slog.Value {
 	attrs := []slog.Attr{slog.String("schedule", termtext.Escape(s.Schedule)), slog.Bool("running", s.Running), slog.Int("waiting", s.Waiting)}
 	for _, t := range []struct {
@@ -156,8 +156,8 @@ func (s State) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// Summary says in a line how a job is, for people: what runs, or what ran last, and when
-// it ticks next. It has texts of other processes as they wrote them.
+// Summary returns a one-line, human-readable description of a job's current or last run and its next tick.
+// Text written by other processes is not escaped.
 func Summary(o recipes.Object) string {
 	s, err := StateOf(o)
 	if err != nil {

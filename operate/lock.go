@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Break takes a lock from the entry that was seen, and never from another: see recipes.Client.Break. A store of leases tells
-// nobody the reason.
+// Break forcibly releases the lock held by entry. It never affects a different hold; see
+// [recipes.Client.Break]. On a lease store, the holder does not receive the reason.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
 	if c.Recipes != nil {
 		return c.Recipes.Break(ctx, name, entry, reason) // which notes it
@@ -41,9 +41,9 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 // askPause is the time before a request that was lost is made again, about.
 const askPause = time.Second
 
-// Ask asks those who hold a lock to release it, and waits until they have: see recipes.Client.Ask. A request that was lost,
-// because the service was away, is made again if one of the holders that were seen still holds the lock. If lost is not nil,
-// it is called for each lost request.
+// Ask sends a release request to the holders of a lock and waits until they have released it; see
+// [recipes.Client.Ask]. If the request is lost because the backend was unreachable, Ask resends it as long as
+// one of the holders in seen still holds the lock. If lost is not nil, it is called for each lost request.
 func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lost func(*recipes.LostError)) error {
 	if err := c.needRecipes("release requests"); err != nil {
 		return err
@@ -70,7 +70,10 @@ func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lo
 	}
 }
 
-// Retryable reports whether to ask or to wait again can help after an error. It can't for who was put out of the line.
+// Retryable reports whether it is worth resending a release request or resuming a wait that failed with err.
+// That is the case if the backend was unavailable or the queue entry was lost, unless the entry was broken or
+// the client was closed. Unlike [recipes.Retryable], it returns false for a broken entry and for
+// [recipes.ErrHeld].
 func Retryable(err error) bool {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
 		return lost.Reason != recipes.LostBroken && lost.Reason != recipes.LostClosed
@@ -78,7 +81,7 @@ func Retryable(err error) bool {
 	return errors.Is(err, recipes.ErrUnavailable)
 }
 
-// SetPermits changes how many can hold a semaphore: see recipes.Semaphore.SetLimit.
+// SetPermits changes the number of permits of a semaphore; see [recipes.Semaphore.SetLimit].
 func (c *Client) SetPermits(ctx context.Context, name string, limit int, reason string) error {
 	if err := c.needRecipes("semaphores"); err != nil {
 		return err

@@ -1,10 +1,11 @@
-// Package operate does what people do to objects by hand: break a lock, requeue dead letters, change a limit. Each
-// operation notes who did it and why, for those who look back.
+// Package operate implements operator actions, such as breaking a lock, requeuing dead letters or changing a
+// limit. Each action adds an entry to the audit log that records who performed it and why.
 //
 //	c := operate.New(client)
 //	err := c.Pause(ctx, "mails", recipes.PauseOptions{For: time.Hour, Reason: "new mail server"})
 //
-// Errors are those of the packages that do it. A Client has no goroutines and no state of its own.
+// Methods return the errors of the underlying packages. A [Client] starts no background goroutines and keeps
+// no state of its own.
 package operate
 
 import (
@@ -18,8 +19,8 @@ import (
 // noteTimeout bounds the time in which an act is noted.
 const noteTimeout = 5 * time.Second
 
-// A Service is a client of any backend: a *recipes.Client, or a *recipes.LeaseClient or *recipes.UnfencedClient, which have
-// locks only.
+// A Service is a client for any backend: a [*recipes.Client], or a [*recipes.LeaseClient] or
+// [*recipes.UnfencedClient], which support only locks.
 type Service interface {
 	Engine() string
 	Owner() recipes.Owner
@@ -27,21 +28,24 @@ type Service interface {
 	Close() error
 }
 
-// A Client changes objects of one backend. All methods but Break need a *recipes.Client, and return recipes.ErrInvalid on a
-// backend that has locks only.
+// A Client performs operator actions on one backend. All methods except [Client.Break] require a
+// [*recipes.Client], and return [recipes.ErrInvalid] on a lease store.
 type Client struct {
 	Service
-	// Recipes is the service if it has more than locks, else nil.
+	// Recipes is Service as a *recipes.Client, or nil on a lease store.
 	Recipes *recipes.Client
-	// Keep writes down that a lock was broken in a store of leases, which can't keep that. Nil writes nothing.
+	// Keep, if not nil, is called to record that a lock was broken on a lease store, which has no audit log
+	// of its own.
 	Keep func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error
-	// Unnoted is told why something that was done could not be noted. Nil ignores it.
+	// Unnoted, if not nil, is called with the error when an action succeeded but its audit entry could not
+	// be written.
 	Unnoted func(error)
-	// Silent has nothing noted, for what a program does and no person.
+	// Silent suppresses the audit entries that this package writes. Use it for automated changes. It does not
+	// affect the entries that recipes.Client itself writes for Break and Ask.
 	Silent bool
 }
 
-// New makes a Client. Close closes the service.
+// New returns a Client for s. Closing the Client closes s.
 func New(s Service) *Client {
 	c := &Client{Service: s}
 	c.Recipes, _ = s.(*recipes.Client)
@@ -58,7 +62,7 @@ func (c *Client) needRecipes(feature string) error {
 	}
 }
 
-// Note adds an entry to the audit log, even if ctx is canceled. It reports a failure to Unnoted.
+// Note adds an entry to the audit log, even if ctx is canceled. It reports a failure to [Client.Unnoted].
 func (c *Client) Note(ctx context.Context, act recipes.Act) {
 	c.note(ctx, func(ctx context.Context) error {
 		if err := c.needRecipes("an audit log"); err != nil {

@@ -35,8 +35,9 @@ func settle(q *queue, do recipes.Action) func(ctx context.Context, id string) er
 	return q.Remove
 }
 
-// Items requeues dead letters, for ActRequeue, or removes items that nobody works on, for ActRemove: one after the other, until
-// one can't be. It returns how many it has done.
+// Items applies an action to the given items of a work queue, one at a time. [recipes.ActRequeue] requeues
+// dead letters, and [recipes.ActRemove] removes unclaimed items. Items stops at the first error and returns
+// the number of items that it changed.
 func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done int, err error) {
 	q, err := c.queue(name)
 	if err != nil {
@@ -54,8 +55,9 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 	return done, nil
 }
 
-// Sweep does what Items does with many items at the same time, and passes over those that are not as they were: others can be
-// at them too. It ends with the context, or with the first other error. It returns how many it has done, and passed over.
+// Sweep is like [Client.Items], but processes many items concurrently and skips those whose state has
+// changed, for example because another process is handling them. It stops when ctx is done or at the first
+// error other than such a conflict. It returns the numbers of items changed and skipped.
 func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done, passed int, err error) {
 	q, err := c.queue(name)
 	if err != nil {
@@ -119,7 +121,7 @@ func someOf(ids []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(ids[:shown], ", "), len(ids)-shown)
 }
 
-// Pause has a queue hand out nothing for a while: see recipes.Queue.Pause.
+// Pause stops a work queue from delivering items; see [recipes.Queue.Pause].
 func (c *Client) Pause(ctx context.Context, name string, o recipes.PauseOptions) error {
 	q, err := c.queue(name)
 	if err != nil {
@@ -136,7 +138,7 @@ func (c *Client) Pause(ctx context.Context, name string, o recipes.PauseOptions)
 	return nil
 }
 
-// Resume ends the pause of a queue, and returns it: nil if there was none.
+// Resume resumes a paused work queue. It returns the pause that it ended, or nil if the queue was not paused.
 func (c *Client) Resume(ctx context.Context, name, reason string) (*recipes.QueuePause, error) {
 	q, err := c.queue(name)
 	if err != nil {

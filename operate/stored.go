@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Remove removes what is stored of an object, as it was seen: see recipes.Client.Remove.
+// Remove deletes the stored state of the object seen; see [recipes.Client.Remove].
 func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string) error {
 	if err := c.needRecipes("stored objects"); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 	return nil
 }
 
-// RemoveLatch removes a latch if it is open: see recipes.Latch.Remove.
+// RemoveLatch removes a latch if it is open; see [recipes.Latch.Remove].
 func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
 	if err := c.needRecipes("latches"); err != nil {
 		return err
@@ -42,7 +42,8 @@ func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
 	return nil
 }
 
-// SetBarrier sets a barrier, or lifts it. One that is so already stays as it is.
+// SetBarrier sets a barrier if set is true, and lifts it otherwise. It does nothing if the barrier is already
+// in that state.
 func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason string) error {
 	if err := c.needRecipes("barriers"); err != nil {
 		return err
@@ -66,7 +67,8 @@ func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason s
 	return nil
 }
 
-// SetLimit has next say what a limiter is to allow, from what is known of it. It returns that, and what it is now.
+// SetLimit changes the configuration of a rate limiter. It calls next with the limiter's current state and
+// stores the configuration that next returns. It returns the states before and after the change.
 func (c *Client) SetLimit(
 	ctx context.Context, name string, next func(ratelimit.State) (ratelimit.Config, error), reason string,
 ) (before, after ratelimit.State, err error) {
@@ -91,7 +93,7 @@ func (c *Client) SetLimit(
 	return before, after, nil
 }
 
-// Allows says what a limiter allows, for people.
+// Allows returns a human-readable description of a rate limit, such as "100/s, burst 20".
 func Allows(c ratelimit.Config) string {
 	text := fmt.Sprintf("%s, burst %d", c.Rate, c.Burst)
 	if c.Policy == ratelimit.Window {
@@ -103,8 +105,9 @@ func Allows(c ratelimit.Config) string {
 	return text
 }
 
-// SetValue writes the value of a register if it is still at the version, nil for any: see recipes.Register.CompareAndSwap. The
-// note has the versions and not the values, which not everybody may see.
+// SetValue writes the value of a register if the register is still at the given version; see
+// [recipes.Register.CompareAndSwap]. A nil version writes unconditionally. The audit entry records the
+// versions but not the values, which some users may not be allowed to see.
 func (c *Client) SetValue(
 	ctx context.Context, name string, value json.RawMessage, version *uint64, reason string,
 ) (written recipes.Versioned[json.RawMessage], err error) {

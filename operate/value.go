@@ -6,11 +6,12 @@ import (
 	"strconv"
 )
 
-// ByteOrderMark is what some editors put in front of UTF-8.
+// ByteOrderMark is the mark that some editors write at the start of a UTF-8 file.
 const ByteOrderMark = "\ufeff"
 
-// ParseValue is what somebody has typed, in UTF-8, as the value of a register: what is JSON as it is, and anything else, or all
-// if it is text, as a string.
+// ParseValue converts UTF-8 user input to a register value. Valid JSON is used as is, except for numbers that
+// have an exponent or overflow a float64. Any other input is encoded as a JSON string. If text is true, the
+// input is always encoded as a string.
 func ParseValue(data []byte, text bool) (json.RawMessage, error) {
 	if doc := bytes.TrimPrefix(data, []byte(ByteOrderMark)); !text && json.Valid(doc) {
 		doc = bytes.Trim(doc, " \t\r\n")

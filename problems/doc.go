@@ -1,10 +1,11 @@
-// Package problems knows what operators want to be told before it hurts: a lock that is held for hours, an election
-// without a leader, a job that nobody runs.
+// Package problems detects conditions that need an operator's attention, such as a lock that has been held
+// for hours, an election without a leader, or a job that no process is running.
 //
-// A [Rule] says what counts, for which names, and how severe it is. [Defaults] are good for most fleets, and a file can
-// change and add to them: see [Read]. [Evaluate] finds the problems among objects that were listed once. A [Monitor]
-// follows changes, and finds those too for which one has to remember something.
+// A [Rule] specifies a condition, the names that it applies to and a severity. [Defaults] returns rules that
+// suit most deployments, and a rules file can override or extend them; see [Read]. [Evaluate] finds the
+// problems in a single listing of objects. A [Monitor] tracks changes over time, so it also finds problems
+// that depend on earlier state.
 //
-// What is a problem depends on nothing but the objects, the rules and the time that it is given. Durations are counted
-// by the caller's clock from moments that other processes may have written.
+// Results depend only on the objects, the rules and the time that the caller passes in. Durations are
+// measured from timestamps that other processes may have written, up to the caller's current time.
 package problems

@@ -16,26 +16,26 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Config is what a file of rules says.
+// A Config is the contents of a rules file.
 type Config struct {
-	Rules    []Rule // all that are in force: the defaults as they were changed, then those that were added
+	Rules    []Rule // the effective rules: the defaults with any overrides, followed by the added rules
 	Webhooks []Webhook
-	Console  string   // the address under which people reach the console, for links; "" if it is not given
+	Console  string   // the console's external URL, used for links; "" if not set
 	Warnings []string // likely mistakes in the file, each with its line and a fix
 }
 
-// A Webhook is a receiver that a file names. Package webhook sends to it.
+// A Webhook configures a receiver of problem notifications. Package webhook delivers them.
 type Webhook struct {
 	URL        string
-	URLFile    string // has the URL, if that is a secret
-	SecretFile string // has the key of signatures; "" for none
-	Form       string // "json", "slack" or "alertmanager"; "" to go by the URL
-	// What it is told, "" and none for all.
+	URLFile    string // a file that contains the URL, for URLs that are secret
+	SecretFile string // a file that contains the signing key; optional
+	Form       string // the payload format: "json", "slack" or "alertmanager"; "" infers it from the URL
+	// Severity and Names filter the problems that are sent. An empty value matches all problems.
 	Severity Severity
-	Names    []string // patterns, as those of a Rule
+	Names    []string // patterns, as in Rule.Names
 }
 
-// Wants reports whether the receiver is to be told of a problem.
+// Wants reports whether p matches the webhook's filters.
 func (w Webhook) Wants(p Problem) bool {
 	return (w.Severity == "" || w.Severity == p.Severity) && (len(w.Names) == 0 || matches(w.Names, p.Name))
 }
@@ -45,10 +45,11 @@ const (
 	maxWebhooks = 100
 )
 
-// An Error says what is wrong in a file of rules.
+// An Error describes a mistake in a rules file.
 type Error = yamlfile.Error
 
-// Read reads a file of rules in YAML, which changes and adds to the defaults. It returns an *Error for what is wrong.
+// Read parses a YAML rules file, which overrides and extends the default rules. The file name is used in
+// errors and to resolve relative paths. If data is invalid, Read returns an [*Error].
 func Read(file string, data []byte) (Config, error) {
 	r := reader{Config: Config{Rules: Defaults()}, Reader: yamlfile.Reader{File: file}}
 	if err := r.Read(data, yamlfile.Fields{"rules": r.rules, "webhooks": r.webhooks, "console": r.console}); err != nil {

@@ -36,8 +36,8 @@ func (f finding) problem(source Source, now time.Time) Problem {
 	return p
 }
 
-// Evaluate finds the problems among objects that were listed just now, sorted. Problems that one has to remember something
-// for are left out: see the conditions.
+// Evaluate applies the rules to a current listing of objects and returns the problems, ordered as by [Sort].
+// It does not detect [Leaderless], [Lost] or [BackendAway], which require a [Monitor].
 func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Time) []Problem {
 	all := []Problem{}
 	for _, o := range objects {

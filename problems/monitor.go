@@ -17,21 +17,24 @@ const (
 	maxDeserted = 1000
 )
 
-// A Source is a backend as problems name it.
+// A Source identifies the backend on which a problem occurs.
 type Source struct {
 	Name   string
 	Engine string
 }
 
-// A Change is that a problem begins, or is over.
+// A Change reports that a problem has started or was resolved.
 type Change struct {
 	Problem Problem
-	Over    time.Time // zero if it begins
+	Over    time.Time // when the problem was resolved; zero if it has just started
 }
 
-// A Monitor finds problems among objects that change. Tell it of every change, and call Advance when Next says. Each
-// costs as much as the object that has changed, however many there are. It remembers a little of each object that
-// exists. It goes by the wall clock, as others write their times. It is for one goroutine at a time.
+// A Monitor detects problems in objects that change over time. Report every change to it, and call
+// [Monitor.Advance] at the time that [Monitor.Next] returns.
+//
+// The cost of a change depends only on the changed object, not on the number of objects. The monitor keeps a
+// small amount of state for each existing object. It uses wall-clock time, because it compares timestamps
+// that other processes have written. A Monitor is not safe for concurrent use.
 type Monitor struct {
 	rules    []Rule
 	places   map[string]*place
@@ -81,7 +84,7 @@ type problem struct {
 	unseen time.Time // since when it is not seen; zero while it is
 }
 
-// NewMonitor makes a monitor that goes by the rules.
+// NewMonitor returns a Monitor that applies the given rules.
 func NewMonitor(rules []Rule) *Monitor {
 	return &Monitor{
 		rules: rules, places: map[string]*place{}, found: map[*problem]bool{}, expected: map[string]*place{}, away: map[string]bool{},
@@ -99,8 +102,8 @@ func (m *Monitor) place(source Source, key string) *place {
 	return p
 }
 
-// Object tells how an object is now, also when it is gone. One that is stale may have changed since: its problems
-// neither begin nor end until more is known.
+// Object reports the current state of an object, which may be that it no longer exists. If stale is true, the
+// state may be out of date, and the object's problems neither start nor resolve until it is reported again.
 func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.Time) {
 	p := m.place(source, o.Key())
 	m.note(p, func() {
@@ -126,8 +129,9 @@ func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.T
 	m.judge(p, now)
 }
 
-// Expect has the monitor miss what rules name exactly, from now on, also if it was never seen. Call it once, when all that
-// there is was told of all backends. What is on none of them is missed at home.
+// Expect makes the monitor report a missing election or job whose exact name appears in a rule, even if the
+// object has never been observed. Call it once, after reporting all objects of all backends. An object that
+// exists on no backend is reported as missing from the backend home.
 func (m *Monitor) Expect(home Source, now time.Time) {
 	for _, rule := range m.rules {
 		for _, name := range rule.Names {
@@ -160,8 +164,8 @@ func (m *Monitor) anywhere(key string) (found *place) {
 	return found
 }
 
-// Remember tells of the latest term of an election that is known from before the monitor has looked, after it was told
-// what there is.
+// Remember reports an election's latest term from before the monitor was watching, for example from the
+// history. Call it after reporting the existing objects.
 func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	o := recipes.Object{Kind: h.Kind, Name: h.Name}
 	if known := m.places[source.Name+"\x00"+o.Key()]; h.Kind != recipes.KindElection || known != nil && (known.led || !known.object.Gone()) {
@@ -184,8 +188,8 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	m.judge(p, now)
 }
 
-// RememberLoss reports a hold that ended before the monitor was watching. It ignores holds that did not end with their
-// session. Holds can be reported in any order, and more than once.
+// RememberLoss reports a hold that ended before the monitor was watching. It ignores a hold unless the hold
+// was lost because its session ended. Holds can be reported in any order, and more than once.
 func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Time) {
 	if !Relevant(h) || h.End != recipes.EndSession {
 		return
@@ -206,7 +210,8 @@ func (m *Monitor) Subject(p Problem) recipes.Object {
 	return recipes.Object{}
 }
 
-// Resync takes in all objects that there are, of which tell tells the monitor. Those that it doesn't tell of are gone.
+// Resync replaces the monitor's set of objects. It calls report, which must pass every existing object to
+// [Monitor.Object]. Objects that are not reported are treated as removed.
 func (m *Monitor) Resync(now time.Time, report func()) {
 	m.round++
 	report()
@@ -234,7 +239,8 @@ func (m *Monitor) note(p *place, change func()) {
 // deserted reports whether it is an election that had a leader, and has nobody any more for a reason that is not known.
 func (p *place) deserted() bool { return p.led && !p.resigned && p.object.Gone() }
 
-// Backend tells since when a backend can't be reached, and why; or with a zero time that it can be.
+// Backend reports whether a backend is reachable. For an unreachable backend, away is the start of the outage
+// and problem is the reason. A zero away means that the backend is reachable.
 func (m *Monitor) Backend(source Source, away time.Time, problem string, now time.Time) {
 	p := m.place(source, "")
 	p.outage = nil
@@ -259,15 +265,15 @@ func (m *Monitor) Backend(source Source, away time.Time, problem string, now tim
 	}
 }
 
-// Relevant reports whether a Monitor wants to be told of a hold: it has ended, and says that a lock was lost or how an
-// election has ended.
+// Relevant reports whether a hold should be passed to [Monitor.Ended]. That is the case for a term of an
+// election that has ended, and for a lock that was lost because its session ended.
 func Relevant(h recipes.HoldRecord) bool {
 	return !h.Granted.IsZero() && !h.Ended.IsZero() &&
 		(h.Kind == recipes.KindElection || h.End == recipes.EndSession && h.Kind.Family() == recipes.KindLock)
 }
 
-// Ended tells how a hold has ended. It is needed to know of locks that were lost, and which elections were ended on
-// purpose.
+// Ended reports how a hold ended. The monitor needs this to detect lost locks, and to recognize elections
+// that were ended deliberately.
 func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 	if !Relevant(h) {
 		return
@@ -287,7 +293,8 @@ func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 	m.judge(p, now)
 }
 
-// Next is when Advance has something to do, if nothing changes before; false for never.
+// Next returns the time at which [Monitor.Advance] should next be called, assuming that nothing changes
+// before then. If nothing is scheduled, ok is false.
 func (m *Monitor) Next() (at time.Time, ok bool) {
 	if len(m.due) == 0 {
 		return time.Time{}, false
@@ -295,8 +302,8 @@ func (m *Monitor) Next() (at time.Time, ok bool) {
 	return m.due[0].next, true
 }
 
-// Advance finds what has become a problem, or is none any more, by the passing of time. It returns what has changed
-// since it was called last.
+// Advance starts and resolves the problems that depend only on the passage of time. It returns all changes
+// since the previous call.
 func (m *Monitor) Advance(now time.Time) []Change {
 	for len(m.due) > 0 && !m.due[0].next.After(now) {
 		m.judge(m.due[0], now)
@@ -306,7 +313,7 @@ func (m *Monitor) Advance(now time.Time) []Change {
 	return news
 }
 
-// Problems returns what is wrong now, sorted.
+// Problems returns the current problems, ordered as by [Sort].
 func (m *Monitor) Problems() []Problem {
 	all := []Problem{}
 	for open := range m.found {
@@ -318,8 +325,9 @@ func (m *Monitor) Problems() []Problem {
 	return all
 }
 
-// Undecided returns what may be a problem already, although Problems does not list it yet: an election or a job that went
-// missing before the monitor was watching, and has not been observed to be missing for as long as its rule requires.
+// Undecided returns potential problems that [Monitor.Problems] does not list yet. Each is an election or a job
+// that went missing before the monitor was watching. It may already have been missing for longer than its
+// rule's threshold, but the monitor has not observed it for that long.
 func (m *Monitor) Undecided(now time.Time) []Problem {
 	var all []Problem
 	for p, began := range m.unobserved {
@@ -334,7 +342,7 @@ func (m *Monitor) Undecided(now time.Time) []Problem {
 	return all
 }
 
-// Revision is another one whenever Problems returns something else.
+// Revision returns a number that changes whenever the result of [Monitor.Problems] changes.
 func (m *Monitor) Revision() uint64 { return m.revision }
 
 // judge holds a place against all rules, and notes when to do so again.

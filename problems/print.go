@@ -21,10 +21,10 @@ var about = map[Condition]string{
 	BackendAway: "A backend has been unreachable for longer than the threshold. Name patterns match backend names.",
 }
 
-// About is what the condition looks for, for people.
+// About returns a human-readable description of the condition.
 func (c Condition) About() string { return about[c] }
 
-// Format writes rules as a file that Read takes.
+// Format returns the rules as a YAML file that [Read] accepts.
 func Format(rules []Rule) string {
 	var b strings.Builder
 	b.WriteString("rules:\n")

@@ -11,27 +11,30 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Problem is what a rule has found. Its fields are those of the JSON that the command and the console write: fields
-// may be added, none is renamed or changes its meaning. Names and texts come from other processes: escape what you show.
+// A Problem is a match of a rule. The CLI and the console output it as JSON. Fields may be added, but are
+// never renamed and never change their meaning. Names and text come from other processes, so escape them
+// before displaying them.
 type Problem struct {
-	// ID names the problem: it is the same whenever the rule finds the same object, also after a restart.
+	// ID identifies the problem. It is the same whenever the same rule matches the same object, even after a
+	// restart.
 	ID       string   `json:"id"`
 	Rule     string   `json:"rule"`
 	Severity Severity `json:"severity"`
 	Backend  string   `json:"backend"`
 	Engine   string   `json:"engine,omitempty"`
-	Kind     string   `json:"kind,omitempty"` // of the object; "" for a backend
-	Name     string   `json:"name"`           // of the object; "" for a backend
-	// Since is when that began which lasts too long, such as the hold or the wait; zero if that is not known.
+	Kind     string   `json:"kind,omitempty"` // the object's kind; "" for a backend problem
+	Name     string   `json:"name"`           // the object's name; "" for a backend problem
+	// Since is when the underlying condition, such as the hold or the wait, started. It is zero if unknown.
 	Since time.Time `json:"since,omitzero"`
-	// Begun is since when it is a problem.
+	// Begun is when the condition became a problem.
 	Begun time.Time `json:"begun"`
-	Text  string    `json:"text"` // what is wrong, for people
-	// Acknowledged says that somebody knows of it, nil if nobody does. It needs nobody's attention until then.
+	Text  string    `json:"text"` // a human-readable description
+	// Acknowledged is set if an operator has acknowledged the problem, which then needs no attention until
+	// the acknowledgement expires.
 	Acknowledged *Acknowledgement `json:"acknowledged,omitempty"`
 }
 
-// An Acknowledgement says who knows of a problem, and why it may go on.
+// An Acknowledgement records who acknowledged a problem, why, and until when.
 type Acknowledgement struct {
 	By     recipes.Owner `json:"by"`
 	Reason string        `json:"reason"`
@@ -49,7 +52,7 @@ func id(rule, backend string, kind recipes.Kind, name string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// Sort puts the most urgent problems first, and otherwise those of a name together.
+// Sort sorts problems with critical ones first, and then by name, backend and rule.
 func Sort(all []Problem) {
 	urgency := func(p Problem) int {
 		if p.Severity == Critical {

@@ -9,26 +9,27 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Condition is what a rule looks for.
+// A Condition is what a rule detects.
 type Condition string
 
-// The conditions.
+// The conditions. The threshold is [Rule.LongerThan]. Only a [Monitor] detects Leaderless, Lost and
+// BackendAway.
 const (
-	Held        Condition = "held"         // a lock is held longer than Rule.LongerThan
-	Waiting     Condition = "waiting"      // somebody waits longer for a lock
-	Leaderless  Condition = "leaderless"   // an election has no leader for longer; a Monitor alone can tell
-	Lost        Condition = "lost"         // a holder's session has ended while it held a lock; a Monitor alone can tell
-	ItemWaiting Condition = "item-waiting" // an item of a queue is due for longer, and not done
-	DeadLetters Condition = "dead-letters" // a queue has Rule.AtLeast of them or more
-	JobFailed   Condition = "job-failed"   // no run of a job has completed for longer since one has failed
-	JobLate     Condition = "job-late"     // a tick of a job is due for longer, and has not begun
-	BackendAway Condition = "backend-away" // a backend can't be reached for longer; a Monitor alone can tell
+	Held        Condition = "held"         // a lock has been held for longer than the threshold
+	Waiting     Condition = "waiting"      // a waiter has been waiting for longer than the threshold
+	Leaderless  Condition = "leaderless"   // an election has had no leader for longer than the threshold
+	Lost        Condition = "lost"         // a lock was lost because its holder's session ended
+	ItemWaiting Condition = "item-waiting" // an unfinished queue item has been due for longer than the threshold
+	DeadLetters Condition = "dead-letters" // a queue has at least Rule.AtLeast dead letters
+	JobFailed   Condition = "job-failed"   // a run failed, and none has completed for longer than the threshold
+	JobLate     Condition = "job-late"     // a job's next run is overdue by more than the threshold
+	BackendAway Condition = "backend-away" // a backend has been unreachable for longer than the threshold
 )
 
-// LostFor is for how long a lost lock counts as a problem.
+// LostFor is how long a lost lock is reported as a problem.
 const LostFor = 15 * time.Minute
 
-// A Severity says how soon somebody has to look.
+// A Severity indicates how urgently a problem needs attention.
 type Severity string
 
 // The severities.
@@ -37,35 +38,36 @@ const (
 	Critical Severity = "critical"
 )
 
-// A Rule says what is a problem.
+// A Rule defines when a condition counts as a problem.
 type Rule struct {
-	ID         string // a word of lower-case letters, digits and "-"
+	ID         string // lowercase letters, digits and "-"
 	When       Condition
-	LongerThan time.Duration // not of DeadLetters and Lost
-	AtLeast    int           // of DeadLetters; 0 for 1
+	LongerThan time.Duration // the threshold; not used by DeadLetters and Lost
+	AtLeast    int           // the threshold for DeadLetters; 0 means 1
 	Severity   Severity
-	// Kinds are those of the locks that it is for, with Held, Waiting and Lost. KindLock, and none, stand for all but
-	// elections and jobs, which somebody is to hold for ever.
+	// Kinds restricts Held, Waiting and Lost to certain kinds of locks. KindLock or an empty list matches
+	// all kinds except elections and jobs, which are meant to be held indefinitely.
 	Kinds []recipes.Kind
-	// Names are patterns of the names that it is for; none for all. One that ends with "/" stands for all names that
-	// begin so. Otherwise it is the whole name, in which a "*" stands for any text.
+	// Names restricts the rule to names that match one of these patterns. An empty list matches all names.
+	// A pattern that ends in "/" matches by prefix; any other must match the whole name. A "*" matches any
+	// sequence of characters.
 	Names []string
-	Off   bool // it finds nothing
-	// Except says what is different for some names. The first that fits a name counts.
+	Off   bool // disables the rule
+	// Except overrides the rule for certain names. The first matching exception applies.
 	Except []Exception
 }
 
-// An Exception is what is different for some of a rule's names.
+// An Exception overrides a rule for certain names.
 type Exception struct {
-	Names []string // patterns, as those of a Rule
-	Off   bool     // these are no problem
-	// What is zero is as in the rule.
+	Names []string // patterns, as in Rule.Names
+	Off   bool     // disables the rule for these names
+	// The remaining fields inherit the rule's value if they are zero.
 	LongerThan time.Duration
 	AtLeast    int
 	Severity   Severity
 }
 
-// Defaults returns the rules that are in force where nobody has changed them.
+// Defaults returns the default rules.
 func Defaults() []Rule {
 	locks := []recipes.Kind{recipes.KindLock}
 	return []Rule{
@@ -81,7 +83,8 @@ func Defaults() []Rule {
 	}
 }
 
-// Validate checks rules that were not read from a file. It returns recipes.ErrInvalid.
+// Validate checks rules that were constructed in code rather than read from a file. It returns
+// [recipes.ErrInvalid] if a rule is invalid.
 func Validate(rules []Rule) error {
 	seen := map[string]bool{}
 	for _, r := range rules {

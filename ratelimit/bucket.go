@@ -41,18 +41,19 @@ type bucket struct {
 	local localRate      // for while the store is unreachable
 }
 
-// Allow is AllowN for one token.
+// Allow is shorthand for [Limiter.AllowN] with one token.
 func (l *Limiter) Allow(ctx context.Context, key string) (Decision, error) {
 	return l.AllowN(ctx, key, 1)
 }
 
-// AllowN takes n tokens from a key's budget if they are available. The decision reports whether they were; its zero
-// value is a refusal, and Decision.Err converts it to an error. A busy key is usually decided in memory. Otherwise
-// AllowN waits for the store, as Options.Timeout describes.
+// AllowN takes n tokens from a key's budget if they are available, and reports the result as a [Decision]. The
+// zero Decision is a rejection, and [Decision.Err] converts a rejection to an error. Requests for a busy key
+// are usually decided in memory. Otherwise AllowN waits for the store, as [Options.Timeout] describes.
 //
-// It returns ErrInvalid if n is less than 1, ErrUnset, recipes.ErrDenied, recipes.ErrClosed, recipes.ErrConflict if the
-// stored value is not a limiter, or the context's error, in which case the tokens may have been spent. An unreachable
-// store is not an error: see Options.OnUnavailable and Decision.Degraded.
+// AllowN returns [recipes.ErrInvalid] if n is less than 1, and [recipes.ErrConflict] if the stored value is
+// not a rate limiter. It can also return [ErrUnset], [recipes.ErrDenied] or [recipes.ErrClosed]. If it returns
+// the context's error, the tokens may have been spent. An unreachable store is not an error; see
+// [Options.OnUnavailable] and [Decision.Degraded].
 func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, err error) {
 	if l.trace != nil {
 		begun := time.Now()
@@ -138,16 +139,18 @@ func (b *bucket) refuse(n int64) Decision {
 	return d
 }
 
-// Wait is WaitN for one token.
+// Wait is shorthand for [Limiter.WaitN] with one token.
 func (l *Limiter) Wait(ctx context.Context, key string) (Decision, error) {
 	return l.WaitN(ctx, key, 1)
 }
 
-// WaitN waits until n tokens are there and takes them. Who waits in one process is served in
-// order, and before calls to AllowN. While the store can't be reached, Options.OnUnavailable
-// decides; FailClosed waits. Errors are those of AllowN, and ErrTooMany if n is more than can
-// be there at once, also when that becomes so while it waits; when the context ends nothing is
-// taken, and the error says so if the store could not be reached.
+// WaitN blocks until n tokens are available in a key's budget, and takes them. Within a process, waiters are
+// served in FIFO order and before calls to AllowN. While the store is unreachable, [Options.OnUnavailable]
+// applies; with [FailClosed], WaitN keeps waiting.
+//
+// WaitN returns the same errors as [Limiter.AllowN]. It also returns [ErrTooMany] if n exceeds
+// [Config.Limit], including when the limit is lowered during the wait. If ctx is done first, no tokens are
+// taken, and the error mentions whether the store was unreachable.
 func (l *Limiter) WaitN(ctx context.Context, key string, n int64) (Decision, error) {
 	r, err := l.ReserveN(ctx, key, n)
 	if err != nil {
@@ -156,14 +159,15 @@ func (l *Limiter) WaitN(ctx context.Context, key string, n int64) (Decision, err
 	return r.waitOrCancel(ctx)
 }
 
-// Reserve is ReserveN for one token.
+// Reserve is shorthand for [Limiter.ReserveN] with one token.
 func (l *Limiter) Reserve(ctx context.Context, key string) (*Reservation, error) {
 	return l.ReserveN(ctx, key, 1)
 }
 
-// ReserveN takes n tokens, now or as soon as they are there, in order. The caller then
-// calls Wait, or waits for Ready; or Cancel. Errors are those of WaitN. A recipes.Trace hears of the
-// decision when Wait or Cancel has settled it.
+// ReserveN reserves n tokens, which are granted in FIFO order as soon as they are available. The caller then
+// calls [Reservation.Wait] to spend them or [Reservation.Cancel] to return them, and can select on
+// [Reservation.Ready] in the meantime. ReserveN returns the same errors as [Limiter.WaitN]. A
+// [recipes.Trace] receives the decision when Wait or Cancel settles the reservation.
 func (l *Limiter) ReserveN(ctx context.Context, key string, n int64) (*Reservation, error) {
 	if l.trace == nil {
 		return l.reserve(ctx, key, n)

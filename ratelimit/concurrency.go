@@ -10,13 +10,15 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Concurrency limits how many go on at the same time, and not how many begin: it is a
-// recipes.Semaphore for each key. Made by NewConcurrency it sends nothing until it is used,
-// and needs no closing. All methods may be called at the same time.
+// A Concurrency limits the number of operations in progress at the same time across all processes, whereas a
+// [Limiter] limits the rate at which they start. It uses one [recipes.Semaphore] per key.
+//
+// Create one with [NewConcurrency]. It sends no requests until it is used, does not need to be closed, and is
+// safe for concurrent use.
 type Concurrency struct {
-	// OnChange is told the limit in force, and the key that it was seen at, if that is not the one
-	// given to NewConcurrency: once for each number, by the call that has taken a permit or was
-	// refused. Set it before the first use. Defaults to none.
+	// OnChange, if not nil, is called when a key's stored limit differs from the limit passed to
+	// NewConcurrency. It is called once per distinct limit, from the Acquire or TryAcquire call that observed
+	// the difference. Set it before first use.
 	OnChange func(key string, limit int)
 
 	client *recipes.Client
@@ -26,11 +28,12 @@ type Concurrency struct {
 	trace  *tracer   // nil for none
 }
 
-// NewConcurrency makes a limit of so many at the same time; names are those of New. The limit
-// is stored for each key by who uses it first. Later what is stored counts, which is changed by
-// recipes.Semaphore.SetLimit, or "lockctl semaphore", and OnChange tells if it differs. With a limit of
-// 0 it must be stored already.
-// It returns ErrInvalid for a bad name or limit.
+// NewConcurrency returns a Concurrency that allows up to limit concurrent operations per key. The name
+// follows the same rules as for [New]. It returns [recipes.ErrInvalid] if the name or limit is invalid.
+//
+// The first process to use a key stores its limit. From then on the stored limit applies, and OnChange
+// reports any difference. To change a stored limit, use [recipes.Semaphore.SetLimit] or "lockctl semaphore".
+// If limit is 0, a limit must already be stored.
 func NewConcurrency(c *recipes.Client, name string, limit int) (*Concurrency, error) {
 	err := checkName(name)
 	if err == nil {
@@ -42,9 +45,9 @@ func NewConcurrency(c *recipes.Client, name string, limit int) (*Concurrency, er
 	return &Concurrency{client: c, name: name, limit: limit, told: &sync.Map{}, trace: newTracer(c, name)}, nil
 }
 
-// TryAcquire takes one of a key's permits if one is free: the hold is for its release, and
-// its context ends if it is lost. The hold is nil if the decision refuses. Errors are those
-// of recipes.Semaphore.TryAcquire but for ErrHeld.
+// TryAcquire acquires one of a key's permits without waiting. Use the returned hold to release the permit;
+// the hold's context is canceled if the permit is lost. If no permit is free, the hold and the error are nil
+// and the decision is a rejection. Other errors are those of [recipes.Semaphore.TryAcquire].
 func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold, Decision, error) {
 	begun := time.Now()
 	var d Decision
@@ -60,8 +63,8 @@ func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold
 	return hold, d, err
 }
 
-// Acquire waits for one of a key's permits, in line with all processes. Errors are those of
-// recipes.Semaphore.Acquire.
+// Acquire blocks until it acquires one of a key's permits. All processes share one wait queue. It returns the
+// errors of [recipes.Semaphore.Acquire].
 func (l *Concurrency) Acquire(ctx context.Context, key string) (*recipes.Hold, error) {
 	begun := time.Now()
 	hold, err := l.take(key, func(s *recipes.Semaphore) (*recipes.Hold, error) { return s.Acquire(ctx, 1) })

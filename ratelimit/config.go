@@ -24,14 +24,13 @@ const (
 	mostPeriod    = 10 * time.Second
 )
 
-// A Rate is so many tokens in so much time. Both are whole numbers, so that a rate is
-// exact however long it runs.
+// A Rate is a number of tokens per interval. Both are integers, so no rounding error accumulates over time.
 type Rate struct {
 	Tokens int64         `json:"tokens"` // 1 to 10^12
 	Per    time.Duration `json:"per"`    // 1 ms to 366 days
 }
 
-// PerSecond is the rate of n tokens a second.
+// PerSecond returns a rate of n tokens per second.
 func PerSecond(n int64) Rate { return Rate{n, time.Second} }
 
 // unitWords are units of time by which people know rates, beside those of time.ParseDuration.
@@ -42,8 +41,9 @@ var unitWords = map[string]string{
 // maxRate is the greatest length of a rate as text, in bytes.
 const maxRate = 100
 
-// ParseRate reads "100/s", "5/10m" or "1000/1h30m"; also "5/min", "5/hour", "5/day" and the like, and
-// spaces beside the slash. It returns ErrInvalid for a rate that can't be read or is out of range.
+// ParseRate parses a rate such as "100/s", "5/10m" or "1000/1h30m". It also accepts unit names, as in
+// "5/min", "5/hour" and "5/day", and spaces around the slash. It returns [recipes.ErrInvalid] if the rate is
+// malformed or out of range.
 func ParseRate(text string) (Rate, error) {
 	bad := func(problem string) (Rate, error) {
 		return Rate{}, &recipes.InvalidError{Field: "rate", Problem: fmt.Sprintf("%q %s", text, problem)}
@@ -80,7 +80,7 @@ func ParseRate(text string) (Rate, error) {
 	return r, nil
 }
 
-// String is the form that ParseRate reads.
+// String returns the rate in the format that [ParseRate] accepts.
 func (r Rate) String() string {
 	per := when.Text(r.Per)
 	switch r.Per {
@@ -141,57 +141,62 @@ func (r Rate) lasts(n int64) time.Duration {
 // perSecond is the rate as a number, for estimates.
 func (r Rate) perSecond() float64 { return float64(r.Tokens) / r.Per.Seconds() }
 
-// A Policy says what a limiter limits.
+// A Policy selects the rate-limiting algorithm.
 type Policy string
 
 // The policies.
 const (
-	// Bucket is a token bucket: tokens come at the rate, and up to Burst of them wait to
-	// be used. In a window of w it admits up to burst + rate·w, so the burst adds to the
-	// rate: "17 per 30 s" with a burst of 17 admits 34 in some window of 30 s. For "never
-	// more than 17 in any 30 s" use Window.
+	// Bucket is a token bucket: it refills at the rate and holds up to Burst tokens. In an interval of length
+	// w it admits up to Burst + Rate·w tokens, so the burst comes on top of the rate. For example, 17 per 30
+	// seconds with a burst of 17 can admit 34 within 30 seconds. To never exceed 17 in any 30 seconds, use
+	// Window.
 	Bucket Policy = "bucket"
 	// Window is a sliding window: it admits up to Rate.Tokens in any interval of length Rate.Per, and has no burst.
 	// In Leased mode, a busy key's tokens stay in the window for about one Period longer than necessary.
 	Window Policy = "window"
 )
 
-// A Mode says how decisions are made.
+// A Mode determines where decisions are made.
 type Mode string
 
 // The modes.
 const (
-	// Leased mode decides busy keys in memory, from tokens that each process leases ahead. The store decides quiet keys.
+	// Leased mode decides requests for busy keys in memory, using tokens that each process leases in advance.
+	// Requests for other keys go to the store.
 	Leased Mode = "leased"
-	// Exact mode has the store decide every request. Concurrent calls in one process share a commit.
+	// Exact mode sends every request to the store. Concurrent calls in one process share a commit.
 	Exact Mode = "exact"
 )
 
-// A Config is what a limiter allows. It is stored, and the same for all processes.
+// A Config defines a rate limit. It is kept in the store and shared by all processes.
 type Config struct {
-	// Rate is how many tokens there are in how much time.
+	// Rate is the sustained rate.
 	Rate Rate `json:"rate"`
-	// Burst is how many tokens can wait to be used, and so how many calls can come at once: 1
-	// to 10^12. Window has none. Defaults to what the rate brings in a second, but at least 1:
-	// with 5 a minute the second call is refused if it comes within 12 s of the first. Set it
-	// for such rates.
+	// Burst is the size of the bucket, and thus the number of tokens that can be spent at once, from 1 to
+	// 10^12. It must be 0 with the Window policy. Defaults to one second's worth of tokens, but at least 1.
+	//
+	// Set it explicitly for low rates. At 5 per minute, the default burst of 1 rejects a second call that
+	// comes within 12 seconds of the first.
 	Burst int64 `json:"burst,omitempty"`
-	// Slack is by how many tokens Burst + Rate·w, or the limit of a Window, may be exceeded
-	// in some window of w. Processes that have taken tokens and not said yet that they are
-	// spent have them beside the bucket, up to Slack. With 0, the default, they have them
-	// of the bucket, and nothing is ever exceeded. See the package's comment for what is
-	// gained by more.
+	// Slack is the number of tokens by which the limit may be exceeded, in exchange for fewer commits. With
+	// slack, a bucket admits up to Burst + Rate·w + Slack tokens in an interval of length w, and a window
+	// admits up to Rate.Tokens + Slack.
+	//
+	// Tokens that a process has leased take up room in the bucket until the process reports them as spent,
+	// so a small burst forces small leases and frequent commits. Slack provides extra room for leased tokens.
+	// Defaults to 0, which never exceeds the limit. See "Burst, slack and period" in the package
+	// documentation.
 	Slack int64 `json:"slack,omitempty"`
-	// Policy defaults to Bucket.
+	// Policy is the algorithm. Defaults to Bucket.
 	Policy Policy `json:"policy,omitempty"`
-	// Mode defaults to Leased.
+	// Mode determines where decisions are made. Defaults to Leased.
 	Mode Mode `json:"mode,omitempty"`
-	// Period is for how long a process takes tokens at a time: 10 ms to 10 s. It is less
-	// where Burst and Slack are less than three periods' tokens. Defaults to 1 s.
+	// Period is how far ahead a process leases tokens, from 10 ms to 10 seconds. The effective period is
+	// shorter if Burst + Slack is less than three periods' worth of tokens. Defaults to 1 second.
 	Period time.Duration `json:"period,omitempty"`
 }
 
-// Validate returns ErrInvalid if a field is out of range.
+// Validate returns [recipes.ErrInvalid] if a field is out of range.
 func (c Config) Validate() error {
 	_, err := c.complete()
 	return err
@@ -225,7 +230,8 @@ func (c Config) complete() (Config, error) {
 	return c, nil
 }
 
-// Limit is the number of tokens that can be available at once: the burst or its default, or the tokens of a window.
+// Limit returns the limiter's capacity, which is the maximum number of tokens available at once: the burst (or
+// its default) for a bucket, and Rate.Tokens for a window.
 func (c Config) Limit() int64 {
 	switch {
 	case c.Policy == Window:

@@ -10,39 +10,40 @@ import (
 
 // A Decision reports whether a request is admitted. Remaining and ResetAfter are this process's estimates.
 type Decision struct {
-	// OK says that the tokens were there, and are spent.
+	// OK reports whether the request was admitted and its tokens were spent.
 	OK bool
-	// Limit is how many tokens can be there at once: the burst, or those of a window.
+	// Limit is the limiter's capacity; see [Config.Limit].
 	Limit int64
-	// Remaining is how many this process knows to be there.
+	// Remaining is the estimated number of tokens still available.
 	Remaining int64
-	// ResetAfter is the time until all are there again, if nobody spends any.
+	// ResetAfter is the time until the full capacity is available again, if no more tokens are spent.
 	ResetAfter time.Duration
-	// RetryAfter is the wait after which a lone client is admitted by any process; 0 if OK. It is Never, and Err is
-	// ErrTooMany, if the request exceeds the limit.
+	// RetryAfter is how long to wait before retrying, or 0 if OK is true. If no other client takes the
+	// tokens, any process admits the request after that time. If the request exceeds Limit, RetryAfter is
+	// Never and Err returns ErrTooMany.
 	RetryAfter time.Duration
-	// Degraded says that the decision was made without the store, by Options.OnUnavailable.
+	// Degraded reports whether the store was unreachable, so that Options.OnUnavailable made the decision.
 	Degraded bool
-	// Rate and Policy are those in force.
+	// Rate and Policy come from the configuration that was applied.
 	Rate   Rate
 	Policy Policy
 }
 
-// Never is the RetryAfter of a call that no waiting helps.
+// Never is the [Decision.RetryAfter] of a request that can never be admitted.
 const Never = never
 
 var (
-	// ErrTooMany says that more tokens were asked for than can be there at once, so that no
-	// waiting helps: a smaller number does, or a larger burst. Wait and Reserve return it, and
-	// Decision.Err for Allow and Take. It matches recipes.ErrInvalid too.
+	// ErrTooMany means that a request exceeds the limiter's capacity, so waiting cannot help. Request fewer
+	// tokens or increase the burst. Wait and Reserve return it directly; for Allow and Take, Decision.Err
+	// returns it. The returned error also matches recipes.ErrInvalid.
 	ErrTooMany = errors.New("request exceeds the limiter's capacity")
-	// ErrRefused says that there were not enough tokens, and that there will be. Decision.Err
-	// returns it.
+	// ErrRefused means that a request was rejected because too few tokens are currently available.
+	// Decision.Err returns it.
 	ErrRefused = errors.New("not enough tokens")
 )
 
-// Err is the decision as an error: nil if OK, ErrTooMany if no waiting helps, and otherwise
-// ErrRefused.
+// Err returns nil if the request was admitted, [ErrTooMany] if it can never be admitted, and [ErrRefused]
+// otherwise.
 func (d Decision) Err() error {
 	switch {
 	case d.OK:

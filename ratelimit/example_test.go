@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// The examples run in memory. With etcd.Dial or zk.Dial in place of memory.Open they
-// are the same.
+// The examples use the in-memory store. They work unchanged with etcd.Dial or zk.Dial in place of
+// memory.Open.
 func client() *recipes.Client {
 	c, err := memory.Open(memory.NewServer(), nil)
 	if err != nil {
@@ -29,7 +29,7 @@ func Example() {
 	// Output: true <nil>
 }
 
-// admit shows the whole life of a limiter. A service makes one when it starts, and keeps it.
+// admit shows the full life cycle of a limiter. A real server creates one at startup and reuses it.
 func admit(ctx context.Context, client *recipes.Client, tenant string) (bool, error) {
 	limiter, err := ratelimit.New(client, "api", &ratelimit.Options{
 		Config: ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 20},
@@ -43,7 +43,7 @@ func admit(ctx context.Context, client *recipes.Client, tenant string) (bool, er
 	return d.OK, err
 }
 
-// All processes that make this limiter share 5 calls at once, and 1 in an hour after that.
+// All processes that use this limiter share a burst of 5 calls, which refills at 1 call per hour.
 func ExampleLimiter_Allow() {
 	ctx := context.Background()
 	c := client()
@@ -71,7 +71,7 @@ func ExampleLimiter_Allow() {
 	// false 0
 }
 
-// Each tenant has a budget of its own, and Wait waits for it.
+// Each tenant has its own budget, and Wait blocks until a token is available.
 func ExampleLimiter_Wait() {
 	ctx := context.Background()
 	c := client()
@@ -93,14 +93,16 @@ func ExampleLimiter_Wait() {
 	// Output: true
 }
 
-// Five a minute, which may all come at once: a user who mistypes a password can try again.
+// This limit allows five logins per minute. All five may come at once, so a user who mistypes a password can
+// retry immediately.
 func ExampleConfig() {
 	logins := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 5, Per: time.Minute}, Burst: 5}
 	fmt.Println(logins.Rate, logins.Burst)
 	// Output: 5/m 5
 }
 
-// The options say 100 a second, but another number is stored. That one counts until somebody sets the limit.
+// The options specify 100 per second, but a different rate is already stored. The stored rate applies until
+// it is changed with Set.
 func ExampleOptions() {
 	log.SetOutput(os.Stdout)
 	log.SetFlags(0)
@@ -114,8 +116,8 @@ func ExampleOptions() {
 	limiter, err := ratelimit.New(c, "api", &ratelimit.Options{
 		Config: ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 20},
 		OnChange: func(key string, c ratelimit.Config) {
-			if key == "" { // the limiter's own; keys follow it
-				log.Printf("limiter api: %v with a burst of %d is stored, and counts", c.Rate, c.Burst)
+			if key == "" { // the limiter's own configuration, which its keys inherit
+				log.Printf("limiter api: using the stored limit of %v with a burst of %d", c.Rate, c.Burst)
 			}
 		},
 	})
@@ -126,16 +128,16 @@ func ExampleOptions() {
 	if _, err := limiter.Allow(ctx, ""); err != nil {
 		log.Fatal(err)
 	}
-	// Output: limiter api: 50/s with a burst of 20 is stored, and counts
+	// Output: limiter api: using the stored limit of 50/s with a burst of 20
 }
 
-// The limit is changed while it is used, from any process, or by "lockctl limit set".
+// Any process can change a limit while it is in use, as can "lockctl limit set".
 func ExampleSet() {
 	ctx := context.Background()
 	c := client()
 	defer c.Close()
 	_, err := ratelimit.Set(ctx, c, "sms", ratelimit.Config{
-		Rate: ratelimit.Rate{Tokens: 17, Per: 30 * time.Second}, Policy: ratelimit.Window, // no burst beside it
+		Rate: ratelimit.Rate{Tokens: 17, Per: 30 * time.Second}, Policy: ratelimit.Window, // a window has no burst
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -145,7 +147,7 @@ func ExampleSet() {
 	// Output: 17/30s window 17 <nil>
 }
 
-// A reservation is given back, all of it, if it turns out not to be needed.
+// Canceling a reservation that is not needed returns all of its tokens.
 func ExampleLimiter_ReserveN() {
 	ctx := context.Background()
 	c := client()

@@ -17,16 +17,16 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// ErrUnset says that nothing is stored of a limiter, and that its user did not say what it
-// should allow. Decisions return it.
+// ErrUnset is returned instead of a decision if no configuration is stored for a limiter and [Options] does
+// not provide one.
 var ErrUnset = errors.New("no limit is set")
 
-// A Limiter is one process's part in a limit that all processes share. It is made by New,
-// sends nothing until it is used, and is closed by Close, which gives back what is
-// unspent. All methods may be called at the same time. Most callers want Allow, or Wait.
+// A Limiter is one process's handle on a rate limit that all processes share. Create one with [New], and
+// call [Limiter.Close] to return its unspent tokens. It sends no requests until it is used, and is safe for
+// concurrent use. Most callers need only [Limiter.Allow] or [Limiter.Wait].
 //
-// A limiter has keys: one for each tenant, say, each with a budget of its own. The key ""
-// is the limiter's own budget, and any other is the limiter "name/key".
+// Each key, such as a tenant ID, has its own budget. The key "" is the limiter's own budget. Any other key is
+// stored as a separate limiter named "name/key".
 type Limiter struct {
 	client *recipes.Client
 	name   string
@@ -55,9 +55,9 @@ type Limiter struct {
 	closeErr error
 }
 
-// New makes a limiter called name: 1 to 440 bytes, otherwise by the rules of
-// recipes.Client.Mutex. It sends nothing. It returns ErrInvalid for a bad name, or an option
-// that is out of range.
+// New returns the limiter with the given name, which must be 1 to 440 bytes long and otherwise follows the
+// rules of [recipes.Client.Mutex]. It sends no requests. It returns [recipes.ErrInvalid] if the name or an
+// option is invalid.
 func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	o, err := opts.complete()
 	if err == nil {
@@ -75,7 +75,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	return l, nil
 }
 
-// Name is the name of the limiter.
+// Name returns the name of the limiter.
 func (l *Limiter) Name() string { return l.name }
 
 // now is the present moment.
@@ -134,11 +134,12 @@ func (l *Limiter) launch(f func()) bool {
 	return true
 }
 
-// Close gives back what is unspent, and ends what the limiter has started. Calls that wait
-// return ErrClosed. The context, and Options.Timeout for each of a few at a time, bound
-// it; what could not be given back is void when its lease is over. It returns
-// ErrUnavailable if there is such. Further calls wait for the first, and return the same, or
-// their context's error.
+// Close returns unspent tokens to the store and stops the limiter's background work. Blocked calls return
+// [recipes.ErrClosed].
+//
+// Close handles several keys at a time. Each is subject to [Options.Timeout], and ctx limits the total time.
+// If some tokens cannot be returned, Close returns [recipes.ErrUnavailable], and those tokens expire with
+// their lease. Later calls wait for the first call and return its result, or their own context's error.
 func (l *Limiter) Close(ctx context.Context) error {
 	l.mu.Lock()
 	first := !l.closed

@@ -18,22 +18,23 @@ const (
 	mostPassed = 100 * 366 * 24 * time.Hour
 )
 
-// Prune removes what is stored of the keys of the limiter called name that nobody needs any
-// more: those whose tokens have all been there again for as long as unused, which is not less
-// than 0. Limiters do that themselves for keys that they still know; what is left is of
-// processes that crashed, closed, or had more keys than they remember, and of Take. A key
-// whose configuration was set by hand stays. Removing adds no token, unless a larger burst is
-// set at that moment; a process that uses the key makes it anew.
+// Prune deletes the stored state of the named limiter's idle keys, which are those whose budget has been full
+// for at least the duration unused. The duration must not be negative; one hour suits most cases. Keys with
+// their own configuration (see [Set]), keys that are used during the call, and values that are not rate
+// limiters are kept.
 //
-// For how long nobody has written is known from the clocks of who wrote last and of this
-// process. If they differ by more than unused, a key can be removed too early, and is full
-// once more. An hour is good for most.
+// A Limiter normally deletes its own idle keys. Prune removes those left behind by [Take], and by limiters
+// that crashed, were closed or evicted the key. A deleted key is recreated on its next use. Deleting a key
+// never adds tokens, unless the burst is increased at the same moment.
 //
-// It is a read, one listing of all keys, and for each that goes a read and a write. It returns
-// how many it has removed, at least, also beside an error, and can be called again after one:
-// ErrInvalid for the name or unused, ErrConflict if what is stored under the name is not a
-// limiter's, ErrUnavailable, ErrDenied, ErrClosed, or the context's error. A key that is not a
-// limiter's, or that someone uses meanwhile, is left alone.
+// Idle time is measured between the last writer's clock and this process's clock. If they differ by more than
+// unused, a key may be deleted early, which refills its budget once.
+//
+// Prune costs one read and one listing of all keys, plus a read and a write per deleted key. It returns a
+// lower bound on the number of deleted keys, even with an error, and is safe to retry. It returns
+// [recipes.ErrInvalid] if name or unused is invalid, and [recipes.ErrConflict] if the value stored under name
+// is not a rate limiter. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied],
+// [recipes.ErrClosed] or the context's error.
 func Prune(ctx context.Context, c *recipes.Client, name string, unused time.Duration) (removed int, err error) {
 	if unused < 0 {
 		return 0, invalid("unused", fmt.Sprintf("is %v; must not be negative", unused))

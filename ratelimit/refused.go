@@ -28,18 +28,18 @@ const (
 	refusedSlot = 5 * time.Minute
 )
 
-// A Refused is a key of a limiter that was refused tokens.
+// Refused counts the rejected tokens of one of a limiter's keys.
 type Refused struct {
-	// Key is "" for the limiter's own budget, and a hash for a key that can't be part of a name.
+	// Key is "" for the limiter's own budget. A key that is not valid in a name is replaced by its hash.
 	Key string
-	// Tokens counts them since the key is among those that were refused most.
+	// Tokens is the number of tokens rejected since the key entered the list of most-rejected keys.
 	Tokens int64
 
 	slot        int64 // the latest in which it was refused
 	now, before int64 // tokens in that one, and in the one before
 }
 
-// Lately is how many tokens were refused in the last five to ten minutes.
+// Lately returns the number of tokens rejected in the last five to ten minutes before now.
 func (r Refused) Lately(now time.Time) int64 {
 	switch slot := slotOf(now); {
 	case r.slot >= slot:
@@ -112,8 +112,8 @@ func refusedOf(stored json.RawMessage) []Refused {
 	return all
 }
 
-// TopRefused asks for the keys of a limiter that were refused most, as State.Refused has them. It is one read. Errors are those
-// of Inspect.
+// TopRefused returns the keys of the named limiter that had the most tokens rejected, in the same order as
+// [State.Refused]. It costs one read and returns the same errors as [Inspect].
 func TopRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused, error) {
 	r, err := recipes.NewRegisterIn[[]Refused](c, driver.SpaceRefused, name)
 	if err != nil {
@@ -126,9 +126,11 @@ func TopRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused,
 	return v.Value, nil
 }
 
-// NoteRefused adds to what people are shown of a limiter's refusals, see State.Refused, that n tokens of a key were refused.
-// Limiters do so themselves. It is for who uses Take, which refuses without a commit: this is a read and a commit. Errors are
-// those of recipes.Register.Update.
+// NoteRefused adds n rejected tokens for key to the named limiter's statistics, which [TopRefused], the CLI
+// and the console report. A [Limiter] records its rejections automatically, but [Take] rejects requests
+// without writing anything. Call NoteRefused after Take if its rejections should be counted.
+//
+// NoteRefused costs one read and one commit, and returns the errors of [recipes.Register.Update].
 func NoteRefused(ctx context.Context, c *recipes.Client, name, key string, n int64) error {
 	return noteRefused(ctx, c, name, map[string]int64{key: n})
 }

@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// A Reservation is a claim on tokens. Ready is closed when they are there; they are spent when
-// Wait has returned nil, and can be given back until then. All methods may be
-// called at the same time.
+// A Reservation is a claim on tokens. The tokens are spent when [Reservation.Wait] returns a nil error. Until
+// then, [Reservation.Cancel] can return them. A Reservation is safe for concurrent use.
 type Reservation struct {
 	b     *bucket
 	n     int64
@@ -28,14 +27,14 @@ type Reservation struct {
 	settle  *func(d Decision, err error) // reports to a Trace, nil for none; a pointer keeps Reservation comparable
 }
 
-// Ready is closed when the tokens are there, or never will be.
+// Ready returns a channel that is closed when the tokens are available or the reservation has failed.
 func (r *Reservation) Ready() <-chan struct{} {
 	r.b.mu.Lock()
 	defer r.b.mu.Unlock()
 	return r.ready
 }
 
-// Delay is an estimate of how long it takes until the tokens are there; 0 if they are.
+// Delay returns the estimated time until the tokens are available, or 0 if they already are.
 func (r *Reservation) Delay() time.Duration {
 	b := r.b
 	b.mu.Lock()
@@ -57,9 +56,9 @@ func (r *Reservation) Delay() time.Duration {
 	return wait
 }
 
-// Wait waits until the tokens are there. When it returns nil they are spent. If they were
-// there and are void by now, it waits for others, as the first in line. When the context
-// ends first, the claim stands: call Cancel, or Wait again.
+// Wait blocks until the tokens are available. If it returns a nil error, the tokens are spent. If tokens were
+// granted earlier but have since expired, Wait rejoins the queue at the front and waits for new ones. If ctx
+// is done first, the reservation remains valid: call Wait again or call [Reservation.Cancel].
 func (r *Reservation) Wait(ctx context.Context) (Decision, error) {
 	d, err := r.wait(ctx)
 	if err == nil || ctx.Err() == nil { // otherwise the claim may stand
@@ -163,9 +162,9 @@ func (r *Reservation) take() (Decision, bool, error) {
 	return d, true, nil
 }
 
-// Cancel gives the tokens back, if Wait has not returned nil: all of them, for this process
-// to use, or none if they are void by now. Wait returns an error from then on. Further calls do
-// nothing.
+// Cancel cancels the reservation, after which Wait returns an error. All reserved tokens become available to
+// this process again, unless they have expired. Cancel does nothing if Wait has already succeeded or the
+// reservation is already canceled.
 func (r *Reservation) Cancel() {
 	if err := r.cancel(); err != nil {
 		r.tell(Decision{}, err)

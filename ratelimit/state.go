@@ -13,45 +13,47 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A State is what is known of a limiter.
+// A State is a snapshot of a limiter.
 type State struct {
-	// Config is what it allows. Set is false, and all else zero, if nothing is stored.
+	// Config is the stored configuration. If none is stored, Set is false and all other fields are zero.
 	Config Config
 	Set    bool
-	// Own says that a key's configuration was set for that key alone.
+	// Own reports whether the configuration was set explicitly for this key rather than inherited from its
+	// limiter.
 	Own bool
-	// Level is how many tokens there are to take, as of the last write.
+	// Level is the number of available tokens as of the last write.
 	Level int64
-	// Processes are those that have tokens, or had some a short time ago, by who they are.
+	// Processes lists the processes that currently or recently leased tokens, sorted by owner.
 	Processes []Process
-	// Admitted and Denied count tokens since the limiter was made; what processes have
-	// decided since they last wrote is not in it.
+	// Admitted and Denied are the numbers of tokens admitted and rejected since the limiter was created.
+	// They exclude the decisions that each process has made since its last write.
 	Admitted, Denied int64
 	// ClockSkew reports that the wall clocks of the limiter's processes were recently found to disagree. The limiter
 	// then behaves as with Options.Strict.
 	ClockSkew bool
-	// Version is that of the register, which changes with each write. At is when that was,
-	// by the clock of who wrote.
+	// Version is the version of the underlying register, which changes with every write. At is the time of
+	// the last write, according to the writer's clock.
 	Version uint64
 	At      time.Time
-	// Refused are keys that were refused most, those of the last minutes in front. StateOf has them; for Inspect see TopRefused.
+	// Refused lists the keys that had the most tokens rejected, with recently rejected keys first. [StateOf]
+	// sets it, but [Inspect] does not; use [TopRefused] instead.
 	Refused []Refused
 }
 
-// A Process is one that takes tokens. What it says of itself was written by another process:
-// treat it as untrusted text.
+// A Process describes a process that leases tokens from a limiter. Its contents were written by that process;
+// treat them as untrusted text.
 type Process struct {
-	ID  string // names it among the limiter's processes
-	Who string // its owner
-	// Out is how many tokens it has taken and may not have spent.
+	ID  string // unique among the limiter's processes
+	Who string // the owner, as process@host:pid
+	// Out is the number of tokens that the process has leased and not yet reported as spent.
 	Out int64
-	// Demand is how many it would spend in a second.
+	// Demand is the rate at which the process requests tokens, per second.
 	Demand int64
-	// Degraded says that it had made decisions without the store before it wrote last.
+	// Degraded reports whether the process made decisions without the store before its last write.
 	Degraded bool
 }
 
-// Out is how many tokens processes have taken and may not have spent.
+// Out returns the total number of tokens that are leased and not yet reported as spent.
 func (s State) Out() int64 {
 	var n int64
 	for _, p := range s.Processes {
@@ -60,17 +62,20 @@ func (s State) Out() int64 {
 	return n
 }
 
-// Degraded reports whether a process had made decisions without the store.
+// Degraded reports whether any process recently made decisions without the store.
 func (s State) Degraded() bool {
 	return slices.ContainsFunc(s.Processes, func(p Process) bool { return p.Degraded })
 }
 
-// KeyName is the name of the limiter that a key of the limiter called name is.
+// KeyName returns the name under which a key of the named limiter is stored. Pass it to functions such as
+// [Inspect] and [Set] to address a single key.
 func KeyName(name, key string) string { return registerName(name, key) }
 
-// Inspect asks for what is known of the limiter called name. It is one read. It returns
-// ErrUnavailable, ErrDenied, ErrClosed, ErrInvalid for the name, ErrConflict if what is
-// stored is not a limiter's, or the context's error.
+// Inspect returns the current state of the named limiter. It costs one read.
+//
+// It returns [recipes.ErrInvalid] if the name is invalid, and [recipes.ErrConflict] if the stored value is
+// not a rate limiter. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed]
+// or the context's error.
 func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
 	r, err := register(c, name)
 	if err != nil {
@@ -83,8 +88,8 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	return newState(&v.Value, recipes.Written{Version: v.Version, By: v.By, At: v.At}), nil
 }
 
-// StateOf is what is known of a limiter, as recipes.Client shows it in its lists and
-// watches. It returns ErrConflict if what is stored is not a limiter's.
+// StateOf returns the state of a limiter that [recipes.Client] has listed or watched. It returns
+// [recipes.ErrConflict] if the stored value is not a rate limiter.
 func StateOf(o recipes.Object) (State, error) {
 	stored, ok := o.State.(recipes.LimiterState)
 	if !ok {
@@ -114,7 +119,7 @@ func newState(r *record, w recipes.Written) State {
 	return s
 }
 
-// Summary says in a line how a limiter is, for people.
+// Summary returns a one-line, human-readable description of a limiter.
 func Summary(o recipes.Object) string {
 	s, err := StateOf(o)
 	switch {
@@ -147,10 +152,12 @@ func Summary(o recipes.Object) string {
 	return text
 }
 
-// Set stores what the limiter called name allows, whether it is in use or not. Processes
-// that use it follow within a second; a key's limiter follows the limiter that it belongs
-// to until it is set itself. It returns ErrInvalid for the name or the configuration, and
-// otherwise errors as recipes.Register.Update.
+// Set stores the configuration of the named limiter, whether or not it is in use. Processes that use the
+// limiter apply the change within a second. A key inherits its limiter's configuration until Set is called
+// for the key itself; see [KeyName].
+//
+// Set returns [recipes.ErrInvalid] if the name or configuration is invalid, and otherwise the errors of
+// [recipes.Register.Update].
 func Set(ctx context.Context, c *recipes.Client, name string, config Config) (State, error) {
 	config, err := config.complete()
 	if err != nil {
@@ -175,9 +182,9 @@ func Set(ctx context.Context, c *recipes.Client, name string, config Config) (St
 	return newState(&v.Value, recipes.Written{Version: v.Version, By: v.By, At: v.At}), nil
 }
 
-// Remove forgets the limiter called name: its configuration, and who has tokens. Processes
-// that use it make it anew, with all of its burst. Removing what is not there is no error. It
-// returns ErrConflict if what is stored can't be read.
+// Remove deletes the named limiter, including its configuration and leases. Processes that still use the
+// limiter recreate it with a full burst. Removing a limiter that does not exist is not an error. Remove
+// returns [recipes.ErrConflict] if the stored value is malformed.
 func Remove(ctx context.Context, c *recipes.Client, name string) error {
 	r, err := register(c, name)
 	if err != nil {

@@ -1,38 +1,47 @@
-// Package record keeps what has happened to locks, elections, jobs and work items: who held what, since when, for how
-// long, and what people have done by hand.
+// Package record stores the history of locks, elections, jobs and work items: who held what, when and for how
+// long. It also stores the audit log of operator actions.
 //
-// A Record is in a database, SQLite or PostgreSQL, that any driver of package database/sql opens. Its Follow writes what
-// a client hears, about once a second, and goes on from where the record has come to. Several processes may record one
-// service at the same time, also when one of them lags behind: nothing stands twice. What is exact stays when another has
-// seen less, and so does an end. Follow deletes what exceeds the limits of Options, oldest first, and reports
-// it to Options.Log. It never deletes a hold that has not ended.
+// A [Record] is a history database in SQLite or PostgreSQL, opened with any database/sql driver.
+// [Record.Follow] resumes from the last recorded position and writes a client's events about once per second.
 //
-// A million holds take about 115 MB in SQLite and 160 MB in PostgreSQL, and each process that has held something about
-// 120 bytes more.
+// Several processes can record the same backend concurrently without creating duplicates, even if one of them
+// lags behind. A process that observed less never overwrites an exact time or reopens a hold that has ended.
+//
+// Follow also deletes history that exceeds the limits in [Options], oldest first, and reports the deletions
+// to [Options.Log]. It never deletes a hold that has not ended.
+//
+// A million holds take about 115 MB in SQLite and 160 MB in PostgreSQL, plus about 120 bytes for each
+// distinct process that has held something.
 //
 // # SQLite
 //
-// Use a file of its own, with auto_vacuum=INCREMENTAL so that it can get smaller, a write-ahead log so that who reads holds up
-// nobody, a busy_timeout, and transactions that are immediate.
+// Use a dedicated file with these settings:
+//
+//   - auto_vacuum=INCREMENTAL, so that the file can shrink
+//   - write-ahead logging, so that readers do not block writers
+//   - a busy_timeout
+//   - immediate transactions
 //
 // # PostgreSQL
 //
-// Who records needs the rights to select, insert, update and delete in all tables, and for the first time to create them in the
-// schema. Who reads needs select. The tables don't shrink: space of what was removed is used again.
+// A writer needs the SELECT, INSERT, UPDATE and DELETE privileges on all tables. On first use, it also needs
+// the CREATE privilege on the schema. A reader needs only SELECT. The tables do not shrink, but the space of
+// deleted rows is reused.
 //
 // # Format
 //
-// Times are microseconds from 1970 in UTC. Texts are stored as bytes, because others have written them and PostgreSQL's
-// text does not take all.
+// Times are stored as microseconds since the Unix epoch. Strings are stored as bytes, because they come from
+// other processes and may not be valid in a PostgreSQL text column.
 //
-//	lockctl_record    the version of the format
-//	lockctl_backends  services by name, and up to where all is recorded of each
-//	lockctl_objects   backend, kind and name of locks and the like
-//	lockctl_owners    processes, with their sessions
-//	lockctl_holds     a row for each hold or wait
-//	lockctl_acts      a row for each thing that a person has done by hand
+//	lockctl_record    the format version
+//	lockctl_backends  backends by name, and the position up to which each is fully recorded
+//	lockctl_objects   the backend, kind and name of each object
+//	lockctl_owners    processes and their sessions
+//	lockctl_holds     one row per hold or wait
+//	lockctl_acts      one row per operator action
 //
-// A hold is named by since, when its owner asked for it, and id, which is a hash of its token, object, part, ID and session.
-// Columns granted and ended are counted from since. Where nobody watched, granted_gap and ended_gap say for how long before
-// that moment it can have happened.
+// The primary key of a hold is (since, id). The column since is the time at which the owner requested the
+// hold, and id is a hash of its fencing token, object, part, ID and session. The columns granted and ended
+// are offsets from since. If an event was not observed directly, granted_gap or ended_gap gives how much
+// earlier it may have happened.
 package record

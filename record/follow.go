@@ -26,9 +26,12 @@ const (
 	lastWrite = 5 * time.Second
 )
 
-// Follow records what a client hears of a backend, whose name is for people, until the context ends, whose error it then
-// returns. It goes on from where the record has come to. While the database can't be written, the client is not heard any
-// more; what then is still pending is written later. Several processes may follow one service.
+// Follow records the events of client under the display name backend, resuming from the last recorded
+// position. It runs until ctx is done and then returns the context's error.
+//
+// While the database is not writable, Follow buffers a bounded number of events and then stops reading from
+// the client. It writes the buffered events when the database recovers. Several processes may follow the same
+// backend.
 func (r *Record) Follow(ctx context.Context, backend string, client Follower) error {
 	var service *string
 	var failing bool

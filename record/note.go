@@ -6,8 +6,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Note records what a person has done by hand, where the service itself can't keep that, as a store of leases. A hold
-// that was broken can be given as it was seen: the record says then by whom and why it has ended.
+// Note adds an operator action to the audit log. Use it for backends that cannot store audit entries
+// themselves, such as lease stores. If the action broke any holds, pass them as broken, and the history
+// records who broke them and why.
 func (r *Record) Note(ctx context.Context, backend string, act recipes.Act, broken ...recipes.HoldRecord) error {
 	b := newBatch()
 	b.acts[keyOfAct(&act)] = act

@@ -12,13 +12,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Options adjust a Record. A nil *Options means all defaults.
+// Options configure a [Record]. A nil *Options selects all defaults.
 type Options struct {
-	// Keep is how long holds are kept after they end, and how long acts are kept. An acknowledgement is kept at least until
-	// it expires. Defaults to 30 days.
+	// Keep is the retention period for audit entries, and for holds after they end. An acknowledgement is kept
+	// at least until it expires. Defaults to 30 days.
 	Keep time.Duration
-	// Size limits the live data, in bytes. Follow deletes the holds that ended first to stay within it, but always leaves
-	// ended holds half of Size, and keeps the newest 100. It must be at least MinSize. Defaults to 1 GiB.
+	// Size limits the live data, in bytes. To stay within it, Follow deletes the holds that ended earliest.
+	// Ended holds may always use half of Size, and the newest 100 are never deleted to make room. Size must be
+	// at least MinSize. Defaults to 1 GiB.
 	Size int64
 	// ReadOnly prevents Open from creating tables. If they are missing, Open returns recipes.ErrNoStore.
 	ReadOnly bool
@@ -31,7 +32,7 @@ type Options struct {
 	Log func(message string)
 }
 
-// The defaults of Options.
+// The defaults for [Options.Keep] and [Options.Size].
 const (
 	DefaultKeep = 30 * 24 * time.Hour
 	DefaultSize = 1 << 30
@@ -40,7 +41,7 @@ const (
 // MinSize is the smallest valid Options.Size. The empty tables alone take at least that much.
 const MinSize = 64 << 10
 
-// A Record is one in a database. Its methods may be called at the same time.
+// A Record is a history database. It is safe for concurrent use.
 type Record struct {
 	db              *sql.DB
 	dialect         Dialect
@@ -50,9 +51,12 @@ type Record struct {
 	few             int // fewHolds, but in tests
 }
 
-// Open makes the tables of a record unless they are there. The database stays open when the Record is not used any more. It
-// returns ErrInvalid for options that are out of range and for a record of a later release, ErrNoStore if there is none to
-// read, or what the database says.
+// Open returns the history in db, creating its tables if they do not exist. The caller remains responsible for
+// closing db.
+//
+// Open returns [recipes.ErrInvalid] if an option is invalid or the history has the format of a newer release,
+// and [recipes.ErrNoStore] if [Options.ReadOnly] is set and the tables do not exist. Other errors come from
+// the database.
 func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, error) {
 	var o Options
 	if opts != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Dialect is a kind of database.
+// A Dialect identifies the type of SQL database.
 type Dialect int
 
-// The databases that can have a record.
+// The supported databases.
 const (
 	SQLite     Dialect = iota + 1 // 3.35 and later
 	PostgreSQL                    // 12 and later

@@ -8,69 +8,70 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Hold is a hold of one backend, or a wait that had none.
+// A Hold is a recorded hold, or a wait that has not resulted in one.
 type Hold struct {
-	Backend string // as who recorded it calls the service
+	Backend string // the backend's name, as given by the process that recorded it
 	recipes.HoldRecord
 }
 
-// An Act is what a person has done by hand on one backend.
+// An Act is an audit entry: an operator action on one backend.
 type Act struct {
 	Backend string
 	recipes.Act
 }
 
-// DefaultLimit is that of a Query.
+// DefaultLimit is the default for [Query.Limit].
 const DefaultLimit = 1000
 
-// A Query selects what is recorded. The zero value selects all.
+// A Query filters the history. The zero value matches everything.
 type Query struct {
-	Name    string         // the objects called exactly so
-	Prefix  string         // those whose names begin with it
-	Kinds   []recipes.Kind // KindLock stands for all kinds of locks
+	Name    string         // matches objects with exactly this name
+	Prefix  string         // matches objects whose names start with this prefix
+	Kinds   []recipes.Kind // KindLock matches all kinds of locks
 	Backend string
-	User    string // the login name of who held or waited, or of who has acted
-	// Since and Until select what was going on, or was done, between them.
+	User    string // the login name of the holder, waiter or operator
+	// Since and Until match the holds and waits that overlap this time range, and the actions within it.
 	Since, Until time.Time
-	// Limit is how many there are at the most. Defaults to DefaultLimit; negative for all.
+	// Limit is the maximum number of results. A negative value means no limit. Defaults to DefaultLimit.
 	Limit int
 }
 
-// A Source is where a record can be read: a Record, or a console that has one.
+// A Source provides read access to a history, either from a [Record] or through a console that has one.
 type Source interface {
-	// Holds returns holds and waits, those first that were asked for last.
+	// Holds returns the matching holds and waits, most recently requested first.
 	Holds(ctx context.Context, q Query) iter.Seq2[Hold, error]
-	// Acts returns acts, the latest first.
+	// Acts returns the matching audit entries, newest first.
 	Acts(ctx context.Context, q Query) iter.Seq2[Act, error]
-	// Stats sums up the holds that a query selects, whatever its Limit.
+	// Stats returns statistics for all matching holds. It ignores Query.Limit.
 	Stats(ctx context.Context, q Query) (Stats, error)
 }
 
-// Stats sum up holds.
+// Stats are aggregate statistics for a set of holds.
 type Stats struct {
-	Holds   int64  // so many were granted
-	GaveUp  int64  // so many waits have ended without a hold
-	Broken  int64  // so many holds
-	Expired int64  // so many holds ended with their sessions
-	Waits   Times  // of those that were granted
-	Held    Times  // of those that have ended
-	Hours   []Hour // of the holds of which the hour is known
-	Names   []Name // those with the most holds, at most 10
+	Holds   int64  // the number of holds granted
+	GaveUp  int64  // the number of waits that ended without a hold
+	Broken  int64  // the number of holds that were broken
+	Expired int64  // the number of holds that ended with their session
+	Waits   Times  // the wait times of granted holds
+	Held    Times  // the durations of holds that have ended
+	Hours   []Hour // holds per hour, excluding holds whose hour is unknown
+	Names   []Name // the objects with the most holds, at most 10
 }
 
-// Times sum up durations that are known.
+// Times summarizes a set of durations: their number, mean, median, 99th percentile and maximum. Durations that
+// are not known exactly are excluded.
 type Times struct {
 	Count                int64
 	Mean, P50, P99, Most time.Duration
 }
 
-// An Hour is how many holds were granted in it.
+// An Hour counts the holds granted during one hour.
 type Hour struct {
 	Start time.Time
 	Holds int64
 }
 
-// A Name is how many holds of it were granted.
+// A Name counts the holds granted for one object.
 type Name struct {
 	Backend string
 	Kind    recipes.Kind
@@ -78,8 +79,8 @@ type Name struct {
 	Holds   int64
 }
 
-// A Follower is what a recorder needs of a client: recipes.Client has it, and so have recipes.LeaseClient and
-// recipes.UnfencedClient.
+// A Follower is the client interface that [Record.Follow] requires. [recipes.Client], [recipes.LeaseClient]
+// and [recipes.UnfencedClient] implement it.
 type Follower interface {
 	Engine() string
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]

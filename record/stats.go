@@ -59,7 +59,7 @@ func (r *Record) Stats(ctx context.Context, q Query) (Stats, error) {
 	return t.sum(names), nil
 }
 
-// Sum is what Record.Stats returns, for holds that are in memory.
+// Sum computes the same statistics as [Record.Stats] for holds that are already in memory.
 func Sum(holds []Hold) Stats {
 	t := newTally()
 	objects := map[Name]int64{}

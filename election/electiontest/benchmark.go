@@ -11,8 +11,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// Benchmark measures a candidate that is elected and resigns, and asking who leads. open
-// is as for recipetest.Benchmark.
+// Benchmark measures a campaign followed by a resignation, and a query for the leader. The open function is
+// the same as for recipetest.Benchmark.
 func Benchmark(b *testing.B, open func() (*recipes.Client, error)) {
 	client, err := open()
 	require.NoError(b, err)

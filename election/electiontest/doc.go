@@ -1,3 +1,3 @@
-// Package electiontest is the conformance suite of package election: [Run] runs it
-// on a service, as package recipetest runs its own.
+// Package electiontest is the conformance suite for package election. [Run] runs it against a store, in the
+// same way as package recipetest.
 package electiontest

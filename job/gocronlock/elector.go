@@ -9,22 +9,24 @@ import (
 	"github.com/lockctl/lockctl/election"
 )
 
-// ErrNotLeader says that this process doesn't lead at present.
+// ErrNotLeader is returned by [Elector.IsLeader] when this process is not currently the leader.
 var ErrNotLeader = errors.New("not the leader")
 
-// An Elector is for gocron.WithDistributedElector. It leads only while Run runs. All methods may be
-// called at the same time.
+// An Elector implements gocron.Elector, for use with gocron.WithDistributedElector. It can be the leader only
+// while [Elector.Run] is running. It is safe for concurrent use.
 type Elector struct {
 	election *election.Election
 	lead     atomic.Pointer[election.Lead] // the last one
 }
 
-// NewElector makes an Elector. It sends nothing.
+// NewElector returns an Elector that campaigns in e. It sends no requests.
 func NewElector(e *election.Election) *Elector { return &Elector{election: e} }
 
-// Run campaigns, again after each loss, until ctx ends, and then resigns. Shut the scheduler down before
-// that, so that its jobs have ended when the next leader begins. It returns as election.Run does with
-// Again: early only with an error that trying again can't help, such as ErrDenied.
+// Run campaigns until ctx is done, rejoining the election whenever leadership is lost, and then resigns. Shut
+// down the scheduler before canceling ctx, so that its jobs finish before the next leader starts.
+//
+// Like [election.Run] with the Again option, Run returns early only on an error that retrying cannot fix,
+// such as recipes.ErrDenied.
 func (e *Elector) Run(ctx context.Context) error {
 	return election.Run(ctx, e.election, func(ctx context.Context, lead *election.Lead) error {
 		e.lead.Store(lead)
@@ -33,7 +35,7 @@ func (e *Elector) Run(ctx context.Context) error {
 	}, &election.RunOptions{Again: true})
 }
 
-// Lead is the present lead, or nil.
+// Lead returns the current term of leadership, or nil if this process is not the leader.
 func (e *Elector) Lead() *election.Lead {
 	// After a pause of the process, a tick can come before the timer that ends the context.
 	if lead := e.lead.Load(); lead != nil && lead.Context().Err() == nil && time.Now().Before(lead.Deadline()) {
@@ -42,7 +44,7 @@ func (e *Elector) Lead() *election.Lead {
 	return nil
 }
 
-// IsLeader implements gocron.Elector: it returns nil or ErrNotLeader, without asking the service.
+// IsLeader implements gocron.Elector. It returns nil or [ErrNotLeader] without contacting the backend.
 func (e *Elector) IsLeader(context.Context) error {
 	if e.Lead() == nil {
 		return ErrNotLeader

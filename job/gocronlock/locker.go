@@ -1,9 +1,10 @@
-// Package gocronlock has several schedulers of gocron (github.com/go-co-op/gocron/v2) run each job on
-// one of them: by a lock for each run, or on an elected leader.
+// Package gocronlock coordinates multiple gocron schedulers (github.com/go-co-op/gocron/v2) so that each job
+// runs on only one of them. A [Locker] acquires a lock for each run, and an [Elector] runs all jobs on an
+// elected leader.
 //
-// gocron doesn't stop a job whose lock or lead is lost. A job for which that matters takes its context
-// and its fencing token from Locker.Hold or Elector.Lead. Nothing remembers which ticks have run, or
-// were missed: package job does.
+// gocron does not stop a job when its lock or leadership is lost. A job that must stop should get its context
+// and fencing token from [Locker.Hold] or [Elector.Lead]. This package does not record which ticks were run
+// or missed; use package job for that.
 package gocronlock
 
 import (
@@ -20,18 +21,18 @@ import (
 // releaseTimeout bounds the wait for a release, which goes on in the background. gocron sets no limit.
 const releaseTimeout = 5 * time.Second
 
-// Options adjust a Locker. A nil *Options means all defaults.
+// Options configure a [Locker]. A nil *Options selects all defaults.
 type Options struct {
-	// Prefix stands before a job's name in that of its lock. Defaults to "gocron/".
+	// Prefix is prepended to a job's name to form the name of its lock. Defaults to "gocron/".
 	Prefix string
-	// MinHold keeps the lock of a short run, so that a machine whose clock is behind doesn't run the
-	// tick again. Make it longer than clocks differ, and shorter than the time between two ticks.
-	// Defaults to 500 ms.
+	// MinHold is the minimum time for which a lock is held, so that a machine whose clock is behind does not
+	// repeat a short run. It should be longer than the clock skew between machines and shorter than the
+	// interval between ticks. Defaults to 500 ms.
 	MinHold time.Duration
 }
 
-// A Locker is for gocron.WithDistributedLocker and gocron.WithDistributedJobLocker. It needs no
-// closing. All methods may be called at the same time.
+// A Locker implements gocron.Locker, for use with gocron.WithDistributedLocker and
+// gocron.WithDistributedJobLocker. It does not need to be closed, and is safe for concurrent use.
 type Locker struct {
 	prefix  string
 	minHold time.Duration
@@ -41,14 +42,14 @@ type Locker struct {
 
 type mutexFunc func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error)
 
-// NewLocker makes a Locker on etcd or ZooKeeper. It returns ErrInvalid for options that are out of range.
+// NewLocker returns a Locker for etcd or ZooKeeper. It returns [recipes.ErrInvalid] if an option is invalid.
 func NewLocker(client *recipes.Client, opts *Options) (*Locker, error) {
 	return newLocker(opts, func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error) {
 		return client.Mutex(name, &recipes.MutexOptions{MinHold: minHold})
 	})
 }
 
-// NewLockerOnLeases is NewLocker for a store of leases, such as Kubernetes or a database.
+// NewLockerOnLeases is like [NewLocker] for a lease store, such as Kubernetes or a SQL database.
 func NewLockerOnLeases(client *recipes.LeaseClient, opts *Options) (*Locker, error) {
 	return newLocker(opts, func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error) {
 		return client.Mutex(name, &recipes.LeaseMutexOptions{MinHold: minHold})
@@ -64,8 +65,8 @@ func newLocker(opts *Options, mutex mutexFunc) (*Locker, error) {
 	return l, nil
 }
 
-// Lock implements gocron.Locker. It is the TryLock of the client's mutex, whose errors
-// reach gocron.AfterLockError: all but ErrHeld mean that perhaps nobody runs the tick.
+// Lock implements gocron.Locker by calling TryLock on the job's mutex. gocron passes errors to its
+// AfterLockError listener. Any error other than [recipes.ErrHeld] means that the tick might not run anywhere.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	mutex, err := l.mutex(l.prefix+job, l.minHold)
 	if err != nil {
@@ -79,7 +80,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	return lock{l, job, hold}, nil
 }
 
-// Hold is that under which the job of this name runs here, or nil. A job asks for it when it begins.
+// Hold returns the hold under which the named job is running in this process, or nil if it is not running
+// here. A job should call Hold when it starts.
 func (l *Locker) Hold(job string) *recipes.Hold {
 	stored, _ := l.holds.Load(job)
 	hold, _ := stored.(*recipes.Hold)

@@ -1,3 +1,3 @@
-// Package jobtest is the conformance suite of package job: [Run] runs it on a service,
-// as package recipetest runs its own.
+// Package jobtest is the conformance suite for package job. [Run] runs it against a store, in the same way
+// as package recipetest.
 package jobtest

@@ -7,12 +7,12 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// Run runs the suite. start is called once, for one server that the tests share.
+// Run runs the suite. It calls start once, and all tests share the returned server.
 func Run(t *testing.T, limits Limits, start func(t testing.TB) recipetest.Server) {
 	suite.Run(t, start, alone(limits), tests)
 }
 
-// Names are the names of all tests of the suite.
+// Names returns the names of all tests in the suite.
 func Names() []string { return suite.Names(alone(Limits{}), tests) }
 
 func alone(limits Limits) []suite.Test {
@@ -21,9 +21,9 @@ func alone(limits Limits) []suite.Test {
 	}
 }
 
-// Limits say what a job may cost on an engine.
+// Limits specify the maximum cost of a job on the store under test.
 type Limits struct {
-	TickReads int // one tick, besides two commits
+	TickReads int // reads per tick, in addition to two commits
 }
 
 var tests = []suite.Test{

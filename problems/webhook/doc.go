@@ -1,12 +1,13 @@
-// Package webhook tells receivers of problems by HTTP: once when a problem begins, and once when it is over.
+// Package webhook sends HTTP notifications when a problem starts and when it is resolved.
 //
 //	s, err := webhook.New(webhook.Options{Webhooks: config.Webhooks})
 //	…
 //	go s.Run(ctx)
 //	c, err := console.New(backends, &console.Options{OnProblem: s.Tell})
 //
-// What a receiver does not take, with a status of 2xx, is sent again and again. One that was away is told the latest of
-// each problem. Receivers don't wait for each other, and what is kept for one is bounded.
+// Requests are retried until the receiver responds with a 2xx status. After an outage, a receiver gets only
+// the latest state of each problem. Each receiver has its own bounded queue, so a slow receiver does not
+// delay the others.
 //
-// Requests are signed if there is a secret: see [Verify].
+// Requests are signed if a secret is configured; see [Verify].
 package webhook

@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/problems/webhook"
 )
 
-// A receiver of problems.
+// This handler receives problem notifications and verifies their signatures.
 func ExampleVerify() {
 	http.HandleFunc("POST /problems", func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))

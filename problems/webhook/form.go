@@ -29,20 +29,22 @@ func formOf(u *url.URL) string {
 	return formJSON
 }
 
-// A Message is what receivers get as JSON. Fields may be added, none is renamed or changes its meaning.
+// A Message is the request body in the "json" format. Fields may be added, but are never renamed and never
+// change their meaning.
 type Message struct {
 	Problems []Notice `json:"problems"`
 }
 
-// A Notice says that a problem has begun or is over. Names and texts come from other processes: escape what you show.
+// A Notice reports that a problem has started or was resolved. Names and text come from other processes, so
+// escape them before displaying them.
 type Notice struct {
-	Status string    `json:"status"` // "begun" or "over"
-	Over   time.Time `json:"over,omitzero"`
-	Link   string    `json:"link,omitempty"` // to the object's page in the console
+	Status string    `json:"status"`         // StatusBegun or StatusOver
+	Over   time.Time `json:"over,omitzero"`  // when the problem was resolved
+	Link   string    `json:"link,omitempty"` // the URL of the object's page in the console
 	problems.Problem
 }
 
-// The values of Notice.Status.
+// The values of [Notice.Status]: the problem has started, or it was resolved.
 const (
 	StatusBegun = "begun"
 	StatusOver  = "over"

@@ -12,19 +12,21 @@ import (
 
 // The headers of a signed request.
 const (
-	// TimestampHeader has when it was signed, in seconds since 1970.
+	// TimestampHeader contains the time of signing, in seconds since the Unix epoch.
 	TimestampHeader = "Lockctl-Timestamp"
-	// SignatureHeader has "sha256=", and in hexadecimal the HMAC-SHA256 of the timestamp, a "." and the body.
+	// SignatureHeader contains "sha256=" followed by the hex-encoded HMAC-SHA256 of timestamp + "." + body.
 	SignatureHeader = "Lockctl-Signature"
 )
 
-// MaxAge is how old, or how far ahead, a signature may be for Verify.
+// MaxAge is how far a signature's timestamp may be in the past or future for [Verify] to accept it.
 const MaxAge = 5 * time.Minute
 
-// ErrSignature is the error of a request that the sender has not signed with the secret, or not just now.
+// ErrSignature means that a request was not signed with the secret, or that its timestamp is outside
+// [MaxAge].
 var ErrSignature = errors.New("missing, invalid or expired signature")
 
-// Verify checks the signature of a request whose body was read. It returns nil or ErrSignature.
+// Verify checks the signature of a request, given its headers and complete body. It returns nil or
+// [ErrSignature].
 func Verify(header http.Header, body []byte, secret string) error {
 	timestamp := header.Get(TimestampHeader)
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)

@@ -25,25 +25,27 @@ const (
 	askedWait = 5 * time.Minute  // the longest that a receiver can ask for
 )
 
-// Options say whom a Sender tells.
+// Options configure a [Sender].
 type Options struct {
 	Webhooks []problems.Webhook
-	// Secret is the key of signatures for those that have no file with one. Defaults to "", for none.
+	// Secret is the signing key for webhooks that have no SecretFile. If it is empty, their requests are not
+	// signed.
 	Secret string
-	// Console is the address under which people reach the console, for links. Defaults to "", for none.
+	// Console is the console's external URL. If it is empty, notifications contain no links.
 	Console string
-	// Warn is told of a receiver that takes nothing, once until it does or has another reason; without what is secret in
-	// its address. It can be called from several goroutines at the same time. Defaults to nothing.
+	// Warn, if not nil, is called when delivery to a receiver fails. It is not called again for that failure
+	// until delivery succeeds or the cause changes. Messages omit the parts of the URL that may be secret.
+	// Warn is also called when a full queue drops notifications. It may be called concurrently.
 	Warn func(problem string)
 }
 
-// A Sender tells receivers of problems while Run is at work.
+// A Sender delivers problem notifications to webhooks while [Sender.Run] is running.
 type Sender struct {
 	receivers []*receiver
 }
 
-// New makes a sender. It reads the files that the options name, and again for each request, so that secrets can be
-// renewed.
+// New returns a Sender. It reads the URL and secret files immediately, and the Sender rereads them for every
+// request so that secrets can be rotated.
 func New(o Options) (*Sender, error) {
 	s := &Sender{}
 	for _, w := range o.Webhooks {
@@ -56,7 +58,7 @@ func New(o Options) (*Sender, error) {
 	return s, nil
 }
 
-// Tell has all receivers told that problems have begun or are over. It does not wait for that.
+// Tell queues notifications of the changes for all matching webhooks. It does not wait for delivery.
 func (s *Sender) Tell(changes []problems.Change) {
 	for _, r := range s.receivers {
 		var wanted []problems.Change
@@ -71,7 +73,7 @@ func (s *Sender) Tell(changes []problems.Change) {
 	}
 }
 
-// Run sends until the context ends. What was not sent by then is lost.
+// Run delivers notifications until ctx is done. Notifications that are still queued then are not sent.
 func (s *Sender) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, r := range s.receivers {

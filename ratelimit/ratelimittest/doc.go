@@ -1,3 +1,3 @@
-// Package ratelimittest is the conformance suite of package ratelimit: [Run] runs it on a
-// service, as package recipetest runs its own.
+// Package ratelimittest is the conformance suite for package ratelimit. [Run] runs it against a store, in
+// the same way as package recipetest.
 package ratelimittest

@@ -7,12 +7,12 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// Run runs the suite. start is called once, for one server that the tests share.
+// Run runs the suite. It calls start once, and all tests share the returned server.
 func Run(t *testing.T, start func(t testing.TB) recipetest.Server) {
 	suite.Run(t, start, alone, tests)
 }
 
-// Names are the names of all tests of the suite.
+// Names returns the names of all tests in the suite.
 func Names() []string { return suite.Names(alone, tests) }
 
 var alone = []suite.Test{

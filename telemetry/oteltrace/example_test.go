@@ -15,11 +15,11 @@ import (
 )
 
 func Example() {
-	// A program has an exporter that sends, such as that of package otlptracegrpc.
+	// A real program uses a network exporter, such as otlptracegrpc.
 	exporter := tracetest.NewInMemoryExporter()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)))
 
-	var options memory.Options // or etcd.Options, or those of another engine
+	var options memory.Options // or etcd.Options, or the options of another driver
 	options.Client.Trace = oteltrace.New(nil)
 	client, err := memory.Open(memory.NewServer(), &options)
 	if err != nil {
@@ -32,7 +32,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	err = mutex.Do(context.Background(), func(ctx context.Context, _ *recipes.Hold) error {
-		_, span := otel.Tracer("example").Start(ctx, "charge") // within that of the hold
+		_, span := otel.Tracer("example").Start(ctx, "charge") // a child of the hold's span
 		defer span.End()
 		return nil
 	})

@@ -1,20 +1,21 @@
-// Package oteltrace makes spans and metrics of what a client does, by OpenTelemetry's API.
+// Package oteltrace reports a client's activity as OpenTelemetry spans and metrics.
 //
 //	options.Client.Trace = oteltrace.New(nil) // with the global providers
 //
 // # Spans
 //
-//   - "wait mutex": a call waits for a lock. It is a child of the caller's span.
-//   - "hold mutex": from the grant to the release. It is the parent of what is done under the hold's context. Its
-//     status is an error if the hold was lost.
-//   - "run tick": the work of package job for one tick.
+//   - "wait mutex" covers the wait for a lock. It is a child of the caller's span.
+//   - "hold mutex" lasts from acquisition to release. It is the parent of spans started under the hold's
+//     context. Its status is Error if the lock was lost.
+//   - "run tick" covers one run of a job.
 //
-// Other kinds of locks, elections and queues have their kind in the place of "mutex". A process can lead for weeks, and no
-// trace should last that long. So work under the context of an election or a job begins new traces, and a tick's span has
-// a link to that of the hold.
+// For other kinds of locks, elections and queues, the kind replaces "mutex" in the span name. A process can
+// be the leader for weeks, which is too long for one trace. Work under the context of an election or a job
+// therefore starts new traces, and the span of a run links to the span of the hold.
 //
-// Attributes are lockctl.engine, lockctl.kind, lockctl.name, lockctl.item, lockctl.owner and lockctl.token (a text);
-// lockctl.tick and lockctl.attempt of a tick; error.type of what has failed, and lockctl.reason of a loss.
+// Spans have the attributes lockctl.engine, lockctl.kind, lockctl.name, lockctl.item, lockctl.owner and
+// lockctl.token (the fencing token, as a string). Runs add lockctl.tick and lockctl.attempt, failures add
+// error.type, and losses add lockctl.reason.
 //
 // # Metrics
 //
@@ -30,8 +31,9 @@
 //	lockctl.session.renewals          counter          {renewal}   engine, error.type
 //	lockctl.request.duration          histogram        s           engine, op, error.type
 //
-// These attributes begin with "lockctl." too, but for error.type, which is there only if something has failed. No name is
-// an attribute of a metric, as there can be any number of them. The group stands for many names: see Options.Group.
+// All of these attributes have the prefix "lockctl." except error.type, which is present only on failure.
+// Object names are not metric attributes, because their cardinality is unbounded. The group attribute
+// aggregates names instead; see [Options.Group].
 package oteltrace
 
 import (
@@ -45,21 +47,22 @@ import (
 
 const scope = "github.com/lockctl/lockctl/telemetry/oteltrace"
 
-// Options say where spans and metrics go. A nil *Options means all defaults.
+// Options configure where spans and metrics are reported. A nil *Options selects all defaults.
 type Options struct {
-	// TracerProvider defaults to the global one. For no spans, use that of package go.opentelemetry.io/otel/trace/noop.
+	// TracerProvider defaults to the global provider. To disable spans, use the provider in package
+	// go.opentelemetry.io/otel/trace/noop.
 	TracerProvider trace.TracerProvider
-	// MeterProvider defaults to the global one. For no metrics, use that of package
+	// MeterProvider defaults to the global provider. To disable metrics, use the provider in package
 	// go.opentelemetry.io/otel/metric/noop.
 	MeterProvider metric.MeterProvider
-	// Group is the attribute lockctl.group of metrics for a name. The same name must always be in the same group.
-	// The first 100 groups are counted apart, further ones as "other". Defaults to the name up to its first "/",
-	// such as "jobs/" for "jobs/daily", and "/" for a name without one.
+	// Group maps an object name to the metric attribute lockctl.group. It must always return the same group
+	// for the same name. The first 100 groups are reported separately, and the rest as "other". By default,
+	// the group is the name up to its first "/", such as "jobs/" for "jobs/daily", or "/" if it has none.
 	Group func(name string) string
 }
 
-// New makes a trace that tells the providers. Several clients can have it. An instrument that a provider refuses is
-// reported to OpenTelemetry's error handler, and does nothing.
+// New returns a trace that reports to the configured providers. Several clients can share it. If a provider
+// rejects an instrument, the error goes to OpenTelemetry's error handler and the instrument does nothing.
 func New(opts *Options) *recipes.Trace {
 	var o Options
 	if opts != nil {

@@ -22,7 +22,7 @@ func Example() {
 	}
 	http.Handle("/metrics", promhttp.Handler())
 
-	var options memory.Options // or etcd.Options, or those of another engine
+	var options memory.Options // or etcd.Options, or the options of another driver
 	options.Client.Trace = trace
 	client, err := memory.Open(memory.NewServer(), &options)
 	if err != nil {
@@ -41,7 +41,7 @@ func Example() {
 	}
 	defer hold.Unlock(ctx)
 
-	page := httptest.NewRecorder() // as Prometheus sees it
+	page := httptest.NewRecorder() // simulate a Prometheus scrape
 	http.DefaultServeMux.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for line := range strings.Lines(page.Body.String()) {
 		if strings.HasPrefix(line, "lockctl_holds{") || strings.HasPrefix(line, "lockctl_sessions{") {

@@ -1,11 +1,11 @@
-// Package promtrace counts and times what a client does, as metrics for Prometheus: waits, holds and losses,
-// ticks of jobs, decisions of limiters, sessions, and the service's answers.
+// Package promtrace reports a client's activity as Prometheus metrics: waits, holds and losses, job runs, rate
+// limiter decisions, sessions and backend requests.
 //
-//	options.Client.Trace, err = promtrace.New(nil, nil) // into prometheus.DefaultRegisterer
+//	options.Client.Trace, err = promtrace.New(nil, nil) // uses prometheus.DefaultRegisterer
 //
 // The metrics are:
 //
-//	lockctl_wait_duration_seconds             histogram  engine, kind, group, outcome: granted, or what the error was
+//	lockctl_wait_duration_seconds             histogram  engine, kind, group, outcome: granted, or the error type
 //	lockctl_waiters                           gauge      engine, kind, group
 //	lockctl_hold_duration_seconds             histogram  engine, kind, group
 //	lockctl_holds                             gauge      engine, kind, group
@@ -16,10 +16,10 @@
 //	lockctl_sessions                          gauge      engine
 //	lockctl_sessions_lost_total               counter    engine, reason
 //	lockctl_session_renewals_total            counter    engine, outcome: renewed, failed
-//	lockctl_request_duration_seconds          histogram  engine, op, outcome: answered, or what the error was
+//	lockctl_request_duration_seconds          histogram  engine, op, outcome: answered, or the error type
 //
-// No name is a label, as there can be any number of them. The label group stands for many names: see
-// Options.Group. A histogram's _count says how often something has happened.
+// Object names are not labels, because their cardinality is unbounded. The group label aggregates names
+// instead; see [Options.Group]. To count events, use a histogram's _count series.
 package promtrace
 
 import (
@@ -32,18 +32,20 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Options say how things are counted. A nil *Options means all defaults.
+// Options configure the metrics. A nil *Options selects all defaults.
 type Options struct {
-	// Group is the value of the label group for a name. The same name must always be in the same group. The
-	// first 100 groups are counted apart, further ones as "other". Defaults to the name up to its first "/", such
-	// as "jobs/" for "jobs/daily", and "/" for a name without one.
+	// Group maps an object name to the value of the group label. It must always return the same group for
+	// the same name. The first 100 groups are reported separately, and the rest as "other". By default, the
+	// group is the name up to its first "/", such as "jobs/" for "jobs/daily", or "/" if it has none.
 	Group func(name string) string
 }
 
-// New makes a trace that counts in metrics of reg, or of prometheus.DefaultRegisterer if that is nil. Traces of one
-// registry, such as those of several clients, count in the same metrics. To tell clients apart, give each a
-// registerer of prometheus.WrapRegistererWith. It returns an error if the registry has other metrics of these
-// names.
+// New registers the metrics with reg and returns a trace that updates them. If reg is nil, it uses
+// prometheus.DefaultRegisterer. It returns an error if the registry already has unrelated metrics with the
+// same names.
+//
+// All traces that use the same registry share the same metrics. To distinguish clients, give each its own
+// registerer from prometheus.WrapRegistererWith.
 func New(reg prometheus.Registerer, opts *Options) (*recipes.Trace, error) {
 	if reg == nil {
 		reg = prometheus.DefaultRegisterer

@@ -18,11 +18,11 @@ func Example() {
 			case slog.LevelKey, slog.MessageKey, "kind", "name":
 				return a
 			}
-			return slog.Attr{} // what differs from one run to the next
+			return slog.Attr{} // drop the attributes that vary between runs
 		},
 	}))
 
-	var options memory.Options // or etcd.Options, or those of another engine
+	var options memory.Options // or etcd.Options, or the options of another driver
 	options.Client.Trace = slogtrace.New(logger, nil)
 	client, err := memory.Open(memory.NewServer(), &options)
 	if err != nil {

@@ -1,20 +1,21 @@
-// Package slogtrace writes what a client does to a log/slog.Logger: who got which lock and for how long, what was
-// lost and why, and where the service is slow.
+// Package slogtrace logs a client's activity to a [slog.Logger]: who acquired which lock and for how long,
+// what was lost and why, and which backend requests were slow.
 //
 //	options.Client.Trace = slogtrace.New(slog.Default(), nil)
 //
-// The levels are made for programs that log from slog.LevelInfo on. A lock that was taken and released quickly leaves
-// nothing there:
+// The levels are chosen for programs that log at [slog.LevelInfo] and above, where a lock that is acquired
+// without a long wait and then released produces no output:
 //
-//   - Warn: a hold or a session was lost, a call got no hold because something is wrong, a renewal or a tick's work
-//     has failed, a request has taken Options.Slow, a limiter decides without the service.
-//   - Info: elections and jobs begin and end to lead, a call has waited for Options.Slow, a tick's work has ended,
-//     a session began or ended.
-//   - Debug: every wait and hold, and requests that failed, whose callers get an error.
+//   - Warn: a hold or session was lost, an acquisition failed unexpectedly, a renewal or job run failed, a
+//     request took at least [Options.Slow], or a rate limiter could not reach the backend.
+//   - Info: a process gained or gave up the leadership of an election or job, a call waited at least
+//     [Options.Slow], a job run completed, or a session was opened or closed.
+//   - Debug: all other waits and holds, and failed requests, whose errors are returned to the caller.
 //
-// Texts of users are attributes and never part of a message. The attributes are engine, kind, name, item, owner, token,
-// waited, held, took, reason and error, as far as an event has them. Durations are texts such as "1.25s".
-// The owner is written as errors and the console show it, so that one finds who was in the way.
+// User-supplied text appears only in attributes, never in the message. The attributes are engine, kind, name,
+// item, owner, token, waited, held, took, reason and error, where they apply. Durations are strings such as
+// "1.25s". The owner has the same format as in errors and in the console, so you can search the logs for the
+// process that held a lock.
 package slogtrace
 
 import (
@@ -34,18 +35,18 @@ const (
 	degradedPause = 10 * time.Second
 )
 
-// Options say what is logged. A nil *Options means all defaults.
+// Options configure what is logged. A nil *Options selects all defaults.
 type Options struct {
-	// Slow is how long a request takes that is worth a warning, and how long a call waits for a lock before that is
-	// worth a record of level Info. Defaults to 1 s.
+	// Slow is the threshold at which a backend request is logged at level Warn, and a wait for a lock at
+	// level Info. Defaults to 1 second.
 	Slow time.Duration
-	// All logs each request, renewal and decision of a limiter too, at level Debug. Those can be thousands a
-	// second.
+	// All also logs every request, renewal and rate limiter decision, at level Debug. This can produce
+	// thousands of records per second.
 	All bool
 }
 
-// New makes a trace that writes to the logger, or to slog.Default() if that is nil. Several clients can have it.
-// The logger gets the context of each call, for handlers that look for values there.
+// New returns a trace that writes to logger, or to [slog.Default] if logger is nil. Several clients can share
+// it. Each call's context is passed to the logger, for handlers that read context values.
 func New(logger *slog.Logger, opts *Options) *recipes.Trace {
 	if logger == nil {
 		logger = slog.Default()
