@@ -43,7 +43,7 @@ func TestTrace(t *testing.T) {
 				<-ctx.Done()
 				return nil
 			},
-			err: []error{recipes.ErrLost}, text: `lock "reports" lost: the service ended the session`,
+			err: []error{recipes.ErrLost}, text: `lock "reports" lost: the backend ended the session`,
 		},
 		"Lost": {
 			work: func(ctx context.Context, lose func()) error {
@@ -51,7 +51,7 @@ func TestTrace(t *testing.T) {
 				<-ctx.Done()
 				return fmt.Errorf("report: %w", ctx.Err())
 			},
-			err: []error{recipes.ErrLost, context.Canceled}, text: `report: context canceled; lock "reports" lost: the service ended the session`,
+			err: []error{recipes.ErrLost, context.Canceled}, text: `report: context canceled; lock "reports" lost: the backend ended the session`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -97,7 +97,7 @@ func TestHoldSpans(t *testing.T) {
 	require.Equal(t, codes.Unset, all["hold mutex"].Status.Code)
 
 	lost := all["hold queue"]
-	require.Equal(t, sdktrace.Status{Code: codes.Error, Description: `lock "x" lost: no renewal succeeded before the deadline`}, lost.Status)
+	require.Equal(t, sdktrace.Status{Code: codes.Error, Description: `lock "x" lost: not renewed before the deadline`}, lost.Status)
 	require.Equal(t, "7", attributes(lost.Attributes)["lockctl.item"])
 	require.Equal(t, "lost", attributes(lost.Attributes)["error.type"])
 	require.Equal(t, "expired", attributes(lost.Attributes)["lockctl.reason"])

@@ -54,7 +54,7 @@ func TestHolds(t *testing.T) {
 		`level=DEBUG msg="item claimed" engine=etcd kind=queue name=jobs/daily item=7 owner=app@db-1:7 waited=1h30m0s`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Item, h.Waited = recipes.KindQueue, "7", 90*time.Minute }))
 		},
-		`level=DEBUG msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another"`: func(t *recipes.Trace) {
+		`level=DEBUG msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another owner"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{Name: "x"} }))
 		},
 		`level=INFO msg="lock not acquired" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
@@ -115,8 +115,8 @@ func TestSessions(t *testing.T) {
 	trace.SessionEnded(session)
 	require.Equal(t, `level=INFO msg="session opened" engine=etcd session=7a ttl=10s
 level=INFO msg="session closed" engine=etcd session=7a ttl=10s
-level=WARN msg="session renewal failed" engine=etcd session=7a ttl=10s error="service unavailable"
-level=WARN msg="session lost" engine=etcd session=7a ttl=10s error="session lost: no renewal succeeded before the deadline"
+level=WARN msg="session renewal failed" engine=etcd session=7a ttl=10s error="backend unavailable"
+level=WARN msg="session lost" engine=etcd session=7a ttl=10s error="session lost: not renewed before the deadline"
 `, out.String())
 }
 
@@ -138,7 +138,7 @@ func TestMany(t *testing.T) {
 	require.Equal(t, []string{
 		`level=WARN msg="backend unreachable, rate limiter deciding locally" engine=zookeeper name=api key=ann tokens=1 ok=false`,
 		`level=WARN msg="slow request" engine=zookeeper op=enter took=1s`,
-		`level=DEBUG msg="request failed" engine=zookeeper op=enter took=1ms error="service unavailable"`,
+		`level=DEBUG msg="request failed" engine=zookeeper op=enter took=1ms error="backend unavailable"`,
 	}, run(nil))
 	require.Len(t, run(&Options{Slow: time.Minute}), 2)
 	require.Len(t, run(&Options{All: true}), 11)
