@@ -1,82 +1,76 @@
-// Package dynamodb keeps locks in a table of DynamoDB.
+// Package dynamodb provides distributed locks and leader election on an Amazon DynamoDB table.
 //
 //	client, err := dynamodb.Dial(ctx, "dynamodb://eu-west-1/locks?ttl=15s", nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //
 // # Guarantees
 //
-//   - Those of recipes.LeaseMutex: one holder at a time, who learns of a loss before
-//     another gets the lock; fencing tokens that grow; release and renewal by identity only.
-//     Each change is a conditional write of one item, each read a consistent one.
+// The guarantees of [recipes.LeaseMutex] apply: a lock has one holder at a time, the holder learns of a loss
+// before another client acquires the lock, fencing tokens increase, and only the holder can renew or release.
+// Every change is a conditional write of one item, and every read is strongly consistent.
 //
-// # Time
+// # Expiry
 //
-// DynamoDB has no clock to compare with. The item says for how long its holder's lease is,
-// and each renewal gives it another version. Who waits takes the lock over when the version
-// has stood still for that time, by their own monotonic clock, from after they first read it;
-// the write is on the condition that it still has that version. So clocks need not
-// agree, they only have to run at about the same rate. What a client has seen it
-// keeps, so that calls of TryLock from time to time find out as well. A single call waits
-// for that if the time of the last write says that the holder is dead.
+// DynamoDB conditions cannot refer to a server clock. Instead, the item stores the holder's TTL, and every
+// renewal changes the item's version. A waiter takes over once it has seen the same version for a full TTL,
+// measured on its own monotonic clock. Its write is conditional on that version. Clocks therefore don't need to
+// be synchronized, but they must run at about the same rate.
 //
-// A lock whose holder has died is therefore free after up to its TTL from when somebody first
-// looked at it, and is listed as held until then.
+// As a result, a dead holder's lock becomes available up to one TTL after a client first reads it, and is listed
+// as held until then. A client remembers the versions it has seen, so repeated TryLock calls also detect expiry.
+// A single TryLock call waits out the TTL if the time of the last write suggests that the holder is dead.
 //
-// Versions sort in the order of their creation, and a write applies only to an item with an older
-// version. A late or duplicated renewal therefore can't restore a version that a waiter has seen.
+// Versions sort in creation order, and a write applies only to an item with an older version. A delayed or
+// duplicated renewal therefore cannot restore a version that a waiter has seen.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - Who waits gets the lock in any order, and finds that it is free by asking; those of one
-//     process ask together.
-//   - A table that is replicated to other regions (a global table with eventual consistency)
-//     locks in each region by itself. Use it from one region.
-//   - After a table was restored from a backup tokens go on from there.
+//   - Waiters poll and are not served in FIFO order. Waiters in one process share their requests.
+//   - An eventually consistent global table provides no mutual exclusion across regions. Use it from one region.
+//   - After a table is restored from a backup, fencing tokens continue from the restored values.
 //
-// # The table
+// # Table schema
 //
-// It has a partition key "key" of type string, and no sort key. Items have these attributes:
+// The table has a string partition key named "key" and no sort key. Items have these attributes:
 //
-//	key                  the name of the lock
-//	ownerName            the lease's ID
-//	leaseDuration        for how long it is, in milliseconds, as text
-//	recordVersionNumber  increases with each write; after @, the writer's time in milliseconds
+//	key                  the lock name
+//	ownerName            the lease ID
+//	leaseDuration        the TTL in milliseconds, as a string
+//	recordVersionNumber  increases with each write; ends with @ and the writer's time in milliseconds
 //	isReleased           "1" when the lock is free
-//	data                 who holds it, as JSON in bytes
-//	fencingToken         the last token, a number
+//	data                 the holder, as JSON in a binary attribute
+//	fencingToken         the last fencing token, as a number
 //
-// The item stays when the lock is released: it has the last token. A token is one more than
-// the last, and the first one is the client's time in microseconds.
+// The item remains after a release, to preserve the last fencing token. The first token is the client's time in
+// microseconds, and each later token is one greater than the previous one.
 //
-// # Compatibility
+// # Interoperability
 //
-// All but the last are the attributes of the AWS lock client for Java and those that are
-// compatible with it. On one table they exclude these locks, and are excluded by them. They
-// replace items, and delete them when they release, unless they are told not to
-// (withUpdateExistingLockRecord, withDeleteLock); that drops the last token, and the next
-// one begins with the time again: larger than earlier ones as long as the clocks of clients
-// are right.
+// All attributes except fencingToken are those of the AWS DynamoDB lock client for Java. That client, and
+// clients compatible with it, can share locks with this package on the same table. By default they replace an
+// item when they acquire it and delete it when they release it (see withUpdateExistingLockRecord and
+// withDeleteLock), which discards the last fencing token. The next token then starts from the current time again,
+// and exceeds earlier tokens only if the clients' clocks are correct.
 //
-// The Go library dynamolock uses the same attributes, but writes leaseDuration with a unit,
-// as in "20s". Its locks are respected, and taken over when they have expired. It can't read
-// one in milliseconds, and so fails on every item that this package has written: use
-// tables of their own for the two.
+// The Go library dynamolock uses the same attributes but writes leaseDuration with a unit, such as "20s". This
+// package respects dynamolock's locks and takes them over when they expire. However, dynamolock cannot parse a
+// duration in milliseconds and fails on every item that this package has written. Use separate tables.
 //
-// # Permissions
+// # IAM permissions
 //
-// dynamodb:GetItem and dynamodb:UpdateItem; dynamodb:Scan for listing; for Migrate, and for Dial
-// where the table may be missing, dynamodb:DescribeTable and dynamodb:CreateTable. Conditions on
-// dynamodb:LeadingKeys can bound the names that an application may lock.
+//   - Locking requires dynamodb:GetItem and dynamodb:UpdateItem.
+//   - Listing requires dynamodb:Scan.
+//   - Creating the table with [Migrate] or [Dial] requires dynamodb:DescribeTable and dynamodb:CreateTable.
+//
+// A condition on dynamodb:LeadingKeys can restrict the names that an application may lock.
 //
 // # Costs
 //
-// Acquiring, renewing and releasing cost one write each. An attempt that finds the lock held is one
-// consistent read, after the first one, which is a write that is refused and costs the same. Who
-// waits asks after LeaseOptions.Poll, a second by default, each process once for all its
-// waiters. Listing, and Watch, which does so after each Poll, scans the table. A client whose clock
-// is behind that of the item's last writer can need one more write.
+// Acquiring, renewing and releasing each cost one write. The first attempt on a held lock is a rejected write,
+// which costs the same as a successful one. Later attempts cost one strongly consistent read each. A process polls
+// once per LeaseOptions.Poll (one second by default) for all of its waiters. A client whose clock is behind that of
+// the item's last writer may need one extra write. Listing scans the table, and Watch lists once per Poll.
 //
-// Requests that are throttled are repeated by the AWS library, with backoff, within a quarter of
-// the TTL; then Lock goes on, and TryLock returns ErrUnavailable. Neither takes it for a lock
-// that is held.
+// The AWS SDK retries throttled requests with backoff, for up to a quarter of the TTL. After that, Lock keeps
+// trying and TryLock returns [recipes.ErrUnavailable]. Throttling is never reported as a held lock.
 package dynamodb

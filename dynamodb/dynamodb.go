@@ -35,13 +35,14 @@ const (
 	idleConns      = 16
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Table is the table of the locks. Defaults to "distributed_locks".
+	// Table is the name of the lock table. Defaults to "distributed_locks".
 	Table string
-	// Existing has Dial make no table: one that is not there is an error, recipes.ErrNoStore.
+	// Existing prevents Dial from creating the table. If the table is missing, Dial returns
+	// [recipes.ErrNoStore].
 	Existing bool
-	// Lease has the options that all clients of leases share.
+	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
@@ -65,8 +66,8 @@ func (o *Options) withDefaults() (Options, error) {
 	return opts, nil
 }
 
-// Open makes a client over one of DynamoDB that you have. It sends nothing. It returns
-// ErrInvalid for options that are out of range.
+// Open returns a lock client that uses an existing DynamoDB client. It sends no requests and does not create the
+// table; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
 func Open(client *dynamodb.Client, opts *Options) (*recipes.LeaseClient, error) {
 	return open(client, opts, func() {})
 }
@@ -82,9 +83,8 @@ func open(client *dynamodb.Client, opts *Options, free func()) (*recipes.LeaseCl
 	return recipes.NewLeaseClient(newStore(client, o.Table, free), &o.Lease)
 }
 
-// Migrate makes the table unless it is there, with the capacity that is paid per request,
-// and returns when it can be used. To make it otherwise, give it a partition key
-// called "key", of type string, and no sort key.
+// Migrate creates the lock table with on-demand capacity if it does not exist, and waits until it is active. To
+// create the table yourself, give it a string partition key named "key" and no sort key.
 func Migrate(ctx context.Context, client *dynamodb.Client, opts *Options) error {
 	o, err := opts.withDefaults()
 	if err != nil {
@@ -125,14 +125,13 @@ func create(ctx context.Context, client *dynamodb.Client, table string) error {
 	return err
 }
 
-// Dial connects to DynamoDB by a URL, "dynamodb://region/table?ttl=15s", and makes the table
-// unless it is there. Parameters are ttl, poll, and endpoint, the URL of a service other than
-// that of the region. Credentials are found as AWS's other tools find them: in the
-// environment, in files, or from the machine. Options count where they say otherwise than
-// the URL.
+// Dial connects to DynamoDB and creates the lock table if it does not exist. The URL has the form
+// "dynamodb://region/table?ttl=15s". Its parameters are ttl, poll and endpoint, which overrides the region's
+// endpoint URL. Fields that are set in opts take precedence over the URL. Credentials come from the default AWS
+// credential chain: the environment, the shared configuration files, or the machine's IAM role.
 //
-// It returns ErrInvalid for a URL or options that are out of range, ErrDenied or
-// ErrUnavailable.
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
+// and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	var o Options
 	if opts != nil {

@@ -6,27 +6,28 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A FenceCondition is what a write of the user's own item needs so that a former holder's
-// is refused: with a *types.ConditionalCheckFailedException, before anything was written.
+// A FenceCondition holds the expressions that fence a write to one of your own items. DynamoDB rejects a former
+// holder's write with a [*types.ConditionalCheckFailedException] and leaves the item unchanged.
 type FenceCondition struct {
-	// Condition is for ConditionExpression: the item has no token yet, or none that is
-	// larger. It is in parentheses, to be joined with others by AND.
+	// Condition is the ConditionExpression. It requires that the item has no fencing token, or one that is
+	// not greater than the hold's. It is parenthesized, so you can combine it with other conditions using AND.
 	Condition string
-	// Set is for the SET clause of an UpdateExpression: it stores the token. A PutItem
-	// needs Token in the item instead.
+	// Set is the action that stores the fencing token. Add it to the SET clause of the UpdateExpression.
+	// With PutItem, put Token in the item instead.
 	Set string
-	// Names and Values are for ExpressionAttributeNames and ExpressionAttributeValues, to
-	// which the user's own can be added: they are "#fence" and ":fence".
+	// Names and Values are the ExpressionAttributeNames and ExpressionAttributeValues. They define "#fence"
+	// and ":fence", and you can add your own entries.
 	Names  map[string]string
 	Values map[string]types.AttributeValue
-	// Token is the value of the attribute.
+	// Token is the fencing token as an attribute value.
 	Token types.AttributeValue
 }
 
-// Fence makes the condition of a hold, for an item that keeps the last token in an
-// attribute of that name, in any table and region. The store of the lock may be another
-// one than DynamoDB. It sends nothing. Every write of the item must have it, and an item
-// that was deleted remembers nothing.
+// Fence returns the condition that protects an item from writes by former holders of a lock. The item stores the
+// last fencing token in the given attribute. It can be in any table or region, and the lock can be in a store
+// other than DynamoDB. Fence sends no requests.
+//
+// Every write to the item must use the condition. Deleting the item also deletes its fencing token.
 //
 //	fence := dynamodb.Fence(hold, "token")
 //	_, err := client.UpdateItem(ctx, &awsdynamodb.UpdateItemInput{
@@ -37,9 +38,9 @@ type FenceCondition struct {
 //		ExpressionAttributeValues: fence.Values, // and ":total"
 //	})
 //
-// It is the same in a transaction: the Put, Update, Delete and ConditionCheck of
-// TransactWriteItems take these parts as well, and one that is refused refuses all. A
-// ConditionCheck stores no token, so use it beside a write that does.
+// The Put, Update, Delete and ConditionCheck actions of TransactWriteItems accept the same expressions, and one
+// failed condition cancels the whole transaction. A ConditionCheck does not store the token, so combine it with a
+// write that does.
 func Fence(hold *recipes.Hold, attribute string) FenceCondition {
 	token := number(int64(hold.Token()))
 	return FenceCondition{

@@ -1,66 +1,67 @@
-// Package etcd is the engine on etcd, version 3.4 or later.
+// Package etcd is the driver for etcd 3.4 and later. It supports every recipe.
 //
-// [Dial] connects by URL, [Open] works over the user's own client. Both give a
-// *recipes.Client.
+// [Dial] connects to a URL, and [Open] uses an existing etcd client. Both return a [*recipes.Client].
 //
-// # Layout
+// # Key layout
 //
-//	<root>/lock/<escaped name>/<lease>-<n>   an entry: JSON, bound to the lease
-//	<root>/inbox/<lease>/<lease>-<n>         a notice: to a session, bound to its writer's lease
-//	<root>/register/<escaped name>/value     a value: JSON, bound to nothing
-//	<root>/session/<lease>                   a session, bound to its lease; which of its entries was last told to be the first
-//	<root>/dedup/<lease>.<n>                 bound to the lease; its version keeps a request from creating an entry twice
-//	<root>/tail/lock/<escaped name>          the last entry of a long or crowded queue
+//	<root>/lock/<escaped name>/<lease>-<n>   a queue entry: JSON, attached to the lease
+//	<root>/inbox/<lease>/<lease>-<n>         a notice to a session, attached to the sender's lease
+//	<root>/register/<escaped name>/value     a register value: JSON, without a lease
+//	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
+//	<root>/dedup/<lease>.<n>                 its version prevents a request from creating an entry twice
+//	<root>/tail/lock/<escaped name>          the last entry of a long or contended queue
 //
-// Other recipes have prefixes of their own beside lock and register, in the same forms.
+// Other recipes use the same formats under their own prefixes, next to lock and register.
 //
-// A queue is ordered by create revision, and the first entry holds the lock. An
-// entry's key is never used twice. Everything but values is bound to the session's
-// lease, so nothing else stays when a client is gone.
+// A queue is ordered by create revision, and its first entry holds the lock. Entry keys are never reused. Every
+// key except a register value is attached to a session's lease, so a dead client leaves nothing else behind.
 //
 // # Guarantees
 //
-// Those of package recipes. A session is a lease, renewed by calls whose start
-// is known. An uncontended Lock and Unlock costs two commits and no read; a
-// hand-off costs one watch event and one read, and a second read if the member that
-// served the first lags behind. Where 8 or more take short turns, it costs a second event
-// for the same waiter instead, and one waiter reads for up to 32. [Guard] makes
-// transactions of the same etcd depend on a hold.
+// All guarantees of package [recipes] apply. A session is an etcd lease, and the driver knows when each renewal
+// request started. [Guard] makes a transaction on the same cluster conditional on a hold.
 //
-// # Non-guarantees
+// If an operator revokes a lease, the holder finds out through a watch. This is fast, but the next waiter may
+// acquire the lock first.
 //
-// A lease that an operator revokes is noticed through a watch: soon, but not
-// before the next in line is granted the lock.
+// # Costs
 //
-// # Time
+// An uncontended Lock and Unlock cost two commits and no reads. A handoff costs one watch event and one read, plus
+// a second read if the member that served the first is lagging. When 8 or more clients contend with short holds,
+// a second event to the same waiter replaces the read, and one waiter reads the queue on behalf of up to 32.
 //
-// A lease has whole seconds, and the server can demand more than was asked for
-// (by default at least 2 s). The TTL that the server granted counts.
+// # TTL
 //
-// # Failure
+// etcd leases last a whole number of seconds, and the server enforces a minimum (2 s by default). The driver uses
+// the TTL that the server granted.
 //
-// A change of leader restarts every lease, so a lock of a dead process can take
-// up to a TTL longer to become free. Requests go to members that have a leader.
+// # Failures
 //
-// A member that does not answer is left for another after 3 s, one that is cut off
-// from the others when it has noticed: after three election timeouts. While the
-// service has no space left, new entries are refused and old ones can be released.
+// An etcd leader change restarts the TTL of every lease, so a dead process's lock can take up to one additional
+// TTL to become free.
 //
-// A session ends when it finds that etcd has lost confirmed writes, as in a restore from a backup. It checks
-// when it reconnects. Until then a holder whose entry is not in the backup can overlap with another.
+// Requests go only to members that have a leader. The driver switches away from an unresponsive member after 3 s.
+// It switches away from a partitioned member once that member detects the partition, which takes three election
+// timeouts.
 //
-// # Access
+// While etcd is out of space, new entries are rejected, but existing entries can still be released.
 //
-// Without authentication, everybody who can connect may do everything. With it, a user
-// needs permission to read and write below <root>/, and below the prefix of each
-// MutexOptions.Path: the manual's page on etcd has the commands. Dial replaces auth tokens
-// that have expired; see Open for its limits. A user whose permission is taken away can neither renew nor release:
-// locks go with the TTL.
+// On reconnecting, a session checks whether etcd has lost acknowledged writes, as it does when it is restored from
+// a backup. If so, the session ends. Until that check, a holder whose entry is missing from the backup can overlap
+// with a new holder.
 //
-// # Compatibility
+// # Authentication and permissions
 //
-// With MutexOptions.Path set to the prefix that they use, a mutex and etcd's own
-// concurrency.Mutex or "etcdctl lock" exclude each other.
+// Without authentication, any client that can connect has full access. With authentication, the user needs read
+// and write permission on <root>/ and on the prefix of each MutexOptions.Path. See docs/reference/stores/etcd.md
+// for the commands. If the permission is revoked, the client can neither renew nor release its locks, and they
+// expire after the TTL.
+//
+// [Dial] refreshes expired auth tokens. A client passed to [Open] cannot always do so.
+//
+// # Interoperability
+//
+// To share a lock with etcd's concurrency.Mutex or "etcdctl lock", set MutexOptions.Path to the prefix they use.
 package etcd
 
 // Where things are:

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// DefaultRoot is the root of clients that name none.
+	// DefaultRoot is the default key prefix.
 	DefaultRoot = "/lockctl"
-	// DefaultTTL is the TTL of sessions of clients that name none.
+	// DefaultTTL is the default session TTL.
 	DefaultTTL = 15 * time.Second
 
 	scheme      = "etcd"
@@ -33,26 +33,26 @@ const (
 	pingTimeout  = 3 * time.Second
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Root is the prefix of all keys: it begins with "/" and its elements are
-	// printable ASCII. Defaults to DefaultRoot.
+	// Root is the prefix of all keys. It must begin with "/" and contain only printable ASCII. Defaults to
+	// [DefaultRoot].
 	Root string
-	// TTL is how long the service keeps a session without a renewal; it is rounded
-	// up to whole seconds. Defaults to DefaultTTL.
+	// TTL is how long etcd keeps a session that is not renewed. It is rounded up to whole seconds. Defaults
+	// to [DefaultTTL].
 	TTL time.Duration
-	// TLS is for Dial. Defaults to what the URL says.
+	// TLS is the TLS configuration for Dial. Defaults to the settings in the URL.
 	TLS *tls.Config
-	// User and Password are for Dial. Each defaults to what the URL says. The service
-	// must have authentication enabled.
+	// User and Password are the credentials for Dial. Each defaults to the value from the URL. If they are
+	// set, etcd must have authentication enabled.
 	User, Password string
-	// FailFast has Dial return after about a second when no server accepts connections.
-	// Defaults to trying until Client.ConnectTimeout, because the service may be being started.
+	// FailFast makes Dial return after about a second if no server accepts connections. By default, Dial
+	// retries until Client.ConnectTimeout, because the servers may still be starting.
 	FailFast bool
-	// Warn is called once by Dial, before it connects, if a password would go to another machine
-	// without TLS, and by Open for a client with a password on etcd 3.4. The text is for people. Defaults to nil.
+	// Warn, if not nil, receives human-readable warnings. Dial calls it once before connecting if a password
+	// would be sent to a remote host without TLS. Open calls it if the client uses a password with etcd 3.4.
 	Warn func(problem string)
-	// Client has the options that all engines share.
+	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
 	tls      *reload.TLS      // for Dial: TLS, or what the URL says; nil without
@@ -88,18 +88,17 @@ func (o *Options) withDefaults() (Options, error) {
 	return opts, nil
 }
 
-// Open makes a client over the user's own etcd client, which stays open when the
-// client is closed. It asks the service for one key, so that an error shows now:
-// ErrUnavailable, ErrDenied, ErrInvalid or the context's, within
-// ClientOptions.ConnectTimeout. A nil opts means all defaults; TLS, User and
-// Password are not used.
+// Open returns a client that uses an existing etcd client. Closing the returned client does not close the etcd
+// client. Options.TLS, Options.User and Options.Password are not used.
 //
-// Give the etcd client a DialKeepAliveTime: without it, a connection that has
-// died silently can keep a waiter waiting although the lock is free, for as long
-// as the session can be renewed through other connections.
+// Open reads one key to verify the connection. Within ClientOptions.ConnectTimeout, it succeeds or returns
+// [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
 //
-// Use Dial if the cluster requires a password. etcd's client cannot replace an expired auth token on
-// etcd 3.4, nor a token from before a restore, and its calls then time out as if the cluster were unreachable.
+// Set DialKeepAliveTime on the etcd client. Otherwise, a connection that dies silently can leave a waiter blocked
+// on a free lock for as long as other connections keep renewing the session.
+//
+// Use [Dial] if the cluster requires a password. The etcd client cannot replace an expired auth token on etcd 3.4,
+// or a token issued before a restore. Its calls then time out as if the cluster were unreachable.
 func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes.Client, error) {
 	if problem := clientProblem(client); problem != "" {
 		return nil, &recipes.InvalidError{Field: "client", Problem: problem}
@@ -130,12 +129,15 @@ func clientProblem(client *clientv3.Client) string {
 	return ""
 }
 
-// Dial makes a client from a URL: etcd://host:port,host:port/root?ttl=15s, with
-// the parameters user, password-file, tls, cacert, cert, key and server-name.
-// What opts sets goes before what the URL says. User and password can stand in front of the
-// servers, as in etcd://user:password@host; otherwise the password is read from password-file or
-// from the environment's LOCKCTL_PASSWORD. Files are read anew for each connection. Errors are
-// those of Open, and say if something else than etcd answers.
+// Dial connects to etcd. The URL has the form "etcd://host:port,host:port/root?ttl=15s". Its other parameters are
+// user, password-file, tls, cacert, cert, key and server-name. Fields that are set in opts take precedence over
+// the URL.
+//
+// The URL can include credentials, as in etcd://user:password@host. Otherwise, the password comes from
+// password-file or the LOCKCTL_PASSWORD environment variable. Password and certificate files are reread for each
+// connection.
+//
+// Dial returns the same errors as [Open]. If the server is not etcd, the error says so.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
 	u, err := backendurl.Parse(url, scheme, defaultPort)
 	if err != nil {

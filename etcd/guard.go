@@ -6,34 +6,32 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Guard is a condition for transactions: that the hold's entry is in its queue
-// still, so that nobody else can have been granted the lock. With it, a key in the
-// etcd that the lock is kept in can be written by the present holder alone:
+// Guard returns a transaction condition that is true only while the hold's entry is still in its queue, which
+// means that no other client can have acquired the lock. Use it to ensure that only the current holder writes a
+// key in the cluster that stores the lock:
 //
 //	guard, err := etcd.Guard(hold)
 //	if err != nil { … }
 //	resp, err := client.Txn(ctx).If(guard).Then(clientv3.OpPut(key, value)).Commit()
 //
-// If resp.Succeeded is false the hold is over, whatever its context says: lost,
-// released or broken. The service decides that, in the order of its transactions,
-// so a write that was delayed on its way is refused as well.
+// If resp.Succeeded is false, the hold was lost, released or broken, even if its context is not yet canceled.
+// etcd evaluates the condition when it applies the transaction, so it also rejects a write that was delayed in
+// transit.
 //
-// Guard asks nothing of the service, and gives the same condition for as long as
-// hold exists. It costs the transaction one comparison: of the create revision of
-// the entry's key, which is never used twice. Publishing and changes of a lock's
-// mode don't touch it.
+// Guard sends no requests and always returns the same condition for a hold. The condition is one comparison, of
+// the create revision of the entry's key, which is never reused. Publishing a value or changing the lock's mode
+// does not affect it.
 //
-// The transaction must go to the etcd that the hold is kept in: in another one, or
-// through a client that package namespace wraps, the condition is never met. Its
-// user must be permitted to read the lock's keys. For a resource outside of that
-// etcd check the hold's token.
+// The transaction must run on the cluster that stores the lock, as a user who can read the lock's keys. On another
+// cluster, or through a client wrapped by package namespace, the condition is always false. To protect a resource
+// outside the cluster, use the hold's fencing token.
 //
-// A hold that was asked for its guard is not passed on inside the process, nor
-// retained, see recipes.Mutex: its entry stays its own.
+// After Guard is called, the hold keeps its entry to itself: the entry is neither handed off within the process nor
+// retained (see [recipes.Mutex]).
 //
-// It returns ErrInvalid if the hold is nil or not of a lock on etcd, and ErrLost if it
-// is over and had been passed on or retained. A *recipes.MultiHold has a guard for
-// each of its Holds, and a *election.Lead one for its Hold.
+// Guard returns [recipes.ErrInvalid] if hold is nil or does not belong to an etcd lock. It returns
+// [recipes.ErrLost] if the hold has ended and its entry was already handed off or retained. For a
+// [recipes.MultiHold], call Guard on each of its Holds. For an election.Lead, call it on the Lead's Hold.
 func Guard(hold *recipes.Hold) (clientv3.Cmp, error) {
 	if hold == nil {
 		return clientv3.Cmp{}, &recipes.InvalidError{Field: "hold", Problem: "is nil"}

@@ -1,27 +1,30 @@
-// Package k8s keeps locks and elections in the Leases of Kubernetes (coordination.k8s.io/v1), for
-// programs that run in a cluster and have no other store.
+// Package k8s provides distributed locks and leader election on Kubernetes Lease objects (coordination.k8s.io/v1).
+// It is intended for programs that run in a cluster and have no other store.
 //
 //	client, err := k8s.Dial(ctx, "k8s://payments", nil)
 //
 // # Guarantees
 //
-//   - Each change is one write that the API server refuses if the Lease has changed since it was read.
-//   - The fencing token is the resourceVersion of the write that took the lock. It grows also when the
-//     Lease was deleted. Kubernetes promises that from 1.35 on; earlier versions on etcd behave alike.
-//   - A waiter takes over when it has seen the Lease unchanged for the holder's TTL, by its own
-//     monotonic clock. The clocks of machines need not agree.
-//   - A lock excludes client-go's leader election on the Lease of its name, both ways.
+//   - Every change is a single write, which the API server rejects if the Lease has changed since it was read.
+//   - The fencing token is the resourceVersion of the write that acquired the lock. It keeps increasing even if
+//     the Lease is deleted. Kubernetes guarantees this from version 1.35, and earlier versions backed by etcd
+//     behave the same way.
+//   - A waiter takes over once it has seen the Lease unchanged for the holder's TTL, measured on its own
+//     monotonic clock. Clocks don't need to be synchronized.
+//   - A lock and client-go's leader election exclude each other when they use the same Lease.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - Waiters get the lock in any order.
-//   - To delete a Lease breaks the lock. The holder learns of it at its next renewal.
-//   - A client lists a dead holder until it has looked at it for a TTL.
-//   - Tokens go back when the cluster's etcd is restored without raising its revision.
+//   - Waiters are not served in FIFO order.
+//   - Deleting a Lease breaks the lock. The holder finds out at its next renewal.
+//   - A client lists a dead holder until it has observed the Lease unchanged for a full TTL.
+//   - Fencing tokens go backward if the cluster's etcd is restored without bumping its revision.
 //
 // # Costs
 //
-// Lock, a renewal and Unlock are one request each. Lock takes two more if a free Lease exists, and a
-// Role without create or delete costs further ones. A waiter has a watch, and reads the Lease once in
-// LeaseOptions.Poll. docs/reference/stores/kubernetes.md has the rights, and what is stored.
+// Acquiring, renewing and releasing each take one request. Acquiring takes two more if a free Lease already exists,
+// and a Role without the create or delete verb causes additional requests. A waiter keeps a watch open and reads
+// the Lease once per LeaseOptions.Poll.
+//
+// See docs/reference/stores/kubernetes.md for the RBAC permissions and the contents of a Lease.
 package k8s

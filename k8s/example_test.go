@@ -9,10 +9,10 @@ import (
 	"github.com/lockctl/lockctl/k8s"
 )
 
-// One pod of a Deployment leads.
+// This example elects one pod of a Deployment as the leader.
 func ExampleDial() {
 	ctx := context.Background()
-	client, err := k8s.Dial(ctx, "k8s://", nil) // the pod's own namespace
+	client, err := k8s.Dial(ctx, "k8s://", nil) // use the pod's own namespace
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func ExampleDial() {
 	}
 	err = election.Run(ctx, billing, func(ctx context.Context, lead *election.Lead) error {
 		log.Println("leading in term", lead.Term())
-		<-ctx.Done() // work until then
+		<-ctx.Done() // do the leader's work until ctx is canceled
 		return nil
 	}, &election.RunOptions{Again: true})
 	log.Println(err)

@@ -18,18 +18,18 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Namespace has the Leases. Open defaults to "default"; Dial to that of the URL, else to that of
-	// the kubeconfig's context or of the pod.
+	// Namespace is the namespace of the Leases. For Open, it defaults to "default". For Dial, it defaults to
+	// the namespace in the URL, and then to that of the kubeconfig context or the pod.
 	Namespace string
-	// Lease has the options that all clients of leases share.
+	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
-// Open makes a client from a configuration that you have. It has connections of its own, to which
-// the configuration's QPS and Timeout don't apply, so that renewals never wait behind other
-// requests. It sends nothing. It returns ErrInvalid for a configuration or options that can't be used.
+// Open returns a client for an existing Kubernetes configuration. The client uses its own connections and ignores
+// the configuration's QPS and Timeout, so that renewals never wait behind other requests. Open sends no requests.
+// It returns [recipes.ErrInvalid] if the configuration or options are invalid.
 func Open(config *rest.Config, opts *Options) (*recipes.LeaseClient, error) {
 	if config == nil {
 		return nil, &recipes.InvalidError{Field: "config", Problem: "is nil"}
@@ -50,11 +50,12 @@ func open(api *kubeapi.Client, o *Options) (*recipes.LeaseClient, error) {
 	return recipes.NewLeaseClient(newStore(api, namespace), &o.Lease)
 }
 
-// Dial connects to Kubernetes by a URL, "k8s://namespace?ttl=15s". The cluster is found as kubectl
-// finds it: by KUBECONFIG, ~/.kube/config or the pod's service account. Parameters are ttl, poll,
-// kubeconfig, a file to use instead, and context. Options count where they say otherwise than the URL.
+// Dial connects to Kubernetes. The URL has the form "k8s://namespace?ttl=15s". Like kubectl, Dial locates the
+// cluster through KUBECONFIG, ~/.kube/config or the pod's service account. The URL parameters are ttl, poll,
+// kubeconfig (the path of a kubeconfig file) and context. Fields that are set in opts take precedence over the URL.
 //
-// It returns ErrInvalid for a URL, kubeconfig or options that can't be used, ErrDenied or ErrUnavailable.
+// Dial returns [recipes.ErrInvalid] if the URL, kubeconfig or options are invalid, [recipes.ErrDenied] if access is
+// denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	o := *cmp.Or(opts, &Options{})
 	params, err := readURL(rawURL, &o)

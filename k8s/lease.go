@@ -45,9 +45,9 @@ type lease struct {
 	} `json:"spec"`
 }
 
-// LeaseName is the name of the Lease that keeps the lock or election called name. It is that name
-// itself if Kubernetes allows it: small letters, digits, dashes and dots. Of any other it is the
-// beginning and a hash.
+// LeaseName returns the name of the Lease that stores the lock or election with the given name. A valid Kubernetes
+// name (lowercase letters, digits, hyphens and dots) is returned unchanged. Any other name is converted to a
+// sanitized prefix followed by a hash.
 func LeaseName(name string) string {
 	if len(validation.IsDNS1123Subdomain(name)) == 0 {
 		return name

@@ -34,24 +34,25 @@ const (
 	leastReadTimeout      = defaultConnectTimeout
 )
 
-// Dial connects to Redis by a URL:
+// Dial connects to Redis. The URL has one of these forms:
 //
-//	redis://host:6379/0?ttl=15s                       one server, and the number of a database
-//	redis://host:26379,host,host/0?master=mymaster    the master that Sentinels tell of
-//	redis://host:6379,host,host?cluster=true          a cluster, by some of its servers
+//	redis://host:6379/0?ttl=15s                       a single server and a database number
+//	redis://host:26379,host,host/0?master=mymaster    Sentinels and the name of their master
+//	redis://host:6379,host,host?cluster=true          seed nodes of a Redis Cluster
 //
-// With rediss:// or tls=true the connections use TLS. Parameters are ttl, poll, prefix,
-// user, password-file, cacert, cert, key and server-name. User and password can stand in front of
-// the servers, as in redis://user:password@host. Otherwise the password comes from the file, or
-// if there is a user from the environment's LOCKCTL_PASSWORD. With a password, or a file, the user
-// defaults to "default", which is that of a server with requirepass. Sentinels have a user and a password of their own:
-// sentinel-user, and sentinel-password-file or the environment's
-// LOCKCTL_SENTINEL_PASSWORD; without a user they are asked without credentials. Files are
-// read anew for each connection, but that of the Sentinels' password. Options count where
-// they say otherwise than the URL.
+// Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, user, password-file,
+// cacert, cert, key and server-name. Fields that are set in opts take precedence over the URL.
 //
-// It returns when a server has answered, or ErrInvalid for a URL or options that are out
-// of range, ErrDenied or ErrUnavailable.
+// The URL can include credentials, as in redis://user:password@host. Otherwise, the password comes from
+// password-file or, if a user is specified, from the LOCKCTL_PASSWORD environment variable. If the URL has a
+// password or password-file but no user, the user is "default", which is the user that requirepass applies to.
+//
+// Sentinels have separate credentials: sentinel-user, and either sentinel-password-file or the
+// LOCKCTL_SENTINEL_PASSWORD environment variable. Without sentinel-user, Dial does not authenticate to Sentinels.
+// Password and certificate files are reread for each connection, except for sentinel-password-file.
+//
+// Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
+// [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	t, err := readTarget(rawURL, "redis", "master", "cluster", sentinelUser, sentinelPasswordFile)
 	if err != nil {

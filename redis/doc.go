@@ -1,79 +1,77 @@
-// Package redis keeps locks in Redis or Valkey: on one server, on the master that
-// Sentinels tell of, or on a cluster; and, as Redlock, on several servers that know
-// nothing of each other.
+// Package redis provides distributed locks and leader election on Redis 5 or later and on Valkey. It supports a
+// single server, Redis Sentinel and Redis Cluster. It also implements Redlock, which provides locks on several
+// independent servers.
 //
 //	client, err := redis.Dial(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //
 // # Guarantees
 //
-//   - Those of recipes.LeaseMutex, as long as the server that has confirmed a lock
-//     keeps it: one holder at a time, who learns of a loss before another gets the lock;
-//     fencing tokens that grow; release and renewal by identity only.
-//   - A lock always has an expiry: it is taken, given its token and its expiry by one
-//     script.
-//   - Tokens come from a counter of the server's that never lags behind its clock. So
-//     they also grow after data was lost, unless the clock was set back.
-//   - Who waits is woken by the release, and asks from time to time in addition. For a lock
-//     that is released all the time it only asks, see recipes.LeaseOptions.Poll.
+//   - The guarantees of [recipes.LeaseMutex] apply as long as the server does not lose an acknowledged lock: a lock
+//     has one holder at a time, the holder learns of a loss before another client acquires the lock, fencing
+//     tokens increase, and only the holder can renew or release.
+//   - A lock always has an expiry. One script atomically acquires the lock and sets its fencing token and expiry.
+//   - Fencing tokens come from a counter that never falls behind the server's clock. They keep increasing even
+//     after data loss, unless the clock is set back.
+//   - Waiters are notified of a release and also poll. On a lock that is released very frequently, they only poll;
+//     see [recipes.LeaseOptions.Poll].
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - Redis confirms a lock before its replicas have it. When a replica takes over, by
-//     Sentinel or in a cluster, it may not know of locks that were given shortly before:
-//     another can get such a lock at once, while the holder has it until its next renewal
-//     is refused, a quarter of its TTL later at the most. The same goes for a server that
-//     comes back with less than it had: without appendfsync always it may lose the
-//     last second, or all. A resource that checks tokens refuses the former holder, since
-//     the other's token is larger; without tokens two may work at once. Where that must
-//     not be, use etcd, ZooKeeper or a database.
-//   - A cut-off master goes on giving locks to the clients that are cut off with it until
-//     it hears of the other. The server's min-replicas-to-write and
-//     min-replicas-max-lag bound that time.
-//   - A server's clock that is set forward ends locks early.
-//   - A server that evicts keys with an expiry under memory pressure ends locks early: use
-//     maxmemory-policy noeviction for them.
-//   - Who waits gets the lock in any order.
-//   - Redlock has no fencing tokens, and its own conditions: see OpenRedlock and
+//   - Replication is asynchronous. After a Sentinel or cluster failover, the new master may not have recently
+//     acquired locks. Another client can acquire such a lock immediately, while the original holder continues
+//     until its next renewal fails, at most a quarter of the TTL later.
+//   - A restart can have the same effect. Without "appendfsync always", a server can lose the last second of
+//     writes, or all of its data.
+//   - In both cases, a resource that checks fencing tokens rejects the former holder, because the new holder's
+//     token is greater. Without that check, two holders can work at once. If that is unacceptable, use etcd,
+//     ZooKeeper or a SQL database.
+//   - A partitioned master keeps granting locks to the clients on its side of the partition until it learns of the
+//     new master. The server settings min-replicas-to-write and min-replicas-max-lag limit this period.
+//   - Setting the server's clock forward expires locks early.
+//   - A server under memory pressure can evict held locks. Set maxmemory-policy to noeviction.
+//   - Waiters are not served in FIFO order.
+//   - Redlock has no fencing tokens and makes additional assumptions. See [OpenRedlock] and
 //     docs/reference/stores/redlock.md.
 //
-// # Keys
+// # Key layout
 //
-//	jobs/daily                           the lock: a string, the lease's ID; expires
-//	{1234}lockctl:note:jobs/daily        who holds it, and its token: a hash; expires
-//	{1234}lockctl:token                  the last token of the locks of a slot
+//	jobs/daily                           the lock: a string that contains the lease ID; expires
+//	{1234}lockctl:note:jobs/daily        the holder and its fencing token: a hash; expires
+//	{1234}lockctl:token                  the last fencing token issued in this hash slot
 //
-// The number in braces is a hash tag, which puts the three into one slot of a cluster.
-// Only the last stays, of which there are 16,384 at the most. Releases are told in
-// the channel lockctl:released:jobs/daily.
+// The number in braces is a hash tag that places all three keys in the same cluster slot. Only the token counters
+// are permanent, and there are at most 16,384 of them. Releases are published on the channel
+// lockctl:released:jobs/daily.
 //
-// # Compatibility
+// # Interoperability
 //
-// The lock's key is what SET key id NX PX makes, so that redsync, redislock and others that
-// do so exclude these locks and are excluded by them, where Options.Prefix and the name make
-// the same key. Their releases are not told: they are found by asking. They have no note, so
-// it is not known who they are. A key of another type, such as Redisson's hash, and one without an
-// expiry, which may be anybody's data, are in the way of a lock as well; Break refuses them. Redis 5
-// or later, and Valkey.
+// The lock key has the same format as one created by "SET key id NX PX". This package can therefore share locks
+// with redsync, redislock and similar libraries, provided that Options.Prefix followed by the lock name equals
+// their key. Those libraries don't publish releases or store holder metadata, so waiters detect their releases by
+// polling and cannot identify their holders.
 //
-// # Permissions
+// A key of another type (such as Redisson's hash) or a key without an expiry also blocks the lock of that name.
+// Break refuses to delete such keys, because they may be application data.
 //
-// A user needs, for the prefix "locks:", the last line only in a cluster:
+// # ACL permissions
+//
+// With the prefix "locks:", a user needs the following ACL rules. The last line is needed only for Redis Cluster.
 //
 //	~locks:* ~{*}lockctl:note:locks:* ~{*}lockctl:token &lockctl:released:locks:* +@scripting +ping
 //	+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info
 //	+cluster|slots +cluster|shards +command +asking
 //
-// Without the channel, who waits polls; +info is for Options.Warn. All prefixes share the counters of
-// tokens: who has the right to them can make others' tokens jump.
+// Without access to the channel, waiters poll. The +info rule is needed only for Options.Warn. All prefixes share
+// the fencing token counters, so any user who can write them can make other users' tokens jump.
 //
 // # Costs
 //
-// Acquiring, renewing and releasing cost one round trip and one script each. Waiting costs a
-// subscription, on one connection for all who wait in a client. Listing, and Watch, which
-// does so after each LeaseOptions.Poll, scans all keys of all masters: don't use it
-// on a database with millions of other keys.
+// Acquiring, renewing and releasing each cost one round trip, which runs one script. Waiting uses a subscription,
+// and all waiters of a client share one pub/sub connection. Listing scans every key on every master, and Watch
+// lists once per LeaseOptions.Poll. Avoid both on a database that has millions of other keys.
 //
-// The library go-redis writes what it meets to the standard error; SetLogger of that library
-// changes this, for the whole program.
+// # Logging
+//
+// The go-redis library logs to standard error. Use its SetLogger function to change that for the whole program.
 package redis

@@ -10,30 +10,32 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Prefix stands before the name of a lock in its key. Without one, those keys of the
-	// database are listed as locks that this package has made. Defaults to none.
+	// Prefix is prepended to a lock's name to form its key. It is empty by default, in which case listing
+	// returns only the locks that this package created.
 	Prefix string
-	// Warn is called before the first lock is taken if the server is set up so that locks
-	// can be lost while they are held: if its maxmemory-policy is not noeviction. Without Warn
-	// the server is not asked. It is also called once when a lock can't be taken because the
-	// cluster moves its slot to another server, and by Dial and DialRedlock, before they connect, if
-	// a password would go to another machine without TLS. It is called when the server from which
-	// locks are listed becomes a replica, and its address leads to no master. The text is for people. Defaults to nil.
+	// Warn, if not nil, receives human-readable warnings. It is called:
+	//
+	//   - before the first lock is acquired, if the server's maxmemory-policy is not noeviction, because the
+	//     server can then evict held locks (the policy is checked only if Warn is set)
+	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
+	//   - by Dial and DialRedlock before connecting, if a password would be sent to a remote host without TLS
+	//   - when the server used for listing becomes a replica and its address does not lead to a master
 	Warn func(problem string)
-	// Lease has the options that all clients of leases share.
+	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
-// Open makes a client over one of Redis that you have: a *redis.Client, also one that
-// follows Sentinels, or a *redis.ClusterClient. It stays open when the client is closed.
-// Open sends nothing. It returns ErrInvalid for options that are out of range, and for a
-// *redis.Ring, which gives a key to another server when one is away, and so a lock to a
-// second holder.
+// Open returns a lock client that uses an existing go-redis client, which must be a *redis.Client (including a
+// Sentinel failover client) or a *redis.ClusterClient. Closing the lock client does not close the go-redis client.
+// Open sends no requests.
 //
-// Set ContextTimeoutEnabled in the client's options: otherwise a request that was given
-// up keeps its connection for the client's ReadTimeout.
+// Open returns [recipes.ErrInvalid] if the options are invalid. It also rejects a *redis.Ring, which reassigns keys
+// when a server is down and could therefore grant a lock to a second holder.
+//
+// Set ContextTimeoutEnabled in the go-redis options. Otherwise, an abandoned request occupies its connection until
+// the client's ReadTimeout.
 func Open(client redis.UniversalClient, opts *Options) (*recipes.LeaseClient, error) {
 	return open(client, opts, false)
 }

@@ -19,15 +19,15 @@ const (
 	clientsMargin = 8                // recipes lets a hold end this part of its TTL early
 )
 
-// RedlockOptions adjust a client of Redlock. A nil *RedlockOptions means all defaults.
+// RedlockOptions configures a Redlock client. A nil *RedlockOptions selects the defaults.
 type RedlockOptions struct {
 	Options
-	// NodeTimeout is how long one node may take to answer a request for a lock, or to
-	// renew it. Defaults to a tenth of the TTL.
+	// NodeTimeout is how long to wait for each server when acquiring or renewing a lock. It must not exceed a
+	// quarter of the TTL. Defaults to a tenth of the TTL.
 	NodeTimeout time.Duration
-	// Drift is by how much the clocks of nodes and client may run apart, as a part of the
-	// time that passes; 2 ms are added to it. It comes off the TTL, so that the two must
-	// be an eighth of that at the most. Defaults to 0.01.
+	// Drift is the maximum clock drift between the servers and the client, as a fraction of elapsed time.
+	// Drift × TTL + 2 ms is subtracted from a lock's validity, and must not exceed an eighth of the TTL.
+	// Defaults to 0.01.
 	Drift float64
 }
 
@@ -52,20 +52,23 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 	return opts, nil
 }
 
-// OpenRedlock makes a client of Redlock over three or more servers that know nothing of each
-// other: a lock is whose key is on a majority of them. The servers must not be replicas of each
-// other, and their clients stay open when this one is closed. It sends nothing. It returns
-// ErrInvalid for options that are out of range, and for too few servers.
+// OpenRedlock returns a Redlock client that uses existing go-redis clients for three or more independent servers.
+// The servers must not replicate each other. Closing the Redlock client does not close the go-redis clients.
+// OpenRedlock sends no requests. It returns [recipes.ErrInvalid] if the options are invalid or there are too few
+// servers.
 //
-// A lock is granted if a majority has confirmed within the TTL less what clocks may have
-// drifted, and ends at its holder after seven eighths of the TTL from before the first
-// request, unless a majority confirms a renewal. Keys of attempts that failed, or came late,
-// are removed.
+// A lock is acquired if a majority of the servers grant it within the TTL minus the allowed clock drift. The hold
+// ends seven eighths of the TTL after the first request was sent, unless a majority confirms a renewal. Keys left
+// by failed or delayed attempts are removed.
 //
-// Its holds have no fencing tokens. It is safe as long as the clocks of nodes and client run
-// at about the same rate, none is set, no client is paused unnoticed, and a node that has
-// lost its data stays away for the longest TTL. Many don't agree that these can be relied
-// on: read docs/reference/stores/redlock.md before you choose it.
+// Redlock holds have no fencing tokens. Redlock is safe only under these assumptions:
+//
+//   - The clocks of the servers and the client run at about the same rate, and are never stepped.
+//   - No client is paused without noticing.
+//   - A server that has lost its data stays offline for the longest TTL in use.
+//
+// Whether these assumptions are realistic is disputed. Read docs/reference/stores/redlock.md before you choose
+// Redlock.
 func OpenRedlock(clients []*redis.Client, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
 	_, client, err := openRedlock(clients, opts, false)
 	return client, err
@@ -92,12 +95,11 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 	return leaser, client, err
 }
 
-// DialRedlock connects to the servers of a Redlock by a URL, such as
-// "redlock://a:6379,b:6379,c:6379/0?ttl=15s", with the parameters of Dial but for master,
-// cluster and those of Sentinels. With redlocks:// or tls=true the connections use TLS.
+// DialRedlock connects to independent Redis servers and returns a Redlock client. The URL has the form
+// "redlock://a:6379,b:6379,c:6379/0?ttl=15s". It accepts the same parameters as [Dial], except for master, cluster
+// and the Sentinel credentials. Use redlocks:// or tls=true to enable TLS.
 //
-// It returns when a majority has answered, or ErrInvalid for a URL or options that are out
-// of range, ErrDenied or ErrUnavailable.
+// DialRedlock returns once a majority of the servers have responded. It returns the same errors as Dial.
 func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
 	t, err := readTarget(rawURL, "redlock")
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package sqldb keeps locks in a table of a relational database: PostgreSQL, MySQL or
-// MariaDB, and SQLite. It has what its subpackages share; open a client with one of
-// those.
+// Package sqldb provides distributed locks and leader election on a table in PostgreSQL, MySQL, MariaDB or SQLite.
+// It contains the code that its subpackages share. To create a client, use package postgres, mysql or sqlite:
 //
 //	db, err := sql.Open("pgx", url)
 //	…
@@ -10,37 +9,35 @@
 //
 // # Guarantees
 //
-//   - Those of recipes.LeaseMutex, as far as the database keeps what it has confirmed:
-//     one holder at a time, who learns of a loss before another gets the lock; fencing
-//     tokens that grow; release and renewal by identity only.
-//   - What is compared and stored is the database's clock, in UTC. The clocks and time
-//     zones of clients don't matter.
-//   - No connection is held while a lock is held or waited for, and each request is one
-//     statement of its own, or two: so poolers that share connections between
-//     transactions are fine, and many waiters don't drain the pool. Nothing depends on
-//     a database session.
-//   - A Guard, called in the user's own transaction, refuses to let it commit once
-//     another has the lock.
+//   - The guarantees of [recipes.LeaseMutex] apply as long as the database does not lose committed writes: a lock
+//     has one holder at a time, the holder learns of a loss before another client acquires the lock, fencing
+//     tokens increase, and only the holder can renew or release.
+//   - Expiry uses the database's clock, in UTC. The clients' clocks and time zones don't matter.
+//   - Holding or waiting for a lock does not occupy a pooled connection, and nothing depends on session state.
+//     Each request is one or two standalone statements. Transaction-mode connection poolers therefore work, and
+//     waiters don't exhaust the pool.
+//   - Guard, called in your own transaction, fails if another client has acquired the lock. If it succeeds, no
+//     other client can acquire the lock until the transaction ends.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - A failover to a replica that has not got everything can bring an old state back,
-//     with a lock that was given since: use synchronous replication, or Guard, which
-//     lives in the same database as what it guards.
-//   - Who waits gets the lock in any order.
-//   - SQLite is for processes of one machine, on a file system whose locks work.
+//   - A failover to a lagging replica can restore an old state, in which a held lock is free or has a previous
+//     holder. Use synchronous replication, or use Guard, which checks the lock in the same database as the data.
+//   - Waiters are not served in FIFO order.
+//   - SQLite works only for processes on one machine, and requires a file system with working file locks.
 //
-// # The table
+// # The lock table
 //
-// A lock has a row from its first use on, which stays after a release and keeps the last token.
-// A new token exceeds that one and is at least the database's time in microseconds, so tokens keep
-// increasing after the table is truncated, dropped or restored, unless the clock was set back. A holder
-// whose row is gone learns of the loss at its next renewal. If "id" is empty or "expires_at" has passed,
-// the lock is free.
+// A lock's row is created on first use. It remains after a release, to preserve the last fencing token. The lock
+// is free if "id" is empty or "expires_at" has passed.
+//
+// A new fencing token is greater than the last one and at least the database's time in microseconds. Tokens
+// therefore keep increasing after the table is truncated, dropped or restored, unless the clock is set back. A
+// holder whose row was deleted finds out at its next renewal.
 //
 // # Costs
 //
-// Every request is one statement, but acquiring on MySQL and SQLite takes two. On
-// PostgreSQL waiters are woken by LISTEN and NOTIFY where there is a connection for that,
-// see package postgres; others poll, see recipes.LeaseOptions.Poll.
+// Every request is one statement, except that acquiring takes two on MySQL and SQLite. On PostgreSQL, waiters are
+// notified through LISTEN and NOTIFY if a listener connection is configured (see package postgres). Otherwise,
+// they poll; see [recipes.LeaseOptions.Poll].
 package sqldb

@@ -8,23 +8,22 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Tx is a transaction of database/sql, or of a library over it that passes statements on as
-// they are.
+// A Tx is a transaction from database/sql, or from a library built on it that passes statements through unchanged.
 type Tx interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// Guard returns ErrLost, as a *recipes.LostError, if another has the lock of the hold
-// or if it was released. Otherwise the lock stays the hold's until the transaction
-// ends. Packages of databases call it.
+// Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
+// tx ends. If the lock was released or has another holder, Guard returns a [*recipes.LostError], which matches
+// [recipes.ErrLost]. It is intended for the subpackages.
 func Guard(ctx context.Context, tx *sql.Tx, d Dialect, o *Options, hold *recipes.Hold) error {
 	return GuardTx(ctx, tx, d, o, hold)
 }
 
-// GuardTx is Guard for transactions of other libraries, and for an *sql.Conn on which one was
-// begun by a statement. It returns ErrInvalid for what can't be a transaction, such as an
-// *sql.DB. Packages of databases call it.
+// GuardTx is like [Guard], but accepts a transaction from another library, or an *sql.Conn on which a transaction
+// was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an *sql.DB. It is
+// intended for the subpackages.
 func GuardTx(ctx context.Context, tx Tx, d Dialect, o *Options, hold *recipes.Hold) error {
 	switch tx.(type) {
 	case *sql.Conn, interface {
@@ -45,8 +44,8 @@ func GuardTx(ctx context.Context, tx Tx, d Dialect, o *Options, hold *recipes.Ho
 	}, d, o, hold)
 }
 
-// GuardBy is Guard for transactions that are not of database/sql: query executes a statement in
-// one, and reports whether it returned a row. Packages of databases call it.
+// GuardBy is like [Guard], for transactions that do not use database/sql. The query function must execute a
+// statement in the transaction and report whether it returned a row. GuardBy is intended for the subpackages.
 func GuardBy(query func(statement string, args ...any) (bool, error), d Dialect, o *Options, hold *recipes.Hold) error {
 	table, err := o.TableName()
 	if err != nil {

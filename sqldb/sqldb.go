@@ -22,19 +22,19 @@ const (
 	defaultConnectTimeout = 5 * time.Second
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Table is the table of the locks, as "table" or "schema.table", of letters, digits
-	// and underscores. Defaults to "distributed_locks".
+	// Table is the name of the lock table, in the form "table" or "schema.table". Each part may contain
+	// letters, digits and underscores. Defaults to "distributed_locks".
 	Table string
-	// Existing has Dial functions make nothing: a table, or the file of SQLite, that is
-	// not there is an error, recipes.ErrNoStore.
+	// Existing prevents Dial from creating anything. If the table or SQLite file is missing, Dial returns
+	// [recipes.ErrNoStore].
 	Existing bool
-	// Warn is called by Dial functions, before they connect, if a password would go to another machine
-	// without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified Table matches a lock
-	// table in another schema. The text is for people. Defaults to nil.
+	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
+	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
+	// Table matches a lock table in another schema.
 	Warn func(problem string)
-	// Lease has the options that all clients of leases share.
+	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
@@ -51,8 +51,8 @@ func isPlainTable(name string) bool {
 	return len(parts) <= 2
 }
 
-// TableName is the table that the options name. It returns ErrInvalid for a name that
-// would need quoting.
+// TableName returns the configured table name, or the default. It returns [recipes.ErrInvalid] if the name would
+// need quoting.
 func (o *Options) TableName() (string, error) {
 	if o == nil || o.Table == "" {
 		return defaultTable, nil
@@ -64,67 +64,69 @@ func (o *Options) TableName() (string, error) {
 	return o.Table, nil
 }
 
-// A Dialect is how a kind of database does what a store of leases has to do. The
-// packages below have them.
+// A Dialect provides the SQL statements and error handling for one kind of database. Each subpackage defines one.
+// The functions that take a table name return SQL for that table.
 type Dialect struct {
-	// Engine is the name of the database, such as "postgres".
+	// Engine is the name of the store, such as "postgres".
 	Engine string
-	// DDL are the statements that make the table, unless it is there.
+	// DDL returns the statements that create the table if it does not exist.
 	DDL func(table string) []string
-	// Create is called instead of executing DDL. It may be nil.
+	// Create, if not nil, is called instead of executing DDL.
 	Create func(ctx context.Context, db *sql.DB, table string) error
-	// Check is called before each request with its connection. An error fails the request. It may be nil.
+	// Check, if not nil, is called with the connection before each request. An error fails the request.
 	Check func(ctx context.Context, conn *sql.Conn) error
-	// Acquire is given name, id, value and the TTL in microseconds. It returns the row as
-	// it is then: id, token, value, microseconds from 1970 until it was locked, and
-	// microseconds until it expires; or no row if another has it that can't be seen. None
-	// may be NULL, whatever others have written.
+	// Acquire returns the query that acquires a lock. Its parameters are the name, ID, value and TTL in
+	// microseconds. It selects the resulting row: ID, fencing token, value, acquisition time in Unix
+	// microseconds, and microseconds until expiry. It selects no row if another owner holds the lock and that
+	// row is not visible. No column may be NULL, whatever other programs have written.
 	Acquire func(table string) string
-	// Prepare is executed before Acquire, with the same arguments, where that needs two
-	// statements. It may be nil.
+	// Prepare, if not nil, returns a statement to execute before Acquire, for databases that need two
+	// statements. It takes the parameters listed for Acquire, and Acquire then takes only the name.
 	Prepare func(table string) string
-	// Take is for databases that can't do in one statement what Prepare does. It is given
-	// value, id, the TTL in microseconds and name, and takes the row if it is there and
-	// free. Prepare then only makes a row that is missing, or prolongs the lease if it has
-	// this id. It may be nil.
+	// Take, if not nil, returns a statement that acquires an existing free row, for databases that cannot do
+	// all of Prepare in one statement. Its parameters are the value, ID, TTL in microseconds and name. Prepare
+	// then only inserts a missing row, or extends the lease if the ID already holds it.
 	Take func(table string) string
-	// Held is for databases in which a write waits for every other one, and a read for none. It is given name and id, and
-	// returns a row if another has the lock: then Prepare is left out, so that waiters are in no writer's way. It may be nil.
+	// Held, if not nil, returns a query that selects a row if another owner holds the lock. Its parameters
+	// are the name and ID. If it selects a row, Prepare is skipped. This keeps waiters from blocking writers
+	// in databases that serialize all writes but never block reads.
 	Held func(table string) string
-	// Renew is given the TTL in microseconds, value, name, id and token.
+	// Renew returns the statement that renews a lease. Its parameters are the TTL in microseconds, value,
+	// name, ID and fencing token.
 	Renew func(table string) string
-	// Release is given name, id, and the token or 0.
+	// Release returns the statement that releases a lease. Its parameters are the name, ID, and fencing
+	// token or 0.
 	Release func(table string) string
-	// Queried says that Renew and Release return a row each if they did something;
-	// otherwise the number of rows that they have affected tells.
+	// Queried indicates that Renew and Release report success by returning a row. Otherwise, success is
+	// determined from the number of affected rows.
 	Queried bool
-	// Get and List return locks that are held, with the name before what Acquire
-	// returns: that of the name given, and all whose names begin with the text given.
+	// Get and List return queries that select held locks: the name, followed by the columns of Acquire. The
+	// parameter is an exact name for Get and a name prefix for List.
 	Get, List func(table string) string
-	// Guard is given name, id and token. It returns a row if the lease is that, which
-	// stays so until the transaction ends.
+	// Guard returns a query that selects a row if the given lease holds the lock, and prevents a takeover
+	// until the transaction ends. Its parameters are the name, ID and fencing token.
 	Guard func(table string) string
-	// Index are the statements that make the index with which renewals need not wait for
-	// Guard, and Indexed returns a row if it is there. They are for tables that DDL made
-	// without it, and may be nil.
+	// Index returns the statements that create the index that lets renewals proceed during a guarded
+	// transaction. Indexed returns a query that selects a row if the index exists. They are used to upgrade
+	// tables that were created without the index. Both may be nil.
 	Index   func(table string) []string
 	Indexed func(table string) string
-	// ReadOnly reports whether an error says that the server is read-only, as a demoted primary is. The store
-	// then closes the connection, calls Demoted, and retries on another. Both may be nil.
+	// ReadOnly reports whether an error means that the server is read-only, like a demoted primary. The store
+	// then closes the connection, calls Demoted, and retries on another connection. Both may be nil.
 	ReadOnly func(err error) bool
 	Demoted  func()
-	// Conflict reports whether an error says that the statement did nothing because of another
-	// transaction, and is to be repeated. It may be nil.
+	// Conflict, if not nil, reports whether an error means that the statement had no effect because of a
+	// concurrent transaction and should be retried.
 	Conflict func(err error) bool
-	// Classify returns an error that wraps driver.ErrDenied or recipes.ErrInvalid where
-	// trying again can't help, and nil otherwise.
+	// Classify maps a permanent error to one that wraps [driver.ErrDenied] or [recipes.ErrInvalid]. It returns
+	// nil for any other error.
 	Classify func(err error) error
-	// Prompt says that statements end with their contexts, whatever the network does, with the
-	// driver that Dial functions use.
+	// Prompt indicates that, with the database/sql driver that Dial uses, statements return as soon as their
+	// context is done, regardless of network conditions.
 	Prompt bool
 }
 
-// A Store is a driver.Leaser on a table.
+// A Store implements [driver.Leaser] on a database table.
 type Store struct {
 	db      *sql.DB
 	dialect Dialect
@@ -142,9 +144,8 @@ var (
 	_ driver.Prompt = (*Store)(nil)
 )
 
-// NewStore makes a store over a database, which Close closes if it is owned. It sends
-// nothing. It returns ErrInvalid for options that are out of range. The packages of
-// databases call it.
+// NewStore returns a Store that uses db. If owned is true, closing the Store closes db. NewStore sends no
+// requests. It returns [recipes.ErrInvalid] if the options are invalid. It is intended for the subpackages.
 func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	if db == nil {
 		return nil, &recipes.InvalidError{Field: "db", Problem: "is nil"}
@@ -158,8 +159,8 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	return &Store{db: db, dialect: d, table: table, owned: owned, existing: o != nil && o.Existing, acquire: acquire, release: release}, nil
 }
 
-// Open makes a client over NewStore's store. The packages of databases whose stores can't
-// tell of releases call it.
+// Open returns a client that uses a Store created by [NewStore]. It is intended for subpackages whose database has
+// no release notifications.
 func Open(db *sql.DB, d Dialect, opts *Options, owned bool) (*recipes.LeaseClient, error) {
 	store, err := NewStore(db, d, opts, owned)
 	if err != nil {
@@ -172,8 +173,8 @@ func Open(db *sql.DB, d Dialect, opts *Options, owned bool) (*recipes.LeaseClien
 	return recipes.NewLeaseClient(store, &o.Lease)
 }
 
-// Migrate makes the table unless it is there, and an index that an older table lacks. A user
-// who may not make that gets no error: the table is of use without it.
+// Migrate creates the lock table if it does not exist, and adds the index that older tables lack. Failure to add
+// the index is not an error, because the table works without it.
 func Migrate(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 	table, err := o.TableName()
 	if err != nil {
@@ -228,16 +229,16 @@ func addIndex(ctx context.Context, db *sql.DB, d Dialect, table string) {
 // which is long.
 const maxConns = 4
 
-// Bound has a database that a Dial function opens use 4 connections at the most.
+// Bound limits db to 4 connections. The Dial functions call it on the pools that they open.
 func Bound(db *sql.DB) {
 	db.SetMaxOpenConns(maxConns)
 	db.SetMaxIdleConns(maxConns)
 	db.SetConnMaxIdleTime(time.Minute)
 }
 
-// Prepare is Migrate for a Dial function, whose user may not be allowed to make tables
-// that are there, and which others call at the same time. Its errors are those of
-// package recipes.
+// Prepare checks that the lock table exists and, unless Options.Existing is set, calls [Migrate] if it does not.
+// The Dial functions use it because it needs no CREATE privilege for an existing table and tolerates concurrent
+// creation. It returns the errors of package recipes.
 func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 	s, err := NewStore(db, d, o, false)
 	if err != nil {
@@ -262,7 +263,7 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 	return Fault(err)
 }
 
-// Fault is an error of a Store as one of package recipes.
+// Fault converts an error from a [Store] to the corresponding error of package recipes.
 func Fault(err error) error {
 	switch {
 	case err == nil, errors.Is(err, recipes.ErrInvalid):
@@ -286,7 +287,7 @@ func (s *Store) Engine() string { return s.dialect.Engine }
 // Prompt implements driver.Prompt.
 func (s *Store) Prompt() bool { return s.owned && s.dialect.Prompt }
 
-// Table is the name of the table.
+// Table returns the name of the lock table.
 func (s *Store) Table() string { return s.table }
 
 // Close implements driver.Leaser.
@@ -373,8 +374,8 @@ func (s *Store) acquired(ctx context.Context, conn *sql.Conn, want driver.Lease,
 	return got, err
 }
 
-// LongestValue is how many characters of a lock's value dialects return. None that this project writes is
-// as long.
+// LongestValue is the maximum number of characters of a lock's value that a dialect returns. The values that
+// lockctl writes are always shorter.
 const LongestValue = "131072"
 
 // scan reads what is known of a lease, after the columns that go into first. Another program can have

@@ -13,15 +13,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Source is a database by its URL. Its password may be one that a file has.
+// A Source is a parsed database URL. If its password comes from a file, the file is reread for new connections.
 type Source struct {
 	url      url.URL
 	password *reload.Password
 	sure     bool // the URL has the password, or names its file
 }
 
-// Password is the one for a connection that is made now, where a driver that looks for passwords
-// itself has found another, or "".
+// Password returns the password for a new connection. The found argument is the password that the database/sql
+// driver found by itself, or "". It takes precedence over LOCKCTL_PASSWORD, but not over a password or
+// password-file in the URL.
 func (s *Source) Password(found string) string {
 	if password := s.password.Now(); password != "" && (s.sure || found == "") {
 		return password
@@ -29,7 +30,7 @@ func (s *Source) Password(found string) string {
 	return found
 }
 
-// Take returns a parameter, "" if there is none, and removes it from the URL.
+// Take removes the named parameter from the URL and returns its value, or "" if it is not set.
 func (s *Source) Take(name string) string {
 	values := s.url.Query()
 	text := values.Get(name)
@@ -38,7 +39,7 @@ func (s *Source) Take(name string) string {
 	return text
 }
 
-// URL returns the URL for a connection that is made now.
+// URL returns the URL for a new connection, including the current password.
 func (s *Source) URL() *url.URL {
 	u := s.url
 	if password := s.password.Now(); u.User != nil && password != "" {
@@ -47,7 +48,7 @@ func (s *Source) URL() *url.URL {
 	return &u
 }
 
-// ParseURL is ReadURL for a password that does not change.
+// ParseURL is like [ReadURL], but reads the password only once and returns a plain URL.
 func ParseURL(raw string, opts *Options, schemes ...string) (*url.URL, *Options, error) {
 	source, o, err := ReadURL(raw, opts, schemes...)
 	if err != nil {
@@ -59,12 +60,14 @@ func ParseURL(raw string, opts *Options, schemes ...string) (*url.URL, *Options,
 // longestURL is far more than one with several servers and all parameters has.
 const longestURL = 64 << 10
 
-// ReadURL reads the URL of a database, such as "postgres://user@host:5432/db?ttl=15s",
-// whose scheme must be one of those given. It takes the parameters ttl, poll and table into the
-// options, where those don't say otherwise. In the URL that it returns the user stands in front of
-// the server, also one from user=, with its password: the one in front of the server, that of the file
-// that password-file names, or the environment's LOCKCTL_PASSWORD. It returns ErrInvalid, with an error
-// that does not repeat passwords.
+// ReadURL parses a database URL such as "postgres://user@host:5432/db?ttl=15s", whose scheme must be one of
+// schemes. It returns a copy of opts in which the parameters ttl, poll and table fill in any unset fields.
+//
+// The user comes from the user parameter or the URL's userinfo. The password comes from the userinfo, the file
+// named by the password-file parameter, or the LOCKCTL_PASSWORD environment variable. [Source.URL] returns both in
+// the userinfo.
+//
+// If the URL is invalid, ReadURL returns [recipes.ErrInvalid]. The error never includes a password.
 func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, error) {
 	var o Options
 	if opts != nil {

@@ -1,99 +1,99 @@
-// Package zk is the engine on ZooKeeper, version 3.5.4 or later.
+// Package zk is the driver for Apache ZooKeeper 3.5.4 and later. It supports every recipe.
 //
-// [Dial] connects by URL, [Open] works over the user's own go-zookeeper
-// connection. Both give a *recipes.Client.
+// [Dial] connects to a URL, and [Open] uses an existing go-zookeeper connection. Both return a [*recipes.Client].
 //
-// # Layout
+// # Node layout
 //
 //	<root>/lock/<escaped name>                         a queue: a container node
-//	<root>/lock/<escaped name>/_c_<uuid>-lock-<number> an entry: JSON, ephemeral, sequential
-//	<root>/inbox/<session>/…                           notices to a session, in the same form
-//	<root>/register/<escaped name>/_c_<uuid>-value-…   a value: JSON, persistent; beside it "present"
+//	<root>/lock/<escaped name>/_c_<uuid>-lock-<number> a queue entry: JSON, ephemeral, sequential
+//	<root>/inbox/<session>/…                           notices to a session, in the same format
+//	<root>/register/<escaped name>/_c_<uuid>-value-…   a register value: JSON, persistent; has a sibling "present"
 //
-// Other recipes have nodes of their own beside lock and register, in the same forms.
+// Other recipes use the same formats under their own nodes, next to lock and register.
 //
-// The server numbers the entries, and the first one holds the lock. The uuid is
-// new for each entry, so a node whose creation was not acknowledged is found
-// again, and a late request can't hit another's. The server removes a container
-// some time after it became empty. Revisions, which tokens are made of, are
-// zxids: unlike the numbers they go on when a container was removed, and they
-// order the entries that the server gives the same number, as it does from
-// 2147483647 on.
+// The server assigns sequence numbers to entries, and the first entry holds the lock. Each entry has a new UUID, so
+// the driver can find a node whose creation was not acknowledged, and a delayed request cannot affect another
+// entry. The server deletes a container some time after it becomes empty.
+//
+// Revisions, from which fencing tokens are derived, are zxids. Unlike sequence numbers, zxids keep increasing after
+// a container is deleted. They also order entries that have the same sequence number, which happens once the
+// counter reaches 2147483647.
 //
 // # Guarantees
 //
-// Those of package recipes. The session is renewed with syncs, which the leader
-// answers; pings prove nothing, as a server that is cut off answers them. An
-// uncontended Lock and Unlock costs two writes and one read; a hand-off one watch
-// event and one read. [Guard] makes a Multi of the same ZooKeeper depend on a hold.
+// All guarantees of package [recipes] apply. The driver renews the session with sync requests, which involve the
+// ZooKeeper leader. Pings would prove nothing, because a partitioned server still answers them. [Guard] makes a
+// Multi on the same ensemble conditional on a hold.
 //
-// # Non-guarantees
+// # Costs
 //
-//   - A watch that is set can't be withdrawn, as the client library has no request
-//     for it. A wait that was given up leaves one, on the server too, until the
-//     entry ahead is gone; the next wait for the same entry shares it.
-//   - Client.Watch and Client.Objects leave out what this client may not read: single
-//     locks, or all objects of a kind if their parent node is another user's. What
-//     asks for such a lock by its name gets ErrDenied. A single entry that it may not read
-//     counts as any other, and is shown without what it says.
-//   - Client.Watch of everything, or of one kind, has a connection and a session of its own, with one watch on the
-//     whole tree, and reads what has changed, many nodes in a request, a hundred times a second at most. An entry
-//     that this client may not read can show up half a minute late.
-//   - It costs more before ZooKeeper 3.6, with Open, for objects that are selected by name, where there are nodes
-//     that this client may not read, and where the server takes no more connections from here: a watch for each
-//     kind, queue and entry, and one listing for each change of a queue, of that queue; a queue that changes all the
-//     time is listed a hundred times a second. Each item of a work queue counts as a queue. Locks that are used for
-//     the first time change the list of all, which is read again after 10 ms and, with many locks, 5 µs for each of
-//     them.
+// An uncontended Lock and Unlock cost two writes and one read. A handoff costs one watch event and one read.
 //
-// # Limits
+// When Client.Watch watches all objects, or all objects of one kind, it opens its own connection and session and
+// sets one recursive watch on the tree. It reads changed nodes in batches, at most 100 times per second. It falls
+// back to a more expensive method in these cases:
 //
-// A session has room for about 10,000 entries, and fewer if the root or the names are long. Beyond that,
-// calls fail with recipes.ErrSessionFull; see Options.MaxSessionBytes.
+//   - The server is older than ZooKeeper 3.6.
+//   - The client was created by [Open].
+//   - Objects are selected by name.
+//   - The tree contains nodes that the client is not allowed to read.
+//   - The server accepts no more connections from this host.
 //
-// # Time
+// The fallback sets a watch on every kind, queue and entry, and each work queue item counts as a queue. It lists a
+// queue again after each change, up to 100 times per second. The first use of a lock changes the list of all locks,
+// which is reread after a delay of 10 ms plus, if there are many locks, 5 µs per lock.
 //
-// The TTL is three quarters of the session timeout that the server has granted,
-// because a follower tells the leader with a delay that it has heard from a
-// session. It can be up to half a tick, and the shortest timeout is two ticks;
-// don't set the servers' minSessionTimeout lower than that, and set it the same
-// on all of them. With Open the timeout is Options.TTL.
+// # Limitations
 //
-// # Failure
+//   - A session can have about 10,000 entries, or fewer if the root or the names are long. Beyond that, calls fail
+//     with [recipes.ErrSessionFull]; see [Options.MaxSessionBytes].
+//   - go-zookeeper cannot remove a watch. A canceled wait leaves its watch in the client and on the server until
+//     the predecessor is removed. Later waits for the same entry reuse that watch.
+//   - Client.Watch and Client.Objects omit what the client is not allowed to read: individual locks, or all objects
+//     of a kind if another user owns their parent node. Requesting such a lock by name returns [recipes.ErrDenied].
+//   - An unreadable entry counts like any other, but is shown without its contents. Client.Watch can report it up
+//     to 30 seconds late.
 //
-// When the connection breaks the session lives on, and so do holds until their
-// deadline: the library connects to the next server, requests whose answers were
-// lost are settled by the name of the node, and watches are set again. A server
-// that has answered nothing for a whole renewal is left for the next one. With
-// Options.DisconnectIsLoss a broken connection is the end of the session instead.
+// # TTL
 //
-// A session that Dial made is ended by Close; if its server does not answer,
-// through another connection. On the user's connection Close removes the entries.
+// The effective TTL is three quarters of the session timeout that the server granted, because a follower reports
+// session activity to the leader with a delay. That delay is up to half a ZooKeeper tick (tickTime), and the
+// shortest timeout is two ticks. Don't set minSessionTimeout below two ticks, and use the same value on all
+// servers. With [Open], the session timeout is taken from Options.TTL.
 //
-// When the session has expired the library makes a new one on the same
-// connection. Dial prevents that: a connection has one session. With Open each
-// answer counts only if the connection still has the session for which it was
-// asked; a node that came to be in a newer session is removed.
+// # Failures
 //
-// # Access
+// When the connection breaks, the session survives, and holds remain valid until their deadlines. The client
+// connects to the next server, resolves lost replies by looking up node names, and restores its watches. It also
+// switches servers if the current one stays silent for an entire renewal. With Options.DisconnectIsLoss, a broken
+// connection ends the session instead.
 //
-// Without a user, everybody who can connect may read, change and remove all nodes that
-// are created, also where clients have certificates. With one, that user alone may:
+// Close ends a session that Dial created, using another connection if the current server does not respond. On a
+// connection that was passed to Open, Close only removes the client's entries.
+//
+// When a session expires, go-zookeeper normally starts a new one on the same connection. Dial prevents this, so each
+// connection has one session. With Open, the driver accepts a reply only if the session has not changed since the
+// request, and deletes any node that was created in a newer session.
+//
+// # Authentication and ACLs
+//
+// Without a user, any client that can connect can read, modify and delete every node that the driver creates, even
+// with mTLS. With a user, only that user has access:
 //
 //	zk://ann@zk1:2281/locks?tls=true
 //
-// ZooKeeper takes any user and password; a wrong one shows when a node's ACL
-// refuses it, as ErrDenied. Give each application its own root, and the right to
-// create nodes below it. Nodes that were created before keep their rights: the manual's
-// page on ZooKeeper says how to close them.
+// ZooKeeper accepts any user name and password. A wrong password shows up as [recipes.ErrDenied] when a node's ACL
+// rejects a request. Give each application its own root and permission to create nodes below it. Existing nodes keep
+// their ACLs; docs/reference/stores/zookeeper.md explains how to restrict them.
 //
-// # Compatibility
+// # Interoperability
 //
-// With MutexOptions.Path set to the path that they use, a mutex and other
-// clients' locks exclude each other: Curator's InterProcessMutex, the Lock of
-// go-zookeeper, and kazoo's Lock if made with extra_lock_patterns=["-lock-"].
-// Curator takes no notice of kazoo's nodes, nor go-zookeeper of any that it can't
-// parse; that is between them. Children with other names are skipped.
+// To share a lock with another library, set MutexOptions.Path to the path that the library uses. This works with
+// Curator's InterProcessMutex, go-zookeeper's Lock, and kazoo's Lock with extra_lock_patterns=["-lock-"]. The driver
+// ignores child nodes with other names.
+//
+// Those libraries don't all exclude each other: Curator ignores kazoo's nodes, and go-zookeeper ignores any node
+// whose name it cannot parse.
 package zk
 
 // The layers, from the top. go-zookeeper takes no contexts, goes over to a new session without a

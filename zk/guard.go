@@ -9,36 +9,32 @@ import (
 // anyVersion has a check look only whether the node exists.
 const anyVersion = -1
 
-// Guard is a condition for Multi: that the hold's node exists, so that nobody else
-// can have been granted the lock. With it, a znode of the ZooKeeper that the lock
-// is kept in can be written by the present holder alone:
+// Guard returns a Multi operation that succeeds only while the hold's node exists, which means that no other client
+// can have acquired the lock. Use it to ensure that only the current holder writes a znode in the ensemble that
+// stores the lock:
 //
 //	guard, err := zk.Guard(hold)
 //	if err != nil { … }
 //	_, err = conn.Multi(guard, &gozk.SetDataRequest{Path: path, Data: data, Version: version})
 //
-// gozk.ErrNoNode as the error of the guard's own answer, the first, says that the
-// hold is over, whatever its context says: lost, released or broken. The service
-// decides that, in the order of its transactions, so a write that was delayed on
-// its way is refused as well.
+// If the first response, which belongs to the guard, has the error gozk.ErrNoNode, the hold was lost, released or
+// broken, even if its context is not yet canceled. ZooKeeper runs the check when it applies the transaction, so it
+// also rejects a write that was delayed in transit.
 //
-// Guard asks nothing of the service, and gives the same condition for as long as
-// hold exists. That the node exists is enough: its name has a number that is never
-// used twice, it belongs to the session that the hold was made under, and it goes
-// with that session. Its version is left out, because publishing and changes of a
-// lock's mode change it.
+// Guard sends no requests and always returns the same check for a hold. Checking for existence is sufficient,
+// because the node's name is never reused and the node is deleted with the hold's session. The check ignores the
+// node's version, which changes when the holder publishes a value or changes the lock's mode.
 //
-// Any connection will do, in any session, as long as it is to the ZooKeeper that
-// the hold is kept in; in another one the node does not exist. Its user must be
-// permitted to read the lock's nodes, or the answer is gozk.ErrNoAuth. For a
-// resource outside of that ZooKeeper check the hold's token.
+// The Multi can use any connection and session on the ensemble that stores the lock. On another ensemble, the node
+// does not exist. The connection's user must be able to read the lock's nodes, or the check fails with
+// gozk.ErrNoAuth. To protect a resource outside the ensemble, use the hold's fencing token.
 //
-// A hold that was asked for its guard is not passed on inside the process, nor
-// retained, see recipes.Mutex: its node stays its own.
+// After Guard is called, the hold keeps its node to itself: the node is neither handed off within the process nor
+// retained (see [recipes.Mutex]).
 //
-// It returns ErrInvalid if the hold is nil or not of a lock on ZooKeeper, and ErrLost
-// if it is over and had been passed on or retained. A *recipes.MultiHold has a guard
-// for each of its Holds, and a *election.Lead one for its Hold.
+// Guard returns [recipes.ErrInvalid] if hold is nil or does not belong to a ZooKeeper lock. It returns
+// [recipes.ErrLost] if the hold has ended and its node was already handed off or retained. For a
+// [recipes.MultiHold], call Guard on each of its Holds. For an election.Lead, call it on the Lead's Hold.
 func Guard(hold *recipes.Hold) (*gozk.CheckVersionRequest, error) {
 	if hold == nil {
 		return nil, invalid("hold", "is nil")

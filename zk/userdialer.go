@@ -8,13 +8,13 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 )
 
-// Dialer is for a connection that Open is to use. timeout is that of its session:
+// Dialer returns a dialer for a connection that will be passed to [Open]. The timeout is the session timeout:
 //
 //	conn, events, err := gozk.Connect(servers, timeout, gozk.WithDialer(zk.Dialer(timeout)))
 //
-// A server that is paused, or has just been started, may accept a connection and never
-// answer. The library waits for almost seven times the timeout then, and all locks are lost.
-// With this dialer it turns to the next server after a third of the timeout, or 5 s.
+// A server that is paused or still starting can accept a connection and never respond. By default, go-zookeeper
+// then waits for almost seven times the session timeout, and all locks are lost. With this dialer, it tries the
+// next server after a third of the timeout or 5 s, whichever is shorter.
 func Dialer(timeout time.Duration) gozk.Dialer {
 	heard := new(atomic.Int64)
 	heard.Store(time.Now().UnixNano())

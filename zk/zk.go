@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// DefaultRoot is the root of clients that name none.
+	// DefaultRoot is the default root node.
 	DefaultRoot = "/lockctl"
-	// DefaultTTL is the session timeout that Dial asks for if none is named.
+	// DefaultTTL is the session timeout that Dial requests by default.
 	DefaultTTL = 15 * time.Second
-	// DefaultOpenTTL is the session timeout that Open assumes if none is named: the
-	// shortest that a server grants which ticks every 2 s, as it does by default.
+	// DefaultOpenTTL is the session timeout that Open assumes by default. It is the shortest timeout that a
+	// server grants with the default tickTime of 2 s.
 	DefaultOpenTTL = 4 * time.Second
-	// DefaultMaxSessionBytes is the default of Options.MaxSessionBytes: about 10,000 entries with
-	// 25-byte names below DefaultRoot. It is less than the default jute.maxbuffer.
+	// DefaultMaxSessionBytes is the default for Options.MaxSessionBytes. It allows about 10,000 entries with
+	// 25-byte names under DefaultRoot, and is less than the default jute.maxbuffer.
 	DefaultMaxSessionBytes = 1_000_000
 
 	sessionBytesParameter = "max-session-bytes"
@@ -44,45 +44,47 @@ const (
 	longestTTL  = 24 * time.Hour
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
-	// Root is the node below which everything is kept: it begins with "/" and its
-	// elements are printable ASCII. Defaults to DefaultRoot.
+	// Root is the node under which all data is stored. It must begin with "/" and contain only printable
+	// ASCII. Defaults to [DefaultRoot].
 	Root string
 	// TTL is the session timeout, from 100 ms to 24 h.
 	//
-	// Dial asks for it, and goes by what the servers grant: between 2 and 20 of
-	// their ticks, by default 4 s to 40 s. Defaults to DefaultTTL.
+	// Dial requests this timeout and uses the one that the server grants, which is between 2 and 20 ticks
+	// (4 s to 40 s by default). For Dial, TTL defaults to [DefaultTTL].
 	//
-	// Open can't learn from the connection what was granted. Set it to that, which
-	// is what zk.Connect was given, within the servers' limits: if it is longer, a
-	// holder can learn of a loss too late. Defaults to DefaultOpenTTL.
+	// Open cannot read the granted timeout from the connection. Set TTL to the timeout that you passed to
+	// go-zookeeper's Connect, clamped to the servers' limits. If TTL exceeds the granted timeout, a holder can
+	// learn of a loss too late. For Open, TTL defaults to [DefaultOpenTTL].
 	TTL time.Duration
-	// TLS is for Dial. Defaults to what the URL says.
+	// TLS is the TLS configuration for Dial. Defaults to the settings in the URL.
 	TLS *tls.Config
-	// User and Password are added to the connection as "digest" credentials. For
-	// Dial each defaults to what the URL says.
+	// User and Password are added to the connection as "digest" credentials. For Dial, each defaults to the
+	// value from the URL.
 	User, Password string
-	// ACL is for each node that is created. Defaults to all rights for the creator
-	// if User is set, and otherwise for everybody.
+	// ACL is applied to every node that the client creates. By default, it grants all permissions to the
+	// creator if User is set, and to everyone otherwise.
 	ACL []gozk.ACL
-	// DisconnectIsLoss ends the session, and so loses every hold, as soon as the
-	// connection breaks. It is for Dial. Defaults to false: holds are kept until
-	// their deadline, and survive if a server is found before that.
+	// DisconnectIsLoss ends the session as soon as the connection breaks, so every hold is lost. Only Dial
+	// supports it. By default, holds remain valid until their deadlines, and survive if the client
+	// reconnects in time.
 	DisconnectIsLoss bool
-	// MaxSessionBytes limits the total size of the session's ephemeral paths. Each hold, wait, claim,
-	// membership and shard has one, which takes the length of the root, the space and the escaped name,
-	// plus 62 bytes. A call that would exceed the limit fails at once with recipes.ErrSessionFull.
+	// MaxSessionBytes limits the total size of the session's ephemeral node paths. Each hold, wait, claim,
+	// membership and shard has one path, whose size is the length of the root, the recipe's node (such as
+	// "lock") and the escaped name, plus 62 bytes. A call that would exceed the limit fails immediately with
+	// [recipes.ErrSessionFull].
 	//
-	// ZooKeeper lists all of these paths in the transaction that ends the session, and one that is too
-	// large stops the whole ensemble. Keep the limit below the jute.maxbuffer of every server. With Open,
-	// the entries of all clients on the connection count, but not the nodes that the caller creates.
-	// Defaults to the URL's max-session-bytes, and then to DefaultMaxSessionBytes.
+	// ZooKeeper lists all of these paths in the transaction that closes the session, and an oversized
+	// transaction stops the whole ensemble. Keep the limit below jute.maxbuffer on every server. With Open, the
+	// limit covers all clients on the connection, but not the nodes that your own code creates.
+	//
+	// Defaults to the URL's max-session-bytes parameter, and then to [DefaultMaxSessionBytes].
 	MaxSessionBytes int
-	// Warn is called by Dial, before it connects, if a password would go to another machine without
-	// TLS, or MaxSessionBytes exceeds the default. The text is for people. Defaults to nil.
+	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
+	// be sent to a remote host without TLS, or if MaxSessionBytes exceeds the default.
 	Warn func(problem string)
-	// Client has the options that all engines share.
+	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
 	tls      *reload.TLS      // for Dial: TLS, or what the URL says; nil without
@@ -158,12 +160,14 @@ func rootProblem(root string) string {
 	return ""
 }
 
-// Open makes a client over the user's own connection, which keeps its session
-// and stays open when the client is closed; the client removes its entries then.
-// It asks the service for one node, so that an error shows now: ErrUnavailable,
-// ErrDenied, ErrInvalid or the context's. See Options.TTL for what it must be. A
-// nil opts means all defaults; TLS is not used. Make the connection with Dialer, or
-// a server that does not answer can cost all locks.
+// Open returns a client that uses an existing go-zookeeper connection. Closing the client removes its entries, but
+// leaves the connection and its session open.
+//
+// Set [Options.TTL] to the connection's session timeout. Create the connection with [Dialer]; otherwise, one
+// unresponsive server can cause all locks to be lost. Options.TLS is not used.
+//
+// Open reads one node to verify the connection. On failure, it returns [recipes.ErrUnavailable],
+// [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
 func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client, error) {
 	if user == nil {
 		return nil, invalid("conn", "is nil")
@@ -178,13 +182,15 @@ func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client,
 	return open(ctx, newStore(&conn{lib: user}, nil, o), o, reach.Service{Given: true})
 }
 
-// Dial makes a client from a URL: zk://host:port,host:port/root?ttl=15s, with
-// the parameters user, password-file, tls, cacert, cert, key, server-name and max-session-bytes.
-// The servers are tried in random order. What opts sets goes before what the URL
-// says. User and password can stand in front of the servers, as in zk://user:password@host;
-// otherwise the password is read from password-file or from the environment's
-// LOCKCTL_PASSWORD. Certificates are read anew for each connection, and the password
-// for each session. Errors are those of Open, within ClientOptions.ConnectTimeout.
+// Dial connects to ZooKeeper, trying the servers in random order. The URL has the form
+// "zk://host:port,host:port/root?ttl=15s". Its other parameters are user, password-file, tls, cacert, cert, key,
+// server-name and max-session-bytes. Fields that are set in opts take precedence over the URL.
+//
+// The URL can include credentials, as in zk://user:password@host. Otherwise, the password comes from password-file
+// or the LOCKCTL_PASSWORD environment variable. Certificates are reread for each connection, and the password file
+// is reread for each session.
+//
+// Dial returns within ClientOptions.ConnectTimeout, with the same errors as [Open].
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
 	u, err := backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
 	if err != nil {

@@ -1,44 +1,48 @@
-// Package driver is the contract between the recipes and an engine: what a
-// coordination service must be able to do so that every recipe runs on it.
+// Package driver defines the interfaces that a store must implement to run lockctl's recipes.
 //
-// Users of lockctl do not need this package; they import recipes and an engine
-// such as etcd or zk. Authors of engines implement [Store] and [Session] and
-// prove them with package recipetest. For a system that has neither sessions nor
-// queues, such as a database, they implement [Leaser] instead, and prove it with
-// package leasetest: it then has locks and elections. What follows is about engines.
+// Applications don't need this package. They import package recipes and a driver such as etcd or zk. To add
+// support for a store, implement one of the following:
 //
-// # What an engine provides
+//   - [Store] and [Session], for a coordination store. The driver then runs every recipe. Test it with package
+//     recipetest.
+//   - [Leaser], for a lease store: a system without sessions or ordered queues, such as a database. The driver
+//     then runs mutexes and elections. Test it with package leasetest.
 //
-// An engine offers sessions and queues. A session is the service's idea of one
-// client being alive. A queue is a set of entries in the order in which the
-// service made them; each entry belongs to a session and disappears with it. A
-// register is a queue with at most one entry, which belongs to no session.
-// Every recipe is an algorithm over queues, written once in package recipes.
+// The rest of this overview describes coordination stores.
 //
-// # Guarantees an engine must give
+// # Sessions, queues and registers
 //
-//   - Order: the revisions of the entries of one queue grow in the order in
-//     which the service applied the calls to Enter, across sessions, across
-//     restarts of the service and after the queue has been empty.
-//   - Once: an Enter whose reply was lost leaves at most one entry, and no entry
-//     at all once Leave has confirmed its removal. A request delivered late must
-//     not bring it back.
-//   - Death: an entry is gone, for every reader, once its session is over.
-//   - Life: a session outlives the start of each successful Renew by at least
-//     Session.TTL. This is what the holder's own deadline rests on.
-//   - Truth: what Enter and Ahead report was true at some moment during the call
-//     and is not older than any event that Await returned for.
+// A session represents one live client. A queue is a set of entries, ordered by when the store created them.
+// Each entry belongs to a session and is removed when that session ends. A register is a queue with at most one
+// entry, which belongs to no session. Package recipes implements every recipe once, as an algorithm over queues.
 //
-// # What an engine must not do
+// # Required guarantees
 //
-// It must not retry beyond its context, grant anything by itself, keep
-// package-level state that separate connections share, or turn an error of the service into a silent success.
-// It does not compute deadlines and does not schedule renewals: package recipes
-// does both, the same way for every engine.
+//   - Order: the revisions of a queue's entries increase in the order in which the store applied the Enter
+//     calls. This holds across sessions, across store restarts, and after the queue has been empty.
+//   - Once: an Enter whose reply was lost leaves at most one entry. After Leave has confirmed the removal, a
+//     delayed request must not recreate the entry.
+//   - Death: once a session has ended, no reader sees its entries.
+//   - Life: a session lasts at least [Life.TTL] from the start of each successful Renew. The holder's local
+//     deadline depends on this.
+//   - Truth: the state that Enter and Ahead report existed at some instant during the call, and is no older
+//     than any event that caused Await to return.
+//
+// # Restrictions
+//
+// A driver must not:
+//
+//   - retry after its context is done
+//   - decide by itself to grant a lock
+//   - share package-level state between connections
+//   - report success when the store returned an error
+//
+// A driver does not compute deadlines or schedule renewals. Package recipes does both, in the same way for every
+// driver.
 //
 // # Errors
 //
-// An engine reports [ErrGone], [ErrSessionOver], [ErrDenied], [ErrRefused],
-// [ErrSessionFull], [ErrConflict] and [ErrClosed] by wrapping them. Every other error that is
-// not the context's own means that the service could not be reached or did not answer.
+// A driver reports [ErrGone], [ErrSessionOver], [ErrDenied], [ErrRefused], [ErrSessionFull], [ErrConflict] and
+// [ErrClosed] by wrapping them. Any other error, except a context error, means that the backend was unreachable
+// or did not respond.
 package driver

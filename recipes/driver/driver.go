@@ -7,215 +7,209 @@ import (
 	"time"
 )
 
-// The errors that an engine reports by wrapping them.
+// Errors that a driver reports by wrapping them.
 var (
-	// ErrGone says that an entry is not in its queue any more, by the word of the
-	// service. Leave and Ahead return it.
+	// ErrGone means that the store has confirmed that an entry is no longer in its queue. Leave and Ahead
+	// return it.
 	ErrGone = errors.New("entry no longer exists")
 
-	// ErrSessionOver says that the service has ended the session, so that none of
-	// its entries exist. Any method of a Session may return it.
+	// ErrSessionOver means that the store has ended the session and removed all of its entries. Any method
+	// of a [Session] may return it.
 	ErrSessionOver = errors.New("session ended")
 
-	// ErrDenied says that the service refused the credentials, or that they do not
-	// permit the call. Trying again does not help.
+	// ErrDenied means that the store rejected the credentials, or that they do not permit the call. Retrying
+	// does not help.
 	ErrDenied = errors.New("access denied")
 
-	// ErrRefused says that the service has answered that it can't do the request,
-	// such as for want of space: it was not done and will not be. Trying again does
-	// not help until something else changes. Swap and Update return it.
+	// ErrRefused means that the store rejected the request, for example because it is out of space. The
+	// request was not applied and never will be. Retrying does not help until the cause is fixed. Swap and
+	// Update return it.
 	ErrRefused = errors.New("refused")
 
-	// ErrSessionFull says that the session has as many entries as the store can safely keep for one
-	// session. Enter returns it without creating an entry.
+	// ErrSessionFull means that the session has reached the number of entries that the store can safely keep
+	// for one session. Enter returns it without creating an entry.
 	ErrSessionFull = errors.New("session is full")
 
-	// ErrConflict says that a register is not as the caller of Swap believed.
+	// ErrConflict means that a register does not match the entry that was passed to Swap.
 	ErrConflict = errors.New("register has changed")
 
-	// ErrClosed says that the store, or the client under it, was closed.
+	// ErrClosed means that the Store or its underlying client was closed.
 	ErrClosed = errors.New("closed")
 )
 
-// A Store is one client's access to one linearizable service.
-// All its methods may be called at the same time.
+// A Store is one client's connection to a linearizable backend. Its methods must be safe for concurrent use.
 type Store interface {
-	// Engine is the name that people know the service by: "etcd", "zookeeper".
-	// It is shown, and never compared.
+	// Engine returns the common name of the store, such as "etcd" or "zookeeper". It is for display only.
 	Engine() string
 
-	// Connect opens a new session and returns when the service has confirmed it.
-	// The context bounds the opening only, not the life of the session.
-	// A store has one living session at a time. After an expiry, Connect can be called
-	// a moment before the old session's Close is.
+	// Connect opens a new session and returns once the store has confirmed it. The context applies only to
+	// opening the session, not to its lifetime.
+	//
+	// A Store has one live session at a time. After a session expires, Connect may be called shortly before
+	// the old session is closed.
 	Connect(ctx context.Context) (Session, error)
 
-	// List returns the entries in scope, each queue's in order of revision, the
-	// queues in any order. It is linearizable: what a call to Enter or Leave that
-	// returned before List began has done is seen. It need not be a snapshot, but if it
-	// omits an entry that was removed meanwhile, the values ahead of that entry are
-	// no older than the removal. RWMutex depends on that.
+	// List returns the entries in scope. The entries of each queue are ordered by revision, and the queues
+	// are in no particular order.
+	//
+	// List is linearizable: it reflects every Enter and Leave that returned before it was called. The result
+	// need not be a snapshot. However, if it omits an entry that was removed during the call, the values of
+	// the entries ahead of that entry must be no older than the removal. RWMutex depends on this.
 	List(ctx context.Context, scope Scope) ([]Entry, error)
 
-	// Watch reports the entries in scope and each change to them until the
-	// context ends, whose error it then returns. It calls sink from one goroutine
-	// at a time, in this order: Reset, a Put for each entry, Synced, then Puts and
-	// Deletes as they happen. Intermediate states may be left out, the final state
-	// may not. When changes could have been missed it starts over with Reset; when
-	// the service cannot be reached it calls sink with Lost and goes on trying.
-	// It returns other errors only when trying again cannot help.
+	// Watch reports the entries in scope and every change to them until ctx is done, and then returns the
+	// context's error. It returns another error only if retrying cannot help.
+	//
+	// Watch calls sink from one goroutine at a time, in this order: Reset, a Put for each entry, Synced, and
+	// then Puts and Deletes as they occur. It may skip intermediate states, but not the final state. If it
+	// may have missed changes, it starts again with Reset. If the backend is unreachable, it reports Lost and
+	// keeps retrying.
 	Watch(ctx context.Context, scope Scope, sink func(Event)) error
 
-	// Swap makes, replaces or removes the value of a register: a queue with at most
-	// one entry, which belongs to no session. old is that entry as List, Watch or
-	// Swap returned it, or one with Queue alone if there is none; a nil value
-	// removes it. It returns the new entry, whose Revision is larger than that of
-	// any earlier value, also after the register was removed and made again.
+	// Swap atomically creates, replaces or deletes the value of a register. The old argument is the
+	// register's entry as returned by List, Watch or Swap. For an empty register, it has only Queue set. A
+	// nil value deletes the entry. Swap returns the new entry, whose Revision is greater than that of any
+	// earlier value, even if the register was deleted and recreated.
 	//
-	// It returns ErrConflict if the register is not as old says, with the entry that is
-	// there instead, as of a moment after Swap was called: with Queue alone if there is
-	// none, and the zero Entry if the engine does not know. After ErrRefused the value was not
-	// written. After any other error it may or may not have been, now or within moments.
+	// If the register does not match old, Swap returns [ErrConflict] and the actual entry, as of some instant
+	// after the call started. That entry has only Queue set if the register is empty, and is the zero Entry if
+	// the driver does not know it.
+	//
+	// After [ErrRefused], the value was not written. After any other error the outcome is unknown: the write
+	// may have been applied, or may still be applied shortly.
 	Swap(ctx context.Context, old Entry, value []byte) (Entry, error)
 
-	// Close ends what the store itself has opened, after its session was closed.
-	// It does not close a client that the user handed in.
+	// Close releases the resources that the Store opened. It is called after the session has been closed. It
+	// does not close a client that the application provided.
 	Close() error
 }
 
-// A Session is what the service regards as one living client. Its entries
-// exist as long as it does. All its methods may be called at the same time.
+// A Session represents one live client to the store. Its entries are removed when it ends. Its methods must be
+// safe for concurrent use.
 type Session interface {
 	Life
 	Line
 
-	// Close removes every entry that the session still has and frees what the
-	// engine keeps for it. It ends the session on the service too, unless that
-	// belongs to a client handed in by the user. nil means that the service has
-	// confirmed it, or that the session was over. After an error the engine keeps
-	// nothing running all the same, and Close may be called again. No other method
-	// is called after Close.
+	// Close removes the session's remaining entries and frees the driver's resources for it. It also ends the
+	// session in the store, unless the session belongs to a client that the application provided.
+	//
+	// A nil error means that the store confirmed the removal or that the session had already ended. Even
+	// after an error, the driver leaves nothing running, and Close may be called again. No other method is
+	// called after Close.
 	Close(ctx context.Context) error
 }
 
-// Life is a session's being alive.
+// Life is the part of a [Session] that tracks and extends its lifetime.
 type Life interface {
-	// ID names the session as the service's own tools show it.
+	// ID returns the session's ID in the format that the store's own tools display.
 	ID() string
 
-	// TTL is how long the session surely lasts after the start of a successful
-	// Renew, or of the Connect that made it. It is already reduced by whatever the
-	// service may deduct, and constant for the life of the session.
+	// TTL returns how long the session is guaranteed to last from the start of a successful Renew, or of the
+	// Connect that created it. It already accounts for any amount by which the store may expire the session
+	// early. It is constant for the life of the session.
 	TTL() time.Duration
 
-	// Done is closed when the engine knows that the service has ended the
-	// session. It may stay open when the service cannot be reached: deadlines do
-	// not depend on it.
+	// Done returns a channel that is closed when the driver learns that the store has ended the session. The
+	// channel may stay open while the backend is unreachable, because deadlines do not depend on it.
 	Done() <-chan struct{}
 
-	// Renew proves to the service that the session is alive, and to the caller
-	// that the service knew it to be at some moment after the call began. A Renew
-	// that fails otherwise than with ErrSessionOver has proved nothing.
+	// Renew extends the session. Success proves that the store considered the session alive at some instant
+	// after the call started. An error other than [ErrSessionOver] proves nothing about the session.
 	Renew(ctx context.Context) error
 }
 
-// Line is a session's part in queues.
+// Line is the part of a [Session] that operates on queues.
 type Line interface {
-	// Enter adds an entry with the given value to the end of a queue. It returns
-	// the entry, and the entry directly ahead of it if there is one, both as of
-	// one moment after the entry was made. Of the one ahead only Queue and ID are
-	// set where the engine has not read it. That is a hint: it may be further ahead,
-	// or gone.
+	// Enter appends an entry with the given value to a queue. It returns the new entry and its predecessor,
+	// if any, both as of one instant after the entry was created. If the driver has not read the
+	// predecessor, only its Queue and ID are set. Such a predecessor is only a hint: it may be further ahead
+	// in the queue, or already removed.
 	//
-	// Enter settles lost replies by the entry's identity. It returns an error only
-	// when it knows that the entry does not exist and never will, or when its
-	// context has ended. Recipes calls it with a context that ends with the
-	// session; whatever Enter has left undecided then is for Close to remove.
+	// After a lost reply, Enter uses the entry's identity to find out whether the entry was created. It
+	// returns an error only if it knows that the entry does not exist and never will, or if ctx is done.
+	// Package recipes passes a context that is canceled when the session ends. Close must remove any entry
+	// whose outcome was still unknown at that point.
 	Enter(ctx context.Context, queue Queue, value []byte) (own Entry, ahead *Entry, err error)
 
-	// Ahead returns the entry directly ahead of own, or nil if own is the first.
-	// It returns ErrGone if own is not in the queue.
+	// Ahead returns the predecessor of own, or nil if own is first. It returns [ErrGone] if own is not in
+	// the queue.
 	Ahead(ctx context.Context, own Entry) (*Entry, error)
 
-	// Await returns when the entry is gone from its queue, or has another Version
-	// than the given one. It sends nothing while it waits, and is woken by this
-	// entry alone. It may return early; the caller looks in any case. It does not
-	// watch the session.
+	// Await blocks until other is removed from its queue or its Version changes. It sends no requests while
+	// waiting, and changes to other entries do not wake it. It may return early, so the caller always
+	// rechecks the queue. Await does not monitor the session.
 	Await(ctx context.Context, other Entry) error
 
-	// Update replaces the value of the own entry, which keeps its place and its
-	// Revision. It returns the entry as it is now, ErrGone, or ErrRefused. When the reply
-	// was lost it may return that error; doing it again does no harm. Once an Update has
-	// succeeded, no earlier Update takes effect, even if it was canceled and is still in flight.
+	// Update replaces the value of own, which keeps its position and its Revision. It returns the updated
+	// entry, [ErrGone] or [ErrRefused]. If the reply is lost, it may return the underlying error, and the
+	// call is safe to retry. Once an Update has succeeded, no earlier Update takes effect, even one that was
+	// canceled and is still in flight.
 	Update(ctx context.Context, own Entry, value []byte) (Entry, error)
 
-	// Leave removes own if it is still the entry that Enter made, and never
-	// another. It returns ErrGone if the service says that it was not there. When
-	// the reply was lost it may return that error: recipes then calls it again,
-	// and knows what ErrGone means after a call whose outcome is unknown.
+	// Leave removes own if it is still the entry that Enter created. It never removes a different entry. It
+	// returns [ErrGone] if the store reports that the entry does not exist. If the reply is lost, it may
+	// return the underlying error. Package recipes then retries, and allows for an ErrGone that the first
+	// attempt caused.
 	//
-	// It removes an entry of another session too, if that came from List.
+	// Leave also removes an entry of another session if the entry was returned by List.
 	Leave(ctx context.Context, own Entry) error
 }
 
-// An Advancer is a Session that can wait and look in one: after what was ahead is
-// gone it knows what is ahead then, without a request. With other sessions Await
-// and then Ahead do the same.
+// An Advancer is a [Session] that combines Await and Ahead in one call. When a predecessor is removed, it can
+// determine the next predecessor without a request. For other sessions, package recipes calls Await and then
+// Ahead.
 type Advancer interface {
-	// Advance waits for ahead, as Await does, and returns what is directly ahead of
-	// own then, or nil if own is the first. As with Ahead, own was in the queue at
-	// some moment after ahead was gone, and the error is ErrGone if it was not. It may
-	// return early, with an entry that is still there.
+	// Advance waits for ahead as Await does. It then returns the new predecessor of own, or nil if own is
+	// first. As with Ahead, success means that own was in the queue at some instant after ahead was removed;
+	// otherwise the error is [ErrGone]. Advance may return early with an entry that still exists.
 	Advance(ctx context.Context, own, ahead Entry) (*Entry, error)
 }
 
-// A Queue names a queue: either by Space and Name, laid out under the store's
-// root, or by a Raw path of the service that others use too.
+// A Queue identifies a queue, either by Space and Name under the driver's root, or by a Raw path that is shared
+// with other programs.
 type Queue struct {
 	Space string // the family of recipes, such as SpaceLock
-	Name  string // the name as the user wrote it
-	Raw   string // a path of the service, taken as it is; Space and Name are then empty
+	Name  string // the name that the application specified
+	Raw   string // a path in the store, used verbatim; if it is set, Space and Name are empty
 }
 
-// The spaces of package recipes. Each recipe has names of its own, but for those
-// that are held exclusively or shared under one name. Queue.IsRegister names the spaces that
-// sessions enter.
+// The spaces that package recipes uses. Each recipe has its own namespace, except that Mutex, RWMutex and
+// Semaphore share SpaceLock. [Queue.IsRegister] distinguishes registers from queues of session entries.
 const (
-	SpaceLock     = "lock"     // of Mutex, RWMutex, Semaphore
-	SpaceRegister = "register" // of Register
-	SpaceCounter  = "counter"  // registers with the numbers of counters
-	SpaceLimit    = "limit"    // registers with the limits of semaphores
-	SpaceLatch    = "latch"    // registers with the counts of latches
-	SpaceBarrier  = "barrier"  // registers with a value while a barrier is set
-	SpaceGroup    = "group"    // of Group
-	SpaceOnce     = "once"     // those who run operations of a Once, by the key as its part
-	SpaceResult   = "result"   // registers with the results of those
-	SpaceJob      = "job"      // registers with what package job remembers of its jobs
-	SpaceRate     = "rate"     // registers with the limiters of package ratelimit
-	SpaceRefused  = "refused"  // registers with the keys that those have refused most
+	SpaceLock     = "lock"     // holders and waiters of a Mutex, RWMutex or Semaphore
+	SpaceRegister = "register" // Register values
+	SpaceCounter  = "counter"  // registers that store counter values
+	SpaceLimit    = "limit"    // registers that store semaphore limits
+	SpaceLatch    = "latch"    // registers that store latch counts
+	SpaceBarrier  = "barrier"  // registers that have a value while a barrier is set
+	SpaceGroup    = "group"    // Group members
+	SpaceOnce     = "once"     // callers that run a Once operation, with the key as the part name
+	SpaceResult   = "result"   // registers that store the results of Once operations
+	SpaceJob      = "job"      // registers that store the state of package job
+	SpaceRate     = "rate"     // registers that store the state of package ratelimit
+	SpaceRefused  = "refused"  // registers that list each rate limiter's most rejected keys
 
-	SpaceItem  = "item"  // registers with the items of a Queue, each a part of it
-	SpaceClaim = "claim" // who works on an item, by the same name
-	SpaceTurn  = "turn"  // who waits for an item, by the name of the Queue
+	SpaceItem  = "item"  // registers that store work queue items, one part per item
+	SpaceClaim = "claim" // workers' claims, named like the claimed item
+	SpaceTurn  = "turn"  // workers that are waiting for an item, named like the work queue
 
-	SpaceInbox = "inbox" // what is asked of a session, under the session's ID
-	SpaceAct   = "act"   // a register with what people have done by hand lately
+	SpaceInbox = "inbox" // requests to a session, named by the session's ID
+	SpaceAct   = "act"   // a register that stores recent audit entries
 
-	SpaceDoubleBarrier = "double-barrier" // who is inside, and who waits to be
-	SpaceRound         = "round"          // registers with the rounds of double barriers
+	SpaceDoubleBarrier = "double-barrier" // participants that have entered or are waiting to enter
+	SpaceRound         = "round"          // registers that store the rounds of double barriers
 
-	SpacePartition = "partition" // the members of a Partition
-	SpaceShard     = "shard"     // who has a shard, by the name of the Partition and the number
+	SpacePartition = "partition" // Partition members
+	SpaceShard     = "shard"     // shard holders, named by the Partition and the shard number
 )
 
-// PartSeparator is between a name as the user wrote it and the name of a part of
-// that, where a recipe has a queue for each part. Names can't contain it, so those of
-// the parts begin with the name that they belong to, and with no other.
+// PartSeparator separates an object's name from the name of one of its parts, in recipes that use a queue per
+// part. Object names cannot contain it, so a part's full name identifies its object unambiguously.
 const PartSeparator = "\x00"
 
-// IsRegister reports whether the queue is a register's, which has a value and no entries of
-// sessions. Its space tells: sessions enter the spaces below, and Raw queues. Other programs may have
-// put the one where the other belongs; engines skip that.
+// IsRegister reports whether q is a register, which stores a value, rather than a queue of session entries. The
+// answer depends on q's space. A Raw queue is never a register. Drivers skip data of the wrong kind, which other
+// programs may have written.
 func (q Queue) IsRegister() bool {
 	if q.Raw != "" {
 		return false
@@ -229,22 +223,23 @@ func (q Queue) IsRegister() bool {
 	return true
 }
 
-// A Scope selects queues of a space: the one called Name or, with Prefix, all
-// whose names begin with it. With Prefix and an empty Space it selects those of all
-// spaces. With Raw it is that one queue.
+// A Scope selects queues. By default, it selects the queue called Name in Space. With Prefix, it selects every
+// queue in Space whose name starts with Name, and an empty Space matches all spaces. With Raw, it selects only the
+// queue at that path.
 type Scope struct {
 	Space  string
 	Name   string
 	Prefix bool
 	Raw    string
-	First  bool // for List: only the first entry of each queue is wanted; more is allowed
-	Lazy   bool // for Watch: nothing is sent while nothing happens, so a break that nobody tells of may go unnoticed
-	// Behind is for List of one queue: the ID of an entry of the store's present session. Only those behind it are
-	// wanted, and only as of when it became the first. More, and later, is allowed.
+	First  bool // for List: only the first entry of each queue is needed; the driver may return more
+	Lazy   bool // for Watch: send nothing while idle, even though a silently broken connection may go unnoticed
+	// Behind applies to a List of one queue. It is the ID of an entry of the Store's current session. Only
+	// the entries behind that entry are needed, as of when it became first. The driver may return more
+	// entries, or a later state.
 	Behind string
 }
 
-// Has reports whether the queue is in scope.
+// Has reports whether s selects q.
 func (s Scope) Has(q Queue) bool {
 	if s.Raw != "" || q.Raw != "" {
 		return s.Raw == q.Raw
@@ -255,68 +250,66 @@ func (s Scope) Has(q Queue) bool {
 	return s.Space == q.Space && s.Name == q.Name
 }
 
-// An Entry is one place in a queue.
+// An Entry is one element of a queue.
 type Entry struct {
 	Queue Queue
 
-	// ID names the entry within its queue. It is never used for a second entry.
+	// ID identifies the entry within its queue. IDs are never reused.
 	ID string
 
-	// Revision is the version of the service at which the entry was made: etcd's
-	// create revision, ZooKeeper's czxid. It orders the queue. An entry just made
-	// may carry a later revision of the service instead, provided that no other
-	// entry of the queue could have been made in between.
+	// Revision is the store revision at which the entry was created: etcd's create revision or ZooKeeper's
+	// czxid. It determines the order of the queue. A newly created entry may carry a later revision instead,
+	// provided that no other entry of the queue could have been created in between.
 	Revision uint64
 
-	// Version is the version of the service at which the value was last written.
-	// It begins as Revision, or the revision that Revision stands for.
+	// Version is the store revision at which the value was last written. Initially it is the revision at
+	// which the entry was created, or the later revision that Revision carries instead.
 	Version uint64
 
-	// Token is the fencing token of an entry that stands for a lease, see Leaser. It
-	// is 0 for one in a queue, whose token is made from its Revision.
+	// Token is the fencing token of an entry that represents a lease (see [Leaser]). It is 0 for a queue
+	// entry, whose fencing token is derived from Revision.
 	Token uint64
 
-	// Session is the ID of the session that the entry belongs to, "" if unknown or
-	// none.
+	// Session is the ID of the session that owns the entry. It is empty if there is none or it is unknown.
 	Session string
 
-	// Value is what was given to Enter; for an entry that another program made,
-	// whatever it wrote. It is nil where the engine has not read it.
+	// Value is the value that was passed to Enter, or arbitrary data if another program created the entry.
+	// It is nil if the driver has not read it.
 	Value []byte
 
-	// Created is when the service made the entry, by its clock, where it tells.
+	// Created is the creation time according to the store's clock, or zero if the store does not report it.
 	Created time.Time
 
-	// Alone may be set by Enter, if the new entry was the only one in its queue at some moment.
-	// It saves a semaphore a List. That nothing is ahead is not enough: entries ahead may
-	// have left, and others entered, while the reply was on its way.
+	// Alone may be set by Enter if the new entry was the only entry in its queue at some instant. It saves a
+	// semaphore a call to List. Having no predecessor is not sufficient, because entries may have been
+	// removed and added while the reply was in transit.
 	Alone bool
 
-	// Handle is for the engine that made the value; nobody else looks at it.
+	// Handle holds private data of the driver that returned the entry.
 	Handle any
 }
 
-// An EventType says what an Event reports.
+// An EventType is the type of an [Event].
 type EventType int
 
-// The types of events, see Store.Watch.
+// The event types. See [Store.Watch] for their order.
 const (
-	Reset   EventType = iota + 1 // forget all entries; the ones that exist follow
-	Put                          // an entry is new or has changed
-	Delete                       // an entry is gone; only Queue and ID are set
-	Synced                       // all that existed since the last Reset were reported
-	Lost                         // the service can't be reached; what is known may be out of date
-	Reached                      // of a Journal: all changes up to Position were reported
+	Reset   EventType = iota + 1 // discard all known entries; the current entries follow
+	Put                          // an entry was created or changed
+	Delete                       // an entry was removed; only Queue and ID are set
+	Synced                       // all entries that existed at the last Reset have been reported
+	Lost                         // the backend is unreachable; the known entries may be stale
+	Reached                      // Journal only: all changes up to Position have been reported
 )
 
-// An Event is one message of Store.Watch.
+// An Event is a notification from [Store.Watch] or [Journal.Follow].
 type Event struct {
 	Type  EventType
 	Entry Entry
-	Err   error // with Lost: what happened
+	Err   error // for Lost: the cause
 
-	// Of a Journal alone:
-	Position    Position // with Reset, whose entries are as of then, and with Reached
-	Late        bool     // with Put and Delete: the change was made while the service was not watched; with Reached: more of that follows
-	SessionOver bool     // with Delete: the entry went with its session
+	// Only a Journal sets the following fields.
+	Position    Position // for Reset: the position of the entries that follow; for Reached: the position reached
+	Late        bool     // for Put and Delete: the change is replayed from an unwatched period; for Reached: more replay follows
+	SessionOver bool     // for Delete: the entry was removed because its session ended
 }

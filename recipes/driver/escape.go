@@ -5,17 +5,16 @@ import (
 	"strings"
 )
 
-// MaxName is the greatest length of a name, in bytes, with the name of a part.
+// MaxName is the maximum length of a name in bytes, including the name of a part.
 const MaxName = 512
 
 var errTooLong = fmt.Errorf("path element decodes to a name longer than %d bytes", MaxName)
 
 const upperhex = "0123456789ABCDEF"
 
-// Escape turns a name into one path element that every engine accepts. Letters,
-// digits and "-_.~:@+,=" stay as they are, every other byte becomes %XX. A name
-// of dots alone has its first dot escaped. The escaped form of a name begins
-// with the escaped form of each of its prefixes that is not all dots.
+// Escape encodes a name as a single path element that is valid in every store. Letters, digits and "-_.~:@+,="
+// are unchanged, and every other byte becomes %XX. If a name consists only of dots, the first dot is escaped.
+// Escape preserves prefixes: if p is a prefix of name and is not all dots, Escape(p) is a prefix of Escape(name).
 func Escape(name string) string {
 	var b strings.Builder
 	b.Grow(len(name))
@@ -31,8 +30,8 @@ func Escape(name string) string {
 	return b.String()
 }
 
-// Unescape is the inverse of Escape. It refuses what Escape does not produce, so
-// that no two elements stand for one name, and names longer than MaxName.
+// Unescape is the inverse of [Escape]. It rejects any element that Escape would not produce, so that each name
+// has exactly one encoding. It also rejects names longer than [MaxName].
 func Unescape(element string) (string, error) {
 	if len(element) > 3*MaxName {
 		return "", errTooLong

@@ -2,26 +2,28 @@ package driver
 
 import "context"
 
-// A Journal is a Store that keeps its changes for a while, and tells of each by itself, also of those that were
-// made while nobody watched. Other stores have Watch alone, which may leave out what is quick.
+// A Journal is a [Store] that retains recent changes and reports each of them, including changes made while no
+// client was watching. In contrast, [Store.Watch] may skip short-lived states.
 type Journal interface {
-	// Follow reports the entries in scope as they were at a position, and then each change to them, in the
-	// order in which they were made, until the context ends, whose error it then returns. It calls sink from one
-	// goroutine at a time, as Watch does: Reset, a Put for each entry, Synced, then Puts and Deletes, and from time to
-	// time Reached. After Lost it goes on where it was.
+	// Follow reports the entries in scope as of a position, and then every later change in order. It runs
+	// until ctx is done, and then returns the context's error.
 	//
-	// If from is of another service, or the zero value, it begins with the present. One without Service is of this one.
-	// If the service does not keep that position any more, it begins with the oldest one that it can tell of; and if that
-	// happens later, it starts over with Reset.
+	// Like Watch, Follow calls sink from one goroutine at a time: Reset, a Put for each entry, Synced, and
+	// then Puts and Deletes, with an occasional Reached. After Lost, it resumes where it stopped.
+	//
+	// If from is the zero value or belongs to another backend, Follow starts at the current state. A position
+	// with an empty Service is assumed to belong to this backend. If the backend no longer retains the
+	// position, Follow starts at the oldest available one. If that happens while it is following, it starts
+	// again with Reset.
 	Follow(ctx context.Context, scope Scope, from Position, sink func(Event)) error
 }
 
-// A Position is a moment in the life of a service.
+// A Position is a point in a backend's history of changes.
 type Position struct {
-	// Service is what the service says of itself, such as the ID of a cluster. Its addresses can change.
+	// Service is the identity that the backend reports, such as a cluster ID. Unlike addresses, it is stable.
 	Service string
-	// Epoch never shrinks while the service lives. One that was restored from a backup begins anew.
+	// Epoch never decreases during the life of a backend. It restarts after a restore from a backup.
 	Epoch uint64
-	// Revision is the service's latest at that moment.
+	// Revision is the backend's latest revision at this position.
 	Revision uint64
 }

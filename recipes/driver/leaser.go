@@ -7,94 +7,92 @@ import (
 	"time"
 )
 
-// ErrTaken says that another has the lease. Acquire returns it.
+// ErrTaken is returned by [Leaser.Acquire] when another owner holds the lease.
 var ErrTaken = errors.New("lease is held by another owner")
 
-// A Leaser is one client's access to a store of leases: a system that has no
-// sessions and keeps no queues, but can give a name to one owner at a time, for a
-// time. All its methods may be called at the same time.
+// A Leaser is one client's connection to a lease store: a system that has no sessions or queues, but can grant a
+// name to one owner for a limited time. Its methods must be safe for concurrent use.
 //
-// The time that counts is the store's own. A call that fails otherwise than with an
-// error of this package may have been carried out, now or later; recipes then repeats
-// it with the same ID, or waits until what it could have done has expired.
+// Expiry is measured by the store's clock. If a call fails with an error that this package does not define, the
+// request may have been applied or may still be applied later. Package recipes then retries with the same ID, or
+// waits until any effect of the request has expired.
 type Leaser interface {
-	// Engine is the name that people know the store by, such as "postgres". It is
-	// shown, and never compared.
+	// Engine returns the common name of the store, such as "postgres". It is for display only.
 	Engine() string
 
-	// Acquire gives the lease to its ID for the TTL from now on, if nobody has it or
-	// whoever had it has let it expire. If that ID has it already, it is renewed, and
-	// keeps its token and a newer Value (see Supersedes). It returns the lease with its token,
-	// or ErrTaken with the lease as it is, as far as the store tells. The ID that it returns names
-	// the lease from then on; it may have more behind the one that was asked for. Release takes either.
+	// Acquire grants the lease to lease.ID for ttl from now, if the name is free or its lease has expired. If
+	// the same ID already holds the lease, Acquire renews it and keeps its fencing token. It also keeps the
+	// stored Value if that is newer (see [Supersedes]).
+	//
+	// Acquire returns the lease with its fencing token, or [ErrTaken] and whatever the store reports about the
+	// current lease. The returned ID may be the requested ID with a suffix, and identifies the lease from
+	// then on. Release accepts either ID.
 	Acquire(ctx context.Context, lease Lease, ttl time.Duration) (Lease, error)
 
-	// Renew lets the lease last for the TTL from now on, and replaces its Value. It
-	// returns ErrGone, and changes nothing, if that ID does not have it any more. It
-	// may renew a lease that has expired and that nobody has taken since.
+	// Renew extends the lease to ttl from now and replaces its Value. If lease.ID no longer holds the lease,
+	// Renew changes nothing and returns [ErrGone]. It may renew an expired lease that no other owner has
+	// acquired since.
 	//
-	// A late or duplicated renewal must not restore an older Value (see Supersedes). A late
-	// Acquire can grant a broken lease to its ID again, with a new token: Renew with the
-	// old token returns ErrGone.
+	// A delayed or duplicated renewal must not restore an older Value (see [Supersedes]). A delayed Acquire
+	// can grant a broken lease to the same ID again, with a new fencing token. Renew with the old token must
+	// then return ErrGone.
 	Renew(ctx context.Context, lease Lease, ttl time.Duration) error
 
-	// Release gives the lease up if that ID has it, and never another's. It returns
-	// ErrGone if that ID does not have it.
+	// Release releases the lease if lease.ID holds it, and returns [ErrGone] otherwise. It never releases
+	// another owner's lease.
 	Release(ctx context.Context, lease Lease) error
 
-	// List returns the leases in scope that have not expired, in any order. Of the
-	// scope, Name and Prefix count.
+	// List returns the unexpired leases in scope, in any order. It uses only the scope's Name and Prefix.
 	List(ctx context.Context, scope Scope) ([]Lease, error)
 
-	// Close frees what the Leaser itself has opened.
+	// Close releases the resources that the Leaser opened.
 	Close() error
 }
 
-// RevisionPrefix starts each Value that replaces a lease's first one. A counter of fixed width follows,
-// so later values sort after earlier ones, bytewise.
+// RevisionPrefix is the prefix of every Value that replaces a lease's initial Value. It is followed by a
+// fixed-width counter, so newer values sort after older ones in byte order.
 const RevisionPrefix = `{"revision":"`
 
-// Supersedes reports whether a is a newer Value of a lease than b. A store that can't reject late requests
-// keeps the stored value if it supersedes that of the request.
+// Supersedes reports whether a is a newer lease Value than b. A store that cannot reject delayed requests must
+// keep the stored value if it supersedes the value in the request.
 func Supersedes(a, b []byte) bool {
 	return bytes.HasPrefix(a, []byte(RevisionPrefix)) && bytes.Compare(a, b) > 0
 }
 
-// A ReleaseWatcher is a Leaser that tells of releases. With others, and for leases that
-// expire, recipes asks again from time to time.
+// A ReleaseWatcher is a [Leaser] that can notify waiters when a lease is released. Package recipes polls other
+// Leasers, and always polls to detect expiry.
 type ReleaseWatcher interface {
-	// Releases returns a channel that receives when someone may have released the name,
-	// once for several releases that follow each other closely. It returns when no
-	// release after that is missed. The channel is closed when the context ends, or
-	// when releases may be missed.
+	// Releases returns a channel that receives a value when the named lease may have been released. Releases
+	// in quick succession may be coalesced. The call returns once the subscription is active, so no later
+	// release is missed. The channel is closed when ctx is done or when notifications may have been lost.
 	Releases(ctx context.Context, name string) (<-chan struct{}, error)
 }
 
-// A Prompt is a Leaser, or a Session, that may promise that Acquire and Release, or Leave, return as soon as their
-// contexts end, whatever the network does. Then recipes has them run in the goroutine that wants them done, and otherwise
-// in another, so that who waits can go on.
+// Prompt is an optional interface for a [Leaser] or [Session]. It lets a driver promise that Acquire and Release
+// (for a Session, Leave) return as soon as their context is done, regardless of network conditions. Package
+// recipes then calls them in the caller's goroutine. Otherwise it uses a separate goroutine, so that the caller
+// can stop waiting.
 type Prompt interface {
-	// Prompt reports whether they do. It always returns the same.
+	// Prompt reports whether the driver makes this promise. The result must never change.
 	Prompt() bool
 }
 
-// A Lease is the right to a name for a time.
+// A Lease is the exclusive right to a name for a limited time.
 type Lease struct {
 	Name string
-	// ID names who has it. Recipes never uses one twice.
+	// ID identifies the hold. Package recipes never reuses an ID.
 	ID string
-	// Token is larger than that of every earlier lease of the name, also after it was
-	// released or has expired, and never 0. It is 0 in stores that can't give one.
+	// Token is the fencing token. It is nonzero and greater than that of every earlier lease on the name,
+	// including released and expired leases. Stores without fencing tokens leave it 0.
 	Token uint64
-	// Value is what its owner stores in it.
+	// Value is the data that the owner stores in the lease.
 	Value []byte
-	// Created is when it was acquired, by the store's clock, where it tells.
+	// Created is the acquisition time according to the store's clock, if the store reports it.
 	Created time.Time
-	// Left is until when it will expire, as of the reply that told of it, where the
-	// store tells.
+	// Left is the time remaining until expiry as of the store's reply, if the store reports it.
 	Left time.Duration
-	// Due is when it expires by its owner's clock, in stores where each client has to see for
-	// itself that a lease is not renewed. It grants nothing: it tells TryLock that Left is worth
-	// waiting for.
+	// Due is the expiry time according to the owner's clock. It is set by stores in which each client must
+	// observe for itself that a lease is not being renewed. Due never grants a lock. TryLock uses it only to
+	// decide whether to wait for Left to elapse.
 	Due time.Time
 }

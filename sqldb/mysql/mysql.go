@@ -1,8 +1,8 @@
-// Package mysql keeps locks in a table of MySQL or MariaDB, see package sqldb.
+// Package mysql provides distributed locks and leader election on a MySQL or MariaDB table. See package [sqldb] for
+// the guarantees.
 //
-// Who waits polls. The user needs the rights to select, insert and update in the table,
-// and for Migrate those to create it. Statements are single ones in autocommit mode, so
-// the isolation level does not matter; the storage engine is InnoDB.
+// Waiters poll. The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE for
+// [Migrate]. The table uses InnoDB. Each statement runs in autocommit mode, so the isolation level does not matter.
 package mysql
 
 import (
@@ -25,25 +25,27 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Migrate makes the table unless it is there.
+// Migrate creates the lock table if it does not exist, and tries to add the index that older tables lack.
 func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	return sqldb.Migrate(ctx, db, dialect(), opts)
 }
 
-// DDL is what Migrate executes, for a table of that name.
+// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open makes a client over a database, which stays open when the client is closed. It
-// sends nothing. The driver must be github.com/go-sql-driver/mysql. It returns
-// ErrInvalid for options that are out of range.
+// Open returns a client that uses db, which must use the driver github.com/go-sql-driver/mysql. Closing the client
+// does not close db. Open sends no requests and does not create the table; see [Migrate]. It returns
+// [recipes.ErrInvalid] if the options are invalid.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return sqldb.Open(db, dialect(), opts, false)
 }
 
-// Dial connects to a database by its URL, such as
-// "mysql://user@host:3306/database?ttl=15s", and makes the table unless it is there.
-// Parameters that are not those of sqldb.ParseURL are the driver's. It returns
-// ErrInvalid for a URL or options that are out of range, ErrDenied or ErrUnavailable.
+// Dial connects to a database and creates the lock table if it does not exist. The URL has the form
+// "mysql://user@host:3306/database?ttl=15s". Parameters other than those of [sqldb.ReadURL] are passed to the
+// MySQL driver.
+//
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
+// and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	source, o, err := sqldb.ReadURL(rawURL, opts, "mysql")
 	if err != nil {
@@ -167,21 +169,22 @@ func parameterProblem(parameter string) string {
 	return fmt.Sprintf("has an invalid %s: %v", name, err)
 }
 
-// Guard returns ErrLost, as a *recipes.LostError, if another has the lock of the hold
-// or if it was released. Otherwise the lock stays the hold's until the transaction
-// ends: whoever wants it waits for that. The table is that of the client's options.
+// Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
+// tx ends. If the lock was released or has another holder, Guard returns a [*recipes.LostError], which matches
+// [recipes.ErrLost]. The options must specify the same table as the client's.
 //
-// Two kinds of databases have the hold's own renewals wait as well, so call it last there,
-// right before Commit: those whose table has no index "holder", which Migrate adds, and
-// clusters in which several nodes take writes (Galera, Group Replication). There, Commit
-// fails if another node has given the lock away.
+// In two cases, Guard also blocks the hold's own renewals, so call it immediately before Commit:
+//
+//   - The table lacks the "holder" index, which [Migrate] adds.
+//   - The cluster has several writable nodes (Galera or multi-primary Group Replication). In such a cluster, Commit
+//     fails if another node has granted the lock to a different client.
 func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
 	return GuardTx(ctx, tx, hold, opts)
 }
 
-// GuardTx is Guard for transactions of libraries over database/sql, and for an *sql.Conn on
-// which one was begun by a statement. It returns ErrInvalid for what can't be a transaction,
-// such as an *sql.DB.
+// GuardTx is like [Guard], but accepts a transaction from a library built on database/sql, or an *sql.Conn on which
+// a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
+// *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
 	several, err := severalWriters(ctx, tx)
 	switch {

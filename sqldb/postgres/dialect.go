@@ -1,12 +1,12 @@
-// Package postgres keeps locks in a table of PostgreSQL, see package sqldb.
+// Package postgres provides distributed locks and leader election on a PostgreSQL table. See package [sqldb] for
+// the guarantees.
 //
-// Releases are told with NOTIFY. To be woken by them, waiters need a connection of
-// their own that listens, which is made from Options.ListenURL and kept while someone
-// waits, and for 5 s after that; a pooler between must not share that one between
-// transactions. Without it they poll.
+// Releases are announced with NOTIFY. To receive them, a client opens a dedicated LISTEN connection while it has
+// waiters, and keeps it for 5 s afterward. That connection must not go through a transaction-mode pooler. [Dial]
+// listens by default, whereas [Open] listens only if Options.ListenURL is set. Without a listener, waiters poll.
 //
-// The user needs the rights to select, insert and update in the table, and for Migrate
-// those to create it.
+// The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE on the schema for
+// [Migrate].
 package postgres
 
 import (

@@ -18,11 +18,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Options adjust a client. A nil *Options means all defaults.
+// Options configures a client. A nil *Options selects the defaults.
 type Options struct {
 	sqldb.Options
-	// ListenURL is where to connect for hearing of releases, as pgx takes it. Defaults
-	// to not listening: those who wait poll.
+	// ListenURL is the pgx connection string for the LISTEN connection, which receives release notifications.
+	// If it is empty, Dial uses its own URL, and a client from Open polls instead of listening.
 	ListenURL string
 }
 
@@ -33,11 +33,12 @@ func (o *Options) common() *sqldb.Options {
 	return &o.Options
 }
 
-// Migrate creates the table unless it exists.
+// Migrate creates the lock table if it does not exist, and tries to add the index that older tables lack.
 //
-// Locks in different tables do not exclude each other. So if the table's name is unqualified and only a schema
-// outside the search_path has such a table, Migrate returns ErrInvalid, unless the client set search_path itself.
-// If several schemas have one, it calls Options.Warn. A qualified Options.Table disables both checks.
+// Locks in different tables do not exclude each other, so Migrate checks an unqualified table name against all
+// schemas. If the table exists only outside the search_path, Migrate returns [recipes.ErrInvalid], unless the client
+// set search_path itself. If the table exists in several schemas, Migrate calls Options.Warn. A schema-qualified
+// Options.Table disables both checks.
 func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
 	if err := sqldb.Migrate(ctx, db, dialect(), opts.common()); err != nil {
 		return err
@@ -46,12 +47,12 @@ func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
 	return nil
 }
 
-// DDL is what Migrate executes, for a table of that name.
+// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open makes a client over a database, which stays open when the client is closed. It
-// sends nothing. Any driver of PostgreSQL will do. It returns ErrInvalid for options
-// that are out of range.
+// Open returns a client that uses db, which can use any PostgreSQL driver. Closing the client does not close db.
+// Open sends no requests and does not create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the
+// options are invalid.
 func Open(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
 	var o Options
 	if opts != nil {
@@ -123,12 +124,15 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 	return s.plain.Acquire(ctx, want, ttl)
 }
 
-// Dial connects to a database by its URL, such as
-// "postgres://user@host:5432/database?ttl=15s", creates the table as Migrate does, and
-// listens for releases, unless the URL says listen=false, as it must where a pooler shares
-// connections between transactions. Other parameters than that and those of sqldb.ParseURL are
-// pgx's. It returns ErrInvalid for a URL or options that are out of range, ErrDenied or
-// ErrUnavailable.
+// Dial connects to a database and, if the lock table does not exist, creates it as [Migrate] does. The URL has the
+// form "postgres://user@host:5432/database?ttl=15s". Parameters other than listen and those of [sqldb.ReadURL] are
+// passed to pgx.
+//
+// The client listens for release notifications unless the URL has listen=false. Behind a transaction-mode pooler,
+// set listen=false or use Options.ListenURL to bypass the pooler.
+//
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
+// and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	var o Options
 	if opts != nil {
@@ -169,8 +173,8 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	return client, nil
 }
 
-// Connect opens the database of a URL, as Dial does, for tables other than those of locks. It returns ErrInvalid, ErrDenied
-// or ErrUnavailable if that can't be used.
+// Connect opens a connection pool in the same way as [Dial], for use with tables other than the lock table. It
+// returns the same errors as Dial.
 func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*sql.DB, error) {
 	var o sqldb.Options
 	if opts != nil {
@@ -197,27 +201,28 @@ func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*s
 	return db, nil
 }
 
-// Fault is an error of a database that Connect has opened, as one of package recipes.
+// Fault converts an error from a database opened by [Connect] to the corresponding error of package recipes.
 func Fault(err error) error { return sqldb.Fault(cmp.Or(classify(err), err)) }
 
-// Guard returns ErrLost, as a *recipes.LostError, if another has the lock of the hold
-// or if it was released. Otherwise the lock stays the hold's until the transaction
-// ends: whoever wants it waits for that. The table is that of the client's options.
+// Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
+// tx ends. If the lock was released or has another holder, Guard returns a [*recipes.LostError], which matches
+// [recipes.ErrLost]. The options must specify the same table as the client's.
 //
-// At the isolation levels REPEATABLE READ and SERIALIZABLE it fails with SQLSTATE 40001, as
-// other statements do there, if another has taken the lock since the first statement of the
-// transaction: in a new one it returns ErrLost. If the lock was only released since then, it
-// returns nil, and others wait all the same.
+// At the REPEATABLE READ and SERIALIZABLE isolation levels, Guard fails with a serialization error (SQLSTATE 40001)
+// if another client has acquired the lock since the transaction's first statement. When you retry the transaction,
+// Guard returns ErrLost. If the lock was only released in that time, Guard returns nil and still blocks other
+// clients.
 //
-// The rollback of a savepoint undoes a Guard that came after it. In a table without a unique
-// index over name and token, which Migrate adds, the hold's own renewals wait as well: call
-// it last there, right before Commit.
+// Rolling back to a savepoint undoes any Guard call made after that savepoint.
+//
+// If the table lacks the unique index on (name, token), which [Migrate] adds, Guard also blocks the hold's own
+// renewals. In that case, call it immediately before Commit.
 func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *Options) error {
 	return sqldb.Guard(ctx, tx, dialect(), opts.common(), hold)
 }
 
-// GuardPgx is Guard for transactions of pgx and pgxpool. One that was begun within another is
-// a savepoint.
+// GuardPgx is like [Guard], for pgx and pgxpool transactions. A nested pgx transaction is a savepoint, so rolling it
+// back undoes the guard.
 func GuardPgx(ctx context.Context, tx pgx.Tx, hold *recipes.Hold, opts *Options) error {
 	return sqldb.GuardBy(func(statement string, args ...any) (bool, error) {
 		rows, err := tx.Query(ctx, statement, args...)
@@ -230,9 +235,9 @@ func GuardPgx(ctx context.Context, tx pgx.Tx, hold *recipes.Hold, opts *Options)
 	}, dialect(), opts.common(), hold)
 }
 
-// GuardTx is Guard for transactions of libraries over database/sql, and for an *sql.Conn on
-// which one was begun by a statement. It returns ErrInvalid for what can't be a transaction,
-// such as an *sql.DB.
+// GuardTx is like [Guard], but accepts a transaction from a library built on database/sql, or an *sql.Conn on which
+// a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
+// *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *Options) error {
 	return sqldb.GuardTx(ctx, tx, dialect(), opts.common(), hold)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Conflicts has several want a lock again and again, where transactions fail that conflict: each
-// gets it, or is told who has it.
+// Conflicts tests several clients that repeatedly contend for a lock in a database that aborts conflicting
+// transactions. Each attempt must either acquire the lock or report its holder.
 func Conflicts(t *testing.T, dial func(t testing.TB) *recipes.LeaseClient) {
 	const clients, attempts = 8, 100
 	var wg sync.WaitGroup

@@ -10,19 +10,19 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Failover has two servers, of which the second takes over.
+// A Failover describes two servers, where the new server takes over from the old one.
 type Failover struct {
-	Old, New string // their addresses
-	// Dial makes a client by an address.
+	Old, New string // the servers' addresses
+	// Dial returns a client that is connected to the given address.
 	Dial func(t testing.TB, addr string) *recipes.LeaseClient
-	// Open makes a client over a pool that the caller owns, with its driver's defaults. It may be nil.
+	// Open, if not nil, returns a client that uses a caller-owned pool with the SQL driver's defaults.
 	Open func(t testing.TB, addr string) *recipes.LeaseClient
-	// Demote has the old server take no writes any more.
+	// Demote makes the old server read-only.
 	Demote func(t testing.TB)
 }
 
-// Run has a client go on on the new server when the address that it knows has moved there, while
-// its connections to the old one stay open.
+// Run tests that a client switches to the new server after its address is redirected there, even though its
+// connections to the old server stay open.
 func (f Failover) Run(t *testing.T) {
 	link, err := faultlink.New(f.Old)
 	require.NoError(t, err)

@@ -16,12 +16,12 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Rights says how a database gives rights to a user.
+// Rights describes how to grant privileges in a database. The statements are format strings.
 type Rights struct {
-	Page      string // of the store, in docs/reference/stores
-	User      string // makes a user of a name
-	OnTable   string // is given rights, a table and a user
-	ToMigrate string // is given rights and a user
+	Page      string // the store's page in docs/reference/stores
+	User      string // creates a user; takes the user name
+	OnTable   string // grants table privileges; takes the privileges, table and user
+	ToMigrate string // grants the privileges that Migrate needs; takes the privileges and user
 	Open      func(user string) (*sql.DB, error)
 }
 

@@ -1,5 +1,5 @@
-// Package sqldbtest runs the conformance suite of stores of leases on a database, and
-// tests what stores in databases have in addition.
+// Package sqldbtest runs the lease store conformance suite against a SQL database, along with tests that are
+// specific to SQL drivers.
 package sqldbtest
 
 import (
@@ -19,42 +19,43 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A Database is one that runs, as the tests need it.
+// A Database describes a running database and the driver package under test.
 type Database struct {
-	// Addr is where the server listens, "" if there is none.
+	// Addr is the server's address, or "" if there is no server.
 	Addr string
-	// Dial makes a client, through another address than the server's own if it is given.
+	// Dial returns a client. If addr is not empty, the client connects to it instead of Addr.
 	Dial func(ctx context.Context, addr string, opts *sqldb.Options) (*recipes.LeaseClient, error)
-	// URL names the database to the function given to Main.
+	// URL is the database URL for the dial function that was passed to [Main].
 	URL string
-	// Restart restarts the server. It is nil if there is none.
+	// Restart restarts the server. It is nil if there is no server.
 	Restart func(t testing.TB)
-	// Open opens the database by itself.
+	// Open opens the database directly, without a lock client.
 	Open func(t testing.TB) *sql.DB
-	// Client is the package's Open.
+	// Client is the driver package's Open function.
 	Client func(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error)
-	// Migrate is the package's. It may be nil, and is not tested then.
+	// Migrate is the driver package's Migrate function. If it is nil, its tests are skipped.
 	Migrate func(ctx context.Context, db *sql.DB, opts *sqldb.Options) error
-	// Guard is the package's.
+	// Guard is the driver package's Guard function.
 	Guard func(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Options) error
-	// GuardTx is the package's; nil leaves out what needs it.
+	// GuardTx is the driver package's GuardTx function. If it is nil, its tests are skipped.
 	GuardTx func(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error
-	// Unindex removes, from the table "old", what Migrate adds to those of earlier versions. It
-	// is "" where renewals have to wait for Guard: the database has no locks of rows.
+	// Unindex is a statement that drops the index that Migrate adds to older tables, from the table "old". It
+	// is empty if the database has no row locks, so that Guard always blocks renewals.
 	Unindex string
-	// Rubbish are statements that have the table "rubbish" take more than it should, and put rows into it as other
-	// programs may: the lock of one that is called "held …" is held, "free …" can be taken, and "full …" could be
-	// but for its token, which can't grow. It may be nil, and is not tested then.
+	// Rubbish lists statements that relax the constraints of the table "rubbish" and insert malformed rows,
+	// as other programs might. Rows named "held …" are held locks, rows named "free …" can be acquired, and
+	// rows named "full …" are free but have the maximum fencing token. If it is nil, the test is skipped.
 	Rubbish []string
-	// Rights says how the rights that the store's page names are given. Its Page is "" where there are none.
+	// Rights describes how to grant the privileges that the store's page lists. Rights.Page is empty if the
+	// database has no privileges.
 	Rights Rights
 }
 
 // restarts is the suite's test that restarts the server.
 const restarts = "RestartWhileWaiting"
 
-// Run runs all tests on the database, or of the suite of leases only those that have these
-// names. But for the one that restarts the server they run at the same time.
+// Run runs all tests against the database. If names are given, it runs only those tests from the lease store suite.
+// Tests run in parallel, except for the one that restarts the server.
 func Run(t *testing.T, d Database, names ...string) {
 	start := func(testing.TB) leasetest.Server { return server{d} }
 	if len(names) == 0 {
@@ -80,7 +81,7 @@ func Run(t *testing.T, d Database, names ...string) {
 	})
 }
 
-// Page has the store's page, in docs/reference/stores, show the table as the package makes it.
+// Page checks that the store's page in docs/reference/stores shows the DDL that the driver executes.
 func Page(t *testing.T, page string, ddl func(table string) string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", page))
@@ -88,7 +89,7 @@ func Page(t *testing.T, page string, ddl func(table string) string) {
 	require.Contains(t, string(text), "```sql\n"+ddl("distributed_locks")+"\n```")
 }
 
-// Main is a package's TestMain, with its Dial.
+// Main implements TestMain for a driver package, given that package's Dial function.
 func Main(m *testing.M, dial func(ctx context.Context, url string, opts *sqldb.Options) (*recipes.LeaseClient, error)) {
 	leasetest.Main(m, func(ctx context.Context, url string, o leasetest.Options) (leasetest.Client, error) {
 		c, err := dial(ctx, url, options(o))

@@ -1,9 +1,9 @@
-// Package sqlite keeps locks in a table of an SQLite file that processes of one machine
-// share, see package sqldb.
+// Package sqlite provides locks and leader election for processes that share a SQLite file on one machine. See
+// package [sqldb] for the guarantees.
 //
-// Who waits polls. A request that finds the file locked waits for as long as the
-// database's busy_timeout says, and is repeated then. So an application's transaction that
-// writes for longer than a lock's TTL costs that lock: locks are best kept in a file of their own.
+// Waiters poll. A request that finds the file locked waits for the database's busy_timeout and is then retried. An
+// application write transaction that lasts longer than a lock's TTL therefore causes that lock to be lost. Keep
+// locks in a separate file if you can.
 package sqlite
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Migrate makes the table unless it is there.
+// Migrate creates the lock table if it does not exist.
 func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	if err := sqldb.Migrate(ctx, db, dialect(), opts); err != nil {
 		return err
@@ -40,15 +40,16 @@ func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	return err
 }
 
-// DDL is what Migrate executes, for a table of that name.
+// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open makes a client over a database, which stays open when the client is closed. It
-// sends nothing. Set busy_timeout, or concurrent requests fail and are repeated later.
-// It returns ErrInvalid for options that are out of range.
+// Open returns a client that uses db. Closing the client does not close db. Open sends no requests and does not
+// create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
 //
-// If the file is deleted or replaced, holds are lost at their next renewal, and later calls
-// return ErrInvalid: close db, then open a new one and a new client.
+// Set busy_timeout on db. Otherwise, concurrent requests fail and are retried later.
+//
+// If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
+// recover, close db, then open a new database and a new client.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	source, err := newBorrowed(db, opts)
 	if err != nil {
@@ -57,15 +58,18 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return newClient(store{source}, opts)
 }
 
-// Dial opens a file by its URL, such as "sqlite:locks.db?ttl=15s" or
-// "sqlite:///var/lib/locks.db". Unless Options.Existing says not to, it makes the file and the
-// table where they are missing, and has the file use a write-ahead log. With it, a client that only
-// looks leaves the file as it is, and needs no right to write it. "sqlite::memory:" is for
-// tests: no other client sees its locks. The parameters are those of sqldb.ParseURL. It returns
-// ErrInvalid for a URL or options that are out of range, and ErrUnavailable.
+// Dial opens a SQLite file. The URL has the form "sqlite:locks.db?ttl=15s" or "sqlite:///var/lib/locks.db", and its
+// parameters are ttl, poll and table. For tests, "sqlite::memory:" opens a database that no other client can see.
 //
-// If the file is deleted or replaced, holds are lost at their next renewal, and the client
-// continues with the file that the path names then.
+// By default, Dial creates the file and the table if they are missing, and enables write-ahead logging (WAL). With
+// Options.Existing, it does neither, and a client that only reads does not modify the file or need write
+// permission.
+//
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, and [recipes.ErrUnavailable] if the file
+// cannot be used.
+//
+// If the file is deleted or replaced, holds are lost at their next renewal, and the client switches to the new file
+// at the same path.
 func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	u, o, err := sqldb.ParseURL(rawURL, opts, "sqlite")
 	if err != nil {
@@ -132,17 +136,18 @@ func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, er
 	return client, nil
 }
 
-// Guard returns ErrLost, as a *recipes.LostError, if another has the lock of the hold
-// or if it was released, or if the file was deleted or replaced. Otherwise the lock stays the hold's until the transaction
-// ends: whoever wants it waits for that, and so do the hold's own renewals. So call it
-// last, right before Commit. The table is that of the client's options.
+// Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
+// tx ends. If the lock was released or has another holder, or if the file was deleted or replaced, Guard returns a
+// [*recipes.LostError], which matches [recipes.ErrLost]. The options must specify the same table as the client's.
+//
+// Guard also blocks the hold's own renewals, so call it immediately before Commit.
 func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
 	return GuardTx(ctx, tx, hold, opts)
 }
 
-// GuardTx is Guard for transactions of libraries over database/sql, and for an *sql.Conn on
-// which one was begun by a statement. It returns ErrInvalid for what can't be a transaction,
-// such as an *sql.DB.
+// GuardTx is like [Guard], but accepts a transaction from a library built on database/sql, or an *sql.Conn on which
+// a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
+// *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
 	guarded := sqldb.GuardTx(ctx, tx, dialect(), opts, hold)
 	if errors.Is(guarded, recipes.ErrInvalid) || errors.Is(guarded, recipes.ErrLost) {
