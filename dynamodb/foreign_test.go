@@ -85,14 +85,12 @@ func testForeignTokens(t *testing.T, server *dynaserver.Server) {
 func testRights(t *testing.T, server *dynaserver.Server) {
 	page, err := os.ReadFile("../docs/reference/stores/dynamodb.md")
 	require.NoError(t, err)
-	paragraph := regexp.MustCompile(`(?s)\*\*Rights:\*\*.*?\n\n`).Find(page)
+	rows := regexp.MustCompile(`(?m)^\|.*\| .dynamodb:.*$`).FindAllString(string(page), -1)
 	var rights [][]string // to lock, to list, to make the table
-	for purpose := range strings.SplitSeq(string(paragraph), ";") {
+	for _, purpose := range rows {
 		var actions []string
 		for _, m := range regexp.MustCompile("`dynamodb:([A-Z][A-Za-z]+)`").FindAllStringSubmatch(purpose, -1) {
-			if m[1] != "LeadingKeys" {
-				actions = append(actions, m[1])
-			}
+			actions = append(actions, m[1])
 		}
 		rights = append(rights, actions)
 	}
