@@ -95,7 +95,7 @@ func TestInteropHeldByConcurrency(t *testing.T) {
 	require.NoError(t, foreign.Lock(ctx))
 	_, err = m.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.ErrorContains(t, err, "held by another", "its holder is not known")
+	require.ErrorContains(t, err, "held by another program", "its holder is not known")
 	waiter := lockAside(ctx, m)
 	eventually(t, "the waiter to be in line", func() bool { return len(keys(t, server, "/shared/path/")) == 2 })
 	require.NoError(t, foreign.Unlock(ctx))

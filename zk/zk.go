@@ -225,7 +225,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if text, ok := u.More[sessionBytesParameter]; ok {
 		n, err := strconv.Atoi(text)
 		if err != nil || n <= 0 {
-			return o, invalid("backend URL", "has an invalid "+sessionBytesParameter+": it must be a positive number of bytes in digits only, such as 500000")
+			return o, invalid("backend URL", "has an invalid "+sessionBytesParameter+": expected a positive number of bytes without a unit, such as 500000")
 		}
 		o.MaxSessionBytes = cmp.Or(o.MaxSessionBytes, n)
 	}

@@ -104,13 +104,13 @@ func guard(table string) string {
 func classify(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no such table"):
-		return missing(fmt.Sprintf("%v: %v: make the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
+		return missing(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
 	case strings.Contains(text, "no such column"):
-		return fmt.Errorf("%w: %w: the table is not a lock table: name another with table= (Options.Table), which Dial or Migrate creates",
+		return fmt.Errorf("%w: %w: the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it",
 			recipes.ErrInvalid, err)
 	}
 	if strings.Contains(err.Error(), "integer overflow") {
-		return fmt.Errorf("%w: the token in the lock's row can't grow any more: delete that row", recipes.ErrInvalid)
+		return fmt.Errorf("%w: the fencing token in the lock's row has reached its maximum: delete that row", recipes.ErrInvalid)
 	}
 	return nil
 }
