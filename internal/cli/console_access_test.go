@@ -66,7 +66,7 @@ func TestAccessFailsClosed(t *testing.T) {
 				require.Equal(t, poll < accessGrace, r.allows("jobs/a"), "poll %d", poll)
 			}
 			require.LessOrEqual(t, len(r.log), 2, "each state is logged once")
-			require.Contains(t, r.log[len(r.log)-1], "refuses every request until the file of --access is fixed")
+			require.Contains(t, r.log[len(r.log)-1], "is denying all requests until the --access file is fixed")
 			r.write(accessWhole)
 			r.poll()
 			require.True(t, r.allows("jobs/a"))

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/csv"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -87,25 +89,25 @@ func TestHistoryTables(t *testing.T) {
 	code, out, errs := run(t, []string{recordVariable + "=" + url}, "history", "deploy/production")
 	require.Zero(t, code, errs)
 	require.Empty(t, errs)
-	require.Equal(t, `WHEN                        OWNER              USER       WAITED         HELD  TOKEN  END
+	require.Equal(t, `WHEN                        OWNER              USER       WAITED         HELD  TOKEN  OUTCOME
 2026-12-01T03:00:12Z        deploy.sh@ci-3:41  ann           12s       59m48s  45056  released
 2026-12-01T02:00:00Z        deploy.sh@ci-3:41  ann           0ms       15m00s  45056  broken by lockctl@ops: it\x1b[31m hung
 after 2026-12-01T01:00:00Z  deploy.sh@ci-3:41  ann   up to 5m00s  up to 9m00s  45056  unknown
-2026-12-01T00:00:00Z        deploy.sh@ci-3:41  ann         250ms                      gave up
+2026-12-01T00:00:00Z        deploy.sh@ci-3:41  ann         250ms                      wait abandoned
 `, out)
 	_, out, errs = run(t, nil, "history", "--record", url, "-n", "1", "--by", "ann", "--kind", "lock")
-	require.Equal(t, "WHEN                  NAME               OWNER              USER  WAITED    HELD  TOKEN  END\n"+
+	require.Equal(t, "WHEN                  NAME               OWNER              USER  WAITED    HELD  TOKEN  OUTCOME\n"+
 		"2026-12-01T03:00:12Z  deploy/production  deploy.sh@ci-3:41  ann      12s  59m48s  45056  released\n", out)
-	require.Equal(t, "lockctl: there are more: -n 0 shows all\n", errs)
+	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", errs)
 	_, out, _ = run(t, nil, "history", "--record", url, "--acts")
-	require.Equal(t, "WHEN                  ACT    KIND       NAME  BY       USER  CHANGE  REASON\n"+
-		"2026-12-01T03:00:00Z  limit  semaphore  gpus  lockctl  bob   5 to 8  new machine\n", out)
+	require.Equal(t, "WHEN                  ACTION  KIND       NAME  BY       USER  CHANGE  REASON\n"+
+		"2026-12-01T03:00:00Z  limit   semaphore  gpus  lockctl  bob   5 → 8   new machine\n", out)
 	_, out, _ = run(t, nil, "stats", "--record", url, "deploy/")
-	require.Equal(t, `3 holds, 1 broken, 0 ended with their sessions, 1 wait given up
+	require.Equal(t, `3 holds, 1 broken, 0 lost when a session ended, 1 abandoned wait
 
-        KNOWN OF    MEAN  P50  P99  LONGEST
-waited         2    6.0s    –    –      12s
-held           2  37m24s    –    –   59m48s
+           SAMPLES    MEAN  P50  P99     MAX
+wait time        2    6.0s    –    –     12s
+hold time        2  37m24s    –    –  59m48s
 
 BUSIEST HOUR          HOLDS
 2026-12-01T01:00:00Z      1
@@ -115,6 +117,56 @@ BUSIEST HOUR          HOLDS
 NAME               KIND   HOLDS
 deploy/production  mutex      3
 `, out)
+}
+
+// TestHistoryAuditFlag checks that --audit and its older name --acts are the same flag.
+func TestHistoryAuditFlag(t *testing.T) {
+	t.Parallel()
+	url := serveRecord(t, nights())
+	code, audit, errs := run(t, nil, "history", "--record", url, "--audit")
+	require.Zero(t, code, errs)
+	require.Contains(t, audit, "new machine")
+	_, acts, _ := run(t, nil, "history", "--record", url, "--acts")
+	require.Equal(t, audit, acts)
+}
+
+// TestHistoryExplainsEmptyResult checks that an empty result is explained on standard error, in every output format.
+func TestHistoryExplainsEmptyResult(t *testing.T) {
+	t.Parallel()
+	full, empty := serveRecord(t, nights()), serveRecord(t, &shelf{})
+	for name, c := range map[string]struct {
+		url  string
+		args []string
+		want string // %s is the type of entry
+	}{
+		"empty":              {empty, nil, `the history contains no %s at all; they are recorded while "lockctl console --record" is running`},
+		"no match":           {full, []string{"--by", "nobody"}, "the history contains no matching %s\n"},
+		"no match in period": {full, []string{"--by", "nobody", "--until", "2026-12-02T00:00:00Z"}, "the history contains no matching %s\n"},
+		"too old":            {full, []string{"--until", "2026-11-01T00:00:00Z"}, "the history has no %s as old as 2026-11-01T00:00:00Z: "},
+	} {
+		for command, entries := range map[string]string{"history": "holds", "history --audit": "audit entries", "stats": "holds"} {
+			for _, format := range []string{formatText, formatJSON, formatCSV} {
+				code, out, errs := run(t, nil, slices.Concat(strings.Fields(command), c.args, []string{"--record", c.url, "-o", format})...)
+				require.Zero(t, code, errs)
+				require.Contains(t, errs, "lockctl: "+fmt.Sprintf(c.want, entries), "%s: %s -o %s", name, command, format)
+				require.NotContains(t, out, "the history")
+			}
+		}
+	}
+}
+
+// A restrictedSource denies the unfiltered probes, as a console does for a role that covers only some names.
+type restrictedSource struct{ recordlist.List }
+
+func (*restrictedSource) Holds(context.Context, record.Query) iter.Seq2[record.Hold, error] {
+	return func(yield func(record.Hold, error) bool) { yield(record.Hold{}, recipes.ErrDenied) }
+}
+
+// TestHistoryProbeDenied checks that a history that cannot be probed is not reported as empty.
+func TestHistoryProbeDenied(t *testing.T) {
+	t.Parallel()
+	why := holdEntries.whyEmpty(t.Context(), &restrictedSource{}, record.Query{Name: "mine", Until: lastNight})
+	require.Equal(t, "the history contains no matching holds", why)
 }
 
 func TestHistoryJSON(t *testing.T) {
@@ -194,10 +246,10 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 		code int
 		says string
 	}{
-		{serve(200, "text/html", "<html>"), exitUsage, " is no console, such as http://host:8700, or one of an earlier version\n"},
-		{serve(200, "application/json", "{}"), exitUsage, " is no console, such as http://host:8700, or one of an earlier version\n"},
+		{serve(200, "text/html", "<html>"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
+		{serve(200, "application/json", "{}"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
 		{serve(200, "application/json", `{"holds":[{"back`), exitUnavailable, ": unexpected EOF\n"},
-		{serve(404, "text/html", "<html>"), exitUsage, " is no console, such as http://host:8700, or one of an earlier version\n"},
+		{serve(404, "text/html", "<html>"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
 		{serve(404, "text/plain", "There is no record."), exitUsage, ": There is no record.\n"},
 		{serve(401, "text/plain", "log in\x1b[31m\nfirst"), exitDenied, `: log in\x1b[31m` + " (set LOCKCTL_CONSOLE_TOKEN to an API token of this console)\n"},
 		{serve(502, "text/plain", ""), exitUnavailable, ": 502 Bad Gateway\n"},
@@ -266,6 +318,6 @@ func TestHistoryOfMany(t *testing.T) {
 	require.Empty(t, errs)
 	require.True(t, all == out, "a console gives the same, page by page")
 	_, out, errs = run(t, nil, "history", "--record", server.URL, "-n", "1500", "-o", "json")
-	require.Equal(t, "lockctl: there are more: -n 0 shows all\n", errs)
+	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", errs)
 	require.True(t, strings.HasPrefix(all, out) && strings.Count(out, "\n") == 1500)
 }

@@ -223,7 +223,7 @@ func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 		case recipes.ItemTaken:
 			note = "claimed by " + termtext.Escape(item.Worker.String())
 			if item.Follows {
-				note = "waiting for the item it replaces, " + note
+				note = "previous version " + note
 			}
 		case recipes.ItemDelayed:
 			note = "due " + moment(item.Due)

@@ -35,8 +35,8 @@ func TestInLine(t *testing.T) {
 	}{
 		"refused at first":  {outcomes: []error{refused, nil}, want: exitUnavailable, text: "no space"},
 		"away":              {outcomes: []error{away, refused, nil}, want: exitOK},
-		"away for too long": {outcomes: []error{away}, timeout: time.Second, want: exitUnavailable, text: `lock "x": gave up after 1s, as the service can't be reached`},
-		"broken":            {outcomes: []error{broken, nil}, want: exitNotAcquired, text: `lock "x": place in line lost: broken by ann: test`},
+		"away for too long": {outcomes: []error{away}, timeout: time.Second, want: exitUnavailable, text: `lock "x": timed out after 1s because the backend is unreachable`},
+		"broken":            {outcomes: []error{broken, nil}, want: exitNotAcquired, text: `lock "x": queue entry lost: broken by ann: test`},
 		"broken later":      {outcomes: []error{away, broken, nil}, want: exitNotAcquired, text: "broken by ann"},
 		"denied later":      {outcomes: []error{away, recipes.ErrDenied}, want: exitDenied, text: "denied"},
 	} {
@@ -64,5 +64,5 @@ func TestLostWhileTrying(t *testing.T) {
 		return nil, &recipes.LostError{Name: "x", Reason: recipes.LostExpired, Err: errors.New("cut")}
 	})
 	require.Equal(t, exitUnavailable, exitCode(err))
-	require.ErrorContains(t, err, `lock "x": place in line lost: no renewal`)
+	require.ErrorContains(t, err, `lock "x": queue entry lost: not renewed`)
 }
