@@ -122,7 +122,8 @@ Settings that you omit keep their current values, with one exception: changing -
 resets the burst to one second's worth of tokens.
 
 To override the limit for one key, use NAME/KEY as the name. A key follows the settings of limiter NAME
-until you override them.`,
+until you override them. If you set --rate for a key that has no stored state, its other settings start
+from the defaults.`,
 		Example: `  lockctl limit set api --rate 100/s --burst 20
   lockctl limit set api --rate 200/s
   lockctl limit set sms --rate 17/30s --policy window`,

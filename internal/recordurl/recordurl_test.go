@@ -135,7 +135,7 @@ func TestRefuses(t *testing.T) {
 		"sqlite:a.db?sise=5GiB":             "unknown parameter",
 		"sqlite:a.db?table=locks":           "applies only to lock backends",
 		"postgres://a/b?table=locks":        "applies only to lock backends",
-		"postgres://a/b?sslmode=of":         "bad sslmode",
+		"postgres://a/b?sslmode=of":         "invalid sslmode",
 		"postgres://u:hunter2@a/b?keep=all": "invalid keep",
 	} {
 		_, err := recordurl.Open(t.Context(), address, nil)
