@@ -33,7 +33,8 @@ func TestExamplesOfRates(t *testing.T) {
 			examples++
 			rate, err := ratelimit.ParseRate(example[1])
 			require.NoError(t, err, example[0])
-			enough := float64(rate.Tokens)/rate.Per.Seconds() >= 2
+			enough := float64(rate.Tokens)/rate.Per.Seconds() >= 2 ||
+				rate.Tokens >= 2 && strings.HasPrefix(example[0], "lockctl limit take ") && !strings.Contains(example[0], "--policy bucket") // defaults to a window
 			require.True(t, enough || strings.Contains(example[0], "--burst ") || strings.Contains(example[0], "--policy window"),
 				"%s: %s", page, example[0])
 		}
