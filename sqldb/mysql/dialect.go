@@ -43,12 +43,12 @@ func dialect() sqldb.Dialect {
 func ddl(table string) []string {
 	return []string{fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (
 	name       VARBINARY(512) PRIMARY KEY,
-	id         VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL, -- of the lease; '' when it was released
-	token      BIGINT NOT NULL, -- grows with each holder
-	locked_by  MEDIUMTEXT CHARACTER SET utf8mb4 NOT NULL, -- who it is, as JSON
+	id         VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL, -- lease ID, or '' after a release
+	token      BIGINT NOT NULL, -- fencing token
+	locked_by  MEDIUMTEXT CHARACTER SET utf8mb4 NOT NULL, -- owner, as JSON
 	locked_at  DATETIME(6) NOT NULL, -- UTC
 	expires_at DATETIME(6) NOT NULL, -- UTC
-	KEY holder (name, token, id) -- lets renewals pass those who lock only this
+	KEY holder (name, token, id) -- Guard locks only this index, so it does not block renewals
 ) ENGINE=InnoDB`, table)}
 }
 

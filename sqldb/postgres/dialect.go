@@ -65,12 +65,12 @@ func dialect() sqldb.Dialect {
 func ddl(table string) []string {
 	return []string{fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (
 	name       text COLLATE "C" PRIMARY KEY,
-	id         text        NOT NULL, -- of the lease; '' when it was released
-	token      bigint      NOT NULL, -- grows with each holder
-	locked_by  text        NOT NULL, -- who it is, as JSON
+	id         text        NOT NULL, -- lease ID, or '' after a release
+	token      bigint      NOT NULL, -- fencing token
+	locked_by  text        NOT NULL, -- owner, as JSON
 	locked_at  timestamptz NOT NULL,
 	expires_at timestamptz NOT NULL,
-	UNIQUE (name, token) -- lets renewals pass those who lock the row FOR KEY SHARE
+	UNIQUE (name, token) -- a guard (FOR KEY SHARE) then blocks takeovers but not renewals
 )`, table)}
 }
 

@@ -55,9 +55,9 @@ func dialect() sqldb.Dialect {
 func ddl(table string) []string {
 	return []string{fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (
 	name       TEXT PRIMARY KEY,
-	id         TEXT    NOT NULL, -- of the lease; '' when it was released
-	token      INTEGER NOT NULL, -- grows with each holder
-	locked_by  TEXT    NOT NULL, -- who it is, as JSON
+	id         TEXT    NOT NULL, -- lease ID, or '' after a release
+	token      INTEGER NOT NULL, -- fencing token
+	locked_by  TEXT    NOT NULL, -- owner, as JSON
 	locked_at  TEXT    NOT NULL, -- UTC
 	expires_at TEXT    NOT NULL  -- UTC
 )`, table)}
