@@ -37,11 +37,11 @@ const (
 
 // The figures of a console in a browser.
 const (
-	firstPage    = "ms to the first page"
-	bytesToFirst = "KB to a new viewer"
-	filterTime   = "ms from a key to its rows, p99"
-	consoleRSS   = "console, MB"
-	pageHeap     = "page's JavaScript heap, MB"
+	firstPage    = "first page load, ms"
+	bytesToFirst = "first page size, KB"
+	filterTime   = "filter latency p99, ms"
+	consoleRSS   = "console memory, MB"
+	pageHeap     = "JavaScript heap, MB"
 )
 
 // A browsed console shows very many locks that change all the time, to many viewers, one of which is a real
@@ -289,7 +289,7 @@ func (b *browsed) until(condition string) error {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	return fmt.Errorf("the browser did not come to %s", condition)
+	return fmt.Errorf("timed out waiting for this condition in the browser: %s", condition)
 }
 
 // weigh reads how much memory the console and the page take.

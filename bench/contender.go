@@ -84,7 +84,7 @@ type crew struct {
 // figures tells of one client what a cycle is made of, and of several whether they do take turns.
 func (c *crew) figures() []report.Count {
 	if len(c.turns) != 1 {
-		return []report.Count{{What: "changes hands, %", Each: c.changes}}
+		return []report.Count{{What: "holder changes, %", Each: c.changes}}
 	}
 	micros := func(spans []time.Duration) float64 {
 		return math.Round(float64(report.Quantile(spans, 0.5))/float64(time.Microsecond)*100) / 100
@@ -130,7 +130,7 @@ func (c *crew) measure(ctx context.Context, d time.Duration) ([]time.Duration, e
 		c.changes = changesHands(moments)
 		return sorted(slices.Concat(moments...)), err
 	case <-limit.C:
-		return nil, fmt.Errorf("some clients still wait after %v", d+2*patience)
+		return nil, fmt.Errorf("some clients are still waiting after %v", d+2*patience)
 	}
 }
 

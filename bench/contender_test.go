@@ -72,7 +72,7 @@ func TestProcess(t *testing.T) {
 		require.Equal(t, text, line)
 	}
 	_, err = p.line(time.Millisecond)
-	require.ErrorContains(t, err, "cat did not answer within 1ms")
+	require.ErrorContains(t, err, "cat did not respond within 1ms")
 	require.NoError(t, p.say("unread"))
 	require.NoError(t, p.end())
 }
@@ -82,7 +82,7 @@ func TestProcessThatFails(t *testing.T) {
 	p, err := startProcess(exec.Command("sh", "-c", "echo that is why >&2; exit 3"))
 	require.NoError(t, err)
 	_, err = p.line(time.Minute)
-	require.ErrorContains(t, err, "sh ended by itself")
+	require.ErrorContains(t, err, "sh exited unexpectedly")
 	err = p.end()
 	require.ErrorContains(t, err, "exit status 3")
 	require.ErrorContains(t, err, "that is why")

@@ -30,7 +30,7 @@ const (
 // The figures of a crowd.
 const (
 	kibPerWaiter = "KiB per waiter"
-	msToEnter    = "ms to enter"
+	msToEnter    = "ms to enqueue"
 	eventsEach   = "events per release"
 )
 
@@ -167,7 +167,7 @@ func (c *crowd) awaitLine(ctx context.Context) error {
 			return err
 		}
 		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("%d of %d are in line: %w", len(lock.Entries), len(c.clients), err)
+			return fmt.Errorf("only %d of %d sessions joined the wait queue: %w", len(lock.Entries), len(c.clients), err)
 		}
 	}
 }
@@ -180,7 +180,7 @@ func (c *crowd) take(ctx context.Context) error {
 	case c.now = <-c.granted:
 		return c.now.err
 	case <-timer.C:
-		return fmt.Errorf("nobody was granted the lock within %v", patience)
+		return fmt.Errorf("no waiter acquired the lock within %v", patience)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -324,15 +324,15 @@ func enterEtcd(ctx context.Context, c *crowd) (func(context.Context) (time.Durat
 			waited <- err
 		}()
 		if err := oneEvent(ctx, watch, clientv3.EventTypePut); err != nil {
-			return 0, fmt.Errorf("enter the line: %w", err)
+			return 0, fmt.Errorf("join the wait queue: %w", err)
 		}
 		took = time.Since(start)
 		giveUp()
 		if err := <-waited; !errors.Is(err, context.Canceled) {
-			return 0, fmt.Errorf("wait in line: %w", err)
+			return 0, fmt.Errorf("wait for the lock: %w", err)
 		}
 		if err := oneEvent(ctx, watch, clientv3.EventTypeDelete); err != nil {
-			return 0, fmt.Errorf("leave the line: %w", err)
+			return 0, fmt.Errorf("leave the wait queue: %w", err)
 		}
 		return took, nil
 	}, nil
@@ -352,7 +352,7 @@ func oneEvent(ctx context.Context, watch clientv3.WatchChan, want mvccpb.Event_E
 	select {
 	case resp := <-watch:
 		if resp.Err() != nil || len(resp.Events) != 1 || resp.Events[0].Type != want {
-			return fmt.Errorf("the watch told of %v, %w", resp.Events, resp.Err())
+			return fmt.Errorf("unexpected watch response: events %v, error %w", resp.Events, resp.Err())
 		}
 		return nil
 	case <-ctx.Done():

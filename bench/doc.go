@@ -1,26 +1,26 @@
-// Bench measures lockctl's locks against their peers: on the same servers, in the
-// same run, taking turns.
+// Bench compares the performance of lockctl with other lock libraries. All contenders use the same servers in
+// the same run, and the benchmark alternates between them.
 //
-//	go run ./bench                         a table on standard output
-//	go run ./bench -o bin/performance.md   a page, with charts beside it
-//	go run ./bench -quick                  in about a minute, to see that it works
-//	go run ./bench -run etcd/handoff       some of the scenarios
-//	go run ./bench rates                   limits that processes share, which have a page of their own
+//	go run ./bench                         print tables to standard output
+//	go run ./bench -o bin/performance.md   write a Markdown report, with charts in the same directory
+//	go run ./bench -quick                  run short rounds, as a smoke test
+//	go run ./bench -run etcd/handoff       run only the matching scenarios
+//	go run ./bench rates                   benchmark shared rate limits, which have a separate report
 //
-// docs/design/performance.md has the figures that users need: bring it up to date from a new page.
+// docs/design/performance.md publishes the main figures. Update it from a new report.
 //
-// It starts etcd, ZooKeeper, databases, Redis and dynalite itself, on free ports of the
-// loopback interface, and removes everything afterwards. Servers and peers that are not
-// installed are named in the tables. On Debian they are in the packages zookeeper,
-// default-jdk-headless, libcurator-recipes-java, python3-kazoo, etcd-client, redis-server,
-// postgresql and mariadb-server; tools/setup.sh installs all of them.
+// Bench starts etcd, ZooKeeper, the databases, Redis, dynalite and the Kubernetes API server on free loopback
+// ports, and removes them afterward. The report marks servers and libraries that are not installed as not
+// measured. To install them on Debian, run tools/setup.sh. The Debian packages are zookeeper,
+// default-jdk-headless, libcurator-recipes-java, python3-kazoo, etcd-client, redis-server, postgresql and
+// mariadb-server.
 //
 // # Adding a scenario
 //
-// A scenario is a value in the tables of scenarios.go: a name, a number of
-// clients, contenders and goals. A contender opens a runner. Most runners are a
-// crew: one function for each client that locks, tells that it was granted, and
-// unlocks. See contender and crew. Those with many of something are in scale.go: a
-// crowd that waits, a holder of many locks, a console that is watched. The stores of
-// leases, and what is used on them otherwise, are in stores.go and storepeers.go.
+// A scenario is an entry in one of the tables in scenarios.go. It has a name, a number of clients, contenders
+// and goals. Each contender opens a runner. Most runners are of type crew, which has one function per client.
+// That function acquires the lock, reports the grant and releases the lock. See the types contender and crew.
+//
+// scale.go defines the scenarios with many waiters, many held locks or many console viewers. stores.go defines
+// the scenarios for lease stores, and storepeers.go has the other libraries for those stores.
 package main

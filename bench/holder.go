@@ -24,9 +24,9 @@ const (
 // The figures of a holder.
 const (
 	bytesPerLock  = "bytes per lock"
-	heapPerLock   = "heap in use per lock"
+	heapPerLock   = "heap in use per lock, bytes"
 	holdsSessions = "sessions"
-	renewalsFew   = "renewals, 10 held"
+	renewalsFew   = "renewals with 10 locks"
 	renewalsMany  = "renewals"
 )
 

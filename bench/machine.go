@@ -22,12 +22,12 @@ func machine(dir string) ([]report.Fact, error) {
 	}
 	return []report.Fact{
 		{Name: "CPU", Value: fmt.Sprintf("%s, %d cores", lineOf("/proc/cpuinfo", "model name"), runtime.NumCPU())},
-		{Name: "memory", Value: lineOf("/proc/meminfo", "MemTotal")},
-		{Name: "kernel", Value: runtime.GOOS + " " + firstLine("/proc/sys/kernel/osrelease") + " " + runtime.GOARCH},
-		{Name: "disk", Value: report.Duration(flush) + " to write and flush 4 KiB (median)"},
-		{Name: "load at the start", Value: firstLine("/proc/loadavg")},
+		{Name: "Memory", Value: lineOf("/proc/meminfo", "MemTotal")},
+		{Name: "Kernel", Value: runtime.GOOS + " " + firstLine("/proc/sys/kernel/osrelease") + " " + runtime.GOARCH},
+		{Name: "Disk", Value: report.Duration(flush) + " to write and flush 4 KiB (median)"},
+		{Name: "Load average at start", Value: firstLine("/proc/loadavg")},
 		{Name: "Go", Value: strings.TrimPrefix(runtime.Version(), "go")},
-		{Name: "date", Value: time.Now().UTC().Format(time.DateOnly)},
+		{Name: "Date", Value: time.Now().UTC().Format(time.DateOnly)},
 	}, nil
 }
 
@@ -60,7 +60,7 @@ func busyness() string {
 	if value, err := strconv.ParseFloat(load, 64); err != nil || value < float64(runtime.NumCPU())/4 {
 		return ""
 	}
-	return fmt.Sprintf("the machine is busy, its load is %s on %d cores", load, runtime.NumCPU())
+	return fmt.Sprintf("the machine is busy (load average %s on %d cores)", load, runtime.NumCPU())
 }
 
 const unknown = "unknown"

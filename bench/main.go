@@ -75,16 +75,16 @@ func parse(args []string, usage io.Writer) (settings, error) {
 	s := settings{command: command(args)}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.IntVar(&s.rounds, "rounds", 5, "rounds that count; each contender has one turn in each")
-	flags.DurationVar(&s.duration, "duration", 2*time.Second, "how long a turn takes")
-	nodes := flags.String("nodes", "1", "`SIZES` of the clusters to measure on, such as 1,3")
-	scenarios := flags.String("run", "", "only scenarios that match `REGEXP`")
-	contenders := flags.String("contenders", "", "only contenders that match `REGEXP`")
-	flags.StringVar(&s.output, "o", "", "write the page to `FILE` and its charts beside it")
-	flags.StringVar(&s.dir, "dir", "", "`DIR` for the servers' data (default: the system's for temporary files)")
-	flags.StringVar(&s.cpuProfile, "cpuprofile", "", "write a CPU profile of the clients in this process to `FILE`")
-	flags.StringVar(&s.memProfile, "memprofile", "", "write a profile of their allocations to `FILE`")
-	quick := flags.Bool("quick", false, "2 rounds of 200 ms, to see that everything works")
+	flags.IntVar(&s.rounds, "rounds", 5, "number of measured rounds; each contender runs once per round")
+	flags.DurationVar(&s.duration, "duration", 2*time.Second, "measurement time per contender and round")
+	nodes := flags.String("nodes", "1", "comma-separated etcd and ZooKeeper cluster `SIZES`, such as 1,3")
+	scenarios := flags.String("run", "", "run only the scenarios that match `REGEXP`")
+	contenders := flags.String("contenders", "", "run only the contenders that match `REGEXP`")
+	flags.StringVar(&s.output, "o", "", "write a Markdown report to `FILE`, and charts to its directory")
+	flags.StringVar(&s.dir, "dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
+	flags.StringVar(&s.cpuProfile, "cpuprofile", "", "write a CPU profile of the in-process clients to `FILE`")
+	flags.StringVar(&s.memProfile, "memprofile", "", "write an allocation profile of the in-process clients to `FILE`")
+	quick := flags.Bool("quick", false, "run 2 rounds of 200 ms, as a smoke test")
 	if err := flags.Parse(args); err != nil {
 		return s, err
 	}
@@ -95,9 +95,9 @@ func parse(args []string, usage io.Writer) (settings, error) {
 	case flags.NArg() > 0:
 		return s, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case s.rounds < 1:
-		return s, fmt.Errorf("-rounds %d is less than 1", s.rounds)
+		return s, fmt.Errorf("-rounds must be at least 1, not %d", s.rounds)
 	case s.duration < 10*time.Millisecond:
-		return s, fmt.Errorf("-duration %v is less than 10 ms", s.duration)
+		return s, fmt.Errorf("-duration must be at least 10ms, not %v", s.duration)
 	}
 	return s, s.patterns(*nodes, *scenarios, *contenders)
 }
@@ -106,7 +106,7 @@ func (s *settings) patterns(nodes, scenarios, contenders string) error {
 	for text := range strings.SplitSeq(nodes, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n%2 == 0 {
-			return fmt.Errorf("-nodes %s: %q is not an odd number", nodes, text)
+			return fmt.Errorf("-nodes %s: %q is not a positive odd number", nodes, text)
 		}
 		s.nodes = append(s.nodes, n)
 	}

@@ -135,7 +135,7 @@ func TestStores(t *testing.T) {
 		"mariadb":  {"MariaDB", `2 \+ 1 requests`},
 		"redis":    {"Redis", `1 \+ 1 requests`},
 		"redlock":  {"Redlock, 5 servers", ".*"},
-		"dynamodb": {"DynamoDB, by dynalite", `1 \+ 1 requests`},
+		"dynamodb": {`DynamoDB \(dynalite\)`, `1 \+ 1 requests`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -158,5 +158,5 @@ func TestNoScenario(t *testing.T) {
 	s, err := parse([]string{"-dir", t.TempDir(), "-run", "nothing"}, io.Discard)
 	require.NoError(t, err)
 	err = run(context.Background(), s, io.Discard, io.Discard)
-	require.ErrorContains(t, err, "there are etcd/cycle, etcd/handoff-2")
+	require.ErrorContains(t, err, "the scenarios are etcd/cycle, etcd/handoff-2")
 }

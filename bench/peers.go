@@ -59,7 +59,7 @@ func (p *peer) close() error { return p.process.end() }
 func readMoments(line string) ([]time.Duration, error) {
 	var moments []time.Duration
 	if err := json.Unmarshal([]byte(line), &moments); err != nil {
-		return nil, fmt.Errorf("answer of a peer: %w", err)
+		return nil, fmt.Errorf("parse the contender's output: %w", err)
 	}
 	return sorted(moments), nil
 }
@@ -160,7 +160,7 @@ func peerVersions(ctx context.Context) []report.Fact {
 func javaVersion(ctx context.Context) string {
 	out, err := exec.CommandContext(ctx, "java", "--version").Output()
 	if err != nil {
-		return "an unknown Java"
+		return "an unknown Java version"
 	}
 	first, _, _ := strings.Cut(string(out), "\n")
 	return first

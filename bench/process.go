@@ -67,11 +67,11 @@ func (p *process) line(timeout time.Duration) (string, error) {
 	select {
 	case line, ok := <-p.lines:
 		if !ok {
-			return "", fmt.Errorf("%s ended by itself: %s", p.cmd.Args[0], p.stderr.String())
+			return "", fmt.Errorf("%s exited unexpectedly: %s", p.cmd.Args[0], p.stderr.String())
 		}
 		return line, nil
 	case <-timer.C:
-		return "", fmt.Errorf("%s did not answer within %v: %s", p.cmd.Args[0], timeout, p.stderr.String())
+		return "", fmt.Errorf("%s did not respond within %v: %s", p.cmd.Args[0], timeout, p.stderr.String())
 	}
 }
 
@@ -92,7 +92,7 @@ func (p *process) end() error {
 	}
 	err := p.cmd.Wait()
 	if killed {
-		err = errors.Join(err, fmt.Errorf("did not end within %v", endTimeout))
+		err = errors.Join(err, fmt.Errorf("did not exit within %v", endTimeout))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w: %s", p.cmd.Args[0], err, p.stderr.String())

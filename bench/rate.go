@@ -78,9 +78,9 @@ type rateRow struct {
 func rates(ctx context.Context, args []string, out, progress io.Writer) (err error) {
 	flags := flag.NewFlagSet("bench "+ratesCommand, flag.ContinueOnError)
 	measure := flags.Duration("duration", 20*time.Second, "measurement time per row")
-	warm := flags.Duration("warm", 4*time.Second, "warm-up time per overload row, which spends the burst")
+	warm := flags.Duration("warm", 4*time.Second, "warm-up time per overload row, to use up the burst")
 	only := flags.String("run", "", "run only the rows that match `REGEXP`, such as million/8/redis_rate or paced-100-90/32/lockctl")
-	file := flags.String("o", "", "write the page to `FILE`")
+	file := flags.String("o", "", "write the Markdown report to `FILE`")
 	dir := flags.String("dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
 	if err := flags.Parse(args); err != nil {
 		return err

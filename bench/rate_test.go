@@ -31,12 +31,12 @@ func TestRates(t *testing.T) {
 	}
 	require.Contains(t, out.String(), "| strict | overshoot ≤ 0 in every window | 0 | met |")
 	// 90 requests per second for 300 ms are 27, whether they were sent or skipped.
-	paced := regexp.MustCompile(`(?s)\| false refusals \| commits/s .*?\| lockctl \| 8 \| (\d+) \| (\d+) \|`).FindStringSubmatch(out.String())
+	paced := regexp.MustCompile(`(?s)\| False rejections \| Commits/s .*?\| lockctl \| 8 \| (\d+) \| (\d+) \|`).FindStringSubmatch(out.String())
 	require.NotNil(t, paced, "%s", &out)
 	sent, _ := strconv.Atoi(paced[1])
 	skipped, _ := strconv.Atoi(paced[2])
 	require.Equal(t, 27, sent+skipped)
-	require.Contains(t, out.String(), "| paced-100-90 | lockctl | false refusals under 1 % | 8 | ")
+	require.Contains(t, out.String(), "| paced-100-90 | lockctl | false rejections under 1% | 8 | ")
 	require.Error(t, rates(ctx, []string{"-run", "("}, &out, &progress))
 	require.Error(t, rateWorker("{", nil, nil))
 }

@@ -21,7 +21,7 @@ func pacedScenarios() []rateScenario {
 		for _, load := range []int64{5, 50, 90} {
 			s := rateScenario{
 				name:  fmt.Sprintf("paced-%d-%d", limit.Rate, load),
-				title: fmt.Sprintf("Evenly paced at %d %% of %d per second", load, limit.Rate),
+				title: fmt.Sprintf("Evenly paced at %d%% of %d per second", load, limit.Rate),
 				limit: limit, load: load,
 				processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateExact, rateRedis}, zk: true,
 			}

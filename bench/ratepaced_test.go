@@ -42,7 +42,7 @@ func TestEvaluatePaced(t *testing.T) {
 		{Trace: []pacedRequest{{Sent: 0, OK: true}, {Sent: 2}}, Skipped: 1},
 		{Trace: []pacedRequest{{Sent: 1}, {Sent: 3}}, Skipped: 4},
 	})
-	require.Equal(t, []string{"4", "5", "3", "1 (25 %)"}, row.cells()[2:6])
+	require.Equal(t, []string{"4", "5", "3", "1 (25%)"}, row.cells()[2:6])
 }
 
 func TestPacedScheduleIsEvenAcrossTheFleet(t *testing.T) {

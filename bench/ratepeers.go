@@ -24,7 +24,7 @@ import (
 const (
 	rateLeased  = "lockctl"
 	rateExact   = "lockctl, exact"
-	rateLocal   = "x/time/rate, each process its part"
+	rateLocal   = "x/time/rate, a fixed share per process"
 	rateRedis   = "redis_rate"
 	rateEtcdCAS = "one CAS per decision on etcd"
 )
@@ -51,7 +51,7 @@ func openRate(ctx context.Context, w rateWork) (allowFunc, func() error, error) 
 	case rateEtcdCAS:
 		return openRateCAS(w)
 	}
-	return nil, nil, fmt.Errorf("no contender %q", w.Contender)
+	return nil, nil, fmt.Errorf("unknown contender %q", w.Contender)
 }
 
 func openLimiter(ctx context.Context, w rateWork) (allowFunc, func() error, error) {

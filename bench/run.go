@@ -41,7 +41,7 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 		return err
 	}
 	if busy := busyness(); busy != "" {
-		b.say("the figures will be off: %s", busy)
+		b.say("warning: the results will be unreliable because %s", busy)
 	}
 	for _, g := range groups(s.nodes) {
 		group, versions, err := b.group(ctx, g)
@@ -58,11 +58,11 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 		}
 	}
 	if !b.matched {
-		return fmt.Errorf("no scenario matches -run %v; there are %s", s.scenarios, strings.Join(names(s.nodes), ", "))
+		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(names(s.nodes), ", "))
 	}
 	page.Facts = append(facts, report.Fact{
-		Name:  "rounds",
-		Value: fmt.Sprintf("%d, in which each contender has %v", s.rounds, s.duration),
+		Name:  "Rounds",
+		Value: fmt.Sprintf("%d, with %v per contender", s.rounds, s.duration),
 	})
 	if s.output == "" {
 		return page.Text(out)

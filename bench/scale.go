@@ -34,7 +34,7 @@ func zkScale() []scenario {
 // watching is what it takes to show what happens.
 func watching(console contender) scenario {
 	return scenario{
-		"watched-10000", "a console shows 10,000 locks, of which 1,000 change in a second, to 4 viewers", "change, until it is seen", 1,
+		"watched-10000", "the console shows 10,000 locks to 4 viewers, with 1,000 changes per second", "update", 1,
 		[]contender{console}, []report.Goal{
 			report.Costs(report.Count{What: consoleWatches, Each: 10}, report.Count{What: consoleCPU, Each: 15}),
 			report.Costs(report.Count{What: unseenChanges, Each: 0}), report.Mostly(0.99, 250*time.Millisecond),
@@ -45,7 +45,7 @@ func watching(console contender) scenario {
 // browsing is what operators see of a large fleet.
 func browsing(console contender) scenario {
 	return scenario{
-		"browsed-50000", "a console shows 50,000 objects, of which 1,000 change in a second, to 200 viewers and a browser", "change, until it is painted", 1,
+		"browsed-50000", "the console shows 50,000 locks to 200 viewers and a browser, with 1,000 changes per second", "painted update", 1,
 		[]contender{console}, []report.Goal{
 			report.Mostly(0.99, 250*time.Millisecond),
 			report.Costs(report.Count{What: firstPage, Each: 1000}, report.Count{What: bytesToFirst, Each: 200}, report.Count{What: filterTime, Each: 150}),
@@ -57,7 +57,7 @@ func browsing(console contender) scenario {
 // waiters is what it costs that many wait for one lock.
 func waiters(many string, contenders []contender, goals ...report.Goal) scenario {
 	return scenario{
-		"waiters-" + strings.ReplaceAll(many, ",", ""), many + " sessions wait for one lock, which one has after the other", "hand-off", 1,
+		"waiters-" + strings.ReplaceAll(many, ",", ""), many + " sessions wait for one lock and acquire it in turn", "handoff", 1,
 		contenders, goals,
 	}
 }

@@ -31,7 +31,7 @@ func groups(nodes []int) []group {
 	for _, n := range nodes {
 		suffix, title := "", ""
 		if n > 1 {
-			suffix, title = fmt.Sprint(n), fmt.Sprintf(", %d nodes", n)
+			suffix, title = fmt.Sprint(n), fmt.Sprintf(", %d servers", n)
 		}
 		onEtcd, onZK := etcdScenarios(), zkScenarios()
 		if n == 1 { // it is the client, and one server, that have many of something
@@ -66,27 +66,27 @@ const (
 	etcdElection = "concurrency.Election"
 	curatorLatch = "Curator LeaderLatch"
 
-	oursHoldingFew = "lockctl, holding 10"
-	oursFewWaiting = "lockctl, 10 in line"
+	oursHoldingFew = "lockctl, 10 locks"
+	oursFewWaiting = "lockctl, 10 waiters"
 )
 
 // Why goals are missed, where they are.
 const (
-	whyCycle = "to enter is a transaction that reads the queue too, which the service takes longer for than for a put; and that request " +
-		"runs in a goroutine of its own, so that the caller returns when its context ends"
-	whyTurns = "the clients of the floor know their order beforehand; a lock reads the queue with each entry or, where many wait, " +
-		"once in up to 32 turns, and makes a watch when it is behind another session than before"
-	whyHandOff2  = "a turn costs two commits, the release and the entry of who will be next, which the service mostly flushes one after the other"
-	whyHandOff16 = "a turn costs two commits, as the peer's, and a fifth of the peer's time is about what those take by themselves, or less"
-	whyHandOff64 = "with so many clients both are busy with the same two commits and with reads; the peer's wait of up to 100 ms " +
-		"for an event hides behind the other clients' turns"
-	whyCommand = "lockctl links the client libraries of all systems that can keep locks, which set themselves up at each start, and starts a " +
-		"shell that ends the command if lockctl is killed; both wait for the same three commits"
-	whyZKCycle    = "both are two writes, one after the other; the listing that goes with the first has a reply that is waited for"
-	whyZKHandOff  = "both send the same requests; with few clients, who waits also watches its own node, which saves a listing when its turn comes"
-	whyRedisCycle = "the server also keeps a token and a note of the owner, and tells of the release"
-	whyRedisTurns = "the peer's waiter sleeps while the other client locks again and again; lockctl's asks more often, and its server keeps a note of each owner"
-	whyZKElection = "a leader shows that it leads, and its term, by a write of its own, which the peer does not do"
+	whyCycle = "lockctl acquires the lock with a transaction that also reads the wait queue, which is slower than a put. The request " +
+		"also runs in a separate goroutine, so that the call can return when its context is canceled"
+	whyTurns = "the baseline's clients know their order in advance. lockctl reads the wait queue on every acquisition, or once in up to " +
+		"32 acquisitions if the queue is long, and creates a watch whenever its predecessor is a different session"
+	whyHandOff2  = "a handoff takes two commits, one to release and one to rejoin the wait queue, and etcd usually flushes them separately"
+	whyHandOff16 = "both libraries need two commits per handoff, and those commits alone take at least about a fifth of concurrency.Mutex's time"
+	whyHandOff64 = "with this many clients, both libraries spend their time on the same two commits and on reads. concurrency.Mutex waits " +
+		"up to 100 ms for a watch event, but that wait overlaps with the other clients' holds"
+	whyCommand = "lockctl links a client library for every store, and each one initializes at startup. lockctl also starts a watchdog " +
+		"shell that kills the command if lockctl is killed. Both programs wait for the same three commits"
+	whyZKCycle    = "every contender makes two sequential writes. lockctl lists the wait queue along with the first write, and waits for that reply too"
+	whyZKHandOff  = "lockctl and go-zookeeper send the same requests. With few clients, a lockctl waiter also watches its own node, which saves a listing later"
+	whyRedisCycle = "lockctl also stores a fencing token and the owner's metadata, and publishes each release"
+	whyRedisTurns = "the other library's waiter sleeps while the holder repeatedly reacquires the lock. lockctl polls more often, and stores each owner's metadata"
+	whyZKElection = "a new lockctl leader makes an extra write to publish its term, and Curator does not"
 )
 
 func etcdScenarios() []scenario {
@@ -101,30 +101,30 @@ func etcdScenarios() []scenario {
 				report.AtMost(1, etcdMutex), report.AtMost(1.1, bare).Because(whyCycle)},
 		},
 		{
-			"handoff-2", "two clients take turns", "hand-off", 2, []contender{lockctl, stock, floor},
+			"handoff-2", "two clients compete for one lock", "handoff", 2, []contender{lockctl, stock, floor},
 			[]report.Goal{report.AtMost(1.15, bare).Because(whyTurns), report.Faster(30, etcdMutex).Because(whyHandOff2)},
 		},
 		{
-			"handoff-16", "16 clients take turns", "hand-off", 16, many,
+			"handoff-16", "16 clients compete for one lock", "handoff", 16, many,
 			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
 		},
 		{
-			"handoff-64", "64 clients take turns", "hand-off", 64, many,
+			"handoff-64", "64 clients compete for one lock", "handoff", 64, many,
 			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
 		},
 		{
-			"inside-64", "64 goroutines of one process use one lock; of the peer, 64 sessions", "turn", 64,
+			"inside-64", "64 goroutines in one process compete for one lock (concurrency.Mutex uses 64 sessions)", "handoff", 64,
 			[]contender{{ours, report.Ours, lockctlInside}, stock},
 			[]report.Goal{report.Faster(10, etcdMutex)},
 		},
 		{
-			"retained", "a process locks again what nobody else wants, and retains it", "cycle", 1,
+			"retained", "one client repeatedly locks and unlocks an uncontended lock, with Retain", "cycle", 1,
 			[]contender{{ours, report.Ours, lockctlRetained}},
 			[]report.Goal{report.Within(2 * time.Microsecond),
 				report.Costs(report.Count{What: "commits", Each: 0}, report.Count{What: "reads", Each: 0})},
 		},
 		{
-			"command", "a shell runs a command under a lock", "command", 1,
+			"command", "the CLI runs a command while holding a lock", "command", 1,
 			[]contender{
 				{"lockctl hold NAME -- true", report.Ours, lockctlHold},
 				{etcdctl, report.Peer, etcdctlLock},
@@ -133,7 +133,7 @@ func etcdScenarios() []scenario {
 			[]report.Goal{report.AtMost(0.9, etcdctl).Because(whyCommand)},
 		},
 		{
-			"election", "a leader resigns, and the other candidate leads", "succession", 2,
+			"election", "the leader resigns and the other candidate takes over", "handover", 2,
 			[]contender{{ours, report.Ours, crewOf(lockctlElection(dialEtcdClient))}, {etcdElection, report.Peer, crewOf(concurrencyElection)}},
 			[]report.Goal{report.AtMost(1, etcdElection)},
 		},
@@ -155,12 +155,12 @@ func zkScenarios() []scenario {
 	}}
 	for _, n := range []int{2, 16, 64} {
 		scenarios = append(scenarios, scenario{
-			fmt.Sprintf("handoff-%d", n), fmt.Sprintf("%d clients take turns", n), "hand-off", n, contenders,
+			fmt.Sprintf("handoff-%d", n), fmt.Sprintf("%d clients compete for one lock", n), "handoff", n, contenders,
 			[]report.Goal{report.AtMostBest(1).Because(whyZKHandOff)},
 		})
 	}
 	return append(scenarios, scenario{
-		"election", "a leader resigns, and the other candidate leads", "succession", 2,
+		"election", "the leader resigns and the other candidate takes over", "handover", 2,
 		[]contender{{ours, report.Ours, crewOf(lockctlElection(dialZKClient))}, {curatorLatch, report.Peer, curator("CuratorLatch")},
 			{same, report.Floor, crewOf(sameElectionOnZK)}},
 		[]report.Goal{report.AtMost(1, curatorLatch).Because(whyZKElection), report.AtMost(1.15, same)},

@@ -200,7 +200,7 @@ func (s *etcdService) versions(ctx context.Context) ([]report.Fact, error) {
 	}
 	var v struct{ Etcdserver string }
 	if err := json.Unmarshal([]byte(body), &v); err != nil {
-		return nil, fmt.Errorf("version of etcd: %w", err)
+		return nil, fmt.Errorf("parse the etcd version: %w", err)
 	}
 	facts := []report.Fact{
 		{Name: "etcd", Value: v.Etcdserver},

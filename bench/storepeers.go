@@ -18,8 +18,8 @@ import (
 
 // What a user would take otherwise.
 const (
-	advisoryLock  = "pg_advisory_lock, which keeps a connection"
-	getLock       = "GET_LOCK, which keeps a connection"
+	advisoryLock  = "pg_advisory_lock (one connection per lock)"
+	getLock       = "GET_LOCK (one connection per lock)"
 	redislockName = "redislock"
 	redsyncName   = "redsync"
 )

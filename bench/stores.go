@@ -48,7 +48,7 @@ func storeGroups() []group {
 			contender{redsyncName, report.Peer, onStore(redsyncPeer)}, contender{same, report.Floor, onStore(sameOnRedis)},
 		).with("cycle", report.AtMost(1, redsyncName)).
 			with("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisTurns), report.AtMost(1.15, same)).withMany(),
-		storeGroup("dynamodb", "DynamoDB, by dynalite", startDynalite, leases(dynamoURL, dialDynamo)),
+		storeGroup("dynamodb", "DynamoDB (dynalite)", startDynalite, leases(dynamoURL, dialDynamo)),
 		storeGroup("kubernetes", "Kubernetes", startKubernetes, dialKubernetes),
 	}
 }
@@ -60,14 +60,14 @@ func storeGroup(name, title string, start func(h *host) *storeService, dial stor
 		func(_ context.Context, w *workspace, _ int) (service, error) { return startStore(w, name, start) },
 		[]scenario{
 			{"cycle", "one client locks and unlocks", "cycle", 1, contenders, nil},
-			{"handoff-2", "two clients take turns", "hand-off", 2, contenders, nil},
+			{"handoff-2", "two clients compete for one lock", "handoff", 2, contenders, nil},
 		},
 	}
 }
 
 // withMany adds turns of many clients.
 func (g group) withMany() group {
-	g.scenarios = append(g.scenarios, scenario{"handoff-16", "16 clients take turns", "hand-off", 16, g.scenarios[0].contenders, nil})
+	g.scenarios = append(g.scenarios, scenario{"handoff-16", "16 clients compete for one lock", "handoff", 16, g.scenarios[0].contenders, nil})
 	return g
 }
 
@@ -104,7 +104,7 @@ func (s *storeService) addrs() []string                                { return 
 func (s *storeService) close() error                                   { return s.host.close() }
 func (s *storeService) counts(context.Context) ([]report.Count, error) { return nil, nil }
 func (s *storeService) sum(context.Context, ...string) (float64, error) {
-	return 0, errors.New("no metrics")
+	return 0, errors.New("the benchmark collects no metrics from lease stores")
 }
 func (s *storeService) versions(context.Context) ([]report.Fact, error) {
 	return []report.Fact{s.fact}, nil
@@ -145,7 +145,7 @@ func startRedlock(h *host) *storeService {
 }
 
 func startDynalite(h *host) *storeService {
-	return &storeService{at: []string{dynaserver.Start(h).Addr()}, fact: report.Fact{Name: "dynalite", Value: "on LevelDB, in Node.js; not DynamoDB itself"}}
+	return &storeService{at: []string{dynaserver.Start(h).Addr()}, fact: report.Fact{Name: "dynalite", Value: "a DynamoDB emulator on Node.js and LevelDB"}}
 }
 
 func startKubernetes(h *host) *storeService {

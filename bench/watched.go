@@ -36,7 +36,7 @@ const (
 	consoleCPU     = "console CPU, % of a core"
 	consoleWatches = "watches"
 	changesRate    = "changes/s"
-	unseenChanges  = "changes not seen"
+	unseenChanges  = "missed changes"
 )
 
 // The metrics of the watches that a service has.
@@ -184,10 +184,10 @@ func (w *watched) settle(ctx context.Context) error {
 	for _, v := range w.viewers {
 		for int(v.known.Load()) < len(w.locks)/2 {
 			if v.ended() {
-				return fmt.Errorf("a viewer's stream: %w", v.err)
+				return fmt.Errorf("read a viewer's stream: %w", v.err)
 			}
 			if err := retry.Sleep(ctx, 20*time.Millisecond); err != nil {
-				return fmt.Errorf("a viewer has %d of %d locks: %w", v.known.Load(), len(w.locks)/2, err)
+				return fmt.Errorf("a viewer received only %d of %d locks: %w", v.known.Load(), len(w.locks)/2, err)
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func (w *watched) collect(ctx context.Context, changed []*watchedLock) ([]time.D
 		for !seen && time.Now().Before(deadline) {
 			for _, v := range w.viewers {
 				if v.ended() {
-					return nil, fmt.Errorf("a viewer's stream: %w", v.err)
+					return nil, fmt.Errorf("read a viewer's stream: %w", v.err)
 				}
 			}
 			if err := retry.Sleep(ctx, 10*time.Millisecond); err != nil {

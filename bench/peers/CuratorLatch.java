@@ -12,7 +12,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.retry.RetryOneTime;
 
-/** Candidates that lead in turn by LeaderLatch. See peers.go for how it is called. */
+/** Benchmarks leader handovers with LeaderLatch. peers.go describes the arguments and the protocol. */
 final class CuratorLatch {
     private static final int TIMEOUT_MS = 15_000;
 

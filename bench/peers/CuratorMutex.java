@@ -12,7 +12,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryOneTime;
 
-/** Clients that take turns on one InterProcessMutex. See peers.go for how it is called. */
+/** Benchmarks clients that compete for one InterProcessMutex. peers.go describes the arguments and the protocol. */
 final class CuratorMutex {
     private static final int TIMEOUT_MS = 15_000;
 

@@ -1,4 +1,4 @@
-"""Clients that take turns on one kazoo Lock. See peers.go for how it is called."""
+"""Benchmarks clients that compete for one kazoo Lock. peers.go describes the arguments and the protocol."""
 
 import json
 import sys

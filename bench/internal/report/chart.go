@@ -33,9 +33,9 @@ text{font:13px system-ui,sans-serif;fill:#1f2328}
 text{fill:#f0f6fc}.note{fill:#9198a1}.ours{fill:#4493f8}.peer{fill:#656c76}.floor{stroke:#656c76}.range{stroke:#f0f6fc}
 }`
 
-// Chart writes an SVG with a group of bars for each scenario, as long as the time
-// of an operation; within a group all have one scale, which begins at 0. A line
-// spans the rounds. Contenders that were not measured are left out.
+// Chart writes an SVG bar chart with one group of bars per scenario. A bar's length is the time per operation,
+// and the line across it shows the range of the rounds. Each group has its own scale, which starts at 0.
+// Contenders that were not measured are omitted.
 func Chart(w io.Writer, title string, scenarios []*Scenario) error {
 	var b strings.Builder
 	y := margin

@@ -1,8 +1,6 @@
-// Package report turns what a benchmark measured into figures, tables, charts
-// and a page. It measures nothing itself.
+// Package report turns benchmark measurements into statistics, tables, charts and a complete report.
 //
-// A [Scenario] is one thing to do, a [Result] how one contender did it, a
-// [Sample] one round of that. Contenders take turns round by round, so the
-// samples of one round belong together: how much longer one contender takes than
-// another is computed round by round, and the median of that is reported.
+// A [Scenario] is a workload. A [Result] holds one contender's measurements in a scenario, and a [Sample] holds
+// one round of them. Every contender runs once per round, so samples from the same round are comparable. To
+// compare two contenders, the package computes their ratio in each round and reports the median.
 package report

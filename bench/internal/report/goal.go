@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// A Goal is what a scenario's figures are held against.
+// A Goal is a performance target for a scenario.
 type Goal struct {
 	Text  string
 	why   string // it is missed where it is, "" if nobody has said
 	check func(s *Scenario) Outcome
 }
 
-// Because is the goal with the reason for which it is missed, where it is.
+// Because returns a copy of the goal with an explanation, which the report prints if the goal is missed.
 func (g Goal) Because(why string) Goal {
 	g.why = why
 	return g
 }
 
-// An Outcome is what became of a goal.
+// An Outcome is the result of checking a goal.
 type Outcome struct {
-	Figure string // what was measured, "" if nothing was
+	Figure string // the measured value, or "" if the goal was not measured
 	Met    bool
 }
 
-// String says whether the goal is met.
+// String returns "met", "missed" or "not measured".
 func (o Outcome) String() string {
 	switch {
 	case o.Figure == "":
@@ -37,7 +37,7 @@ func (o Outcome) String() string {
 	}
 }
 
-// Check holds the scenario's figures against the goal.
+// Check compares the scenario's results with the goal.
 func (g Goal) Check(s *Scenario) Outcome {
 	if s.Ours() == nil {
 		return Outcome{}
@@ -45,7 +45,7 @@ func (g Goal) Check(s *Scenario) Outcome {
 	return g.check(s)
 }
 
-// AtMost is met if ours takes at most limit times as long as the other.
+// AtMost returns a goal that lockctl takes at most limit times as long as the named contender.
 func AtMost(limit float64, other string) Goal {
 	return Goal{
 		Text: fmt.Sprintf("at most %.3g × the time of %s", limit, other),
@@ -55,10 +55,10 @@ func AtMost(limit float64, other string) Goal {
 	}
 }
 
-// AtMostBest is met if ours takes at most limit times as long as the fastest peer.
+// AtMostBest returns a goal that lockctl takes at most limit times as long as the fastest [Peer].
 func AtMostBest(limit float64) Goal {
 	return Goal{
-		Text: fmt.Sprintf("at most %.3g × the time of the fastest peer", limit),
+		Text: fmt.Sprintf("at most %.3g × the time of the fastest alternative", limit),
 		check: func(s *Scenario) Outcome {
 			best := s.best()
 			outcome := atMost(limit, s.Ours(), best)
@@ -78,7 +78,7 @@ func atMost(limit float64, ours, other *Result) Outcome {
 	return Outcome{Figure: fmt.Sprintf("%.2f ×", ratio), Met: ratio <= limit}
 }
 
-// Faster is met if the other takes at least factor times as long as ours.
+// Faster returns a goal that the named contender takes at least factor times as long as lockctl.
 func Faster(factor float64, other string) Goal {
 	return Goal{
 		Text: fmt.Sprintf("at least %.3g × faster than %s", factor, other),
@@ -93,8 +93,8 @@ func Faster(factor float64, other string) Goal {
 	}
 }
 
-// AtMostCount is met if a count of ours is at most limit times that of the
-// other, such as the milliseconds that something took.
+// AtMostCount returns a goal that lockctl's value for the count named what is at most limit times the other
+// contender's value.
 func AtMostCount(limit float64, what, other string) Goal {
 	return Goal{
 		Text: fmt.Sprintf("%s: at most %.3g × that of %s", what, limit, other),
@@ -113,8 +113,7 @@ func AtMostCount(limit float64, what, other string) Goal {
 	}
 }
 
-// NoMore is met if one count of ours is not larger than another of ours, by more than
-// the slack.
+// NoMore returns a goal that lockctl's count named what exceeds its count named than by at most slack.
 func NoMore(what, than string, slack float64) Goal {
 	return Goal{
 		Text: fmt.Sprintf("%s ≤ %s + %s", what, than, number2(slack)),
@@ -129,7 +128,7 @@ func NoMore(what, than string, slack float64) Goal {
 	}
 }
 
-// Within is met if an operation of ours takes at most d.
+// Within returns a goal that lockctl takes at most d per operation.
 func Within(d time.Duration) Goal {
 	return Goal{
 		Text: "at most " + Duration(d),
@@ -140,8 +139,7 @@ func Within(d time.Duration) Goal {
 	}
 }
 
-// Mostly is met if the part q of the operations of ours, such as 0.99, each took at
-// most d.
+// Mostly returns a goal that the q-quantile of lockctl's operation times, such as 0.99, is at most d.
 func Mostly(q float64, d time.Duration) Goal {
 	return Goal{
 		Text: fmt.Sprintf("p%.3g at most %s", 100*q, Duration(d)),
@@ -155,7 +153,7 @@ func Mostly(q float64, d time.Duration) Goal {
 // countTolerance allows for what a server does by itself during a measurement.
 const countTolerance = 0.005
 
-// Costs is met if one operation of ours costs at most each of the counts.
+// Costs returns a goal that none of lockctl's counts exceeds its limit.
 func Costs(limits ...Count) Goal {
 	var text []string
 	for _, limit := range limits {

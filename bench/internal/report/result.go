@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// A Role says what a contender is in a comparison.
+// A Role is a contender's role in a comparison.
 type Role int
 
 // The roles of contenders.
 const (
-	Ours  Role = iota // what the benchmark is about
-	Peer              // what does the same
-	Floor             // what costs less because it does less
+	Ours  Role = iota // lockctl, the subject of the benchmark
+	Peer              // an alternative that does the same job
+	Floor             // a baseline that does less work, and shows a lower bound
 )
 
-// A Count is what one operation cost the servers, by their own counters.
+// A Count is a named measurement, such as the number of commits per operation.
 type Count struct {
 	What string // such as "commits"
 	Each float64
 }
 
-// What is counted of a cycle of one client, beside what the servers count.
+// Names of the client-side counts for a single client's lock and unlock calls.
 const (
 	MicrosToLock     = "µs to lock"
 	MicrosToUnlock   = "µs to unlock"
@@ -29,19 +29,19 @@ const (
 	RequestsToUnlock = "requests to unlock"
 )
 
-// A Result is what one contender did in one scenario.
+// A Result holds one contender's measurements in one scenario.
 type Result struct {
 	Name    string
 	Role    Role
-	Samples []Sample // by round; none if it was not measured
+	Samples []Sample // one per round; empty if the contender was not measured
 	Counts  []Count
-	Absent  string // why it was not measured
+	Absent  string // the reason why the contender was not measured, if any
 }
 
-// Time is the median over the rounds of the mean time of an operation.
+// Time returns the mean time per operation in the median round.
 func (r *Result) Time() time.Duration { return Median(r.means()) }
 
-// Range is the shortest and the longest of the rounds' mean times.
+// Range returns the lowest and highest mean time of any round.
 func (r *Result) Range() (shortest, longest time.Duration) {
 	if len(r.Samples) == 0 {
 		return 0, 0
@@ -58,7 +58,7 @@ func (r *Result) means() []time.Duration {
 	return means
 }
 
-// Quantile is a quantile of the times of all operations of all rounds.
+// Quantile returns the q-quantile of the operation times in all rounds.
 func (r *Result) Quantile(q float64) time.Duration {
 	var each []time.Duration
 	for _, s := range r.Samples {
@@ -67,8 +67,8 @@ func (r *Result) Quantile(q float64) time.Duration {
 	return Quantile(each, q)
 }
 
-// Against is how many times as long as the other this one takes: the median of
-// the ratios of the rounds. It is 0 if one of them was not measured.
+// Against returns the median of the per-round ratios of r's time to other's time. It returns 0 if either
+// contender was not measured.
 func (r *Result) Against(other *Result) float64 {
 	var ratios []float64
 	for i := range min(len(r.Samples), len(other.Samples)) {
@@ -77,7 +77,7 @@ func (r *Result) Against(other *Result) float64 {
 	return Median(ratios)
 }
 
-// Count is what one operation cost, by what was counted.
+// Count returns the value of the named count, and reports whether the result has that count.
 func (r *Result) Count(what string) (each float64, counted bool) {
 	for _, c := range r.Counts {
 		if c.What == what {
@@ -87,16 +87,16 @@ func (r *Result) Count(what string) (each float64, counted bool) {
 	return 0, false
 }
 
-// A Scenario is one thing to do, and how each contender did it.
+// A Scenario is a workload, with each contender's result.
 type Scenario struct {
 	Name      string // such as "etcd/cycle"
 	Title     string
-	Operation string // what is timed, such as "cycle"
+	Operation string // the timed operation, such as "cycle"
 	Results   []*Result
 	Goals     []Goal
 }
 
-// Ours is the result that the others are compared with, nil if there is none.
+// Ours returns lockctl's result, or nil if lockctl was not measured.
 func (s *Scenario) Ours() *Result {
 	for _, r := range s.Results {
 		if r.Role == Ours && len(r.Samples) > 0 {

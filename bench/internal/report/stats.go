@@ -7,19 +7,18 @@ import (
 	"time"
 )
 
-// A Sample is one round of one contender.
+// A Sample holds one contender's measurements in one round.
 type Sample struct {
-	Mean time.Duration   // of the following
-	Each []time.Duration // from one completed operation to the next, or how long each took
+	Mean time.Duration   // the mean of Each
+	Each []time.Duration // the intervals between completed operations, or each operation's duration
 }
 
-// NewSample makes a sample of the moments at which operations were completed,
-// in order, as times since the start. Moments after the window don't count,
-// except for the first two: clients then end one by one, so that fewer contend. It
-// returns an error if there are fewer than two.
+// NewSample returns a sample of the intervals between completion times, which must be sorted and relative to
+// the start of the round. It ignores times after the window, because contention drops as the clients finish,
+// but it always uses the first two. It returns an error if there are fewer than two times.
 func NewSample(at []time.Duration, window time.Duration) (Sample, error) {
 	if len(at) < 2 {
-		return Sample{}, errors.New("fewer than two operations in one round: it needs a longer duration")
+		return Sample{}, errors.New("a round completed fewer than two operations: increase -duration")
 	}
 	n, _ := slices.BinarySearch(at, window+1)
 	n = max(n, 2)
@@ -30,11 +29,10 @@ func NewSample(at []time.Duration, window time.Duration) (Sample, error) {
 	return Sample{Mean: (at[n-1] - at[0]) / time.Duration(n-1), Each: each}, nil
 }
 
-// NewSpans makes a sample of how long each operation took, for operations that don't
-// follow one another.
+// NewSpans returns a sample of operation durations. Use it for operations that don't run back to back.
 func NewSpans(each []time.Duration) (Sample, error) {
 	if len(each) == 0 {
-		return Sample{}, errors.New("no operations in one round: it needs a longer duration")
+		return Sample{}, errors.New("a round completed no operations: increase -duration")
 	}
 	var sum time.Duration
 	for _, d := range each {
@@ -46,8 +44,8 @@ func NewSpans(each []time.Duration) (Sample, error) {
 // number is what statistics are computed of.
 type number interface{ ~int64 | ~float64 }
 
-// Median is the middle of the values, or the mean of the two in the middle, and
-// 0 if there are none.
+// Median returns the median of the values, or 0 if there are none. For an even number of values, it returns
+// the mean of the middle two.
 func Median[T number](values []T) T {
 	if len(values) == 0 {
 		return 0
@@ -60,8 +58,8 @@ func Median[T number](values []T) T {
 	return (sorted[middle-1] + sorted[middle]) / 2
 }
 
-// Quantile is the least value such that the part q of all values, between 0 and
-// 1, is not larger. It is 0 if there are no values.
+// Quantile returns the q-quantile of the values by the nearest-rank method, or 0 if there are none. q must be
+// between 0 and 1.
 func Quantile[T number](values []T, q float64) T {
 	if len(values) == 0 {
 		return 0

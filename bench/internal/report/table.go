@@ -9,12 +9,12 @@ import (
 	"unicode/utf8"
 )
 
-// A Table is rows of text under a header. Columns but the first hold figures, to
-// the right, unless they are named in Left.
+// A Table is a header and rows of text. The first column and the columns in Left are left-aligned, and the
+// others are right-aligned.
 type Table struct {
 	Header []string
 	Rows   [][]string
-	Left   []int // the columns of text
+	Left   []int // the indexes of additional left-aligned columns
 }
 
 // Text writes the table with aligned columns.
@@ -47,7 +47,7 @@ func (t Table) Text(w io.Writer) error {
 
 var markdownText = strings.NewReplacer("|", `\|`, "<", "&lt;")
 
-// Markdown writes the table in the form that pages of documentation have.
+// Markdown writes the table as Markdown.
 func (t Table) Markdown(w io.Writer) error {
 	rule := make([]string, len(t.Header))
 	for i := range rule {
@@ -76,10 +76,9 @@ func (t Table) left(column int) bool {
 	return column == 0
 }
 
-// Table is the scenario's results. Contenders that were not measured are named,
-// with the reason.
+// Table returns the scenario's results. The row of a contender that was not measured gives the reason.
 func (s *Scenario) Table() Table {
-	t := Table{Header: []string{"contender", "time per " + s.Operation, "rounds", "p50", "p99", "× ours"}}
+	t := Table{Header: []string{"contender", "time per " + s.Operation, "range", "p50", "p99", "× lockctl"}}
 	counted := s.counted()
 	t.Header = append(t.Header, counted...)
 	ours := s.Ours()
@@ -124,10 +123,10 @@ func (s *Scenario) counted() []string {
 	return names
 }
 
-// Systems is a table of what ours takes on each system: one of the scenarios called cycle
-// and handoff-2 of each group.
+// Systems returns a table that compares the stores. Each row has lockctl's results in one group's cycle and
+// handoff-2 scenarios.
 func Systems(groups []Group) Table {
-	t := Table{Header: []string{"", "lock + unlock", "p99", "lock", "unlock", "hand-off", "cost of both"}, Left: []int{6}}
+	t := Table{Header: []string{"Store", "Lock + unlock", "p99", "Lock", "Unlock", "Handoff", "Cost of lock + unlock"}, Left: []int{6}}
 	for _, g := range groups {
 		cycle, handOff := g.ours("cycle"), g.ours("handoff-2")
 		if cycle == nil {
@@ -173,9 +172,9 @@ func (r *Result) cost() string {
 	return strings.Join(parts, ", ")
 }
 
-// Goals is a table of the goals of the scenarios, with what became of them.
+// Goals returns a table of the scenarios' goals and their outcomes.
 func Goals(scenarios []*Scenario) Table {
-	t := Table{Header: []string{"scenario", "goal", "measured", ""}, Left: []int{1, 2, 3}}
+	t := Table{Header: []string{"Scenario", "Goal", "Measured", "Result"}, Left: []int{1, 2, 3}}
 	for _, s := range scenarios {
 		for _, g := range s.Goals {
 			outcome := g.Check(s)
@@ -185,7 +184,7 @@ func Goals(scenarios []*Scenario) Table {
 	return t
 }
 
-// Missed are the reasons for which goals are missed, by scenario, each once.
+// Missed returns the scenario name and the explanation for each missed goal that has one, without duplicates.
 func Missed(scenarios []*Scenario) [][2]string {
 	var reasons [][2]string
 	for _, s := range scenarios {
@@ -199,7 +198,7 @@ func Missed(scenarios []*Scenario) [][2]string {
 	return reasons
 }
 
-// Duration formats a time with three digits that count.
+// Duration formats d with three significant digits.
 func Duration(d time.Duration) string {
 	switch {
 	case d < time.Microsecond:
@@ -213,7 +212,7 @@ func Duration(d time.Duration) string {
 	}
 }
 
-// Ratio formats how many times as much something is.
+// Ratio formats a ratio, such as "1.50 ×".
 func Ratio(r float64) string { return digits(r) + " ×" }
 
 // digits formats a number with three digits that count, but none is left out in
