@@ -81,7 +81,7 @@ func (s *site) read(ctx context.Context) {
 		case err == nil:
 			good = now
 		case now-s.log.calm(good) > s.patient:
-			s.log.wrong("console", "no right answer for %v: %v", now-good, err)
+			s.log.wrong("console", "the console gave no valid response for %v: %v", now-good, err)
 			return
 		}
 		select {
@@ -102,11 +102,11 @@ func (s *site) look(ctx context.Context) error {
 	}
 	switch {
 	case !utf8.Valid(list):
-		return errors.New("the list is not UTF-8")
+		return errors.New("the object list is not valid UTF-8")
 	case json.Unmarshal(list, &all) != nil:
-		return errors.New("the list is not JSON")
+		return errors.New("the object list is not valid JSON")
 	case len(all.Objects) == 0:
-		return errors.New("the list is empty")
+		return errors.New("the object list is empty")
 	}
 	const pages, most = 10, 2 << 20
 	for range pages {
@@ -114,7 +114,7 @@ func (s *site) look(ctx context.Context) error {
 		query := url.Values{"backend": {o.Backend}, "kind": {o.Kind}, "name": {o.Name}}
 		page, err := s.get(ctx, "/object?"+query.Encode())
 		if err == nil && len(page) > most {
-			err = fmt.Errorf("the page of %s %q has %d bytes", o.Kind, o.Name, len(page))
+			err = fmt.Errorf("the page for %s %q is too large (%d bytes)", o.Kind, o.Name, len(page))
 		}
 		if err != nil {
 			return err
@@ -172,9 +172,9 @@ func (r *run) footprint() footprint {
 func (r *run) compareMemory(before footprint) {
 	const spare = 100 << 20
 	after := r.footprint()
-	r.log.note("memory before faults: %v; after them: %v", before, after)
-	r.say("memory before faults: %v; after them: %v", before, after)
+	r.log.note("peak memory before faults: %v; after faults: %v", before, after)
+	r.say("peak memory before faults: %v; after faults: %v", before, after)
 	if after.console > 2*before.console+spare || after.worker > 2*before.worker+spare {
-		r.log.wrong("memory", "it was %v, and became %v", before, after)
+		r.log.wrong("memory", "peak memory grew too much (before faults: %v; after faults: %v)", before, after)
 	}
 }

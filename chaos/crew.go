@@ -84,7 +84,7 @@ func (c *crew) start(i int) error {
 		err := cmd.Wait()
 		var failed *exec.ExitError
 		if errors.As(err, &failed) && failed.Exited() { // and was not killed
-			c.log.wrong("worker", "%s ended by itself: %v", proc, err)
+			c.log.wrong("worker", "%s exited unexpectedly: %v", proc, err)
 		}
 	}()
 	h.cmd, h.exited, h.alive, h.paused = cmd, exited, true, 0
@@ -195,7 +195,7 @@ func (c *crew) await(limit time.Duration) error {
 		select {
 		case <-h.exited:
 		case <-deadline:
-			err = errors.Join(err, fmt.Errorf("%s did not end within %v", h.proc, limit))
+			err = errors.Join(err, fmt.Errorf("%s did not exit within %v", h.proc, limit))
 			_ = h.cmd.Process.Signal(syscall.SIGQUIT) // it prints what its goroutines do
 			<-h.exited
 		}

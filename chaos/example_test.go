@@ -21,7 +21,7 @@ func exampleOutcome() *Outcome {
 	events := []history.Event{
 		at(1, "w1.1", history.Called, 0), at(2, "w1.1", history.Granted, 5),
 		at(3, "w2.1", history.Called, 0), at(4, "w2.1", history.Granted, 6),
-		{T: 5 * time.Millisecond, What: history.Begin, Name: "kill-leader", ID: "member 1"},
+		{T: 5 * time.Millisecond, What: history.Begin, Name: "kill-leader", ID: "server 1"},
 		at(6, "w2.1", history.Release, 6), at(7, "w2.1", history.Released, 6),
 		{T: 8 * time.Millisecond, What: history.End, Name: "kill-leader"},
 		at(9, "w1.1", history.Release, 5), at(10, "w1.1", history.Released, 5),

@@ -105,9 +105,9 @@ func short(time.Duration) time.Duration           { return 1500 * time.Milliseco
 func middle(time.Duration) time.Duration          { return 2500 * time.Millisecond }
 func pastTTL(ttl time.Duration) time.Duration     { return ttl + time.Second }
 func wellPastTTL(ttl time.Duration) time.Duration { return ttl * 3 / 2 }
-func memberName(i int) string                     { return fmt.Sprintf("member %d", i+1) }
+func memberName(i int) string                     { return fmt.Sprintf("server %d", i+1) }
 func workerName(i int) string                     { return fmt.Sprintf("w%d", i+1) }
-func pairName(a, b int) string                    { return fmt.Sprintf("members %d and %d", a+1, b+1) }
+func pairName(a, b int) string                    { return fmt.Sprintf("servers %d and %d", a+1, b+1) }
 func oneOf[T any](r *rand.Rand, choices ...T) T   { return choices[r.IntN(len(choices))] }
 
 // faults are all kinds.
@@ -183,7 +183,7 @@ func isolateLeader(ctx context.Context, s *stage) (string, error) {
 			s.cluster.Network.Peers(i, other).Stall(faultlink.Both)
 		}
 	}
-	return memberName(i) + " from the others; clients reach it", nil
+	return memberName(i) + " is partitioned from the other servers, but clients can reach it", nil
 }
 
 // majorityRing has each member see a majority, and not all the same.
@@ -193,7 +193,7 @@ func majorityRing(ctx context.Context, s *stage) (string, error) {
 		b = (a + 1) % cluster.Size
 	}
 	s.cluster.Network.Peers(a, b).Stall(faultlink.Both)
-	return pairName(a, b) + " from each other", nil
+	return pairName(a, b) + " are partitioned from each other", nil
 }
 
 func isolateClient(_ context.Context, s *stage) (string, error) {
@@ -215,9 +215,9 @@ func oneWayMembers(ctx context.Context, s *stage) (string, error) {
 		}
 	}
 	if hears {
-		return memberName(i) + " hears the others, who don't hear it", nil
+		return memberName(i) + " cannot send to the other servers", nil
 	}
-	return memberName(i) + " does not hear the others, who hear it", nil
+	return memberName(i) + " cannot receive from the other servers", nil
 }
 
 func oneWayClient(_ context.Context, s *stage) (string, error) {
@@ -225,9 +225,9 @@ func oneWayClient(_ context.Context, s *stage) (string, error) {
 	dir := oneOf(s.rand, faultlink.Requests, faultlink.Replies)
 	s.cluster.Network.OfClient(i).Stall(dir)
 	if dir == faultlink.Requests {
-		return workerName(i) + " is not heard", nil
+		return "requests from " + workerName(i) + " are blocked", nil
 	}
-	return workerName(i) + " hears nothing", nil
+	return "replies to " + workerName(i) + " are blocked", nil
 }
 
 // lateReplies holds replies up, then delivers them, and nothing that the client sends
@@ -249,14 +249,14 @@ func lateReplies(_ context.Context, s *stage) (string, error) {
 			path.Release(faultlink.Replies)
 		}
 	})
-	return "of " + workerName(i), nil
+	return "replies to " + workerName(i) + " are delayed", nil
 }
 
 func (s *stage) slow(p cluster.Path) string {
 	delay := time.Duration(20+s.rand.IntN(80)) * time.Millisecond
 	jitter := 2 * delay
 	p.Delay(delay, jitter)
-	return fmt.Sprintf("by %v to %v", delay, delay+jitter)
+	return fmt.Sprintf("delayed by %v to %v", delay, delay+jitter)
 }
 
 func slowMembers(_ context.Context, s *stage) (string, error) {
@@ -277,12 +277,12 @@ func resetLinks(_ context.Context, s *stage) (string, error) {
 	n := s.cluster.Network
 	i := s.worker()
 	m := s.member()
-	path, name := n.OfClient(i), workerName(i)
+	path, name := n.OfClient(i), "connections from "+workerName(i)
 	switch s.rand.IntN(3) {
 	case 0:
-		path, name = n.ToMember(m), "clients of "+memberName(m)
+		path, name = n.ToMember(m), "client connections to "+memberName(m)
 	case 1:
-		path, name = n.AllPeers(), "members"
+		path, name = n.AllPeers(), "connections between servers"
 	}
 	path.Reset()
 	s.every(100*time.Millisecond, 800*time.Millisecond, path.Reset)
@@ -295,7 +295,7 @@ func dropReplies(_ context.Context, s *stage) (string, error) {
 	lose := func() { path.Lose(time.Duration(20+s.rand.IntN(300)) * time.Millisecond) }
 	lose()
 	s.every(400*time.Millisecond, 1200*time.Millisecond, lose)
-	return "of all clients", nil
+	return "all clients", nil
 }
 
 func expireSession(ctx context.Context, s *stage) (string, error) {
@@ -312,7 +312,7 @@ func expireSession(ctx context.Context, s *stage) (string, error) {
 	if err == nil {
 		s.log.Add(history.Event{Proc: proc, What: history.Expired, ID: session})
 	}
-	return fmt.Sprintf("%s of %s", session, workerName(i)), err
+	return fmt.Sprintf("session %s of %s", session, workerName(i)), err
 }
 
 func compact(ctx context.Context, s *stage) (string, error) {
@@ -322,7 +322,7 @@ func compact(ctx context.Context, s *stage) (string, error) {
 		return s.cluster.Compact(ctx)
 	}
 	s.every(50*time.Millisecond, 300*time.Millisecond, func() { _ = again() }) // as far as the other faults let it
-	return "again and again", again()
+	return "several times per second", again()
 }
 
 func rollingRestart(ctx context.Context, s *stage) (string, error) {
@@ -334,7 +334,7 @@ func rollingRestart(ctx context.Context, s *stage) (string, error) {
 			}
 		}
 	})
-	return "all members, one after the other", nil
+	return "all servers, one at a time", nil
 }
 
 func fullRestart(_ context.Context, s *stage) (string, error) {
@@ -350,7 +350,7 @@ func fullRestart(_ context.Context, s *stage) (string, error) {
 		}
 		return err
 	})
-	return "all members at once", nil
+	return "all servers at once", nil
 }
 
 func diskFull(_ context.Context, s *stage) (string, error) {
@@ -360,7 +360,7 @@ func diskFull(_ context.Context, s *stage) (string, error) {
 	i := s.cluster.Disk
 	s.after(func() error {
 		if !s.cluster.Running(i) {
-			s.log.note("%s ended when its disk was full", memberName(i))
+			s.log.note("%s exited while its disk was full", memberName(i))
 		}
 		err := s.cluster.ClearDisk()
 		return errors.Join(err, s.cluster.Stop(i, syscall.SIGKILL), s.cluster.Run(i))
@@ -376,5 +376,5 @@ func shiftClock(_ context.Context, s *stage) (string, error) {
 		s.crew.tell(i, "clock 0")
 		return nil
 	})
-	return fmt.Sprintf("of %s by %v", workerName(i), time.Duration(seconds)*time.Second), nil
+	return fmt.Sprintf("%s's clock is shifted by %v", workerName(i), time.Duration(seconds)*time.Second), nil
 }

@@ -1,12 +1,12 @@
 //go:build linux
 
-// Command chaos runs a cluster of three servers, has processes use locks on it while
-// servers, clients and links fail, and checks afterwards that nothing happened that the
-// recipes promise not to happen. See docs/design/testing.md.
+// Command chaos runs the chaos tests. It starts three etcd or ZooKeeper servers and several client processes,
+// and injects faults into the servers, the clients and the network. It then checks the recorded history
+// against the guarantees of the recipes. See docs/design/testing.md.
 //
 //	go run ./chaos -engine etcd -duration 10m -seed 1 -report chaos.html
 //
-// A first Ctrl-C ends the faults, and what there is so far is checked; a second one gives up.
+// The first Ctrl-C stops the faults and checks the results so far. The second aborts the run.
 package main
 
 import (
@@ -111,11 +111,11 @@ func command(ctx context.Context, enough <-chan struct{}, args []string, stderr 
 		out, err = Recheck(c.again, stderr)
 	} else {
 		o.Enough = enough
-		fmt.Fprintf(stderr, "%s, %v, seed %d, in %s\n", o.Engine, o.Duration, o.Seed, o.Dir)
+		fmt.Fprintf(stderr, "testing %s for %v with seed %d; files are in %s\n", o.Engine, o.Duration, o.Seed, o.Dir)
 		out, err = Run(ctx, o)
 	}
 	if err != nil {
-		fmt.Fprintf(stderr, "the run did not work out: %v\n", err)
+		fmt.Fprintf(stderr, "cannot complete the run: %v\n", err)
 		return 2
 	}
 	printOutcome(stderr, out)
@@ -148,24 +148,24 @@ var errSaid = errors.New("the usage was printed")
 func parse(args []string, stderr io.Writer) (c commandLine, err error) {
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	engine := flags.String("engine", "etcd", "etcd or zookeeper")
-	duration := flags.Duration("duration", 2*time.Minute, "for how long there are faults")
-	seed := flags.Uint64("seed", 0, "of the faults; 0 draws one")
-	kinds := flags.String("faults", "", "only these, separated by commas: "+strings.Join(faultNames(), ","))
-	workers := flags.Int("workers", 0, "how many processes use locks; defaults to 4")
-	does := flags.String("loops", "", "what workers do, separated by commas, if not all: "+strings.Join(loopKinds(), ","))
-	each := flags.Bool("each", false, "go on until each kind of fault was there")
-	dir := flags.String("dir", "", "for data, logs and the history; a temporary one if it is not given")
-	broken := flags.String("mutant", "", "the engine to use: one that is broken in this way: "+strings.Join(mutant.Names(), ","))
-	flags.StringVar(&c.again, "check", "", "run nothing, but check again what a run has left in this `directory`")
-	flags.StringVar(&c.page, "report", "", "write a page of HTML to this `file`")
-	margin := flags.Duration("margin", usualMargin, "how much later than they should all may be served after faults; more on a busy machine")
-	keep := flags.Bool("keep", false, "keep the directory also after a run that found nothing")
+	engine := flags.String("engine", "etcd", "`store` to test: etcd or zookeeper")
+	duration := flags.Duration("duration", 2*time.Minute, "how long to inject faults")
+	seed := flags.Uint64("seed", 0, "seed for the sequence of faults (default: random)")
+	kinds := flags.String("faults", "", "comma-separated `list` of faults to inject (default: all): "+strings.Join(faultNames(), ","))
+	workers := flags.Int("workers", 0, "number of client processes (default 4)")
+	does := flags.String("loops", "", "comma-separated `list` of workloads to run (default: all): "+strings.Join(loopKinds(), ","))
+	each := flags.Bool("each", false, "continue past -duration until every fault has been injected")
+	dir := flags.String("dir", "", "`directory` for data, logs and the history (default: a temporary directory)")
+	broken := flags.String("mutant", "", "test a minimal driver with this deliberate `bug`: "+strings.Join(mutant.Names(), ","))
+	flags.StringVar(&c.again, "check", "", "recheck the run saved in `directory` instead of starting a new run")
+	flags.StringVar(&c.page, "report", "", "write an HTML report to `file`")
+	margin := flags.Duration("margin", usualMargin, "extra time allowed for recovery after a fault; increase it on a busy machine")
+	keep := flags.Bool("keep", false, "keep the temporary directory even if the run finds no violations")
 	if flags.Parse(args) != nil {
 		return c, errSaid
 	}
 	if flags.NArg() > 0 {
-		return c, errors.New("chaos takes no arguments, but flags")
+		return c, fmt.Errorf("unexpected argument %q: chaos accepts only flags", flags.Arg(0))
 	}
 	if c.again != "" {
 		return c, nil
@@ -176,11 +176,11 @@ func parse(args []string, stderr io.Writer) (c commandLine, err error) {
 	}
 	o.Duration, o.Seed, o.Each, o.Log, o.Dir = *duration, *seed, *each, stderr, *dir
 	if *workers < 0 {
-		return c, fmt.Errorf("-workers %d is negative", *workers)
+		return c, fmt.Errorf("-workers must not be negative (got %d)", *workers)
 	}
 	o.Workers = cmp.Or(*workers, o.Workers)
 	if o.Margin = *margin; o.Margin <= 0 {
-		return c, fmt.Errorf("-margin %v is not more than 0", o.Margin)
+		return c, fmt.Errorf("-margin must be positive (got %v)", o.Margin)
 	}
 	if *kinds != "" {
 		o.Faults = strings.Split(*kinds, ",")
@@ -193,7 +193,7 @@ func parse(args []string, stderr io.Writer) (c commandLine, err error) {
 	if *broken != "" {
 		i := slices.IndexFunc(trials(), func(t trial) bool { return t.mutation == *broken })
 		if i < 0 {
-			return c, fmt.Errorf("mutants are %s", strings.Join(mutant.Names(), ", "))
+			return c, fmt.Errorf("unknown mutation %q: use one of %s", *broken, strings.Join(mutant.Names(), ", "))
 		}
 		o = trials()[i].options(o)
 	}
@@ -220,42 +220,42 @@ func parseSeed(text string) (uint64, error) {
 func printOutcome(w io.Writer, out *Outcome) {
 	c := out.Result.Counts
 	fmt.Fprintln(w, out.Service)
-	fmt.Fprintf(w, "%d rounds, grants %v, failures %v\n", c.Operations, c.Grants, c.Failures)
-	fmt.Fprintf(w, "%d holds lost, %d holds and places broken by operators, %d rounds of killed processes, %d releases not confirmed, %d items\n",
+	fmt.Fprintf(w, "operations: %d, grants: %v, failures: %v\n", c.Operations, c.Grants, c.Failures)
+	fmt.Fprintf(w, "lost holds: %d, broken by operators: %d, pending when killed: %d, unconfirmed releases: %d, queue items: %d\n",
 		c.Lost, c.Broken, c.Killed, c.Late, c.Items)
-	fmt.Fprintf(w, "%d holds that another followed while their process did not run, %d accesses refused by the fence\n", c.Unaware, c.Refused)
+	fmt.Fprintf(w, "permitted overlaps while the previous holder was not running: %d, accesses rejected by fencing: %d\n", c.Unaware, c.Refused)
 	for name, r := range out.Registers {
-		fmt.Fprintf(w, "register %s: %d writes, %d too late and refused; its unfenced twin lost %d values\n", name, r.Writes, r.Late, r.Lost)
+		fmt.Fprintf(w, "register %s: %d writes accepted, %d stale writes rejected, %d updates would have been lost without fencing\n", name, r.Writes, r.Late, r.Lost)
 	}
-	fmt.Fprintf(w, "%d stalls, the longest %v; longest wait after faults %v; %d operations through the models\n", c.Stalls, c.LongStall, c.LongWait, c.Checked)
+	fmt.Fprintf(w, "stalls: %d, longest stall: %v, longest recovery: %v, operations checked for linearizability: %d\n", c.Stalls, c.LongStall, c.LongWait, c.Checked)
 	if c.Renewed > 0 {
-		fmt.Fprintf(w, "%d times a member of the service had lost data, and got that of the others\n", c.Renewed)
+		fmt.Fprintf(w, "server resynchronizations after data loss: %d\n", c.Renewed)
 	}
 	total := 0
 	for _, n := range c.Faults {
 		total += n
 	}
-	fmt.Fprintf(w, "what checks had to look at: %v\n", c.Looked)
+	fmt.Fprintf(w, "cases examined by each check: %v\n", c.Looked)
 	if c.Unserved > 0 {
-		fmt.Fprintf(w, "%d calls were told that the service is unavailable while nothing was wrong\n", c.Unserved)
+		fmt.Fprintf(w, "calls that failed with \"backend unavailable\" while no fault was active: %d\n", c.Unserved)
 	}
-	fmt.Fprintf(w, "%d faults %v", total, c.Faults)
+	fmt.Fprintf(w, "injected faults: %d %v", total, c.Faults)
 	if c.Failed > 0 {
-		fmt.Fprintf(w, ", %d that did not work and were tried again", c.Failed)
+		fmt.Fprintf(w, ", failed and retried: %d", c.Failed)
 	}
 	if len(out.Left) > 0 {
-		fmt.Fprintf(w, ", left out: %v", out.Left)
+		fmt.Fprintf(w, ", not supported here: %v", out.Left)
 	}
 	fmt.Fprintln(w)
 	for _, v := range out.Result.Violations[:min(len(out.Result.Violations), 20)] {
 		fmt.Fprintf(w, "VIOLATION %s at %v: %s\n", v.Check, v.At, v.Text)
 	}
 	if n := len(out.Result.Violations); n > 0 {
-		fmt.Fprintf(w, "%d violations with seed %d\n", n, out.Options.Seed)
+		fmt.Fprintf(w, "violations with seed %d: %d\n", out.Options.Seed, n)
 		if out.Inconclusive() {
-			fmt.Fprintln(w, "they may follow from the data that the service itself has lost")
+			fmt.Fprintln(w, "the result is inconclusive: a server lost data, which may have caused these violations")
 		}
 		return
 	}
-	fmt.Fprintf(w, "no violation with seed %d\n", out.Options.Seed)
+	fmt.Fprintf(w, "no violations with seed %d\n", out.Options.Seed)
 }

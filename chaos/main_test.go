@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 func options(t *testing.T, engine string) Options {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("a run with faults takes minutes")
+		t.Skip("chaos runs take minutes")
 	}
 	if engine == "zookeeper" {
 		zkserver.ClassPath(t) // skips, or fails in CI, without it
@@ -54,7 +54,7 @@ func seed(t *testing.T) uint64 {
 	t.Helper()
 	s, err := parseSeed(os.Getenv("CHAOS_SEED"))
 	require.NoError(t, err)
-	t.Logf("seed %d; CHAOS_SEED=%d has the same faults again", s, s)
+	t.Logf("seed %d; set CHAOS_SEED=%d to repeat the same faults", s, s)
 	return s
 }
 
@@ -92,7 +92,7 @@ func TestShortRun(t *testing.T) {
 	out := runAll(t, o)
 	require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
 	for _, name := range []string{"exclusion", "tokens", "model", "items"} {
-		require.Positive(t, out.Result.Counts.Looked[name], "%s had nothing to look at", name)
+		require.Positive(t, out.Result.Counts.Looked[name], "check %s examined no cases", name)
 	}
 	for _, name := range o.Faults {
 		require.Positive(t, out.Result.Counts.Faults[name], name)
@@ -118,7 +118,7 @@ func TestFaults(t *testing.T) {
 			}
 			require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
 			for _, name := range check.Checks {
-				require.Positive(t, out.Result.Counts.Looked[name], "%s had nothing to look at", name)
+				require.Positive(t, out.Result.Counts.Looked[name], "check %s examined no cases", name)
 			}
 			for _, f := range faults() {
 				if left := strings.Contains(strings.Join(out.Left, " "), f.name); !left {
@@ -150,7 +150,7 @@ func TestMutants(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("found by none of %v in %d runs", trial.found, runs)
+			t.Errorf("none of the checks %v detected the bug in %d runs", trial.found, runs)
 		})
 	}
 }
@@ -161,7 +161,7 @@ func TestReport(t *testing.T) {
 	require.NoError(t, writeReport(path, exampleOutcome()))
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
-	for _, part := range []string{"1 violations", "go run ./chaos -engine etcd -duration 1m0s -seed 7", "kill-leader", "was granted while", "mutex hot w1", "etcd 3.7.3"} {
+	for _, part := range []string{">1 violation<", "go run ./chaos -engine etcd -duration 1m0s -seed 7", "kill-leader", "was granted while", "mutex hot w1", "etcd 3.7.3"} {
 		require.Contains(t, string(page), part)
 	}
 }

@@ -132,7 +132,7 @@ func (n *nemesis) step(ctx context.Context) error {
 			n.deck = append(n.deck, []fault{f}) // it is tried again
 		}
 		r.log.Add(begin)
-		r.say("step %d: %s %s", n.steps, f.name, strings.TrimSpace(begin.ID+" "+begin.Err))
+		r.say("step %d: %s: %s", n.steps, f.name, strings.TrimSpace(begin.ID+" "+begin.Err))
 		stages = append(stages, s)
 		retry.Sleep(ctx, next)
 	}
@@ -143,7 +143,7 @@ func (n *nemesis) step(ctx context.Context) error {
 	r.cluster.Network.Heal() // what still acts, such as a restart of all, may need it
 	for i, s := range stages {
 		if err := s.heal(); err != nil {
-			r.log.note("end of %s: %v", kinds[i].name, err)
+			r.log.note("cannot undo fault %s: %v", kinds[i].name, err)
 		}
 	}
 	for i, s := range stages {

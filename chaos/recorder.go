@@ -43,7 +43,7 @@ type loopKey struct{ proc, loop string }
 func newRecorder(socket, file string, long time.Duration) (*recorder, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("each run needs a directory of its own: %w", err)
+		return nil, fmt.Errorf("create the history file (each run needs its own directory): %w", err)
 	}
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
@@ -76,7 +76,7 @@ func (r *recorder) accept() {
 	}
 }
 
-// Add adds an event, stamped now if it has no time.
+// Add records an event. If the event has no timestamp, Add uses the current time.
 func (r *recorder) Add(e history.Event) {
 	if e.T == 0 {
 		e.T = history.Now()

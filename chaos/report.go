@@ -20,14 +20,14 @@ import (
 func writeReport(path string, out *Outcome) error {
 	o := out.Options
 	page := report.Page{
-		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Left: out.Left, Facts: append(machine(), report.Fact{Name: "servers", Value: out.Service}),
+		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Left: out.Left, Facts: append(machine(), report.Fact{Name: "Servers", Value: out.Service}),
 		Command: o.command(),
 		Events:  out.History,
 	}
 	for _, name := range slices.Sorted(maps.Keys(out.Registers)) {
 		r := out.Registers[name]
 		page.Registers = append(page.Registers, report.Fact{Name: name, Value: fmt.Sprintf(
-			"%d writes; %d came too late and were refused; the unfenced twin lost %d values by them", r.Writes, r.Late, r.Lost)})
+			"%d writes accepted, %d stale writes rejected, %d updates would have been lost without fencing", r.Writes, r.Late, r.Lost)})
 	}
 	file, err := os.Create(path)
 	if err != nil {
@@ -69,12 +69,12 @@ func (o *Options) command() string {
 // machine is what a run depends on.
 func machine() []report.Fact {
 	facts := []report.Fact{
-		{Name: "processors", Value: fmt.Sprint(runtime.NumCPU())},
+		{Name: "CPU cores", Value: fmt.Sprint(runtime.NumCPU())},
 		{Name: "Go", Value: runtime.Version()},
 	}
 	var uts unix.Utsname
 	if unix.Uname(&uts) == nil {
-		facts = append(facts, report.Fact{Name: "kernel", Value: unix.ByteSliceToString(uts.Release[:])})
+		facts = append(facts, report.Fact{Name: "Kernel", Value: unix.ByteSliceToString(uts.Release[:])})
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, dep := range info.Deps {

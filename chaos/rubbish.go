@@ -38,7 +38,7 @@ func leaveRubbish(ctx context.Context, s *stage) (string, error) {
 			_ = other.Leave(ctx, worker.Root+"/"+queue, form, value) // another fault may be in the way
 		}
 	})
-	return fmt.Sprintf("beside %d values", len(known)), nil
+	return fmt.Sprintf("malformed data, including corrupted copies of %d stored values", len(known)), nil
 }
 
 // rubbish is what a program could write that knows little of ours, or is broken.

@@ -21,25 +21,25 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 )
 
-// Options say what to run.
+// Options configure a run.
 type Options struct {
 	Engine   string        // "etcd" or "zookeeper"
-	Duration time.Duration // of faults
+	Duration time.Duration // how long to inject faults
 	Seed     uint64
-	Faults   []string // the kinds of faults; defaults to all
-	Each     bool     // go on until each kind was there, whatever Duration says
-	Dir      string   // for data, logs and the history
+	Faults   []string // the faults to inject; the default is all
+	Each     bool     // continue past Duration until every fault has been injected
+	Dir      string   // the directory for data, logs and the history
 	TTL      time.Duration
 	Workers  int
-	Mutant   string        // a broken engine, see package mutant
-	Long     int           // one hold of so many is long; defaults to 20
-	LongFor  time.Duration // at the most; defaults to 1.2 s
-	Margin   time.Duration // beyond what everybody is to be served in; defaults to 10 s
+	Mutant   string        // the mutation to test; see package mutant
+	Long     int           // one in every Long holds is a long hold; the default is 20
+	LongFor  time.Duration // the maximum duration of a long hold; the default is 1.2 s
+	Margin   time.Duration // extra time allowed for recovery after a fault; the default is 10 s
 	Loops    []worker.Loop
 	Log      io.Writer       `json:"-"`
-	Enough   <-chan struct{} `json:"-"` // closed to end the faults before Duration has passed
-	// Worker and Member are the commands that run a worker, and a member of etcd. Console is the
-	// program that has the console.
+	Enough   <-chan struct{} `json:"-"` // close it to stop injecting faults early
+	// Worker and Member are the commands that run a worker and an etcd server. Console is the program that
+	// runs the console.
 	Worker, Member []string `json:"-"`
 	Console        string   `json:"-"`
 }
@@ -63,22 +63,22 @@ const activity = 10
 // crowd is how many contenders keep a queue at the 8 entries that make it a crowded one on etcd.
 const crowd = 12
 
-// An Outcome is what came of a run.
+// An Outcome is the result of a run.
 type Outcome struct {
 	Options   Options
-	Service   string          // what the servers say they are
-	History   []history.Event `json:"-"` // in order of time; it has a file of its own
+	Service   string          // the store's name and version
+	History   []history.Event `json:"-"` // sorted by time, and saved in a separate file
 	Registers map[string]vault.Register
 	Result    check.Result `json:"-"`
-	Left      []string     // kinds of faults that could not be had
+	Left      []string     // faults that the machine or store does not support
 	Steps     int
 }
 
-// Passed reports whether nothing was found.
+// Passed reports whether the checks found no violations.
 func (o *Outcome) Passed() bool { return len(o.Result.Violations) == 0 }
 
-// Inconclusive reports whether something was found after the service itself had lost data,
-// so that it may follow from that.
+// Inconclusive reports whether the checks found violations in a run in which a server lost data. The data
+// loss may have caused those violations.
 func (o *Outcome) Inconclusive() bool { return !o.Passed() && o.Result.Counts.Renewed > 0 }
 
 // A run is one run.
@@ -93,11 +93,11 @@ type run struct {
 
 func (o *Options) validate() error {
 	if o.Engine != "etcd" && o.Engine != "zookeeper" {
-		return fmt.Errorf("engine %q is neither etcd nor zookeeper", o.Engine)
+		return fmt.Errorf("unknown store %q: use etcd or zookeeper", o.Engine)
 	}
 	for _, name := range o.Faults {
 		if !slices.Contains(faultNames(), name) {
-			return fmt.Errorf("there is no fault %q; there are %s", name, strings.Join(faultNames(), ", "))
+			return fmt.Errorf("unknown fault %q: use one of %s", name, strings.Join(faultNames(), ", "))
 		}
 	}
 	return nil
@@ -144,7 +144,7 @@ func loopsOf(kinds []string) ([]worker.Loop, error) {
 			}
 		}
 		if len(some) == before {
-			return nil, fmt.Errorf("workers do nothing with %q, but with %s", kind, strings.Join(loopKinds(), ", "))
+			return nil, fmt.Errorf("unknown workload %q: use one of %s", kind, strings.Join(loopKinds(), ", "))
 		}
 	}
 	return some, nil
@@ -160,8 +160,8 @@ func loopKinds() []string {
 	return kinds
 }
 
-// Run runs the clusters, workers and faults, and checks what happened. An error says
-// that the run itself did not work out; what is found is in the outcome.
+// Run starts the cluster and the workers, injects faults and checks the history. It returns an error only if
+// it cannot complete the run. Violations are reported in the [Outcome].
 func Run(ctx context.Context, o Options) (_ *Outcome, err error) {
 	if o.Loops == nil {
 		o.Loops = loops()
@@ -259,7 +259,7 @@ func (r *run) workerConfig(i int, loops []worker.Loop) worker.Config {
 	}
 }
 
-var errBusy = errors.New("this machine is too busy: processes don't run for so long and so often that nothing can be said")
+var errBusy = errors.New("the machine is too busy for a meaningful result: workers stall too often and for too long")
 
 // warmUp waits until each loop was granted something, and some time has passed.
 func (r *run) warmUp(ctx context.Context) error {
@@ -277,11 +277,11 @@ func (r *run) warmUp(ctx context.Context) error {
 			return errBusy
 		case now-r.log.calm(begin) > warmUpLimit+r.options.Margin:
 			if len(idle) == 0 {
-				r.log.wrong("activity", "no holder of a crowded lock has notified its successor")
+				r.log.wrong("activity", "the crowded lock never used fast handoffs: no holder notified its successor")
 				return nil
 			}
 			// Not an error of the run: the locks don't work.
-			r.log.wrong("liveness", "without any fault these were granted too little: %v", idle)
+			r.log.wrong("liveness", "these workloads made too little progress before the first fault: %v", idle)
 			return nil
 		}
 		r.awaitEvent(ctx, time.Second)
@@ -299,16 +299,16 @@ func (r *run) crowded() bool {
 func (r *run) disturb(ctx context.Context, out *Outcome) error {
 	n := newNemesis(r, r.options.Seed, r.options.Faults)
 	if len(n.left) == len(n.faults) {
-		return fmt.Errorf("none of these faults can be had here: %s", strings.Join(n.left, ", "))
+		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.left, ", "))
 	}
 	out.Left = n.left
 	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.all(); {
 		if r.log.hasFailed() {
-			r.say("something is wrong, so faults end here")
+			r.say("stopping the faults early because of a violation")
 			break
 		}
 		if isClosed(r.options.Enough) {
-			r.say("no more faults, as asked")
+			r.say("stopping the faults early on request")
 			break
 		}
 		if err := n.step(ctx); err != nil {
@@ -354,7 +354,7 @@ func (r *run) awaitService(ctx context.Context, since time.Duration) error {
 				begin = history.Now()
 				continue
 			}
-			r.log.wrong("liveness", "%v after all faults were over these were not granted anything: %v", now-begin, waiting)
+			r.log.wrong("liveness", "these workloads made no progress within %v after the faults ended: %v", now-begin, waiting)
 			return nil
 		}
 		r.awaitEvent(ctx, 100*time.Millisecond)
@@ -369,12 +369,12 @@ func (r *run) renew(ctx context.Context) (bool, error) {
 	}
 	member, what, err := r.cluster.Diverged(ctx, worker.Root)
 	if err != nil {
-		r.log.note("comparing what members have: %v", err)
+		r.log.note("cannot compare the servers' data: %v", err)
 	}
 	if err != nil || member == cluster.Nobody {
 		return false, ctx.Err()
 	}
-	r.say("member %d has lost data, and gets that of the others: %s", member+1, what)
+	r.say("resynchronizing server %d, which has lost data: %s", member+1, what)
 	r.log.Add(history.Event{What: history.Renewed, Name: memberName(member), Err: what})
 	return true, r.cluster.Renew(ctx, member)
 }
@@ -409,7 +409,7 @@ func (r *run) finish(ctx context.Context) error {
 		case over && err != nil:
 			return err
 		case over:
-			r.log.wrong("left", "after all clients were closed or had expired: %s", strings.Join(left[:min(len(left), 20)], ", "))
+			r.log.wrong("left", "data remains after all clients were closed or expired: %s", strings.Join(left[:min(len(left), 20)], ", "))
 			return nil
 		}
 		r.awaitEvent(ctx, 200*time.Millisecond)

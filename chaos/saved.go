@@ -39,11 +39,11 @@ func (o *Outcome) readHistory() error {
 	return history.Read(file, func(e history.Event) { o.History = append(o.History, e) })
 }
 
-// Recheck checks what a run has left in a directory again. It runs nothing.
+// Recheck checks the run that is saved in dir, without starting any servers or workers.
 func Recheck(dir string, log io.Writer) (*Outcome, error) {
 	text, err := os.ReadFile(filepath.Join(dir, outcomeFile))
 	if err != nil {
-		return nil, fmt.Errorf("no run that began has left its files there: %w", err)
+		return nil, fmt.Errorf("cannot read the saved run: %w", err)
 	}
 	out := &Outcome{}
 	if err := json.Unmarshal(text, out); err != nil {

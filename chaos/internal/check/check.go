@@ -12,67 +12,66 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Violation is something that must not happen, and did.
+// A Violation is a breach of an invariant.
 type Violation struct {
-	Check string // which check found it
+	Check string // the name of the check that found the violation
 	At    time.Duration
 	Text  string
 }
 
-// Counts are what a run did.
+// Counts are the statistics of a run.
 type Counts struct {
-	Operations int            // rounds that were begun
-	Grants     map[string]int // by kind
-	Failures   map[string]int // rounds that ended without a grant, by kind
+	Operations int            // operations that were started
+	Grants     map[string]int // operations that succeeded, by kind
+	Failures   map[string]int // operations that ended without a grant, by kind
 	Lost       int            // holds that were lost
-	Broken     int            // holds and places in line that operators took away, by what was told to who had them
-	Killed     int            // holds and waits of processes that were killed
-	Unaware    int            // holds that another followed while their process did not run, and so could not know
-	Refused    int            // accesses that the fence refused
-	Items      int            // that were put
-	Late       int            // releases that were not confirmed, or came after a loss
-	Unserved   int            // calls that were told that the service is unavailable, although nothing was wrong
-	Renewed    int            // members of the service that had lost data, and got that of the others
-	Stalls     int            // for which a process was not given the processor
-	LongStall  time.Duration  // the longest of them
-	Faults     map[string]int // by kind
-	Failed     int            // faults that could not be brought about, and are not among those
+	Broken     int            // holds and queue entries that operators broke, as reported to their owners
+	Killed     int            // operations that were still pending when their process was killed
+	Unaware    int            // holds that overlapped the next hold while their process was not running
+	Refused    int            // register accesses that fencing rejected
+	Items      int            // items that were put into queues
+	Late       int            // releases that were unconfirmed or came after the hold was lost
+	Unserved   int            // calls that failed with ErrUnavailable while no fault was active
+	Renewed    int            // resynchronizations of servers that had lost data
+	Stalls     int            // periods in which a worker process was not running
+	LongStall  time.Duration  // the longest stall
+	Faults     map[string]int // injected faults, by kind
+	Failed     int            // faults that could not be injected; Faults does not include them
 	Waits      []time.Duration
-	LongWait   time.Duration  // the longest until all were served after faults were over
-	Checked    int            // operations that went through the models
-	Looked     map[string]int // how often each check had something to look at
+	LongWait   time.Duration  // the longest time until every workload made progress after a fault
+	Checked    int            // operations that were checked for linearizability
+	Looked     map[string]int // the number of cases that each check examined
 }
 
-// A Result is what became of a check.
+// A Result is the outcome of checking a history.
 type Result struct {
 	Violations []Violation
 	Counts     Counts
 }
 
-// Options say what is expected of a run.
+// Options describe the expected behavior of a run.
 type Options struct {
-	Limit    int           // of semaphores
-	Crew     int           // of members of a double barrier's round
-	TTL      time.Duration // of sessions
-	Rate     float64       // of limiters, in tokens a second
-	Burst    float64       // of limiters, with their slack
-	Activity int           // grants of each kind before the first fault
-	// StaleReads says that reads may tell of the past while members are cut off: a leader of
-	// ZooKeeper that has not noticed yet that it is alone confirms to its clients that it is
-	// up to date.
+	Limit    int           // the limit of semaphores
+	Crew     int           // the number of members in a round of a double barrier
+	TTL      time.Duration // the session TTL
+	Rate     float64       // the rate of limiters, in tokens per second
+	Burst    float64       // the burst of limiters, including their slack
+	Activity int           // the minimum number of grants of each kind before the first fault
+	// StaleReads permits stale reads while servers are partitioned. A ZooKeeper leader that has not yet
+	// detected a partition still confirms to its clients that it is up to date.
 	StaleReads bool
-	// Patience is for how long a model may search. Defaults to a minute for each.
+	// Patience is the timeout for each linearizability check. The default is one minute.
 	Patience time.Duration
 }
 
-// Checks are those that must have had something to look at in a run with all faults, where
-// that is not left to luck.
+// Checks lists the checks that must examine at least one case in a run with all faults. It omits checks
+// whose cases occur only by chance.
 var Checks = []string{
 	"exclusion", "tokens", "terms", "items", "limits", "counter", "once", "group", "round", "barrier",
 	"latch", "ticks", "asked", "seized", "broken", "model",
 }
 
-// Run checks a history, which it puts into the order of time.
+// Run sorts events by time, in place, and runs all checks on them.
 func Run(events []history.Event, o Options) Result {
 	if o.Patience == 0 {
 		o.Patience = time.Minute
@@ -120,7 +119,7 @@ func (c *checker) found(check string, at time.Duration, format string, args ...a
 }
 
 func (o *op) String() string {
-	return fmt.Sprintf("%s %q of %s op %d (token %d)", o.kind, o.name, o.key.proc, o.key.op, o.token)
+	return fmt.Sprintf("%s %q (%s op %d, token %d)", o.kind, o.name, o.key.proc, o.key.op, o.token)
 }
 
 func (c *checker) count() {
@@ -190,11 +189,11 @@ func (c *checker) activity() {
 	}
 	for kind, n := range grants {
 		if n < c.opts.Activity {
-			c.found("activity", 0, "only %d grants of kind %s before the first fault, not %d", n, kind, c.opts.Activity)
+			c.found("activity", 0, "only %d %s grants before the first fault; at least %d are required", n, kind, c.opts.Activity)
 		}
 	}
 	if len(grants) == 0 {
-		c.found("activity", 0, "nothing was asked for")
+		c.found("activity", 0, "the history contains no operations")
 	}
 }
 
@@ -205,16 +204,16 @@ func (c *checker) own() {
 		case e.What == history.Wrong:
 			c.found(e.Name, e.T, "%s", e.Err)
 		case e.What == history.Stopped && e.Err != "":
-			c.found("close", e.T, "%s did not close in order: %s", e.Proc, e.Err)
+			c.found("close", e.T, "%s did not shut down cleanly: %s", e.Proc, e.Err)
 		case e.What == history.Stopped && len(e.Left) > 0:
-			c.found("goroutines", e.T, "%s left %v", e.Proc, e.Left)
+			c.found("goroutines", e.T, "%s leaked goroutines: %v", e.Proc, e.Left)
 		case tellsOfBreak(e.Err) && c.wasBroken(e):
 			c.look("broken")
 			if e.What != history.Released { // it has been counted
 				c.counts.Broken++
 			}
 		case tellsOfBreak(e.Err):
-			c.found("broken", e.T, "%s %q of %s op %d: %s", e.Kind, e.Name, e.Proc, e.Op, e.Err)
+			c.found("broken", e.T, "%s %q (%s op %d) reported a break that matches no operator action: %s", e.Kind, e.Name, e.Proc, e.Op, e.Err)
 		}
 	}
 }

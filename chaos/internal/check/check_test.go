@@ -377,7 +377,7 @@ func TestHistories(t *testing.T) {
 			3 b.1 1 called mutex m
 			4 x 0 woken
 			5 b.1 1 granted mutex m token=6
-			9 a.1 1 ended mutex m err=the_service_ended_the_session`},
+			9 a.1 1 ended mutex m err=the_backend_ended_the_session`},
 		"something that the harness saw": {[]string{"goroutines"}, `
 			1 a.1 1 called mutex m
 			2 a.1 1 failed mutex m
@@ -388,12 +388,12 @@ func TestHistories(t *testing.T) {
 			3 b.1 1 called mutex m
 			5 a.1 1 granted mutex m token=5
 			7 b.1 1 granted mutex m token=6
-			8 a.1 1 ended mutex m err=the_service_ended_the_session
+			8 a.1 1 ended mutex m err=the_backend_ended_the_session
 			9 b.1 1 release mutex m
 			10 b.1 1 released mutex m`},
 		"an entry that nobody has removed": {[]string{"broken"}, `
 			1 a.1 1 called mutex m
-			2 a.1 1 failed mutex m err=the_entry_was_removed_by_someone_else`},
+			2 a.1 1 failed mutex m err=the_entry_was_removed_by_another_client`},
 	})
 }
 
@@ -426,7 +426,7 @@ func TestGivenUp(t *testing.T) {
 	require.Empty(t, check.Run(events, check.Options{}).Violations)
 	given := check.Run(events, check.Options{Patience: time.Nanosecond}).Violations
 	require.NotEmpty(t, given)
-	require.Contains(t, given[0].Text, "gave up")
+	require.Contains(t, given[0].Text, "timed out")
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }

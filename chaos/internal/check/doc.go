@@ -1,13 +1,14 @@
 //go:build linux
 
-// Package check decides whether a history keeps what the recipes promise.
+// Package check verifies that a recorded history satisfies the guarantees of the recipes.
 //
-// What a process did counts by the machine's one clock. A hold counts as held from the
-// moment at which its process recorded the grant until it recorded that it is about to
-// release it or that it was lost, as long as the process ran: a process that was
-// paused, killed or not given the processor can't know, and is what fencing is for.
-// Such times are counted and reported, and excuse an overlap; nothing else does.
+// All events are ordered by the machine's monotonic clock. A hold starts when its process records the grant.
+// It ends when the process records that it is about to release the lock or that the lock was lost.
 //
-// Results that are not known, because the reply was lost or the process was killed,
-// count as possibly applied, at any time from the request on, for ever.
+// A process that is paused, killed or starved of CPU cannot detect that it has lost a lock, which is why
+// fencing tokens exist. Overlaps during such periods are counted and reported, but they are not violations.
+// docs/design/testing.md lists all permitted overlaps.
+//
+// If an operation's outcome is unknown, because the reply was lost or the process was killed, the checks
+// assume that it may have taken effect at any time after the request.
 package check

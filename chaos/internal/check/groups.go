@@ -31,7 +31,7 @@ func (c *checker) groups() {
 			for _, o := range joined {
 				if o.granted < look.called && o.known() > look.granted && !slices.Contains(look.ids, o.key.String()) &&
 					c.until(o) > look.granted && c.present(o, look.called, look.granted) {
-					c.found("group", look.granted, "%v did not see %v, who was there all the time", look, o)
+					c.found("group", look.granted, "%v did not list %v, which was a member throughout the read", look, o)
 				}
 			}
 		}
@@ -48,11 +48,11 @@ func (c *checker) strangers(look *op, members map[string]*op) {
 	for i, id := range look.ids {
 		switch o := members[id]; {
 		case o == nil || o.called > look.granted:
-			c.found("group", look.granted, "%v saw %s, who had not come", look, id)
+			c.found("group", look.granted, "%v listed member %s, which had not joined", look, id)
 		case o.err == "" && o.released < look.called:
-			c.found("group", look.granted, "%v saw %v, who had left", look, o)
+			c.found("group", look.granted, "%v listed %v, which had already left", look, o)
 		case slices.Contains(look.ids[:i], id):
-			c.found("group", look.granted, "%v saw %v twice", look, o)
+			c.found("group", look.granted, "%v listed %v twice", look, o)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (c *checker) round(o *op, before, later []*op) {
 		with++
 	}
 	if with < c.opts.Crew {
-		c.found("round", o.granted, "%v began a round with %d members", o, with)
+		c.found("round", o.granted, "%v started a round with only %d members", o, with)
 	}
 	if o.released == never || o.err != "" || c.until(o) != o.release {
 		return
@@ -107,7 +107,7 @@ func (c *checker) round(o *op, before, later []*op) {
 	}
 	for _, p := range slices.Concat(before, later[:n]) {
 		if p.granted < o.release && p.known() > o.released && c.until(p) > o.released && c.present(p, o.release, o.released) {
-			c.found("round", o.released, "%v was told that all had left, but %v had not", o, p)
+			c.found("round", o.released, "%v reported that all members had left, but %v had not", o, p)
 		}
 	}
 }

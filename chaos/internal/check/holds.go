@@ -113,7 +113,7 @@ func (c *checker) enter(present []stay, s stay) []stay {
 	}
 	if sum > limit && other != nil && !c.told[other] { // what follows from the same hold says no more
 		c.told[other] = true
-		c.found("exclusion", s.from, "%v was granted while %v was held until %v after that, by a process that ran",
+		c.found("exclusion", s.from, "%v was granted while a running process still held %v; the holds overlapped by up to %v",
 			s.op, other, c.until(other)-s.from)
 	}
 	return append(kept, s)
@@ -137,7 +137,7 @@ func (c *checker) tokens() {
 				}
 				c.look("tokens")
 				if o.token <= least {
-					c.found("tokens", o.granted, "%v was granted after one with token %d", o, least)
+					c.found("tokens", o.granted, "%v was granted after a hold with token %d, but tokens must increase", o, least)
 				}
 				largest = max(largest, o.token)
 				if o.kind != history.Reader {
@@ -159,7 +159,7 @@ func (c *checker) fence() {
 		c.look("fence")
 		o := c.byKey[opKey{e.Proc, e.Op}]
 		if o != nil && c.until(o) > e.T && c.ran(o.key.proc, e.T) {
-			c.found("fence", e.T, "%v was refused by the register while its process ran and took itself for the holder", o)
+			c.found("fence", e.T, "fencing rejected %v while its process was running and still considered itself the holder", o)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func (c *checker) expiries() {
 			}
 			c.look("expiry")
 			if end > last && c.ran(o.key.proc, last) && c.outage(o, last) == last {
-				c.found("expiry", at, "%v heard %v later that its session had been ended", o, end-at)
+				c.found("expiry", at, "%v took %v to detect that its session had been terminated", o, end-at)
 			}
 		}
 	}
@@ -191,7 +191,7 @@ func (c *checker) terms() {
 		c.look("terms")
 		of := e.Proc + " " + e.Name
 		if e.Token < latest[of] {
-			c.found("terms", e.T, "%s saw a leader of term %d of %q after one of term %d", e.Proc, e.Token, e.Name, latest[of])
+			c.found("terms", e.T, "%s observed term %d of election %q after term %d", e.Proc, e.Token, e.Name, latest[of])
 		}
 		latest[of] = max(latest[of], e.Token)
 	}

@@ -27,13 +27,13 @@ func (c *checker) items() {
 			}
 			rounds[o.id] = append(rounds[o.id], o)
 			if _, known := put[o.id]; !known {
-				c.found("items", o.granted, "%v got item %s, which nobody put", o, o.id)
+				c.found("items", o.granted, "%v received item %s, which was never put into the queue", o, o.id)
 			}
 		}
 		for id, confirmed := range put {
 			c.look("items")
 			if confirmed && len(rounds[id]) == 0 {
-				c.found("items", 0, "nobody got item %s of queue %q", id, name)
+				c.found("items", 0, "no worker received item %s of queue %q", id, name)
 			}
 			c.item(id, rounds[id], confirmed)
 		}
@@ -46,7 +46,7 @@ func (c *checker) item(id string, rounds []*op, confirmed bool) {
 	unknown := false
 	for i, o := range rounds {
 		if acknowledged != nil && o.token > acknowledged.token {
-			c.found("items", o.granted, "%v got item %s, which %v had acknowledged", o, id, acknowledged)
+			c.found("items", o.granted, "%v received item %s, which %v had already acknowledged", o, id, acknowledged)
 		}
 		if i > 0 {
 			c.oneAtATime(id, rounds[i-1], o)
@@ -58,13 +58,13 @@ func (c *checker) item(id string, rounds []*op, confirmed bool) {
 		case o.err != "" || o.released == never:
 			unknown = true
 		case acknowledged != nil:
-			c.found("items", o.released, "item %s was acknowledged by %v and by %v", id, acknowledged, o)
+			c.found("items", o.released, "item %s was acknowledged twice, by %v and by %v", id, acknowledged, o)
 		default:
 			acknowledged = o
 		}
 	}
 	if confirmed && len(rounds) > 0 && acknowledged == nil && !unknown {
-		c.found("items", 0, "item %s was given to workers %d times and never acknowledged", id, len(rounds))
+		c.found("items", 0, "item %s was delivered %d times but never acknowledged", id, len(rounds))
 	}
 }
 
@@ -77,12 +77,12 @@ func (c *checker) oneAtATime(id string, earlier, later *op) {
 	}
 	if c.until(earlier) > later.granted {
 		if c.until(earlier) > c.awake(earlier.key.proc, later.granted) {
-			c.found("items", later.granted, "item %s was given to %v while %v worked on it", id, later, earlier)
+			c.found("items", later.granted, "item %s was delivered to %v while %v was still processing it", id, later, earlier)
 		} else {
 			c.unaware[earlier] = true
 		}
 	}
 	if later.token <= earlier.token || later.n <= earlier.n {
-		c.found("items", later.granted, "item %s: attempt %d of %v came after attempt %d of %v", id, later.n, later, earlier.n, earlier)
+		c.found("items", later.granted, "item %s: attempt %d by %v followed attempt %d by %v, but attempts and tokens must increase", id, later.n, later, earlier.n, earlier)
 	}
 }

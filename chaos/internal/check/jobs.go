@@ -26,7 +26,7 @@ func (c *checker) ticks() {
 			if other != nil && !slices.ContainsFunc(c.resets[name], func(at time.Duration) bool {
 				return at > other.granted-resets && at < o.granted
 			}) {
-				c.found("ticks", o.granted, "%v ran the tick of %s, which %v had run", o, o.id, other)
+				c.found("ticks", o.granted, "%v ran tick %s, which %v had already run", o, o.id, other)
 			}
 		}
 	}

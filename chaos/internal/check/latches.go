@@ -95,7 +95,7 @@ func (c *checker) barriers() {
 		before(c.confirmed(history.Barrier, name, history.Set), c.confirmed(history.Passer, name, ""), func(set, o *op) {
 			c.look("barrier")
 			if lifts.during(set.called, o.granted) == 0 {
-				c.found("barrier", o.granted, "%v passed while it was set by %v", o, set)
+				c.found("barrier", o.granted, "%v passed the barrier, although %v had set it and it had not been lifted", o, set)
 			}
 		})
 	}
@@ -113,7 +113,7 @@ func (c *checker) latches() {
 		since := func(told *op, to time.Duration) int64 { return int64(counts.during(told.called, to) - 1) }
 		before(counted, c.confirmed(history.Awaiter, name, ""), func(told, o *op) {
 			if since(told, o.granted) < told.value {
-				c.found("latch", o.granted, "%v found it open, although %v was told that %d counts are left", o, told, told.value)
+				c.found("latch", o.granted, "%v found the latch open too early: %v had returned a remaining count of %d", o, told, told.value)
 			}
 		})
 		before(counted, counted, func(told, o *op) {
@@ -122,7 +122,7 @@ func (c *checker) latches() {
 			opened := told.value > 0 && most >= told.value
 			reopened := told.value == 0 && removals.during(told.called, o.granted) > 0
 			if !opened && !reopened && (o.value < told.value-most || o.value > max(0, told.value-1)) {
-				c.found("latch", o.granted, "%v was told that %d counts are left, after %v was told of %d", o, o.value, told, told.value)
+				c.found("latch", o.granted, "%v returned an impossible remaining count of %d after %v had returned %d", o, o.value, told, told.value)
 			}
 		})
 	}

@@ -28,7 +28,7 @@ func (c *checker) limits() {
 				c.look("limits")
 				window := o.granted - first.called
 				if float64(spent) > c.opts.Burst+c.opts.Rate*window.Seconds() {
-					c.found("limits", o.granted, "limiter %q: %d tokens in %v", name, spent, window.Round(time.Microsecond))
+					c.found("limits", o.granted, "limiter %q admitted %d tokens in %v, more than burst + rate × window", name, spent, window.Round(time.Microsecond))
 					return
 				}
 			}

@@ -40,9 +40,9 @@ func (c *checker) search(what string, model porcupine.Model, ops []porcupine.Ope
 	c.look("model")
 	switch porcupine.CheckOperationsTimeout(model, ops, c.opts.Patience) {
 	case porcupine.Illegal:
-		c.found("model", time.Duration(ops[0].Call), "%s: no order of its %d operations from here on explains what was seen", what, len(ops))
+		c.found("model", time.Duration(ops[0].Call), "%s: the %d operations from this time on are not linearizable", what, len(ops))
 	case porcupine.Unknown:
-		c.found("model", time.Duration(ops[0].Call), "%s: gave up on %d operations after %v, which proves nothing", what, len(ops), c.opts.Patience)
+		c.found("model", time.Duration(ops[0].Call), "%s: the linearizability check of %d operations timed out after %v, so its result is unknown", what, len(ops), c.opts.Patience)
 	}
 }
 

@@ -63,7 +63,7 @@ func (c *checker) seized() {
 			last := by.granted + c.opts.TTL
 			for _, o := range holds {
 				if o.isTarget(b) && o.known() > last && c.present(o, b.T, last) && c.calm(b.Proc, b.T, last) {
-					c.found("seized", by.granted, "%v went on for more than %v after an operator had broken it", o, c.opts.TTL)
+					c.found("seized", by.granted, "%v was still held more than %v after an operator broke it", o, c.opts.TTL)
 				}
 			}
 		}
@@ -88,7 +88,7 @@ func (c *checker) asked() {
 		c.look("asked")
 		for _, o := range holds[e.Name] {
 			if o.granted < e.T && o.known() > by.granted && c.until(o) > by.granted && c.present(o, e.T, by.granted) {
-				c.found("asked", by.granted, "%v was held all the time in which an operator asked for it, who was told that it was released", o)
+				c.found("asked", by.granted, "%v was held throughout an operator's release request, but the request reported success", o)
 			}
 		}
 	}

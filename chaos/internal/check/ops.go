@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // expires is what it may take to end a session by hand.
@@ -23,12 +24,11 @@ const replyTime = 250 * time.Millisecond
 // inside its process: as package recipes makes them.
 const passBits = 12
 
-// wakes is for how long after a pause a former leader of etcd can end sessions that are
-// alive; endedByService is what their holders are told.
-const (
-	wakes          = 2 * time.Second
-	endedByService = "the service ended the session"
-)
+// wakes is how long after a pause a former etcd leader can still revoke live sessions.
+const wakes = 2 * time.Second
+
+// endedByService is the loss reason that the holders in those sessions receive.
+var endedByService = recipes.LostSession.String()
 
 // catchUp is the time that a process gets after a stall to see what happened.
 const catchUp = 100 * time.Millisecond

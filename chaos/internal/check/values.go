@@ -45,7 +45,7 @@ func (c *checker) sums(known []*op, until map[*op]time.Duration) {
 		c.look("counter")
 		gap := o.value - int64(o.n) - last.value
 		if gap < 0 {
-			c.found("counter", o.granted, "%v added %d and was told %d, although another was told %d", o, o.n, o.value, last.value)
+			c.found("counter", o.granted, "%v added %d and returned %d, but another call returned %d, so an increment was lost", o, o.n, o.value, last.value)
 			return
 		}
 		most, between := int64(0), int64(0) // that others can have added by now, and since the last one
@@ -60,7 +60,7 @@ func (c *checker) sums(known []*op, until map[*op]time.Duration) {
 			}
 		}
 		if gap > 0 && (extra > most || gap > between) {
-			c.found("counter", o.granted, "%v added %d and was told %d, after another was told %d: more than was added in between", o, o.n, o.value, last.value)
+			c.found("counter", o.granted, "%v added %d and returned %d after another call returned %d, a larger increase than the calls in between could cause", o, o.n, o.value, last.value)
 			return
 		}
 		last = *o
@@ -80,7 +80,7 @@ func (c *checker) inTime(known []*op) {
 			told = told[1:]
 		}
 		if largest != nil && o.value <= largest.value {
-			c.found("counter", o.granted, "%v was told %d, after %v had been told %d", o, o.value, largest, largest.value)
+			c.found("counter", o.granted, "%v returned the stale value %d after %v had returned %d", o, o.value, largest, largest.value)
 			return
 		}
 	}
@@ -110,13 +110,13 @@ func (c *checker) onces() {
 		key, result, _ := strings.Cut(o.id, " ")
 		at, known := called[result]
 		if !known || at > o.granted {
-			c.found("once", o.granted, "%v was told that %q was run by %q, who had not begun", o, key, result)
+			c.found("once", o.granted, "%v returned a result for key %q from operation %q, which had not started", o, key, result)
 		}
 		switch other, ok := first[o.name+" "+key]; {
 		case !ok:
 			first[o.name+" "+key] = answer{result, o}
 		case other.result != result:
-			c.found("once", o.granted, "%v was told that %q was run by %q, and %v by %q", o, key, result, other.o, other.result)
+			c.found("once", o.granted, "%v returned %q for key %q, but %v returned %q", o, result, key, other.o, other.result)
 		}
 	}
 	for _, e := range c.events {
@@ -126,7 +126,7 @@ func (c *checker) onces() {
 		}
 		c.look("once")
 		if told := first[e.Name+" "+e.ID].o; told != nil && told.granted < o.called && e.T < told.granted+keeps {
-			c.found("once", e.T, "%v ran %q, although %v had been told its result", o, e.ID, told)
+			c.found("once", e.T, "%v ran the function for key %q again, although %v had already received its result", o, e.ID, told)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Size is the number of members.
+// Size is the number of servers in a cluster.
 const Size = 3
 
 const (
@@ -46,8 +46,8 @@ type engine interface {
 	close() error
 }
 
-// ErrNotHere says that a service has no such thing.
-var ErrNotHere = errors.New("this service has no such thing")
+// ErrNotHere means that the store or the machine does not support an operation.
+var ErrNotHere = errors.New("not supported by this store or machine")
 
 // A member is one server process, or the place for one.
 type member struct {
@@ -57,11 +57,11 @@ type member struct {
 	stopped bool // by SIGSTOP
 }
 
-// A Cluster is a service of three members. Its methods may be called at the same time,
-// if not for the same member.
+// A Cluster is three servers of one store. Its methods are safe for concurrent use, as long as concurrent
+// calls refer to different servers.
 type Cluster struct {
 	Network *Network
-	// Disk is the member whose disk can be filled, or -1.
+	// Disk is the index of the server whose disk can be filled, or -1 if there is none.
 	Disk int
 
 	engine  engine
@@ -69,20 +69,19 @@ type Cluster struct {
 	members []*member
 }
 
-// Options say what cluster to run.
+// Options configure a [Cluster].
 type Options struct {
 	Engine  string // "etcd" or "zookeeper"
-	Dir     string // for data and logs
-	Clients int    // how many clients get paths of their own
-	// Serve is the command that runs a member of etcd, with what follows as its last
-	// argument: see ServeEtcd.
+	Dir     string // the directory for data and logs
+	Clients int    // the number of clients, each of which gets its own links to the servers
+	// Serve is the command that runs an etcd server. The argument for [ServeEtcd] is appended to it.
 	Serve []string
 }
 
 // attempts is how often a cluster is started whose ports others have taken.
 const attempts = 3
 
-// Start runs a cluster and returns when all of its members serve.
+// Start starts a cluster and waits until all of its servers are ready.
 func Start(ctx context.Context, o Options) (*Cluster, error) {
 	for attempt := 1; ; attempt++ {
 		c, err := o.start(ctx, filepath.Join(o.Dir, fmt.Sprintf("cluster%d", attempt)))
@@ -97,7 +96,7 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 
 // errEnded says that a member has ended by itself before it served: its port was free
 // when it was looked for, and is not any more.
-var errEnded = errors.New("a member has ended while the cluster started")
+var errEnded = errors.New("a server exited while the cluster was starting")
 
 func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) {
 	c := &Cluster{Network: newNetwork(Size, o.Clients), Disk: -1}
@@ -123,7 +122,7 @@ func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) 
 	case "zookeeper":
 		c.engine, err = newZooKeeper(c)
 	default:
-		err = fmt.Errorf("engine %q is neither etcd nor zookeeper", o.Engine)
+		err = fmt.Errorf("unknown store %q: use etcd or zookeeper", o.Engine)
 	}
 	if err != nil {
 		return nil, err
@@ -159,10 +158,10 @@ func (c *Cluster) awaitStart(ctx context.Context) error {
 	return err
 }
 
-// URL is the service as a client is to use it, through its own links.
+// URL returns the backend URL that connects a client through its own links.
 func (c *Cluster) URL(client int) string { return c.engine.url(c.Network.Client(client)) }
 
-// Run starts a member that is down. It does not wait until it serves.
+// Run starts server i unless it is already running. It does not wait until the server is ready.
 func (c *Cluster) Run(i int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +178,7 @@ func (c *Cluster) Run(i int) error {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // Ctrl-C is for the harness
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start member %d: %w", i+1, err)
+		return fmt.Errorf("start server %d: %w", i+1, err)
 	}
 	exited := make(chan struct{})
 	go func() {
@@ -202,7 +201,7 @@ func (m *member) running() bool {
 	}
 }
 
-// Running reports whether a member's process is there.
+// Running reports whether the process of server i exists, even if it is paused.
 func (c *Cluster) Running(i int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,7 +221,7 @@ func (c *Cluster) pids() []int {
 	return pids
 }
 
-// Stop ends a member's process and waits for it: SIGKILL at once, SIGTERM in order.
+// Stop sends sig to server i and waits for it to exit. Use SIGKILL for a crash and SIGTERM for a clean shutdown.
 func (c *Cluster) Stop(i int, sig syscall.Signal) error {
 	c.mu.Lock()
 	m := c.members[i]
@@ -243,14 +242,14 @@ func (c *Cluster) Stop(i int, sig syscall.Signal) error {
 	case <-timer.C:
 		_ = m.cmd.Process.Kill() // the same
 		<-exited
-		return fmt.Errorf("member %d did not end within %v", i+1, stopTimeout)
+		return fmt.Errorf("server %d did not exit within %v", i+1, stopTimeout)
 	}
 }
 
-// Pause stops a member's process without ending it.
+// Pause suspends server i with SIGSTOP.
 func (c *Cluster) Pause(i int) error { return c.signal(i, syscall.SIGSTOP) }
 
-// Resume ends a Pause.
+// Resume resumes server i after [Cluster.Pause].
 func (c *Cluster) Resume(i int) error { return c.signal(i, syscall.SIGCONT) }
 
 func (c *Cluster) signal(i int, sig syscall.Signal) error {
@@ -263,11 +262,10 @@ func (c *Cluster) signal(i int, sig syscall.Signal) error {
 	return m.cmd.Process.Signal(sig)
 }
 
-// Version is what the servers say they are, such as "etcd 3.7.3".
+// Version returns the store's name and the version that the servers report, such as "etcd 3.7.3".
 func (c *Cluster) Version(ctx context.Context) (string, error) { return c.engine.version(ctx, 0) }
 
-// Leader is the member that takes itself for the leader and that most agree on, or
-// an error if there is none.
+// Leader returns the index of the first server that considers itself the leader, or an error if none does.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	for i := range c.members {
 		ask, cancel := context.WithTimeout(ctx, askTimeout)
@@ -277,13 +275,13 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 			return i, nil
 		}
 	}
-	return 0, errors.New("there is no leader")
+	return 0, errors.New("the cluster has no leader")
 }
 
-// AwaitHealth starts members that are down and returns when all serve and one leads.
+// AwaitHealth starts any stopped servers, and waits until all servers are ready and exactly one is the leader.
 func (c *Cluster) AwaitHealth(ctx context.Context) error { return c.await(ctx, Size) }
 
-// AwaitQuorum is AwaitHealth for a majority of the members.
+// AwaitQuorum is like [Cluster.AwaitHealth], but requires only a majority of the servers to be ready.
 func (c *Cluster) AwaitQuorum(ctx context.Context) error { return c.await(ctx, Size/2+1) }
 
 func (c *Cluster) await(ctx context.Context, members int) error {
@@ -296,7 +294,7 @@ func (c *Cluster) await(ctx context.Context, members int) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the cluster does not serve after %v: %w", startTimeout, sick)
+			return fmt.Errorf("the cluster is not ready after %v: %w", startTimeout, sick)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -325,7 +323,7 @@ func (c *Cluster) sick(ctx context.Context, members int) error {
 	var err error
 	for i, a := range answers {
 		if a.err != nil {
-			err = errors.Join(err, fmt.Errorf("member %d: %w", i+1, a.err))
+			err = errors.Join(err, fmt.Errorf("server %d: %w", i+1, a.err))
 			continue
 		}
 		serving++
@@ -336,18 +334,18 @@ func (c *Cluster) sick(ctx context.Context, members int) error {
 	if serving >= members && leaders == 1 {
 		return nil
 	}
-	return errors.Join(err, fmt.Errorf("%d members serve, %d of them lead", serving, leaders))
+	return errors.Join(err, fmt.Errorf("ready servers: %d, leaders: %d", serving, leaders))
 }
 
-// Expire ends a session as the service itself would.
+// Expire terminates a session on the servers, as if it had expired.
 func (c *Cluster) Expire(ctx context.Context, session string) error {
 	return c.engine.expire(ctx, session)
 }
 
-// Compact has the service forget the past. It returns ErrNotHere if it has none.
+// Compact compacts etcd's revision history. On ZooKeeper, it returns [ErrNotHere].
 func (c *Cluster) Compact(ctx context.Context) error { return c.engine.compact(ctx) }
 
-// Tidy has members remove what they keep of the past, where that takes much of a small disk.
+// Tidy removes old snapshots and transaction logs from servers whose data takes up much of a small disk.
 func (c *Cluster) Tidy(ctx context.Context) error {
 	var err error
 	for i := range Size {
@@ -356,12 +354,12 @@ func (c *Cluster) Tidy(ctx context.Context) error {
 	return err
 }
 
-// Left is what clients have left behind below the root: entries, sessions and items.
+// Left returns the queue entries, sessions and items that clients have left behind under root.
 func (c *Cluster) Left(ctx context.Context, root string) ([]string, error) {
 	return c.engine.left(ctx, root)
 }
 
-// Close ends everything.
+// Close kills the servers and releases the cluster's resources.
 func (c *Cluster) Close() error {
 	var err error
 	for i := range c.members {
@@ -377,7 +375,7 @@ func (c *Cluster) Close() error {
 	return err
 }
 
-// Logs is the end of what each member has printed.
+// Logs returns the last lines of each server's output.
 func (c *Cluster) Logs(lines int) string {
 	var b strings.Builder
 	for i, m := range c.members {
@@ -386,7 +384,7 @@ func (c *Cluster) Logs(lines int) string {
 			continue
 		}
 		all := strings.Split(strings.TrimSpace(string(data)), "\n")
-		fmt.Fprintf(&b, "member %d:\n%s\n", i+1, strings.Join(all[max(0, len(all)-lines):], "\n"))
+		fmt.Fprintf(&b, "server %d:\n%s\n", i+1, strings.Join(all[max(0, len(all)-lines):], "\n"))
 	}
 	return b.String()
 }

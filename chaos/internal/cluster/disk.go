@@ -23,7 +23,7 @@ func mountDisk(dir string) error {
 	return syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+diskSize)
 }
 
-// FillDisk leaves no space on the disk of the member Disk.
+// FillDisk fills the disk of the server c.Disk. It returns [ErrNotHere] if there is no such server.
 func (c *Cluster) FillDisk() error {
 	if c.Disk < 0 {
 		return ErrNotHere
@@ -45,8 +45,7 @@ func (c *Cluster) FillDisk() error {
 	return nil
 }
 
-// ClearDisk is the opposite of FillDisk. A member that has ended meanwhile is not
-// started.
+// ClearDisk undoes [Cluster.FillDisk]. It does not restart the server if it has exited.
 func (c *Cluster) ClearDisk() error {
 	return os.Remove(filepath.Join(c.members[c.Disk].dir, ballastName))
 }

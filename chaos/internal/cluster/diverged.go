@@ -15,13 +15,15 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 )
 
-// Nobody is the member that Diverged returns if there is none.
+// Nobody is the index that [Cluster.Diverged] returns if no server has diverged.
 const Nobody = -1
 
-// Diverged finds a member whose copy of the data differs from that of the others for
-// good, and says in what. ZooKeeper 3.8.0 has bugs by which a member loses transactions that the
-// others have, as when its links are reset or it is paused: a gap stays in its log, and once it leads,
-// confirmed writes are lost. 3.9.6 differs now and then too. All members must be there.
+// Diverged returns the index of a server whose data differs permanently from the other servers' data, and a
+// description of the difference. All servers must be running.
+//
+// Bugs in ZooKeeper 3.8.0 can make a server lose transactions, for example when it is paused or its
+// connections are reset. The gap remains in its log, and confirmed writes are lost once that server becomes
+// the leader. ZooKeeper 3.9.6 also diverges occasionally.
 func (c *Cluster) Diverged(ctx context.Context, root string) (member int, what string, err error) {
 	z, ok := c.engine.(*zkEngine)
 	if !ok {
@@ -32,7 +34,7 @@ func (c *Cluster) Diverged(ctx context.Context, root string) (member int, what s
 	return z.diverged(ctx, root)
 }
 
-// Renew takes a member's data, so that it gets that of the others.
+// Renew deletes the data of server i and restarts it, so that it resynchronizes from the other servers.
 func (c *Cluster) Renew(ctx context.Context, i int) error {
 	if err := c.Stop(i, syscall.SIGKILL); err != nil {
 		return err
@@ -114,7 +116,7 @@ func (z *zkEngine) diverged(ctx context.Context, root string) (int, string, erro
 		err = confirm(readers, suspects)
 	}
 	for path, c := range suspects {
-		return c.odd(), fmt.Sprintf("of %s the members have what was made by %x (and of %d more)", path, c, len(suspects)-1), err
+		return c.odd(), fmt.Sprintf("node %s has the creation zxids %x on the three servers (%d more nodes differ)", path, c, len(suspects)-1), err
 	}
 	return Nobody, "", err
 }

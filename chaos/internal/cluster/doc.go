@@ -1,14 +1,13 @@
 //go:build linux
 
-// Package cluster runs three servers of one service as processes of this machine,
-// with a fault proxy in every path: between each two members, for each direction and
-// connection, and between each client and each member. So members and clients can be
-// cut off from each other, in one direction too, slowed down and reset without a
-// packet filter and without root.
+// Package cluster runs three etcd or ZooKeeper servers as local processes, with a fault-injection proxy on
+// every link. Each pair of servers has separate proxies for each direction and type of connection, and each
+// client has a proxy for each server. Links can therefore be partitioned in one or both directions, delayed
+// and reset without root privileges or a packet filter.
 //
-// A member of etcd tells the others one address. The proxy behind that address finds
-// out which member a connection comes from: by the process that has its other end.
-// A server of ZooKeeper has a file with the addresses of the others, so each is given
-// addresses of its own; the one that it tells the others of itself is rewritten on the
-// way.
+// An etcd server advertises the same address to all of its peers. The proxy at that address identifies the
+// source of a connection by finding the process that owns its other end.
+//
+// A ZooKeeper server reads its peers' addresses from its configuration file, so each server is given its own
+// proxy addresses. The proxy rewrites the address that a server advertises to its peers.
 package cluster

@@ -37,7 +37,7 @@ type etcdMember struct {
 	Members                       map[string]string
 }
 
-// ServeEtcd runs a member of etcd until it gets SIGTERM.
+// ServeEtcd runs an etcd server until the process receives SIGTERM. text is the server's configuration as JSON.
 func ServeEtcd(text string) error {
 	var m etcdMember
 	if err := json.Unmarshal([]byte(text), &m); err != nil {
@@ -124,7 +124,7 @@ func (e *etcdEngine) state(ctx context.Context, i int) (bool, error) {
 	case err != nil:
 		return false, err
 	case status.Leader == 0:
-		return false, errors.New("it knows no leader")
+		return false, errors.New("no known leader")
 	}
 	return status.Leader == status.Header.MemberId, nil
 }

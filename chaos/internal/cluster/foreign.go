@@ -16,24 +16,23 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A Form says what clients take something for that another program has left.
+// A Form determines how lockctl clients interpret data that a [Foreign] program has written.
 type Form int
 
-// The forms.
+// The forms of foreign data.
 const (
-	Entry Form = iota // one in a queue, which goes with that program's session
+	Entry Form = iota // a queue entry, which is removed with the foreign program's session
 	Value             // the value of a register
-	Other             // nothing that they know
+	Other             // data that clients don't recognize
 )
 
-// Foreign is another program, which stores things where clients store theirs. Its methods are not
-// called at the same time.
+// Foreign simulates another program that writes to lockctl's keys. It is not safe for concurrent use.
 type Foreign interface {
-	// Values are some of those that are stored below the root.
+	// Values returns a sample of the values that are stored under root.
 	Values(ctx context.Context, root string) ([][]byte, error)
-	// Leave stores a value in the queue that has this path.
+	// Leave stores a value in the queue at the given path.
 	Leave(ctx context.Context, queue string, form Form, value []byte) error
-	// Close removes all that the program has stored.
+	// Close removes everything that the program has stored.
 	Close(ctx context.Context) error
 }
 
@@ -43,7 +42,7 @@ const foreignTTL = 20 * time.Second
 // someValues is how many values it knows.
 const someValues = 200
 
-// Foreign starts another program, which reaches all members whatever is wrong with the network.
+// Foreign returns a foreign program. It connects to the servers directly, so network faults don't affect it.
 func (c *Cluster) Foreign(ctx context.Context) (Foreign, error) { return c.engine.foreign(ctx) }
 
 type etcdForeign struct {

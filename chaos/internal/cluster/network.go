@@ -12,8 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/faultlink"
 )
 
-// A Network is the paths between members, and between clients and members. Its
-// methods may be called at the same time.
+// A Network holds the links between servers, and between clients and servers. It is safe for concurrent use.
 type Network struct {
 	peers   [][][]*faultlink.Link // from the member that connects to the one that is connected to
 	clients [][]*faultlink.Link   // from the client to the member
@@ -42,7 +41,7 @@ func (n *Network) addClients(member string) error {
 	return nil
 }
 
-// Client are the addresses of all members for one client.
+// Client returns the addresses at which client c reaches the servers.
 func (n *Network) Client(c int) []string {
 	var addrs []string
 	for _, link := range n.clients[c] {
@@ -70,15 +69,15 @@ func (n *Network) door(listener net.Listener, from func(net.Conn) (int, bool), t
 	})
 }
 
-// A Path is all links of one kind of traffic.
+// A Path is a set of links that faults affect together.
 type Path []*faultlink.Link
 
-// Peers are the links between members a and b, whoever connected.
+// Peers returns the links between servers a and b, in both directions.
 func (n *Network) Peers(a, b int) Path {
 	return slices.Concat(n.peers[a][b], n.peers[b][a])
 }
 
-// AllPeers are all links between members.
+// AllPeers returns all links between servers.
 func (n *Network) AllPeers() Path {
 	var all Path
 	for _, from := range n.peers {
@@ -87,13 +86,13 @@ func (n *Network) AllPeers() Path {
 	return all
 }
 
-// OfClient are the links of one client.
+// OfClient returns the links of client c.
 func (n *Network) OfClient(c int) Path { return n.clients[c] }
 
-// AllClients are the links of all clients.
+// AllClients returns the links of all clients.
 func (n *Network) AllClients() Path { return slices.Concat(n.clients...) }
 
-// ToMember are the links of all clients to one member.
+// ToMember returns the links from all clients to server m.
 func (n *Network) ToMember(m int) Path {
 	var links Path
 	for _, client := range n.clients {
@@ -102,49 +101,48 @@ func (n *Network) ToMember(m int) Path {
 	return links
 }
 
-// Stall stops all traffic on the path.
+// Stall blocks the path's traffic in the given directions.
 func (p Path) Stall(dir faultlink.Direction) {
 	for _, link := range p {
 		link.Stall(dir)
 	}
 }
 
-// Release ends stalls in the given directions.
+// Release unblocks the path's traffic in the given directions.
 func (p Path) Release(dir faultlink.Direction) {
 	for _, link := range p {
 		link.Release(dir)
 	}
 }
 
-// Delay slows the path down.
+// Delay adds latency and jitter to the path.
 func (p Path) Delay(delay, jitter time.Duration) {
 	for _, link := range p {
 		link.Delay(delay, jitter)
 	}
 }
 
-// Reset resets all connections of the path.
+// Reset resets all connections on the path.
 func (p Path) Reset() {
 	for _, link := range p {
 		link.Reset()
 	}
 }
 
-// Lose loses the next reply on each link of the path, and what follows it for so long.
+// Lose drops the next reply on each link of the path, and any replies that follow it within d.
 func (p Path) Lose(d time.Duration) {
 	for _, link := range p {
 		link.Lose(d)
 	}
 }
 
-// Silence stops what member a sends to member b, and not what b sends to a.
+// Silence blocks traffic from server a to server b, but not from b to a.
 func (n *Network) Silence(a, b int) {
 	Path(n.peers[a][b]).Stall(faultlink.Requests)
 	Path(n.peers[b][a]).Stall(faultlink.Replies)
 }
 
-// Heal ends all faults of all paths. What was stalled is delivered, as by a network
-// that sends again what was not acknowledged.
+// Heal removes all network faults. Blocked traffic is then delivered, as it would be after TCP retransmission.
 func (n *Network) Heal() {
 	for _, link := range slices.Concat(n.AllPeers(), n.AllClients()) {
 		link.Delay(0, 0)
@@ -167,7 +165,7 @@ func (n *Network) close() {
 func listen(addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen for members: %w", err)
+		return nil, fmt.Errorf("listen for peer connections: %w", err)
 	}
 	return l, nil
 }

@@ -147,7 +147,7 @@ func (z *zkEngine) state(ctx context.Context, i int) (bool, error) {
 	}
 	_, mode, ok := strings.Cut(answer, "\nMode: ")
 	if !ok {
-		return false, errors.New("it has no quorum")
+		return false, errors.New("no quorum")
 	}
 	return strings.HasPrefix(mode, "leader"), nil
 }
@@ -159,7 +159,7 @@ func (z *zkEngine) version(ctx context.Context, i int) (string, error) {
 	}
 	_, version, ok := strings.Cut(answer, "Zookeeper version: ")
 	if !ok {
-		return "", fmt.Errorf("it does not tell its version: %.100q", answer)
+		return "", fmt.Errorf("the server's reply contains no version: %.100q", answer)
 	}
 	version, _, _ = strings.Cut(version, "-") // what follows is the build
 	return "ZooKeeper " + version, nil
@@ -207,7 +207,7 @@ func (z *zkEngine) tidy(ctx context.Context, i int, most int64) error {
 	said, err := exec.CommandContext(ctx, "java", "-cp", z.classPath, "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 		"org.apache.zookeeper.server.PurgeTxnLog", dir, "-n", kept).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("remove old snapshots of member %d: %w: %s", i+1, err, said)
+		return fmt.Errorf("remove old snapshots of server %d: %w: %s", i+1, err, said)
 	}
 	return nil
 }
@@ -313,7 +313,7 @@ func (z *zkEngine) expire(ctx context.Context, session string) error {
 	g, ok := z.sessions[session]
 	z.mu.Unlock()
 	if !ok {
-		return fmt.Errorf("session %s was not seen", session)
+		return fmt.Errorf("the proxy did not observe the handshake of session %s", session)
 	}
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", z.members[0].client)
 	if err != nil {
@@ -339,7 +339,7 @@ func (z *zkEngine) expire(ctx context.Context, session string) error {
 		return err
 	}
 	if len(answer) < 16 || int64(binary.BigEndian.Uint64(answer[8:])) != g.session {
-		return fmt.Errorf("session %s is over already", session)
+		return fmt.Errorf("session %s has already expired", session)
 	}
 	const closeSession = -11
 	bye := binary.BigEndian.AppendUint32(nil, 1)
@@ -362,7 +362,7 @@ func receive(conn io.Reader) ([]byte, error) {
 	}
 	size := binary.BigEndian.Uint32(head)
 	if size > 1<<20 {
-		return nil, fmt.Errorf("a packet of %d bytes", size)
+		return nil, fmt.Errorf("packet too large (%d bytes)", size)
 	}
 	packet := make([]byte, size)
 	_, err := io.ReadFull(conn, packet)

@@ -1,8 +1,8 @@
 //go:build linux
 
-// Package history records what happened in a run: one event for each thing that a
-// worker or the nemesis did or learned, as a line of JSON. All processes of the
-// machine stamp their events by one clock, which no change of the time of day moves.
+// Package history records the events of a chaos run, one per line of JSON. An event is something that a
+// worker or the fault injector did or observed. All processes timestamp their events with the machine's
+// monotonic clock, which changes to the wall clock don't affect.
 package history
 
 import (
@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now is the reading of the machine's monotonic clock, the same in all processes.
-// It asks the kernel itself, past what a process may have been made to believe.
+// Now returns the machine's monotonic time, which is the same in all processes. It queries the kernel
+// directly, so a simulated clock shift does not affect it.
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
@@ -27,7 +27,7 @@ func Now() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// Wall is the time of day, by the same way.
+// Wall returns the wall-clock time. Like [Now], it queries the kernel directly.
 func Wall() time.Time {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_REALTIME, &ts); err != nil {
@@ -36,64 +36,64 @@ func Wall() time.Time {
 	return time.Unix(ts.Unix())
 }
 
-// What says what an event is about.
+// What is the type of an event.
 type What string
 
-// The events of an operation, in their order. A lock, a semaphore, an election and an
-// item of a queue are asked for, granted, held and released.
+// The events of an operation, in order. Locks, semaphores, elections and queue items are all requested,
+// granted, held and released.
 const (
-	Called   What = "called"   // is about to ask
-	Granted  What = "granted"  // has it; Token says under which token
-	Failed   What = "failed"   // was refused, or gave up; Err says why
-	Ended    What = "ended"    // learned that it was lost; Err says why
-	Changed  What = "changed"  // a writer's hold is a reader's now
-	Release  What = "release"  // is about to give it back
-	Released What = "released" // gave it back; Err says if that is not certain
+	Called   What = "called"   // the request is about to be sent
+	Granted  What = "granted"  // the request succeeded; Token is the fencing token
+	Failed   What = "failed"   // the request was rejected or abandoned; Err is the reason
+	Ended    What = "ended"    // the holder detected that the hold was lost; Err is the reason
+	Changed  What = "changed"  // a write lock was downgraded to a read lock
+	Release  What = "release"  // the hold is about to be released
+	Released What = "released" // the release returned; Err is set if its outcome is uncertain
 )
 
 // The other events.
 const (
-	Opening What = "opening" // of the fenced register: is about to read under Token
-	Opened  What = "opened"  // has read Value; or was refused, with Err
-	Writing What = "writing" // is about to write Value under Token
-	Wrote   What = "wrote"   // has written; or was refused, with Err
+	Opening What = "opening" // a holder is about to read a fenced register with Token
+	Opened  What = "opened"  // the read returned Value, or was rejected with Err
+	Writing What = "writing" // a holder is about to write Value to a fenced register with Token
+	Wrote   What = "wrote"   // the write succeeded, or was rejected with Err
 
-	Asking   What = "asking"   // is about to ask the holder to release it
-	Breaking What = "breaking" // is about to remove the entry with Token, of the process ID
+	Asking   What = "asking"   // an operator is about to send a release request
+	Breaking What = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
 
-	Resetting What = "resetting" // is about to reset a job, whose next tick is ID
+	Resetting What = "resetting" // a job is about to be reset; ID is its next tick
 
-	Putting What = "putting" // is about to put the item ID
-	Put     What = "put"     // has put it, or with Err perhaps
+	Putting What = "putting" // item ID is about to be put into a queue
+	Put     What = "put"     // the put returned; Err is set if its outcome is uncertain
 
-	Saw What = "saw" // an observer was told of the leader of term Token
+	Saw What = "saw" // an observer saw the leader of term Token
 
-	Started What = "started" // the process runs; PID
-	Session What = "session" // the process has the session ID
-	Stalled What = "stalled" // the process did not run from Since until T
-	Ran     What = "ran"     // the function of a Once runs, for the key ID
-	Keeping What = "keeping" // the process holds what it was granted for long, as it was told
-	Stopped What = "stopped" // the process has ended by itself; Err and Left say what was not in order
+	Started What = "started" // the process started, with the given PID
+	Session What = "session" // the process opened session ID
+	Stalled What = "stalled" // the process was not running from Since until T
+	Ran     What = "ran"     // the function of a Once is running for key ID
+	Keeping What = "keeping" // the process started a long hold, as the harness requested
+	Stopped What = "stopped" // the process is exiting; Err and Left report errors and leaked goroutines
 
-	Begin   What = "begin"   // the fault Name begins
-	End     What = "end"     // the fault is over
-	Killed  What = "killed"  // the process was killed, after T
-	Paused  What = "paused"  // the process was paused, from Since until T
-	Expire  What = "expire"  // the service is told, after T, to end the session that the process has
-	Expired What = "expired" // and has confirmed it, before T
-	Woken   What = "woken"   // a member goes on after a pause; see pauseMember
-	Renewed What = "renewed" // a member that had lost data got that of the others; Err says what differed
-	Healed  What = "healed"  // all faults are over, and most members serve
-	Served  What = "served"  // after Healed all loops have been served
-	Note    What = "note"    // for people
-	Wrong   What = "wrong"   // the harness saw a violation itself; Err says which
+	Begin   What = "begin"   // fault Name started
+	End     What = "end"     // fault Name ended
+	Killed  What = "killed"  // the process was killed after T
+	Paused  What = "paused"  // the process was paused from Since until T
+	Expire  What = "expire"  // the harness is about to terminate the process's session
+	Expired What = "expired" // the backend confirmed the termination before T
+	Woken   What = "woken"   // a server resumed after a pause; see pauseMember
+	Renewed What = "renewed" // a server that had lost data was resynchronized; Err describes the difference
+	Healed  What = "healed"  // all faults have ended, and a majority of the servers is ready
+	Served  What = "served"  // every loop has made progress since Healed
+	Note    What = "note"    // a free-form note for the report
+	Wrong   What = "wrong"   // the harness or a worker detected a violation; Err describes it
 )
 
 // The kinds of objects.
 const (
 	Mutex     = "mutex"
-	Writer    = "writer" // of a reader/writer lock
-	Reader    = "reader" // of the same
+	Writer    = "writer" // a writer of a read-write lock
+	Reader    = "reader" // a reader of a read-write lock
 	Semaphore = "semaphore"
 	Election  = "election"
 	Queue     = "queue"
@@ -101,20 +101,20 @@ const (
 	Counter   = "counter"
 	Once      = "once"
 	Shard     = "shard"
-	Seized    = "seized"   // a mutex that operators ask for, and break
-	Operator  = "operator" // of such a mutex
+	Seized    = "seized"   // a mutex that operators break and send release requests to
+	Operator  = "operator" // an operator who acts on a Seized mutex
 	Group     = "group"
-	View      = "view"  // of a group: who looks at it
-	Round     = "round" // of a double barrier
+	View      = "view"  // a read of a group's members
+	Round     = "round" // a round of a double barrier
 	Barrier   = "barrier"
-	Passer    = "passer" // of a barrier: who waits until it is not set
+	Passer    = "passer" // a wait for a barrier to be lifted
 	Latch     = "latch"
-	Awaiter   = "awaiter" // of a latch: who waits until it is open
+	Awaiter   = "awaiter" // a wait for a latch to open
 	Job       = "job"
 	Register  = "register"
 )
 
-// What is done to barriers and latches, as the ID of their events.
+// The operations on barriers and latches, which are stored in an event's ID.
 const (
 	Set       = "set"
 	Lift      = "lift"
@@ -122,38 +122,36 @@ const (
 	Remove    = "remove"
 )
 
-// OfClients is the kind of faults that members of the service have no part in.
+// OfClients is the Kind of faults that leave the servers and the links between them intact.
 const OfClients = "clients"
 
-// ExpireSession is the fault by which the service ends a session that is alive.
+// ExpireSession is the name of the fault that terminates a live session.
 const ExpireSession = "expire-session"
 
-// RefusedByFence is the Err of an access to the register under a token that was
-// smaller than one seen before.
+// RefusedByFence is the Err of a register access that was rejected because of a stale fencing token.
 const RefusedByFence = "stale token"
 
 // An Event is one line of a history.
 type Event struct {
-	T     time.Duration `json:"t"`              // when, see Now
-	Proc  string        `json:"proc,omitempty"` // the process, such as w1.2: the second one of worker w1
-	Loop  string        `json:"loop,omitempty"` // who in the process, such as mutex/0
-	Op    int64         `json:"op,omitempty"`   // the number of the operation in its process
+	T     time.Duration `json:"t"`              // the time of the event; see Now
+	Proc  string        `json:"proc,omitempty"` // the process, such as w1.2 for the second process of worker w1
+	Loop  string        `json:"loop,omitempty"` // the goroutine within the process, such as mutex/hot/0
+	Op    int64         `json:"op,omitempty"`   // the operation's sequence number within its process
 	What  What          `json:"what"`
 	Kind  string        `json:"kind,omitempty"`
 	Name  string        `json:"name,omitempty"`
 	Token uint64        `json:"token,omitempty"`
-	N     int           `json:"n,omitempty"` // permits, tokens of a limiter, what is added, or the attempt at an item
+	N     int           `json:"n,omitempty"` // permits, rate-limit tokens, an increment, or an item's attempt number
 	Value int64         `json:"value,omitempty"`
 	ID    string        `json:"id,omitempty"`
-	IDs   []string      `json:"ids,omitempty"` // the members that a group was seen to have
+	IDs   []string      `json:"ids,omitempty"` // the members that a read of a group returned
 	Since time.Duration `json:"since,omitempty"`
 	PID   int           `json:"pid,omitempty"`
 	Err   string        `json:"err,omitempty"`
 	Left  []string      `json:"left,omitempty"`
 }
 
-// A Log writes events to one writer, each by one call. All methods may be called at
-// the same time.
+// A Log writes events to a writer, with one Write call per event. It is safe for concurrent use.
 type Log struct {
 	proc string
 	mu   sync.Mutex
@@ -161,10 +159,10 @@ type Log struct {
 	err  error
 }
 
-// NewLog makes a log of the process called proc.
+// NewLog returns a log for the process named proc.
 func NewLog(w io.Writer, proc string) *Log { return &Log{proc: proc, w: w} }
 
-// Add stamps the event, if it has no time yet, and writes it.
+// Add writes an event. If the event has no timestamp, Add uses the current time.
 func (l *Log) Add(e Event) {
 	if e.T == 0 {
 		e.T = Now() // before others are waited for, or a reader that is slow
@@ -183,7 +181,7 @@ func (l *Log) Add(e Event) {
 	}
 }
 
-// Err is the first error of writing.
+// Err returns the first error that occurred while writing, if any.
 func (l *Log) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -192,8 +190,7 @@ func (l *Log) Err() error {
 
 const longestLine = 1 << 20
 
-// Read reads events until the end. A last line that is not complete, as a process
-// leaves it that is killed, is left out.
+// Read calls each for every event in r. It ignores an incomplete last line, which a killed process can leave.
 func Read(r io.Reader, each func(Event)) error {
 	lines := bufio.NewReaderSize(r, 1<<16)
 	for {
@@ -205,11 +202,11 @@ func Read(r io.Reader, each func(Event)) error {
 			return err
 		}
 		if len(line) > longestLine {
-			return fmt.Errorf("a line of a history has %d bytes", len(line))
+			return fmt.Errorf("history line too long (%d bytes)", len(line))
 		}
 		var e Event
 		if err := json.Unmarshal(line, &e); err != nil {
-			return fmt.Errorf("a line of a history can't be read: %w: %.100q", err, line)
+			return fmt.Errorf("parse history line: %w: %.100q", err, line)
 		}
 		each(e)
 	}

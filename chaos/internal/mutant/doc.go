@@ -1,6 +1,5 @@
-// Package mutant is a small engine on etcd that is right if nothing else is asked for,
-// and broken in one way if it is: to show that a run finds what it is there to find.
+// Package mutant is a minimal etcd driver for mutation tests, which verify that the chaos tests detect bugs.
 //
-// It does what mutexes need and no more. Each mutation is a mistake that was made
-// before, here or elsewhere.
+// The driver supports only mutexes. It is correct with the mutation [None], and every other mutation
+// introduces one bug that has occurred in this project or in another one.
 package mutant

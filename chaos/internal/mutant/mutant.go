@@ -20,27 +20,27 @@ import (
 
 // The mutations.
 const (
-	None            = "none"                 // it is right
-	NoRecheck       = "no-recheck"           // takes the end of a wait for a grant
-	UnlockByName    = "unlock-by-name"       // removes the first entry, whose ever it is
-	NoSessionCheck  = "no-session-check"     // does not look whether its own entry is there
-	LateDeadline    = "late-deadline"        // counts a renewal from its reply
-	LeftBehind      = "left-behind"          // a waiter that gives up leaves its entry
-	MissingWatch    = "missing-watch"        // watches from now on, without a look
-	KeyTwice        = "key-twice"            // names an entry by its session alone
+	None            = "none"                 // no bug
+	NoRecheck       = "no-recheck"           // treats the end of a wait as a grant, without rechecking the queue
+	UnlockByName    = "unlock-by-name"       // unlocks by removing the first entry, regardless of its owner
+	NoSessionCheck  = "no-session-check"     // does not check that its own entry still exists
+	LateDeadline    = "late-deadline"        // measures the TTL from a renewal's reply instead of its request
+	LeftBehind      = "left-behind"          // leaves the queue entry behind when a waiter gives up
+	MissingWatch    = "missing-watch"        // watches the predecessor without checking that it still exists
+	KeyTwice        = "key-twice"            // uses the same key for all of a session's entries in a queue
 	dialTimeout     = 2 * time.Second        //
 	settlingTimeout = 500 * time.Millisecond // of one attempt to learn what became of a request
 )
 
-// Names are all mutations, the right one first.
+// Names returns the names of all mutations, starting with [None].
 func Names() []string {
 	return []string{None, NoRecheck, UnlockByName, NoSessionCheck, LateDeadline, LeftBehind, MissingWatch, KeyTwice}
 }
 
-// Open makes a client of the engine with a mutation.
+// Open returns a client that uses the driver with the given mutation.
 func Open(_ context.Context, mutation, url string, ttl time.Duration, o recipes.ClientOptions) (*recipes.Client, error) {
 	if !slices.Contains(Names(), mutation) {
-		return nil, fmt.Errorf("mutants are %s", strings.Join(Names(), ", "))
+		return nil, fmt.Errorf("unknown mutation %q: use one of %s", mutation, strings.Join(Names(), ", "))
 	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: strings.Split(strings.TrimPrefix(url, "etcd://"), ","), DialTimeout: dialTimeout,
@@ -54,7 +54,7 @@ func Open(_ context.Context, mutation, url string, ttl time.Duration, o recipes.
 
 const root = "/chaos/lock/"
 
-var errNotMade = errors.New("this engine does locks only")
+var errNotMade = errors.New("the mutant driver supports only mutexes")
 
 type store struct {
 	client   *clientv3.Client

@@ -1,6 +1,5 @@
 //go:build linux
 
-// Package report writes what came of a run as one page of HTML that needs nothing
-// else: the verdict, how to run it again, the counts, and pictures over time of the
-// faults, of who held a lock, and of how long it took to get one.
+// Package report writes the results of a chaos run as a self-contained HTML page. The page shows the
+// violations, the command that repeats the run, the counters, and timelines of faults, holders and wait times.
 package report

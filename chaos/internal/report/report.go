@@ -16,26 +16,26 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A Page is what is reported.
+// A Page holds the data for a report.
 type Page struct {
 	Engine    string
-	Command   string // that runs it again
+	Command   string // the command that repeats the run
 	Seed      uint64
 	Duration  time.Duration
 	Facts     []Fact
-	Events    []history.Event // in order of time
+	Events    []history.Event // sorted by time
 	Result    check.Result
 	Registers []Fact
-	Left      []string // kinds of faults that could not be had
+	Left      []string // faults that the machine or store does not support
 }
 
-// A Fact is a line of a table.
+// A Fact is a table row with a name and a value.
 type Fact struct{ Name, Value string }
 
 //go:embed page.html.tmpl
 var text string
 
-// Write writes the page.
+// Write writes the report as HTML.
 func (p Page) Write(w io.Writer) error {
 	t, err := template.New("page").Parse(text)
 	if err != nil {
@@ -84,29 +84,29 @@ func sortedCounts(counts map[string]int) []Fact {
 func (p Page) counts() []Fact {
 	c := p.Result.Counts
 	facts := []Fact{
-		{"rounds begun", fmt.Sprint(c.Operations)},
-		{"grants", fmt.Sprint(total(c.Grants))},
+		{"Operations started", fmt.Sprint(c.Operations)},
+		{"Grants", fmt.Sprint(total(c.Grants))},
 	}
 	for _, f := range sortedCounts(c.Grants) {
-		facts = append(facts, Fact{"grants, " + f.Name, f.Value})
+		facts = append(facts, Fact{"Grants: " + f.Name, f.Value})
 	}
 	return append(facts,
-		Fact{"rounds that gave up or were refused", fmt.Sprint(total(c.Failures))},
-		Fact{"rounds of processes that were killed", fmt.Sprint(c.Killed)},
-		Fact{"holds that were lost, and learned so", fmt.Sprint(c.Lost)},
-		Fact{"holds and places in line that operators took away", fmt.Sprint(c.Broken)},
-		Fact{"holds that another followed while their process did not run", fmt.Sprint(c.Unaware)},
-		Fact{"accesses under a stale token, refused by the fence", fmt.Sprint(c.Refused)},
-		Fact{"releases that were not confirmed, or came after a loss", fmt.Sprint(c.Late)},
-		Fact{"calls told that the service is unavailable, while nothing was wrong", fmt.Sprint(c.Unserved)},
-		Fact{"faults that did not work, and were tried again", fmt.Sprint(c.Failed)},
-		Fact{"members of the service that had lost data, and got that of the others", fmt.Sprint(c.Renewed)},
-		Fact{"items put into queues", fmt.Sprint(c.Items)},
-		Fact{"operations through the models", fmt.Sprint(c.Checked)},
-		Fact{"times that a worker did not get the processor", fmt.Sprint(c.Stalls)},
-		Fact{"the longest of them, pauses included", c.LongStall.Round(time.Millisecond).String()},
-		Fact{"recoveries after faults", fmt.Sprint(len(c.Waits))},
-		Fact{"the longest wait until all were served again", c.LongWait.Round(time.Millisecond).String()},
+		Fact{"Operations that failed, timed out or were rejected", fmt.Sprint(total(c.Failures))},
+		Fact{"Operations pending when their process was killed", fmt.Sprint(c.Killed)},
+		Fact{"Lost holds that the holder detected", fmt.Sprint(c.Lost)},
+		Fact{"Holds and queue entries that operators broke", fmt.Sprint(c.Broken)},
+		Fact{"Permitted overlaps while the previous holder was not running", fmt.Sprint(c.Unaware)},
+		Fact{"Register accesses rejected because of a stale fencing token", fmt.Sprint(c.Refused)},
+		Fact{"Releases that were unconfirmed or came after the hold was lost", fmt.Sprint(c.Late)},
+		Fact{"Calls that failed with \"backend unavailable\" while no fault was active", fmt.Sprint(c.Unserved)},
+		Fact{"Fault injections that failed and were retried", fmt.Sprint(c.Failed)},
+		Fact{"Server resynchronizations after data loss", fmt.Sprint(c.Renewed)},
+		Fact{"Items put into queues", fmt.Sprint(c.Items)},
+		Fact{"Operations checked for linearizability", fmt.Sprint(c.Checked)},
+		Fact{"Worker stalls (paused or starved of CPU)", fmt.Sprint(c.Stalls)},
+		Fact{"Longest stall", c.LongStall.Round(time.Millisecond).String()},
+		Fact{"Recoveries after faults", fmt.Sprint(len(c.Waits))},
+		Fact{"Longest recovery time", c.LongWait.Round(time.Millisecond).String()},
 	)
 }
 

@@ -109,7 +109,7 @@ func (v *view) faults() template.HTML {
 	for row, name := range names {
 		label(&b, row, name)
 		for _, x := range bars[name] {
-			fmt.Fprintf(&b, `<rect class="fault" x="%.1f" y="%d" width="%.1f" height="%d"><title>%s %s, %v after the beginning, for %v</title></rect>`,
+			fmt.Fprintf(&b, `<rect class="fault" x="%.1f" y="%d" width="%.1f" height="%d"><title>%s: %s (started at %v, lasted %v)</title></rect>`,
 				v.x(x.from), row*rowHeight+2, max(1.5, v.x(x.to)-v.x(x.from)), rowHeight-4, html.EscapeString(name), html.EscapeString(x.detail),
 				(x.from - v.from).Round(time.Millisecond), (x.to - x.from).Round(time.Millisecond))
 		}

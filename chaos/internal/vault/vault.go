@@ -1,11 +1,9 @@
 //go:build linux
 
-// Package vault is what the locks of a run protect: registers outside of the
-// cluster, each with a twin that is not fenced.
+// Package vault provides the resources that the locks in a chaos run protect: registers outside the cluster.
 //
-// A register remembers the largest token that it was opened or written under, and
-// refuses smaller ones. Its twin takes everything, and counts what the register
-// refused: what would have been written too late.
+// A register remembers the highest fencing token of any read or write, and rejects lower tokens. Each register
+// has an unfenced twin that accepts every write, which shows how many updates would be lost without fencing.
 package vault
 
 import (
@@ -19,16 +17,16 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A Request is an access to a register.
+// A Request is a read or write of a register.
 type Request struct {
 	Name  string `json:"name"`
-	Write bool   `json:"write,omitempty"` // or else it is opened, which reads it
+	Write bool   `json:"write,omitempty"` // false for a read
 	Token uint64 `json:"token"`
 	Value int64  `json:"value,omitempty"`
-	By    string `json:"by"` // the process
+	By    string `json:"by"` // the requesting process
 }
 
-// A Reply is what became of a Request.
+// A Reply is the response to a [Request].
 type Reply struct {
 	Value   int64 `json:"value"`
 	Refused bool  `json:"refused,omitempty"`
@@ -38,14 +36,14 @@ type Reply struct {
 type Register struct {
 	Token  uint64
 	Value  int64
-	Writes int // that were accepted
+	Writes int // accepted writes
 
-	Late int   // writes that were refused
-	Twin int64 // what the twin has
-	Lost int   // values that the twin lost, because a late write went over them
+	Late int   // writes that were rejected because of a stale token
+	Twin int64 // the value of the unfenced twin
+	Lost int   // updates that the twin lost because a late write overwrote them
 }
 
-// A Server keeps registers.
+// A Server stores registers.
 type Server struct {
 	listener net.Listener
 	wg       sync.WaitGroup
@@ -56,7 +54,7 @@ type Server struct {
 	closed    bool
 }
 
-// Serve makes a server for the connections of the listener, which it then owns.
+// Serve starts a server that accepts connections from listener. The server takes ownership of the listener.
 func Serve(listener net.Listener) *Server {
 	s := &Server{listener: listener, registers: map[string]*Register{}, conns: map[net.Conn]struct{}{}}
 	s.wg.Go(s.accept)
@@ -129,7 +127,7 @@ func (s *Server) do(r Request) Reply {
 	return Reply{Value: reg.Value}
 }
 
-// Registers are copies of all registers.
+// Registers returns a copy of every register, by name.
 func (s *Server) Registers() map[string]Register {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +138,7 @@ func (s *Server) Registers() map[string]Register {
 	return registers
 }
 
-// Close hangs up and waits.
+// Close closes the listener and all connections, and waits for their handlers to return.
 func (s *Server) Close() {
 	_ = s.listener.Close() // it was open
 	s.mu.Lock()
@@ -152,7 +150,7 @@ func (s *Server) Close() {
 	s.wg.Wait()
 }
 
-// A Client is one process's connection. All methods may be called at the same time.
+// A Client is one process's connection to a [Server]. It is safe for concurrent use.
 type Client struct {
 	mu      sync.Mutex
 	conn    net.Conn
@@ -162,8 +160,7 @@ type Client struct {
 	history *history.Log
 }
 
-// Dial connects the process called by to the server at a unix socket. What it does is
-// recorded.
+// Dial connects to the server at a Unix socket, as the process named by. The client records every access in log.
 func Dial(socket, by string, log *history.Log) (*Client, error) {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
@@ -172,15 +169,15 @@ func Dial(socket, by string, log *history.Log) (*Client, error) {
 	return &Client{conn: conn, in: json.NewDecoder(bufio.NewReader(conn)), out: json.NewEncoder(conn), by: by, history: log}, nil
 }
 
-// ErrRefused says that the token was smaller than one seen before.
+// ErrRefused means that the register has already seen a higher fencing token.
 var ErrRefused = errors.New(history.RefusedByFence)
 
-// Open reads a register under a token, on behalf of the operation op.
+// Open reads a register with a fencing token, on behalf of operation op.
 func (c *Client) Open(op history.Event, name string, token uint64) (int64, error) {
 	return c.access(op, history.Opening, history.Opened, Request{Name: name, Token: token})
 }
 
-// Write writes a register under a token, on behalf of the operation op.
+// Write writes a register with a fencing token, on behalf of operation op.
 func (c *Client) Write(op history.Event, name string, token uint64, value int64) error {
 	_, err := c.access(op, history.Writing, history.Wrote, Request{Name: name, Token: token, Value: value, Write: true})
 	return err
@@ -214,5 +211,5 @@ func (c *Client) ask(r Request) (reply Reply, err error) {
 	return reply, err
 }
 
-// Close hangs up.
+// Close closes the connection.
 func (c *Client) Close() error { return c.conn.Close() }

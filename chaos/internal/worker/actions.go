@@ -89,7 +89,7 @@ func (p *process) actor(ctx context.Context, l Loop, loops *sync.WaitGroup) (act
 		g, err := p.client.Group(l.Name)
 		return func(ctx context.Context, o *loop) { o.visit(ctx, g) }, err
 	}
-	return nil, errors.New("there is no such kind of loop")
+	return nil, errors.New("unknown loop kind")
 }
 
 // What a round waits for at the most.
@@ -127,7 +127,7 @@ var errClasses = []error{
 // text is what the error says. One that its caller can't tell from others is wrong.
 func (p *process) text(err error) string {
 	if !slices.ContainsFunc(errClasses, func(class error) bool { return errors.Is(err, class) }) {
-		p.log.Add(history.Event{What: history.Wrong, Name: "errors", Err: fmt.Sprintf("%s was told nothing that errors.Is finds: %v", p.config.Proc, err)})
+		p.log.Add(history.Event{What: history.Wrong, Name: "errors", Err: fmt.Sprintf("%s received an error that errors.Is cannot classify: %v", p.config.Proc, err)})
 	}
 	return err.Error()
 }
@@ -224,11 +224,11 @@ func (l *loop) fencedWrite(held context.Context, e history.Event) {
 	_ = l.vault.Write(e, register, e.Token, value+1) // whatever came of it is recorded
 }
 
-// ExactLimiter is the name of the limiter whose decisions are commits.
+// ExactLimiter is the name of the limiter that uses exact mode, in which decisions are committed to the backend.
 const ExactLimiter = "exact"
 
-// LimiterConfig is what a limiter of a run allows. Wrong clocks of processes that start
-// can add tokens, unless they are strict, as those of workers are.
+// LimiterConfig returns the configuration of the named limiter. A process that starts with an incorrect clock
+// can add tokens unless its limiter is strict, so workers use strict limiters.
 func LimiterConfig(name string) ratelimit.Config {
 	config := ratelimit.Config{Rate: ratelimit.PerSecond(40), Burst: 20}
 	if name == ExactLimiter {
@@ -259,7 +259,7 @@ func (l *loop) spend(ctx context.Context, limiter *ratelimit.Limiter) {
 	}
 }
 
-var errRefused = errors.New("no tokens")
+var errRefused = errors.New("rejected by the rate limiter")
 
 // readOrWrite is a round with a reader/writer lock.
 func (l *loop) readOrWrite(ctx context.Context, m *recipes.RWMutex) {
@@ -373,7 +373,8 @@ func (l *loop) consume(ctx context.Context, q *recipes.Queue[int]) int64 {
 	return Acknowledged
 }
 
-// What becomes of an item, as the Value of history.Release and history.Released.
+// The outcomes of processing an item, which are stored in the Value of [history.Release] and
+// [history.Released] events.
 const (
 	Acknowledged = 1
 	Returned     = 2

@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Drain is the kind of a loop that works a queue off and ends.
+// Drain is the kind of loop that processes the remaining items in a queue and then exits.
 const Drain = "drain"
 
 // drainTimeout is for how long items may be nobody's, or another's.

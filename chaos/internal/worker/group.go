@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// RoundSize is how many members a round of the double barriers of a run has: fewer than there
-// are workers, so that some come late.
+// RoundSize is the number of members in a round of a double barrier. It is lower than the number of workers,
+// so that some workers arrive late.
 const RoundSize = 2
 
 // cross is a round of a member of a double barrier.

@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TickEvery is the time between two ticks of the jobs of a run: the shortest that there is.
+// TickEvery is the interval between a job's ticks. It is the shortest interval that jobs support.
 const TickEvery = time.Second
 
 // jobOptions are those of the jobs of a run, which each worker runs in turn.
@@ -35,7 +35,7 @@ func (l *loop) tick(ctx context.Context, j *job.Job) {
 		return nil
 	})
 	if !errors.Is(err, context.Cause(waiting)) { // it says that it returns what trying again can't help
-		l.log.Add(history.Event{What: history.Wrong, Name: "ticks", Err: fmt.Sprintf("%s left job %q by itself: %v", l.config.Proc, j.Name(), err)})
+		l.log.Add(history.Event{What: history.Wrong, Name: "ticks", Err: fmt.Sprintf("%s stopped running job %q unexpectedly: %v", l.config.Proc, j.Name(), err)})
 	}
 	if !ran {
 		l.failed(ctx, e, err)

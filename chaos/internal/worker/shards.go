@@ -34,7 +34,7 @@ func (l *loop) join(ctx context.Context, p *recipes.Partition) {
 		return nil
 	})
 	if !errors.Is(err, context.Cause(staying)) { // it says that it returns what trying again can't help
-		l.log.Add(history.Event{What: history.Wrong, Name: "shards", Err: fmt.Sprintf("%s left partition %q by itself: %v", l.config.Proc, p.Name(), err)})
+		l.log.Add(history.Event{What: history.Wrong, Name: "shards", Err: fmt.Sprintf("%s left partition %q unexpectedly: %v", l.config.Proc, p.Name(), err)})
 	}
 }
 

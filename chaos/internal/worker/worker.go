@@ -1,13 +1,14 @@
 //go:build linux
 
-// Package worker is the processes of a run that use locks. Each has one client and
-// several loops, which ask, hold, work and release again and again, and record it.
+// Package worker implements the client processes of a chaos run. Each worker has one client and several
+// loops. A loop repeatedly acquires a lock or another object, does some work and releases it, and records
+// each step in the history.
 //
-// A worker ends when its standard input does, or when a line there says so:
+// A worker exits when its standard input is closed. Until then, it accepts these commands, one per line:
 //
-//	stop       release everything, close the client, look for goroutines that are left
-//	keep N     hold the next exclusive lock for N milliseconds, unless it is lost before
-//	clock N    set this process's wall clock N seconds forward, or back
+//	stop       release everything, close the client, check for leaked goroutines and exit
+//	keep N     hold the next exclusive lock for N milliseconds, or until it is lost
+//	clock N    shift the process's wall clock by N seconds, which may be negative
 package worker
 
 import (
@@ -38,34 +39,34 @@ import (
 	"github.com/lockctl/lockctl/zk"
 )
 
-// Root is the root of all that a run stores.
+// Root is the key prefix for all data that a run stores.
 const Root = "/chaos"
 
-// SemaphoreLimit is the limit of the semaphores of a run.
+// SemaphoreLimit is the limit of every semaphore in a run.
 const SemaphoreLimit = 3
 
-// A Loop says what to do again and again.
+// A Loop describes a workload that a worker repeats.
 type Loop struct {
-	Kind  string // one of history's kinds
-	Name  string // of the object
-	Times int    // so many goroutines, which share the object; defaults to 1
+	Kind  string // one of the kinds in package history
+	Name  string // the object's name
+	Times int    // the number of goroutines, which share the object; the default is 1
 	// Apart gives each goroutine its own object, and so its own queue entry, as separate processes would have.
 	Apart bool
-	// Retain is for how long a mutex stays with the process, see recipes.MutexOptions.
+	// Retain is how long the process retains a mutex after unlocking it. See [recipes.MutexOptions].
 	Retain time.Duration
 }
 
-// A Config says what a worker does.
+// A Config configures a worker.
 type Config struct {
 	Proc   string
 	URL    string
 	TTL    time.Duration
 	Seed   uint64
-	Events string // unix socket for the history
-	Vault  string // unix socket of the vault
+	Events string // the Unix socket of the history recorder
+	Vault  string // the Unix socket of the vault
 	Loops  []Loop
-	Mutant string // the broken engine to use, "" for the real one
-	// Long says that one hold of so many is long, up to LongFor.
+	Mutant string // the mutation to test, or "" to use the real driver
+	// On average, one in every Long holds is a long hold, which lasts up to LongFor.
 	Long    int
 	LongFor time.Duration
 }
@@ -93,10 +94,10 @@ type process struct {
 	session string
 }
 
-// An Opener makes a client of a broken engine.
+// An Opener returns a client that uses the mutant driver with the named mutation.
 type Opener func(ctx context.Context, name, url string, ttl time.Duration, o recipes.ClientOptions) (*recipes.Client, error)
 
-// Run is a worker's process. The text is its Config as JSON.
+// Run runs a worker until it is stopped. text is the worker's [Config] as JSON.
 func Run(text string, stdin io.Reader, mutant Opener) error {
 	var c Config
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
@@ -256,7 +257,7 @@ func newLoop(p *process, l Loop, i int) *loop {
 	return &loop{process: p, name: name, rand: rand.New(rand.NewPCG(p.config.Seed, hash.Sum64()))}
 }
 
-// LoopName is how the i-th goroutine of a loop is called in the history.
+// LoopName returns the name of a loop's i-th goroutine, as it appears in the history.
 func LoopName(l Loop, i int) string { return fmt.Sprintf("%s/%s/%d", l.Kind, l.Name, i) }
 
 // An action is one round of a loop.
