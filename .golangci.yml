@@ -24,7 +24,7 @@ linters:
   settings:
     errcheck:
       exclude-functions:
-        # Closing something at the end of a test or a command has nobody to tell.
+        # A Close error at the end of a test or a command is not actionable.
         - (*github.com/lockctl/lockctl/recipes.Client).Close
         - (io.Closer).Close
         - (*database/sql.DB).Close
@@ -35,9 +35,9 @@ linters:
         - (net.Conn).Close
         - (*go.etcd.io/etcd/client/v3.Client).Close
         - (*go.etcd.io/etcd/client/v3/concurrency.Session).Close
-        # Who goes on in any case asks the context.
+        # Sleep returns only the context's error. A caller that ignores it checks the context itself.
         - github.com/lockctl/lockctl/internal/retry.Sleep
-        # Printing to the user's own streams.
+        # Writes to standard output and standard error.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
@@ -65,7 +65,7 @@ linters:
         - name: unreachable-code
         - name: redefines-builtin-id
     depguard:
-      # The arrows of docs/design/architecture.md. Anything not allowed is denied.
+      # The import graph from docs/design/architecture.md. Any import that is not listed is denied.
       rules:
         driver:
           list-mode: strict
@@ -378,43 +378,43 @@ linters:
             - go.uber.org/zap
             - golang.org/x/sync/errgroup
             - modernc.org/sqlite
-        servers-apart: # a command that starts often must not link a server
+        servers-apart: # lockctl must start quickly, so it must not link a server
           list-mode: lax
           files: ["**/internal/cli/*.go", "**/cmd/lockctl/*.go", "!$test"]
           deny:
             - pkg: go.etcd.io/etcd/server
-              desc: the server is in lockctl-dev
+              desc: only lockctl-dev may link the etcd server
             - pkg: github.com/lockctl/lockctl/internal/etcdserver
-              desc: the server is in lockctl-dev
-        telemetry-apart: # who doesn't want metrics doesn't compile them
+              desc: only lockctl-dev may link the etcd server
+        telemetry-apart: # programs that don't use telemetry must not compile its dependencies
           list-mode: lax
           files: ["$all", "!$test", "!**/telemetry/**/*.go", "!**/console/*.go"]
           deny:
             - pkg: github.com/lockctl/lockctl/telemetry
-              desc: programs choose how to tell what happens
+              desc: telemetry is opt-in, so only applications may import it
             - pkg: github.com/prometheus
-              desc: metrics are in telemetry/promtrace
+              desc: Prometheus metrics belong in telemetry/promtrace
             - pkg: go.opentelemetry.io
-              desc: spans and metrics are in telemetry/oteltrace
+              desc: OpenTelemetry spans and metrics belong in telemetry/oteltrace
         examples-only:
           list-mode: lax
           files: ["$all", "!**/examples/**/*.go"]
           deny:
             - pkg: github.com/lockctl/lockctl/examples
-              desc: examples are for people to copy
+              desc: examples are meant to be copied, not imported
         tests-only:
           list-mode: lax
           files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/suite/*.go", "!**/internal/delivery/*.go", "!**/internal/stress/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/etcdtest/*.go", "!**/internal/zkserver/*.go", "!**/internal/locktest/*.go", "!**/internal/testcert/*.go", "!**/internal/tlsfront/*.go", "!**/pausetest/*.go"]
           deny:
             - pkg: github.com/stretchr/testify
-              desc: only tests use testify
+              desc: only tests may import testify
   exclusions:
     generated: strict
     warn-unused: true
     rules:
       - path: _test\.go
         linters: [funlen]
-      - path: example_test\.go # an example shows what is usual
+      - path: example_test\.go # examples show typical usage
         linters: [errcheck]
 formatters:
   enable: [gofmt, goimports]

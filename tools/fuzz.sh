@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Looks for input that breaks a parser, for so many seconds in all: "fuzz.sh 3600" divides them among
-# the fuzz targets. An input that breaks one is written to the testdata/fuzz of its package, and is one
-# of the package's tests from then on.
+# Fuzzes every parser. The argument is the total time in seconds, which is divided evenly among the fuzz
+# targets: "fuzz.sh 3600" runs for an hour. A failing input is saved in the package's testdata/fuzz directory,
+# where it becomes a regression test.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,9 +12,9 @@ failed=() output=$(mktemp)
 trap 'rm -f "$output"' EXIT
 for target in "${targets[@]}"; do
 	name=${target##* } package=${target%/*}
-	# By default it would look for up to a minute for a shorter form of each input that is of interest.
+	# Limit minimization, which by default takes up to a minute for each interesting input.
 	go test -run '^$' -fuzz "^$name\$" -fuzztime "${each}s" -fuzzminimizetime 10x "$package" 2>&1 | tee "$output" && continue
-	# Where the machine is busy, the end of the time alone can fail a target (golang/go#75804).
+	# On a busy machine, a target can fail just because its time is up (golang/go#75804). Ignore that failure.
 	if grep -q 'Failing input written' "$output" || ! grep -qx ' *context deadline exceeded' "$output"; then
 		failed+=("$package $name")
 	fi

@@ -1,8 +1,8 @@
 #!/bin/sh
-# Puts the API server of Kubernetes into the user's cache directory, where internal/kubeserver looks.
+# Installs the Kubernetes API server in the user's cache directory, where internal/kubeserver finds it.
 #
-#   kubernetes.sh build   compiles the version of tools/kubernetes/go.mod, once: it takes minutes
-#   kubernetes.sh quick   takes conda-forge's, if there is none yet and micromamba is installed
+#   kubernetes.sh build   compiles the version in tools/kubernetes/go.mod, unless it is already built (takes minutes)
+#   kubernetes.sh quick   installs conda-forge's build with micromamba, unless an API server is already installed
 set -eu
 cd "$(dirname "$0")/kubernetes"
 
@@ -21,7 +21,7 @@ build)
 quick)
 	! PATH=$PATH:$dir:$dir/conda/bin command -v kube-apiserver >/dev/null || exit 0
 	if ! command -v micromamba >/dev/null; then
-		echo 'missing for the tests: kube-apiserver, which "make kubernetes" builds (tests that need it are skipped)' >&2
+		echo 'kube-apiserver is not installed, so the tests that need it will be skipped; to build it, run: make kubernetes' >&2
 		exit 0
 	fi
 	echo "installing: kube-apiserver" >&2

@@ -1,13 +1,15 @@
 #!/bin/sh
-# Installs what the tests need and finds missing, from Debian's packages:
-# ZooKeeper's jars, a JDK, Chromium, PostgreSQL, MariaDB, Redis, Prometheus, Node, mmdebstrap, peers to test against.
-# Needs root for that; as another user it only says what is missing. Then, from npm, into the
-# user's cache directory: dynalite, which speaks DynamoDB's protocol. Last, the API server of Kubernetes:
-# see kubernetes.sh.
+# Installs the test dependencies that are missing:
+#
+#   - Debian packages: ZooKeeper's jars, a JDK, Chromium, PostgreSQL, MariaDB, Redis, Prometheus, Node.js,
+#     mmdebstrap, and the other lock clients that the tests compare with. This step requires root. For other
+#     users, the script only lists the missing packages.
+#   - dynalite, a DynamoDB emulator, from npm into the user's cache directory.
+#   - The Kubernetes API server. See kubernetes.sh.
 set -eu
 
 missing=
-need() { # need PACKAGE TEST…: the package, if the test fails
+need() { # need PACKAGE COMMAND…: adds PACKAGE to $missing if COMMAND fails
 	package=$1
 	shift
 	"$@" >/dev/null 2>&1 || missing="$missing $package"
@@ -36,13 +38,13 @@ need libcurator-recipes-java has_jar curator-recipes
 debian() {
 	[ -n "$missing" ] || return 0
 	if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-		echo "missing for the tests:$missing (tests that need them are skipped)" >&2
+		echo "these packages are not installed, so the tests that need them will be skipped:$missing" >&2
 		return 0
 	fi
 	echo "installing:$missing" >&2
 	export DEBIAN_FRONTEND=noninteractive
-	# Tests start servers of their own. Debian would start one of each package, and again with the machine's
-	# next start those that this policy has kept from it now.
+	# The tests start their own servers, so keep Debian from starting each package's server during installation.
+	# The policy is temporary: Debian still starts those servers at the next boot.
 	policy=/usr/sbin/policy-rc.d
 	if [ ! -e "$policy" ]; then
 		printf '#!/bin/sh\nexit 101\n' >"$policy"
@@ -50,20 +52,20 @@ debian() {
 		trap 'rm -f "$policy"' EXIT
 	fi
 	apt-get update -qq
-	# The names are separate words.
+	# Word splitting is intended.
 	# shellcheck disable=SC2086
 	apt-get install -y -qq --no-install-recommends $missing >/dev/null
 }
 
 dynalite=4.0.0
-npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # internal/dynaserver looks there
+npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where internal/dynaserver finds dynalite
 
 has_dynalite() { grep -q "\"version\": \"$dynalite\"" "$npm_dir/node_modules/dynalite/package.json"; }
 
 npm_packages() {
 	! has_dynalite 2>/dev/null || return 0
 	if ! command -v npm >/dev/null; then
-		echo "missing for the tests: dynalite, since there is no npm (tests that need it are skipped)" >&2
+		echo "cannot install dynalite without npm, so the tests that need it will be skipped" >&2
 		return 0
 	fi
 	echo "installing: dynalite $dynalite" >&2

@@ -1,5 +1,6 @@
-// Command release builds all that is published of a version into dist: "make release". One commit and
-// one version of Go give the same bytes, wherever and whenever they are built.
+// Command release builds all release artifacts into the dist directory. Run it with "make release".
+//
+// The build is reproducible: the same commit and Go version produce identical files on any machine.
 package main
 
 import (
@@ -22,7 +23,7 @@ var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "a
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("release: ")
-	version := flag.String("version", "", "such as v0.2.0-rc.1 (default: the first of the changelog)")
+	version := flag.String("version", "", "version to build, such as v0.2.0-rc.1 (default: the first version in CHANGELOG.md)")
 	flag.Parse()
 	if err := buildCommit(*version); err != nil {
 		log.Fatal(err)
@@ -66,7 +67,7 @@ func (r release) build(dist string, platforms []platform) (err error) {
 			return err
 		}
 	}
-	log.Printf("%s is in %s", r.version, dist)
+	log.Printf("built %s in %s", r.version, dist)
 	return nil
 }
 

@@ -87,8 +87,8 @@ func TestWhatIsReleased(t *testing.T) {
 		shell(t, ".", "git init -q; git add .; git -c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -m x")
 	}
 	commit("## Unreleased\n")
-	require.ErrorContains(t, buildCommit(""), `"Unreleased" is no version`)
-	require.ErrorContains(t, buildCommit("0.2"), `"0.2" is no version`)
+	require.ErrorContains(t, buildCommit(""), `"Unreleased" is not a valid version`)
+	require.ErrorContains(t, buildCommit("0.2"), `"0.2" is not a valid version`)
 
 	commit("## v0.2.0\n\nSee [a](docs/a.md).\n\n## v0.1.0\n\nOld.\n")
 	r, err := describe("")
@@ -96,9 +96,9 @@ func TestWhatIsReleased(t *testing.T) {
 	require.Equal(t, "See [a](https://github.com/lockctl/lockctl/blob/v0.2.0/docs/a.md).\n", r.notes)
 	require.NoError(t, r.checkTree())
 	shell(t, ".", "git update-ref refs/tags/v0.2.0 HEAD~")
-	require.ErrorContains(t, buildCommit(""), "tag of another commit")
+	require.ErrorContains(t, buildCommit(""), "tag v0.2.0 points to another commit")
 	shell(t, ".", "touch new")
-	require.ErrorContains(t, buildCommit(""), "the tree has changes")
+	require.ErrorContains(t, buildCommit(""), "the working tree has uncommitted changes")
 }
 
 // debian unpacks a fresh system, which is made once and kept in the user's cache directory.

@@ -38,7 +38,7 @@ func describe(version string) (r release, err error) {
 	section, _, _ = strings.Cut(section, "\n## ")
 	heading, notes, _ := strings.Cut(section, "\n")
 	if r.version = cmp.Or(version, strings.TrimSpace(heading)); r.version == "" || semver.Canonical(r.version) != r.version {
-		return r, fmt.Errorf("%q is no version, such as v0.2.0: name one in the first heading of CHANGELOG.md, or by VERSION=", r.version)
+		return r, fmt.Errorf("%q is not a valid version: put a version such as v0.2.0 in the first section heading of CHANGELOG.md, or set VERSION", r.version)
 	}
 	r.notes = localLink.ReplaceAllString(strings.TrimSpace(notes), "](https://"+modulePath+"/blob/"+r.version+"/$1)") + "\n"
 	head, err := output(nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
@@ -55,10 +55,10 @@ func describe(version string) (r release, err error) {
 func (r release) checkTree() error {
 	changes, err := output(nil, "git", "status", "--porcelain")
 	if err != nil || changes != "" {
-		return cmp.Or(err, errors.New("the tree has changes: commit or stash them"))
+		return cmp.Or(err, errors.New("the working tree has uncommitted changes: commit or stash them"))
 	}
 	if tagged, err := output(nil, "git", "rev-parse", "--verify", "refs/tags/"+r.version+"^{commit}"); err == nil && tagged != r.commit {
-		return fmt.Errorf("%s is the tag of another commit: check that out, or begin a new section in CHANGELOG.md", r.version)
+		return fmt.Errorf("tag %s points to another commit: check out the tag, or add a section for a new version to CHANGELOG.md", r.version)
 	}
 	return nil
 }

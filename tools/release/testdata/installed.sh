@@ -1,4 +1,4 @@
-# Runs in a fresh Debian. install and remove are those of the package's format.
+# Runs in a fresh Debian system. The caller defines install and remove for the package format under test.
 install
 lockctl hold demo --backend sqlite:locks.db -- printenv LOCKCTL_TOKEN
 
@@ -10,8 +10,8 @@ complete -p lockctl
 ls /usr/share/zsh/*/_lockctl /usr/share/fish/vendor_completions.d/lockctl.fish
 test "$(stat -c %U:%a /etc/lockctl/lockctl.env)" = root:600
 
-# systemd has nothing to say against the units, and lockctl understands their commands: it gets as
-# far as the service, which is not there.
+# systemd must accept the units without warnings, and lockctl must accept their command lines. Each command
+# gets as far as connecting to the backend, which is unreachable (exit code 69).
 test -z "$(systemd-analyze verify --man=no lockctl-console.service lockctl-job@x.service lockctl-hold@x.service 2>&1)"
 for unit in /usr/lib/systemd/system/lockctl-*; do
 	code=0
@@ -20,7 +20,7 @@ for unit in /usr/lib/systemd/system/lockctl-*; do
 	test $code = 69
 done
 
-# An update keeps the settings.
+# An upgrade preserves the configuration.
 echo LOCKCTL_PASSWORD=mine >>/etc/lockctl/lockctl.env
 install
 grep mine /etc/lockctl/lockctl.env
