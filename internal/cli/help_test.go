@@ -35,7 +35,7 @@ func TestHelp(t *testing.T) {
 	}
 	each(root)
 	_, out, _ = run(t, nil, "dev", "--help")
-	usual, few, _ := strings.Cut(out, "\nFlags that few need:\n")
+	usual, few, _ := strings.Cut(out, "\nAdvanced flags:\n")
 	require.Contains(t, usual, "--demo")
 	require.NotContains(t, usual, "--data-dir")
 	require.Contains(t, few, "--data-dir")

@@ -37,6 +37,6 @@ func TestImmuneCommandIsToldFirst(t *testing.T) {
 	require.Error(t, err)
 	require.Equal(t, exitUnavailable, cmd.ProcessState.ExitCode(), "%s", out)
 	lines := strings.Split(string(out), "\n")
-	require.Contains(t, lines[0], "lockctl can't kill what ./sudo starts, owned by another user")
+	require.Contains(t, lines[0], "cannot kill processes started by ./sudo (owned by another user)")
 	require.Equal(t, 1, strings.Count(string(out), "owned by another user"))
 }

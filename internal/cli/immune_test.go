@@ -28,7 +28,7 @@ func TestImmuneCommandIsToldOnce(t *testing.T) {
 		s.sayImmune("sleep (8)")
 		text, err := os.ReadFile(errs.Name())
 		require.NoError(t, err)
-		require.Equal(t, "lockctl: the command may outlive what it runs under, for lockctl can't kill sleep (7), owned by another user."+
-			" Start lockctl as that user instead: "+c.want+"\n", string(text))
+		require.Equal(t, "lockctl: cannot kill sleep (7) (owned by another user), so the command may keep running if the hold is lost;"+
+			" run lockctl as that user instead: "+c.want+"\n", string(text))
 	}
 }

@@ -136,8 +136,8 @@ func TestBreakAtTerminal(t *testing.T) {
 
 	require.NoError(t, pty.Terminal.Close()) // ends the reading
 	reading.Wait()
-	require.Contains(t, seen.String(), `lock "job" has changed hands; nothing was done`)
-	require.Contains(t, seen.String(), `holds lock "job", queued since`)
+	require.Contains(t, seen.String(), `lock "job" was not broken: the holder or waiter shown above no longer has an entry`)
+	require.Contains(t, seen.String(), `holds lock "job" (entry `)
 }
 
 // TestWaitAtTerminal has a person told why nothing happens, without --verbose.

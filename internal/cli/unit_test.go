@@ -62,19 +62,19 @@ func TestSecretInURL(t *testing.T) {
 	t.Cleanup(free)
 	for _, where := range []string{"postgres://" + nobody + "/db?password=secret", "postgres://" + nobody + "/db?sslpassword=secret"} {
 		_, _, errs := run(t, nil, "ls", "--backend", where)
-		require.Contains(t, errs, "list of processes")
+		require.Contains(t, errs, "process list")
 		require.NotContains(t, errs, "secret")
 		_, _, errs = run(t, []string{"LOCKCTL_BACKEND=" + where}, "ls")
-		require.NotContains(t, errs, "list of processes")
+		require.NotContains(t, errs, "process list")
 	}
 	for _, e := range []string{"etcd", "zk", "postgres", "mysql", "redis"} {
 		where := e + "://ann:secret@" + nobody
 		code, _, errs := run(t, nil, "ls", "--backend", where)
 		require.Equal(t, exitUsage, code)
-		require.Contains(t, errs, "lockctl: --backend has a password, which others can see in the list of processes: give the URL in LOCKCTL_BACKEND")
+		require.Contains(t, errs, "lockctl: --backend contains a password, which other users can see in the process list: set the URL in LOCKCTL_BACKEND")
 		code, _, errs = run(t, []string{"LOCKCTL_BACKEND=" + where}, "ls")
 		require.Equal(t, exitUnavailable, code, errs)
-		require.Equal(t, "lockctl: can't reach "+nobody+": connection refused\n", errs)
+		require.Equal(t, "lockctl: cannot reach "+nobody+": connection refused\n", errs)
 	}
 }
 
@@ -158,10 +158,10 @@ func TestNamedBackends(t *testing.T) {
 	}
 	code, _, errs := run(t, nil, "console", "--backend", "a=etcd://h", "--backend", "a=zk://h")
 	require.Equal(t, exitUsage, code)
-	require.Contains(t, errs, `two backends are called "a"`)
+	require.Contains(t, errs, `duplicate backend name "a"`)
 	code, _, errs = run(t, nil, "ls", "--backend", "prod=etcd://u:s3cret@h")
 	require.Equal(t, exitUsage, code)
-	require.Contains(t, errs, "--backend has a password")
+	require.Contains(t, errs, "--backend contains a password")
 	code, _, errs = run(t, []string{"LOCKCTL_BACKEND=prod=what://h"}, "ls")
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, errs, "backend URL must begin with")

@@ -37,6 +37,6 @@ func TestUnprotectedPassword(t *testing.T) {
 		}()
 		<-ended
 		require.Len(t, said, 1, url)
-		require.True(t, strings.HasPrefix(said[0], "without TLS others on the way can learn the password: add "), said[0])
+		require.True(t, strings.HasPrefix(said[0], "the password can be intercepted because the connection does not use TLS: add "), said[0])
 	}
 }
