@@ -19,7 +19,7 @@ func (a *app) jobState(ctx context.Context, name string) (err error) {
 		return err
 	}
 	defer c.close(&err)
-	s, err := job.Look(ctx, c.client, name)
+	s, err := job.Inspect(ctx, c.client, name)
 	switch {
 	case err != nil:
 		return err

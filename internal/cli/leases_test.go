@@ -49,13 +49,13 @@ func testPasswords(t *testing.T, backend string) {
 	require.Equal(t, exitOK, code, errs)
 	code, errs = as(url.UserPassword("ann", "s3cret"), "ls")
 	require.Equal(t, exitDenied, code)
-	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" has another password, or does not exist\n$`, errs)
+	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: wrong password for user "ann", or the user does not exist\n$`, errs)
 	if u.Scheme == "redis" { // which takes who gives no password for somebody else
 		return
 	}
 	code, errs = as(url.User("ann"), "ls")
 	require.Equal(t, exitDenied, code)
-	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" needs a password.*: set LOCKCTL_PASSWORD, or .*password-file= in the URL\n$`, errs)
+	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" requires a password.*: set LOCKCTL_PASSWORD or add password-file=PATH to the URL\n$`, errs)
 }
 
 func TestPostgres(t *testing.T) {
@@ -131,7 +131,7 @@ func TestRedisThatEvicts(t *testing.T) {
 	url := "redis://" + redisserver.Start(t, "--maxmemory-policy", "allkeys-lru").Addr()
 	code, stderr := runAlone(t, url, "hold", "job", "--", "true")
 	require.Equal(t, exitOK, code)
-	require.Contains(t, stderr, "lockctl: "+url+": when it runs out of memory")
+	require.Contains(t, stderr, "lockctl: "+url+": the server can evict held locks when it runs out of memory")
 }
 
 func TestRedlock(t *testing.T) {
