@@ -229,10 +229,10 @@ func TestScreenFitsTheTerminal(t *testing.T) {
 	}
 	lines := s.lines(now, 80, 10)
 	require.Equal(t, "etcd://h  12:00:00 UTC  40 objects  live", lines[0])
-	require.Equal(t, "… and 34 more: watch a longer prefix", lines[len(lines)-1])
+	require.Equal(t, "… and 34 more; use a longer prefix to see them", lines[len(lines)-1])
 
 	require.NoError(t, s.change(recipes.Change{Kind: recipes.WatchLost, Err: errors.New("gone\x1b")}))
-	require.Contains(t, s.lines(now, 80, 10)[0], `UNREACHABLE, trying again: gone\x1b`)
+	require.Contains(t, s.lines(now, 80, 10)[0], `UNREACHABLE, retrying: gone\x1b`)
 	require.NoError(t, s.change(recipes.Change{Kind: recipes.ObjectChanged, Object: recipes.Object{Kind: recipes.KindMutex, Name: "n00"}}))
 	require.Contains(t, s.lines(now, 80, 10)[0], "39 objects")
 }
