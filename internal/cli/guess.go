@@ -80,26 +80,27 @@ func adviceFor(parent *cobra.Command, word string) string {
 			return guess.advice
 		}
 	}
-	var exact, similar []string
+	var likely, similar []string
 	for _, cmd := range parent.Commands() {
 		if cmd.Hidden {
 			continue
 		}
 		path := fmt.Sprintf("%q", cmd.CommandPath())
 		switch {
-		case cmd.Name() == word, cmd.HasAlias(word), slices.Contains(subcommandSynonyms[word], cmd.Name()):
-			exact = append(exact, path)
+		case cmd.Name() == word, cmd.HasAlias(word), len(word) >= 3 && strings.HasPrefix(cmd.Name(), word),
+			slices.Contains(subcommandSynonyms[word], cmd.Name()):
+			likely = append(likely, path)
 		case resembles(word, cmd.Name()), slices.ContainsFunc(cmd.Aliases, func(alias string) bool { return resembles(word, alias) }):
 			similar = append(similar, path)
 		}
 		for _, sub := range cmd.Commands() { // the parent command was left out
 			if sub.Name() == word {
-				exact = append(exact, fmt.Sprintf("%q", sub.CommandPath()))
+				likely = append(likely, fmt.Sprintf("%q", sub.CommandPath()))
 			}
 		}
 	}
-	if len(exact) > 0 {
-		similar = exact
+	if len(likely) > 0 {
+		similar = likely
 	}
 	if len(similar) == 0 {
 		return ""
@@ -107,11 +108,8 @@ func adviceFor(parent *cobra.Command, word string) string {
 	return "did you mean " + joinWords(similar, "or") + "?"
 }
 
-// resembles reports whether word is an abbreviation or a likely misspelling of name.
+// resembles reports whether word is a likely misspelling of name.
 func resembles(word, name string) bool {
-	if len(word) >= 3 && strings.HasPrefix(name, word) {
-		return true
-	}
 	if len(name) > 5 {
 		return withinEdits(word, name, 2)
 	}

@@ -138,6 +138,8 @@ func TestBreakAtTerminal(t *testing.T) {
 	reading.Wait()
 	require.Contains(t, seen.String(), `lock "job" was not broken: the holder or waiter shown above no longer has an entry`)
 	require.Contains(t, seen.String(), `holds lock "job" (entry `)
+	require.Contains(t, seen.String(), `lock "job" was not broken: the name you typed does not match`)
+	require.Equal(t, 1, strings.Count(seen.String(), `broke lock "job", which was held by`))
 }
 
 // TestWaitAtTerminal has a person told why nothing happens, without --verbose.

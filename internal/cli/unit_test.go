@@ -280,9 +280,9 @@ func TestJobTexts(t *testing.T) {
 schedule   @every 1h0m0s
 completed  none
 last       tick 2026-03-01T03:00:00Z, attempt 2, by p\x1b[2J@h: failed after 1.5s: no\ndisk
-running    nothing; tick 2026-03-01T03:00:00Z is left after attempt 2, by p\x1b[2J@h
+running    no; tick 2026-03-01T03:00:00Z is unfinished after attempt 2 by p\x1b[2J@h
 next       2026-03-01T04:00:00Z
-run by     nobody
+holder     none
 `, b.String())
 	at := backend{url: "etcd://h:1?user=u"}
 	for want, e := range map[string]job.Event{
