@@ -84,8 +84,10 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 	defer done()
 	err = a.operator(c).Break(breaking, name, entry, reason)
 	switch {
+	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
+		return &exit{exitNotAcquired, fmt.Errorf("lock %q: the waiter shown above has already left the wait queue", name)}
 	case errors.Is(err, recipes.ErrConflict):
-		return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the holder or waiter shown above no longer has an entry", name)}
+		return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the hold shown above has already ended", name)}
 	case err != nil:
 		return err
 	}

@@ -103,11 +103,11 @@ func testBadLabels(t *testing.T, n *namespace) {
 		require.Contains(t, contents(p.output), text)
 		require.Equal(t, 1, strings.Count(contents(p.output), "\n"))
 	}
-	refused("app=scheduler", exitUsage, `--pod-label "app" is on the pod already`)
-	refused("leader", exitUsage, "is not a label")
-	refused("leader=a,b", exitUsage, "is not a label")
+	refused("app=scheduler", exitUsage, `--pod-label "app" is already set on the pod`)
+	refused("leader", exitUsage, "is not a valid Kubernetes label")
+	refused("leader=a,b", exitUsage, "is not a valid Kubernetes label")
 	p.Name = "other"
-	refused("leader=x", exitUsage, `there is none called "other": set POD_NAME`)
+	refused("leader=x", exitUsage, `but pod "other" was not found: set POD_NAME`)
 	p.Spec.ServiceAccountName = "default"
 	refused("leader=x", exitDenied, `cannot list resource "pods"`)
 }

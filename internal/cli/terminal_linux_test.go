@@ -136,7 +136,7 @@ func TestBreakAtTerminal(t *testing.T) {
 
 	require.NoError(t, pty.Terminal.Close()) // ends the reading
 	reading.Wait()
-	require.Contains(t, seen.String(), `lock "job" was not broken: the holder or waiter shown above no longer has an entry`)
+	require.Contains(t, seen.String(), `lock "job" was not broken: the hold shown above has already ended`)
 	require.Contains(t, seen.String(), `holds lock "job" (entry `)
 	require.Contains(t, seen.String(), `lock "job" was not broken: the name you typed does not match`)
 	require.Equal(t, 1, strings.Count(seen.String(), `broke lock "job", which was held by`))

@@ -286,9 +286,9 @@ holder     none
 `, b.String())
 	at := backend{url: "etcd://h:1?user=u"}
 	for want, e := range map[string]job.Event{
-		"etcd://h:1 can't be reached, trying again: gone":        {Kind: job.Unreachable, Err: errors.New("gone")},
-		`job "x": 1 tick skipped, the last 2026-03-01T03:00:00Z`: {Kind: job.Skipped, Skipped: 1, Tick: tick},
-		`job "x": tick 2026-03-01T03:00:00Z was abandoned by h; it is run again`: {
+		"etcd://h:1 is unreachable, retrying: gone":                   {Kind: job.Unreachable, Err: errors.New("gone")},
+		`job "x": skipped 1 tick, most recently 2026-03-01T03:00:00Z`: {Kind: job.Skipped, Skipped: 1, Tick: tick},
+		`job "x": tick 2026-03-01T03:00:00Z was abandoned by h; will retry`: {
 			Kind: job.Ended, Again: true, Attempt: job.Attempt{Tick: tick, By: recipes.Owner{Program: "h"}, Outcome: job.Abandoned},
 		},
 	} {

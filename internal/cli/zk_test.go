@@ -18,7 +18,7 @@ import (
 func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
-	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places"}
+	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places", "core/blocked"}
 	runScripts(t, scriptService{scheme: "zk", addr: server.Addrs()[0]}, soak.Or(quick, []string{"core/*"})...)
 }
 
