@@ -180,11 +180,11 @@ func TestSecureRefuses(t *testing.T) {
 		url  backendurl.URL
 		says string
 	}{
-		{backendurl.URL{TLS: true, CACert: missing}, "cacert that can't be read"},
-		{backendurl.URL{TLS: true, CACert: dir}, "cacert that can't be read"},
-		{backendurl.URL{TLS: true, CACert: empty}, "without a certificate"},
-		{backendurl.URL{TLS: true, Cert: missing, Key: missing}, "cert and key that can't be used"},
-		{backendurl.URL{TLS: true, Cert: empty, Key: empty}, "cert and key that can't be used"},
+		{backendurl.URL{TLS: true, CACert: missing}, "cacert file that cannot be read"},
+		{backendurl.URL{TLS: true, CACert: dir}, "cacert file that cannot be read"},
+		{backendurl.URL{TLS: true, CACert: empty}, "contains no PEM certificate"},
+		{backendurl.URL{TLS: true, Cert: missing, Key: missing}, "cert and key that cannot be loaded"},
+		{backendurl.URL{TLS: true, Cert: empty, Key: empty}, "cert and key that cannot be loaded"},
 	}
 	for _, c := range cases {
 		_, err := c.url.Secure()
