@@ -77,10 +77,7 @@ func unread(err error) bool {
 }
 
 // noTable replaces the drivers' advice for Go programs, because lockctl creates the table itself.
-var noTable = strings.NewReplacer(
-	"create the table with Migrate", createdOnFirstUse, "make the table with Migrate", createdOnFirstUse,
-	"create it with Migrate", createdOnFirstUse,
-)
+var noTable = strings.NewReplacer("create the table with Migrate", createdOnFirstUse, "create it with Migrate", createdOnFirstUse)
 
 const createdOnFirstUse = "the table is created when the first lock is acquired"
 
