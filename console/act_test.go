@@ -130,12 +130,12 @@ func TestActsOnLocks(t *testing.T) {
 
 	_, page := get(t, s.url+"/object?backend=mem&name=deploy/prod")
 	require.Contains(t, page, `href="/act?do=break&amp;backend=mem&amp;kind=mutex&amp;name=deploy/prod"`)
-	require.NotContains(t, page, "read only")
+	require.NotContains(t, page, "read-only")
 	_, page = get(t, s.url+"/act?do=break&backend=mem&name=deploy/prod")
 	require.Contains(t, page, "ci-4")
 	require.Contains(t, page, "lockctl break deploy/prod --reason TEXT --backend etcd://h:1")
 
-	require.Equal(t, "The holder was asked to release it.", s.done(s.form("ask", recipes.KindMutex, "deploy/prod")))
+	require.Equal(t, "The release request was sent.", s.done(s.form("ask", recipes.KindMutex, "deploy/prod")))
 	request := <-hold.Asked()
 	require.Equal(t, "because", request.Why)
 	require.Equal(t, "console", request.By.Program)
@@ -143,7 +143,7 @@ func TestActsOnLocks(t *testing.T) {
 	form := s.form("break", recipes.KindMutex, "deploy/prod", "typed", "deploy/production")
 	response, page := s.send("/act", form)
 	require.Equal(t, http.StatusBadRequest, response.code)
-	require.Contains(t, page, "That is not the name of the lock.")
+	require.Contains(t, page, "The name you typed does not match the lock's name.")
 	require.Contains(t, page, `value="because"`, "what was typed is still there")
 	form.Set("typed", "deploy/prod")
 
@@ -151,12 +151,12 @@ func TestActsOnLocks(t *testing.T) {
 	require.NoError(t, hold.Unlock(ctx))
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusGone, response.code)
-	require.Contains(t, page, "Nobody holds the lock any more.")
+	require.Contains(t, page, "The lock is no longer held")
 	hold, err = m.Lock(ctx)
 	require.NoError(t, err)
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
-	require.Contains(t, page, "The lock has changed hands. Nothing was done. deployer@ci-4:11 holds it now.")
+	require.Contains(t, page, "The lock has changed hands, so it was not broken. The current holder is deployer@ci-4:11.")
 	response, page = s.send("/api/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
 	var failure actFailure
@@ -193,11 +193,11 @@ func TestActsOnWhatIsStored(t *testing.T) {
 	form.Set("rate", "many")
 	response, page := s.send("/act", form)
 	require.Equal(t, http.StatusBadRequest, response.code)
-	require.Contains(t, page, "“many” is no rate")
+	require.Contains(t, page, "“many” is not a valid rate")
 	require.Contains(t, page, `value="many"`)
 	form.Set("rate", "20/s")
 	s.done(form)
-	state, err := ratelimit.Look(ctx, s.client, "api")
+	state, err := ratelimit.Inspect(ctx, s.client, "api")
 	require.NoError(t, err)
 	require.Equal(t, "20/s, burst 5", operate.Allows(state.Config))
 
@@ -219,14 +219,14 @@ func TestActsOnWhatIsStored(t *testing.T) {
 	form.Set("value", "mine\r\nis text") // but the version is not that any more
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
-	require.Contains(t, page, "Someone else has changed the value")
+	require.Contains(t, page, "The value has changed since you loaded the page")
 	form.Set("version", strconv.FormatUint(v.Version, 10))
 	s.done(form)
 	v, err = register.Get(ctx)
 	require.NoError(t, err)
 	require.Equal(t, "mine\nis text", v.Value)
 	require.Equal(t, "console", v.By.Program)
-	require.Equal(t, "What was stored of it was removed.", s.done(s.form("remove", recipes.KindRegister, "config")))
+	require.Equal(t, "The stored state was removed.", s.done(s.form("remove", recipes.KindRegister, "config")))
 
 	latch, err := s.client.Latch("migrated", 1)
 	require.NoError(t, err)
@@ -292,7 +292,7 @@ func TestActsOnQueues(t *testing.T) {
 
 	form := s.form("requeue", recipes.KindQueue, "mails")
 	form["item"] = []string{"m3", "m4", "none"}
-	require.Equal(t, "Handed out again: 2. Others had changed 1, which stay as they are.", s.done(form))
+	require.Equal(t, "Requeued 2 items. Skipped 1 item that had changed in the meantime.", s.done(form))
 	s.seen(recipes.KindQueue, "mails", dead(7))
 	form = s.form("delete", recipes.KindQueue, "mails", "error", "no host 1")
 	_, page = s.send("/act?preview=1", form)
@@ -305,7 +305,7 @@ func TestActsOnQueues(t *testing.T) {
 	form["seen"] = []string{"1 "}
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
-	require.Contains(t, page, "more than were shown")
+	require.Contains(t, page, "The number of matching dead letters has grown")
 
 	q, err := recipes.NewQueue[int](s.client, "mails", nil)
 	require.NoError(t, err)
@@ -325,7 +325,7 @@ func TestWhoMayNotAct(t *testing.T) {
 	s := newStage(t, nil)
 	_, page := get(t, s.url+"/object?backend=mem&kind=barrier&name=gate")
 	require.Contains(t, page, `href="/act?do=set&amp;`, "it leads to the command")
-	require.Contains(t, page, "read only")
+	require.Contains(t, page, "read-only")
 	_, page = get(t, s.url+"/act?do=set&backend=mem&kind=barrier&name=gate")
 	require.Contains(t, page, "lockctl barrier set gate --backend etcd://h:1")
 	require.NotContains(t, page, "<button")
@@ -380,7 +380,7 @@ func TestBrowserActs(t *testing.T) {
 	page.isReadable("ask")
 	page.write("#reason", "urgent fix")
 	page.click(".buttons button")
-	page.until("document.querySelector('.done').innerText === 'The holder was asked to release it.' && " + isLive)
+	page.until("document.querySelector('.done').innerText === 'The release request was sent.' && " + isLive)
 	require.Equal(t, "urgent fix", (<-hold.Asked()).Why)
 	page.until("!location.search.includes('done')") // a reload does not say it again
 
@@ -401,7 +401,7 @@ func TestBrowserActs(t *testing.T) {
 	page.write("#reason", "sale")
 	page.click(".buttons button")
 	page.until("document.querySelector('#object').innerText.includes('50/s') && " + isLive)
-	state, err := ratelimit.Look(ctx, s.client, "api")
+	state, err := ratelimit.Inspect(ctx, s.client, "api")
 	require.NoError(t, err)
 	require.Equal(t, ratelimit.PerSecond(50), state.Config.Rate)
 

@@ -46,7 +46,7 @@ func TestActsShow(t *testing.T) {
 	live(t, c)
 	f := follow(t, url, "view=object&backend=etcd&kind=mutex&name=deploy")
 	f.next()
-	require.Regexp(t, `^Held for .* by deploy.sh on build-2 \(release 4.2\); nobody waits\.$`, explained(f.parts["object"]))
+	require.Regexp(t, `^Held for .* by deploy.sh on build-2 \(release 4.2\)\. There are no waiters\.$`, explained(f.parts["object"]))
 
 	ann, at := recipes.Owner{Program: "lockctl", Host: "ops", User: "ann"}, time.Now()
 	ask := recipes.Act{Do: recipes.ActAsk, Kind: recipes.KindLock, Name: "deploy", Part: "1", Reason: "an <urgent> fix", By: ann, At: at}
@@ -55,7 +55,7 @@ func TestActsShow(t *testing.T) {
 	limit := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: "pool", Before: "5", After: "8", By: ann, At: at}
 	people <- []recipes.Act{ask, earlier, limit}
 	f.until(func() bool { return strings.Contains(f.parts["object"], "&lt;urgent&gt;") })
-	require.Contains(t, textOf(f.parts["object"]), "ann asked to release it on")
+	require.Contains(t, textOf(f.parts["object"]), "ann requested release on")
 	require.NotContains(t, f.parts["object"], "of another holder")
 
 	broke := ask
@@ -63,7 +63,7 @@ func TestActsShow(t *testing.T) {
 	people <- []recipes.Act{broke, ask, earlier, limit}
 	f.until(func() bool { return strings.Contains(f.parts["object"], "it hung") })
 	s.say(t, gone("deploy", "1"))
-	f.until(func() bool { return strings.Contains(f.parts["object"], "Nobody holds this lock") })
+	f.until(func() bool { return strings.Contains(f.parts["object"], "This lock is not held") })
 	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock on", "who has broken it stays")
 	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
 

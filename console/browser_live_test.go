@@ -51,7 +51,7 @@ func TestBrowserFollowsALock(t *testing.T) {
 	list.until(isLive)
 	list.until(isEmpty)
 	lock.until(isLive)
-	lock.until("document.body.innerText.includes('This console has seen no lock of this name')")
+	lock.until("document.body.innerText.includes('This console has not seen any lock with this name')")
 
 	first := contend(t, url, "jobs/daily", "first")
 	list.until(row(daily))
@@ -83,7 +83,7 @@ func TestBrowserFollowsALock(t *testing.T) {
 	third.release(t)
 	list.until("!" + row(daily))
 	list.until(isEmpty)
-	lock.until("document.body.innerText.includes('Nobody holds this lock')")
+	lock.until("document.body.innerText.includes('This lock is not held')")
 }
 
 func TestBrowserReconnects(t *testing.T) {

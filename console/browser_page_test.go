@@ -18,7 +18,7 @@ func TestBrowserWithoutScript(t *testing.T) {
 	page := openTab(browser, t, withoutScript())
 	page.open(url)
 	text := words(page.eval("document.body.innerText"))
-	require.Contains(t, text, "Without JavaScript this page shows the state of")
+	require.Contains(t, text, "JavaScript is disabled, so this page shows the state as of")
 	require.Contains(t, text, "jobs/daily")
 	require.Contains(t, text, "static as of")
 	require.Contains(t, text, "Since, UTC")

@@ -63,7 +63,7 @@ func TestLimiterPage(t *testing.T) {
 	url, s := varied(t)
 	_, page := get(t, url+"/object?backend=etcd&kind=limiter&name=api")
 	text := textOf(page)
-	for _, want := range []string{"Allows 100/s burst 50", "Mode leased", "There 20", "Out 30", "app@api-1:7 30 80 takes part", "500 were admitted", "20 denied"} {
+	for _, want := range []string{"Limit 100/s, burst 50", "Mode leased", "Available 20", "Leased 30", "app@api-1:7 30 80 active", "500 admitted", "20 rejected"} {
 		require.Contains(t, text, want)
 	}
 	require.NotContains(t, text, "degraded")
@@ -74,11 +74,11 @@ func TestLimiterPage(t *testing.T) {
 		driver.Event{Type: driver.Delete, Entry: old.Entry})
 	viewer.until(func() bool {
 		part := viewer.parts["object"]
-		return strings.Contains(textOf(part), "900 were admitted") && strings.Contains(part, `class="admitted"`) &&
+		return strings.Contains(textOf(part), "900 admitted") && strings.Contains(part, `class="admitted"`) &&
 			strings.Contains(part, `class="denied"`) && strings.Contains(textOf(part), "degraded")
 	})
 	s.say(t, storedOf(driver.SpaceRate, "api", 60, "7", app("api-1")), driver.Event{Type: driver.Delete, Entry: storedOf(driver.SpaceRate, "api", 50, "", app("")).Entry})
 	viewer.until(func() bool {
-		return strings.Contains(textOf(viewer.parts["object"]), "can't be read") || strings.Contains(viewer.parts["object"], "can&#39;t be read")
+		return strings.Contains(textOf(viewer.parts["object"]), "The stored state of this limiter is malformed.")
 	})
 }

@@ -130,16 +130,16 @@ func TestHistoryRefusals(t *testing.T) {
 	s := filled(1)
 	api := startWith(t, s) + "/api/"
 	for query, want := range map[string]string{
-		"history?limit=0":           "Bad limit “0”: expected a number from 1 to 1000.\n",
-		"history?limit=x%0a":        "Bad limit “x\\n”: expected a number from 1 to 1000.\n",
-		"history?acts=maybe":        "Bad acts “maybe”: expected true or false.\n",
-		"history?since=soon":        "Bad since “soon”: expected a time, such as 24h or 2026-12-01T03:00:00Z.\n",
-		"history?since=1h&until=2h": "Bad until “2h”: it must be later than “since”.\n",
-		"history?kind=":             "Bad kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
-		"history?cursor=x":          "Bad cursor “x”: expected a cursor from a previous response.\n",
-		"history?cursor=" + url.QueryEscape(cursor{At: night, Read: -1}.String()): "Bad cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
-		"history?title=x": "There is no parameter “title”: it is one of name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
-		"stats?limit=3":   "There is no parameter “limit”: it is one of name, prefix, kind, backend, user, since, until.\n",
+		"history?limit=0":           "Invalid limit “0”: expected a number from 1 to 1000.\n",
+		"history?limit=x%0a":        "Invalid limit “x\\n”: expected a number from 1 to 1000.\n",
+		"history?acts=maybe":        "Invalid acts “maybe”: expected true or false.\n",
+		"history?since=soon":        "Invalid since “soon”: expected a time, such as 24h or 2026-12-01T03:00:00Z.\n",
+		"history?since=1h&until=2h": "Invalid until “2h”: it must be later than “since”.\n",
+		"history?kind=":             "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
+		"history?cursor=x":          "Invalid cursor “x”: expected a cursor from a previous response.\n",
+		"history?cursor=" + url.QueryEscape(cursor{At: night, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
+		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
+		"stats?limit=3":   "Unknown parameter “limit”. Valid parameters: name, prefix, kind, backend, user, since, until.\n",
 	} {
 		answer, body := get(t, api+query)
 		require.Equal(t, http.StatusBadRequest, answer.code, query)
@@ -191,14 +191,14 @@ func TestTimeline(t *testing.T) {
 	t.Parallel()
 	url := startWith(t, deployed())
 	_, page := get(t, url+deployHistory+"&at=2026-12-01T03:00&span=1h")
-	require.Equal(t, "On 2026-12-01 03:00:00 it was held by deploy.sh on build-2 (release 4.2), since 2026-12-01 02:13:00; "+
-		"ann broke it on 2026-12-01 03:20:00: it &lt;b&gt;hung&lt;/b&gt;; 1 waited.", explained(page))
+	require.Equal(t, "At 2026-12-01 03:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 02:13:00. "+
+		"The lock was broken by ann at 2026-12-01 03:20:00 (reason: it &lt;b&gt;hung&lt;/b&gt;). 1 process was waiting.", explained(page))
 	require.Regexp(t, `<rect class="failed" x="0%" y="40" width="83.33%"`, page)
 	require.Regexp(t, `<rect class="wait" x="30%" y="60" width="53.33%"`, page)
 	require.Regexp(t, `<rect class="over" x="83.33%" y="60" width="16.67%"`, page)
 	require.Regexp(t, `<circle class="act broke" cx="83.33%"`, page)
 	require.Equal(t, 2, strings.Count(page, "<td role=\"cell\" class=\"c-held"), "the table has the same holds")
-	for _, title := range []string{"← Earlier", "Closer", "Wider"} {
+	for _, title := range []string{"← Earlier", "Zoom in", "Zoom out"} {
 		href := regexp.MustCompile(`<a href="([^"]*)">` + title).FindStringSubmatch(page)
 		require.NotNil(t, href, title)
 		answer, other := get(t, strings.TrimSuffix(url, "/locks")+strings.ReplaceAll(href[1], "&amp;", "&"))
@@ -210,7 +210,7 @@ func TestTimeline(t *testing.T) {
 	require.Equal(t, explained(page), explained(again))
 
 	_, page = get(t, url+deployHistory+"&at=2026-12-01T01:30&span=10m")
-	require.Equal(t, "On 2026-12-01 01:30:00 nobody had it.", explained(page))
+	require.Equal(t, "At 2026-12-01 01:30:00, this console was not observing the backend. No hold is recorded, but the lock may have been held.", explained(page))
 	require.Contains(t, page, "No holds are recorded for this period.")
 	for _, bad := range []string{"at=soon", "at=2026-12-01&span=x", "since=2026-12-02&until=2026-12-01", "at=2026-12-01&span=99999w"} {
 		answer, _ := get(t, url+deployHistory+"&"+bad)
@@ -261,8 +261,8 @@ func TestBrowserHistory(t *testing.T) {
 	page.eval("document.querySelector('[name=at]').value = '2026-12-01T12:00:00', ''")
 	page.click(".picker button")
 	page.until("new URLSearchParams(location.search).get('at') === '2026-12-01T03:00:00Z' && document.querySelector('.said')")
-	require.Equal(t, "On 2026-12-01 12:00:00 it was held by deploy.sh on build-2 (release 4.2), since 2026-12-01 11:13:00; "+
-		"ann broke it on 2026-12-01 12:20:00: it <b>hung</b>; 1 waited.", words(page.eval("document.querySelector('.said').innerText")))
+	require.Equal(t, "At 2026-12-01 12:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 11:13:00. "+
+		"The lock was broken by ann at 2026-12-01 12:20:00 (reason: it <b>hung</b>). 1 process was waiting.", words(page.eval("document.querySelector('.said').innerText")))
 	require.Equal(t, "2026-12-01T12:00:00", page.eval("document.querySelector('[name=at]').value.padEnd(19, ':00')"))
 	page.isReadable("a history")
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
@@ -279,7 +279,7 @@ func TestHistoryPageGoesOn(t *testing.T) {
 	require.Equal(t, 100, strings.Count(page, `class="c-held`)-1)
 	require.Contains(t, textOf(page), "after 2026-12-01")
 	require.Contains(t, textOf(page), "by 2026-12-01")
-	older := regexp.MustCompile(`<a href="([^"]*)">Older ones`).FindStringSubmatch(page)
+	older := regexp.MustCompile(`<a href="([^"]*)">Show older holds`).FindStringSubmatch(page)
 	_, page = get(t, strings.TrimSuffix(url, "/locks")+strings.ReplaceAll(older[1], "&amp;", "&"))
 	require.Equal(t, 50, strings.Count(page, `class="c-held`)-1)
 }

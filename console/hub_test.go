@@ -266,7 +266,7 @@ func TestHubKnowsWhatItDoesNotKnow(t *testing.T) {
 	h := newTestHub(t)
 	free := view{backend: backendView{Name: "etcd"}, object: recipes.Object{Kind: recipes.KindMutex, Name: "free"}}
 	said := func(u update) string { return string(u.parts[len(u.parts)-1].fragment().html) }
-	require.Contains(t, said(h.current(free)), "This console has seen no mutex of this name.")
+	require.Contains(t, said(h.current(free)), "This console has not seen any mutex with this name.")
 	base := h.revision
 	h.lose(h.b, errors.New("gone"))
 	require.Contains(t, said(h.current(free)), "The holder of this lock is unknown.")

@@ -133,13 +133,13 @@ func TestPartition(t *testing.T) {
 	require.Contains(t, row["holder"], "1 member, 3 shards owned")
 	row = cells(t, page, "nightly")
 	require.Equal(t, "job", row["kind"])
-	require.Equal(t, "app completed next 2 Mar 03:00:00 UTC", row["holder"])
-	require.Contains(t, cells(t, page, "broken")["holder"], "can&#39;t be read")
+	require.Equal(t, "app completed next tick 2 Mar 03:00:00 UTC", row["holder"])
+	require.Contains(t, cells(t, page, "broken")["holder"], "malformed stored state")
 	require.Contains(t, page, `<symbol id="kind-partition"`)
 	require.Contains(t, page, `<symbol id="kind-job"`)
 	_, page = get(t, url+"/object?backend=etcd&kind=partition&name=ingest")
 	_, nightly := get(t, url+"/object?backend=etcd&kind=job&name=nightly")
-	for _, want := range []string{"Idle, held by app on ctl-1 ; the next tick is due on 2 Mar 03:00:00 UTC ; the last one completed on 1 Mar 03:00:00 UTC ago", "Schedule CRON_TZ=UTC 0 3 * * *", "1 holder app ctl-1 7"} {
+	for _, want := range []string{"Idle. The job&#39;s lock is held by app on ctl-1 . The next tick is due on 2 Mar 03:00:00 UTC . Last run: completed (scheduled on 1 Mar 03:00:00 UTC ago ).", "Schedule CRON_TZ=UTC 0 3 * * *", "1 holder app ctl-1 7"} {
 		require.Contains(t, textOf(nightly), want)
 	}
 	for _, want := range []string{"Shards owned 3 of 5", "Moving 1", "1 one app etl-1 7 3 3 0–1, 3", "1 one two"} {
@@ -191,7 +191,7 @@ func TestListOfAllKinds(t *testing.T) {
 		"frozen": {"barrier", "set by app", "adm-2 7", "–"},
 		"phase":  {"double-barrier", "round 7, 1 of 2 inside", "etl-1 7", "1 waiting"},
 		"pay":    {"once", "1 running, 1 recorded", "pay-1 7", "–"},
-		"api":    {"limiter", "full rest 100/s burst 50, 20 there, 30 out at 1 process", "api-1 7", "–"},
+		"api":    {"limiter", "full rest 100/s burst 50, 20 available, 30 leased to 1 process", "api-1 7", "–"},
 	} {
 		row := cells(t, page, name)
 		require.Equal(t, want.kind, row["kind"], name)
@@ -276,18 +276,18 @@ func TestPageOfEachKind(t *testing.T) {
 	t.Parallel()
 	url, _ := varied(t)
 	for object, wants := range map[string][]string{
-		"semaphore&name=pool":       {"Permits 2 of 5", "holder app web-1 7 2 ", "Finished holds"},
-		"election&name=main":        {"State led", "by app on ctl-1 in term 11264; next in succession is app on ctl-2 , which has waited", "Value 10.0.0.1:80", "1 leader app ctl-1 7 3 ", "2 candidate app ctl-2 7 7 ", "Completed terms"},
+		"semaphore&name=pool":       {"Permits 2 of 5", "holder app web-1 7 2 ", "Completed holds"},
+		"election&name=main":        {"State has leader", "by app on ctl-1 in term 11264. The next candidate is app on ctl-2 , which has waited", "Value 10.0.0.1:80", "1 leader app ctl-1 7 3 ", "2 candidate app ctl-2 7 7 ", "Completed terms"},
 		"mutex&name=job":            {"State held", "1 holder app app-1 7"},
 		"boss&name=boss":            {"State held", "1 holder app app-2 7"},
 		"group&name=web":            {"Members 2", "1 app web-2 7 {&#34;addr&#34;:&#34;10.0.0.2&#34;}", "2 app web-3 7 – "},
 		"queue&name=mail":           {"Ready 1 Delayed 1 Taken 1 Dead 1 Idle workers 1", "ready-1 ready 4 0 ", "delayed-1 delayed 0 0", "due in", "taken-1 taken 0 2 ", "app mail-1 7", "dead-1 dead 0 0", "nobody could", "1 waiting app mail-2 7"},
-		"register&name=config":      {"Version 30", "By app adm-1 7", "{ &#34;limit&#34;: 20, &#34;hosts&#34;: ["},
-		"counter&name=builds":       {"Count 42", "Version 31", "By app ci-1 7"},
-		"latch&name=ready":          {"State closed", "Counted 2 of 5", "By app web-4 7", "3 of 5 left"},
-		"barrier&name=frozen":       {"State set", "By app adm-2 7"},
-		"double-barrier&name=phase": {"Round 7 Inside 1 of 2", "Waiting 1", "1 inside app etl-1 7", "2 waiting app etl-2 7"},
-		"once&name=pay":             {"Running 1 Waiting 0 Recorded 1", "1 worker order/2 app pay-2 7", "order/1"},
+		"register&name=config":      {"Version 30", "Updated by app adm-1 7", "{ &#34;limit&#34;: 20, &#34;hosts&#34;: ["},
+		"counter&name=builds":       {"Count 42", "Version 31", "Updated by app ci-1 7"},
+		"latch&name=ready":          {"State closed", "Counted down 2 of 5", "Updated by app web-4 7", "counted down 3 more times"},
+		"barrier&name=frozen":       {"State set", "Set by app adm-2 7"},
+		"double-barrier&name=phase": {"Round 7 Entered 1 of 2", "Waiting 1", "1 inside app etl-1 7", "2 waiting app etl-2 7"},
+		"once&name=pay":             {"Running 1 Waiting 0 Results 1", "1 worker order/2 app pay-2 7", "order/1"},
 	} {
 		response, page := get(t, url+"/object?backend=etcd&kind="+object)
 		require.Equal(t, http.StatusOK, response.code)
@@ -300,7 +300,7 @@ func TestPageOfEachKind(t *testing.T) {
 		require.NotContains(t, page, "the result")
 	}
 	_, old := get(t, url+"/lock?backend=etcd&name=main")
-	require.Contains(t, textOf(old), "State led", "an older address leads to the lock")
+	require.Contains(t, textOf(old), "State has leader", "an older address leads to the lock")
 }
 
 func TestPageOfWhatIsNotThere(t *testing.T) {
@@ -308,7 +308,7 @@ func TestPageOfWhatIsNotThere(t *testing.T) {
 	url, _ := varied(t)
 	for _, kind := range recipes.Kinds() {
 		_, page := get(t, url+"/object?backend=etcd&name=none&kind="+string(kind))
-		require.Regexp(t, "This console has seen no "+string(kind)+" of this name.", page, kind)
+		require.Regexp(t, "This console has not seen any "+string(kind)+" with this name.", page, kind)
 		_, page = get(t, url+"/object?backend=etcd&name=job&kind="+string(kind))
 		require.Equal(t, kind.Family() == recipes.KindLock, strings.Contains(page, "app-1"), "a name can be another kind's too")
 	}
@@ -340,12 +340,12 @@ func TestStreamOfKinds(t *testing.T) {
 
 	s.say(t, pauseOf(51, app("adm-3")))
 	queue.until(func() bool {
-		return strings.Contains(textOf(queue.parts["object"]), "Goes on manually By app adm-3")
+		return strings.Contains(textOf(queue.parts["object"]), "Resumes manually Paused by app adm-3")
 	})
 	require.Contains(t, textOf(queue.parts["object"]), "Reason &lt;new&gt; server Workers that ignore the pause because their version does not support it app mail-1")
 	list.until(func() bool { return strings.Contains(list.rows["etcd/queue/mail"], "paused") })
 	s.say(t, removed(pauseOf(51, app(""))))
-	queue.until(func() bool { return !strings.Contains(textOf(queue.parts["object"]), "Goes on") })
+	queue.until(func() bool { return !strings.Contains(textOf(queue.parts["object"]), "Resumes") })
 
 	s.say(t, removed(storedOf(driver.SpaceBarrier, "frozen", 33, "{}", app(""))))
 	list.until(func() bool { return list.rows["etcd/barrier/frozen"] == "" })

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
@@ -92,6 +93,31 @@ func TestLocksOnly(t *testing.T) {
 			require.Equal(t, http.StatusOK, response.code, page)
 		})
 	}
+}
+
+// TestLeaseStorePages checks that no page claims to know the waiters of a lease store, or promises to notify the holder.
+func TestLeaseStorePages(t *testing.T) {
+	t.Parallel()
+	s, _ := onLeases(t, func(*Backend) {})
+	_, page := get(t, s.url)
+	require.Contains(t, textOf(page), "Locks held 1 Waiters unknown")
+	require.Equal(t, "waiters unknown", cells(t, page, "deploy")["queue"])
+	_, page = get(t, s.url+"/object?backend=db&name=deploy")
+	require.Contains(t, explained(page), waitersUnknown)
+	require.NotContains(t, page, "no waiters")
+	_, page = get(t, s.url+"/history?backend=db&name=deploy")
+	require.Contains(t, page, "Lease stores have no wait queue")
+	_, page = get(t, s.url+"/act?do=break&backend=db&name=deploy")
+	require.Contains(t, page, "This store cannot notify the holder")
+	require.Contains(t, page, "The holder does not see the reason")
+	require.NotContains(t, page, "is notified")
+
+	viewers := access.Policy{Rules: []access.Rule{{Users: []string{"ann"}, May: []access.Verb{access.See}}}}
+	require.True(t, s.c.scopes.of(viewers.Rights(access.Person{Name: "ann"})).states()[0].Leases, "restricted roles have their own view")
+	election := detailModel{Backend: backendView{Leases: true}, objectView: objectView{Object: recipes.Object{Kind: recipes.KindElection}}}
+	require.Contains(t, election.next(nil).plain(), "The other candidates are unknown")
+	mixed := summaryModel{tally: tally{waiting: 3}, Leases: true}
+	require.Contains(t, textOf(string(render(summaryStrip(site{}, mixed)))), "Waiters at least 3")
 }
 
 // TestIncompleteConfiguration checks that what an embedding program leaves out causes an error, not a panic.

@@ -54,7 +54,7 @@ func TestListPage(t *testing.T) {
 	require.Equal(t, http.StatusOK, response.code)
 	require.Equal(t, []string{"billing/charge", "deploy/prod", "jobs/daily", "legacy"}, names(page))
 	for _, want := range []string{
-		"<title>Objects · Locks of &lt;us&gt;</title>", "lockctl v9", "read only", "<noscript>", "Reload it",
+		"<title>Objects · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
 		`href="/object?backend=etcd&amp;kind=mutex&amp;name=jobs/daily"`, "report", "nightly", "ann", "web-1", "another program", "10.0.0.9",
 		`data-depth="1"`, ">4 objects<", `aria-sort="ascending"`,
 	} {
@@ -127,12 +127,12 @@ func TestClusters(t *testing.T) {
 		require.Contains(t, page, `class="list single"`)
 	}
 	_, page = get(t, url+"/?cluster=prod&q=x")
-	require.Contains(t, textOf(page), "Locks held 1 Waiting 1")
+	require.Contains(t, textOf(page), "Locks held 1 Waiters 1")
 	require.Contains(t, page, `<input type="hidden" name="cluster" value="prod">`)
 	require.Contains(t, page, `href="/?cluster=prod&amp;kind=mutex&amp;q=x"`)
 	response, page := get(t, url+"/?cluster=nope")
 	require.Equal(t, http.StatusNotFound, response.code)
-	require.Contains(t, page, "There is no backend “nope” here.")
+	require.Contains(t, page, "Backend “nope” not found.")
 	_, page = get(t, url+"/api/objects?cluster=zk")
 	require.Contains(t, page, `"backend":"zk","name":"frozen"`)
 	require.NotContains(t, page, "jobs/")
@@ -169,12 +169,12 @@ func TestListPageIsCut(t *testing.T) {
 	_, page := get(t, url)
 	require.Len(t, names(page), maxListed)
 	require.Contains(t, page, ">310 objects<")
-	require.Contains(t, page, "The first 100 of 310 are shown.")
+	require.Contains(t, page, "Showing the first 100 of 310 objects.")
 	all := regexp.MustCompile(`<a href="(/\?[^"]*show=all[^"]*)"`).FindStringSubmatch(page)
 	require.NotNil(t, all)
 	_, page = get(t, url+strings.ReplaceAll(all[1], "&amp;", "&"))
 	require.Len(t, names(page), 310)
-	require.NotContains(t, page, "are shown.")
+	require.NotContains(t, page, "Showing the first")
 	_, page = get(t, url+"/?q=lock-305")
 	require.Equal(t, []string{"lock-305"}, names(page))
 }
@@ -193,7 +193,7 @@ func TestLockPage(t *testing.T) {
 
 	response, page = get(t, url+"/lock?backend=etcd&name=nobody%2Fwants%20it")
 	require.Equal(t, http.StatusOK, response.code)
-	require.Contains(t, page, "This console has seen no lock of this name.")
+	require.Contains(t, page, "This console has not seen any lock with this name.")
 	require.Contains(t, page, `data-view="view=object&amp;backend=etcd&amp;kind=lock&amp;name=nobody/wants+it"`)
 }
 
@@ -215,7 +215,7 @@ func TestSharedHolders(t *testing.T) {
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
 	require.Equal(t, 3, strings.Count(page, ">holder</span>"))
 	require.Equal(t, 1, strings.Count(page, ">waiting</span>"))
-	require.Regexp(t, `^Held for .* by search on web-1 and 2 more; next is rebuild on build-1, which has waited .*\.$`, explained(page))
+	require.Regexp(t, `^Held for .* by search on web-1 and 2 more\. The next waiter is rebuild on build-1, which has waited .*\.$`, explained(page))
 }
 
 func TestLockPageOfALongQueue(t *testing.T) {
@@ -230,8 +230,8 @@ func TestLockPageOfALongQueue(t *testing.T) {
 	live(t, c)
 	_, page := get(t, url+"/lock?backend=etcd&name=hot")
 	require.Equal(t, maxQueue-1, strings.Count(page, ">waiting</span>"))
-	require.Contains(t, page, "and 50 more behind them")
-	require.Regexp(t, `next is p on node-1\., which has waited .*, and 248 more\.$`, explained(page))
+	require.Contains(t, page, "50 more not shown.")
+	require.Regexp(t, `The next waiter is p on node-1\., which has waited .*, followed by 248 more\.$`, explained(page))
 
 	all := regexp.MustCompile(`<a href="(\?[^"]*show=all)"`).FindStringSubmatch(page)
 	require.NotNil(t, all)
@@ -256,7 +256,7 @@ func TestDeadLettersAreSeen(t *testing.T) {
 	live(t, c)
 	_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 	require.Contains(t, page, "bad-one")
-	require.Contains(t, page, "and 7 more behind them")
+	require.Contains(t, page, "7 more not shown.")
 }
 
 func TestAnswersAreCompressed(t *testing.T) {
@@ -280,14 +280,14 @@ func TestPagesThatAreNotThere(t *testing.T) {
 	t.Parallel()
 	_, url, _ := furnished(t)
 	for path, want := range map[string]string{
-		"/lock?backend=nope&name=x":                           "There is no backend “nope” here.",
+		"/lock?backend=nope&name=x":                           "Backend “nope” not found.",
 		"/lock?backend=%E2%80%AE&name=x":                      "“\\u202e”",
 		"/lock?backend=etcd":                                  "An object name must be 1 to 512 bytes long.",
 		"/lock?backend=etcd&name=" + strings.Repeat("x", 513): "1 to 512 bytes",
 		"/nothing":               "Page not found.",
-		"/assets/console.js":     "There is no file",
-		"/assets/../console.go":  "There is no file",
-		"/assets/%2e%2e/main.go": "There is no file",
+		"/assets/console.js":     "” not found.",
+		"/assets/../console.go":  "” not found.",
+		"/assets/%2e%2e/main.go": "” not found.",
 	} {
 		response, page := get(t, url+path)
 		require.Equal(t, http.StatusNotFound, response.code, path)

@@ -129,7 +129,7 @@ func TestNeeds(t *testing.T) {
 	}
 	j.hold("deploy", true, "1", "2", "3")
 	j.hold("<other>", true, "4")
-	const deploy = "warning: deploy held for since 1 Mar 12:01:10 UTC by prog-1 on web-1 , 2 waiting, the first for since 1 Mar 11:00:00 UTC ; usually 14 s"
+	const deploy = "warning: deploy held for since 1 Mar 12:01:10 UTC by prog-1 on web-1 , 2 waiting, the longest for since 1 Mar 11:00:00 UTC ; a typical hold lasts 14 s"
 	require.Equal(t, deploy, j.after(0))
 	const other = "warning: &lt;other&gt; held for since 1 Mar 12:01:10 UTC by prog-4 on web-1"
 	require.Equal(t, other+" "+deploy, j.after(5*time.Hour))
@@ -248,11 +248,11 @@ func TestAcknowledge(t *testing.T) {
 	for _, bad := range [][]string{nil, {"reason", " "}, {"reason", "x", "for", "31d"}, {"reason", "x", "for", "soon"}, {"reason", "x", "for", "hours", "hours", "-1"}} {
 		code, text := send(bad...)
 		require.Equal(t, http.StatusBadRequest, code, bad)
-		require.Contains(t, text, "Give a ")
+		require.Contains(t, text, "Enter a ")
 	}
 	code, text := send("reason", "a <long> migration")
 	require.Equal(t, http.StatusOK, code)
-	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration ; comes back", text)
+	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration ; expires", text)
 	known := list()[0].Acknowledged
 	require.Equal(t, "a <long> migration", known.Reason)
 	require.WithinDuration(t, c.hub.now().Add(usualQuiet), known.Until, time.Minute)
@@ -284,7 +284,7 @@ func TestAcknowledgeRefused(t *testing.T) {
 	id := c.judge.found()[0].ID
 	_, page := get(t, address+"/acknowledge?id="+id)
 	require.Contains(t, page, "<fieldset disabled>")
-	require.Contains(t, page, "This console only shows")
+	require.Contains(t, page, "This console is read-only")
 	response, err := http.PostForm(address+"/acknowledge", url.Values{"id": {id}, "reason": {"x"}})
 	require.NoError(t, err)
 	response.Body.Close()

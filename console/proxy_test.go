@@ -54,7 +54,7 @@ rules:
 	b.until(isLive + " && document.querySelector('#object')")
 	const button = "[...document.querySelectorAll('.acts > *')].find(e => e.innerText.startsWith('Break'))"
 	require.Equal(t, "true", b.eval("String("+button+".disabled)"))
-	require.Contains(t, b.eval("document.body.innerText"), "Only these have the right “break” here: sre.")
+	require.Contains(t, b.eval("document.body.innerText"), "This requires the “break” permission, which is granted to: sre.")
 	lock := s.seen(recipes.KindLock, "deploy/prod", held)
 	form := url.Values{
 		"do": {"break"}, "backend": {"mem"}, "name": {"deploy/prod"}, "typed": {"deploy/prod"}, "reason": {"because"}, "entry": {entryValue(lock.Entries[0])},
@@ -96,7 +96,7 @@ func TestWritersSeeNoValues(t *testing.T) {
 	response, page := s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
 	require.NotContains(t, page, "hush")
-	require.Contains(t, page, "a value that you may not see")
+	require.Contains(t, page, "value hidden")
 	require.NotEmpty(t, s.done(s.form("value", recipes.KindRegister, "key", "value", "mine")))
 	now, err := r.Get(t.Context())
 	require.NoError(t, err)

@@ -145,7 +145,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 		for range 3 {
 			must(limiter.Allow(ctx, "secret-key"))
 		}
-		eventually(d.t, "the refused key should be stored", func() bool { return len(must(ratelimit.LookRefused(ctx, d.client, "api"))) > 0 })
+		eventually(d.t, "the refused key should be stored", func() bool { return len(must(ratelimit.TopRefused(ctx, d.client, "api"))) > 0 })
 		d.malformed(driver.SpaceRate, "bad-limiter", "secret-badlimiter")
 	},
 }

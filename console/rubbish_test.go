@@ -118,7 +118,7 @@ func TestRubbish(t *testing.T) {
 	at := serve(t, c)
 	live(t, c)
 
-	const broken = "can't be shown"
+	const broken = "malformed data"
 	_, page := get(t, at+"/?show=all")
 	require.True(t, utf8.ValidString(page))
 	require.NotContains(t, page, broken)
@@ -144,7 +144,7 @@ func TestRubbish(t *testing.T) {
 	require.Equal(t, rows, len(*all.Objects))
 	kinds := map[string]bool{}
 	for _, o := range *all.Objects {
-		require.NotContains(t, o.Summary, "can't be shown")
+		require.NotContains(t, o.Summary, "malformed data")
 		kinds[o.Kind] = true
 		query := url.Values{"backend": {o.Backend}, "kind": {o.Kind}, "name": {o.Name}}.Encode()
 		recorder := httptest.NewRecorder()
@@ -156,6 +156,7 @@ func TestRubbish(t *testing.T) {
 		require.Equal(t, http.StatusOK, recorder.Code, query)
 		require.True(t, utf8.Valid(recorder.Body.Bytes()), query)
 		require.NotContains(t, recorder.Body.String(), broken, query)
+		require.NotContains(t, recorder.Body.String(), "cannot be displayed", query)
 		require.NotContains(t, recorder.Body.String(), "NaN", query)
 		require.NotContains(t, recorder.Body.String(), "Inf", query)
 		require.Less(t, recorder.Body.Len(), 150<<10, query)
@@ -203,15 +204,15 @@ func TestPanicIsConfined(t *testing.T) {
 	live(t, c)
 	for _, sort := range []string{"", "queue", "holder", "held"} {
 		_, page := get(t, at+"/?sort="+sort)
-		require.Contains(t, cells(t, page, "bad")["holder"], "can't be shown")
+		require.Contains(t, cells(t, page, "bad")["holder"], "malformed data")
 		require.Equal(t, "42", cells(t, page, "good")["holder"])
 	}
 	_, page := get(t, at+"/object?backend=strange&kind=mutex&name=worse")
-	require.Contains(t, page, "This object can't be shown")
+	require.Contains(t, page, "This object cannot be displayed")
 	_, body := get(t, at+"/api/objects?pretty")
 	var all Snapshot
 	require.NoError(t, json.Unmarshal([]byte(body), &all))
 	require.Len(t, *all.Objects, 3)
-	require.Contains(t, (*all.Objects)[0].Summary, "can't be shown")
+	require.Contains(t, (*all.Objects)[0].Summary, "malformed data")
 	require.JSONEq(t, "42", string((*all.Objects)[1].Value))
 }

@@ -130,7 +130,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 		m := f.next()
 		require.Equal(t, "changes", m.Type)
 		require.Contains(t, f.rows[key], `data-depth="1"`)
-		require.Contains(t, f.parts["summary"], `Waiting</dt><dd class="num">1<`)
+		require.Contains(t, f.parts["summary"], `Waiters</dt><dd class="num">1<`)
 	}
 	require.Equal(t, first.rows[key], second.rows[key])
 	_, page := get(t, url)
@@ -181,13 +181,13 @@ func TestStreamOfOneLock(t *testing.T) {
 	live(t, c)
 	f := follow(t, url, "view=object&backend=etcd&name=jobs/daily")
 	f.next()
-	require.Contains(t, f.parts["object"], "has seen no lock of this name")
+	require.Contains(t, f.parts["object"], "has not seen any lock with this name")
 
 	s.say(t, gone("other", "o"), put("jobs/daily", "a", 6, program("report")))
 	m := f.next()
 	require.Empty(t, m.Rows)
 	require.Contains(t, f.parts["object"], "report")
-	require.NotContains(t, f.parts["object"], "has seen no")
+	require.NotContains(t, f.parts["object"], "has not seen any")
 	s.say(t, put("jobs/daily", "b", 7, program("second")))
 	f.until(func() bool { return strings.Contains(f.parts["object"], "second") })
 	require.Less(t, strings.Index(f.parts["object"], "report"), strings.Index(f.parts["object"], "second"), "in order")
@@ -197,7 +197,7 @@ func TestStreamOfOneLock(t *testing.T) {
 	eventually(t, "it should be free", func() bool { return c.hub.current(view{}).rows == nil })
 	again := follow(t, url, fmt.Sprintf("view=object&backend=etcd&name=jobs/daily&epoch=%s&revision=%d", f.hello.Epoch, f.revision))
 	again.next()
-	require.Contains(t, again.parts["object"], "Nobody holds this lock")
+	require.Contains(t, again.parts["object"], "This lock is not held")
 }
 
 func TestStreamCoalesces(t *testing.T) {

@@ -45,11 +45,11 @@ func TestUnseen(t *testing.T) {
 	const object = "/object?backend=etcd&name="
 	eventually(t, "it was seen", func() bool {
 		_, page := get(t, url+object+"jobs/daily")
-		return !strings.Contains(page, "This console has seen no")
+		return !strings.Contains(page, "This console has not seen any")
 	})
 	answer, page := get(t, url+object+"deploy/prodution")
 	require.Equal(t, http.StatusOK, answer.code)
-	require.Regexp(t, "deploy/prodution lock This console has seen no lock of this name. It has looked for since .* UTC . This page .* Did you mean one of these\\? deploy/production mutex on etcd", textOf(page))
+	require.Regexp(t, "deploy/prodution lock This console has not seen any lock with this name. The console has been watching the backend for since .* UTC . The object .* Did you mean one of these\\? deploy/production mutex on etcd", textOf(page))
 	require.NotContains(t, textOf(page), "free")
 	require.NotContains(t, page, "jobs/daily")
 	_, page = get(t, url+object+"other")
@@ -59,7 +59,7 @@ func TestUnseen(t *testing.T) {
 	s.say(t, gone("deploy/production", "1"))
 	eventually(t, "it is free", func() bool {
 		_, page := get(t, url+object+"deploy/production")
-		return !strings.Contains(page, "This console has seen no") && strings.Contains(textOf(page), "State free")
+		return !strings.Contains(page, "This console has not seen any") && strings.Contains(textOf(page), "State free")
 	})
 	_, page = get(t, url+object+"Deploy/Prod")
 	require.Contains(t, textOf(page), "deploy/production mutex on etcd")
@@ -75,5 +75,5 @@ func TestUnseenButRecorded(t *testing.T) {
 	s.say(t, event(driver.Reset), event(driver.Synced))
 	live(t, c)
 	_, page := get(t, url+"/object?backend=etcd+a&name=jobs/1")
-	require.Regexp(t, `It was last held by .* on 1 Dec 03:0\d:\d\d UTC`, textOf(page))
+	require.Regexp(t, `The last recorded holder was .*, which acquired it on 1 Dec 03:0\d:\d\d UTC`, textOf(page))
 }

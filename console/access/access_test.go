@@ -100,14 +100,14 @@ func TestIdentify(t *testing.T) {
 	_, err = p.Identify(ann, false)
 	require.ErrorIs(t, err, access.ErrUnknown, "anybody can send these headers")
 	_, err = p.Identify(request("X-Forwarded-User", "ann", "X-Forwarded-User", "root"), true)
-	require.ErrorContains(t, err, "several users")
+	require.ErrorContains(t, err, "more than one user header")
 
 	who, err = p.Identify(request("Authorization", "bearer s3cret"), false)
 	require.NoError(t, err)
 	require.Equal(t, "prometheus", who.Name)
 	for _, wrong := range []string{"Bearer s3cre", "Bearer ", "Bearer s3cret s3cret"} {
 		_, err = p.Identify(request("Authorization", wrong), true)
-		require.ErrorContains(t, err, "not known", wrong)
+		require.ErrorContains(t, err, "not valid", wrong)
 	}
 	_, err = p.Identify(request("Authorization", "Basic czNjcmV0"), true)
 	require.ErrorIs(t, err, access.ErrUnknown)
@@ -174,17 +174,17 @@ func TestReadErrors(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                             "access.yml: has no rules",
-		"rules:\n  - may: see":         "access.yml:2: rules: is for nobody",
-		"rules:\n  - groups: a":        "access.yml:2: rules: allows nothing",
-		"rules: [{groups: a, may: x}]": `access.yml:1: rules: may: "x" is none of see see-values ask break requeue delete configure, or all`,
-		"rules: [{groups: a, may: see, names: a*b}]":   `"a*b" has a "*" before its end`,
-		"rules: [{groups: a, may: all, names: []}]":    "access.yml:1: rules: names: is empty",
-		"rules: [{groups: a, may: all, clusters: []}]": "access.yml:1: rules: clusters: is empty",
-		"rules: {a: b}": `is no list: each rule begins with "- "`,
-		"rules: [{groups: a, may: see}]\ntokens: [{name: a}]":                                "access.yml:2: tokens: has either a file",
+		"rules:\n  - may: see":         "access.yml:2: rules: the rule applies to no one",
+		"rules:\n  - groups: a":        "access.yml:2: rules: the rule grants no permissions",
+		"rules: [{groups: a, may: x}]": `access.yml:1: rules: may: unknown permission "x": use see, see-values, ask, break, requeue, delete, configure, or all`,
+		"rules: [{groups: a, may: see, names: a*b}]":   `invalid pattern "a*b": "*" is allowed only at the end`,
+		"rules: [{groups: a, may: all, names: []}]":    "access.yml:1: rules: names: the list is empty",
+		"rules: [{groups: a, may: all, clusters: []}]": "access.yml:1: rules: clusters: the list is empty",
+		"rules: {a: b}": `expected a list; start each rule with "- "`,
+		"rules: [{groups: a, may: see}]\ntokens: [{name: a}]":                                "access.yml:2: tokens: the token needs exactly one of",
 		"rules: [{groups: a, may: see}]\ntokens: [{name: a, sha256: 12}]":                    "64 hexadecimal digits",
-		"rules: [{groups: a, may: see}]\ntokens: [{name: a, file: /nowhere}]":                "can't be read",
-		"rules: [{groups: a, may: see}]\nuser-header: 'X-User: ann'":                         "is not the name of a header",
+		"rules: [{groups: a, may: see}]\ntokens: [{name: a, file: /nowhere}]":                "the token file is unreadable",
+		"rules: [{groups: a, may: see}]\nuser-header: 'X-User: ann'":                         "is not a valid header name",
 		"rules: [{group: a, may: see}]":                                                      `unknown field "group"`,
 		"\xef\xbb\xbfrules:\r\n  - groups: [a]\r\n    may: [see]\r\n    clusters: [b, 1.5e]": "",
 	} {
@@ -218,7 +218,7 @@ func TestWarnings(t *testing.T) {
 	require.NoError(t, os.WriteFile(token, []byte("s3cret\n"), 0o600))
 	const rule = "rules:\n  - may: see\n    users: ann\n"
 	tokens := rule + "tokens:\n  - {name: a, sha256: " + hash + "}\n"
-	const shared = `access.yml:6: token "b" has the same secret as token "a" in line 5`
+	const shared = `access.yml:6: token "b" has the same secret as token "a" on line 5`
 	for text, want := range map[string]string{
 		rule + "    groups: viewers, pay":                                    `access.yml:4: "viewers, pay" is read as one item: write [viewers, pay] for a list`,
 		rule + "    names: pay/, conf":                                       `access.yml:4: "pay/, conf" is read as one item: write [pay/, conf]`,

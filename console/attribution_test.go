@@ -1,0 +1,114 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/recordurl"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
+)
+
+// asAnn matches the identity of actions that the user ann performs in the console.
+const asAnn = `console@\S+ \(ann\)`
+
+// forAnn returns options that let ann do everything, with an empty history database.
+func forAnn(t *testing.T) *Options {
+	history := must(recordurl.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "history.db"), nil))
+	t.Cleanup(func() { require.NoError(t, history.Close()) })
+	return &Options{
+		Access:         &access.Policy{Rules: []access.Rule{{Users: []string{"ann"}, May: access.Verbs()}}},
+		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+		Record:         history,
+	}
+}
+
+// annDoes performs an action as ann. The fields are pairs of names and values.
+func (s stage) annDoes(do, backend string, kind recipes.Kind, name string, fields ...string) {
+	s.t.Helper()
+	form := filledIn(do, backend, recipes.Object{Kind: kind, Name: name})
+	for i := 0; i < len(fields); i += 2 {
+		form.Set(fields[i], fields[i+1])
+	}
+	response, body := s.send("/api/act", form, "X-Forwarded-User", "ann")
+	require.Equal(s.t, http.StatusOK, response.code, body)
+}
+
+// requireBrokenByAnn checks the outcome of the hold of "deploy", as the history page and lockctl history print it.
+func (s stage) requireBrokenByAnn(backend string) {
+	s.t.Helper()
+	var outcome string
+	eventually(s.t, "the break should be recorded", func() bool {
+		for h := range s.c.opts.Record.Holds(s.t.Context(), record.Query{Name: "deploy"}) {
+			outcome = statejson.Ending(h.HoldRecord)
+		}
+		return strings.Contains(outcome, "broken")
+	})
+	require.Regexp(s.t, "broken by "+asAnn+": why", outcome)
+	_, page := fetch(s.t, http.MethodGet, s.url+"/history?name=deploy&backend="+backend, as("ann", ""))
+	require.Regexp(s.t, "broken by "+asAnn, page)
+	require.Contains(s.t, textOf(page), "break console ann ")
+	require.NotContains(s.t, textOf(page), "ann ann", "the label repeats the user")
+}
+
+func TestActionsNameTheUser(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), newStage(t, forAnn(t))
+	hold := must(must(s.client.Mutex("deploy", nil)).Lock(ctx))
+	entry := s.seen(recipes.KindLock, "deploy", held).Entries[0]
+	eventually(t, "the history should follow the backend", func() bool { return len(s.c.coverage("mem", time.Now()).periods) > 0 })
+	eventually(t, "the hold should be recorded", func() bool {
+		for range s.c.opts.Record.Holds(ctx, record.Query{Name: "deploy"}) {
+			return true
+		}
+		return false
+	})
+
+	s.annDoes("ask", "mem", recipes.KindLock, "deploy")
+	require.Regexp(t, asAnn, (<-hold.Asked()).By.String())
+	s.annDoes("break", "mem", recipes.KindLock, "deploy", "entry", entryValue(entry))
+	<-hold.Context().Done()
+	require.Regexp(t, "broken by "+asAnn+": why", context.Cause(hold.Context()).Error())
+	s.requireBrokenByAnn("mem")
+
+	s.annDoes("pause", "mem", recipes.KindQueue, "mail")
+	s.annDoes("set", "mem", recipes.KindBarrier, "gate")
+	for kind, name := range map[recipes.Kind]string{recipes.KindQueue: "mail", recipes.KindBarrier: "gate"} {
+		o := s.seen(kind, name, func(o recipes.Object) bool { return o.State != nil })
+		require.Regexp(t, "by "+asAnn, statejson.Summary(o, time.Now()))
+	}
+	for _, a := range must(s.client.Acts(ctx)) {
+		require.Regexp(t, asAnn, a.By.String(), a.Do)
+	}
+}
+
+// TestBreakOnLeasesNamesTheUser also checks that the console keeps the audit entry if Backend.Act does not.
+func TestBreakOnLeasesNamesTheUser(t *testing.T) {
+	t.Parallel()
+	ctx, file := t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db")
+	client := must(sqlite.Dial(ctx, file, nil))
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	must(must(client.Mutex("deploy", nil)).Lock(ctx))
+	backend := Backend{Name: "db", Client: client, Act: func(ctx context.Context, by recipes.Owner) (*operate.Client, error) {
+		client, err := sqlite.Dial(ctx, file, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{Owner: by}}})
+		return operate.New(client), err
+	}}
+	s := stage{t: t, c: must(New([]Backend{backend}, forAnn(t)))}
+	s.url = serve(t, s.c)
+	eventually(t, "the history should follow the backend", func() bool { return len(s.c.coverage("db", time.Now()).periods) > 0 })
+
+	s.annDoes("break", "db", recipes.KindLock, "deploy", "entry", entryValue(must(client.Inspect(ctx, "deploy")).Entries[0]))
+	s.requireBrokenByAnn("db")
+}
