@@ -287,7 +287,7 @@ func TestActsOnQueues(t *testing.T) {
 	require.Contains(t, page, `<input type="checkbox" form="picked" name="item" value="m3"`)
 	response, page := s.send("/act?preview=1&backend=mem&kind=queue&name=mails", url.Values{"do": {"requeue"}, "item": {"m3", "m4"}})
 	require.Equal(t, http.StatusOK, response.code)
-	require.Contains(t, page, "2 chosen")
+	require.Contains(t, page, "2 items selected")
 	require.Contains(t, page, "lockctl queue requeue mails m3 m4 --reason TEXT --backend etcd://h:1")
 
 	form := s.form("requeue", recipes.KindQueue, "mails")
@@ -415,5 +415,5 @@ func TestBrowserActs(t *testing.T) {
 	require.NoError(t, q.Remove(ctx, "m0"))
 	page.until("!" + row("m0"))
 	page.click(".acts button[value=requeue]")
-	page.until("document.body.innerText.includes('1 chosen') && document.querySelector('[name=item]').value === 'm1'")
+	page.until("document.body.innerText.includes('1 item selected') && document.querySelector('[name=item]').value === 'm1'")
 }

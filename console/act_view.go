@@ -100,7 +100,7 @@ func (m actModel) plan() string {
 	case "resume":
 		return "Workers start receiving items again immediately."
 	case "limit":
-		return "All clients of the limiter apply the new limit within a second."
+		return "All processes that use the limiter apply the new limit within a second."
 	case "lift":
 		return "All waiters pass the barrier, and processes that arrive later do not wait."
 	case "set":
@@ -118,7 +118,7 @@ func (m actModel) plan() string {
 
 // breakPlan describes a break. Only coordination stores can notify the holder.
 func (m actModel) breakPlan() string {
-	const unchanged = " If the lock changes hands before you confirm, it is not broken."
+	const unchanged = " If the lock changes hands before you confirm, the action is canceled."
 	if m.service.LocksOnly {
 		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
 			"This store cannot notify the holder, which keeps working until its next lease renewal fails (within a quarter of its TTL). " +

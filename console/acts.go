@@ -120,7 +120,7 @@ func actSentence(a recipes.Act) sentence {
 		s = s.say(" (").quote(statejson.Change(a)).say(")")
 	}
 	if s = s.say(" ").ago(a.At); a.Reason != "" {
-		s = s.say(": ").quote(a.Reason)
+		s = s.say(" (reason: ").quote(a.Reason).say(")")
 	}
 	return s
 }

@@ -68,7 +68,7 @@ func TestActsShow(t *testing.T) {
 	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
 
 	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")
-	require.Contains(t, textOf(page), "ann changed the limit ( 5 to 8 ) on", "of an object that is not there now")
+	require.Contains(t, textOf(page), "ann changed the limit ( 5 → 8 ) on", "of an object that is not there now")
 }
 
 // TestLinkToAJob follows links of holders to web pages, and to nothing else.

@@ -152,7 +152,7 @@ func TestBrowserOverdueTick(t *testing.T) {
 		page.open(url + path)
 		page.until(isLive)
 		const tick = "document.querySelector('time[data-soon]')"
-		page.until("/^overdue \\d+d/.test(" + tick + ".innerText)")
+		page.until("/^overdue by \\d+d/.test(" + tick + ".innerText)")
 		page.eval("String(" + tick + ".dataset.until = Date.now() + 7e6)")
 		page.until("/in 1h/.test(" + tick + ".innerText)")
 	}

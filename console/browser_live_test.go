@@ -100,7 +100,7 @@ func TestBrowserReconnects(t *testing.T) {
 	reconnecting := list.expect("document.querySelector('#link-word').innerText === 'reconnecting'")
 	d.shut()
 	reconnecting()
-	list.until("document.querySelector('#link-word').innerText === 'stale' && /since \\d+ s/.test(document.querySelector('#link-since').innerText)")
+	list.until("document.querySelector('#link-word').innerText === 'stale' && /last update \\d+ s ago/.test(document.querySelector('#link-since').innerText)")
 	list.until("document.title.includes('stale')")
 	require.Contains(t, list.eval(row(daily)+".innerText"), "first", "the last picture stays")
 	first.release(t)

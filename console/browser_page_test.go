@@ -21,7 +21,7 @@ func TestBrowserWithoutScript(t *testing.T) {
 	require.Contains(t, text, "JavaScript is disabled, so this page shows the state as of")
 	require.Contains(t, text, "jobs/daily")
 	require.Contains(t, text, "static as of")
-	require.Contains(t, text, "Since, UTC")
+	require.Contains(t, text, "Since (UTC)")
 	require.NotContains(t, text, "j k move")
 
 	s.say(t, put("taken/meanwhile", "8", 98, program("p")))

@@ -58,7 +58,7 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 		{recipes.KindMutex, "long", "xxx…", []driver.Event{
 			put("long", "a", 1, recipes.Owner{Program: long, Host: long, User: long, Label: long}),
 		}},
-		{recipes.KindGroup, "talkative", "and 300 more", many(500, func(i int) driver.Event {
+		{recipes.KindGroup, "talkative", "300 more not shown", many(500, func(i int) driver.Event {
 			return partOf(driver.SpaceGroup, "talkative", fmt.Sprint("g", i), uint64(i+1), recipes.KindGroup, `"published":"`+long[:64<<10]+`"`, app("a"))
 		})},
 		{recipes.KindQueue, "mail", "19800 more", many(20_000, func(i int) driver.Event {

@@ -133,7 +133,7 @@ func TestPartition(t *testing.T) {
 	require.Contains(t, row["holder"], "1 member, 3 shards owned")
 	row = cells(t, page, "nightly")
 	require.Equal(t, "job", row["kind"])
-	require.Equal(t, "app completed next tick 2 Mar 03:00:00 UTC", row["holder"])
+	require.Equal(t, "app completed next 2 Mar 03:00:00 UTC", row["holder"])
 	require.Contains(t, cells(t, page, "broken")["holder"], "malformed stored state")
 	require.Contains(t, page, `<symbol id="kind-partition"`)
 	require.Contains(t, page, `<symbol id="kind-job"`)
@@ -187,7 +187,7 @@ func TestListOfAllKinds(t *testing.T) {
 		"mail":   {"queue", "ready delayed taken dead 1 ready, 1 delayed, 1 taken, 1 dead", "–", "1 waiting"},
 		"config": {"register", `{&#34;limit&#34;:20,&#34;hosts&#34;:[&#34;a&#34;,&#34;b&#34;]}`, "adm-1 7", "–"},
 		"builds": {"counter", "42", "ci-1 7", "–"},
-		"ready":  {"latch", "3 of 5 left", "web-4 7", "–"},
+		"ready":  {"latch", "3 of 5 remaining", "web-4 7", "–"},
 		"frozen": {"barrier", "set by app", "adm-2 7", "–"},
 		"phase":  {"double-barrier", "round 7, 1 of 2 inside", "etl-1 7", "1 waiting"},
 		"pay":    {"once", "1 running, 1 recorded", "pay-1 7", "–"},

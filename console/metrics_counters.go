@@ -38,7 +38,7 @@ func newCounters() *counters {
 		}, groupLabels),
 		tokens: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "lockctl_fleet_limiter_tokens_total",
-			Help: "Rate-limit tokens admitted or rejected since the console started. Clients report their counts to the backend about once per period.",
+			Help: "Rate-limit tokens admitted or rejected since the console started. Processes report their counts to the backend about once per period.",
 		}, append(groupLabels[:len(groupLabels):len(groupLabels)], "outcome")),
 	}
 }

@@ -30,6 +30,7 @@ type need struct {
 	key      string // of the object's card
 	problems []problems.Problem
 	use      bool // it is about who holds the lock, and for how long
+	past     bool // it reports an event, not an ongoing condition
 }
 
 func (n need) first() problems.Problem { return n.problems[0] }
@@ -57,7 +58,7 @@ func newVerdict(found []problems.Problem, when map[string]problems.Condition, bl
 	inUse := map[string]int{} // by key, the need about who holds the lock
 	for _, p := range found {
 		n := need{problems: []problems.Problem{p}, use: when[p.Rule] == problems.Held || when[p.Rule] == problems.Waiting}
-		n.key = cardKey(p.Backend, n.object())
+		n.key, n.past = cardKey(p.Backend, n.object()), when[p.Rule] == problems.Lost
 		if i, ok := inUse[n.key]; ok && n.use {
 			v.needs[i].problems = append(v.needs[i].problems, p)
 			continue
@@ -186,26 +187,29 @@ func newNeedView(h *hub, n need, c *card) needView {
 		v.Stale, v.Backend = c.stale, *c.backend
 	}
 	if n.use && c != nil && c.object.Holding > 0 {
-		v.Said = guarded(func() sentence { return heldSaid(c.object, c.holds) }, func(string) sentence { return foundSaid(p) })
+		v.Said = guarded(func() sentence { return heldSaid(c.object, c.holds) }, func(string) sentence { return foundSaid(p, n.past) })
 	} else {
-		v.Said = foundSaid(p)
+		v.Said = foundSaid(p, n.past)
 	}
 	return v
 }
 
 // knownSaid says who knows of a problem, why it may go on, and until when.
 func knownSaid(a problems.Acknowledgement) sentence {
-	return sentence{}.say("acknowledged by ").person(a.By).say(": ").quote(a.Reason).say("; expires ").in(a.Until)
+	return sentence{}.say("acknowledged by ").person(a.By).say(" (reason: ").quote(a.Reason).say("); expires ").in(a.Until)
 }
 
 // foundSaid is a problem in the words of its rule.
-func foundSaid(p problems.Problem) sentence {
+func foundSaid(p problems.Problem, past bool) sentence {
 	words := escape(p.Text, maxTitle)
 	said := sentence{phrase{Quote: text{words, words}}}
-	if !p.Since.IsZero() {
-		said = said.say(", ").since(p.Since)
+	switch {
+	case p.Since.IsZero():
+		return said
+	case past:
+		return said.say(" (").ago(p.Since).say(")")
 	}
-	return said
+	return said.say(" (ongoing ").since(p.Since).say(")")
 }
 
 // heldSaid says who has held a lock for longest, for how long such are held, and who waits.

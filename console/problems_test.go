@@ -252,7 +252,7 @@ func TestAcknowledge(t *testing.T) {
 	}
 	code, text := send("reason", "a <long> migration")
 	require.Equal(t, http.StatusOK, code)
-	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration ; expires", text)
+	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration \\); expires", text)
 	known := list()[0].Acknowledged
 	require.Equal(t, "a <long> migration", known.Reason)
 	require.WithinDuration(t, c.hub.now().Add(usualQuiet), known.Until, time.Minute)
@@ -351,7 +351,7 @@ func TestRecall(t *testing.T) {
 	s.say(t, event(driver.Reset), event(driver.Synced))
 	eventually(t, "both are missed", func() bool { return len(c.judge.found()) == 2 })
 	_, page := get(t, address)
-	require.Regexp(t, "critical: boss no leader, and no candidate is left , for since .* 1 acknowledged critical: known", textOf(page))
+	require.Regexp(t, "critical: boss no leader and no candidates \\(ongoing for since .* 1 acknowledged critical: known", textOf(page))
 }
 
 // TestBrowserProblems comes to a page for the first time when the leader of an election has died.
@@ -369,7 +369,7 @@ func TestBrowserProblems(t *testing.T) {
 
 	page := openTab(browser, t)
 	page.open(listen(t, c))
-	page.until("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader, and no candidate is left')")
+	page.until("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader and no candidates')")
 	page.isReadable("a problem")
 	page.until("!document.querySelector('#needs .act')") // the console is read-only
 	page.open(page.eval("location.origin") + "/acknowledge?id=" + c.judge.found()[0].ID)

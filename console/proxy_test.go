@@ -96,7 +96,7 @@ func TestWritersSeeNoValues(t *testing.T) {
 	response, page := s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
 	require.NotContains(t, page, "hush")
-	require.Contains(t, page, "value hidden")
+	require.Contains(t, page, "You do not have permission to see the current value.")
 	require.NotEmpty(t, s.done(s.form("value", recipes.KindRegister, "key", "value", "mine")))
 	now, err := r.Get(t.Context())
 	require.NoError(t, err)

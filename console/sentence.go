@@ -218,7 +218,7 @@ func (m detailModel) limiterSaid() (s sentence) {
 	}
 	switch admitted, denied := m.lately(); {
 	case m.limiter.Degraded():
-		return s.say("Some clients cannot reach the backend and are making rate-limit decisions locally.")
+		return s.say("Some processes cannot reach the backend and are making rate-limit decisions locally.")
 	case denied != "0":
 		return s.say("Demand exceeds the limit, so some requests are being rejected.")
 	case admitted != "0":
