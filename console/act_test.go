@@ -297,7 +297,7 @@ func TestActsOnQueues(t *testing.T) {
 	form = s.form("delete", recipes.KindQueue, "mails", "error", "no host 1")
 	_, page = s.send("/act?preview=1", form)
 	require.Contains(t, page, "no host 1 (3)")
-	require.Equal(t, "Deleted: 3.", s.done(form))
+	require.Equal(t, "Deleted 3 items.", s.done(form))
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusGone, response.code, page)
 	s.bury(1)

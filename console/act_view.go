@@ -112,8 +112,8 @@ func (m actModel) plan() string {
 		return "Your value replaces the current one, unless the register has changed since you loaded this page. " +
 			"Valid JSON is stored as JSON, and any other text is stored as a string."
 	}
-	return "The object's stored state (" + newObjectView(&card{object: m.object, hub: &hub{}}, m.now).summary().Shown +
-		") is removed permanently. Nothing is removed if the object is in use."
+	return "The object's stored state is removed permanently, unless the object is in use. Current state: " +
+		newObjectView(&card{object: m.object, hub: &hub{}}, m.now).summary().Shown
 }
 
 // breakPlan describes a break. Only coordination stores can notify the holder.

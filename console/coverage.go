@@ -12,7 +12,7 @@ import (
 const maxObserved = 1000
 
 // notObserved explains the shaded parts of a timeline.
-const notObserved = "This console was not observing the backend during this period, so holds may be missing."
+const notObserved = "This console process was not observing the backend during this period, so holds may be missing."
 
 // A coverage describes when this console received the events of a backend for the history. Outside those periods, the
 // absence of a hold does not prove that a lock was free. The history database does not store coverage.

@@ -89,7 +89,7 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 		return page
 	}
 
-	const unobserved = "this console was not observing the backend. No hold is recorded, but the lock may have been held."
+	const unobserved = "the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then."
 	for n, want := range map[int]string{
 		-5: unobserved,
 		5:  "the lock was free, unless the history for that time has been deleted by a retention limit.",

@@ -210,7 +210,7 @@ func TestTimeline(t *testing.T) {
 	require.Equal(t, explained(page), explained(again))
 
 	_, page = get(t, url+deployHistory+"&at=2026-12-01T01:30&span=10m")
-	require.Equal(t, "At 2026-12-01 01:30:00, this console was not observing the backend. No hold is recorded, but the lock may have been held.", explained(page))
+	require.Equal(t, "At 2026-12-01 01:30:00, the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", explained(page))
 	require.Contains(t, page, "No holds are recorded for this period.")
 	for _, bad := range []string{"at=soon", "at=2026-12-01&span=x", "since=2026-12-02&until=2026-12-01", "at=2026-12-01&span=99999w"} {
 		answer, _ := get(t, url+deployHistory+"&"+bad)

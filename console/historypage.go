@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/labstack/echo/v4"
@@ -177,7 +176,7 @@ func (m historyModel) emptyPeriod() string {
 	case m.Period.From.After(m.now):
 		return "The period is in the future."
 	case len(m.gaps(m.Period)) > 0:
-		return "This console was not observing the backend during the shaded part of the timeline, so holds may be missing."
+		return "This console process was not observing the backend during the shaded part of the timeline, so holds may be missing."
 	case !m.seen.exact:
 		return observed + " " + shortHolds
 	}
@@ -229,7 +228,9 @@ func newPastAct(a recipes.Act) pastAct {
 		if a.Do == recipes.ActAcknowledge {
 			change = "until " + change
 		}
-		note = strings.TrimSuffix(change+": "+a.Reason, ": ")
+		if note = change; a.Reason != "" {
+			note += "; reason: " + a.Reason
+		}
 	}
 	return pastAct{When: a.At, Do: newText(string(a.Do)), By: ownerText(a.By), Note: escape(note, maxTitle)}
 }

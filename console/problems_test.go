@@ -457,5 +457,5 @@ rules:
 func TestAcknowledgementInHistory(t *testing.T) {
 	t.Parallel()
 	a := recipes.Act{Do: recipes.ActAcknowledge, Before: "causes 1", After: "2026-03-01T03:00:00Z", Reason: "known"}
-	require.Equal(t, "until 2026-03-01T03:00:00Z: known", newPastAct(a).Note)
+	require.Equal(t, "until 2026-03-01T03:00:00Z; reason: known", newPastAct(a).Note)
 }

@@ -78,7 +78,7 @@ func (in instant) describe(kind recipes.Kind, seen coverage, now time.Time) sent
 		s = s.say(", %s may have been held by ", noun).process(ownerText(in.maybe[len(in.maybe)-1].Owner)).
 			say(". The exact start or end of that hold was not observed.")
 	case !seen.includes(in.at):
-		s = s.say(", this console was not observing the backend. No hold is recorded, but %s may have been held.", noun)
+		s = s.say(", %s may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", noun)
 	default:
 		if s = s.say(", %s was free", noun); !in.retained {
 			s = s.say(", unless the history for that time has been deleted by a retention limit")
