@@ -23,7 +23,8 @@
 //   - The term is a fencing token: it increases with each new leader. Resources that the leader modifies
 //     should reject writes with a lower term.
 //   - A Lead exists only after the backend has confirmed, in a single write, that the candidate's queue
-//     entry still exists and is the leader. If the session expires during a campaign, the campaign fails.
+//     entry still exists and is marked as the leader. If the session expires during a campaign, the campaign
+//     fails.
 //   - Only elected candidates are reported as leaders. A candidate that is first in the wait queue but has
 //     not yet confirmed its election is never reported.
 //   - Observers always see "no leader" between two leaders. While the backend is unreachable, they see

@@ -141,8 +141,9 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	return leader, nil
 }
 
-// Campaign joins the wait queue and blocks until this candidate is elected. It then proclaims value, which
-// must be at most 8 KiB of UTF-8. The context limits only the wait, not the leadership.
+// Campaign joins the wait queue and blocks until this candidate is elected. It then publishes value to
+// observers, as [Lead.Proclaim] does. The value must be at most 8 KiB of UTF-8. The context limits only the
+// wait, not the leadership.
 //
 // In addition to the errors of [recipes.Mutex.Lock], Campaign returns:
 //

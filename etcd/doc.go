@@ -27,8 +27,9 @@
 // # Costs
 //
 // An uncontended Lock and Unlock cost two commits and no reads. A handoff costs one watch event and one read, plus
-// a second read if the member that served the first is lagging. When 8 or more clients contend with short holds,
-// a second event to the same waiter replaces the read, and one waiter reads the queue on behalf of up to 32.
+// a second read if the etcd member that served the first is lagging. When 8 or more clients contend with short
+// holds, the next waiter receives a second event instead of making that read, and one waiter reads the queue on
+// behalf of up to 32 waiters.
 //
 // # TTL
 //
@@ -44,7 +45,7 @@
 // It switches away from a partitioned member once that member detects the partition, which takes three election
 // timeouts.
 //
-// While etcd is out of space, new entries are rejected, but existing entries can still be released.
+// While etcd is out of space, new entries are rejected, but held locks can still be released.
 //
 // On reconnecting, a session checks whether etcd has lost acknowledged writes, as it does when it is restored from
 // a backup. If so, the session ends. Until that check, a holder whose entry is missing from the backup can overlap

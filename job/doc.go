@@ -47,9 +47,9 @@
 // All processes wait for one lock, and the holder runs every tick until it exits. The alternative is for all
 // processes to wake at each tick and race for a lock. The two designs compare as follows:
 //
-//   - Cost. A tick costs two commits and two reads of the state, regardless of the number of processes, and
-//     only keep-alives are sent between ticks. In a race, every process reads at every tick, and those that
-//     arrive simultaneously also commit.
+//   - Cost. With one holder, a tick costs two commits and two reads of the state, regardless of the number of
+//     processes, and only keep-alives are sent between ticks. In a race, every process reads at every tick, and
+//     those that arrive simultaneously also commit.
 //   - Clock skew. Only one clock matters at a time. In a race, the fastest clock always wins, and a process
 //     with a slow clock can find the lock already released. Here, such a process finds the tick recorded.
 //   - Fairness. The first process to arrive runs all ticks. To spread heavy work, set [Options.Rotate], which
@@ -90,8 +90,8 @@
 //
 // # Compatibility
 //
-// A job's state is stored in a register that has the job's name, in the space "job". Fields may be added to
-// the state but are never renamed. Processes with different options can share a job; the options of the lock
-// holder apply. If a new holder's schedule differs from the stored one, it replaces the stored schedule, and
-// the job does not catch up on earlier ticks.
+// A job's state is stored in a register that has the job's name, in the space "job" (see
+// [recipes.NewRegisterIn]). Fields may be added to the state but are never renamed. Processes with different
+// options can share a job; the options of the lock holder apply. If a new holder's schedule differs from the
+// stored one, it replaces the stored schedule, and the job does not catch up on earlier ticks.
 package job

@@ -39,7 +39,7 @@ type Missed int
 
 // The policies for missed ticks.
 const (
-	// SkipMissed does not run missed ticks. A tick counts as missed if it fell during an earlier run or is
+	// SkipMissed does not run missed ticks. A tick counts as missed if it came due during an earlier run or is
 	// older than Options.Grace.
 	SkipMissed Missed = iota + 1
 	// RunOnce runs only the latest missed tick, no matter how many were missed.

@@ -51,8 +51,8 @@ func (r *Run) Owner() recipes.Owner { return r.hold.Owner() }
 func (r *Run) Name() string { return r.hold.Name() }
 
 // Run waits for the job's lock and then calls work for each tick, sequentially, on the calling goroutine. The
-// context passed to work is canceled when ctx is done, or when the lock is lost and before another process
-// can start a run. The work function should then return promptly.
+// context passed to work is canceled when ctx is done or the lock is lost, and work should then return promptly.
+// On a loss, the context is canceled before another process can start a run.
 //
 // Run records the result of work (see [Delivery]) and continues with the next tick. If work panics, Run
 // records a failure, releases the lock and propagates the panic. If the lock is lost or the backend is
@@ -65,7 +65,7 @@ func (r *Run) Name() string { return r.hold.Name() }
 // When ctx is done, Run waits for work to return and then returns an error that matches the context's cause.
 // It returns earlier only on an error that retrying cannot fix: [recipes.ErrInvalid], [recipes.ErrDenied],
 // [recipes.ErrDeadlock], [recipes.ErrClosed], or [recipes.ErrConflict] if the stored value is not a job's
-// state. The error also reports if the release of the lock could not be confirmed.
+// state. If the backend did not confirm the release of the lock, the error reports that too.
 func (j *Job) Run(ctx context.Context, work func(ctx context.Context, run *Run) error) error {
 	if work == nil {
 		return &recipes.InvalidError{Field: "work", Problem: "is nil"}

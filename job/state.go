@@ -105,8 +105,8 @@ func newState(r record, line recipes.Object) (State, error) {
 const resetReason = "the job was reset"
 
 // Reset clears the state of the named job, so that it starts over with the next tick after the current time.
-// Use it if a clock that was far ahead has recorded a future tick, or after restoring the backend from the
-// backup of another one. Reset does nothing if no process has held the job's lock yet.
+// Use it if a process whose clock was far ahead has recorded a future tick, or after restoring the backend from
+// another backend's backup. Reset does nothing if no process has held the job's lock yet.
 //
 // Reset sends the lock holder a release request, as [recipes.Client.Ask] does, and waits for the release. The
 // outcome of a run in progress is not recorded, and a tick that coincides with the reset may run twice. Reset

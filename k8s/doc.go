@@ -17,7 +17,7 @@
 //
 //   - Waiters are not served in FIFO order.
 //   - Deleting a Lease breaks the lock. The holder finds out at its next renewal.
-//   - A client lists a dead holder until it has observed the Lease unchanged for a full TTL.
+//   - A client lists a dead holder's lock as held until it has observed the Lease unchanged for a full TTL.
 //   - Fencing tokens go backward if the cluster's etcd is restored without bumping its revision.
 //
 // # Costs

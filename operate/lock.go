@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Break forcibly releases the lock held by entry. It never affects a different hold; see
+// Break force-releases the hold that entry describes. It never affects a different hold; see
 // [recipes.Client.Break]. On a lease store, the holder does not receive the reason.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
 	if c.Recipes != nil {
@@ -42,8 +42,10 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 const askPause = time.Second
 
 // Ask sends a release request to the holders of a lock and waits until they have released it; see
-// [recipes.Client.Ask]. If the request is lost because the backend was unreachable, Ask resends it as long as
-// one of the holders in seen still holds the lock. If lost is not nil, it is called for each lost request.
+// [recipes.Client.Ask]. The seen argument is the lock as the caller last observed it.
+//
+// If the request is lost because the backend was unreachable, Ask resends it as long as one of the holders in
+// seen still holds the lock. If lost is not nil, it is called for each lost request.
 func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lost func(*recipes.LostError)) error {
 	if err := c.needRecipes("release requests"); err != nil {
 		return err

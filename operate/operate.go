@@ -19,8 +19,8 @@ import (
 // noteTimeout bounds the time in which an act is noted.
 const noteTimeout = 5 * time.Second
 
-// A Service is a client for any backend: a [*recipes.Client], or a [*recipes.LeaseClient] or
-// [*recipes.UnfencedClient], which support only locks.
+// A Service is a client for any kind of backend. [*recipes.Client] implements it, as do [*recipes.LeaseClient]
+// and [*recipes.UnfencedClient], which support only locks.
 type Service interface {
 	Engine() string
 	Owner() recipes.Owner

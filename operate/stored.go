@@ -12,7 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Remove deletes the stored state of the object seen; see [recipes.Client.Remove].
+// Remove deletes an object's stored state; see [recipes.Client.Remove]. The seen argument is the object as the
+// caller last observed it.
 func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string) error {
 	if err := c.needRecipes("stored objects"); err != nil {
 		return err

@@ -29,7 +29,7 @@ type Change struct {
 	Over    time.Time // when the problem was resolved; zero if it has just started
 }
 
-// A Monitor detects problems in objects that change over time. Report every change to it, and call
+// A Monitor detects problems in objects that change over time. Pass every change to [Monitor.Object], and call
 // [Monitor.Advance] at the time that [Monitor.Next] returns.
 //
 // The cost of a change depends only on the changed object, not on the number of objects. The monitor keeps a
@@ -102,7 +102,7 @@ func (m *Monitor) place(source Source, key string) *place {
 	return p
 }
 
-// Object reports the current state of an object, which may be that it no longer exists. If stale is true, the
+// Object informs the monitor of an object's current state, or that the object is gone. If stale is true, the
 // state may be out of date, and the object's problems neither start nor resolve until it is reported again.
 func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.Time) {
 	p := m.place(source, o.Key())
@@ -131,7 +131,7 @@ func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.T
 
 // Expect makes the monitor report a missing election or job whose exact name appears in a rule, even if the
 // object has never been observed. Call it once, after reporting all objects of all backends. An object that
-// exists on no backend is reported as missing from the backend home.
+// exists on no backend is reported as missing from the backend that home identifies.
 func (m *Monitor) Expect(home Source, now time.Time) {
 	for _, rule := range m.rules {
 		for _, name := range rule.Names {
@@ -164,8 +164,8 @@ func (m *Monitor) anywhere(key string) (found *place) {
 	return found
 }
 
-// Remember reports an election's latest term from before the monitor was watching, for example from the
-// history. Call it after reporting the existing objects.
+// Remember informs the monitor of an election's latest term from before the monitor was watching, for example
+// from the history. Call it after reporting the existing objects.
 func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	o := recipes.Object{Kind: h.Kind, Name: h.Name}
 	if known := m.places[source.Name+"\x00"+o.Key()]; h.Kind != recipes.KindElection || known != nil && (known.led || !known.object.Gone()) {
@@ -188,8 +188,8 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	m.judge(p, now)
 }
 
-// RememberLoss reports a hold that ended before the monitor was watching. It ignores a hold unless the hold
-// was lost because its session ended. Holds can be reported in any order, and more than once.
+// RememberLoss informs the monitor of a hold that ended before the monitor was watching. It ignores the hold
+// unless it was lost because its session ended. Holds can be reported in any order, and more than once.
 func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Time) {
 	if !Relevant(h) || h.End != recipes.EndSession {
 		return
@@ -201,8 +201,8 @@ func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Tim
 	m.judge(p, now)
 }
 
-// Subject returns the object that a problem is about, as it was last reported to the monitor. It returns the zero Object if
-// the monitor has none.
+// Subject returns the object that a problem is about, as it was last reported to the monitor. It returns the
+// zero Object if the monitor does not know the object.
 func (m *Monitor) Subject(p Problem) recipes.Object {
 	if known := m.places[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]; known != nil {
 		return known.object
@@ -239,8 +239,8 @@ func (m *Monitor) note(p *place, change func()) {
 // deserted reports whether it is an election that had a leader, and has nobody any more for a reason that is not known.
 func (p *place) deserted() bool { return p.led && !p.resigned && p.object.Gone() }
 
-// Backend reports whether a backend is reachable. For an unreachable backend, away is the start of the outage
-// and problem is the reason. A zero away means that the backend is reachable.
+// Backend informs the monitor whether a backend is reachable. For an unreachable backend, away is the start of
+// the outage and problem is the reason. For a reachable backend, away is the zero time.
 func (m *Monitor) Backend(source Source, away time.Time, problem string, now time.Time) {
 	p := m.place(source, "")
 	p.outage = nil
@@ -265,15 +265,15 @@ func (m *Monitor) Backend(source Source, away time.Time, problem string, now tim
 	}
 }
 
-// Relevant reports whether a hold should be passed to [Monitor.Ended]. That is the case for a term of an
-// election that has ended, and for a lock that was lost because its session ended.
+// Relevant reports whether a hold should be passed to [Monitor.Ended]. It returns true for a leader's term that
+// has ended, and for a lock that was lost because its session ended.
 func Relevant(h recipes.HoldRecord) bool {
 	return !h.Granted.IsZero() && !h.Ended.IsZero() &&
 		(h.Kind == recipes.KindElection || h.End == recipes.EndSession && h.Kind.Family() == recipes.KindLock)
 }
 
-// Ended reports how a hold ended. The monitor needs this to detect lost locks, and to recognize elections
-// that were ended deliberately.
+// Ended informs the monitor of how a hold ended. The monitor needs this to detect lost locks, and to recognize
+// elections that were ended deliberately.
 func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 	if !Relevant(h) {
 		return

@@ -11,9 +11,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Problem is a match of a rule. The CLI and the console output it as JSON. Fields may be added, but are
-// never renamed and never change their meaning. Names and text come from other processes, so escape them
-// before displaying them.
+// A Problem describes an object or backend that matches a [Rule]. The CLI and the console output it as JSON.
+// Fields may be added, but are never renamed and never change their meaning. Names and text come from other
+// processes, so escape them before displaying them.
 type Problem struct {
 	// ID identifies the problem. It is the same whenever the same rule matches the same object, even after a
 	// restart.

@@ -12,8 +12,8 @@ import (
 // A Condition is what a rule detects.
 type Condition string
 
-// The conditions. The threshold is [Rule.LongerThan]. Only a [Monitor] detects Leaderless, Lost and
-// BackendAway.
+// The conditions that rules can detect. "The threshold" refers to [Rule.LongerThan]. Only a [Monitor] detects
+// Leaderless, Lost and BackendAway.
 const (
 	Held        Condition = "held"         // a lock has been held for longer than the threshold
 	Waiting     Condition = "waiting"      // a waiter has been waiting for longer than the threshold

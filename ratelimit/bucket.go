@@ -48,11 +48,11 @@ func (l *Limiter) Allow(ctx context.Context, key string) (Decision, error) {
 
 // AllowN takes n tokens from a key's budget if they are available, and reports the result as a [Decision]. The
 // zero Decision is a rejection, and [Decision.Err] converts a rejection to an error. Requests for a busy key
-// are usually decided in memory. Otherwise AllowN waits for the store, as [Options.Timeout] describes.
+// are usually decided in memory. Otherwise AllowN waits for the backend, as [Options.Timeout] describes.
 //
 // AllowN returns [recipes.ErrInvalid] if n is less than 1, and [recipes.ErrConflict] if the stored value is
 // not a rate limiter. It can also return [ErrUnset], [recipes.ErrDenied] or [recipes.ErrClosed]. If it returns
-// the context's error, the tokens may have been spent. An unreachable store is not an error; see
+// the context's error, the tokens may have been spent. An unreachable backend is not an error; see
 // [Options.OnUnavailable] and [Decision.Degraded].
 func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, err error) {
 	if l.trace != nil {
@@ -145,12 +145,12 @@ func (l *Limiter) Wait(ctx context.Context, key string) (Decision, error) {
 }
 
 // WaitN blocks until n tokens are available in a key's budget, and takes them. Within a process, waiters are
-// served in FIFO order and before calls to AllowN. While the store is unreachable, [Options.OnUnavailable]
+// served in FIFO order and before calls to AllowN. While the backend is unreachable, [Options.OnUnavailable]
 // applies; with [FailClosed], WaitN keeps waiting.
 //
 // WaitN returns the same errors as [Limiter.AllowN]. It also returns [ErrTooMany] if n exceeds
 // [Config.Limit], including when the limit is lowered during the wait. If ctx is done first, no tokens are
-// taken, and the error mentions whether the store was unreachable.
+// taken, and the error mentions whether the backend was unreachable.
 func (l *Limiter) WaitN(ctx context.Context, key string, n int64) (Decision, error) {
 	r, err := l.ReserveN(ctx, key, n)
 	if err != nil {

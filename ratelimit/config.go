@@ -144,7 +144,7 @@ func (r Rate) perSecond() float64 { return float64(r.Tokens) / r.Per.Seconds() }
 // A Policy selects the rate-limiting algorithm.
 type Policy string
 
-// The policies.
+// The rate-limiting algorithms.
 const (
 	// Bucket is a token bucket: it refills at the rate and holds up to Burst tokens. In an interval of length
 	// w it admits up to Burst + Rate·w tokens, so the burst comes on top of the rate. For example, 17 per 30
@@ -162,13 +162,13 @@ type Mode string
 // The modes.
 const (
 	// Leased mode decides requests for busy keys in memory, using tokens that each process leases in advance.
-	// Requests for other keys go to the store.
+	// Requests for other keys go to the backend.
 	Leased Mode = "leased"
-	// Exact mode sends every request to the store. Concurrent calls in one process share a commit.
+	// Exact mode sends every request to the backend. Concurrent calls in one process share a commit.
 	Exact Mode = "exact"
 )
 
-// A Config defines a rate limit. It is kept in the store and shared by all processes.
+// A Config defines a rate limit. It is kept in the backend and shared by all processes.
 type Config struct {
 	// Rate is the sustained rate.
 	Rate Rate `json:"rate"`
@@ -184,8 +184,7 @@ type Config struct {
 	//
 	// Tokens that a process has leased take up room in the bucket until the process reports them as spent,
 	// so a small burst forces small leases and frequent commits. Slack provides extra room for leased tokens.
-	// Defaults to 0, which never exceeds the limit. See "Burst, slack and period" in the package
-	// documentation.
+	// Defaults to 0, so the limit is never exceeded. See "Burst, slack and period" in the package documentation.
 	Slack int64 `json:"slack,omitempty"`
 	// Policy is the algorithm. Defaults to Bucket.
 	Policy Policy `json:"policy,omitempty"`

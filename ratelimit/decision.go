@@ -18,11 +18,11 @@ type Decision struct {
 	Remaining int64
 	// ResetAfter is the time until the full capacity is available again, if no more tokens are spent.
 	ResetAfter time.Duration
-	// RetryAfter is how long to wait before retrying, or 0 if OK is true. If no other client takes the
+	// RetryAfter is how long to wait before retrying, or 0 if OK is true. If no other caller takes the
 	// tokens, any process admits the request after that time. If the request exceeds Limit, RetryAfter is
 	// Never and Err returns ErrTooMany.
 	RetryAfter time.Duration
-	// Degraded reports whether the store was unreachable, so that Options.OnUnavailable made the decision.
+	// Degraded reports whether the backend was unreachable, so that Options.OnUnavailable made the decision.
 	Degraded bool
 	// Rate and Policy come from the configuration that was applied.
 	Rate   Rate

@@ -1,5 +1,5 @@
-// Package ratelimit is a distributed rate limiter: all processes share one budget in the store, and busy keys are
-// decided in memory.
+// Package ratelimit is a distributed rate limiter: all processes share one budget in the backend, and requests
+// for busy keys are admitted or rejected in memory.
 //
 //	limiter, err := ratelimit.New(client, "api", &ratelimit.Options{
 //		Config: ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 20},
@@ -9,80 +9,105 @@
 //	d, err := limiter.Allow(ctx, tenant)
 //	if err == nil && !d.OK { … d.RetryAfter … }
 //
-// In Leased mode, a process that uses a key heavily leases tokens ahead and spends each with one atomic operation. That
-// costs about one commit per process and period, whatever the rate. Other requests, and all requests in Exact mode, are
-// decided by the store: a commit to admit, a read to refuse. A limiter in use also reads its configuration four times
-// per second. The subpackages httplimit, echolimit and grpclimit provide middleware.
+// A request spends one or more rate-limit tokens. Each key, such as a tenant ID, has its own budget of tokens,
+// which a [Config] defines. The subpackages httplimit, echolimit and grpclimit provide middleware.
+//
+// # Modes and costs
+//
+// In [Leased] mode, the default, a process that uses a key heavily leases tokens in advance and spends them
+// from memory, with one atomic operation per request. Such a busy key costs about one commit (a write to the
+// backend) per process per [Config.Period], regardless of the rate.
+//
+// Requests for other keys, and all requests in [Exact] mode, go to the backend. Admitting a request costs one
+// commit, and rejecting one costs a read. While it is in use, a limiter also reads its configuration four times
+// per second.
 //
 // # Upper bound
 //
-// In any interval of length w, at most Burst + Rate·w + Slack tokens are spent. With the Window policy, at most
-// Rate.Tokens + Slack are spent in any interval of length Rate.Per. A token counts as spent at some instant during the
-// call that takes it. Pauses, delays, crashes and lost replies never add tokens. For clock errors, see Clocks.
+// In any interval of length w, at most Burst + Rate·w + Slack tokens are spent. With the [Window] policy, at
+// most Rate.Tokens + Slack are spent in any interval of length Rate.Per. A token counts as spent at some instant
+// during the call that takes it. Process pauses, delays, crashes and lost replies never add tokens. For the
+// effect of inaccurate clocks, see the Clocks section.
 //
 // # Lower bound
 //
-// The reference is an ideal central limiter that receives the same requests. While the store is reachable:
+// These guarantees compare the limiter with an ideal limiter: a single central one that receives the same
+// requests. While the backend is reachable:
 //
-//   - A client that stays within half the rate and half the burst (or half the window's tokens) is never refused,
-//     however its requests are spread over processes.
-//   - Exact mode matches the ideal limiter, within one token and the store's latency. A window that spans more than 256
-//     commits may count tokens for up to 1% of its length too long.
-//   - A lone client that waits for Decision.RetryAfter is admitted, by any process.
-//   - Under sustained overload, a bucket admits about 99% of the ideal, if the store keeps up. A busy window in Leased mode loses about
-//     Period/Rate.Per, so set Period to 1% of the window or less where that matters.
+//   - A caller that stays within half the rate and half the burst (or half the window's tokens) is never
+//     rejected, no matter how its requests are spread over processes.
+//   - Exact mode matches the ideal limiter, to within one token and the backend's latency. If a window spans
+//     more than 256 commits, tokens can stay in it too long, by up to 1% of the window's length.
+//   - A caller that waits for [Decision.RetryAfter] is admitted by any process, unless other callers use the
+//     same key.
+//   - Under sustained overload, a bucket admits about 99% as many requests as the ideal limiter, provided that
+//     the backend keeps up. In Leased mode, a busy window falls short by a fraction of about Period/Rate.Per. If
+//     that matters, set Period to 1% of the window or less.
 //
-// These hold if wall clocks are synchronized, Options.Strict is off, and the burst is at least what the rate delivers
-// during one decision. A process that crashes forfeits its lease, which is about what it used in its last period.
+// The lower bound requires that wall clocks are synchronized, that [Options.Strict] is off, and that the burst
+// is at least the rate times the latency of one decision. A process that crashes forfeits its leased tokens,
+// which are about as many as it spent in its last period.
 //
 // # Other guarantees
 //
-//   - Under overload, busy processes and waiters get max-min fair shares of the rate. Waiters in one process are served
-//     in order.
-//   - A process returns its unused tokens within a few periods, and when it closes.
-//   - A write whose reply was lost is recognized afterward, unless sixteen other processes have written since or the
-//     decision timed out. Its tokens are then lost, never spent twice.
-//   - A process in use follows a new configuration within a second, and returns tokens beyond its new share.
+//   - Under overload, busy processes and waiters get max-min fair shares of the rate. Waiters in one process are
+//     served in FIFO order.
+//   - A process returns its unused tokens within a few periods, and when it closes the limiter.
+//   - If the reply to a write is lost, the process can still determine whether the write was applied, unless 16
+//     other processes have written since or the decision timed out. In those cases, the write's tokens are
+//     forfeited. They are never spent twice.
+//   - A process that is using the limiter applies a new configuration within a second, and returns any tokens
+//     that exceed its new share.
 //
 // # Limitations
 //
-//   - In Leased mode, a request beyond half the limit may be refused while another process holds unspent tokens. After a
-//     shortage, a busy process refuses locally for up to a period, and its waiters receive tokens in batches.
+//   - In Leased mode, once usage exceeds half the limit, a request may be rejected while another process holds
+//     unspent tokens. After tokens run short, a busy process rejects requests locally for up to a period, and
+//     its waiters receive tokens in batches.
 //   - Requests are not ordered across processes.
-//   - With FailOpen or Decay, requests admitted without the store are on top of the limit.
-//   - A reservation that is ready but not waited for expires after about a second, and then waits again.
-//   - A key's record is removed by the processes that used it, once its budget is full again. If they all exit or evict
-//     the key first, and after Take, it stays until Prune is called.
+//   - With [FailOpen] or [Decay], requests that are admitted while the backend is unreachable are in addition
+//     to the limit.
+//   - If a [Reservation] is ready but Wait is not called, its tokens expire after about a second. A later call
+//     to Wait then waits for new ones.
+//   - The processes that used a key delete its stored state once its budget is full again. The state remains
+//     until [Prune] is called if they all exit or evict the key first, or if the key was used only with [Take].
 //
 // # Clocks
 //
-// Processes measure the time between each other's writes with their wall clocks, because no limiter can meet the lower
-// bound without a shared clock. If the clocks differ by δ, an interval can receive the tokens of δ more, but at most
-// one burst. The error does not accumulate.
+// Processes measure the time between each other's writes with their wall clocks, because no limiter can meet the
+// lower bound without a shared clock. If the clocks differ by δ, the limiter can admit up to Rate·δ extra tokens
+// in an interval, but never more than one extra burst. The error does not accumulate.
 //
-// A process that sees evidence of clocks more than 50 ms (or half a token) apart, or of its own clock jumping, sets
-// State.ClockSkew. For ten minutes the key then behaves as with Options.Strict, except that a process that is new to it
-// estimates its age by the wall clock. A wrong clock can therefore refill a bucket once when a process first uses the
-// key. On ZooKeeper, the server's timestamps guard against that, at the cost of one more commit per process.
+// A process sets [State.ClockSkew] if it detects that its own clock has jumped, or that clocks differ by more
+// than 50 ms (or the time to refill half a token). For the next ten minutes, the key behaves as with
+// Options.Strict, with one exception: a process that uses the key for the first time estimates the age of its
+// stored state by the wall clock. A wrong clock can therefore refill the bucket once at that point. On
+// ZooKeeper, the server's timestamps guard against this, at the cost of one more commit per process.
 //
-// With Options.Strict, only monotonic clocks are used. They must run at the same speed, within 5%. A suspended machine
-// is detected by its wall clock; if that was also set back, one extra burst may be admitted.
+// With Options.Strict, only monotonic clocks measure time. Their rates must differ by no more than 5%. A process
+// still uses its wall clock to detect that the machine was suspended. If that clock was also set back, one extra
+// burst may be admitted.
 //
 // # Burst, slack and period
 //
-// Leased tokens occupy the bucket until they are reported as spent. A process therefore leases for Period or for the
-// time in which a third of Burst + Slack arrives, whichever is shorter. To reduce commits with a small burst, add Slack.
+// Leased tokens take up room in the bucket until they are reported as spent. A process therefore leases tokens
+// for Period or for the time it takes to refill a third of Burst + Slack, whichever is shorter. To reduce the
+// number of commits with a small burst, set [Config.Slack].
 //
 // # Errors
 //
-// Errors are those of package recipes. An unreachable store is not an error; see Decision.Degraded. Denied access, a
-// closed limiter and a limiter without a configuration are errors. recipes.ClientOptions.Trace receives every decision.
+// This package returns the errors of package recipes. An unreachable backend is not an error; see
+// [Decision.Degraded]. A call does fail if access is denied, the limiter is closed, or the limiter has no
+// configuration ([ErrUnset]).
 //
-// A request for more tokens than the limit holds can never succeed. Wait and Reserve return ErrTooMany. Allow and Take
-// return a refusal whose RetryAfter is Never and whose Err is ErrTooMany.
+// A request for more tokens than the limiter's capacity can never succeed. Wait and Reserve return [ErrTooMany].
+// Allow and Take return a rejection whose RetryAfter is [Never] and whose Err method returns ErrTooMany.
+//
+// [recipes.ClientOptions.Trace] receives every decision.
 //
 // # Compatibility
 //
-// A limiter is a register in the space "rate". Its fields are only ever added to, and processes of different releases
-// can share it. The upper bound holds throughout a rolling update; the lower bound holds once it is complete.
+// A limiter's state is stored in a register in the space "rate" (see [recipes.NewRegisterIn]). New releases only
+// add fields to the state, so processes that run different releases can share a limiter. The upper bound holds
+// throughout a rolling update, and the lower bound holds once the update is complete.
 package ratelimit

@@ -134,7 +134,7 @@ func (l *Limiter) launch(f func()) bool {
 	return true
 }
 
-// Close returns unspent tokens to the store and stops the limiter's background work. Blocked calls return
+// Close returns unspent tokens to the backend and stops the limiter's background work. Blocked calls return
 // [recipes.ErrClosed].
 //
 // Close handles several keys at a time. Each is subject to [Options.Timeout], and ctx limits the total time.

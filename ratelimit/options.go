@@ -10,58 +10,67 @@ const (
 	defaultMaxKeys = 10_000
 )
 
-// Unavailable is the policy for decisions while the store is unreachable and the process has no leased tokens left.
+// Unavailable is the policy for decisions while the backend is unreachable and the process has no leased tokens
+// left.
 type Unavailable int
 
-// The policies for an unreachable store.
+// The policies for an unreachable backend.
 const (
-	// FailClosed refuses every request.
+	// FailClosed rejects every request.
 	FailClosed Unavailable = iota + 1
 	// FailOpen admits every request.
 	FailOpen
-	// Decay admits requests at the process's last share of the rate, which moves toward an equal share over about ten
-	// seconds. A process that has never reached the store refuses.
+	// Decay admits requests at the process's most recent share of the rate. Over about ten seconds, that share
+	// moves toward an equal split among the processes. A process that has never reached the backend rejects
+	// every request.
 	Decay
 )
 
 // Former names of the policies.
 const (
-	// Closed is FailClosed.
+	// Closed is the former name of [FailClosed].
 	//
-	// Deprecated: use FailClosed.
+	// Deprecated: Use [FailClosed] instead.
 	Closed Unavailable = FailClosed
-	// Open is FailOpen.
+	// Open is the former name of [FailOpen].
 	//
-	// Deprecated: use FailOpen.
+	// Deprecated: Use [FailOpen] instead.
 	Open Unavailable = FailOpen
 )
 
-// Options configure a Limiter. A nil *Options selects all defaults.
+// Options configure a [Limiter]. A nil *Options selects all defaults.
 type Options struct {
-	// Config is stored by the first process that uses the limiter. After that the stored configuration applies, and
-	// OnChange reports a difference. Without a Rate, a configuration must already be stored, or decisions return ErrUnset.
+	// Config is the initial configuration, which the first process to use the limiter stores in the backend.
+	// From then on the stored configuration applies, and OnChange reports any difference. If Config has no Rate,
+	// a configuration must already be stored; otherwise, calls return ErrUnset.
 	Config Config
-	// OnUnavailable decides requests while the store is unreachable. Defaults to FailClosed.
+	// OnUnavailable determines whether requests are admitted while the backend is unreachable. Defaults to
+	// FailClosed.
 	OnUnavailable Unavailable
-	// Timeout is how long a decision waits for a store that does not respond: 1 ms to 1 minute. After a timeout,
-	// decisions on that key are immediate until the store responds again, or until the key has been idle for two seconds.
-	// A decision that keeps losing write conflicts retries for up to 20 times as long. Defaults to 250 ms.
+	// Timeout is how long a decision waits for an unresponsive backend, from 1 ms to 1 minute. After a timeout,
+	// decisions for that key are immediate until the backend responds again or the key has been idle for two
+	// seconds. A decision whose writes keep conflicting with those of other processes retries for up to 20 times
+	// Timeout. Defaults to 250 ms.
 	Timeout time.Duration
-	// MaxKeys is the number of keys that a Limiter keeps in memory: 1 to 10^6. Beyond it, the least recently used keys
-	// are evicted and their tokens returned. Defaults to 10,000.
+	// MaxKeys is the maximum number of keys that a Limiter keeps in memory, from 1 to 10^6. When there are more,
+	// it evicts the least recently used keys and returns their tokens. Defaults to 10,000.
 	MaxKeys int
-	// Strict makes the process ignore wall clocks and count only time that it has observed itself. If all processes are
-	// strict, no clock error can add tokens. The price is the lower bound: a key whose requests are sparse and spread over
-	// several processes refills too slowly.
+	// Strict makes the process ignore wall clocks and count only time that it has observed itself. If all
+	// processes are strict, no clock error can add tokens. In exchange, the lower bound in the package
+	// documentation does not apply: a key whose requests are sparse and spread over several processes refills
+	// too slowly.
 	Strict bool
 	// Clock replaces the wall clock. Defaults to time.Now.
 	//
-	// Deprecated: leave it nil.
+	// Deprecated: Leave Clock nil.
 	Clock func() time.Time
-	// OnChange is called when the stored configuration is first seen to differ from Config, and on every later change.
-	// Log it, to notice a limit that was changed in the program but not in the store. key is "" for the limiter's own
-	// configuration, which is reported even if only keys are used. Calls are sequential, on a goroutine that Close waits
-	// for: OnChange may use the limiter but must not close it.
+	// OnChange, if not nil, is called when the stored configuration is first seen to differ from Config, and on
+	// every later change. Log these calls to notice a limit that was changed in the program but not in the
+	// backend. key is "" for the limiter's own configuration, which is reported even if the program uses only
+	// other keys.
+	//
+	// Calls are sequential, on a goroutine that Close waits for. OnChange may therefore use the limiter, but
+	// must not close it.
 	OnChange func(key string, c Config)
 }
 

@@ -18,10 +18,10 @@ const (
 	mostPassed = 100 * 366 * 24 * time.Hour
 )
 
-// Prune deletes the stored state of the named limiter's idle keys, which are those whose budget has been full
-// for at least the duration unused. The duration must not be negative; one hour suits most cases. Keys with
-// their own configuration (see [Set]), keys that are used during the call, and values that are not rate
-// limiters are kept.
+// Prune deletes the stored state of the named limiter's idle keys. A key is idle if its budget has been full for
+// at least the duration given by unused, which must not be negative; one hour suits most cases. Prune keeps keys
+// that have their own configuration (see [Set]), keys that are used during the call, and values that are not
+// rate limiters.
 //
 // A Limiter normally deletes its own idle keys. Prune removes those left behind by [Take], and by limiters
 // that crashed, were closed or evicted the key. A deleted key is recreated on its next use. Deleting a key

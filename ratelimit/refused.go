@@ -30,7 +30,8 @@ const (
 
 // Refused counts the rejected tokens of one of a limiter's keys.
 type Refused struct {
-	// Key is "" for the limiter's own budget. A key that is not valid in a name is replaced by its hash.
+	// Key is the key, or "" for the limiter's own budget. A key that cannot be part of a name is replaced by its
+	// hash.
 	Key string
 	// Tokens is the number of tokens rejected since the key entered the list of most-rejected keys.
 	Tokens int64
@@ -39,7 +40,8 @@ type Refused struct {
 	now, before int64 // tokens in that one, and in the one before
 }
 
-// Lately returns the number of tokens rejected in the last five to ten minutes before now.
+// Lately returns the number of tokens rejected in the five to ten minutes before now. The period varies because
+// rejections are counted in five-minute intervals.
 func (r Refused) Lately(now time.Time) int64 {
 	switch slot := slotOf(now); {
 	case r.slot >= slot:

@@ -28,15 +28,15 @@ type State struct {
 	// Admitted and Denied are the numbers of tokens admitted and rejected since the limiter was created.
 	// They exclude the decisions that each process has made since its last write.
 	Admitted, Denied int64
-	// ClockSkew reports that the wall clocks of the limiter's processes were recently found to disagree. The limiter
-	// then behaves as with Options.Strict.
+	// ClockSkew reports whether the wall clocks of the limiter's processes were recently found to disagree. The
+	// limiter then behaves as with Options.Strict.
 	ClockSkew bool
 	// Version is the version of the underlying register, which changes with every write. At is the time of
 	// the last write, according to the writer's clock.
 	Version uint64
 	At      time.Time
 	// Refused lists the keys that had the most tokens rejected, with recently rejected keys first. [StateOf]
-	// sets it, but [Inspect] does not; use [TopRefused] instead.
+	// sets this field, but [Inspect] does not. To read the list by the limiter's name, use [TopRefused].
 	Refused []Refused
 }
 
@@ -49,7 +49,7 @@ type Process struct {
 	Out int64
 	// Demand is the rate at which the process requests tokens, per second.
 	Demand int64
-	// Degraded reports whether the process made decisions without the store before its last write.
+	// Degraded reports whether the process made decisions without the backend before its last write.
 	Degraded bool
 }
 
@@ -62,7 +62,7 @@ func (s State) Out() int64 {
 	return n
 }
 
-// Degraded reports whether any process recently made decisions without the store.
+// Degraded reports whether any process recently made decisions without the backend.
 func (s State) Degraded() bool {
 	return slices.ContainsFunc(s.Processes, func(p Process) bool { return p.Degraded })
 }
@@ -205,10 +205,14 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 	}
 }
 
-// Take makes a single decision without a Limiter: it takes n tokens from a key of the named limiter with one commit, or
-// refuses without one. On ZooKeeper, checking the wall clock can cost a second commit. The key "" is the limiter's own
-// budget. Take returns ErrUnset if no limit is stored, and ErrUnavailable if the store is unreachable. It leaves the
-// key's record behind; see Prune.
+// Take makes a single decision without a [Limiter]. It takes n tokens from a key of the named limiter if they
+// are available. The key "" is the limiter's own budget.
+//
+// Admitting the request costs one commit, and rejecting it writes nothing. On ZooKeeper, checking the wall clock
+// can cost a second commit. Take never deletes the key's stored state; see [Prune].
+//
+// Take returns [ErrUnset] if no configuration is stored and opts does not provide one, and
+// [recipes.ErrUnavailable] if the backend is unreachable.
 func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opts *Options) (d Decision, err error) {
 	begun := time.Now()
 	defer func() { newTracer(c, name).tell(ctx, key, n, time.Since(begun), d, err) }()

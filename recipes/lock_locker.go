@@ -13,9 +13,8 @@ type Held interface {
 	Unlock(ctx context.Context) error
 }
 
-// A Locker is a lock whose holds have type H. Locks that issue fencing tokens implement Locker[*Hold]. Stores
-// that cannot issue them use a hold type without a Token method, so code that needs a fencing token fails to
-// compile.
+// A Locker is a lock whose holds have type H. For locks that issue fencing tokens, H is [*Hold]. Stores that
+// cannot issue them use a hold type without a Token method, so code that needs a fencing token fails to compile.
 //
 // Code that does not need a fencing token can accept both:
 //

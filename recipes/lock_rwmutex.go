@@ -25,7 +25,7 @@ type RWMutex struct {
 }
 
 // RWMutex returns the reader/writer lock with the given name. Names and options are the same as for
-// [Client.Mutex]. With MutexOptions.Path, other programs are always excluded as if by a writer: their readers
+// [Client.Mutex]. With MutexOptions.Path, every hold excludes other programs as a writer would, so their readers
 // cannot share the lock with this package's readers.
 func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
 	l, err := c.lockable(name, opts)

@@ -105,8 +105,8 @@ func (o *PartitionOptions) withDefaults() (PartitionOptions, error) {
 //     that does not, all members fall back to rendezvous hashing. With n shards and m members, each then has
 //     n/m shards, plus or minus the square root of n/m.
 //   - The shards of a crashed member are not reassigned until its session expires.
-//   - A paused member can keep working on a shard after the shard was reassigned. The resource that it writes
-//     to should check [Shard.Token].
+//   - A member whose process is paused can keep working on a shard after the shard was reassigned. The resource
+//     that it writes to should check [Shard.Token].
 //   - The shard count cannot be changed while the partition has members.
 //
 // # Costs

@@ -50,12 +50,12 @@ const (
 //   - Idle workers form a wait queue, and only the first of them watches for items. A new item therefore
 //     wakes one worker, however many there are.
 //   - Workers wait while the queue is paused; see [Queue.Pause].
-//   - Of the values put under one ID with PutOptions.Replace, the last one put is processed last.
+//   - If several values are put under one ID with PutOptions.Replace, the latest value is processed last.
 //
 // # Non-guarantees
 //
-//   - A paused worker can keep processing an item after the item was redelivered. The resource that it writes
-//     to should check [Item.Token].
+//   - A worker whose process is paused can keep processing an item after the item was redelivered. The resource
+//     that it writes to should check [Item.Token].
 //   - Ordering is approximate. Workers see the queue through a watch, so an item that was just put may be
 //     overtaken by one that is already visible. To reduce contention, an item may also be overtaken by others
 //     of the same priority: by up to twice the number of items that other processes are working on, and by at

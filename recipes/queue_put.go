@@ -32,8 +32,8 @@ type PutOptions struct {
 	// A claimed item stays with its worker. The new value is delivered after that worker acknowledges or
 	// returns the old one, or loses its claim. The old value is never redelivered.
 	//
-	// The only difference for a worker whose version of this package does not support Replace is that its Ack
-	// reports the item as lost.
+	// A worker whose version of this package does not support Replace behaves the same way, except that its Ack
+	// reports the replaced item as lost.
 	Replace bool
 }
 
@@ -44,9 +44,9 @@ type PutResult struct {
 	// Added reports whether the value was added. It is false if the queue already contained an item with this
 	// ID and PutOptions.Replace was not set.
 	Added bool
-	// Found describes the item that already had this ID, as it was before the call. If Added is true, that
-	// item was replaced or, if it has a Worker, will be followed by the new one. Found is nil if there was no
-	// such item, or if nothing was added and the existing item could not be read.
+	// Found describes the item that already had this ID, as it was before the call. If Added is true, the new
+	// value replaced that item or, if the item has a Worker, will be delivered after it. Found is nil if there
+	// was no such item, or if nothing was added and the existing item could not be read.
 	Found *ItemInfo
 }
 

@@ -47,7 +47,7 @@ type Change struct {
 // Watch does not need a session. On etcd it costs one watch with any filter. On ZooKeeper 3.6 and later, it
 // costs one watch if the filter has no name or prefix. Otherwise it costs one watch for each namespace, wait
 // queue and entry. If the selected kinds span several namespaces, as queues, semaphores, double barriers and
-// Onces do, the watch covers all namespaces.
+// [Once] do, the watch covers all namespaces.
 func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if err := filter.validate(); err != nil {

@@ -1,11 +1,12 @@
-// Package record stores the history of locks, elections, jobs and work items: who held what, when and for how
+// Package record stores the history of locks, elections, jobs and queue items: who held what, when and for how
 // long. It also stores the audit log of operator actions.
 //
 // A [Record] is a history database in SQLite or PostgreSQL, opened with any database/sql driver.
 // [Record.Follow] resumes from the last recorded position and writes a client's events about once per second.
 //
 // Several processes can record the same backend concurrently without creating duplicates, even if one of them
-// lags behind. A process that observed less never overwrites an exact time or reopens a hold that has ended.
+// lags behind. A process with less complete information never overwrites an exact time or reopens a hold that
+// has ended.
 //
 // Follow also deletes history that exceeds the limits in [Options], oldest first, and reports the deletions
 // to [Options.Log]. It never deletes a hold that has not ended.

@@ -26,8 +26,8 @@ const (
 	lastWrite = 5 * time.Second
 )
 
-// Follow records the events of client under the display name backend, resuming from the last recorded
-// position. It runs until ctx is done and then returns the context's error.
+// Follow records the events of client, resuming from the last recorded position. The backend argument is the
+// name under which the events are recorded. Follow runs until ctx is done and then returns the context's error.
 //
 // While the database is not writable, Follow buffers a bounded number of events and then stops reading from
 // the client. It writes the buffered events when the database recovers. Several processes may follow the same

@@ -44,7 +44,7 @@ func choosing[T any](c choice, columns, joined string, limit, page int, scan fun
 	return reading[T]{statement, c.where, "h.since, h.id", c.before, limit, page, scan}
 }
 
-// Holds implements Source.
+// Holds returns the matching holds and waits, most recently requested first. It implements [Source].
 func (r *Record) Holds(ctx context.Context, q Query) iter.Seq2[Hold, error] {
 	return func(yield func(Hold, error) bool) {
 		choices, err := r.choose(ctx, &q)

@@ -18,17 +18,17 @@ type Options struct {
 	// at least until it expires. Defaults to 30 days.
 	Keep time.Duration
 	// Size limits the live data, in bytes. To stay within it, Follow deletes the holds that ended earliest.
-	// Ended holds may always use half of Size, and the newest 100 are never deleted to make room. Size must be
-	// at least MinSize. Defaults to 1 GiB.
+	// However, ended holds can always use at least half of Size, and the newest 100 are never deleted to make
+	// room. Size must be at least MinSize. Defaults to 1 GiB.
 	Size int64
 	// ReadOnly prevents Open from creating tables. If they are missing, Open returns recipes.ErrNoStore.
 	ReadOnly bool
-	// Trouble is called by Follow when it cannot write to the database or delete old history, and with nil when it has
-	// recovered. Defaults to nil.
+	// Trouble, if not nil, is called with the error when Follow cannot write to the database or delete old
+	// history. It is called with nil when Follow has recovered.
 	Trouble func(error)
-	// Log receives one-line messages for an operator: what Keep and Size have deleted, why a limit is not being enforced, and
-	// whether another PostgreSQL schema contains a separate history. Open and Follow call it, never concurrently. Defaults
-	// to nil, which discards the messages.
+	// Log, if not nil, receives one-line messages for an operator: what was deleted because of Keep and Size, why
+	// a limit is not being enforced, and whether another PostgreSQL schema contains a separate history. Open and
+	// Follow call it, never concurrently.
 	Log func(message string)
 }
 
@@ -38,7 +38,7 @@ const (
 	DefaultSize = 1 << 30
 )
 
-// MinSize is the smallest valid Options.Size. The empty tables alone take at least that much.
+// MinSize is the smallest valid [Options.Size]. The empty tables alone take at least that much space.
 const MinSize = 64 << 10
 
 // A Record is a history database. It is safe for concurrent use.

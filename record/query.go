@@ -109,7 +109,7 @@ func (w *where) ofKind(kinds []recipes.Kind, column string) {
 const selectActs = `SELECT a.at, a.id, b.name, a.action, a.kind, a.name, a.part, a.before, a.after, a.reason, a.program, a.host, a.pid, a.login, a.label
 FROM lockctl_acts AS a JOIN lockctl_backends AS n ON n.id = a.backend JOIN lockctl_backends AS b ON b.id = COALESCE(n.same, n.id) WHERE {where} ORDER BY a.at DESC, a.id DESC LIMIT {limit}`
 
-// Acts implements Source.
+// Acts returns the matching audit entries, newest first. It implements [Source].
 func (r *Record) Acts(ctx context.Context, q Query) iter.Seq2[Act, error] {
 	var w where
 	w.named(&q, "a")

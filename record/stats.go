@@ -37,7 +37,7 @@ func scanInterval(rows *sql.Rows) (s interval, k key, err error) {
 	return s, k, err
 }
 
-// Stats implements Source.
+// Stats returns statistics for all matching holds, ignoring [Query.Limit]. It implements [Source].
 func (r *Record) Stats(ctx context.Context, q Query) (Stats, error) {
 	choices, err := r.choose(ctx, &q)
 	if err != nil {

@@ -16,8 +16,8 @@
 //   - Holding or waiting for a lock does not occupy a pooled connection, and nothing depends on session state.
 //     Each request is one or two standalone statements. Transaction-mode connection poolers therefore work, and
 //     waiters don't exhaust the pool.
-//   - Guard, called in your own transaction, fails if another client has acquired the lock. If it succeeds, no
-//     other client can acquire the lock until the transaction ends.
+//   - Each subpackage has a Guard function to call in your own transaction. Guard fails if another client has
+//     acquired the lock. If it succeeds, no other client can acquire the lock until the transaction ends.
 //
 // # Limitations
 //

@@ -23,7 +23,7 @@
 //
 // All guarantees of package [recipes] apply. The driver renews the session with sync requests, which involve the
 // ZooKeeper leader. Pings would prove nothing, because a partitioned server still answers them. [Guard] makes a
-// Multi on the same ensemble conditional on a hold.
+// ZooKeeper transaction (a Multi request) on the same ensemble conditional on a hold.
 //
 // # Costs
 //

@@ -9,9 +9,9 @@ import (
 // anyVersion has a check look only whether the node exists.
 const anyVersion = -1
 
-// Guard returns a Multi operation that succeeds only while the hold's node exists, which means that no other client
-// can have acquired the lock. Use it to ensure that only the current holder writes a znode in the ensemble that
-// stores the lock:
+// Guard returns an operation for a ZooKeeper Multi request. The operation succeeds only while the hold's node
+// exists, which means that no other client can have acquired the lock. Use it to ensure that only the current
+// holder writes a znode in the ensemble that stores the lock:
 //
 //	guard, err := zk.Guard(hold)
 //	if err != nil { … }

@@ -21,8 +21,8 @@ const (
 // MaxAge is how far a signature's timestamp may be in the past or future for [Verify] to accept it.
 const MaxAge = 5 * time.Minute
 
-// ErrSignature means that a request was not signed with the secret, or that its timestamp is outside
-// [MaxAge].
+// ErrSignature means that a request was not signed with the secret, or that its timestamp is more than [MaxAge]
+// from the current time.
 var ErrSignature = errors.New("missing, invalid or expired signature")
 
 // Verify checks the signature of a request, given its headers and complete body. It returns nil or

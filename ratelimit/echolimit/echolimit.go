@@ -1,5 +1,5 @@
 // Package echolimit provides rate-limiting middleware for the Echo framework. It behaves like
-// package httplimit, which documents the responses and headers.
+// package [httplimit], which documents the responses and headers.
 //
 //	limit, err := echolimit.NewWithConfig(limiter, echolimit.Config{
 //		Skipper: func(c echo.Context) bool { return c.Path() == "/healthz" },
@@ -19,7 +19,7 @@ import (
 type Config struct {
 	// Skipper reports whether a request bypasses the limiter, with the same effect as
 	// Options.Exempt: the request takes no token, receives no rate-limit headers, and is served
-	// even if the limiter is closed or the store is unreachable. A request is exempt if either
+	// even if the limiter is closed or the backend is unreachable. A request is exempt if either
 	// function returns true. Echo's middleware.Skipper is assignable to this field. Skipper is
 	// called concurrently. By default, no request is skipped.
 	Skipper func(echo.Context) bool
@@ -38,7 +38,7 @@ func New(limiter *ratelimit.Limiter, opts *httplimit.Options) (echo.MiddlewareFu
 	return NewWithConfig(limiter, config)
 }
 
-// NewWithConfig is like New, but also accepts a Skipper, which can inspect the matched route and
+// NewWithConfig is like [New], but also accepts a Skipper, which can inspect the matched route and
 // the values that earlier middleware stored in the echo.Context.
 func NewWithConfig(limiter *ratelimit.Limiter, config Config) (echo.MiddlewareFunc, error) {
 	l, err := httplimit.NewLimit(limiter, &config.Options)

@@ -7,9 +7,9 @@
 //		grpc.ChainStreamInterceptor(limit.Stream()),
 //	)
 //
-// Each unary call and each new stream costs one token. A refused call fails with
+// Each unary call and each new stream costs one token. A rejected call fails with the status code
 // ResourceExhausted, and its "retry-after" trailer contains the number of seconds to wait. If the
-// limiter returns an error instead of a decision, the call fails with Unavailable.
+// limiter returns an error instead of a decision, the call fails with the code Unavailable.
 //
 // Calls to the standard health service, grpc.health.v1.Health, are exempt by default, so that a
 // busy server does not fail its liveness probe. See [Options] to change which calls are exempt.
@@ -45,7 +45,7 @@ type Options struct {
 	Key KeyFunc
 	// Exempt reports whether a call bypasses the limiter. The method has the form
 	// "/package.Service/Method". An exempt call takes no token and is served even if the limiter is
-	// closed or the store is unreachable. Key is not called for it. Setting Exempt does not remove
+	// closed or the backend is unreachable. Key is not called for it. Setting Exempt does not remove
 	// the exemption for health checks. By default, no other call is exempt.
 	Exempt func(ctx context.Context, method string) bool
 	// LimitHealthChecks treats calls to grpc.health.v1.Health like any other call: they are limited
@@ -53,7 +53,7 @@ type Options struct {
 	LimitHealthChecks bool
 }
 
-// A Limit provides the interceptors that apply one limiter to a server. Create one with New. It is
+// A Limit provides the interceptors that apply one limiter to a server. Create one with [New]. It is
 // safe for concurrent use.
 type Limit struct {
 	limiter *ratelimit.Limiter
@@ -73,12 +73,12 @@ func New(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 }
 
 // Unary returns an interceptor that limits unary calls, except health checks. If key is nil, all
-// calls share the limiter's own budget. Use New to change which calls are exempt.
+// calls share the limiter's own budget. Use [New] to change which calls are exempt.
 func Unary(limiter *ratelimit.Limiter, key KeyFunc) grpc.UnaryServerInterceptor {
 	return (&Limit{limiter: limiter, o: Options{Key: key}}).Unary()
 }
 
-// Stream is like Unary, but limits the creation of streams.
+// Stream is like [Unary], but limits the creation of streams.
 func Stream(limiter *ratelimit.Limiter, key KeyFunc) grpc.StreamServerInterceptor {
 	return (&Limit{limiter: limiter, o: Options{Key: key}}).Stream()
 }

@@ -7,8 +7,8 @@
 //		Exempt: func(r *http.Request) bool { return r.URL.Path == "/healthz" },
 //	})
 //
-// A refused request receives status 429, a Retry-After header, and an RFC 9457 problem details
-// body. Responses to admitted and refused requests carry the RateLimit and RateLimit-Policy
+// A rejected request receives status 429, a Retry-After header, and an RFC 9457 problem details
+// body. Responses to admitted and rejected requests carry the RateLimit and RateLimit-Policy
 // headers of the IETF draft (draft-ietf-httpapi-ratelimit-headers, version 10). Both are lists
 // of structured fields, such as
 //

@@ -26,24 +26,24 @@ type Options struct {
 	// Policy is the policy name in the response headers. It may contain letters, digits, "-", "_",
 	// "." and "/". Defaults to the limiter's name, with any other character replaced by "-".
 	Policy string
-	// Refuse writes the response to a refused request. The rate-limit headers are already set. If
+	// Refuse writes the response to a rejected request. The rate-limit headers are already set. If
 	// the request costs more than the limiter's capacity, the decision's Err is
 	// ratelimit.ErrTooMany and there is no Retry-After header, because a retry cannot succeed.
 	// Defaults to Problem.
 	Refuse func(http.ResponseWriter, *http.Request, ratelimit.Decision)
 	// OnError is called when the limiter returns an error instead of a decision: the limiter is
-	// closed or has no configuration, the store denies access, or the request's context is done.
-	// The request then receives status 503. An unreachable store is not an error; see
+	// closed or has no configuration, the backend denies access, or the request's context is done.
+	// The request then receives status 503. An unreachable backend is not an error; see
 	// ratelimit.Options.OnUnavailable. Optional.
 	OnError func(*http.Request, error)
 	// Exempt reports whether a request, such as a health check, bypasses the limiter. An exempt
 	// request takes no token, receives no rate-limit headers, and is served even if the limiter is
-	// closed or the store is unreachable. Key and Tokens are not called for it. By default, no
+	// closed or the backend is unreachable. Key and Tokens are not called for it. By default, no
 	// request is exempt.
 	Exempt func(*http.Request) bool
 }
 
-// A Limit admits or refuses HTTP requests on behalf of middleware. Create one with NewLimit. It is
+// A Limit admits or rejects HTTP requests on behalf of middleware. Create one with [NewLimit]. It is
 // safe for concurrent use.
 type Limit struct {
 	limiter *ratelimit.Limiter
@@ -126,7 +126,7 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // SetHeader adds the RateLimit and RateLimit-Policy headers for a decision. It also sets
-// Retry-After if the request was refused and a retry can succeed.
+// Retry-After if the request was rejected and a retry can succeed.
 func (l *Limit) SetHeader(h http.Header, d ratelimit.Decision) {
 	// Add instead of Set: the headers list every policy that applies to the request.
 	h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.o.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
@@ -148,8 +148,8 @@ type problem struct {
 	Violated []string `json:"violated-policies,omitempty"`
 }
 
-// Problem responds with status 429 and RFC 9457 problem details of the IETF draft's type
-// quota-exceeded. It is the default for Options.Refuse.
+// Problem responds with status 429 and an RFC 9457 problem details body, whose type is the IETF
+// draft's "quota-exceeded". It is the default for [Options.Refuse].
 func Problem(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
 	detail := "The request costs more tokens than the rate limit allows at once."
 	if d.RetryAfter != ratelimit.Never {
@@ -178,9 +178,9 @@ func writeProblem(w http.ResponseWriter, p problem) {
 	_, _ = w.Write(append(body, '\n')) // the client may have disconnected
 }
 
-// ByAddress keys a request by the remote address of its connection, without the port. For IPv6 it
-// returns the /64 prefix, because one customer typically controls a whole /64. Behind a proxy, the
-// remote address is the proxy's, so use a different key there.
+// ByAddress returns the remote address of the request's connection, without the port, for use as a
+// key. For IPv6 it returns the /64 prefix, because one customer typically controls a whole /64. Behind
+// a proxy, the remote address is the proxy's, so use a different key there.
 func ByAddress(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {

@@ -18,14 +18,14 @@
 //
 // # Required guarantees
 //
-//   - Order: the revisions of a queue's entries increase in the order in which the store applied the Enter
+//   - Ordering: the revisions of a queue's entries increase in the order in which the store applied the Enter
 //     calls. This holds across sessions, across store restarts, and after the queue has been empty.
-//   - Once: an Enter whose reply was lost leaves at most one entry. After Leave has confirmed the removal, a
-//     delayed request must not recreate the entry.
-//   - Death: once a session has ended, no reader sees its entries.
-//   - Life: a session lasts at least [Life.TTL] from the start of each successful Renew. The holder's local
-//     deadline depends on this.
-//   - Truth: the state that Enter and Ahead report existed at some instant during the call, and is no older
+//   - No duplicates: an Enter whose reply was lost leaves at most one entry. After Leave has confirmed the
+//     removal, a delayed request must not recreate the entry.
+//   - Cleanup: once a session has ended, no reader sees its entries.
+//   - Minimum lifetime: a session lasts at least [Life.TTL] from the start of each successful Renew. The
+//     holder's local deadline depends on this.
+//   - Freshness: the state that Enter and Ahead report existed at some instant during the call, and is no older
 //     than any event that caused Await to return.
 //
 // # Restrictions

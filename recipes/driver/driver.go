@@ -84,8 +84,8 @@ type Store interface {
 	Close() error
 }
 
-// A Session represents one live client to the store. Its entries are removed when it ends. Its methods must be
-// safe for concurrent use.
+// A Session is one live client's registration with the store. Its entries are removed when it ends. Its methods
+// must be safe for concurrent use.
 type Session interface {
 	Life
 	Line

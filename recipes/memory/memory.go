@@ -18,8 +18,7 @@ type Options struct {
 	// Root is the client's namespace. Clients with different roots do not share locks. Defaults to
 	// "/lockctl".
 	Root string
-	// TTL is how long the server keeps a session without a renewal. Defaults to
-	// 15 s.
+	// TTL is how long the server keeps a session without a renewal. Defaults to 15 s.
 	TTL time.Duration
 	// Link is the connection to the server. Defaults to a link that never fails.
 	Link *Link
