@@ -79,10 +79,10 @@
 // in an interval, but never more than one extra burst. The error does not accumulate.
 //
 // A process sets [State.ClockSkew] if it detects that its own clock has jumped, or that clocks differ by more
-// than 50 ms (or the time to refill half a token). For the next ten minutes, the key behaves as with
-// Options.Strict, with one exception: a process that uses the key for the first time estimates the age of its
-// stored state by the wall clock. A wrong clock can therefore refill the bucket once at that point. On
-// ZooKeeper, the server's timestamps guard against this, at the cost of one more commit per process.
+// than 50 ms or the time to refill half a token, whichever is longer. For the next ten minutes, the key behaves
+// as with Options.Strict, with one exception: a process that uses the key for the first time estimates the age
+// of the key's stored state by the wall clock. A wrong clock can therefore refill the bucket once at that point.
+// On ZooKeeper, the server's timestamps guard against this, at the cost of one more commit per process.
 //
 // With Options.Strict, only monotonic clocks measure time. Their rates must differ by no more than 5%. A process
 // still uses its wall clock to detect that the machine was suspended. If that clock was also set back, one extra
