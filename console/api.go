@@ -58,11 +58,14 @@ type ObjectStatus struct {
 	Name      string    `json:"name"`
 	Stale     bool      `json:"stale"`      // whether the backend is unreachable
 	HeldSince time.Time `json:"held_since"` // for locks; see [recipes.Object.HeldSince]
-	Waiting   int       `json:"waiting"`    // the number of waiters; always 0 on lease stores, which do not track them
+	Waiting   int       `json:"waiting"`    // the number of waiters, unless WaitersUnknown is set
 	Queue     []Place   `json:"queue"`      // the holders, followed by the waiters in queue order
 	Kind      string    `json:"kind"`       // see [recipes.Object.Kind]
 	Word      string    `json:"state"`      // "held", "free", "open", "closed", "set", "present", or "unknown" if malformed
 	Summary   string    `json:"summary"`
+
+	// WaitersUnknown is set on lease stores, which do not track waiters. Waiting is then 0, even if clients are waiting.
+	WaitersUnknown bool `json:"waiters_unknown,omitempty"`
 
 	statejson.State // the stored state, as described in docs/reference/json.md
 }
@@ -212,6 +215,7 @@ func objectStatus(c *card, now time.Time) ObjectStatus {
 	s := ObjectStatus{
 		Backend: c.backend.Name, Name: o.Name, Stale: c.stale, HeldSince: statejson.Time(o.HeldSince), Waiting: len(o.Waiters()),
 		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Word(o), Summary: statejson.Summary(o, now), State: statejson.New(o.State, now),
+		WaitersUnknown: c.backend.Leases,
 	}
 	for i := range o.Entries {
 		e := statejson.NewEntry(o.Entries[i])

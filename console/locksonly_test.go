@@ -105,6 +105,8 @@ func TestLeaseStorePages(t *testing.T) {
 	_, page = get(t, s.url+"/object?backend=db&name=deploy")
 	require.Contains(t, explained(page), waitersUnknown)
 	require.NotContains(t, page, "no waiters")
+	_, page = get(t, s.url+"/api/objects")
+	require.Contains(t, page, `"waiters_unknown":true`)
 	_, page = get(t, s.url+"/history?backend=db&name=deploy")
 	require.Contains(t, page, "Lease stores have no wait queue")
 	_, page = get(t, s.url+"/act?do=break&backend=db&name=deploy")

@@ -70,7 +70,7 @@ const (
 func (p *process) resetIfAhead(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
-	s, err := job.Look(ctx, p.client, name)
+	s, err := job.Inspect(ctx, p.client, name)
 	now := history.Wall()
 	if err != nil || time.Since(now).Abs() > clockError || s.Next.Before(now.Add(2*TickEvery)) {
 		return
