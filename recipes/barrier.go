@@ -68,7 +68,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	for v, err := range b.state.Watch(ctx) {
 		switch {
 		case err != nil:
-			return fmt.Errorf("barrier %q: %w", b.state.name, err)
+			return withPrefix(b.state.what(), err)
 		case v.Version == 0, first != 0 && v.Version != first:
 			return nil
 		}

@@ -66,14 +66,18 @@ type HeldError struct {
 
 	foreign bool   // another program wrote the entry, and not in our form
 	what    string // what that is, where it is known
+	object  string // describes the recipe if it is not a lock; see lockable.object
 }
 
 // Error implements the error interface.
 func (e *HeldError) Error() string {
+	if e.Err != nil && e.object != "" {
+		return fmt.Sprintf("%s: gave up waiting for %s: %v", e.object, e.Who(), e.Err)
+	}
 	if e.Err != nil {
 		return fmt.Sprintf("lock %q: gave up waiting for %s, which holds the lock or is ahead in the wait queue: %v", e.Name, e.Who(), e.Err)
 	}
-	return fmt.Sprintf("lock %q is held by %s", e.Name, e.Who())
+	return fmt.Sprintf("%s is held by %s", objectOrLock(e.object, e.Name), e.Who())
 }
 
 // Who returns a human-readable description of Holder, such as "backup@db-1:4121". If the owner is unknown, it
@@ -151,13 +155,15 @@ type LostError struct {
 	// in another way. Another process wrote them; treat them as untrusted.
 	By  Owner
 	Why string
+
+	object string // describes the recipe if it is not a lock; see lockable.object
 }
 
 // Error implements the error interface.
 func (e *LostError) Error() string {
 	what := "session"
 	if e.Name != "" {
-		what = fmt.Sprintf("lock %q", e.Name)
+		what = objectOrLock(e.object, e.Name)
 	}
 	if e.Why != "" {
 		return fmt.Sprintf("%s lost: broken by %s: %s", what, e.By, e.Why)

@@ -122,7 +122,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 		s := v.Value
 		switch {
 		case err != nil:
-			return fmt.Errorf("latch %q: %w", l.state.name, err)
+			return withPrefix(l.state.what(), err)
 		case id != "" && s.ID != id:
 			return nil // it was removed, which only an open one can be
 		case v.Version == 0:

@@ -68,7 +68,7 @@ func (l *lockable) enter(ctx context.Context, value []byte) (*place, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := l.client.session(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("lock %q: %w", l.name, err)
+			return nil, fmt.Errorf("%s: %w", l.what(), err)
 		}
 		p, err := l.enterBy(ctx, s, value)
 		if lost := (*LostError)(nil); errors.As(err, &lost) && lost.Reason == LostSession && attempt < enterAttempts {
@@ -85,7 +85,7 @@ func (l *lockable) enterBy(ctx context.Context, s *session, value []byte) (*plac
 	p := &place{lock: l, session: s}
 	replied := make(chan error, 1)
 	if !s.add(p) {
-		return nil, s.lossError(l.name)
+		return nil, l.named(s.lossError(l.name))
 	}
 	if !s.client.start(func() { replied <- p.request(value) }) {
 		s.forget(p)
@@ -104,7 +104,7 @@ func (l *lockable) enterBy(ctx context.Context, s *session, value []byte) (*plac
 				_ = p.remove(false) // whatever it says, the entry is gone
 			}
 		})
-		return nil, fmt.Errorf("lock %q: %w: no reply to the request to join the wait queue: %w", l.name, ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: %w: no reply to the request to join the wait queue: %w", l.what(), ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -119,17 +119,17 @@ func (p *place) request(value []byte) error {
 			return nil
 		}
 		_ = p.remove(false) // whatever it says, the entry is gone
-		return fmt.Errorf("lock %q: revision %d is too large for a fencing token", name, entry.Revision)
+		return fmt.Errorf("%s: revision %d is too large for a fencing token", p.lock.what(), entry.Revision)
 	}
 	defer s.forget(p)
 	switch {
 	case errors.Is(err, driver.ErrSessionOver):
 		s.lose(&LostError{Reason: LostSession, Err: err})
-		return &LostError{Name: name, Reason: LostSession, Err: err}
+		return p.lock.lostError(LostSession, err)
 	case s.over():
-		return s.lossError(name)
+		return p.lock.named(s.lossError(name))
 	}
-	return fmt.Errorf("lock %q: %w", name, fault(err))
+	return fmt.Errorf("%s: %w", p.lock.what(), fault(err))
 }
 
 // wait returns when nothing is in the way any more. On error the place is given up.
@@ -190,7 +190,7 @@ func (p *place) keepWaiting(ctx context.Context, step func(ctx context.Context) 
 				return why
 			}
 		case permanent(err):
-			why = fmt.Errorf("lock %q: %w", p.lock.name, fault(err))
+			why = fmt.Errorf("%s: %w", p.lock.what(), fault(err))
 		}
 		if why != nil {
 			p.leave()
@@ -241,18 +241,18 @@ func (p *place) remove(unsettled bool) error {
 	defer s.forget(p)
 	for backoff := (retry.Backoff{}); ; unsettled = true {
 		if s.over() { // the driver's session may be closed
-			return s.lossError(name)
+			return p.lock.named(s.lossError(name))
 		}
 		err := p.removeOnce(s.ctx)
 		switch {
 		case err == nil, unsettled && errors.Is(err, driver.ErrGone):
 			return nil
 		case errors.Is(err, driver.ErrGone):
-			return &LostError{Name: name, Reason: LostBroken}
+			return p.lock.lostError(LostBroken, nil)
 		case errors.Is(err, driver.ErrSessionOver):
-			return &LostError{Name: name, Reason: LostSession, Err: err}
+			return p.lock.lostError(LostSession, err)
 		case s.over():
-			return s.lossError(name)
+			return p.lock.named(s.lossError(name))
 		case permanent(err):
 			s.client.start(p.keepRemoving)
 			return fmt.Errorf("release %q: %w", name, fault(err))
@@ -323,9 +323,9 @@ func (l *lockable) tryEnter(ctx context.Context, note template, shared bool) (*p
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("lock %q: %w", l.name, err)
+		return nil, fmt.Errorf("%s: %w", l.what(), err)
 	case ahead != nil:
-		return nil, heldError(l.name, ahead, nil)
+		return nil, l.named(heldError(l.name, ahead, nil))
 	}
 	p, err := l.enter(ctx, note.at(time.Now()))
 	if err != nil {
@@ -413,10 +413,10 @@ func (p *place) whyMissing(ctx context.Context) (known bool, why error) {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, driver.ErrGone):
-		return true, &LostError{Name: p.lock.name, Reason: LostBroken}
+		return true, p.lock.lostError(LostBroken, nil)
 	case errors.Is(err, driver.ErrSessionOver):
 		p.session.lose(&LostError{Reason: LostSession, Err: err})
-		return true, p.session.lossError(p.lock.name)
+		return true, p.lock.named(p.session.lossError(p.lock.name))
 	}
 	return false, nil
 }
@@ -430,11 +430,13 @@ func (p *place) leaveUnseen(ctx context.Context, err error) error {
 		}
 		err = errors.New("cannot determine the position in the wait queue")
 	}
-	return fmt.Errorf("lock %q: %w", p.lock.name, fault(err))
+	return fmt.Errorf("%s: %w", p.lock.what(), fault(err))
 }
 
 // heldError names who is ahead.
-func (p *place) heldError(cause error) error { return heldError(p.lock.name, p.ahead, cause) }
+func (p *place) heldError(cause error) error {
+	return p.lock.named(heldError(p.lock.name, p.ahead, cause))
+}
 
 // heldError is the error of who did not get a lock because of an entry, nil if it is not known.
 func heldError(name string, ahead *driver.Entry, cause error) error {

@@ -177,7 +177,7 @@ func (h *Hold) Pin() (driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !h.keepPlace() {
-		return driver.Entry{}, &LostError{Name: h.lock.name, Reason: LostUnknown, Err: errReleased}
+		return driver.Entry{}, h.lock.lostError(LostUnknown, errReleased)
 	}
 	return h.place.entry, nil
 }
@@ -251,7 +251,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 // before the lock goes to another.
 func (h *Hold) endMaxHold() {
 	h.release.Do(func() {
-		h.end(&LostError{Name: h.lock.name, Reason: LostMaxHold}, h.place.session.margin())
+		h.end(h.lock.lostError(LostMaxHold, nil), h.place.session.margin())
 	})
 }
 
@@ -282,7 +282,7 @@ func (h *Hold) stop(cause error) bool {
 		limit.Stop()
 	}
 	if lost != nil {
-		err := &LostError{Name: h.lock.name, Reason: lost.Reason, Err: lost.Err}
+		err := h.lock.lostError(lost.Reason, lost.Err)
 		h.cancel(err)
 		h.tellEnd()
 		h.settle(err)
@@ -324,7 +324,7 @@ func (h *Hold) removeLater(cause error, after time.Duration, unsettled bool) {
 		}
 		h.settle(err)
 	}) {
-		h.settle(&LostError{Name: h.lock.name, Reason: LostClosed})
+		h.settle(h.lock.lostError(LostClosed, nil))
 	}
 }
 

@@ -135,7 +135,7 @@ func validateName(name string) error {
 // refuseReentry returns ErrDeadlock if the context is that of a hold of the queue.
 func (l *lockable) refuseReentry(ctx context.Context) error {
 	if holdsAlready(ctx, l.client, l.queue) {
-		return fmt.Errorf("lock %q: %w", l.name, ErrDeadlock)
+		return fmt.Errorf("%s: %w", l.what(), ErrDeadlock)
 	}
 	return nil
 }

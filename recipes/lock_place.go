@@ -86,7 +86,7 @@ func (p *place) lossErrorLocked() error {
 	if p.broken != nil {
 		return p.broken
 	}
-	return p.session.lossErrorLocked(p.lock.name)
+	return p.lock.named(p.session.lossErrorLocked(p.lock.name))
 }
 
 // wakeBy has a break of the place call cancel.

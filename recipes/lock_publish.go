@@ -42,7 +42,7 @@ func (h *Hold) Publish(ctx context.Context, value any) error {
 func (h *Hold) rewrite(ctx context.Context, what string, change func(*note)) error {
 	writing := h.oneWriter()
 	if writing == nil {
-		return &LostError{Name: h.lock.name, Reason: LostUnknown, Err: errReleased}
+		return h.lock.lostError(LostUnknown, errReleased)
 	}
 	select {
 	case writing <- struct{}{}:
@@ -72,7 +72,7 @@ func (h *Hold) rewrite(ctx context.Context, what string, change func(*note)) err
 			h.place.session.confirm(h.place, entry)
 			return nil
 		case errors.Is(err, driver.ErrGone):
-			lost := &LostError{Name: h.lock.name, Reason: LostBroken}
+			lost := h.lock.lostError(LostBroken, nil)
 			h.broken(lost, 0) // another may have the lock already
 			return lost
 		case h.ctx.Err() != nil:
@@ -101,5 +101,5 @@ func (h *Hold) ended() error {
 	if errors.Is(cause, errReleased) {
 		cause = errReleased // the caller's context has not ended
 	}
-	return &LostError{Name: h.lock.name, Reason: LostUnknown, Err: cause}
+	return h.lock.lostError(LostUnknown, cause)
 }

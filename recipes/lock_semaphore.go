@@ -168,7 +168,7 @@ func (s *Semaphore) Limit(ctx context.Context) (int, error) {
 	}
 	limit, _, err := s.limit(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("semaphore %q: %w", s.name, fault(err))
+		return 0, withPrefix(s.limits.what(), fault(err))
 	}
 	return limit, nil
 }

@@ -233,5 +233,5 @@ func (w *shardWorker) awaited(ctx context.Context, heir string) bool {
 // report tells of an error that the member gets over.
 func (w *shardWorker) report(err error) {
 	p := w.member.partition
-	p.opts.OnError(fmt.Errorf("partition %q: shard %d: %w", p.name, w.shard, err))
+	p.opts.OnError(withPrefix(fmt.Sprintf("shard %d of partition %q", w.shard, p.name), err))
 }

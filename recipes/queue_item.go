@@ -194,7 +194,7 @@ func (i *Item[T]) write(rec *itemRecord) error {
 		// While the claim is there, only a Put that replaces the item changes it, which settles the old one.
 		if i.claimLost() != nil {
 			i.hold.letGo()
-			return &LostError{Name: i.hold.Name(), Reason: LostUnknown, Err: errItemChanged}
+			return i.hold.lock.lostError(LostUnknown, errItemChanged)
 		}
 		_ = i.hold.Unlock(c.ctx) // as below
 	case err != nil:
@@ -231,7 +231,7 @@ func (i *Item[T]) lost() error {
 	if cause := context.Cause(i.hold.ctx); errors.Is(cause, ErrLost) {
 		return cause
 	}
-	return &LostError{Name: i.hold.Name(), Reason: LostUnknown} // let go of after a conflict
+	return i.hold.lock.lostError(LostUnknown, nil) // let go of after a conflict
 }
 
 // itemRecord is an item as it is stored.

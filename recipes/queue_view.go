@@ -341,7 +341,7 @@ func (q *Queue[T]) read(ctx context.Context, items, claimed driver.Scope) ([]Que
 // Revive requeues a dead letter at its original position and resets its attempt count. It returns
 // [ErrConflict] if there is no dead letter with the given ID, and otherwise the errors of [Item.Ack].
 func (q *Queue[T]) Revive(ctx context.Context, id string) error {
-	return q.settleIdle(ctx, "revive", id, func(rec *itemRecord) (*itemRecord, error) {
+	return q.settleIdle(ctx, "revive item %s in queue %q: %w", id, func(rec *itemRecord) (*itemRecord, error) {
 		switch {
 		case rec.Dead == "":
 			return nil, fmt.Errorf("%w: no such dead letter", ErrConflict)
@@ -356,11 +356,12 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 // Remove deletes a waiting item or a dead letter. It returns [ErrConflict] if the item does not exist or is
 // claimed by a worker, and otherwise the errors of [Item.Ack].
 func (q *Queue[T]) Remove(ctx context.Context, id string) error {
-	return q.settleIdle(ctx, "remove", id, func(*itemRecord) (*itemRecord, error) { return nil, nil })
+	return q.settleIdle(ctx, "remove item %s from queue %q: %w", id, func(*itemRecord) (*itemRecord, error) { return nil, nil })
 }
 
-// settleIdle writes what becomes of an item that nobody works on, nil for its removal.
-func (q *Queue[T]) settleIdle(ctx context.Context, what, id string, next func(*itemRecord) (*itemRecord, error)) error {
+// settleIdle writes what becomes of an item that nobody works on, nil for its removal. format is the format of
+// the error, with verbs for the ID, the queue's name and the cause.
+func (q *Queue[T]) settleIdle(ctx context.Context, format, id string, next func(*itemRecord) (*itemRecord, error)) error {
 	if problem := textProblem(id, maxItemID); problem != "" || id == "" {
 		return &InvalidError{Field: "id", Problem: cmp.Or(problem, "is empty")}
 	}
@@ -386,7 +387,7 @@ func (q *Queue[T]) settleIdle(ctx context.Context, what, id string, next func(*i
 		err = fmt.Errorf("%w: another client changed the item first", ErrConflict)
 	}
 	if err != nil {
-		return fmt.Errorf("%s %s of queue %q: %w", what, id, q.name, err)
+		return fmt.Errorf(format, id, q.name, err)
 	}
 	return nil
 }

@@ -125,7 +125,7 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 		return present, err
 	}
 	if present.Version != version {
-		return present, fmt.Errorf("register %q: %w: the current version is %d, not %d", r.name, ErrConflict, present.Version, version)
+		return present, fmt.Errorf("%s: %w: the current version is %d, not %d", r.what(), ErrConflict, present.Version, version)
 	}
 	_, written, err := r.write(ctx, old, value)
 	return written, err
@@ -155,7 +155,7 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 			known, err = r.Snapshot(ctx)
 		}
 		if ctx.Err() != nil {
-			return known.Versioned, fmt.Errorf("register %q: gave up after repeated concurrent writes: %w: %w", r.name, ErrConflict, ctx.Err())
+			return known.Versioned, fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.what(), ErrConflict, ctx.Err())
 		}
 	}
 }
@@ -168,7 +168,7 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 	case err != nil:
 		return err
 	case present.Version != version:
-		return fmt.Errorf("register %q: %w: the current version is %d, not %d", r.name, ErrConflict, present.Version, version)
+		return fmt.Errorf("%s: %w: the current version is %d, not %d", r.what(), ErrConflict, present.Version, version)
 	case version == 0:
 		return nil
 	}
@@ -218,7 +218,7 @@ func (r *Register[T]) read(ctx context.Context) (driver.Entry, Versioned[T], err
 	old := driver.Entry{Queue: r.queue}
 	stored, err := r.client.value(ctx, r.queue)
 	if err != nil {
-		return old, none, fmt.Errorf("register %q: read: %w", r.name, err)
+		return old, none, fmt.Errorf("%s: read: %w", r.what(), err)
 	}
 	if stored.ID == "" {
 		return old, none, nil
@@ -256,7 +256,7 @@ func (r *Register[T]) unreadable(err error) error {
 	const unreadable = "the stored data is malformed; remove the object to start over"
 	switch kind := storedBy(r.queue.Space); kind {
 	case "", KindRegister, KindCounter:
-		return fmt.Errorf("register %q: %w: cannot decode the value as %T: %w", r.name, ErrConflict, *new(T), err)
+		return fmt.Errorf("%s: %w: cannot decode the value as %T: %w", r.what(), ErrConflict, *new(T), err)
 	case KindJob, KindLimiter: // whose packages name it
 		return fmt.Errorf("%w: %s: %w", ErrConflict, unreadable, err)
 	default:
@@ -300,14 +300,14 @@ func (r *Register[T]) set(ctx context.Context, value T) error {
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
 		old, err := r.client.value(ctx, r.queue)
 		if err != nil {
-			return fmt.Errorf("register %q: read: %w", r.name, err)
+			return fmt.Errorf("%s: read: %w", r.what(), err)
 		}
 		_, _, err = r.write(ctx, old, value)
 		switch {
 		case !errors.Is(err, ErrConflict):
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("register %q: gave up after repeated concurrent writes: %w: %w", r.name, err, ctx.Err())
+			return fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.what(), err, ctx.Err())
 		}
 	}
 }
@@ -336,7 +336,7 @@ func hasProblem(stored driver.Entry) bool {
 
 func (r *Register[T]) fault(what string, err error) error {
 	if errors.Is(err, driver.ErrConflict) && !errors.Is(err, errUnsettled) {
-		return fmt.Errorf("register %q: %s: %w: %w", r.name, what, ErrConflict, err)
+		return fmt.Errorf("%s: %s: %w: %w", r.what(), what, ErrConflict, err)
 	}
-	return fmt.Errorf("register %q: %s: %w", r.name, what, r.client.fault(err))
+	return fmt.Errorf("%s: %s: %w", r.what(), what, r.client.fault(err))
 }

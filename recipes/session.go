@@ -211,7 +211,7 @@ func (s *session) lose(why *LostError) {
 	for _, queue := range places {
 		for _, p := range queue {
 			if p.hold != nil { // which does not change any more
-				p.hold.cancel(&LostError{Name: p.lock.name, Reason: why.Reason, Err: why.Err})
+				p.hold.cancel(p.lock.lostError(why.Reason, why.Err))
 			}
 		}
 	}

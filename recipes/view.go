@@ -133,7 +133,7 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	scope.Behind = own.ID
 	entries, err := h.lock.client.list(ctx, scope)
 	if err != nil {
-		return nil, fmt.Errorf("inspect lock %q: %w", h.lock.name, err)
+		return nil, fmt.Errorf("inspect %s: %w", h.lock.what(), err)
 	}
 	lock := &lockModel{whole: true}
 	lock.put(own, "")

@@ -1,0 +1,89 @@
+package recipes
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// Many recipes are built on a lockable or a Register. The functions in this file make their errors name the object
+// that the caller created instead.
+
+// object describes l as part of its recipe, such as `membership in group "web"`. It returns "" if l is a lock.
+func (l *lockable) object() string {
+	name, part, _ := strings.Cut(l.queue.Name, driver.PartSeparator)
+	switch l.queue.Space {
+	case driver.SpaceGroup:
+		return fmt.Sprintf("membership in group %q", name)
+	case driver.SpaceDoubleBarrier:
+		return fmt.Sprintf("entry in double barrier %q", name)
+	case driver.SpacePartition:
+		return fmt.Sprintf("membership in partition %q", name)
+	case driver.SpaceShard:
+		return fmt.Sprintf("shard %s of partition %q", part, name)
+	case driver.SpaceTurn:
+		return fmt.Sprintf("waiting worker's entry in queue %q", name)
+	case driver.SpaceClaim:
+		return fmt.Sprintf("claim on item %s of queue %q", part, name)
+	case driver.SpaceOnce:
+		return fmt.Sprintf("key %q of once %q", part, name)
+	}
+	return ""
+}
+
+// what describes l for an error message.
+func (l *lockable) what() string { return objectOrLock(l.object(), l.name) }
+
+func objectOrLock(object, name string) string {
+	if object != "" {
+		return object
+	}
+	return fmt.Sprintf("lock %q", name)
+}
+
+// lostError returns the error for a hold or queue entry of l that was lost.
+func (l *lockable) lostError(reason Reason, cause error) *LostError {
+	return &LostError{Name: l.name, Reason: reason, Err: cause, object: l.object()}
+}
+
+// named makes a LostError or HeldError name l's object, and returns it. The error must not be shared yet. Other
+// errors, including nil, are returned unchanged.
+func (l *lockable) named(err error) error {
+	if err == nil {
+		return nil
+	}
+	if lost := (*LostError)(nil); errors.As(err, &lost) {
+		lost.object = l.object()
+	} else if held := (*HeldError)(nil); errors.As(err, &held) {
+		held.object = l.object()
+	}
+	return err
+}
+
+// what describes r for an error message.
+func (r *Register[T]) what() string {
+	kind := "register"
+	switch r.queue.Space {
+	case driver.SpaceCounter:
+		kind = "counter"
+	case driver.SpaceLatch:
+		kind = "latch"
+	case driver.SpaceBarrier:
+		kind = "barrier"
+	case driver.SpaceRound:
+		kind = "double barrier"
+	case driver.SpaceLimit:
+		kind = "semaphore"
+	}
+	return fmt.Sprintf("%s %q", kind, r.name)
+}
+
+// withPrefix wraps err in a message that starts with what, unless err's own message already does.
+func withPrefix(what string, err error) error {
+	if strings.HasPrefix(err.Error(), what) {
+		return err
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
