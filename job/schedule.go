@@ -108,6 +108,9 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 	parser := cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 	parsed, err := parser.Parse(strings.Join(fields, " "))
 	spec, ok := parsed.(*cron.SpecSchedule)
+	if err != nil && strings.Contains(err.Error(), "above maximum (6)") { // no other field has that maximum
+		return schedule{}, invalid("Cron", fmt.Sprintf("%q: the day of the week must be 0 to 6 (use 0 for Sunday)", expression))
+	}
 	if err != nil || !ok {
 		return schedule{}, invalid("Cron", fmt.Sprintf("%q: %v", expression, err))
 	}

@@ -21,7 +21,7 @@ func (e Event) text() string {
 		if !e.Next.IsZero() {
 			next = "next tick " + exactly(e.Next)
 		}
-		return fmt.Sprintf("running job %q with token %d, %s", e.Name, e.Token, next)
+		return fmt.Sprintf("running job %q with fencing token %d, %s", e.Name, e.Token, next)
 	case Started:
 		return fmt.Sprintf("%s started, attempt %d", tick, e.Attempt.Attempt)
 	case Overrun:

@@ -121,7 +121,8 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 			dead++
 		}
 		return finding{text: func() string {
-			return fmt.Sprintf("%s; latest failure: %s", count(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
+			latest := strings.TrimPrefix(s.Items[len(s.Items)-1].Dead, "it failed in ") // leaves "attempt 2: …"
+			return fmt.Sprintf("%s; latest failure: %s", count(dead, "dead letter"), clip(latest))
 		}}, dead > 0 && dead >= r.AtLeast
 	}
 	var oldest time.Time
