@@ -173,7 +173,7 @@ func (s *service) checkOthers(ctx context.Context) []step {
 			return errors.Join(expect(most.OK, true, nil), expect(more.OK, false, err), l.Close(ctx))
 		}},
 		{"job", func() error {
-			state, err := job.Look(ctx, c, "v1/cleanup")
+			state, err := job.Look(ctx, c, "v1/cleanup") //nolint:staticcheck // also built against releases without job.Inspect
 			return errors.Join(expect(state.Schedule, "@every 1s", err), expect(state.Last.Outcome, job.Completed, nil))
 		}},
 		{"objects", func() error {
