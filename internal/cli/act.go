@@ -12,7 +12,7 @@ import (
 
 // reasonFlag is for commands that change what others use.
 func reasonFlag(flags *pflag.FlagSet, reason *string) {
-	flags.StringVar(reason, "reason", "", "`REASON` to record in the audit log (see lockctl history)")
+	flags.StringVar(reason, "reason", "", "`TEXT`: reason to record in the audit log (see lockctl history)")
 }
 
 // operator does by hand what a command is there for.
@@ -29,5 +29,14 @@ func (a *app) operator(c *connection) *operate.Client {
 			return r.Note(ctx, c.backend.name(), act, broken)
 		}
 	}
+	return o
+}
+
+// operatorFor is like operator, for an action that succeeds without effect if the named object does not exist. In
+// that case the client writes no audit entry. If the lookup fails, the action is audited.
+func (a *app) operatorFor(ctx context.Context, c *connection, kind recipes.Kind, name string) *operate.Client {
+	o := a.operator(c)
+	objects, err := c.client.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{kind}, Name: name})
+	o.Silent = err == nil && len(objects) == 0
 	return o
 }

@@ -37,7 +37,7 @@ Exits with code 75 if the lock is not released within --timeout.`,
 			return a.ask(cmd.Context(), args[0], reason, timeout)
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`REASON` to send to the holder (required)")
+	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT`: reason to send to the holder (required)")
 	waitFlags(cmd.Flags(), &timeout)
 	return cmd
 }

@@ -25,12 +25,12 @@ type attemptOptions struct {
 	maxRun time.Duration // 0: no limit
 }
 
-// flags adds the flags. each is what the command runs for.
+// flags adds the flags. each names one execution of the command: "run" or "attempt".
 func (o *attemptOptions) flags(flags *pflag.FlagSet, each string) {
-	flags.DurationVar(&o.finish, "finish", 0, fmt.Sprintf("on a shutdown signal, allow the current %s up to `DURATION` to finish\n"+
+	flags.DurationVar(&o.finish, "finish", 0, fmt.Sprintf("`DURATION`: on a shutdown signal, give the current %s this long to finish\n"+
 		"(default: forward the signal immediately, and treat exit code 0 as finished)", each))
-	flags.DurationVar(&o.maxRun, "max-run", 0, fmt.Sprintf("maximum `DURATION` of the command for one %s; "+
-		"after that, the command is terminated and the attempt fails", each))
+	flags.DurationVar(&o.maxRun, "max-run", 0, fmt.Sprintf("`DURATION`: time limit for each %s; "+
+		"a command that exceeds it is terminated and counts as failed", each))
 }
 
 // check returns what is wrong with the flags.

@@ -90,7 +90,7 @@ Exits with code 75 if the barrier is still set after --timeout.`,
 				return err
 			}
 			if err := a.wait(ctx, fmt.Sprintf("barrier %q", args[0]), barrier.Wait, o); err != nil {
-				return err
+				return withState(ctx, err, func(context.Context) string { return "the barrier is still set" })
 			}
 			return a.writeIfJSON(stateJSON{namedJSON: newNamed(c.backend, c.client, args[0]), State: "lifted"})
 		},
@@ -117,6 +117,50 @@ func (a *app) wait(ctx context.Context, what string, wait func(context.Context) 
 	}
 	_, err := within(ctx, o.timeout, what, func(ctx context.Context) (any, error) { return nil, wait(ctx) })
 	return err
+}
+
+// withState appends the state of a barrier or latch to the error of a wait that timed out. state returns "" if it
+// cannot determine the state. Other errors are returned unchanged.
+func withState(ctx context.Context, err error, state func(context.Context) string) error {
+	if !errors.As(err, new(contended)) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, holderTimeout)
+	defer cancel()
+	if text := state(ctx); text != "" {
+		return fmt.Errorf("%w; %s", err, text)
+	}
+	return err
+}
+
+// countdownsText reports how many countdowns a closed latch still needs.
+func countdownsText(ctx context.Context, latch *recipes.Latch) string {
+	left, err := latch.Left(ctx)
+	if err != nil || left == 0 {
+		return ""
+	}
+	return count(left, "countdown") + " remaining"
+}
+
+// arrivalsText reports how many participants, including this one, have arrived at a double barrier.
+func (s *session) arrivalsText(ctx context.Context, o enterOptions) string {
+	objects, err := s.client.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindDoubleBarrier}, Name: o.name})
+	if err != nil || len(objects) != 1 {
+		return ""
+	}
+	if objects[0].Holding > 0 {
+		return "another round is still in progress"
+	}
+	arrived := 1
+	for _, e := range objects[0].Waiters() {
+		if e.Session != s.client.SessionID() { // this session's entry is removed in the background
+			arrived++
+		}
+	}
+	if arrived >= o.count { // others arrived after the timeout
+		return ""
+	}
+	return fmt.Sprintf("%d of %d participants arrived", arrived, o.count)
 }
 
 func (a *app) barrierEnterCommand() *cobra.Command {
@@ -184,7 +228,7 @@ func (a *app) enter(ctx context.Context, o enterOptions) (err error) {
 	crossing, err := inLine(waiting, s, what, barrier.Enter)
 	stop()
 	if err != nil {
-		return because(waiting, err)
+		return withState(ctx, because(waiting, err), func(ctx context.Context) string { return s.arrivalsText(ctx, o) })
 	}
 	err = interruption(waiting) // a signal can come with the others
 	together := err == nil && len(s.command) > 0
@@ -264,7 +308,7 @@ func (a *app) latchDownCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER` of countdowns that open the latch (required)")
+	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER`: initial count of the latch (required)")
 	return cmd
 }
 
@@ -293,12 +337,12 @@ Exits with code 75 if the latch is still closed after --timeout.`,
 				return err
 			}
 			if err := a.wait(ctx, fmt.Sprintf("latch %q", args[0]), latch.Wait, o); err != nil {
-				return err
+				return withState(ctx, err, func(ctx context.Context) string { return countdownsText(ctx, latch) })
 			}
 			return a.writeIfJSON(newLatchJSON(c, args[0], 0))
 		},
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER` of countdowns that open the latch (required)")
+	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER`: initial count of the latch (required)")
 	o.flags(cmd.Flags())
 	return cmd
 }
@@ -318,7 +362,7 @@ Exits with code 75 if the latch is not open.`,
 				return err
 			}
 			defer c.close(&err)
-			return conflicting(a.operator(c).RemoveLatch(ctx, args[0], ""))
+			return conflicting(a.operatorFor(ctx, c, recipes.KindLatch, args[0]).RemoveLatch(ctx, args[0], ""))
 		},
 	}
 }

@@ -24,7 +24,8 @@ func (a *app) breakCommand() *cobra.Command {
 		Short: "Force the release of a lock",
 		Long: `Force the release of a lock. The command shows the current holder, asks you to confirm by
 typing the lock's name, and then breaks that hold. If the holder has changed in the meantime,
-nothing is broken. To request a voluntary release instead, use "lockctl ask".
+nothing is broken. A waiter that you select with --entry is removed even if it has acquired the
+lock in the meantime. To request a voluntary release instead, use "lockctl ask".
 
 On etcd and ZooKeeper, the holder is notified of who broke the lock and why. On lease stores
 (Kubernetes, SQL databases, Redis and DynamoDB), the holder is not notified and discovers the loss
@@ -50,7 +51,7 @@ Exits with code 75 if the lock is not held, the holder has changed, or you do no
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&reason, "reason", "", "`REASON` for breaking the lock (required)")
+	flags.StringVar(&reason, "reason", "", "`TEXT`: reason for breaking the lock (required)")
 	flags.StringVar(&entry, "entry", "", "`ID` of the holder's or waiter's entry to remove, from \"lockctl show -o json\"\n"+
 		"(default: the holder; required if there are several holders)")
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -82,6 +83,16 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 	}
 	breaking, done := context.WithTimeout(ctx, answerTimeout+releaseTimeout)
 	defer done()
+	if !isHolder(lock, entry) { // the waiter may have acquired the lock during the prompt
+		current, err := c.service.Inspect(breaking, name)
+		if err != nil {
+			return err
+		}
+		if isHolder(current, entry) {
+			a.say("%s has acquired lock %q in the meantime", who(entry), name)
+			lock = current
+		}
+	}
 	err = a.operator(c).Break(breaking, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
@@ -109,7 +120,7 @@ func describeTarget(lock recipes.Object, entry recipes.Entry, queued bool) strin
 	if queued {
 		since = "queued"
 	}
-	return fmt.Sprintf("%s %s lock %q (entry %s, %s: %s)", who(entry), verb, lock.Name, entry.ID, since, moment(entry.Since))
+	return fmt.Sprintf("%s %s lock %q (entry %s, %s at %s)", who(entry), verb, lock.Name, entry.ID, since, moment(entry.Since))
 }
 
 // describeBreak reports the result of removing the entry.

@@ -24,6 +24,8 @@ type lease struct {
 	env  []string // that the command finds, besides what it finds under each lease
 
 	stdin, stdout, stderr *os.File // of the command; nil for lockctl's own
+
+	maxHoldAt time.Time // approximately when --max-hold is reached; zero without that flag
 }
 
 // forever is the lease of a command that runs under nothing.
@@ -38,7 +40,7 @@ func (s *session) run(l lease) (ending os.Signal, err error) {
 	c := supervise.Command{
 		Path: s.path, Args: s.command, Env: s.commandEnv(l),
 		Stdin: cmp.Or(l.stdin, s.Stdin), Stdout: cmp.Or(l.stdout, s.Stdout), Stderr: cmp.Or(l.stderr, s.Stderr),
-		Signals: s.signals, AllProcesses: s.allProcesses, Idle: s.idle, Note: func(what string) { s.say("%s", what) },
+		Signals: s.signals, AllProcesses: s.allProcesses, Idle: s.idle, Note: func(what string) { s.say("%s", s.reword(l.explain(what))) },
 		Immune: s.sayImmune,
 	}
 	if s.verbose {
@@ -60,6 +62,15 @@ func (s *session) run(l lease) (ending os.Signal, err error) {
 		err = &exit{code: result.Code}
 	}
 	return result.Signal, err
+}
+
+// explain names --max-hold in a note of the supervisor if that limit, and not a missed renewal, sets the deadline.
+func (l lease) explain(note string) string {
+	const slack = 250 * time.Millisecond // the lock was acquired shortly before maxHoldAt was computed
+	if l.maxHoldAt.IsZero() || l.maxHoldAt.Sub(l.Deadline()) > slack {
+		return note
+	}
+	return strings.Replace(note, supervise.ErrExpiring.Error(), "--max-hold is about to be reached", 1)
 }
 
 // commandEnv is the environment of the command: what lockctl found, but for what

@@ -63,7 +63,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 		"on a release request (lockctl ask), send SIGTERM to the command and resign")
 	flags.BoolVar(&o.again, "again", false, "campaign again whenever leadership ends, for use as a sidecar; not allowed with a command")
 	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701")
-	flags.StringVar(&o.podLabel, "pod-label", "", "Kubernetes label (`KEY=VALUE`) to set on the leader's pod so that a Service can select it")
+	flags.StringVar(&o.podLabel, "pod-label", "", "`KEY=VALUE`: Kubernetes label to set on the leader's pod so that a Service can select it")
 	waitFlags(flags, &o.timeout)
 	o.flags(flags, "`DURATION` after which a crashed leader is replaced")
 	rare(flags, "priority", "release-when-asked")
@@ -121,7 +121,7 @@ func newElection(s service, name string, o *election.Options) (*election.Electio
 	case *recipes.LeaseClient:
 		return election.NewOnLeases(c, name, o)
 	}
-	return nil, usageError("%s does not support elections because it has no fencing tokens to use as terms", s.Engine())
+	return nil, usageError("%s does not support elections because it has no fencing tokens to use as terms", storeName(s))
 }
 
 // observe shows who leads until it is interrupted.

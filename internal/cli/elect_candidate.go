@@ -127,7 +127,7 @@ func resigned(round context.Context) bool {
 func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead, error) {
 	switch {
 	case s.client == nil && o.priority != 0:
-		return nil, usageError("%s has no wait queue: --priority requires etcd or ZooKeeper", s.service.Engine())
+		return nil, usageError("%s has no wait queue: --priority requires etcd or ZooKeeper", storeName(s.service))
 	case s.client == nil && o.releaseWhenAsked:
 		return nil, errNotAsked(s.service)
 	}

@@ -83,7 +83,7 @@ const createdOnFirstUse = "the table is created when the first lock is acquired"
 
 // inFlags is the text of an error, with the flag for what a program would have set.
 func inFlags(err error) string {
-	text := noTable.Replace(err.Error())
+	text := latchCount.ReplaceAllString(noTable.Replace(err.Error()), "$1 was created with --count $2")
 	var invalid *recipes.InvalidError
 	if errors.As(err, &invalid) {
 		if flag, ok := fieldFlags[invalid.Field]; ok {

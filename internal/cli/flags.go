@@ -39,5 +39,9 @@ func flagProblem(cmd *cobra.Command, err error) error {
 		}
 		return "out of range"
 	})
+	// A second argument may be the start of a command to run, as in "hold x ls -l".
+	if errors.As(err, new(*pflag.NotExistError)) && strings.Contains(cmd.Use, "-- CMD") && cmd.Flags().NArg() > 1 {
+		text += `; if the flag belongs to your command, put "--" before the command`
+	}
 	return usageError("%s; see %s --help", termtext.Escape(text), cmd.CommandPath())
 }

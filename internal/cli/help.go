@@ -82,9 +82,9 @@ func writeUsage(cmd *cobra.Command) error {
 		}
 		usual.AddFlag(flag)
 	})
-	section("Flags:", usual.FlagUsagesWrapped(helpWidth))
-	section("Advanced flags:", few.FlagUsagesWrapped(helpWidth))
-	section("Global flags:", cmd.InheritedFlags().FlagUsagesWrapped(helpWidth))
+	section("Flags:", flagUsages(usual))
+	section("Advanced flags:", flagUsages(few))
+	section("Global flags:", flagUsages(cmd.InheritedFlags()))
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&text, "Run \"%s COMMAND --help\" for details about a command.\n", cmd.CommandPath())
 	}
@@ -98,7 +98,11 @@ func listed(cmd *cobra.Command, group string) string {
 	for _, sub := range cmd.Commands() {
 		if sub.GroupID == group && (sub.IsAvailableCommand() || sub.Name() == "help") {
 			name := fmt.Sprintf("  %-*s  ", sub.NamePadding(), sub.Name())
-			text.WriteString(name + wrapped(sub.Short, strings.Repeat(" ", len(name))) + "\n")
+			about := sub.Short
+			if len(sub.Aliases) > 0 {
+				about += " (alias: " + strings.Join(sub.Aliases, ", ") + ")"
+			}
+			text.WriteString(name + wrapped(about, strings.Repeat(" ", len(name))) + "\n")
 		}
 	}
 	return text.String()

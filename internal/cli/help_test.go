@@ -29,6 +29,7 @@ func TestHelp(t *testing.T) {
 		for line := range strings.Lines(before + after) {
 			require.LessOrEqual(t, len(line)-1, helpWidth, "%s: %s", cmd.CommandPath(), line)
 		}
+		require.NotRegexp(t, "\\(default [^:]|`|autocompletion", help, cmd.CommandPath())
 		for _, sub := range cmd.Commands() {
 			each(sub)
 		}
@@ -39,4 +40,28 @@ func TestHelp(t *testing.T) {
 	require.Contains(t, usual, "--demo")
 	require.NotContains(t, usual, "--data-dir")
 	require.Contains(t, few, "--data-dir")
+}
+
+// TestFlagHelp checks that placeholders are in upper case only in the flag column, and that defaults have one format.
+func TestFlagHelp(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string][]string{
+		"hold": {
+			"--ttl DURATION duration after which", "-n, --permits NUMBER number of semaphore permits to acquire (default: 1)",
+			"--link URL URL to show", "--try fail immediately", "-o, --output FORMAT output format: text or json (default: text)",
+		},
+		"break":       {"--reason TEXT reason for breaking the lock (required) --yes"},
+		"limit prune": {"at least this duration (default: 1h)"},
+		"":            {"(alias: lock)", "(alias: list)"},
+	} {
+		_, help, _ := run(t, nil, append(strings.Fields(command), "--help")...)
+		for _, text := range want {
+			require.Contains(t, strings.Join(strings.Fields(help), " "), text)
+		}
+	}
+	hold, _, err := Commands().Find([]string{"hold"})
+	require.NoError(t, err)
+	permits := hold.Flags().Lookup("permits")
+	require.Equal(t, "NUMBER", permits.DefValue, "man pages print it after the flag's name")
+	require.Equal(t, "number of semaphore permits to acquire (default: 1)", permits.Usage)
 }

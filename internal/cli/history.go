@@ -101,7 +101,7 @@ Output times are in UTC. --since and --until use local time unless they include 
 	flags.StringVar(&prefix, "prefix", "", "filter by name `PREFIX`")
 	flags.BoolVar(&acts, "audit", false, "show the audit log of operator actions, such as breaking a lock")
 	flags.BoolVar(&acts, "acts", false, "alias for --audit")
-	flags.IntVarP(&limit, "number", "n", limit, "show only the newest `N` entries; 0 shows all")
+	flags.IntVarP(&limit, "number", "n", limit, "`N`: number of entries to show, counted from the newest; 0 shows all")
 	rare(flags, "acts")
 	return cmd
 }

@@ -176,6 +176,9 @@ func (r *remoteConsole) refused(response *http.Response) error {
 		line, _ := bufio.NewReader(io.LimitReader(response.Body, maxProblem)).ReadString('\n') // a part of it is better than nothing
 		problem = cmp.Or(strings.TrimSpace(oneline.Text(line)), problem)
 	}
+	if response.StatusCode == http.StatusNotFound && strings.HasPrefix(problem, "This console does not record history") {
+		return usageError("the console at %s does not record history; start it with --record", r.shown)
+	}
 	if response.StatusCode == http.StatusUnauthorized {
 		if r.token == "" {
 			problem += " (set " + consoleTokenVariable + " to an API token of this console)"

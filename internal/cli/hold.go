@@ -72,10 +72,10 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 	o.flags(flags, "`DURATION` after which the lock of a crashed holder expires")
 	flags.BoolVar(&o.shared, "shared", false, "acquire a shared (read) lock, which other --shared holders can hold at the same time")
 	flags.IntVar(&o.limit, "at-most", 0, "total `NUMBER` of permits in the semaphore; required on first use\n(default: the stored limit)")
-	flags.IntVar(&o.limit, "limit", 0, "deprecated alias for --at-most `NUMBER`")
+	flags.IntVar(&o.limit, "limit", 0, "`NUMBER`: deprecated alias for --at-most")
 	flags.IntVarP(&o.permits, "permits", "n", 1, "`NUMBER` of semaphore permits to acquire")
 	flags.DurationVar(&o.minHold, "min-hold", 0, "minimum `DURATION` to hold the lock, even if the command exits sooner")
-	flags.DurationVar(&o.maxHold, "max-hold", 0, "maximum `DURATION` to hold the lock; the command is terminated before the lock is lost")
+	flags.DurationVar(&o.maxHold, "max-hold", 0, "maximum `DURATION` to hold the lock; the command is terminated when the limit is reached")
 	flags.StringVar(&o.path, "path", "", "etcd or ZooKeeper `PATH` to lock, for sharing a lock with programs such as etcdctl or Curator; "+
 		"NAME is then used only in messages")
 	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false,
@@ -209,7 +209,7 @@ func (s *session) acquire(ctx context.Context, o holdOptions) (heldLocks, error)
 	case held != nil:
 		err = s.explainHeld(ctx, o, held, err)
 	case o.semaphore && errors.Is(err, recipes.ErrConflict):
-		err = fmt.Errorf("%w; use --at-most N to set the initial limit, or \"lockctl semaphore\" to show or change it", err)
+		err = limitConflict(o.names[0], err)
 	}
 	return locks, err
 }
@@ -276,7 +276,7 @@ func (o holdOptions) takeUnfenced(ctx context.Context, client *recipes.UnfencedC
 		return heldLocks{}, err
 	}
 	if len(o.names) > 1 {
-		return heldLocks{}, usageError("%s does not support holding several locks at once because it has no fencing tokens", client.Engine())
+		return heldLocks{}, usageError("%s does not support holding several locks at once because it has no fencing tokens", storeName(client))
 	}
 	m, err := client.Mutex(o.names[0], &recipes.LeaseMutexOptions{MinHold: o.minHold, MaxHold: o.maxHold})
 	if err != nil {
@@ -317,11 +317,11 @@ func (o holdOptions) locker(s service, name string) (recipes.Locker[*recipes.Hol
 func (o holdOptions) checkLocksOnly(s service) error {
 	switch {
 	case o.semaphore:
-		return usageError("%s does not support semaphores: --at-most and --permits require etcd or ZooKeeper", s.Engine())
+		return usageError("%s does not support semaphores: --at-most and --permits require etcd or ZooKeeper", storeName(s))
 	case o.shared:
-		return usageError("%s does not support shared locks: --shared requires etcd or ZooKeeper", s.Engine())
+		return usageError("%s does not support shared locks: --shared requires etcd or ZooKeeper", storeName(s))
 	case o.path != "":
-		return usageError("%s uses the lock name as the key: --path requires etcd or ZooKeeper", s.Engine())
+		return usageError("%s uses the lock name as the key: --path requires etcd or ZooKeeper", storeName(s))
 	case o.releaseWhenAsked:
 		return errNotAsked(s)
 	}
@@ -329,7 +329,7 @@ func (o holdOptions) checkLocksOnly(s service) error {
 }
 
 func errNotAsked(s service) error {
-	return usageError("%s does not support release requests: --release-when-asked requires etcd or ZooKeeper", s.Engine())
+	return usageError("%s does not support release requests: --release-when-asked requires etcd or ZooKeeper", storeName(s))
 }
 
 // heldLocks are one lock, or several that are held together.
@@ -391,6 +391,9 @@ func (s *session) use(ctx context.Context, locks heldLocks, o holdOptions) (sign
 	asked, stop := s.hearRequests(locks.askable(), o.releaseWhenAsked, s.sayAsked)
 	defer func() { signalled = stop() || signalled }()
 	l := lease{Lease: locks, what: o.what(), env: locks.env()}
+	if o.maxHold > 0 {
+		l.maxHoldAt = time.Now().Add(o.maxHold)
+	}
 	if len(s.command) > 0 {
 		s.detail("holding %s with %s", l.what, locks.tokens())
 		ending, err := asked.run(l)

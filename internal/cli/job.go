@@ -85,12 +85,12 @@ type jobOptions struct {
 
 func (o *jobOptions) flags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION` between ticks; ticks are aligned to the Unix epoch")
+	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION`: interval between ticks; ticks are aligned to the Unix epoch")
 	flags.StringVar(&o.job.Cron, "cron", "", "cron `EXPRESSION`: minute, hour, day, month and weekday, with an optional leading seconds field")
 	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC)")
 	flags.BoolVar(&o.atLeast, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
 	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
-	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION` to wait before a retry, with --at-least-once (default: 10s)")
+	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
 	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
 	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "maximum `NUMBER` of missed ticks to run, with --missed each (default: 10)")
 	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick counts as missed, with --missed skip (default: 1m)")
@@ -98,7 +98,7 @@ func (o *jobOptions) flags(cmd *cobra.Command) {
 	flags.BoolVar(&o.job.Rotate, "rotate", false, "pass the job to the next waiter after each tick")
 	flags.BoolVar(&o.state, "state", false, "show the last tick, the next tick and the current holder")
 	flags.BoolVar(&o.reset, "reset", false, "clear the job's stored state and resume from the next tick")
-	o.attemptOptions.flags(flags, "tick")
+	o.attemptOptions.flags(flags, "run")
 	o.sessionOptions.flags(flags, "`DURATION` after which another process takes over if this one crashes")
 	rare(flags, "attempts", "grace", "max-missed", "min-hold", "retry-pause", "rotate", "reset")
 }

@@ -36,10 +36,11 @@ func (a *app) jobReset(ctx context.Context, name string) (err error) {
 		return err
 	}
 	defer c.close(&err)
+	operator := a.operatorFor(ctx, c, recipes.KindJob, name)
 	if err := job.Reset(ctx, c.client, name); err != nil {
 		return err
 	}
-	a.operator(c).Note(ctx, recipes.Act{Do: recipes.ActReset, Kind: recipes.KindJob, Name: name})
+	operator.Note(ctx, recipes.Act{Do: recipes.ActReset, Kind: recipes.KindJob, Name: name})
 	return nil
 }
 

@@ -19,7 +19,7 @@ import (
 )
 
 func (a *app) limitCommand() *cobra.Command {
-	cmd := parentCommand("limit", "Manage and use distributed rate limits (alias: ratelimit)",
+	cmd := parentCommand("limit", "Manage and use distributed rate limits",
 		`Manage rate limiters that are shared by all processes on all machines. A limiter grants rate-limit
 tokens at a fixed rate. Its burst is the number of tokens that can accumulate and be taken at once.
 Scripts use "limit take" or "limit run", and Go programs use the ratelimit package.
@@ -291,10 +291,11 @@ limit recreates it with a full burst. Removing a limiter that does not exist is 
 				return err
 			}
 			defer c.close(&err)
+			operator := a.operatorFor(ctx, c, recipes.KindLimiter, args[0])
 			if err := ratelimit.Remove(ctx, c.client, args[0]); err != nil {
 				return err
 			}
-			a.operator(c).Note(ctx, recipes.Act{Do: recipes.ActRemove, Kind: recipes.KindLimiter, Name: args[0], Reason: reason})
+			operator.Note(ctx, recipes.Act{Do: recipes.ActRemove, Kind: recipes.KindLimiter, Name: args[0], Reason: reason})
 			return nil
 		},
 	}
@@ -328,8 +329,8 @@ Exits with code 75 if pruning does not finish within --timeout. Run the command 
 			return a.limitPrune(cmd.Context(), args[0], unused, timeout)
 		},
 	}
-	cmd.Flags().DurationVar(&unused, "unused", time.Hour, "remove only keys that have been idle for at least `DURATION`")
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "stop after `DURATION`")
+	cmd.Flags().DurationVar(&unused, "unused", time.Hour, "remove only keys that have been idle for at least this `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "stop after this `DURATION`")
 	return cmd
 }
 
@@ -409,7 +410,7 @@ type limitUse struct {
 
 func (o *limitUse) flags(flags *pflag.FlagSet, number, policy string) {
 	flags.Int64VarP(&o.tokens, "number", "n", 1, number)
-	flags.StringVar(&o.key, "key", "", "use the separate budget of `KEY`, such as a username")
+	flags.StringVar(&o.key, "key", "", "use the separate budget of this `KEY`, such as a username")
 	o.limit.flags(flags, "; creates the limiter if it does not exist", policy)
 }
 

@@ -89,7 +89,7 @@ func newDecisionJSON(named namedJSON, n int64, d ratelimit.Decision) decisionJSO
 func limiterRows(s ratelimit.State) [][2]string {
 	rows := [][2]string{
 		{"limit", operate.Allows(s.Config)}, {"mode", modeText(s.Config)}, {"available", fmt.Sprint(s.Level)},
-		{"leased", fmt.Sprintf("%d to %s", s.Out(), processCount(len(s.Processes)))},
+		{"leased", leasedText(s)},
 		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
 		{"updated", age(s.At, time.Now()) + " ago"}, // tokens that have come since are not in it
 	}
@@ -107,11 +107,15 @@ func modeText(c ratelimit.Config) string {
 	return string(c.Mode)
 }
 
-func processCount(n int) string {
-	if n == 1 {
-		return "1 process"
+// leasedText returns the number of leased tokens and, if there are any, of the processes that use the limiter.
+func leasedText(s ratelimit.State) string {
+	switch {
+	case s.Out() == 0:
+		return "0"
+	case len(s.Processes) == 1:
+		return fmt.Sprintf("%d (1 process)", s.Out())
 	}
-	return fmt.Sprintf("%d processes", n)
+	return fmt.Sprintf("%d (%d processes)", s.Out(), len(s.Processes))
 }
 
 // writeLimiter shows what is known of a limiter.

@@ -67,9 +67,9 @@ func (s *session) checkNested(ctx context.Context, names []string, shares bool) 
 			together := shares && (e.Shared || e.Permits > 0)
 			switch {
 			case certain && !together && sameSession(e.Owner.PID):
-				return fmt.Errorf("lock %q is held by %s, which started this command: %w", name, e.Owner, recipes.ErrDeadlock)
+				return usageError("lock %q is held by the enclosing lockctl (%s); waiting for it would deadlock", name, e.Owner)
 			case certain:
-				s.say("lock %q is held by %s, which started this command; waiting for the lock may deadlock", name, e.Owner)
+				s.say("lock %q is held by the enclosing lockctl (%s); waiting for it may deadlock", name, e.Owner)
 			case outer:
 				s.say("lock %q is held by %s; if that process started this command, waiting for the lock will deadlock", name, e.Owner)
 			}

@@ -57,9 +57,9 @@ workers that it detects.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&o.For, "for", 0, "resume automatically after `DURATION` (default: stay paused until resumed)")
-	flags.StringVar(&until, "until", "", "resume automatically at `TIME`, such as 15:30 or \"2026-03-01 15:30\" (local time), or 2026-03-01T15:30:00Z")
-	flags.StringVar(&o.Reason, "reason", "", "`REASON` to show in listings, the console and the audit log")
+	flags.DurationVar(&o.For, "for", 0, "resume automatically after this `DURATION` (default: stay paused until resumed)")
+	flags.StringVar(&until, "until", "", "resume automatically at this `TIME`, such as 15:30 or \"2026-03-01 15:30\" (local time), or 2026-03-01T15:30:00Z")
+	flags.StringVar(&o.Reason, "reason", "", "`TEXT`: reason to show in listings, the console and the audit log")
 	return cmd
 }
 

@@ -56,7 +56,7 @@ is not retried.`,
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&o.Priority, "priority", 0, "priority of the item; a higher `NUMBER` is delivered first")
-	flags.DurationVar(&o.Delay, "delay", 0, "delay delivery by `DURATION`")
+	flags.DurationVar(&o.Delay, "delay", 0, "delay delivery by this `DURATION`")
 	flags.StringVar(&o.ID, "id", "", "`ID` of the item (default: generated)")
 	flags.BoolVar(&o.Replace, "replace", false, "replace an existing item that has the same --id")
 	textFlag(flags, &text, "VALUE")

@@ -54,10 +54,11 @@ func everyItem(ctx context.Context, q *queue) ([]queuedItem, error) {
 // writeItem writes all that is known of an item, for people.
 func writeItem(w io.Writer, item queuedItem, now time.Time) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s is %s", termtext.Escape(item.ID), item.State(now))
+	state := string(item.State(now))
 	if item.Dead != "" {
-		fmt.Fprintf(&b, ": %s", termtext.Escape(item.Dead))
+		state = "a dead letter: " + deadReason(item.Dead)
 	}
+	fmt.Fprintf(&b, "item %s is %s", termtext.Escape(item.ID), termtext.Escape(state))
 	fmt.Fprintf(&b, "\nadded at %s by %s\n\n%s\n", moment(item.At), termtext.Escape(item.By.String()), termtext.Escape(briefValue(item.Raw)))
 	for _, f := range item.Failures {
 		fmt.Fprintf(&b, "\nattempt %d by %s failed at %s: %s\n", f.Attempt, termtext.Escape(f.By.String()), moment(f.At), termtext.Escape(f.Error))

@@ -72,10 +72,10 @@ func (a *app) queueTakeCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.follow, "follow", "f", false, "keep processing items until interrupted")
 	flags.BoolVar(&o.ack, "ack", false, "print the item and remove it, instead of running a command")
-	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "wait `DURATION` before retrying a failed item")
+	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "`DURATION`: delay before a failed item is retried")
 	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "`NUMBER` of attempts before an item becomes a dead letter; use the same value for all workers")
 	waitFlags(flags, &o.timeout)
-	o.attemptOptions.flags(flags, "item")
+	o.attemptOptions.flags(flags, "attempt")
 	o.sessionOptions.flags(flags, "`DURATION` after which the item of a crashed worker is redelivered")
 	rare(flags, "max-attempts", "retry-after")
 	return cmd

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -54,14 +53,14 @@ func (a *app) rm(ctx context.Context, name string, kinds []recipes.Kind, reason 
 	objects = slices.DeleteFunc(objects, func(o recipes.Object) bool { return o.State == nil })
 	switch {
 	case len(objects) == 0:
-		a.say("nothing to delete: no stored object is named %s", termtext.Escape(name))
+		a.say("nothing to delete: no stored object is named %q", name)
 		return nil
 	case len(objects) > 1 && len(kinds) == 0:
 		var found []string
 		for _, o := range objects {
 			found = append(found, string(o.Kind))
 		}
-		return usageError("several objects are named %s; choose one with --kind: %s", termtext.Escape(name), strings.Join(found, ", "))
+		return usageError("several objects are named %q; choose one with --kind: %s", name, strings.Join(found, ", "))
 	}
 	removing, done := context.WithTimeout(ctx, removeTimeout)
 	defer done()

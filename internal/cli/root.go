@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 )
 
@@ -8,7 +10,11 @@ import (
 const setUp = "Setup commands"
 
 // Commands returns lockctl's command tree, for generating documentation. The commands cannot be run.
-func Commands() *cobra.Command { return (&app{}).root() }
+func Commands() *cobra.Command {
+	root := (&app{}).root()
+	eachFlag(root, forManPage)
+	return root
+}
 
 func (a *app) root() *cobra.Command {
 	var showsVersion bool
@@ -61,6 +67,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.SetCompletionCommandGroupID(setUp)
 	strict(root)
 	a.completeNames(root, nameKinds())
+	eachFlag(root, describeFlag)
 	return root
 }
 
@@ -79,9 +86,13 @@ func strict(root *cobra.Command) {
 	}
 	completion, _, _ := root.Find([]string{"completion"})
 	completion.Short = "Generate a shell completion script"
+	completion.Long = `Generate a completion script for bash, zsh, fish or PowerShell. For installation instructions, run
+"lockctl completion SHELL --help".`
 	completion.Args, completion.RunE = noArguments, root.RunE
 	for _, shell := range completion.Commands() {
 		shell.Args = arguments(0, 0)
+		shell.Short = "Generate the completion script for " + shell.Name()
+		shell.Long = strings.ReplaceAll(shell.Long, "autocompletion", "completion")
 	}
 }
 
@@ -113,12 +124,17 @@ func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return usageError("%s requires a name; see %[1]s --help", cmd.CommandPath())
+			return usageError("%s requires a name; see %s --help", commandName(cmd), cmd.CommandPath())
 		case len(args) > most:
-			return usageError("%s: unexpected argument %q; see %[1]s --help", cmd.CommandPath(), args[most])
+			return usageError("%s: unexpected argument %q; see %s --help", commandName(cmd), args[most], cmd.CommandPath())
 		}
 		return nil
 	}
+}
+
+// commandName returns the command's path without "lockctl", which already starts every message.
+func commandName(cmd *cobra.Command) string {
+	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
 // values checks that a command has as many arguments as its usage says.

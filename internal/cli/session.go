@@ -74,13 +74,13 @@ func (o *sessionOptions) flags(flags *pflag.FlagSet, ttl string) {
 
 // waitFlags adds the flags of commands that wait for what others may have.
 func waitFlags(flags *pflag.FlagSet, timeout *time.Duration) {
-	flags.DurationVar(timeout, "timeout", 0, "maximum `DURATION` to wait, such as 30s (default: no limit)")
+	flags.DurationVar(timeout, "timeout", 0, "`DURATION`: maximum time to wait, such as 30s (default: no limit)")
 	quietFlag(flags)
 }
 
 // quietFlag adds the flag that Main looks for.
 func quietFlag(flags *pflag.FlagSet) {
-	flags.BoolP("quiet", "q", false, "print no message when giving up; the exit code is still 75")
+	flags.BoolP("quiet", "q", false, "suppress the error message for exit code 75")
 }
 
 // set takes the arguments, of which those from dash on stood behind "--", and
@@ -203,6 +203,7 @@ func (s *session) close(err *error) {
 	if s.service == nil {
 		return
 	}
+	*err = s.rewordError(*err)
 	closeErr := s.service.Close()
 	if closeErr != nil && !errors.Is(*err, recipes.ErrLost) && !errors.Is(*err, recipes.ErrUnavailable) { // which say more
 		s.say("the lock may remain held until its TTL expires: %v", closeErr)

@@ -99,6 +99,8 @@ func lockTitle(b backend, name string, o recipes.Object, now time.Time) string {
 	text := name + " is free"
 	switch {
 	case len(o.Entries) == 0:
+	case o.Kind == recipes.KindElection:
+		return electionTitle(b, name, o)
 	case b.waitersUnknown():
 		text = name + " is held, waiters unknown (this backend has no wait queue)"
 	default:
@@ -107,20 +109,27 @@ func lockTitle(b backend, name string, o recipes.Object, now time.Time) string {
 	if _, ok := o.State.(recipes.SemaphoreState); ok {
 		return text + "\n" + summary(o, now)
 	}
-	switch o.Kind {
-	case recipes.KindElection:
-	case recipes.KindJob:
+	if o.Kind == recipes.KindJob {
 		if s, err := job.StateOf(o); err == nil && s.Schedule != "" {
 			text += "\nschedule " + termtext.Escape(s.Schedule)
 		}
 		return text + "\n" + summary(o, now)
-	default:
-		return text
 	}
-	if leader, ok := election.LeaderOf(o); ok {
-		return text + fmt.Sprintf("\nterm %d since %s, value \"%s\"", leader.Term, moment(leader.Since), termtext.Escape(leader.Value))
+	return text
+}
+
+// electionTitle describes an election that has at least one candidate.
+func electionTitle(b backend, name string, o recipes.Object) string {
+	leader, ok := election.LeaderOf(o)
+	if !ok {
+		return fmt.Sprintf("%s has no leader, %s", name, count(len(o.Entries), "candidate"))
 	}
-	return text + "\nno leader"
+	others := count(len(o.Entries)-1, "other candidate")
+	if b.waitersUnknown() {
+		others = "other candidates unknown (this backend has no wait queue)"
+	}
+	return fmt.Sprintf("%s has a leader, %s\nterm %d since %s, value \"%s\"",
+		name, others, leader.Term, moment(leader.Since), termtext.Escape(leader.Value))
 }
 
 // written is who has written something, and when.
@@ -189,6 +198,9 @@ func entryColumns(o recipes.Object) []entryColumn {
 
 // place names the role of an entry: "holder", or "waiter 2" for the second waiter.
 func place(o recipes.Object, i int, e recipes.Entry) string {
+	if o.Kind == recipes.KindElection {
+		return electionRole(o, i)
+	}
 	if i >= o.Holding {
 		if o.Kind == recipes.KindOnce || o.Kind == recipes.KindPartition {
 			return "waiter"
@@ -209,6 +221,17 @@ func place(o recipes.Object, i int, e recipes.Entry) string {
 		return "shared holder"
 	}
 	return "holder"
+}
+
+// electionRole names the role of an election's entry: "leader", or "candidate 2" for the second other candidate.
+func electionRole(o recipes.Object, i int) string {
+	if _, led := election.LeaderOf(o); !led {
+		i++
+	}
+	if i == 0 {
+		return "leader"
+	}
+	return fmt.Sprintf("candidate %d", i)
 }
 
 // itemsTable shows the items of a queue.
@@ -233,7 +256,7 @@ func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 		case recipes.ItemReady:
 			note = failure(item)
 		case recipes.ItemDead:
-			note = cell(item.Dead)
+			note = cell(deadReason(item.Dead))
 		}
 		table.Rows = append(table.Rows, []string{
 			termtext.Escape(item.ID), string(state), strconv.Itoa(item.Priority), strconv.Itoa(item.Attempts),

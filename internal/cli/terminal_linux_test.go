@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/etcdtest"
 	"github.com/lockctl/lockctl/internal/ptytest"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // screenText collects what a terminal was sent.
@@ -140,6 +141,57 @@ func TestBreakAtTerminal(t *testing.T) {
 	require.Contains(t, seen.String(), `holds lock "job" (entry `)
 	require.Contains(t, seen.String(), `lock "job" was not broken: the name you typed does not match`)
 	require.Equal(t, 1, strings.Count(seen.String(), `broke lock "job", which was held by`))
+}
+
+// TestBreakWaiterThatAcquires checks the message for a waiter that acquires the lock during the prompt.
+func TestBreakWaiterThatAcquires(t *testing.T) {
+	t.Parallel()
+	url := "etcd://" + etcdtest.Start(t).Addr()
+	client, err := etcd.Dial(t.Context(), url, nil)
+	require.NoError(t, err)
+	defer client.Close()
+	first, err := client.Mutex("job", nil)
+	require.NoError(t, err)
+	second, err := client.Mutex("job", &recipes.MutexOptions{Label: "second"})
+	require.NoError(t, err)
+	hold, err := first.Lock(t.Context())
+	require.NoError(t, err)
+	acquired := make(chan *recipes.Hold, 1)
+	go func() {
+		next, _ := second.Lock(t.Context()) // nil fails the test below
+		acquired <- next
+	}()
+	var lock recipes.Object
+	require.Eventually(t, func() bool {
+		lock, err = client.Inspect(t.Context(), "job")
+		return err == nil && len(lock.Waiters()) == 1
+	}, patience, 10*time.Millisecond)
+
+	pty := ptytest.Open(t)
+	var seen screenText
+	var reading sync.WaitGroup
+	reading.Go(func() { seen.read(pty) })
+	self, err := os.Executable()
+	require.NoError(t, err)
+	cmd := exec.Command(self)
+	cmd.Env = append(os.Environ(), "LOCKCTL_TEST_ARGS=--backend "+url+" break job --reason hangs --entry "+lock.Waiters()[0].ID)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Terminal, pty.Terminal, pty.Terminal
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	require.NoError(t, cmd.Start())
+	require.Eventually(t, func() bool { return strings.Contains(seen.String(), "Type the name") }, patience, 10*time.Millisecond)
+	require.NoError(t, hold.Unlock(t.Context()))
+	next := <-acquired
+	require.NotNil(t, next)
+	pty.Type(t, "job\n")
+	require.NoError(t, cmd.Wait())
+	<-next.Context().Done()
+
+	require.NoError(t, pty.Terminal.Close()) // ends the reading
+	reading.Wait()
+	require.Contains(t, seen.String(), `(second) is waiting for lock "job"`)
+	require.Contains(t, seen.String(), `(second) has acquired lock "job" in the meantime`)
+	require.Regexp(t, `broke lock "job", which was held by \S+ \(second\)`, seen.String())
+	require.NotContains(t, seen.String(), "from the wait queue")
 }
 
 // TestWaitAtTerminal has a person told why nothing happens, without --verbose.
