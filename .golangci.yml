@@ -366,6 +366,7 @@ linters:
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/etcd$
             - github.com/lockctl/lockctl/examples
+            - github.com/lockctl/lockctl/ratelimit/httplimit$
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$

@@ -51,7 +51,10 @@ func (s stage) requireBrokenByAnn(backend string) {
 	s.t.Helper()
 	var outcome string
 	eventually(s.t, "the break should be recorded", func() bool {
-		for h := range s.c.opts.Record.Holds(s.t.Context(), record.Query{Name: "deploy"}) {
+		for h, err := range s.c.opts.Record.Holds(s.t.Context(), record.Query{Name: "deploy"}) {
+			if err != nil {
+				return false
+			}
 			outcome = statejson.Ending(h.HoldRecord)
 		}
 		return strings.Contains(outcome, "broken")
@@ -70,8 +73,8 @@ func TestActionsNameTheUser(t *testing.T) {
 	entry := s.seen(recipes.KindLock, "deploy", held).Entries[0]
 	eventually(t, "the history should follow the backend", func() bool { return len(s.c.coverage("mem", time.Now()).periods) > 0 })
 	eventually(t, "the hold should be recorded", func() bool {
-		for range s.c.opts.Record.Holds(ctx, record.Query{Name: "deploy"}) {
-			return true
+		for _, err := range s.c.opts.Record.Holds(ctx, record.Query{Name: "deploy"}) {
+			return err == nil
 		}
 		return false
 	})

@@ -68,7 +68,7 @@ func (i *Item[T]) Token() uint64 { return i.hold.Token() }
 // which worker removed it. In that case another worker may have repeated the work.
 //
 // If ctx is done before the outcome is known, the error matches both [ErrUnavailable] and the context's
-// error. The acknowledgment then continues in the background until the backend replies or the client is
+// error. The acknowledgement then continues in the background until the backend replies or the client is
 // closed. Other errors are [ErrDenied], after which Ack can be retried, and [ErrClosed].
 func (i *Item[T]) Ack(ctx context.Context) error {
 	return i.settle(ctx, "acknowledge", func() *itemRecord { return nil })
