@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -21,7 +22,7 @@ func TestCode(t *testing.T) {
 		}
 		p := readPage(t, filepath.Join(checkout, file))
 		for _, text := range append(p.blocks("go"), p.blocks("sql")...) {
-			require.True(t, strings.Contains(code, strings.TrimSpace(unindented(text))),
+			require.True(t, strings.Contains(code, strings.TrimSpace(normalized(text))),
 				"%s shows what no example has:\n%s", file, text)
 		}
 	}
@@ -37,16 +38,20 @@ func examples(t *testing.T) string {
 			return err
 		}
 		data, err := os.ReadFile(filepath.Join(checkout, file))
-		all.WriteString(unindented(string(data)))
+		all.WriteString(normalized(string(data)))
 		return err
 	}))
 	return all.String()
 }
 
-func unindented(text string) string {
+// sqlComment matches comments that a page may reword. Some schemas are exported constants, which must not change.
+var sqlComment = regexp.MustCompile(` -- .*`)
+
+// normalized removes indentation and SQL comments.
+func normalized(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
-		out.WriteString(strings.TrimLeft(line, "\t"))
+		out.WriteString(sqlComment.ReplaceAllString(strings.TrimLeft(line, "\t"), ""))
 	}
 	return out.String()
 }

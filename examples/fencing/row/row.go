@@ -18,11 +18,11 @@ const Schema = `
 CREATE TABLE IF NOT EXISTS report (
 	name  text   PRIMARY KEY,
 	value text   NOT NULL,
-	token bigint NOT NULL -- fencing token of the last writer
+	token bigint NOT NULL -- of the holder that wrote last
 );
 CREATE TABLE IF NOT EXISTS fence (
 	lock  text   PRIMARY KEY,
-	token bigint NOT NULL -- largest fencing token seen so far
+	token bigint NOT NULL -- of the last holder that has been here
 );
 CREATE TABLE IF NOT EXISTS journal (
 	number bigint PRIMARY KEY,
