@@ -31,7 +31,7 @@ func TestWhyWorkFailedIsPrivate(t *testing.T) {
 		live(t, c)
 		_, answer := get(t, url+"/api/objects")
 		_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
-		require.Contains(t, page, "it failed in attempt 2")
+		require.Contains(t, page, "attempt 2 failed")
 		for _, shown := range []string{answer, page} {
 			if !allowed {
 				require.NotContains(t, shown, "no such mailbox")

@@ -121,8 +121,7 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 			dead++
 		}
 		return finding{text: func() string {
-			latest := strings.TrimPrefix(s.Items[len(s.Items)-1].Dead, "it failed in ") // leaves "attempt 2: …"
-			return fmt.Sprintf("%s; latest failure: %s", count(dead, "dead letter"), clip(latest))
+			return fmt.Sprintf("%s; latest reason: %s", count(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
 		}}, dead > 0 && dead >= r.AtLeast
 	}
 	var oldest time.Time

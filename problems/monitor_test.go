@@ -248,7 +248,7 @@ func TestEvaluate(t *testing.T) {
 		lock(recipes.KindMutex, "short", entry("1", ann, ago(3*time.Hour))),
 		lock(recipes.KindJob, "job", runner),
 		{Kind: recipes.KindQueue, Name: "queue", State: recipes.QueueState{Items: []*recipes.ItemInfo{
-			{ID: "1", At: start, Due: now.Add(time.Hour)}, {ID: "2", At: ago(2 * time.Hour)}, {ID: "3", At: start, Dead: "it failed in attempt 2: no disk"},
+			{ID: "1", At: start, Due: now.Add(time.Hour)}, {ID: "2", At: ago(2 * time.Hour)}, {ID: "3", At: start, Dead: "attempt 2 failed: no disk"},
 		}}},
 		{Kind: recipes.KindQueue, Name: "young", State: recipes.QueueState{Items: []*recipes.ItemInfo{{ID: "1", At: ago(time.Minute)}}}},
 		// Fails every minute.
@@ -269,7 +269,7 @@ func TestEvaluate(t *testing.T) {
 		"lock-held held: held for more than 4h by ann@a",
 		"job-late late: the run scheduled for 2026-03-01T05:00:00Z has not started: no process is running the job",
 		"job-failed new: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
-		"dead-letters queue: 1 dead letter; latest failure: attempt 2: no disk",
+		"dead-letters queue: 1 dead letter; latest reason: attempt 2 failed: no disk",
 		"queue-old queue: an item is still unfinished more than 1h after it became due",
 	}, texts(Evaluate(config.Rules, etcd, objects, now)))
 }

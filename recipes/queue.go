@@ -302,9 +302,9 @@ func (q *Queue[T]) claim(ctx context.Context, view *itemView, id string) (*Item[
 	invalid := decodeValue(rec.Value, &item.Value)
 	switch {
 	case invalid != nil:
-		item.rec.Dead = readable(fmt.Sprintf("its value cannot be decoded as %T: %v", item.Value, invalid))
+		item.rec.Dead = readable(fmt.Sprintf("the value cannot be decoded as %T: %v", item.Value, invalid))
 	case rec.Attempts >= q.opts.MaxAttempts:
-		item.rec.Dead = fmt.Sprintf("its worker was lost in attempt %d", rec.Attempts)
+		item.rec.Dead = fmt.Sprintf("the worker was lost on attempt %d", rec.Attempts)
 	default:
 		item.rec.Attempts++
 	}

@@ -37,14 +37,29 @@ func (i *Item[T]) Fail(ctx context.Context, delay time.Duration, why Failure) er
 	return i.giveBack(ctx, delay, &why)
 }
 
-// failedIn is how ItemInfo.Dead begins after a failure that was told. The attempt follows, and behind ": " the error.
+// failedIn starts the stored reason of an item that died of a reported failure. The attempt number, ": " and the
+// worker's error follow. The wording must not change: older versions recognize it in order to redact the error.
 const failedIn = "it failed in attempt "
+
+// deadReason converts a stored reason to the form that ItemInfo.Dead shows: "attempt 2 failed: disk full".
+func deadReason(stored string) string {
+	rest, ok := strings.CutPrefix(stored, failedIn)
+	if !ok {
+		return stored
+	}
+	attempt, detail, hasDetail := strings.Cut(rest, ": ")
+	reason := "attempt " + attempt + " failed"
+	if hasDetail {
+		reason += ": " + detail
+	}
+	return reason
+}
 
 // WithoutError returns a copy of i with the workers' error messages removed. These messages can be as
 // sensitive as the item's value.
 func (i ItemInfo) WithoutError() ItemInfo {
 	i.LastError = ""
-	if attempt, _, ok := strings.Cut(i.Dead, ": "); ok && strings.HasPrefix(attempt, failedIn) {
+	if attempt, _, ok := strings.Cut(deadReason(i.Dead), ": "); ok && strings.HasPrefix(attempt, "attempt ") {
 		i.Dead = attempt
 	}
 	return i

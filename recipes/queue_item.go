@@ -98,7 +98,7 @@ func (i *Item[T]) giveBack(ctx context.Context, delay time.Duration, why *Failur
 				rec.Dead = readable(fmt.Sprintf("%s%d: %s", failedIn, rec.Attempts, f.Error))
 			}
 		case last:
-			rec.Dead = fmt.Sprintf("it was returned in attempt %d", rec.Attempts)
+			rec.Dead = fmt.Sprintf("returned by the worker on attempt %d", rec.Attempts)
 		}
 		rec.Due = time.Time{} // without a delay no clock matters
 		if delay > 0 {
@@ -276,7 +276,7 @@ func (r *itemRecord) first(entry driver.Entry) {
 // info is what the item shows of itself.
 func (r *itemRecord) info(id string) *ItemInfo {
 	return &ItemInfo{
-		ID: id, Priority: r.Priority, Attempts: r.Attempts, By: r.By, At: r.At, Due: r.Due, Dead: r.Dead, first: r.First,
+		ID: id, Priority: r.Priority, Attempts: r.Attempts, By: r.By, At: r.At, Due: r.Due, Dead: deadReason(r.Dead), first: r.First,
 		LastError: r.lastError(), after: r.After,
 	}
 }
@@ -296,14 +296,14 @@ func readRecord(entry driver.Entry) itemRecord {
 	if err := json.Unmarshal(entry.Value, &rec); err != nil {
 		problem = err.Error()
 	} else if problem = cmp.Or(strictjson.TimeProblem(rec.At), strictjson.TimeProblem(rec.Due)); problem != "" {
-		problem = "it " + problem
+		problem = "the item " + problem
 	} else if rec.Attempts < 0 {
-		problem = fmt.Sprintf("its attempt count is %d", rec.Attempts)
+		problem = fmt.Sprintf("the attempt count is %d", rec.Attempts)
 	} else if idOf(entry.Queue.Name) == "" {
-		problem = "it has no ID"
+		problem = "the ID is missing"
 	}
 	if problem != "" {
-		rec = itemRecord{Dead: readable("it is not a valid queue item: " + problem), Value: rec.Value}
+		rec = itemRecord{Dead: readable("not a valid queue item: " + problem), Value: rec.Value}
 	}
 	rec.Failures = slices.DeleteFunc(rec.Failures, func(f Failure) bool { return strictjson.TimeProblem(f.At) != "" })
 	rec.first(entry)

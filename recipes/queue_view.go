@@ -346,7 +346,7 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 		case rec.Dead == "":
 			return nil, fmt.Errorf("%w: no such dead letter", ErrConflict)
 		case rec.Write == "": // it can't be read
-			return nil, fmt.Errorf("%w: %s", ErrConflict, rec.Dead)
+			return nil, fmt.Errorf("%w: %s", ErrConflict, deadReason(rec.Dead))
 		}
 		rec.Dead, rec.Attempts, rec.Due = "", 0, time.Time{}
 		return rec, nil

@@ -203,7 +203,7 @@ func mailActors() []demoActor {
 			case d.ctx.Err() != nil:
 				return nil
 			case d.random.IntN(6) == 0:
-				return item.Return(d.ctx, 20*time.Second)
+				return item.Fail(d.ctx, 20*time.Second, recipes.Failure{Error: "mailbox full"})
 			}
 			return item.Ack(d.ctx)
 		}

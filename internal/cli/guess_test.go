@@ -37,7 +37,7 @@ func TestGuessedCommands(t *testing.T) {
 		"jobs":                       `did you mean "lockctl job"?`,
 		"wait x":                     `did you mean "lockctl barrier wait" or "lockctl latch wait"?`,
 		"queue push q x":             `"lockctl queue put"`,
-		"queue tkae q --ack":         `did you mean "lockctl queue take"?`,
+		"queue takke q --ack":        `did you mean "lockctl queue take"?`,
 		"limit delete x":             `did you mean "lockctl limit rm"?`,
 		"frob":                       `unknown command "frob"; see lockctl --help`,
 		"queue frob --help":          `unknown command "frob"; see lockctl queue --help`,

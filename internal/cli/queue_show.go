@@ -56,7 +56,7 @@ func writeItem(w io.Writer, item queuedItem, now time.Time) error {
 	var b strings.Builder
 	state := string(item.State(now))
 	if item.Dead != "" {
-		state = "a dead letter: " + deadReason(item.Dead)
+		state = "a dead letter: " + item.Dead
 	}
 	fmt.Fprintf(&b, "item %s is %s", termtext.Escape(item.ID), termtext.Escape(state))
 	fmt.Fprintf(&b, "\nadded at %s by %s\n\n%s\n", moment(item.At), termtext.Escape(item.By.String()), termtext.Escape(briefValue(item.Raw)))

@@ -14,7 +14,6 @@ import (
 var (
 	latchCount     = regexp.MustCompile(`^(latch ".*"): ` + recipes.ErrConflict.Error() + `: the initial count is (\d+, not \d+)$`)
 	semaphoreLimit = regexp.MustCompile(`: the limit is (\d+), not (\d+)$`)
-	failedAttempt  = regexp.MustCompile(`^it failed in (attempt \d+)`)
 	shellWord      = regexp.MustCompile(`^\w[\w./-]*$`) // needs no quoting, and is not a flag
 )
 
@@ -29,17 +28,6 @@ func limitConflict(name string, err error) error {
 	}
 	return usageError("semaphore %q has limit %s, not %s; change it with: lockctl semaphore %s %[3]s",
 		name, limits[1], limits[2], cmp.Or(shellWord.FindString(name), "NAME"))
-}
-
-// deadReason returns the stored reason why an item became a dead letter, in a form that can be read on its own.
-func deadReason(stored string) string {
-	if rest, ok := strings.CutPrefix(stored, "its "); ok {
-		return "the " + rest
-	}
-	if rest, ok := strings.CutPrefix(stored, "it was "); ok {
-		return rest
-	}
-	return failedAttempt.ReplaceAllString(stored, "$1 failed")
 }
 
 // storeNames maps the values of Engine to the stores' proper names.

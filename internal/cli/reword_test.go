@@ -15,18 +15,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func TestDeadReason(t *testing.T) {
-	t.Parallel()
-	for stored, want := range map[string]string{
-		"it failed in attempt 2: exit code 1": "attempt 2 failed: exit code 1",
-		"it was returned in attempt 2":        "returned in attempt 2",
-		"its worker was lost in attempt 2":    "the worker was lost in attempt 2",
-		"written by another program":          "written by another program",
-	} {
-		require.Equal(t, want, deadReason(stored))
-	}
-}
-
 func TestLimitConflict(t *testing.T) {
 	t.Parallel()
 	err := limitConflict("a b", fmt.Errorf("%w: the limit is 2, not 3", recipes.ErrConflict))

@@ -256,7 +256,7 @@ func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 		case recipes.ItemReady:
 			note = failure(item)
 		case recipes.ItemDead:
-			note = cell(deadReason(item.Dead))
+			note = cell(item.Dead)
 		}
 		table.Rows = append(table.Rows, []string{
 			termtext.Escape(item.ID), string(state), strconv.Itoa(item.Priority), strconv.Itoa(item.Attempts),

@@ -180,7 +180,7 @@ func testObjectsQueue(t *testing.T, w *world) {
 	g.shows("queue work: 1 delayed, 1 dead")
 	require.Len(t, items, 3, "what was shown stays as it was")
 	require.Equal(t, "a", items[0].Worker.Label)
-	require.Contains(t, g.object("queue/work").State.(recipes.QueueState).Items[1].Dead, "returned in attempt 1")
+	require.Contains(t, g.object("queue/work").State.(recipes.QueueState).Items[1].Dead, "returned by the worker on attempt 1")
 	require.NoError(t, qa.Remove(ctx, "urgent"))
 	g.shows("queue work: 1 delayed")
 }

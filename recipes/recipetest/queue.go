@@ -263,15 +263,15 @@ func testQueueDeadLetters(t *testing.T, w *world) {
 	one, err := seen.Item(ctx, failed)
 	require.NoError(t, err)
 	require.Equal(t, worst, one)
-	require.Equal(t, "it failed in attempt 2", one.WithoutError().Dead)
+	require.Equal(t, "attempt 2 failed", one.WithoutError().Dead)
 	require.Empty(t, one.WithoutError().LastError)
 	require.NoError(t, seen.Remove(ctx, failed))
 	_, err = seen.Item(ctx, failed)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	dead = dead[1:]
 	require.Equal(t, returned, dead[0].ID)
-	require.Contains(t, dead[0].Dead, "returned in attempt 2")
-	require.Contains(t, dead[1].Dead, "lost in attempt 2")
+	require.Contains(t, dead[0].Dead, "returned by the worker on attempt 2")
+	require.Contains(t, dead[1].Dead, "lost on attempt 2")
 	require.Contains(t, dead[2].Dead, "cannot be decoded as int")
 	require.JSONEq(t, `"not a number"`, string(dead[2].Raw))
 
@@ -288,7 +288,7 @@ func testQueueDeadLetters(t *testing.T, w *world) {
 // requireFailures looks at a dead letter whose worker has said twice why.
 func requireFailures(t *testing.T, by recipes.Owner, worst recipes.QueuedItem[int]) {
 	t.Helper()
-	require.Equal(t, "it failed in attempt 2: exit code 4", worst.Dead)
+	require.Equal(t, "attempt 2 failed: exit code 4", worst.Dead)
 	require.Equal(t, "exit code 4", worst.LastError)
 	require.Len(t, worst.Failures, 2)
 	require.Equal(t, 1, worst.Failures[0].Attempt)
