@@ -125,7 +125,7 @@ func (c *Console) readActRequest(ec echo.Context) (*actRequest, error) {
 	d.service = c.services[v.backend.Name]
 	for _, a := range acts() {
 		if a.do == d.get("do") && a.fits(d.object.Kind, d.service) {
-			d.act = a
+			d.act = a.forKind(d.object.Kind)
 			return d, nil
 		}
 	}

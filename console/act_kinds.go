@@ -55,6 +55,14 @@ func acts() []act {
 	}
 }
 
+// forKind returns the action with the title that it has for an object of the given kind.
+func (a act) forKind(kind recipes.Kind) act {
+	if a.do == "remove" {
+		a.title += " " + string(kind)
+	}
+	return a
+}
+
 // worksOnLeases reports whether a backend that has locks only supports the action.
 func (a act) worksOnLeases() bool { return a.do == "break" }
 

@@ -251,7 +251,7 @@ func (c *Console) newActBar(ec echo.Context, v view) actBar {
 		if !a.fits(o.Kind, service) {
 			continue
 		}
-		l := actLink{act: a, Href: c.hub.site.base + actPath + "?do=" + a.do + "&" + objectQuery(v.backend.Name, o)}
+		l := actLink{act: a.forKind(o.Kind), Href: c.hub.site.base + actPath + "?do=" + a.do + "&" + objectQuery(v.backend.Name, o)}
 		if !looks && !who.may(a.verb, v.backend.Name, o.Name) {
 			l.Refusal = who.refusal(a.verb, v.backend.Name, o.Name)
 			if !slices.Contains(bar.Refusals, l.Refusal) {

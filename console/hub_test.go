@@ -184,11 +184,11 @@ func TestHubSummary(t *testing.T) {
 	h.hold("newer", true, "1", "2")
 	html := string(h.summary(sumsOf{})[0].fragment().html)
 	require.Contains(t, html, `<dt>Locks held</dt><dd class="num">2</dd>`)
-	require.Contains(t, html, `<dt>Waiters</dt><dd class="num">3</dd>`)
+	require.Contains(t, html, `<dt>Lock waiters</dt><dd class="num">3</dd>`)
 	require.Contains(t, html, `name=older"`)
 	h.hold("older", true)
 	html = string(h.summary(sumsOf{})[0].fragment().html)
-	require.Contains(t, html, `<dt>Waiters</dt><dd class="num">1</dd>`)
+	require.Contains(t, html, `<dt>Lock waiters</dt><dd class="num">1</dd>`)
 	require.Contains(t, html, `name=newer"`)
 }
 

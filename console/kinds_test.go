@@ -142,7 +142,7 @@ func TestPartition(t *testing.T) {
 	for _, want := range []string{"Idle. The job&#39;s lock is held by app on ctl-1 . The next tick is due on 2 Mar 03:00:00 UTC . Last run: completed (scheduled on 1 Mar 03:00:00 UTC ago ).", "Schedule CRON_TZ=UTC 0 3 * * *", "1 holder app ctl-1 7"} {
 		require.Contains(t, textOf(nightly), want)
 	}
-	for _, want := range []string{"Shards owned 3 of 5", "Moving 1", "1 one app etl-1 7 3 3 0–1, 3", "1 one two"} {
+	for _, want := range []string{"Shards owned 3 of 5", "Moving 1", "1 one app etl-1 7 3 3 shards (0–1, 3)", "1 one two"} {
 		require.Contains(t, textOf(page), want)
 	}
 }
@@ -189,8 +189,8 @@ func TestListOfAllKinds(t *testing.T) {
 		"builds": {"counter", "42", "ci-1 7", "–"},
 		"ready":  {"latch", "3 of 5 remaining", "web-4 7", "–"},
 		"frozen": {"barrier", "set by app", "adm-2 7", "–"},
-		"phase":  {"double-barrier", "round 7, 1 of 2 inside", "etl-1 7", "1 waiting"},
-		"pay":    {"once", "1 running, 1 recorded", "pay-1 7", "–"},
+		"phase":  {"double-barrier", "round 7, 1 of 2 participants arrived", "etl-1 7", "1 waiting"},
+		"pay":    {"once", "1 running, 1 result stored", "pay-1 7", "–"},
 		"api":    {"limiter", "full rest 100/s burst 50, 20 available, 30 leased to 1 process", "api-1 7", "–"},
 	} {
 		row := cells(t, page, name)

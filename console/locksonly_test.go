@@ -100,7 +100,7 @@ func TestLeaseStorePages(t *testing.T) {
 	t.Parallel()
 	s, _ := onLeases(t, func(*Backend) {})
 	_, page := get(t, s.url)
-	require.Contains(t, textOf(page), "Locks held 1 Waiters unknown")
+	require.Contains(t, textOf(page), "Locks held 1 Lock waiters unknown")
 	require.Equal(t, "waiters unknown", cells(t, page, "deploy")["queue"])
 	_, page = get(t, s.url+"/object?backend=db&name=deploy")
 	require.Contains(t, explained(page), waitersUnknown)
@@ -119,7 +119,7 @@ func TestLeaseStorePages(t *testing.T) {
 	election := detailModel{Backend: backendView{Leases: true}, objectView: objectView{Object: recipes.Object{Kind: recipes.KindElection}}}
 	require.Contains(t, election.next(nil).plain(), "The other candidates are unknown")
 	mixed := summaryModel{tally: tally{waiting: 3}, Leases: true}
-	require.Contains(t, textOf(string(render(summaryStrip(site{}, mixed)))), "Waiters at least 3")
+	require.Contains(t, textOf(string(render(summaryStrip(site{}, mixed)))), "Lock waiters at least 3")
 }
 
 // TestIncompleteConfiguration checks that what an embedding program leaves out causes an error, not a panic.

@@ -281,7 +281,7 @@ func newBrokenRow(c *card, now time.Time, problem string) rowModel {
 func newGoneRow(c *card) rowModel {
 	r := rowModel{
 		Key: c.key, Href: c.hub.site.object(c.backend.Name, c.object), Name: newText(c.object.Name), Kind: newKindView(c.object.Kind),
-		Backend: *c.backend, SinceKey: strconv.FormatInt(c.place.since, 10), Gone: "gone",
+		Backend: *c.backend, SinceKey: strconv.FormatInt(c.place.since, 10), Gone: "no longer exists",
 	}
 	r.Object.Kind = c.object.Kind
 	if isLock(c.object.Kind) {

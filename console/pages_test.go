@@ -127,7 +127,7 @@ func TestClusters(t *testing.T) {
 		require.Contains(t, page, `class="list single"`)
 	}
 	_, page = get(t, url+"/?cluster=prod&q=x")
-	require.Contains(t, textOf(page), "Locks held 1 Waiters 1")
+	require.Contains(t, textOf(page), "Locks held 1 Lock waiters 1")
 	require.Contains(t, page, `<input type="hidden" name="cluster" value="prod">`)
 	require.Contains(t, page, `href="/?cluster=prod&amp;kind=mutex&amp;q=x"`)
 	response, page := get(t, url+"/?cluster=nope")
@@ -211,7 +211,7 @@ func TestSharedHolders(t *testing.T) {
 	s.say(t, event(driver.Synced))
 	live(t, c)
 	_, page := get(t, url+"/")
-	require.Contains(t, page, "and 2 more")
+	require.Contains(t, page, "and 2 other holders")
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
 	require.Equal(t, 3, strings.Count(page, ">holder</span>"))
 	require.Equal(t, 1, strings.Count(page, ">waiting</span>"))

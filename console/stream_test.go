@@ -130,7 +130,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 		m := f.next()
 		require.Equal(t, "changes", m.Type)
 		require.Contains(t, f.rows[key], `data-depth="1"`)
-		require.Contains(t, f.parts["summary"], `Waiters</dt><dd class="num">1<`)
+		require.Contains(t, f.parts["summary"], `Lock waiters</dt><dd class="num">1<`)
 	}
 	require.Equal(t, first.rows[key], second.rows[key])
 	_, page := get(t, url)

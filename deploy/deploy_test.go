@@ -170,13 +170,13 @@ func work(t *testing.T, server *memory.Server) {
 	require.NoError(t, err)
 	wg.Go(func() { _ = ticks.Run(ctx, func(context.Context, *job.Run) error { return nil }) })
 
-	mails, err := recipes.NewQueue[string](client, "mails/out", &recipes.QueueOptions{MaxAttempts: 1})
+	emails, err := recipes.NewQueue[string](client, "emails/out", &recipes.QueueOptions{MaxAttempts: 1})
 	require.NoError(t, err)
 	for range 2 {
-		_, err = mails.Put(ctx, "hello", nil)
+		_, err = emails.Put(ctx, "hello", nil)
 		require.NoError(t, err)
 	}
-	item, err := mails.Take(ctx)
+	item, err := emails.Take(ctx)
 	require.NoError(t, err)
 	require.NoError(t, item.Return(ctx, 0)) // a dead letter
 

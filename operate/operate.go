@@ -2,7 +2,7 @@
 // limit. Each action adds an entry to the audit log that records who performed it and why.
 //
 //	c := operate.New(client)
-//	err := c.Pause(ctx, "mails", recipes.PauseOptions{For: time.Hour, Reason: "new mail server"})
+//	err := c.Pause(ctx, "emails", recipes.PauseOptions{For: time.Hour, Reason: "new mail server"})
 //
 // Methods return the errors of the underlying packages. A [Client] starts no background goroutines and keeps
 // no state of its own.

@@ -16,7 +16,7 @@ var about = map[Condition]string{
 	Leaderless:  "An election has had no leader for longer than the threshold.",
 	ItemWaiting: "An unfinished queue item has been due for longer than the threshold.",
 	DeadLetters: "The number of dead letters in a queue has reached the threshold.",
-	JobFailed:   "A job's last run failed, and no run has completed for longer than the threshold.",
+	JobFailed:   "A job's last run failed, and the job has been failing for longer than the threshold.",
 	JobLate:     "A job's next run has not started and is overdue by more than the threshold.",
 	BackendAway: "A backend has been unreachable for longer than the threshold. Name patterns match backend names.",
 }

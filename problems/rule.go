@@ -21,7 +21,7 @@ const (
 	Lost        Condition = "lost"         // a lock was lost because its holder's session ended
 	ItemWaiting Condition = "item-waiting" // an unfinished queue item has been due for longer than the threshold
 	DeadLetters Condition = "dead-letters" // a queue has at least Rule.AtLeast dead letters
-	JobFailed   Condition = "job-failed"   // a run failed, and none has completed for longer than the threshold
+	JobFailed   Condition = "job-failed"   // the last run failed, and the job has been failing for longer than the threshold
 	JobLate     Condition = "job-late"     // a job's next run is overdue by more than the threshold
 	BackendAway Condition = "backend-away" // a backend has been unreachable for longer than the threshold
 )

@@ -45,7 +45,7 @@ func TestLossNamesObject(t *testing.T) {
 	shard := <-owned
 
 	require.NoError(t, client.Close())
-	<-stopped
+	require.Error(t, <-stopped)
 	for what, held := range map[string]context.Context{
 		`membership in group "web"`:        member.Context(),
 		`entry in double barrier "phase"`:  crossing.Context(),

@@ -228,11 +228,15 @@ func (s DoubleBarrierState) summary(o Object, _ time.Time) string {
 	if o.Holding == 0 {
 		return fmt.Sprintf("%d of %d arrived", len(o.Waiters()), s.Count)
 	}
-	return fmt.Sprintf("round %d, %d of %d inside", s.Round, o.Holding, s.Count)
+	return fmt.Sprintf("round %d, %d of %d participants arrived", s.Round, o.Holding, s.Count)
 }
 
 func (s OnceState) summary(o Object, _ time.Time) string {
-	return fmt.Sprintf("%d running, %d recorded", o.Holding, len(s.Keys))
+	results := "results"
+	if len(s.Keys) == 1 {
+		results = "result"
+	}
+	return fmt.Sprintf("%d running, %d %s stored", o.Holding, len(s.Keys), results)
 }
 
 func (s QueueState) summary(_ Object, now time.Time) string {

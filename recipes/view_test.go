@@ -88,11 +88,11 @@ func TestPartsInAnyOrder(t *testing.T) {
 			putOf(driver.SpaceItem, "q\x002", "v2", 6, `{"value":2}`),
 			putOf(driver.SpaceClaim, "q\x001", "c", 7, worker), putOf(driver.SpaceTurn, "q", "t", 8, worker),
 		},
-		"once o: 1 running, 2 recorded worker k a; waiter k b;": {
+		"once o: 1 running, 2 results stored worker k a; waiter k b;": {
 			putOf(driver.SpaceOnce, "o\x00k", "a", 5, runner), putOf(driver.SpaceOnce, "o\x00k", "b", 6, runner),
 			putOf(driver.SpaceResult, "o", "v", 7, stored(`[{"key":"i","value":1},{"key":"j","value":2}]`)),
 		},
-		"double-barrier d: round 4, 1 of 2 inside inside  b; waiter  c;": {
+		"double-barrier d: round 4, 1 of 2 participants arrived inside  b; waiter  c;": {
 			putOf(driver.SpaceRound, "d", "v", 9, stored(`{"count":2,"number":4,"members":["a","b"],"quit":["e"]}`)),
 			putOf(driver.SpaceDoubleBarrier, "d", "b", 6, worker), putOf(driver.SpaceDoubleBarrier, "d", "c", 7, worker),
 			putOf(driver.SpaceDoubleBarrier, "d", "e", 8, worker),

@@ -42,7 +42,7 @@ const sendTimeout = 20 * time.Second
 // A Service is one replica.
 type Service struct {
 	work     Work
-	mails    *recipes.Queue[Mail]
+	emails   *recipes.Queue[Mail]
 	provider *ratelimit.Limiter
 	report   *job.Job
 	listener *election.Election
@@ -50,18 +50,18 @@ type Service struct {
 
 // New returns a replica. Replicas coordinate with each other if their clients use the same backend and root.
 func New(client *recipes.Client, work Work) (*Service, error) {
-	mails, err := recipes.NewQueue[Mail](client, "mails", nil)
+	emails, err := recipes.NewQueue[Mail](client, "emails", nil)
 	if err != nil {
 		return nil, err
 	}
 	// The provider accepts ten emails per second in total, across all replicas.
-	provider, err := ratelimit.New(client, "mails/provider", &ratelimit.Options{
+	provider, err := ratelimit.New(client, "emails/provider", &ratelimit.Options{
 		Config: ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 10},
 	})
 	if err != nil {
 		return nil, err
 	}
-	report, err := job.New(client, "mails/report", &job.Options{
+	report, err := job.New(client, "emails/report", &job.Options{
 		Cron:     "0 3 * * *",
 		Delivery: job.AtLeastOnce, // run the tick again if the replica crashes during the run
 		Missed:   job.RunOnce,     // catch up if no replica was running at 03:00
@@ -69,11 +69,11 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	listener, err := election.New(client, "mails/listener", nil)
+	listener, err := election.New(client, "emails/listener", nil)
 	if err != nil {
 		return nil, err
 	}
-	return &Service{work, mails, provider, report, listener}, nil
+	return &Service{work, emails, provider, report, listener}, nil
 }
 
 // Run does this replica's share of the work until ctx is canceled. It returns after the work in progress
@@ -107,7 +107,7 @@ func (s *Service) Run(ctx context.Context) error {
 // sendMails sends emails one at a time until ctx is canceled.
 func (s *Service) sendMails(ctx context.Context) error {
 	for {
-		item, err := s.mails.Take(ctx)
+		item, err := s.emails.Take(ctx)
 		switch {
 		case err == nil:
 			s.send(item)
@@ -155,7 +155,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, `invalid body: expected {"to": "ann@example.org", "text": "…"}`, http.StatusBadRequest)
 		return
 	}
-	id, err := s.mails.Put(r.Context(), mail, &recipes.PutOptions{ID: r.Header.Get("Idempotency-Key")})
+	id, err := s.emails.Put(r.Context(), mail, &recipes.PutOptions{ID: r.Header.Get("Idempotency-Key")})
 	switch {
 	case errors.Is(err, recipes.ErrInvalid):
 		http.Error(w, err.Error(), http.StatusBadRequest)

@@ -28,7 +28,7 @@ type attemptOptions struct {
 // flags adds the flags. each names one execution of the command: "run" or "attempt".
 func (o *attemptOptions) flags(flags *pflag.FlagSet, each string) {
 	flags.DurationVar(&o.finish, "finish", 0, fmt.Sprintf("`DURATION`: on a shutdown signal, give the current %s this long to finish\n"+
-		"(default: forward the signal immediately, and treat exit code 0 as finished)", each))
+		"(default: forward the signal to the command immediately)", each))
 	flags.DurationVar(&o.maxRun, "max-run", 0, fmt.Sprintf("`DURATION`: time limit for each %s; "+
 		"a command that exceeds it is terminated and counts as failed", each))
 }

@@ -166,15 +166,21 @@ func (s *session) arrivalsText(ctx context.Context, o enterOptions) string {
 func (a *app) barrierEnterCommand() *cobra.Command {
 	o := enterOptions{}
 	cmd := &cobra.Command{
-		Use:   "enter NAME --count N [-- CMD ARGS...]",
+		Use:   "enter NAME --count N [flags] [-- CMD ARGS...]",
 		Short: "Start and finish together with other processes",
 		Long: `Wait until N participants have arrived, run a command, and then wait until all N commands have finished.
 Without a command, only wait for the other participants to arrive.
 
 All participants must use the same --count. Each round has exactly N participants, so later arrivals join
-the next round. A participant that dies counts as having left.
+the next round. If a participant dies during a round, the others do not
+wait for its command to finish.
 
-The command receives LOCKCTL_NAME, LOCKCTL_OWNER and LOCKCTL_DEADLINE in its environment. If the session
+The command receives these environment variables:
+  LOCKCTL_NAME      name of the barrier
+  LOCKCTL_OWNER     identity of this participant
+  LOCKCTL_DEADLINE  time at which its session expires unless it is renewed
+
+If the session
 is about to expire, the command and its child processes receive SIGTERM and then SIGKILL, before the
 other participants consider this one dead.
 

@@ -24,7 +24,7 @@ func (a *app) breakCommand() *cobra.Command {
 		Short: "Force the release of a lock",
 		Long: `Force the release of a lock. The command shows the current holder, asks you to confirm by
 typing the lock's name, and then breaks that hold. If the holder has changed in the meantime,
-nothing is broken. A waiter that you select with --entry is removed even if it has acquired the
+the command has no effect. A waiter that you select with --entry is removed even if it has acquired the
 lock in the meantime. To request a voluntary release instead, use "lockctl ask".
 
 On etcd and ZooKeeper, the holder is notified of who broke the lock and why. On lease stores

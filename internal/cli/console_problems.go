@@ -27,7 +27,7 @@ type watchOptions struct {
 }
 
 func (o *watchOptions) add(flags *pflag.FlagSet) {
-	flags.StringVar(&o.rules, "rules", "", "`FILE` with problem rules and webhooks")
+	flags.StringVar(&o.rules, "rules", "", "`FILE` that defines alerting rules and the webhooks to notify")
 	flags.StringArrayVar(&o.webhooks, "webhook", nil,
 		"`URL` to notify when a problem is detected or resolved (repeatable; adds to $LOCKCTL_WEBHOOK)")
 }

@@ -17,7 +17,7 @@ import (
 func (a *app) electCommand() *cobra.Command {
 	o := electOptions{}
 	cmd := &cobra.Command{
-		Use:   "elect NAME [-- CMD ARGS...]",
+		Use:   "elect NAME [flags] [-- CMD ARGS...]",
 		Short: "Run a command on the elected leader (leader election)",
 		Long: `Join a leader election as a candidate and run a command once elected. lockctl resigns when the
 command and its child processes have exited. Without a command, remain the leader until
@@ -35,7 +35,7 @@ The command receives these environment variables:
 lockctl exits with the command's exit code, 128+n if signal n killed it, or:
    64  invalid input
    69  backend unavailable
-   75  not elected within --timeout, or removed from the wait queue
+   75  not elected within --timeout, or an operator removed this candidate
    76  leadership lost
    77  access denied
   126  command cannot be run

@@ -26,7 +26,7 @@ metadata, such as its address. A member that dies is removed when its session TT
 func (a *app) groupJoinCommand() *cobra.Command {
 	o := joinOptions{}
 	cmd := &cobra.Command{
-		Use:   "join NAME [-- CMD ARGS...]",
+		Use:   "join NAME [flags] [-- CMD ARGS...]",
 		Short: "Join a group while a command runs",
 		Long: `Join a group, run a command, and leave the group when the command and its child processes have exited.
 Without a command, remain a member until interrupted.

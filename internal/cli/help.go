@@ -21,6 +21,9 @@ func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddCommand(commands...)
 }
 
+// otherUsage is the annotation that holds the arguments of a command's second usage line.
+const otherUsage = "lockctl_other_usage"
+
 const rareFlag = "lockctl_rare"
 
 // rare has a command's help list flags that few need below the others.
@@ -64,6 +67,9 @@ func writeUsage(cmd *cobra.Command) error {
 	usage := "  " + cmd.UseLine()
 	if cmd.HasAvailableSubCommands() {
 		usage = "  " + cmd.CommandPath() + " COMMAND"
+	}
+	if other, ok := cmd.Annotations[otherUsage]; ok {
+		usage += "\n  " + cmd.CommandPath() + " " + other
 	}
 	section("Usage:", usage)
 	if len(cmd.Aliases) > 0 {

@@ -48,7 +48,7 @@ func TestFlagHelp(t *testing.T) {
 	for command, want := range map[string][]string{
 		"hold": {
 			"--ttl DURATION duration after which", "-n, --permits NUMBER number of semaphore permits to acquire (default: 1)",
-			"--link URL URL to show", "--try fail immediately", "-o, --output FORMAT output format: text or json (default: text)",
+			"--link URL URL to show", "--try fail immediately", "-o, --output FORMAT output format: text, json, or csv (history and stats only) (default: text)",
 		},
 		"break":       {"--reason TEXT reason for breaking the lock (required) --yes"},
 		"limit prune": {"at least this duration (default: 1h)"},

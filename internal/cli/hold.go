@@ -19,7 +19,7 @@ import (
 func (a *app) holdCommand() *cobra.Command {
 	o := holdOptions{}
 	cmd := &cobra.Command{
-		Use:     "hold NAME... [-- CMD ARGS...]",
+		Use:     "hold NAME... [flags] [-- CMD ARGS...]",
 		Aliases: []string{"lock"},
 		Short:   "Run a command while holding a distributed lock",
 		Long: `Acquire a distributed lock, run a command, and release the lock when the command and its
@@ -43,7 +43,7 @@ The command receives these environment variables:
 lockctl exits with the command's exit code, 128+n if signal n killed it, or:
    64  invalid input
    69  backend unavailable
-   75  lock not acquired (--try, --timeout), or removed from the wait queue
+   75  lock not acquired (--try, --timeout), or an operator removed this waiter
    76  lock lost while it was held
    77  access denied
   126  command cannot be run

@@ -20,8 +20,9 @@ import (
 func (a *app) jobCommand() *cobra.Command {
 	o := jobOptions{}
 	cmd := &cobra.Command{
-		Use:   "job NAME --every DURATION|--cron EXPRESSION -- CMD [ARGS...]",
-		Short: "Run a command on a schedule, once across all machines (distributed cron)",
+		Use:         "job NAME --every DURATION|--cron EXPRESSION [flags] -- CMD [ARGS...]",
+		Annotations: map[string]string{otherUsage: "NAME --state|--reset [flags]"},
+		Short:       "Run a command on a schedule, once across all machines (distributed cron)",
 		Long: `Run a command on a schedule until interrupted. Start the same "lockctl job" on several machines,
 and only one of them runs the command for each tick (scheduled time). Requires etcd or ZooKeeper.
 
@@ -31,7 +32,9 @@ and --reset to clear it.
 
 If the lock is about to be lost, the command and its child processes receive SIGTERM, and then
 SIGKILL before another process can run the job. A shutdown signal sent to lockctl is forwarded to
-the running command. Use --finish to give the command time to complete first.
+the running command. If the command then exits
+with code 0, the run counts as successful. With --finish, lockctl gives the command time to complete
+before forwarding the signal, and a run that has to be interrupted always counts as failed.
 
 The command has empty standard input and receives these environment variables:
   LOCKCTL_TICK      scheduled time of this run

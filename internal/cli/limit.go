@@ -482,7 +482,7 @@ func tooManyTokens(name string, n int64, err error) error {
 func (a *app) limitRunCommand() *cobra.Command {
 	o := limitRunOptions{}
 	cmd := &cobra.Command{
-		Use:   "run NAME -- CMD [ARGS...]",
+		Use:   "run NAME [flags] -- CMD [ARGS...]",
 		Short: "Wait for a rate-limit token, then run a command",
 		Long: `Wait for a rate-limit token, then run a command. With --key, take the token from that key's separate
 budget.
@@ -500,7 +500,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
   126  command cannot be run
   127  command not found`,
 		Example: `  lockctl limit run api -- curl https://api.example.org/
-  lockctl limit run mails --rate 100/m --burst 10 --timeout 30s -- ./send.sh`,
+  lockctl limit run emails --rate 100/m --burst 10 --timeout 30s -- ./send.sh`,
 		Args: arguments(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given := cmd.Flags().Changed

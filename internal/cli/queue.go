@@ -55,8 +55,8 @@ these states:
   delayed  not deliverable until the time shown
   taken    claimed by the worker shown
   dead     a dead letter, for the reason shown`,
-		Example: `  lockctl queue ls mails
-  lockctl queue ls mails -o json | jq -r 'select(.state == "dead").id'`,
+		Example: `  lockctl queue ls emails
+  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id'`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			return a.withQueue(cmd.Context(), args[0], whileAnswering, func(ctx context.Context, c *connection, q *queue) error {
@@ -122,7 +122,7 @@ func (a *app) itemsCommand(use, short, refusal string, do recipes.Action) *cobra
 
 The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
 code 75. Earlier changes are not undone.`,
-		Example: `  lockctl queue ls mails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` mails`,
+		Example: `  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` emails`,
 		Args:    values("queue "+use+" NAME ID...", 2, 1<<20),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			ctx, c, err := a.connect(cmd.Context(), untilSignal)

@@ -26,9 +26,9 @@ Pausing a paused queue replaces the end time and the reason.
 
 Workers that run a version without pause support keep claiming items. The command lists any such
 workers that it detects.`,
-		Example: `  lockctl queue pause mails --reason "new mail server"
-  lockctl queue pause mails --for 90m
-  lockctl queue pause mails --until 15:30`,
+		Example: `  lockctl queue pause emails --reason "new mail server"
+  lockctl queue pause emails --for 90m
+  lockctl queue pause emails --until 15:30`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch given := cmd.Flags().Changed; {
@@ -157,7 +157,7 @@ func (a *app) queueResumeCommand() *cobra.Command {
 		Use:     "resume NAME",
 		Short:   "Resume a paused queue",
 		Long:    `Resume a paused queue. Workers continue immediately. Resuming a queue that is not paused has no effect.`,
-		Example: `  lockctl queue resume mails`,
+		Example: `  lockctl queue resume emails`,
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			return a.withQueue(cmd.Context(), args[0], briefly, func(ctx context.Context, c *connection, _ *queue) error {

@@ -27,7 +27,7 @@ claimed item or a dead letter, nothing is added and a notice is printed to stand
 With --replace, the new item replaces the existing one, so the latest value is always processed. If a
 worker has claimed the existing item, the new item is delivered after that attempt ends, and the old item
 is not retried.`,
-		Example: `  lockctl queue put mails '{"to": "ann@example.org"}'
+		Example: `  lockctl queue put emails '{"to": "ann@example.org"}'
   lockctl queue put reports --id 2026-03 --delay 1h --priority 5 - <request.txt
   lockctl queue put webhooks --text - <signed-body.json
   lockctl queue put sync --id user-5 --replace '{"plan": "gold"}'`,

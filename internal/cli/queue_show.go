@@ -22,7 +22,7 @@ func (a *app) queueShowCommand() *cobra.Command {
 command's exit code and the last 2 KiB of its standard error.
 
 Exits with code 75 if the item does not exist.`,
-		Example: `  lockctl queue show mails 4f2b`,
+		Example: `  lockctl queue show emails 4f2b`,
 		Args:    values("queue show NAME ID", 2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withQueue(cmd.Context(), args[0], whileAnswering, func(ctx context.Context, c *connection, q *queue) error {

@@ -28,8 +28,9 @@ standard error is saved with a failed item; see "lockctl queue show". If the wor
 redelivered.
 
 Termination signals are forwarded to the running command. If the command then exits with code 0, the
-item counts as complete. For programs that exit with 0 even when they are interrupted, use --finish,
-which redelivers the item in that case.
+item counts as complete. With --finish, lockctl gives the command time to complete
+before forwarding the signal. If the command has to be interrupted, the item is then
+redelivered regardless of the exit code.
 
 Environment variables set for the command:
   LOCKCTL_ITEM      the item, unless it exceeds 64 KiB or contains a NUL byte
@@ -55,12 +56,13 @@ With --follow, lockctl exits with code 0 when interrupted, and otherwise only wi
 func (a *app) queueTakeCommand() *cobra.Command {
 	o := takeOptions{}
 	cmd := &cobra.Command{
-		Use:   "take NAME -- CMD [ARGS...]",
-		Short: "Claim an item and process it with a command",
-		Long:  queueTakeHelp,
-		Example: `  lockctl queue take mails -- ./send.sh
-  lockctl queue take mails --follow --finish 1m --retry-after 5m -- ./send.sh
-  lockctl queue take mails --ack`,
+		Use:         "take NAME [flags] -- CMD [ARGS...]",
+		Annotations: map[string]string{otherUsage: "NAME --ack [flags]"},
+		Short:       "Claim an item and process it with a command",
+		Long:        queueTakeHelp,
+		Example: `  lockctl queue take emails -- ./send.sh
+  lockctl queue take emails --follow --finish 1m --retry-after 5m -- ./send.sh
+  lockctl queue take emails --ack`,
 		Args: arguments(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.set(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {

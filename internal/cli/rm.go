@@ -27,7 +27,7 @@ This command does not release a held lock. Use "lockctl ask" or "lockctl break" 
 
 Exits with code 75, without deleting the object, if the object is in use.`,
 		Example: `  lockctl rm config/old
-  lockctl rm mails --kind queue`,
+  lockctl rm emails --kind queue`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.rm(cmd.Context(), args[0], kinds, reason)

@@ -50,7 +50,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	flags.StringArrayVar(&a.backends, "backend", nil,
 		"backend `URL`, such as etcd://host:2379/root or zk://host:2181/root; use NAME=URL to name the backend\n"+
 			"(default: $LOCKCTL_BACKEND, or "+defaultBackend+")")
-	flags.StringVarP(&a.output, "output", "o", formatText, "output `FORMAT`: text or json")
+	flags.StringVarP(&a.output, "output", "o", formatText, "output `FORMAT`: text, json, or csv (history and stats only)")
 	root.SetFlagErrorFunc(flagProblem)
 	root.SetHelpFunc(a.help)
 	root.SetUsageFunc(writeUsage)

@@ -16,7 +16,7 @@ var scenarios = []scenario{
 	{part: "lockctl watch -o json | jq '.lock", shows: `"kind": `},
 	{part: "lockctl elect billing", shows: `\./serve runs`},
 	{part: "lockctl job reports --cron", look: "lockctl ls", shows: `reports +job .* next `},
-	{part: "lockctl queue take mails --follow --finish 30s -- ./send.sh", shows: `\./send\.sh runs`},
+	{part: "lockctl queue take emails --follow -- ./send.sh", shows: `\./send\.sh runs`},
 
 	// docs/guides
 	{part: "lockctl job reports/nightly --cron", look: "lockctl ls", shows: `reports/nightly +job .* next `},
@@ -28,7 +28,7 @@ var scenarios = []scenario{
 		before: []string{"lockctl elect scheduler --release-when-asked >leader.log 2>&1 & until lockctl ls | grep -q 'led by'; do :; done"},
 		look:   "cat leader.log", shows: `kernel upgrade`,
 	},
-	{part: "lockctl queue take emails", shows: `\./send\.sh runs`},
+	{part: "lockctl queue take emails --follow --retry-after 1m", shows: `\./send\.sh runs`},
 	{
 		part: "lockctl queue show emails",
 		before: []string{
@@ -49,15 +49,15 @@ var scenarios = []scenario{
 	{part: "lockctl job jobs/nightly", look: "lockctl ls", shows: `jobs/nightly +job .* next `},
 	{part: "jobs/nightly -- nightly", shows: `nightly runs`},
 	{part: "lockctl hold services/scheduler", shows: `/scheduler runs`},
-	{part: "lockctl queue take mails", before: []string{"lockctl queue put mails hello"}, shows: `/send-mail runs`},
+	{part: "lockctl queue take emails", before: []string{"lockctl queue put emails hello"}, shows: `/send-mail runs`},
 	{
-		part: "lockctl queue requeue mails",
+		part: "xargs -r lockctl queue requeue emails",
 		before: []string{
-			"lockctl queue put mails --id 7 hello",
-			"! lockctl queue take mails --max-attempts 1 -- false",
-			"lockctl queue ls mails | grep dead",
+			"lockctl queue put emails --id 7 hello",
+			"! lockctl queue take emails --max-attempts 1 -- false",
+			"lockctl queue ls emails | grep dead",
 		},
-		look: "lockctl queue ls mails", shows: `7 +ready`,
+		look: "lockctl queue ls emails", shows: `7 +ready`,
 	},
 	{part: "lockctl watch jobs/", beside: []string{"lockctl hold jobs/daily"}, shows: `^\S+\n$`},
 	{part: "lockctl queue take webhooks", before: []string{`echo '{"a": 1}' >body.json`}, shows: `\./verify\.sh runs`},

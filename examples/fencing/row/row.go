@@ -79,21 +79,21 @@ WHERE f.token <= excluded.token`
 func Do(ctx context.Context, db *sql.DB, lock string, token uint64, f func(tx *sql.Tx) error) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
-		return fmt.Errorf("begin under lock %q: %w", lock, err)
+		return fmt.Errorf("begin transaction for lock %q: %w", lock, err)
 	}
 	defer func() { _ = tx.Rollback() }() // no-op after Commit
 	result, err := tx.ExecContext(ctx, enter, lock, int64(token))
 	if err != nil {
-		return fmt.Errorf("begin under lock %q: %w", lock, err)
+		return fmt.Errorf("begin transaction for lock %q: %w", lock, err)
 	}
-	if err := checked(result, "begin under lock", lock, token); err != nil {
+	if err := checked(result, "begin transaction for lock", lock, token); err != nil {
 		return err
 	}
 	if err := f(tx); err != nil {
 		return err
 	}
 	if err := tx.Commit(); err != nil {
-		return fmt.Errorf("commit under lock %q: %w", lock, err)
+		return fmt.Errorf("commit transaction for lock %q: %w", lock, err)
 	}
 	return nil
 }
