@@ -203,10 +203,14 @@ type actFailure struct {
 type outcome struct {
 	do                  string
 	count, left, passed int
+	waiter              bool // a break removed a waiter, not a holder
 }
 
 func (o outcome) query() string {
 	q := url.Values{"done": {o.do}}
+	if o.waiter {
+		q.Set("waiter", "1")
+	}
 	for name, n := range map[string]int{"count": o.count, "left": o.left, "passed": o.passed} {
 		if n > 0 {
 			q.Set(name, strconv.Itoa(n))

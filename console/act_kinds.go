@@ -85,11 +85,18 @@ func breakLock(ctx context.Context, c *operate.Client, d *actRequest) (outcome, 
 			return outcome{}, err
 		}
 		i := slices.IndexFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id && statejson.Token(e.Token) == token })
-		if i < 0 {
+		switch {
+		case i >= 0:
+		case id == "" && len(lock.Holders()) > 0:
+			d.found(lock)
+			return outcome{}, invalidField("entry", "The entry field is required. It selects the holder or waiter to remove.")
+		case token == "" && slices.ContainsFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id }):
+			return outcome{}, invalidField("token", "The token field is required. Set it to the fencing token of the entry to remove.")
+		default:
 			return outcome{}, d.changedHands(lock)
 		}
 		if err = c.Break(ctx, d.object.Name, lock.Entries[i], d.reason()); !errors.Is(err, recipes.ErrConflict) {
-			return outcome{}, err
+			return outcome{waiter: i >= lock.Holding}, err
 		}
 	}
 	return outcome{}, heldProblem("The lock keeps changing hands, so it was not broken.")

@@ -172,6 +172,34 @@ func TestActsOnLocks(t *testing.T) {
 	require.Equal(t, recipes.LostBroken, lost.Reason)
 }
 
+func TestBreakSelectsAnEntry(t *testing.T) {
+	t.Parallel()
+	s := newStage(t, &Options{AllowChanges: true})
+	hold := must(must(s.client.RWMutex("deploy", nil)).Lock(t.Context()))
+	removed := make(chan error, 1)
+	go func() {
+		_, err := must(s.client.RWMutex("deploy", nil)).Lock(t.Context())
+		removed <- err
+	}()
+	lock := s.seen(recipes.KindLock, "deploy", func(o recipes.Object) bool { return len(o.Entries) == 2 })
+
+	form := s.form("break", lock.Kind, "deploy", "typed", "deploy")
+	for field, entry := range map[string]string{"entry": "", "token": lock.Entries[0].ID} {
+		form.Set("entry", entry)
+		response, page := s.send("/api/act", form)
+		require.Equal(t, http.StatusBadRequest, response.code, page)
+		var failure actFailure
+		require.NoError(t, json.Unmarshal([]byte(page), &failure))
+		require.Equal(t, [2]string{"invalid", field}, [2]string{failure.Error, failure.Field})
+		require.Contains(t, failure.Message, "The "+field+" field is required.")
+	}
+
+	form.Set("entry", entryValue(lock.Entries[1]))
+	require.Equal(t, "The waiter was removed from the wait queue.", s.done(form))
+	require.ErrorIs(t, <-removed, recipes.ErrLost)
+	require.NoError(t, context.Cause(hold.Context()))
+}
+
 func TestActsOnWhatIsStored(t *testing.T) {
 	t.Parallel()
 	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})

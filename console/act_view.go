@@ -280,6 +280,9 @@ func doneText(get func(string) string) string {
 		"limit": "The limit was changed.", "lift": "The barrier was lifted.", "set": "The barrier was set.",
 		"value": "The value was written.", "remove": "The stored state was removed.",
 	}
+	if get("waiter") != "" {
+		texts["break"] = "The waiter was removed from the wait queue."
+	}
 	text := texts[get("done")]
 	if text == "" || strings.HasSuffix(text, ".") {
 		return text

@@ -97,7 +97,7 @@ func (m detailModel) done() []recipes.Act {
 
 // deeds say what somebody has done, after who it was.
 var deeds = map[recipes.Action]string{
-	recipes.ActAsk: " requested release", recipes.ActBreak: " broke the lock", recipes.ActLimit: " changed the limit",
+	recipes.ActAsk: " requested release", recipes.ActBreak: " broke the lock or removed a waiter", recipes.ActLimit: " changed the limit",
 	recipes.ActRequeue: " requeued dead letters", recipes.ActRemove: " removed", recipes.ActPause: " paused the queue",
 	recipes.ActResume: " resumed the queue", recipes.ActReset: " reset the state",
 	recipes.ActAcknowledge: " acknowledged a problem", recipes.ActUnacknowledge: " removed an acknowledgement",

@@ -64,7 +64,7 @@ func TestActsShow(t *testing.T) {
 	f.until(func() bool { return strings.Contains(f.parts["object"], "it hung") })
 	s.say(t, gone("deploy", "1"))
 	f.until(func() bool { return strings.Contains(f.parts["object"], "This lock is not held") })
-	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock on", "who has broken it stays")
+	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock or removed a waiter on", "who has broken it stays")
 	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
 
 	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")

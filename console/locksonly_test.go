@@ -42,7 +42,7 @@ func onLeases(t *testing.T, adjust func(*Backend)) (stage, recipes.Entry) {
 func filledIn(do, backend string, o recipes.Object) url.Values {
 	return url.Values{
 		"do": {do}, "backend": {backend}, "kind": {string(o.Kind)}, "name": {o.Name}, "reason": {"why"}, "typed": {o.Name},
-		"permits": {"2"}, "rate": {"1/s"}, "version": {"0"}, "value": {"1"},
+		"permits": {"2"}, "rate": {"1/s"}, "version": {"0"}, "value": {"1"}, "entry": {"stale 1"},
 	}
 }
 

@@ -21,7 +21,10 @@ func (a *app) operator(c *connection) *operate.Client {
 	o.Unnoted = func(err error) { a.say("the action succeeded but was not recorded in the audit log: %v", err) }
 	if url := a.env(recordVariable); url != "" && !ofConsole(url) {
 		o.Keep = func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error {
-			r, err := recordurl.Open(ctx, url, &recordurl.Options{Warn: a.warnOfRecord})
+			created := func(file string) {
+				a.say("created a new history database, because the file %q in %s did not exist", file, recordVariable)
+			}
+			r, err := recordurl.Open(ctx, url, &recordurl.Options{Warn: a.warnOfRecord, Created: created})
 			if err != nil {
 				return err
 			}

@@ -44,7 +44,7 @@ Exits with code 75 if the lock is not released within --timeout.`,
 
 // ask asks those who hold the lock, and waits until they have released it.
 func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duration) (err error) {
-	ctx, c, err := a.connect(ctx, untilSignal)
+	ctx, c, err := a.dial(ctx, untilSignal, dialOptions{allRecipes: true, feature: "release requests"})
 	if err != nil {
 		return err
 	}

@@ -45,8 +45,9 @@ const (
 type dialOptions struct {
 	ttl        time.Duration
 	owner      recipes.Owner
-	allRecipes bool // more than locks is needed
-	looks      bool // make no file and no table
+	allRecipes bool   // more than locks is needed
+	feature    string // what allRecipes is needed for, such as "release requests"; optional
+	looks      bool   // make no file and no table
 	warn       func(problem string)
 }
 
@@ -355,6 +356,9 @@ func (b backend) called() string { return cmp.Or(b.given, b.name()) }
 // at the default address.
 func (b backend) open(ctx context.Context, o dialOptions) (service, error) {
 	if o.allRecipes && b.engine.locksOnly {
+		if o.feature != "" {
+			return nil, usageError("%s does not support %s: this command requires etcd or ZooKeeper", b.name(), o.feature)
+		}
 		return nil, usageError("%s supports only locks and elections: this command requires etcd or ZooKeeper", b.name())
 	}
 	o.warn = b.warn

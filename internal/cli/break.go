@@ -93,7 +93,8 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 			lock = current
 		}
 	}
-	err = a.operator(c).Break(breaking, name, entry, reason)
+	operator := a.operator(c)
+	err = operator.Break(breaking, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
 		return &exit{exitNotAcquired, fmt.Errorf("lock %q: the waiter shown above has already left the wait queue", name)}
@@ -103,6 +104,10 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 		return err
 	}
 	a.say("%s", describeBreak(lock, entry, queued))
+	if !queued && operator.Keep == nil {
+		a.say("the break and its reason were not recorded, because %s has no audit log; to record breaks, set %s to the URL of "+
+			"a history database (sqlite:FILE or postgres://host/db), not of a console", storeName(c.service), recordVariable)
+	}
 	return a.writeIfJSON(brokenJSON{c.backend.name(), c.service.Engine(), name, reason, statejson.NewEntry(entry)})
 }
 
@@ -144,7 +149,8 @@ func chosen(lock recipes.Object, id string) (recipes.Entry, error) {
 	if id != "" {
 		i := slices.IndexFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id })
 		if i < 0 {
-			return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("lock %q has no entry %q", lock.Name, id)}
+			return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("lock %q has no entry %q; list the entry IDs with: lockctl show %s -o json",
+				lock.Name, id, nameArgument(lock.Name))}
 		}
 		return lock.Entries[i], nil
 	}

@@ -39,9 +39,25 @@ func flagProblem(cmd *cobra.Command, err error) error {
 		}
 		return "out of range"
 	})
+	text += flagAdvice(cmd, err)
 	// A second argument may be the start of a command to run, as in "hold x ls -l".
 	if errors.As(err, new(*pflag.NotExistError)) && strings.Contains(cmd.Use, "-- CMD") && cmd.Flags().NArg() > 1 {
 		text += `; if the flag belongs to your command, put "--" before the command`
 	}
 	return usageError("%s; see %s --help", termtext.Escape(text), cmd.CommandPath())
+}
+
+// flagAdvice returns a clause that names the equivalent of an unknown flag that other tools have, or "".
+func flagAdvice(cmd *cobra.Command, err error) string {
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) {
+		return ""
+	}
+	switch name := unknown.GetSpecifiedName(); {
+	case (name == "force" || name == "f" || name == "y") && cmd.Flags().Lookup("yes") != nil:
+		return "; use --yes to skip the confirmation prompt"
+	case name == "wait" && cmd.Flags().Lookup("timeout") != nil:
+		return "; use --timeout DURATION to limit the wait"
+	}
+	return ""
 }

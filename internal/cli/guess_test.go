@@ -88,3 +88,17 @@ func TestAdviceIsCurrent(t *testing.T) {
 		}
 	}
 }
+
+func TestFlagAdvice(t *testing.T) {
+	t.Parallel()
+	for want, args := range map[string][]string{
+		"unknown flag: --force; use --yes to skip the confirmation prompt; see": {"break", "z", "--force"},
+		"in -y; use --yes to skip the confirmation prompt; see":                 {"break", "z", "-y"},
+		"unknown flag: --wait; use --timeout DURATION to limit the wait; see":   {"hold", "z", "--wait", "5s"},
+		"unknown flag: --force; see":                                            {"rm", "z", "--force"},
+	} {
+		code, _, errs := run(t, nil, args...)
+		require.Equal(t, exitUsage, code)
+		require.Contains(t, errs, want)
+	}
+}

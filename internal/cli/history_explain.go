@@ -41,7 +41,13 @@ func nonEmpty[T any](all iter.Seq2[T, error]) (bool, error) {
 // period without activity. Text output that is based on the backend alone also gets a notice, because it is incomplete.
 func (a *app) explainHistory(ctx context.Context, r *openRecord, q record.Query, entries entryType, found bool) {
 	const howToRead = howToRecord + " and set " + recordVariable + " to the same URL"
-	switch _, backendOnly := r.source.(ownRecord); {
+	own, backendOnly := r.source.(ownRecord)
+	leaseStore := backendOnly && own.client == nil
+	switch {
+	case leaseStore && !found:
+		a.say("no history source is configured, so this covers current holders only, and none match; %s", howToRead)
+	case leaseStore && a.output == formatText:
+		a.say("no history source is configured, so this covers current holders only; %s", howToRead)
 	case backendOnly && !found:
 		a.say("no history source is configured, and the backend itself retains no matching %s; %s", entries.plural, howToRead)
 	case backendOnly && a.output == formatText:

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"regexp"
 
 	"github.com/spf13/cobra"
 
@@ -72,6 +73,9 @@ func (a *app) openRecord(ctx context.Context, from recordFlag) (context.Context,
 	}}, nil
 }
 
+// plainPath matches a file name. It excludes connection strings, which must not be echoed because they can contain a password.
+var plainPath = regexp.MustCompile(`^[\w./-]+$`)
+
 // readRecord opens a record to read it, of a console or in a database.
 func (a *app) readRecord(ctx context.Context, url string) (source record.Source, end func() error, err error) {
 	switch schemeOf(url) {
@@ -83,7 +87,11 @@ func (a *app) readRecord(ctx context.Context, url string) (source record.Source,
 		return remote, remote.close, nil
 	case "sqlite", "postgres", "postgresql":
 	default: // those who open databases know of no consoles
-		return nil, nil, usageError("the history URL must start with http:, https:, sqlite: or postgres:")
+		hint := ""
+		if plainPath.MatchString(url) {
+			hint = "; for a SQLite file, use sqlite:" + url
+		}
+		return nil, nil, usageError("the history URL must start with http:, https:, sqlite: or postgres:%s", hint)
 	}
 	r, err := recordurl.Open(ctx, url, &recordurl.Options{Options: record.Options{ReadOnly: true}, Warn: a.warnOfRecord})
 	if err != nil {

@@ -103,7 +103,7 @@ after 2026-12-01T01:00:00Z  deploy.sh@ci-3:41  ann   up to 5m00s  up to 9m00s  4
 	require.Equal(t, "WHEN                  ACTION  KIND       NAME  BY       USER  CHANGE  REASON\n"+
 		"2026-12-01T03:00:00Z  limit   semaphore  gpus  lockctl  bob   5 → 8   new machine\n", out)
 	_, out, _ = run(t, nil, "stats", "--record", url, "deploy/")
-	require.Equal(t, `3 holds, 1 broken, 0 lost when a session ended, 1 abandoned wait
+	require.Equal(t, `3 holds, 1 broken, 1 with an unknown outcome, 1 abandoned wait
 
            SAMPLES    MEAN  P50  P99     MAX
 wait time        2    6.0s    –    –     12s
@@ -117,6 +117,20 @@ BUSIEST HOUR          HOLDS
 NAME               KIND   HOLDS
 deploy/production  mutex      3
 `, out)
+}
+
+// TestStatsOfUnknownOutcomes checks that stats shows no zeros for a store that does not report how holds end.
+func TestStatsOfUnknownOutcomes(t *testing.T) {
+	t.Parallel()
+	s := &shelf{}
+	for range outcomeSample + 1 {
+		s.AllHolds = append(s.AllHolds, nightly(func(h *recipes.HoldRecord) { h.End = recipes.EndUnknown }))
+	}
+	require.Equal(t, "at least 10000 with an unknown outcome", unknownOutcomes(t.Context(), s, record.Query{}))
+	s.AllHolds = s.AllHolds[:2]
+	_, out, _ := run(t, nil, "stats", "--record", serveRecord(t, s))
+	require.Regexp(t, `^2 holds, 2 with an unknown outcome\n`, out)
+	require.Equal(t, "2 holds, 1 lost when a session ended", statsSummary(record.Stats{Holds: 2, Expired: 1}, ""))
 }
 
 // TestHistoryAuditFlag checks that --audit and its older name --acts are the same flag.

@@ -109,11 +109,12 @@ func (a *app) ls(ctx context.Context, filter recipes.Filter) (err error) {
 	if err != nil {
 		return err
 	}
+	hinted := len(objects) == 0 && a.hintAtPrefix(filter.Prefix)
 	if a.json() {
 		return a.writeObjects(c.backend, c.service.Engine(), objects)
 	}
 	if len(objects) == 0 {
-		if isTerminal(a.Stdout) {
+		if !hinted && isTerminal(a.Stdout) {
 			a.say("no objects found")
 		}
 		return nil

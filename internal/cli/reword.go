@@ -27,8 +27,11 @@ func limitConflict(name string, err error) error {
 		return err
 	}
 	return usageError("semaphore %q has limit %s, not %s; change it with: lockctl semaphore %s %[3]s",
-		name, limits[1], limits[2], cmp.Or(shellWord.FindString(name), "NAME"))
+		name, limits[1], limits[2], nameArgument(name))
 }
+
+// nameArgument returns name for use in a suggested command, or a placeholder if name would need quoting.
+func nameArgument(name string) string { return cmp.Or(shellWord.FindString(name), "NAME") }
 
 // storeNames maps the values of Engine to the stores' proper names.
 var storeNames = map[string]string{

@@ -50,8 +50,13 @@ func (a *app) rm(ctx context.Context, name string, kinds []recipes.Kind, reason 
 	if err != nil {
 		return err
 	}
+	held := slices.ContainsFunc(objects, func(o recipes.Object) bool { return o.Kind.Family() == recipes.KindLock && len(o.Holders()) > 0 })
 	objects = slices.DeleteFunc(objects, func(o recipes.Object) bool { return o.State == nil })
 	switch {
+	case len(objects) == 0 && held:
+		a.say("nothing to delete: %q is a held lock, not a stored object; to force its release, use: lockctl break %s --reason TEXT",
+			name, nameArgument(name))
+		return nil
 	case len(objects) == 0:
 		a.say("nothing to delete: no stored object is named %q", name)
 		return nil

@@ -33,10 +33,13 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		Example: `  lockctl dev --demo                        # start a local backend and the web console
   lockctl hold jobs/daily -- ./backup.sh    # run a command while holding a lock
   lockctl ls                                # list locks and their holders`,
-		SilenceUsage:      true,
-		SilenceErrors:     true,
-		Args:              noArguments,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return a.checkOutput(cmd) },
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Args:          noArguments,
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			a.warnOfWhiteSpace(lockNames(cmd, args))
+			return a.checkOutput(cmd)
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if showsVersion {
 				return a.writeVersion()

@@ -13,11 +13,15 @@ import (
 
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
 
 // busiestHours is how many hours stats shows to people.
 const busiestHours = 5
+
+// outcomeSample is the maximum number of holds that stats reads to count unknown outcomes.
+const outcomeSample = 10_000
 
 func (a *app) statsCommand() *cobra.Command {
 	var o recordOptions
@@ -28,7 +32,8 @@ func (a *app) statsCommand() *cobra.Command {
 objects. With PREFIX, include only the objects whose names start with PREFIX.
 
 Wait and hold times count only if they are known exactly. P50 is shown for 5 or more samples, and P99
-for 100 or more.
+for 100 or more. The text output lists only the outcomes that were observed, because most stores
+do not report how a hold or a wait ended.
 
 ` + historySourceHelp,
 		Example: `  lockctl stats jobs/ --since 24h
@@ -64,7 +69,7 @@ func (a *app) stats(ctx context.Context, from recordFlag, q record.Query) (err e
 	case formatCSV:
 		err = a.writeStatsSheet(statejson.NewStats(s))
 	default:
-		err = a.writeStats(s)
+		err = a.writeStats(s, unknownOutcomes(ctx, r.source, q))
 	}
 	if err == nil {
 		a.explainHistory(ctx, r, q, holdEntries, s.Holds+s.GaveUp > 0)
@@ -72,12 +77,48 @@ func (a *app) stats(ctx context.Context, from recordFlag, q record.Query) (err e
 	return err
 }
 
-// writeStats writes stats for people.
-func (a *app) writeStats(s record.Stats) error {
-	fmt.Fprintln(a.Stdout, strings.Join([]string{
-		count(int(s.Holds), "hold"), strconv.FormatInt(s.Broken, 10) + " broken", strconv.FormatInt(s.Expired, 10) + " lost when a session ended",
-		count(int(s.GaveUp), "abandoned wait"),
-	}, ", "))
+// unknownOutcomes describes how many holds ended in an unknown way, or returns "" if it finds none. [record.Stats] has no
+// such count, so it reads the newest holds. The result is a lower bound if it cannot read all of them.
+func unknownOutcomes(ctx context.Context, source record.Source, q record.Query) string {
+	q.Limit = outcomeSample + 1
+	read, unknown, bound := 0, 0, ""
+	for h, err := range source.Holds(ctx, q) {
+		if read++; err != nil || read > outcomeSample {
+			bound = "at least "
+			break
+		}
+		if !h.Granted.IsZero() && h.End == recipes.EndUnknown {
+			unknown++
+		}
+	}
+	if unknown == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s%d with an unknown outcome", bound, unknown)
+}
+
+// statsSummary returns the first line of the text output. It omits outcomes whose count is zero, because most stores do not
+// report them, so zero could mean unknown.
+func statsSummary(s record.Stats, unknown string) string {
+	parts := []string{count(int(s.Holds), "hold")}
+	if s.Broken > 0 {
+		parts = append(parts, fmt.Sprintf("%d broken", s.Broken))
+	}
+	if s.Expired > 0 {
+		parts = append(parts, fmt.Sprintf("%d lost when a session ended", s.Expired))
+	}
+	if unknown != "" {
+		parts = append(parts, unknown)
+	}
+	if s.GaveUp > 0 {
+		parts = append(parts, count(int(s.GaveUp), "abandoned wait"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// writeStats writes stats for people. unknown is the result of unknownOutcomes.
+func (a *app) writeStats(s record.Stats, unknown string) error {
+	fmt.Fprintln(a.Stdout, statsSummary(s, unknown))
 	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, Right: []bool{false, true, true, true, true, true}}
 	for _, row := range []struct {
 		head string

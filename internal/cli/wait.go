@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -120,10 +121,18 @@ func (s *session) connect(ctx context.Context) (id string, err error) {
 // placeLost is a loss while waiting for what, told as that of the place in line. Other errors are
 // as they were.
 func placeLost(what string, err error) error {
-	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
-		return &loss{what + ": queue entry", lost}
+	var lost *recipes.LostError
+	if !errors.As(err, &lost) {
+		return err
 	}
-	return err
+	entryLost := &loss{what + ": queue entry", lost}
+	switch {
+	case lost.Why == "":
+		return entryLost
+	case strings.HasPrefix(what, "locks "): // the caller may have acquired this one already
+		return reworded{entryLost, fmt.Sprintf("%s: the queue entry for lock %q was removed by %s: %s", what, lost.Name, lost.By, lost.Why)}
+	}
+	return reworded{entryLost, fmt.Sprintf("%s: removed from the wait queue by %s: %s", what, lost.By, lost.Why)}
 }
 
 // within bounds a wait by a timeout, 0 for none. If that ends it, the error has

@@ -36,8 +36,8 @@ func TestInLine(t *testing.T) {
 		"refused at first":  {outcomes: []error{refused, nil}, want: exitUnavailable, text: "no space"},
 		"away":              {outcomes: []error{away, refused, nil}, want: exitOK},
 		"away for too long": {outcomes: []error{away}, timeout: time.Second, want: exitUnavailable, text: `lock "x": timed out after 1s because the backend is unreachable`},
-		"broken":            {outcomes: []error{broken, nil}, want: exitNotAcquired, text: `lock "x": queue entry lost: broken by ann: test`},
-		"broken later":      {outcomes: []error{away, broken, nil}, want: exitNotAcquired, text: "broken by ann"},
+		"broken":            {outcomes: []error{broken, nil}, want: exitNotAcquired, text: `lock "x": removed from the wait queue by ann: test`},
+		"broken later":      {outcomes: []error{away, broken, nil}, want: exitNotAcquired, text: "removed from the wait queue by ann"},
 		"denied later":      {outcomes: []error{away, recipes.ErrDenied}, want: exitDenied, text: "denied"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,4 +65,13 @@ func TestLostWhileTrying(t *testing.T) {
 	})
 	require.Equal(t, exitUnavailable, exitCode(err))
 	require.ErrorContains(t, err, `lock "x": queue entry lost: not renewed`)
+}
+
+// TestRemovedWhileWaitingForSeveral checks that the message does not assume that the entry was a waiter.
+func TestRemovedWhileWaitingForSeveral(t *testing.T) {
+	t.Parallel()
+	o := holdOptions{names: []string{"a", "b"}}
+	err := placeLost(o.what(), &recipes.LostError{Name: "a", Reason: recipes.LostBroken, By: recipes.Owner{Program: "ann"}, Why: "test"})
+	require.EqualError(t, err, `locks "a", "b": the queue entry for lock "a" was removed by ann: test`)
+	require.Equal(t, exitNotAcquired, exitCode(err))
 }

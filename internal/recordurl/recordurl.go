@@ -27,6 +27,8 @@ type Options struct {
 	// Warn receives messages for an operator: that the URL sends a password to another machine without TLS, and those of
 	// record.Options.Log if Log is nil. Defaults to nil.
 	Warn func(problem string)
+	// Created, if not nil, is called with the name of a SQLite file that Open has created.
+	Created func(file string)
 }
 
 // A Record is one with a database of its own, which Close closes.

@@ -42,6 +42,7 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 			return nil, err
 		}
 	}
+	_, statErr := os.Stat(file)
 	how, err := examine(ctx, file, o.ReadOnly)
 	if err != nil {
 		return nil, err
@@ -57,6 +58,9 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	sqldb.Bound(db)
 	if err := db.PingContext(ctx); err != nil {
 		return nil, oneline.Join(unusable(file, err), db.Close())
+	}
+	if errors.Is(statErr, fs.ErrNotExist) && o.Created != nil {
+		o.Created(file)
 	}
 	return db, nil
 }

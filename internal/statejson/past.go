@@ -53,6 +53,10 @@ func Ending(h recipes.HoldRecord) string {
 		return "still held"
 	case h.End == recipes.EndBroken:
 		text := "broken"
+		// On a lease store, an entry's ID is its session ID. Such an entry is a holder even if its grant was not observed.
+		if waiting && h.ID != h.Session {
+			text = "removed from the wait queue"
+		}
 		if h.By != (recipes.Owner{}) {
 			text += " by " + h.By.String()
 		}
@@ -129,6 +133,8 @@ func Between(from, to recipes.Moment) Span {
 // Change describes what an action changed, such as "5 → 8". The result contains unescaped text from another process.
 func Change(a recipes.Act) string {
 	switch {
+	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // the audit entry does not record which
+		return "lock broken or waiter removed"
 	case a.Before == "", a.Do == recipes.ActAcknowledge: // whose Before identifies the problem for consoles
 		return a.After
 	case a.After == "":

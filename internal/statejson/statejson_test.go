@@ -34,3 +34,15 @@ func TestTime(t *testing.T) {
 		}
 	}
 }
+
+func TestEndingOfBreak(t *testing.T) {
+	t.Parallel()
+	now := recipes.Moment{At: time.Now()}
+	h := recipes.HoldRecord{ID: "s-1", Session: "s", Ended: now, End: recipes.EndBroken, By: recipes.Owner{Program: "ann"}, Reason: "why"}
+	require.Equal(t, "removed from the wait queue by ann: why", statejson.Ending(h))
+	lease := h
+	lease.ID = lease.Session
+	require.Equal(t, "broken by ann: why", statejson.Ending(lease), "a lease store has no waiters")
+	h.Granted = now
+	require.Equal(t, "broken by ann: why", statejson.Ending(h))
+}
