@@ -57,7 +57,11 @@ func acts() []act {
 
 // forKind returns the action with the title that it has for an object of the given kind.
 func (a act) forKind(kind recipes.Kind) act {
-	if a.do == "remove" {
+	switch {
+	case a.do != "remove":
+	case kind == recipes.KindOnce: // "Remove once" would read as "remove one time"
+		a.title += " stored results"
+	default:
 		a.title += " " + string(kind)
 	}
 	return a

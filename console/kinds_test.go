@@ -189,7 +189,7 @@ func TestListOfAllKinds(t *testing.T) {
 		"builds": {"counter", "42", "ci-1 7", "–"},
 		"ready":  {"latch", "3 of 5 remaining", "web-4 7", "–"},
 		"frozen": {"barrier", "set by app", "adm-2 7", "–"},
-		"phase":  {"double-barrier", "round 7, 1 of 2 participants arrived", "etl-1 7", "1 waiting"},
+		"phase":  {"double-barrier", "round 7, 1 of 2 participants remaining", "etl-1 7", "1 waiting"},
 		"pay":    {"once", "1 running, 1 result stored", "pay-1 7", "–"},
 		"api":    {"limiter", "full rest 100/s burst 50, 20 available, 30 leased to 1 process", "api-1 7", "–"},
 	} {
@@ -276,7 +276,7 @@ func TestPageOfEachKind(t *testing.T) {
 	t.Parallel()
 	url, _ := varied(t)
 	for object, wants := range map[string][]string{
-		"semaphore&name=pool":       {"Permits 2 of 5", "holder app web-1 7 2 ", "Completed holds"},
+		"semaphore&name=pool":       {"Permits in use 2 of 5", "holder app web-1 7 2 ", "Completed holds"},
 		"election&name=main":        {"State has leader", "by app on ctl-1 in term 11264. The next candidate is app on ctl-2 , which has waited", "Value 10.0.0.1:80", "1 leader app ctl-1 7 3 ", "2 candidate app ctl-2 7 7 ", "Completed terms"},
 		"mutex&name=job":            {"State held", "1 holder app app-1 7"},
 		"boss&name=boss":            {"State held", "1 holder app app-2 7"},
@@ -286,7 +286,7 @@ func TestPageOfEachKind(t *testing.T) {
 		"counter&name=builds":       {"Count 42", "Version 31", "Updated by app ci-1 7"},
 		"latch&name=ready":          {"State closed", "Counted down 2 of 5", "Updated by app web-4 7", "counted down 3 more times"},
 		"barrier&name=frozen":       {"State set", "Set by app adm-2 7"},
-		"double-barrier&name=phase": {"Round 7 Entered 1 of 2", "Waiting 1", "1 inside app etl-1 7", "2 waiting app etl-2 7"},
+		"double-barrier&name=phase": {"Round 7 Still in this round 1 of 2", "Waiting for the next round 1", "1 inside app etl-1 7", "2 waiting app etl-2 7"},
 		"once&name=pay":             {"Running 1 Waiting 0 Results 1", "1 worker order/2 app pay-2 7", "order/1"},
 	} {
 		response, page := get(t, url+"/object?backend=etcd&kind="+object)

@@ -98,7 +98,7 @@ var families = []*family{
 	{
 		kind: KindDoubleBarrier, spaces: []space{{name: driver.SpaceDoubleBarrier}, {name: driver.SpaceRound, values: true}},
 		model: func() model { return &roundModel{} }, holder: RoleInside,
-		busy: func(o Object) string { return fmt.Sprintf("%d inside", o.Holding) },
+		busy: func(o Object) string { return fmt.Sprintf("%d in the current round", o.Holding) },
 	},
 	{
 		kind: KindOnce, spaces: []space{{name: driver.SpaceOnce, parts: true}, {name: driver.SpaceResult, values: true}},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/lockctl/lockctl/election"
@@ -63,7 +64,7 @@ func (w demoWorker) act(d demo) error {
 func fleet(program, user string, hosts []string, act func(host int) func(demo) error) []demoActor {
 	var actors []demoActor
 	for i, host := range hosts {
-		owner := recipes.Owner{Program: program, Host: host, PID: 1200 + 37*i, User: user}
+		owner := recipes.Owner{Program: program, Host: host, PID: 1000 + int(crc32.ChecksumIEEE([]byte(program+host))%9000), User: user}
 		actors = append(actors, demoActor{owner, act(i)})
 	}
 	return actors

@@ -118,12 +118,13 @@ func (a *app) limitSetCommand() *cobra.Command {
 		Short: "Create a limiter or change its settings",
 		Long: `Create a limiter or change its settings. Running processes apply the change within a second.
 
-Settings that you omit keep their current values, with one exception: changing --rate without --burst
+Settings that you omit keep their current values, except that changing --rate without --burst
 resets the burst to one second's worth of tokens.
 
 To override the limit for one key, use NAME/KEY as the name. A key follows the settings of limiter NAME
-until you override them. If you set --rate for a key that has no stored state, its other settings start
-from the defaults.`,
+until you override them. If you set --rate for a key that has no
+override and has not been used recently, omitted settings take the defaults
+listed below, not the values of limiter NAME.`,
 		Example: `  lockctl limit set api --rate 100/s --burst 20
   lockctl limit set api --rate 200/s
   lockctl limit set sms --rate 17/30s --policy window`,
