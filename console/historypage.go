@@ -213,6 +213,9 @@ func moves(address string, p period, now time.Time) []move {
 
 func newPastHold(h recipes.HoldRecord, now time.Time) pastHold {
 	p := pastHold{Owner: ownerText(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), End: escape(statejson.Ending(h), maxTitle)}
+	if h.Kind == recipes.KindJob && h.Part != "" { // a run, whose part is its tick
+		p.Part = newText("run for " + h.Part)
+	}
 	if h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
 		p.Token = "≥ " + p.Token
 	}

@@ -14,7 +14,7 @@ func runScheduler(ctx context.Context, client *recipes.Client, address string, s
 		return err
 	}
 	return election.Run(ctx, scheduler, func(ctx context.Context, lead *election.Lead) error {
-		// ctx is canceled if this replica loses the leadership.
+		// ctx is canceled if this replica loses leadership.
 		return schedule(ctx, lead.Term())
 	}, &election.RunOptions{Value: address, Again: true})
 }

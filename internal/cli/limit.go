@@ -26,8 +26,9 @@ Scripts use "limit take" or "limit run", and Go programs use the ratelimit packa
 
 For example, a rate of 5/m with a burst of 5 allows five requests at once, and then one every 12
 seconds. The default burst is one second's worth of tokens, and at least 1, so 5/m alone allows one
-request every 12 seconds. The exception is "limit take", which defaults to the window policy for such
-rates: at most five requests in any minute, even all at once.`,
+request every 12 seconds. The exception is "limit take", which uses the window policy if the rate's interval is longer than a
+second and you give no --burst. With that policy, 5/m allows up to five requests in any minute, even if they
+all arrive at once.`,
 		a.limitSetCommand(), a.limitShowCommand(), a.limitListCommand(), a.limitTakeCommand(), a.limitRunCommand(), a.limitRemoveCommand(),
 		a.limitPruneCommand())
 	cmd.Aliases = []string{"ratelimit"}
@@ -181,8 +182,9 @@ func (a *app) limitShowCommand() *cobra.Command {
 		Use:   "show NAME",
 		Short: "Show a limiter's settings, token leases and rejected keys",
 		Long: `Show a limiter's settings, the tokens that were available at its last update, the tokens leased to each
-process, and the keys with the most rejected tokens. RECENT counts the last five to ten minutes, and
-TOTAL counts since the key entered the list.
+process, and a list of the most frequently rejected keys. In that list,
+RECENT is the number of tokens denied in the last five to ten minutes, and TOTAL is the number denied since
+the key was added to the list.
 
 To show one key, use NAME/KEY as the name. A key with no stored state has all of its tokens available.
 
@@ -310,7 +312,7 @@ func (a *app) limitPruneCommand() *cobra.Command {
 		Use:   "prune NAME",
 		Short: "Remove the stored state of idle keys",
 		Long: `Remove the stored state of a limiter's idle keys, and print the number of keys removed. A key is idle
-once all of its tokens have been available for --unused. Idle time is measured with wall clocks, so the
+once its budget has been full for the duration set by --unused. Idle time is measured with wall clocks, so the
 clock skew between machines must be less than --unused. Keys that have their own limit are kept.
 
 Go programs remove their idle keys automatically. Pruning is needed for keys left behind by programs

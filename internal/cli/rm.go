@@ -21,7 +21,7 @@ func (a *app) rmCommand() *cobra.Command {
 		Use:   "rm NAME [--kind KIND]",
 		Short: "Delete a register, queue or other stored object",
 		Long: `Permanently delete a stored object: a register, a counter, a queue with all of its items, a latch, a
-barrier, the results of a Once, a rate limiter, a semaphore's limit, or a job's state.
+barrier, the results of a run-once operation (kind "once"), a rate limiter, a semaphore's limit, or a job's state.
 
 This command does not release a held lock. Use "lockctl ask" or "lockctl break" for that.
 
