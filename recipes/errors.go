@@ -135,7 +135,7 @@ func (r Reason) String() string {
 	case LostSession:
 		return "the backend ended the session"
 	case LostBroken:
-		return "the entry was removed by another client"
+		return "the entry was removed by someone else"
 	case LostClosed:
 		return "the client was closed"
 	case LostMaxHold:

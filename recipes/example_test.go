@@ -315,7 +315,7 @@ func ExampleClient_Break() {
 	if errors.As(context.Cause(hold.Context()), &lost) {
 		fmt.Println(lost.Reason, "-", lost.Why)
 	}
-	// Output: the entry was removed by another client - stuck since noon
+	// Output: the entry was removed by someone else - stuck since noon
 }
 
 func ExampleClient_Ask() {

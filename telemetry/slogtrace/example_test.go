@@ -43,7 +43,7 @@ func Example() {
 	// Output:
 	// level=DEBUG msg="waiting for lock" kind=mutex name=jobs/daily
 	// level=INFO msg="session opened"
-	// level=DEBUG msg="lock acquired" kind=mutex name=jobs/daily
+	// level=DEBUG msg="lock granted" kind=mutex name=jobs/daily
 	// level=DEBUG msg="lock released" kind=mutex name=jobs/daily
 	// level=INFO msg="session closed"
 }

@@ -15,7 +15,7 @@ import (
 type messages struct{ waiting, granted, gaveUp, released, lost string }
 
 var (
-	ofLocks     = messages{"waiting for lock", "lock acquired", "lock not acquired", "lock released", "lock lost"}
+	ofLocks     = messages{"waiting for lock", "lock granted", "lock not granted", "lock released", "lock lost"}
 	ofElections = messages{"waiting for leadership", "elected leader", "not elected", "leadership released", "leadership lost"}
 	ofQueues    = messages{"waiting for item", "item claimed", "no item claimed", "item done", "item lost"}
 )

@@ -42,10 +42,10 @@ func TestHolds(t *testing.T) {
 	const common = ` name=jobs/daily owner=app@db-1:7`
 	for want, event := range map[string]func(t *recipes.Trace){
 		`level=DEBUG msg="waiting for lock" engine=etcd kind=mutex` + common: func(t *recipes.Trace) { t.Waiting(ctx, hold) },
-		`level=DEBUG msg="lock acquired" engine=etcd kind=mutex` + common + ` token=4096 waited=1.23ms`: func(t *recipes.Trace) {
+		`level=DEBUG msg="lock granted" engine=etcd kind=mutex` + common + ` token=4096 waited=1.23ms`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Token, h.Waited = 4096, 1234567 }))
 		},
-		`level=INFO msg="lock acquired" engine=etcd kind=mutex` + common + ` waited=12.3s`: func(t *recipes.Trace) {
+		`level=INFO msg="lock granted" engine=etcd kind=mutex` + common + ` waited=12.3s`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Waited = 12345 * time.Millisecond }))
 		},
 		`level=INFO msg="elected leader" engine=etcd kind=election` + common: func(t *recipes.Trace) {
@@ -54,13 +54,13 @@ func TestHolds(t *testing.T) {
 		`level=DEBUG msg="item claimed" engine=etcd kind=queue name=jobs/daily item=7 owner=app@db-1:7 waited=1h30m0s`: func(t *recipes.Trace) {
 			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Item, h.Waited = recipes.KindQueue, "7", 90*time.Minute }))
 		},
-		`level=DEBUG msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another owner"`: func(t *recipes.Trace) {
+		`level=DEBUG msg="lock not granted" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another owner"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{Name: "x"} }))
 		},
-		`level=INFO msg="lock not acquired" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
+		`level=INFO msg="lock not granted" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Waited, h.Err = 5*time.Second, context.DeadlineExceeded }))
 		},
-		`level=WARN msg="lock not acquired" engine=etcd kind=mutex` + common + ` error="access denied"`: func(t *recipes.Trace) {
+		`level=WARN msg="lock not granted" engine=etcd kind=mutex` + common + ` error="access denied"`: func(t *recipes.Trace) {
 			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = recipes.ErrDenied }))
 		},
 		`level=DEBUG msg="lock released" engine=etcd kind=mutex` + common + ` held=2s`: func(t *recipes.Trace) {
@@ -157,7 +157,7 @@ func TestText(t *testing.T) {
 	var record struct{ Level, Msg, Name, Error string }
 	require.NoError(t, json.Unmarshal(out.Bytes(), &record))
 	require.Equal(t, "WARN", record.Level)
-	require.Equal(t, "lock not acquired", record.Msg)
+	require.Equal(t, "lock not granted", record.Msg)
 	require.Equal(t, strings.ToValidUTF8(name, "\uFFFD"), record.Name)
 }
 
