@@ -118,7 +118,7 @@ func (m actModel) plan() string {
 
 // breakPlan describes a break. Only coordination stores can notify the holder.
 func (m actModel) breakPlan() string {
-	const unchanged = " If the lock changes hands before you confirm, the action is canceled."
+	const unchanged = " If the selected process has released the lock or stopped waiting by the time you confirm, the action is canceled."
 	if m.service.LocksOnly {
 		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
 			"This store cannot notify the holder, which keeps working until its next lease renewal fails (within a quarter of its TTL). " +

@@ -189,7 +189,7 @@ func TestListOfAllKinds(t *testing.T) {
 		"builds": {"counter", "42", "ci-1 7", "–"},
 		"ready":  {"latch", "3 of 5 remaining", "web-4 7", "–"},
 		"frozen": {"barrier", "set by app", "adm-2 7", "–"},
-		"phase":  {"double-barrier", "round 7, 1 of 2 participants remaining", "etl-1 7", "1 waiting"},
+		"phase":  {"double-barrier", "round 7, 1 of 2 participants still working", "etl-1 7", "1 waiting"},
 		"pay":    {"once", "1 running, 1 result stored", "pay-1 7", "–"},
 		"api":    {"limiter", "full rest 100/s burst 50, 20 available, 30 leased to 1 process", "api-1 7", "–"},
 	} {

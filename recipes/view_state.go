@@ -228,7 +228,7 @@ func (s DoubleBarrierState) summary(o Object, _ time.Time) string {
 	if o.Holding == 0 {
 		return fmt.Sprintf("%d of %d arrived", len(o.Waiters()), s.Count)
 	}
-	return fmt.Sprintf("round %d, %d of %d participants remaining", s.Round, o.Holding, s.Count)
+	return fmt.Sprintf("round %d, %d of %d participants still working", s.Round, o.Holding, s.Count)
 }
 
 func (s OnceState) summary(o Object, _ time.Time) string {

@@ -23,7 +23,7 @@ func (a *app) electCommand() *cobra.Command {
 command and its child processes have exited. Without a command, remain the leader until
 interrupted. With --observe, print the current leader and every change instead of campaigning.
 
-If leadership is about to be lost, the command and its child processes receive SIGTERM, and then
+If leadership cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before another candidate can be elected.
 
 The command receives these environment variables:

@@ -32,7 +32,7 @@ func (a *app) groupJoinCommand() *cobra.Command {
 Without a command, remain a member until interrupted.
 
 The command receives LOCKCTL_NAME, LOCKCTL_ID (the member ID), LOCKCTL_OWNER and LOCKCTL_DEADLINE in its
-environment. If the membership is about to be lost, the command and its child processes receive SIGTERM
+environment. If the membership cannot be renewed, the command and its child processes receive SIGTERM
 and then SIGKILL, before the other members see this member leave.
 
 lockctl exits with the command's exit code, 128+n if signal n killed it, or:

@@ -10,7 +10,8 @@ import (
 // historySourceHelp is the paragraph that the help texts of history and stats share.
 const historySourceHelp = `History is recorded by a console that runs with --record. To read it, set --record or LOCKCTL_RECORD to
 the URL of that console or of its history database. Without a history source, this command uses only
-what the backend itself retains: recent changes on etcd, and current holds on other stores.`
+what the backend itself retains: recent holds on etcd, current holds on other stores,
+and the latest audit entries on etcd and ZooKeeper.`
 
 // howToRecord is appended to the notices about missing history.
 const howToRecord = `to record history, run "lockctl console --record sqlite:FILE"`

@@ -29,8 +29,9 @@ lock until interrupted.
 With several names, acquire all of the locks or none; this requires a command. With --at-most
 or --permits, the lock is a semaphore that allows several concurrent holders.
 
-If a lock is about to be lost, the command and its child processes receive SIGTERM, and then
-SIGKILL before another process can acquire the lock.
+If a lock cannot be renewed, the command and its child processes receive SIGTERM, and then
+SIGKILL before the lock expires. If the lock is broken, or the store loses it, they are terminated as
+soon as lockctl detects the loss.
 
 The command receives these environment variables:
   LOCKCTL_NAME      name of the lock (not set with several locks)

@@ -30,7 +30,7 @@ The process that holds the job's lock runs the command. If that process exits or
 next waiter takes over. The backend records the last tick. Use --state to show the job's state,
 and --reset to clear it.
 
-If the lock is about to be lost, the command and its child processes receive SIGTERM, and then
+If the job's lock cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before another process can run the job. A shutdown signal sent to lockctl is forwarded to
 the running command. If the command then exits
 with code 0, the run counts as successful. With --finish, lockctl gives the command time to complete

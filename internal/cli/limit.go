@@ -26,8 +26,8 @@ Scripts use "limit take" or "limit run", and Go programs use the ratelimit packa
 
 For example, a rate of 5/m with a burst of 5 allows five requests at once, and then one every 12
 seconds. The default burst is one second's worth of tokens, and at least 1, so 5/m alone allows one
-request every 12 seconds. The exception is "limit take", which uses the window policy if the rate's interval is longer than a
-second and you give no --burst. With that policy, 5/m allows up to five requests in any minute, even if they
+request every 12 seconds. The exception is "limit take", which uses the window policy if you omit --burst and specify the rate
+over a period longer than one second, as in 5/m or 120/m. With that policy, 5/m allows up to five requests in any minute, even if they
 all arrive at once.`,
 		a.limitSetCommand(), a.limitShowCommand(), a.limitListCommand(), a.limitTakeCommand(), a.limitRunCommand(), a.limitRemoveCommand(),
 		a.limitPruneCommand())

@@ -28,9 +28,9 @@ standard error is saved with a failed item; see "lockctl queue show". If the wor
 redelivered.
 
 Termination signals are forwarded to the running command. If the command then exits with code 0, the
-item counts as complete. With --finish, lockctl gives the command time to complete
-before forwarding the signal. If the command has to be interrupted, the item is then
-redelivered regardless of the exit code.
+item counts as complete. With --finish, lockctl first gives the command time to complete.
+If the command is still running when that time is up, lockctl
+forwards the signal, and the item is redelivered regardless of the exit code.
 
 Environment variables set for the command:
   LOCKCTL_ITEM      the item, unless it exceeds 64 KiB or contains a NUL byte
