@@ -215,7 +215,7 @@ func TestSharedHolders(t *testing.T) {
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
 	require.Equal(t, 3, strings.Count(page, ">holder</span>"))
 	require.Equal(t, 1, strings.Count(page, ">waiting</span>"))
-	require.Regexp(t, `^Held for .* by search on web-1 and 2 more\. The next waiter is rebuild on build-1, which has waited .*\.$`, explained(page))
+	require.Regexp(t, `^Held for .* by search on web-1 and 2 other holders\. The next waiter is rebuild on build-1, which has waited .*\.$`, explained(page))
 }
 
 func TestLockPageOfALongQueue(t *testing.T) {

@@ -151,7 +151,7 @@ func (m detailModel) lockSaid() sentence {
 		return m.next(s.say("Led ").since(m.leader.Since).say(" by ").owner(first).say(" in term %d.", m.leader.Term))
 	}
 	if s = s.say("Held ").since(since).say(" by ").owner(first); m.more() > 0 {
-		s = s.say(" and %d more", m.more())
+		s = s.say(" and %s", plural(m.more(), "other holder", "other holders"))
 	}
 	return m.next(s.say("."))
 }

@@ -25,7 +25,7 @@ type changeOptions struct {
 }
 
 func (o *changeOptions) add(flags *pflag.FlagSet) {
-	flags.BoolVar(&o.allow, "allow-changes", false, "let anyone who can connect see all values and perform all actions, such as breaking locks and "+
+	flags.BoolVar(&o.allow, "allow-changes", false, "let anyone who can connect see data that is hidden by default, such as queue payloads, and perform all actions, such as breaking locks and "+
 		"pausing queues; requires a loopback address")
 	flags.StringArrayVar(&o.urls, "act-backend", nil, "backend `URL` with write credentials, used for console actions on a monitored backend "+
 		"(repeatable; adds to $"+actVariable+")")

@@ -26,7 +26,7 @@ Lease stores (Kubernetes, SQL databases, Redis and DynamoDB) have no wait queue,
 waiters is shown as unknown.`,
 		Example: `  lockctl ls
   lockctl ls jobs/ -o json
-  lockctl ls --kind lock,election`,
+  lockctl ls --kind lock,queue`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.ls(cmd.Context(), recipes.Filter{Kinds: kinds, Prefix: argument(args)})
@@ -62,7 +62,7 @@ cannot be shown.`,
 type kindsFlag []recipes.Kind
 
 func (k *kindsFlag) add(cmd *cobra.Command) {
-	cmd.Flags().Var(k, "kind", "filter by `KIND` (comma-separated): "+kindNames()+"; \"lock\" matches every kind of lock")
+	cmd.Flags().Var(k, "kind", "filter by `KIND` (comma-separated): "+kindNames()+"; \"lock\" matches every kind of lock, including elections and jobs")
 }
 
 func kindNames() string {

@@ -68,7 +68,8 @@ func (o *sessionOptions) flags(flags *pflag.FlagSet, ttl string) {
 	flags.StringVar(&o.link, "link", "", "`URL` to show next to the owner, such as the page of a CI job\n"+
 		"(default: $"+linkVariable+", or the current CI job)")
 	flags.BoolVar(&o.allProcesses, "all-processes", false,
-		"wait for and terminate all descendants of the command, including daemons and processes started by su(1), sudo(8) or script(1)")
+		"treat all descendants as part of the command, including daemons and processes started by su(1), sudo(8) or script(1): "+
+			"wait for them to exit, and terminate them if the command is terminated")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log progress to standard error")
 }
 
