@@ -31,9 +31,10 @@ func (a *app) statsCommand() *cobra.Command {
 		Long: `Summarize the history: wait times, hold times, the number of lost holds, and the busiest hours and
 objects. With PREFIX, include only the objects whose names start with PREFIX.
 
-Wait and hold times count only if they are known exactly. P50 is shown for 5 or more samples, and P99
-for 100 or more. The text output lists only the outcomes that were observed, because most stores
-do not report how a hold or a wait ended.
+A wait or hold is excluded from the timing statistics unless
+its exact start and end times were recorded. P50 is shown for 5 or more samples, and P99
+for 100 or more. Most stores do not report how a hold or a wait ended (for example,
+released or lost), so the text output omits outcomes with a count of zero.
 
 ` + historySourceHelp,
 		Example: `  lockctl stats jobs/ --since 24h
