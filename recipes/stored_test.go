@@ -83,7 +83,7 @@ func TestForeignItems(t *testing.T) {
 		"huge":     {`{"write":"x","priority":` + strings.Repeat("9", 10_000) + `,"value":7}`, "…"},
 		"text":     {"\xff\x00", "invalid character"},
 		"deep":     {nested(100_000), "exceeded max depth"},
-		"":         {`{"write":"x","value":7}`, "no ID"},
+		"":         {`{"write":"x","value":7}`, "ID is missing"},
 	} {
 		name := "q-" + id
 		other.puts(driver.SpaceItem, name+"\x00"+id, item.value)

@@ -92,7 +92,7 @@ func TestPartsInAnyOrder(t *testing.T) {
 			putOf(driver.SpaceOnce, "o\x00k", "a", 5, runner), putOf(driver.SpaceOnce, "o\x00k", "b", 6, runner),
 			putOf(driver.SpaceResult, "o", "v", 7, stored(`[{"key":"i","value":1},{"key":"j","value":2}]`)),
 		},
-		"double-barrier d: round 4, 1 of 2 participants arrived inside  b; waiter  c;": {
+		"double-barrier d: round 4, 1 of 2 participants still working inside  b; waiter  c;": {
 			putOf(driver.SpaceRound, "d", "v", 9, stored(`{"count":2,"number":4,"members":["a","b"],"quit":["e"]}`)),
 			putOf(driver.SpaceDoubleBarrier, "d", "b", 6, worker), putOf(driver.SpaceDoubleBarrier, "d", "c", 7, worker),
 			putOf(driver.SpaceDoubleBarrier, "d", "e", 8, worker),

@@ -53,7 +53,7 @@ var limitFlags = []string{"rate", "burst", "slack", "policy", "mode", "period"}
 func (o *limitOptions) flags(flags *pflag.FlagSet, rateNote, policy string) {
 	flags.StringVar(&o.rate, "rate", "", "`RATE` such as 100/s, 5/10m or 1000/h"+rateNote)
 	flags.Int64Var(&o.burst, "burst", 0, "number of `TOKENS` that can accumulate and be taken at once\n"+
-		"(default for the bucket policy: one second's worth, and at least 1)")
+		"(default: one second's worth, and at least 1, with the bucket policy)")
 	flags.Int64Var(&o.slack, "slack", 0, "number of `TOKENS` by which the limit may be exceeded, in exchange for fewer backend writes (default: 0)")
 	flags.StringVar(&o.policy, "policy", "", "rate-limiting `POLICY`: bucket (token bucket) or window (sliding window)\n(default: "+policy+")")
 	flags.StringVar(&o.mode, "mode", "", "`MODE` in which Go programs use the limiter: leased (processes lease tokens in batches) or exact (one backend write per admitted request)\n"+

@@ -393,7 +393,7 @@ func TestHistories(t *testing.T) {
 			10 b.1 1 released mutex m`},
 		"an entry that nobody has removed": {[]string{"broken"}, `
 			1 a.1 1 called mutex m
-			2 a.1 1 failed mutex m err=the_entry_was_removed_by_another_client`},
+			2 a.1 1 failed mutex m err=the_entry_was_removed_by_someone_else`},
 	})
 }
 

@@ -16,9 +16,9 @@ func TestOperators(t *testing.T) {
 			4 c.1 1 called operator m
 			5 c.1 1 breaking operator m token=4096 id=a.1
 			6 b.1 1 granted seized m token=8192
-			7 a.1 1 ended seized m err=the_entry_was_removed_by_another_client
+			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			8 a.1 1 release seized m
-			9 a.1 1 released seized m err=the_entry_was_removed_by_another_client
+			9 a.1 1 released seized m err=the_entry_was_removed_by_someone_else
 			10 c.1 1 granted operator m token=4096`},
 		"a lock that was granted while it was broken": {nil, `
 			1 a.1 1 called seized m
@@ -27,7 +27,7 @@ func TestOperators(t *testing.T) {
 			6 a.1 1 granted seized m token=4096
 			7 b.1 1 called seized m
 			8 b.1 1 granted seized m token=8192
-			9 a.1 1 ended seized m err=the_entry_was_removed_by_another_client`},
+			9 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else`},
 		"a lock that was broken while the grant was on its way": {nil, `
 			1 a.1 1 called seized m
 			2 b.1 1 called seized m
@@ -36,7 +36,7 @@ func TestOperators(t *testing.T) {
 			6 c.1 1 granted operator m token=4096
 			7 b.1 1 granted seized m token=8192
 			8 a.1 1 granted seized m token=4096
-			9 a.1 1 ended seized m err=the_entry_was_removed_by_another_client
+			9 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			10 b.1 1 release seized m`},
 		"a lock that is granted long after it was broken": {[]string{"exclusion", "tokens", "model"}, `
 			1 a.1 1 called seized m
@@ -46,7 +46,7 @@ func TestOperators(t *testing.T) {
 			6 c.1 1 granted operator m token=4096
 			7 b.1 1 granted seized m token=8192
 			300 a.1 1 granted seized m token=4096
-			301 a.1 1 ended seized m err=the_entry_was_removed_by_another_client
+			301 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			310 b.1 1 release seized m`},
 		"a lock of which an operator has broken another hold": {[]string{"exclusion", "broken", "model"}, `
 			1 a.1 1 called seized m
@@ -55,7 +55,7 @@ func TestOperators(t *testing.T) {
 			4 c.1 1 called operator m
 			5 c.1 1 breaking operator m token=12288 id=a.1
 			6 b.1 1 granted seized m token=8192
-			7 a.1 1 ended seized m err=the_entry_was_removed_by_another_client
+			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			10 c.1 1 granted operator m token=12288`},
 		"a holder who did not hear that its lock was broken": {[]string{"seized"}, `
 			1 a.1 1 called seized m
@@ -98,12 +98,12 @@ func TestOperators(t *testing.T) {
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
 			6 c.1 1 breaking operator m token=4096 id=a.1
-			7 a.1 1 failed seized m err=the_entry_was_removed_by_another_client`},
+			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
 		"a place in line of which another was broken": {[]string{"broken"}, `
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
 			6 c.1 1 breaking operator m token=4096 id=b.1
-			7 a.1 1 failed seized m err=the_entry_was_removed_by_another_client`},
+			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
 		"a lock that was asked for": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
