@@ -2,6 +2,7 @@ package jobtest
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -185,21 +186,21 @@ func testWaiterExpires(t *testing.T, w *suite.World) {
 	f.expect("a 1", "b 2")
 }
 
-// testRemovedByHand deletes the entry of who holds the job, who is not told: two take
-// themselves for the holder. Which of them claims a tick runs it, and no tick is run
-// twice.
+// testRemovedByHand deletes the holder's entry directly in the store, which does not notify the holder. Two processes
+// then act as the holder, so runs of different ticks can overlap, but no tick may run twice.
 func testRemovedByHand(t *testing.T, w *suite.World) {
 	f := newFleet(t, w)
+	f.twoHolders = true
 	a := f.start("a", job.Options{}, nil).holds(1)
 	b := f.start("b", job.Options{}, nil).waits(2)
 	w.Server.Remove(t, w.Root, name)
 	b.holds(1)
 	last := func() string {
 		starts := f.starts()
-		if len(starts) == 0 { // the later holder has settled a tick before the earlier one, which had claimed it, began
+		if len(starts) == 0 { // b abandoned a tick that a had claimed but not yet started
 			return ""
 		}
-		return starts[len(starts)-1].by
+		return slices.MaxFunc(starts, func(x, y start) int { return x.tick.Compare(y.tick) }).by
 	}
 	run := func(n int) {
 		f.minutes(1)

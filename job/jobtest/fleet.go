@@ -38,6 +38,9 @@ type fleet struct {
 	w    *suite.World
 	time *clock.Fake
 
+	// twoHolders disables the check that runs never overlap. Set it before starting a process.
+	twoHolders bool
+
 	mu      sync.Mutex
 	started []start
 	working map[*process]context.Context
@@ -111,12 +114,12 @@ func (f *fleet) startWith(c *recipes.Client, label string, ahead time.Duration, 
 	return p
 }
 
-// enter notes a start. Nobody else works then whose context has not ended.
+// enter records a start, and fails the test if another run is in progress with a live context.
 func (f *fleet) enter(ctx context.Context, p *process, run *job.Run) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for other, ctx := range f.working {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !f.twoHolders {
 			f.t.Errorf("%s starts while %s works", p.label, other.label)
 		}
 	}
