@@ -405,7 +405,7 @@ linters:
               desc: examples are meant to be copied, not imported
         tests-only:
           list-mode: lax
-          files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/suite/*.go", "!**/internal/delivery/*.go", "!**/internal/stress/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/etcdtest/*.go", "!**/internal/zkserver/*.go", "!**/internal/locktest/*.go", "!**/internal/testcert/*.go", "!**/internal/tlsfront/*.go", "!**/pausetest/*.go"]
+          files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/testing/suite/*.go", "!**/internal/testing/delivery/*.go", "!**/internal/testing/stress/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/testing/etcdtest/*.go", "!**/internal/testing/zkserver/*.go", "!**/internal/testing/locktest/*.go", "!**/internal/testing/testcert/*.go", "!**/internal/testing/tlsfront/*.go", "!**/pausetest/*.go"]
           deny:
             - pkg: github.com/stretchr/testify
               desc: only tests may import testify

@@ -24,8 +24,8 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/chromium"
 	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/testing/chromium"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 // peerFiles are programs in other languages. Each is called with the servers'

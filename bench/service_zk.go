@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 // zkService is a service of ZooKeeper.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/history"
-	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
 // A stage is what one fault acts on, for as long as it lasts.

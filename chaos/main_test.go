@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/check"
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
-	"github.com/lockctl/lockctl/internal/soak"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 func TestMain(m *testing.M) {

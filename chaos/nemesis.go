@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/wallclock"
+	"github.com/lockctl/lockctl/internal/testing/wallclock"
 )
 
 // A nemesis has things go wrong, one or two at a time, and after each waits until

@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/chromium"
+	"github.com/lockctl/lockctl/internal/testing/chromium"
 )
 
 // shared is the headless browser that all tests share, as its start takes longer than most

@@ -23,8 +23,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/etcdtest"
 	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"

@@ -3,7 +3,7 @@ package dynamodb_test
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/internal/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 )
 
 // BenchmarkLockUnlock measures a lock that nobody else wants, and its release, on dynalite,

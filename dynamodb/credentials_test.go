@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/dynamodb"
-	"github.com/lockctl/lockctl/internal/dynaserver"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // TestRenewedCredentials has the credentials in a file replaced while a lock is held. In front of

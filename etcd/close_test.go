@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 )
 
 // TestClose closes clients: a lock that is still held is free when Close returns, and nothing is left of a session that

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/etcdtest"
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )

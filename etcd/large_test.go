@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 )
 
 // TestLargeQueue has 3,000 entries in one queue: some by our clients, most by

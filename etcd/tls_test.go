@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/etcdtest"
-	"github.com/lockctl/lockctl/internal/testcert"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -14,8 +14,8 @@ import (
 	clientcmd "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/lockctl/lockctl/internal/freeport"
-	"github.com/lockctl/lockctl/internal/kubeserver"
-	"github.com/lockctl/lockctl/internal/locktest"
+	"github.com/lockctl/lockctl/internal/testing/kubeserver"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"

@@ -7,8 +7,8 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
-	"github.com/lockctl/lockctl/internal/delivery"
-	"github.com/lockctl/lockctl/internal/kubeserver"
+	"github.com/lockctl/lockctl/internal/testing/delivery"
+	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/ratetrace"
+	"github.com/lockctl/lockctl/internal/testing/ratetrace"
 )
 
 // startSkewed returns a function that starts processes, every other one with its wall clock off by skew.

@@ -3,7 +3,7 @@ package redis_test
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/redis"
 )
 

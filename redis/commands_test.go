@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
 )
 
 // TestCost counts the commands that a server carries out for a lock that is free, and for its release.

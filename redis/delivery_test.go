@@ -6,10 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/delivery"
-	"github.com/lockctl/lockctl/internal/redisserver"
-	"github.com/lockctl/lockctl/internal/soak"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/delivery"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/redisserver"
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
 // TestListenerEndsEarly ends listeners at any moment of their first subscription.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the Kubernetes API server in the user's cache directory, where internal/kubeserver finds it.
+# Installs the Kubernetes API server in the user's cache directory, where internal/testing/kubeserver finds it.
 #
 #   kubernetes.sh build   compiles the version in tools/kubernetes/go.mod, unless it is already built (takes minutes)
 #   kubernetes.sh quick   installs conda-forge's build with micromamba, unless an API server is already installed

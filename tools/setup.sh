@@ -58,7 +58,7 @@ debian() {
 }
 
 dynalite=4.0.0
-npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where internal/dynaserver finds dynalite
+npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where internal/testing/dynaserver finds dynalite
 
 has_dynalite() { grep -q "\"version\": \"$dynalite\"" "$npm_dir/node_modules/dynalite/package.json"; }
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockctl/lockctl/election/electiontest"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )

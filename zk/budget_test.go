@@ -16,10 +16,10 @@ import (
 
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/locktest"
-	"github.com/lockctl/lockctl/internal/soak"
-	"github.com/lockctl/lockctl/internal/testwait"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )

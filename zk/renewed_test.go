@@ -3,8 +3,8 @@ package zk
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/internal/tlsfront"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/tlsfront"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 // testRenewedCertificates has all certificates renewed on disk while a lock is held.

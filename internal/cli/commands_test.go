@@ -19,8 +19,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/lockctl/lockctl/internal/faultlink"
 	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
 // code N CMD… runs a command and checks its exit code.

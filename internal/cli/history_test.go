@@ -19,7 +19,7 @@ import (
 	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/internal/recordlist"
 	"github.com/lockctl/lockctl/internal/recordurl"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/kubeserver"
+	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 )
 
 func TestKubernetes(t *testing.T) {

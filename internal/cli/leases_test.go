@@ -12,11 +12,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/dynaserver"
-	"github.com/lockctl/lockctl/internal/mariaserver"
-	"github.com/lockctl/lockctl/internal/pgserver"
-	"github.com/lockctl/lockctl/internal/redisserver"
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/mariaserver"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
 // leases are the scripts for a store of leases. How locks behave in each store is what leasetest

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/internal/etcdserver"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // patience bounds every wait, on a very busy machine.

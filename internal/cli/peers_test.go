@@ -10,8 +10,8 @@ import (
 	redsyncgoredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/redisserver"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // TestRedsync has redsync and "lockctl hold" exclude each other by the same name, as docs/reference/stores.md

@@ -19,8 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/lockctl/lockctl/internal/freeport"
-	"github.com/lockctl/lockctl/internal/kubeserver"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/kubeserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // A namespace has all manifests of deploy/kubernetes. There are no nodes, so it makes the pods and runs

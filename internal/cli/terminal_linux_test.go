@@ -13,8 +13,8 @@ import (
 
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/etcdtest"
-	"github.com/lockctl/lockctl/internal/ptytest"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/ptytest"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -8,8 +8,8 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/soak"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 // TestZooKeeper runs the scripts that every engine must pass. The quick ones are those that show

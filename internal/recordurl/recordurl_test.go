@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/lockctl/lockctl/internal/pgserver"
 	"github.com/lockctl/lockctl/internal/recordurl"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/record"

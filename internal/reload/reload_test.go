@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/tlsfront"
+	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
 func TestPassword(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/internal/supervise"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // asRunner makes the test binary run a command under a lease that lasts, as a

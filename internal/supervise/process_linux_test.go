@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/ptytest"
+	"github.com/lockctl/lockctl/internal/testing/ptytest"
 )
 
 // start runs the test binary as a runner of the script, in a session of its own and with a file

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/lockctl/lockctl/internal/ptytest"
 	"github.com/lockctl/lockctl/internal/supervise"
+	"github.com/lockctl/lockctl/internal/testing/ptytest"
 )
 
 // startImmune has a runner of an ordinary user run a script in which "immune SCRIPT" runs another as

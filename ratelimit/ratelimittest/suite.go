@@ -3,7 +3,7 @@ package ratelimittest
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/internal/suite"
+	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/delivery"
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/delivery"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/leasetest"

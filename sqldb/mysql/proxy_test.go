@@ -10,8 +10,8 @@ import (
 	driversql "github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/mariaserver"
-	"github.com/lockctl/lockctl/internal/testwait"
+	"github.com/lockctl/lockctl/internal/testing/mariaserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )

@@ -14,7 +14,7 @@ import (
 // manual writes the man pages and the completions.
 func (r release) manual() error {
 	env := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()), "TZ=UTC"}
-	if _, err := output(env, "go", "run", "./internal/manpages", r.shared()); err != nil {
+	if _, err := output(env, "go", "run", "./internal/gen/manpages", r.shared()); err != nil {
 		return err
 	}
 	dir := filepath.Join(r.shared(), "man")

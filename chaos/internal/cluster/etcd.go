@@ -23,8 +23,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/lockctl/lockctl/internal/etcdserver"
-	"github.com/lockctl/lockctl/internal/faultlink"
 	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
 // walSegment is the size of etcd's log files. It is small, so that a disk that is

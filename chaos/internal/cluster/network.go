@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
 // A Network holds the links between servers, and between clients and servers. It is safe for concurrent use.

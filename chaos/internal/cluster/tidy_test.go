@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
 // TestTidy restarts a member of ZooKeeper again and again, which makes a snapshot each time.

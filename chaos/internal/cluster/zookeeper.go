@@ -20,9 +20,9 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/faultlink"
 	"github.com/lockctl/lockctl/internal/freeport"
-	"github.com/lockctl/lockctl/internal/zkserver"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 // zkConfig has sessions from 400 ms on, and followers that give a leader up after

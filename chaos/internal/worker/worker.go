@@ -34,7 +34,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/vault"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/wallclock"
+	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/zk"
 )

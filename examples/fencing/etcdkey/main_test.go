@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
-	"github.com/lockctl/lockctl/internal/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/recipes"
 )
 

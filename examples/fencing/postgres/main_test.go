@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/examples/fencing/guarded"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
 	"github.com/lockctl/lockctl/examples/fencing/row"
-	"github.com/lockctl/lockctl/internal/pgserver"
-	"github.com/lockctl/lockctl/internal/soak"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )

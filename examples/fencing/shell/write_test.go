@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/examples/fencing/row"
-	"github.com/lockctl/lockctl/internal/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
 )
 
 func TestShell(t *testing.T) {

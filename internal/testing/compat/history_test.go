@@ -1,0 +1,143 @@
+package compat_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/recordurl"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+)
+
+// testHistory has each version create a history database of each kind, which both versions then share.
+func testHistory(t *testing.T, p programs) {
+	backend := roots("etcd://" + etcdtest.Start(t).Addr())
+	for name, database := range map[string]backends{"SQLite": sqliteFile, "PostgreSQL": databases(pgserver.Start(t))} {
+		for order, peers := range map[string][2]string{"OldCreates": {p.old, p.now}, "NewCreates": {p.now, p.old}} {
+			t.Run(name+"/"+order, func(t *testing.T) {
+				t.Parallel()
+				h := &history{backend: backend(t), database: database(t), programs: p, tokens: map[uint64]bool{}}
+				h.share(t, peers[0], peers[1])
+			})
+		}
+	}
+}
+
+// A history is a database that peers write, and what the test expects in it.
+type history struct {
+	backend, database string
+	programs          programs
+	client            *recipes.Client
+	reader            *recordurl.Record
+	tokens            map[uint64]bool // of all holds, and whether the hold has ended
+	acts              int
+}
+
+// share has one program write alone, then both together, and then the other alone.
+func (h *history) share(t *testing.T, creator, joiner string) {
+	var err error
+	h.client, err = etcd.Dial(t.Context(), h.backend, nil)
+	require.NoError(t, err)
+	defer h.client.Close()
+
+	first := h.startRecorder(t, creator, "first")
+	h.reader, err = recordurl.Open(t.Context(), h.database, &recordurl.Options{Options: record.Options{ReadOnly: true}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, h.reader.Close()) }()
+	long := h.lock(t, "long")
+	h.awaitHolds(t) // a new history starts at the present, so the traffic must wait for the recorder
+	h.traffic(t)
+	first.end(t)
+	h.compareReaders(t)
+
+	second, third := h.startRecorder(t, joiner, "second"), h.startRecorder(t, creator, "third")
+	h.traffic(t)
+	third.end(t)
+
+	h.unlock(t, long) // the row that the creator has inserted
+	h.traffic(t)
+	second.end(t)
+	h.compareReaders(t)
+	for _, recorder := range []*process{first, second, third} {
+		require.NotContains(t, recorder.said(), "trouble")
+	}
+}
+
+func (h *history) startRecorder(t *testing.T, program, name string) *process {
+	p := run(t, program, "record", h.backend, h.database, name)
+	p.says(t, "recording")
+	h.acts++
+	return p
+}
+
+func (h *history) lock(t *testing.T, name string) *recipes.Hold {
+	m, err := h.client.Mutex(name, &recipes.MutexOptions{Label: "grün"})
+	require.NoError(t, err)
+	hold, err := m.Lock(t.Context())
+	require.NoError(t, err)
+	h.tokens[hold.Token()] = false
+	return hold
+}
+
+func (h *history) unlock(t *testing.T, hold *recipes.Hold) {
+	require.NoError(t, hold.Unlock(t.Context()))
+	h.tokens[hold.Token()] = true
+}
+
+// traffic adds an act, released holds and an open hold, and waits until they are recorded.
+func (h *history) traffic(t *testing.T) {
+	act := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: fmt.Sprint("pool", h.acts), Before: "5", After: "8", Reason: "more"}
+	require.NoError(t, h.client.NoteAct(t.Context(), act))
+	h.acts++
+	for i := range 20 {
+		h.unlock(t, h.lock(t, fmt.Sprint("short/", i%5)))
+	}
+	s, err := h.client.Semaphore(act.Name, 8, nil)
+	require.NoError(t, err)
+	hold, err := s.Acquire(t.Context(), 2)
+	require.NoError(t, err)
+	h.tokens[hold.Token()] = false
+	h.awaitHolds(t)
+	testwait.Eventually(t, "the acts to be recorded", func() bool {
+		count := 0
+		for _, err := range h.reader.Acts(t.Context(), record.Query{}) {
+			require.NoError(t, err)
+			count++
+		}
+		return count >= h.acts
+	})
+}
+
+// awaitHolds waits until the database has each hold in its current state.
+func (h *history) awaitHolds(t *testing.T) {
+	testwait.Eventually(t, "the holds to be recorded", func() bool {
+		found := 0
+		for hold, err := range h.reader.Holds(t.Context(), record.Query{}) {
+			require.NoError(t, err)
+			if ended, ok := h.tokens[hold.Token]; ok && ended == (hold.End == recipes.EndReleased) && ended != hold.Ended.IsZero() {
+				found++
+			}
+		}
+		return found >= len(h.tokens)
+	})
+}
+
+// compareReaders checks that both versions read the same history, with each hold and act exactly once.
+func (h *history) compareReaders(t *testing.T) {
+	read := func(program string) string {
+		p := run(t, program, "history", h.backend, h.database)
+		p.says(t, "done")
+		return p.said()
+	}
+	text := read(h.programs.old)
+	require.Equal(t, text, read(h.programs.now))
+	require.Equal(t, len(h.tokens), strings.Count(text, "hold prod "), text)
+	require.Equal(t, h.acts, strings.Count(text, "act prod "), text)
+}

@@ -1,0 +1,112 @@
+package compat_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The released commits of docs/reference/compatibility.md.
+const (
+	firstRelease  = "33a9585"
+	secondRelease = "292d0c5" // the first with a history database
+)
+
+const checkout = "../../.."
+
+// source returns the directory with the source of a commit. The API gate shares it, so tests must not write to it.
+func source(t *testing.T, commit string) string {
+	t.Helper()
+	return strings.TrimSpace(command(t, checkout, "sh", "tools/checkout.sh", commit))
+}
+
+// programs are the peer of a released commit and the peer of the working tree.
+type programs struct{ old, now string }
+
+// buildPeer compiles today's peer against the packages in tree.
+func buildPeer(t *testing.T, tree, name string, tags ...string) string {
+	t.Helper()
+	files, err := filepath.Glob("peer/*.go")
+	require.NoError(t, err)
+	replace := map[string]string{}
+	for _, file := range files {
+		replace[filepath.Join(tree, "internal/testing/compat", file)] = file
+	}
+	program := filepath.Join(t.TempDir(), name)
+	command(t, tree, "go", "build", "-overlay", overlay(t, replace), "-tags", strings.Join(tags, ","), "-buildvcs=false", "-ldflags=-s -w",
+		"-o", program, "./internal/testing/compat/peer")
+	return program
+}
+
+// TestExamples runs the examples of the released commits, which their users started from, with today's packages. It skips
+// the packages whose examples are unchanged, because their own tests run them.
+func TestExamples(t *testing.T) {
+	t.Parallel()
+	for _, commit := range []string{firstRelease, secondRelease} {
+		t.Run(commit, func(t *testing.T) {
+			tree := source(t, commit)
+			replace, changed := map[string]string{}, map[string]bool{}
+			require.NoError(t, fs.WalkDir(os.DirFS(tree), ".", func(path string, _ fs.DirEntry, err error) error {
+				if err != nil || !strings.HasSuffix(path, "example_test.go") || strings.HasPrefix(path, "chaos/") {
+					return err
+				}
+				then, now := filepath.Join(tree, path), filepath.Join(checkout, path)
+				replace[now] = then
+				if !sameContent(then, now) {
+					changed["./"+filepath.Dir(path)] = true
+				}
+				return nil
+			}))
+			require.GreaterOrEqual(t, len(replace), 6)
+			if len(changed) > 0 {
+				args := []string{"test", "-overlay", overlay(t, replace), "-run", "^Example"}
+				command(t, checkout, "go", slices.AppendSeq(args, maps.Keys(changed))...)
+			}
+		})
+	}
+}
+
+func sameContent(a, b string) bool {
+	first, firstErr := os.ReadFile(a)
+	second, secondErr := os.ReadFile(b)
+	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
+}
+
+// overlay returns a file for the go command's -overlay flag, which replaces each key with its value.
+func overlay(t *testing.T, replace map[string]string) string {
+	t.Helper()
+	absolute := func(path string) string {
+		path, err := filepath.Abs(path)
+		require.NoError(t, err)
+		return path
+	}
+	paths := map[string]string{}
+	for from, to := range replace {
+		paths[absolute(from)] = absolute(to)
+	}
+	text, err := json.Marshal(map[string]any{"Replace": paths})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "overlay.json")
+	require.NoError(t, os.WriteFile(file, text, 0o600))
+	return file
+}
+
+// command runs a program and returns its standard output.
+func command(t *testing.T, dir, name string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	require.NoError(t, err, "%s%s", out, &stderr)
+	return string(out)
+}

@@ -1,0 +1,190 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// concurrentRuns is how many runs share the server at a time. A run mostly waits.
+const concurrentRuns = 16
+
+// Options describe a client that the suite needs. The suite closes the client.
+type Options struct {
+	// Namespace is unique to a run, such as "d1a2b3c4d5e6f". The lock's name contains it too.
+	Namespace string
+	// TTL is the TTL of the client's session or leases.
+	TTL time.Duration
+	// Gate is nil for a direct connection. Otherwise each request must go through Gate.Pass.
+	Gate *Gate
+	// Client has the options that all drivers share.
+	Client recipes.ClientOptions
+}
+
+// A Store is a running server with sessions and wait queues.
+type Store interface {
+	// OpenGated creates a client.
+	OpenGated(t testing.TB, o Options) *recipes.Client
+	// Leftovers lists the keys or nodes in the namespace that belong to a session.
+	Leftovers(t testing.TB, namespace string) []string
+}
+
+// Run tests a store with sessions and wait queues.
+func Run(t *testing.T, store Store) {
+	runAll(t, scenarios, target{
+		ttl:       time.Minute,
+		leftovers: store.Leftovers,
+		open: func(t testing.TB, name string, o Options) client {
+			return newQueueClient(t, store.OpenGated(t, o), name)
+		},
+	})
+}
+
+// A target is a store as a run uses it.
+type target struct {
+	ttl       time.Duration // unless the scenario has its own
+	runs      int           // at a time, if not concurrentRuns
+	open      func(t testing.TB, name string, o Options) client
+	leftovers func(t testing.TB, namespace string) []string // nil if the store has no sessions
+}
+
+// A client is what the verbs need from every store. The other verbs need a *queueClient.
+type client interface {
+	lock(ctx context.Context) (recipes.Held, error)
+	tryLock(ctx context.Context) (recipes.Held, error)
+	// inspect returns the scenario's lock or queue. It has no entries if it does not exist.
+	inspect(ctx context.Context) (recipes.Object, error)
+	// blocked reports whether the owner with that label has nothing to do but wait, given the object.
+	blocked(o recipes.Object, label string) bool
+	breakEntry(ctx context.Context, entry recipes.Entry) error
+	Close() error
+}
+
+// A plan applies a fault to one request, and completes the fault after a step.
+type plan struct {
+	fault   Fault
+	request seenRequest
+	finish  int
+}
+
+func (p plan) String() string {
+	kind := "read"
+	if p.request.write {
+		kind = "write"
+	}
+	return fmt.Sprintf("%s %d %s,%s until step %d", kind, p.request.n+1, p.request.name, p.fault, p.finish+1)
+}
+
+func runAll(t *testing.T, scenarios []scenario, target target) {
+	slots := make(chan struct{}, cmp.Or(target.runs, concurrentRuns))
+	var all sync.WaitGroup
+	for _, sc := range scenarios {
+		all.Go(func() { t.Run(sc.name, func(t *testing.T) { runScenario(t, sc, target, slots) }) })
+	}
+	all.Wait()
+}
+
+// runScenario records the subject's requests in a run without a fault, and then tries each plan.
+func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) {
+	try := func(name string, p plan, check func(*testing.T, *run)) bool {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		return t.Run(name, func(t *testing.T) {
+			r := newRun(t, sc, target, p)
+			r.play()
+			check(t, r)
+		})
+	}
+	var requests []seenRequest
+	for again := true; again; {
+		again = false
+		passed := try("no fault", plan{}, func(t *testing.T, r *run) {
+			grants := strings.Join(r.oracle.grants(), " ")
+			if grants != sc.grants && sc.ttl != 0 && 4*sc.ttl < testwait.Patience {
+				sc.ttl, again = 2*sc.ttl, true
+				t.Skipf("grants were %q; repeating with a TTL of %v, in case the machine is busy", grants, sc.ttl)
+			}
+			require.Equal(t, sc.grants, grants, "the order of grants")
+			requests, _ = r.gate.requests()
+			require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
+		})
+		if !passed {
+			return
+		}
+	}
+	var all sync.WaitGroup
+	for _, p := range plans(sc, requests) {
+		all.Go(func() {
+			try(p.String(), p, func(t *testing.T, r *run) {
+				if _, hit := r.gate.requests(); hit == nil { // background requests vary between runs
+					t.Skip("the client did not send that request this time")
+				}
+			})
+		})
+	}
+	all.Wait()
+}
+
+// plans lists the runs for a scenario in which the subject sends these requests.
+func plans(sc scenario, requests []seenRequest) []plan {
+	var plans []plan
+	steps := sc.steps()
+	writes := map[int]int{} // by step
+	for _, request := range requests {
+		if request.write {
+			if writes[request.step]++; sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
+				continue
+			}
+		}
+		faults := []Fault{ReplyLost, Late}
+		if !request.atMostOnce {
+			faults = append(faults, Twice)
+		}
+		switch {
+		case request.routine && !soak.On():
+			continue
+		case request.write && (sc.reads || soak.On()):
+			faults = append(faults, Delayed)
+		case !request.write && sc.reads:
+			faults = []Fault{Delayed}
+		case !request.write:
+			continue
+		}
+		for _, fault := range faults {
+			for finish := request.step; finish < len(steps); finish++ {
+				if soak.On() && !request.routine || likely(steps, fault, request.step, finish) {
+					plans = append(plans, plan{fault, request, finish})
+				}
+			}
+		}
+	}
+	return plans
+}
+
+// likely reports whether a fault that starts in one step is worth completing after another in a quick run.
+func likely(steps []step, fault Fault, start, finish int) bool {
+	// The subject's state next changes in its own step, or when the client that broke its entry has exited.
+	next := start + 1
+	for next < len(steps) && steps[next].actor != subject && steps[next].verb != "exit" {
+		next++
+	}
+	switch {
+	case fault == Late || fault == Twice:
+		return finish == next || finish == len(steps)-1
+	case next < len(steps) && steps[next].verb == "exit":
+		return finish == next
+	}
+	// A stalled subject takes no further steps, so the others get as far as they can without it.
+	return finish == next-1 || fault == Delayed && finish == next-2
+}

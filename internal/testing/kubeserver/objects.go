@@ -1,0 +1,83 @@
+package kubeserver
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+)
+
+// An Object is one of Kubernetes, or a part of it.
+type Object = map[string]any
+
+// Do is a request of Admin that must succeed.
+func (s *Server) Do(t testing.TB, method, path string, in, out any) {
+	t.Helper()
+	check(t, s.API.Do(testwait.Within(t), method, path, in, out))
+}
+
+// Namespace makes one, which admits only pods that meet the strictest security standard.
+func (s *Server) Namespace(t testing.TB) string {
+	t.Helper()
+	name := fmt.Sprint("test-", s.names.Add(1))
+	s.Do(t, http.MethodPost, "/api/v1/namespaces", Object{"metadata": Object{
+		"name": name, "labels": Object{"pod-security.kubernetes.io/enforce": "restricted"},
+	}}, nil)
+	return name
+}
+
+// Create makes the objects of a manifest in a namespace. A field that Kubernetes doesn't know fails the test.
+func (s *Server) Create(t testing.TB, namespace, manifest string) {
+	t.Helper()
+	for documents := yaml.NewDecoder(strings.NewReader(manifest)); ; {
+		var object Object
+		err := documents.Decode(&object)
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		check(t, err)
+		root := "apis"
+		if object["apiVersion"] == "v1" {
+			root = "api"
+		}
+		path := fmt.Sprintf("/%s/%s/namespaces/%s/%ss", root, object["apiVersion"], namespace, object["kind"])
+		s.Do(t, http.MethodPost, strings.ToLower(path)+"?fieldValidation=Strict", object, nil)
+	}
+}
+
+// Token returns one of a service account, once the server knows of the Roles that were bound until now.
+func (s *Server) Token(t testing.TB, namespace, account string) string {
+	t.Helper()
+	// The server learns of Roles and of bindings in order, so one more of each tells.
+	last := fmt.Sprint("last-", s.names.Add(1))
+	s.Grant(t, namespace, last, `{apiGroups: [test], resources: [test], verbs: [get]}`)
+	testwait.Eventually(t, "the Roles to count", func() bool {
+		var review struct{ Status struct{ Allowed bool } }
+		s.Do(t, http.MethodPost, "/apis/authorization.k8s.io/v1/subjectaccessreviews", Object{"spec": Object{
+			"user":               "system:serviceaccount:" + namespace + ":" + last,
+			"resourceAttributes": Object{"namespace": namespace, "group": "test", "resource": "test", "verb": "get"},
+		}}, &review)
+		return review.Status.Allowed
+	})
+	var request struct{ Status struct{ Token string } }
+	s.Do(t, http.MethodPost, "/api/v1/namespaces/"+namespace+"/serviceaccounts/"+account+"/token", Object{}, &request)
+	return request.Status.Token
+}
+
+// Grant makes a service account whose Role has these rules, in YAML.
+func (s *Server) Grant(t testing.TB, namespace, account, rules string) {
+	t.Helper()
+	s.Create(t, namespace, fmt.Sprintf(`
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: %[1]s}}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: %[1]s}, rules: [%[2]s]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: %[1]s},
+ roleRef: {kind: Role, name: %[1]s}, subjects: [{kind: ServiceAccount, name: %[1]s}]}`, account, rules))
+}
