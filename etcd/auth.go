@@ -24,8 +24,8 @@ import (
 //     expired token, so the client could never get a new one. The authenticator keeps the token from the
 //     library and attaches it to all other calls.
 //   - A token names the raft index at which it was issued. After a restore from a backup, etcd does not reject
-//     such a token, but holds each call until it has reached that index again. So the authenticator has the
-//     library replace a token with which a call went unanswered.
+//     such a token, but holds each call until it has reached that index again. So after a call goes
+//     unanswered, the authenticator makes the library replace the token.
 type authenticator struct {
 	password *reload.Password
 	token    atomic.Pointer[string]
@@ -35,7 +35,6 @@ type authenticator struct {
 // unansweredAfter is how long a call must have waited before it was canceled to cast doubt on its token.
 const unansweredAfter = 500 * time.Millisecond
 
-// intercept is a grpc.UnaryClientInterceptor.
 func (a *authenticator) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	login, ok := req.(*pb.AuthenticateRequest)
 	if !ok {
@@ -69,8 +68,8 @@ func (a *authenticator) GetRequestMetadata(ctx context.Context, _ ...string) (ma
 // RequireTransportSecurity implements credentials.PerRPCCredentials. Dial warns about a password without TLS.
 func (a *authenticator) RequireTransportSecurity() bool { return false }
 
-// warnOfOldServer warns if the caller's client, which has no authenticator, uses a password with etcd 3.4.
-func warnOfOldServer(ctx context.Context, client *clientv3.Client, warn func(string)) {
+// warnIfOldServer warns if a user-supplied client, which has no authenticator, uses a password with etcd 3.4.
+func warnIfOldServer(ctx context.Context, client *clientv3.Client, warn func(string)) {
 	if warn == nil || client.Username == "" {
 		return
 	}

@@ -20,9 +20,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// startAuth runs a server on which the user "team" has the password "secret" and
-// may read and write below /team/ only.
-func startAuth(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) *etcdtest.Server {
+// startAuthServer starts a server on which the user "team", with password "secret", can access only /team/.
+func startAuthServer(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) *etcdtest.Server {
 	t.Helper()
 	o := etcdtest.Options()
 	o.TokenTTL = tokenTTL
@@ -32,7 +31,7 @@ func startAuth(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) 
 	return server
 }
 
-// enableAuth creates the users of startAuth.
+// enableAuth creates the users "team" and "root", and enables authentication.
 func enableAuth(t testing.TB, c *clientv3.Client) {
 	t.Helper()
 	ctx := context.Background()
@@ -54,7 +53,7 @@ func enableAuth(t testing.TB, c *clientv3.Client) {
 	}
 }
 
-// teamOptions are the credentials that the server knows.
+// teamOptions returns options with the credentials of the user "team".
 func teamOptions() *etcd.Options {
 	return &etcd.Options{Root: "/team", User: "team", Password: "secret"}
 }
@@ -63,7 +62,7 @@ func rootClient(t testing.TB, server *etcdtest.Server) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{server.Addr()}, Username: "root", Password: "rootpw",
-		DialTimeout: patience, Logger: zap.NewNop(),
+		DialTimeout: waitTimeout, Logger: zap.NewNop(),
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
@@ -72,7 +71,7 @@ func rootClient(t testing.TB, server *etcdtest.Server) *clientv3.Client {
 
 func TestAuthWithPermissionOnOneRoot(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	url := "etcd://" + server.Addr()
 	a, b, viewer := dial(t, url, teamOptions()), dial(t, url, teamOptions()), dial(t, url, teamOptions())
 
@@ -90,14 +89,14 @@ func TestAuthWithPermissionOnOneRoot(t *testing.T) {
 		watched <- nil
 	}()
 	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAside(ctx, mutex(t, b, "job"))
-	queued(t, a, 2)
+	waiter := lockAsync(ctx, mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
 	_, err := mutex(t, b, "job").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	locks, err := b.Objects(ctx, recipes.Filter{})
 	require.NoError(t, err)
 	require.Len(t, locks, 1)
-	eventually(t, "the watch to show both", func() bool { return <-seen == 2 })
+	eventually(t, "the watch to show both entries", func() bool { return <-seen == 2 })
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 	cancel()
@@ -109,18 +108,18 @@ func TestAuthWithPermissionOnOneRoot(t *testing.T) {
 	require.LessOrEqual(t, left.Count, int64(2), "at most b's session key and deduplication key")
 }
 
-func TestAuthRefusals(t *testing.T) {
+func TestDialWithBadCredentialsIsDenied(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	url := "etcd://" + server.Addr()
 	cases := []struct {
-		name string
-		url  string
-		opts *etcd.Options
-		says string
+		name    string
+		url     string
+		opts    *etcd.Options
+		wantErr string
 	}{
 		{"wrong password", url + "/team", &etcd.Options{User: "team", Password: "wrong"}, "invalid user ID or password"},
-		{"unknown user", url + "/team", &etcd.Options{User: "nobody", Password: "secret"}, "invalid user ID or password"},
+		{"unknown user", url + "/team", &etcd.Options{User: "unknown", Password: "secret"}, "invalid user ID or password"},
 		{"no credentials", url + "/team", nil, "user name is empty"},
 		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied: the user needs permission for the prefix /other/"},
 	}
@@ -129,7 +128,7 @@ func TestAuthRefusals(t *testing.T) {
 		_, err := etcd.Dial(context.Background(), c.url, c.opts)
 		require.ErrorIs(t, err, recipes.ErrDenied, c.name)
 		require.NotErrorIs(t, err, recipes.ErrUnavailable, c.name)
-		require.ErrorContains(t, err, c.says)
+		require.ErrorContains(t, err, c.wantErr)
 		require.ErrorContains(t, err, server.Addr())
 		require.NotContains(t, err.Error(), "secret")
 		require.Less(t, time.Since(start), 5*time.Second, c.name)
@@ -137,7 +136,7 @@ func TestAuthRefusals(t *testing.T) {
 }
 
 func TestAuthPasswordSources(t *testing.T) {
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	url := "etcd://" + server.Addr() + "/team?user=team"
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
@@ -153,9 +152,9 @@ func TestAuthPasswordSources(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrDenied)
 }
 
-// TestAuthNotEnabled gives a password to a service that doesn't ask for one: it
-// protects nothing, which must not go unnoticed.
-func TestAuthNotEnabled(t *testing.T) {
+// TestDialWithPasswordRequiresAuth checks that a password is not silently ignored by a server that has authentication
+// disabled, where it would protect nothing.
+func TestDialWithPasswordRequiresAuth(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	_, err := etcd.Dial(context.Background(), "etcd://"+server.Addr(), teamOptions())
@@ -163,13 +162,12 @@ func TestAuthNotEnabled(t *testing.T) {
 	require.ErrorContains(t, err, "authentication is not enabled")
 }
 
-// TestAuthTokensExpire waits long enough for the tokens that the client's streams
-// were opened with to expire: what is done then still works.
-func TestAuthTokensExpire(t *testing.T) {
+// TestLocksWorkAfterAuthTokenExpires waits until the tokens that the client's streams were opened with have expired.
+func TestLocksWorkAfterAuthTokenExpires(t *testing.T) {
 	t.Parallel()
-	t.Run("today", func(t *testing.T) {
+	t.Run("embedded", func(t *testing.T) {
 		t.Parallel()
-		testTokensExpire(t, startAuth(t, time.Second).Addr())
+		testTokensExpire(t, startAuthServer(t, time.Second).Addr())
 	})
 	t.Run("installed", func(t *testing.T) { // 3.4 on Debian 12
 		t.Parallel()
@@ -182,7 +180,7 @@ func TestAuthTokensExpire(t *testing.T) {
 
 		status, err := admin.Status(context.Background(), addr)
 		if err != nil || !strings.HasPrefix(status.Version, "3.4.") {
-			return // later versions answer only a user who has logged in
+			return // later versions answer Status only for authenticated users
 		}
 		own, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Username: "team", Password: "secret", Logger: zap.NewNop()})
 		require.NoError(t, err)
@@ -195,17 +193,17 @@ func TestAuthTokensExpire(t *testing.T) {
 	})
 	t.Run("3.5.5", func(t *testing.T) {
 		t.Parallel()
-		server := startAuth(t, time.Second, grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-			return h(srv, oldStream{s})
+		server := startAuthServer(t, time.Second, grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+			return h(srv, legacyWatchStream{s})
 		}))
 		testTokensExpire(t, server.Addr())
 	})
 }
 
-// An oldStream says of a token that is not known any more what etcd 3.5.5 does.
-type oldStream struct{ grpc.ServerStream }
+// A legacyWatchStream reports an expired token as "permission denied", like etcd 3.5.5.
+type legacyWatchStream struct{ grpc.ServerStream }
 
-func (o oldStream) SendMsg(m any) error {
+func (o legacyWatchStream) SendMsg(m any) error {
 	if r, ok := m.(*pb.WatchResponse); ok && r.CancelReason == rpctypes.ErrGRPCInvalidAuthToken.Error() {
 		m = &pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Created: r.Created, Canceled: r.Canceled, CancelReason: rpctypes.ErrGRPCPermissionDenied.Error()}
 	}
@@ -215,29 +213,28 @@ func (o oldStream) SendMsg(m any) error {
 func testTokensExpire(t *testing.T, addr string) {
 	url := "etcd://" + addr
 	opts := teamOptions()
-	opts.TTL = patience // so that no renewal fetches a token in the meantime
+	opts.TTL = waitTimeout // long enough that no renewal refreshes the token
 	a, b := dial(t, url, opts), dial(t, url, opts)
 	held := lock(t, mutex(t, a, "job"))
-	waiting := lockAside(context.Background(), mutex(t, b, "job"))
-	queued(t, a, 2)
+	waiting := lockAsync(context.Background(), mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
 	start := time.Now()
 	eventually(t, "tokens to expire", func() bool { return time.Since(start) > 4*time.Second })
 	unlock(t, held)
 	unlock(t, waiting.Granted(t))
 	for range 3 {
 		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAside(context.Background(), mutex(t, b, "job"))
-		queued(t, a, 2)
+		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+		awaitQueueLen(t, a, 2)
 		unlock(t, hold)
 		unlock(t, waiter.Granted(t))
 	}
 }
 
-// TestAuthWhileIdle counts what holding a lock costs a service with passwords:
-// each authentication is a raft entry and a slow hash.
-func TestAuthWhileIdle(t *testing.T) {
+// TestRenewalsDoNotReauthenticate matters because each authentication costs a raft entry and a slow hash.
+func TestRenewalsDoNotReauthenticate(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	opts := teamOptions()
 	opts.TTL = 2 * time.Second
 	hold := lock(t, mutex(t, dial(t, "etcd://"+server.Addr(), opts), "job"))
@@ -253,10 +250,9 @@ func TestAuthWhileIdle(t *testing.T) {
 	unlock(t, hold)
 }
 
-// TestAuthRevoked takes the permission away while a lock is held and waited for.
-func TestAuthRevoked(t *testing.T) {
+func TestRevokedPermissionLosesHold(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	url := "etcd://" + server.Addr()
 	opts := teamOptions()
 	opts.TTL = 2 * time.Second
@@ -273,8 +269,8 @@ func TestAuthRevoked(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	select {
 	case <-hold.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("a hold whose session can't be renewed was not lost")
+	case <-time.After(waitTimeout):
+		t.Fatal("the hold was not lost although its session cannot be renewed")
 	}
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 }

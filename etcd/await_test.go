@@ -18,11 +18,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// connect opens a session of the engine that is closed when the test ends.
+// connect opens a driver session that is closed when the test ends.
 func connect(t testing.TB, client *clientv3.Client) driver.Session {
 	t.Helper()
 	ctx := context.Background()
-	sess, err := etcd.NewStore(client, "/test", patience, time.Second).Connect(ctx)
+	sess, err := etcd.NewStore(client, "/test", waitTimeout, time.Second).Connect(ctx)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, sess.Close(ctx)) })
 	return sess
@@ -35,13 +35,12 @@ func enter(t testing.TB, sess driver.Session) (driver.Entry, *driver.Entry) {
 	return own, ahead
 }
 
-// TestAwaitOfAnEntryThatIsGone starts to wait for an entry that was removed after
-// Enter had named it, and for one whose name was used again.
-func TestAwaitOfAnEntryThatIsGone(t *testing.T) {
+// TestAwaitReturnsIfEntryIsAlreadyGone also covers an entry whose key has been created again.
+func TestAwaitReturnsIfEntryIsAlreadyGone(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	a, b := connect(t, client), connect(t, client)
 	first, _ := enter(t, a)
@@ -52,12 +51,11 @@ func TestAwaitOfAnEntryThatIsGone(t *testing.T) {
 
 	_, err := client.Put(ctx, "/test/lock/job/"+first.ID, "someone else's")
 	require.NoError(t, err)
-	require.NoError(t, b.Await(ctx, *ahead), "it is not the same entry")
+	require.NoError(t, b.Await(ctx, *ahead), "a recreated key is a different entry")
 }
 
-// TestAwaitGivenUp gives up waiting again and again, at every moment, and then
-// looks at what is left on the server.
-func TestAwaitGivenUp(t *testing.T) {
+// TestCanceledAwaitLeaksNoWatch cancels Await at many different moments.
+func TestCanceledAwaitLeaksNoWatch(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
@@ -70,22 +68,22 @@ func TestAwaitGivenUp(t *testing.T) {
 		require.ErrorIs(t, b.Await(ctx, *ahead), context.DeadlineExceeded)
 		cancel()
 	}
-	eventually(t, "every watch but those of the sessions to be cancelled", func() bool {
+	eventually(t, "all watches except the sessions' own to be canceled", func() bool {
 		calls := server.Calls()
 		return calls["Watch"] == calls["WatchCancel"]+2
 	})
 	calls := server.Calls()
-	require.Greater(t, calls["Watch"], rounds/10, "watches were made")
+	require.Greater(t, calls["Watch"], rounds/10, "watches created")
 	events := server.Counts(t).Events
 	require.NoError(t, a.Leave(context.Background(), first))
 	require.NoError(t, b.Await(context.Background(), *ahead))
-	require.Equal(t, events, server.Counts(t).Events, "nobody was told but those who ask")
+	require.Equal(t, events, server.Counts(t).Events, "canceled watches must receive no events")
 }
 
-// refusing is the stream of watches of a server that does not know its token any more.
-type refusing struct{ grpc.ServerStream }
+// A staleTokenStream rejects every new watch, as a server does once the stream's auth token has expired.
+type staleTokenStream struct{ grpc.ServerStream }
 
-func (r refusing) RecvMsg(m any) error {
+func (r staleTokenStream) RecvMsg(m any) error {
 	for {
 		if err := r.ServerStream.RecvMsg(m); err != nil {
 			return err
@@ -103,9 +101,9 @@ func (r refusing) RecvMsg(m any) error {
 	}
 }
 
-// TestSessionOnAStaleStream has the watch refused by which a session learns of its end: it
-// goes on with another stream.
-func TestSessionOnAStaleStream(t *testing.T) {
+// TestSessionWatchMovesOffStaleStream rejects the watch on the session's key. The session must still detect a revoked
+// lease, through a new stream.
+func TestSessionWatchMovesOffStaleStream(t *testing.T) {
 	t.Parallel()
 	moved := make(chan struct{}, 10)
 	o := etcdtest.Options()
@@ -115,7 +113,7 @@ func TestSessionOnAStaleStream(t *testing.T) {
 		switch number := metadata.ValueFromIncomingContext(stream.Context(), "lockctl-stream"); {
 		case len(number) == 0:
 		case number[0] == "0":
-			stream = refusing{stream}
+			stream = staleTokenStream{stream}
 		default:
 			moved <- struct{}{}
 		}
@@ -127,11 +125,10 @@ func TestSessionOnAStaleStream(t *testing.T) {
 	enter(t, sess)
 	testwait.Await(t, moved, "another stream")
 	revoke(t, client, sess.ID())
-	testwait.Await(t, sess.Done(), "the session to know of its end")
+	testwait.Await(t, sess.Done(), "the session to end")
 }
 
-// TestAwaitReturnsWithTheSession closes the session under a wait.
-func TestAwaitReturnsWithTheSession(t *testing.T) {
+func TestAwaitReturnsWhenSessionCloses(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
@@ -146,12 +143,10 @@ func TestAwaitReturnsWithTheSession(t *testing.T) {
 	eventually(t, "the watch", func() bool { return server.Calls()["Watch"] > before })
 	require.NoError(t, b.Close(context.Background()))
 	require.Error(t, <-waited)
-	require.Error(t, b.Await(context.Background(), *ahead), "after Close it returns too")
+	require.Error(t, b.Await(context.Background(), *ahead), "Await after Close")
 }
 
-// TestLeaveTellsWhyAnEntryIsGone distinguishes an entry removed by hand from one
-// that went with its session.
-func TestLeaveTellsWhyAnEntryIsGone(t *testing.T) {
+func TestErrorsDistinguishRemovedEntryFromEndedSession(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
@@ -174,7 +169,7 @@ func TestLeaveTellsWhyAnEntryIsGone(t *testing.T) {
 	require.ErrorIs(t, err, driver.ErrSessionOver)
 	select {
 	case <-sess.Done():
-	case <-time.After(patience):
-		t.Fatal("the session does not know that it is over")
+	case <-time.After(waitTimeout):
+		t.Fatal("the session did not detect that its lease was revoked")
 	}
 }

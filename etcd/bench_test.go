@@ -11,17 +11,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// The benchmarks run the server in the same process, and without flushing to disk: what
-// they show is the work, not the waiting. For the latter see bench.
+// These benchmarks run the server in process and without fsync, so they measure CPU cost rather than latency. See
+// package bench for latency.
 
-func BenchmarkMutex(b *testing.B) { recipetest.Benchmark(b, dialing(b)) }
+func BenchmarkMutex(b *testing.B) { recipetest.Benchmark(b, startDialer(b)) }
 
-func BenchmarkRecipes(b *testing.B) { recipetest.BenchmarkRecipes(b, dialing(b)) }
+func BenchmarkRecipes(b *testing.B) { recipetest.BenchmarkRecipes(b, startDialer(b)) }
 
-func BenchmarkElection(b *testing.B) { electiontest.Benchmark(b, dialing(b)) }
+func BenchmarkElection(b *testing.B) { electiontest.Benchmark(b, startDialer(b)) }
 
-// dialing starts a server, and makes clients of it.
-func dialing(b *testing.B) func() (*recipes.Client, error) {
+// startDialer starts a server and returns a function that connects to it.
+func startDialer(b *testing.B) func() (*recipes.Client, error) {
 	url := "etcd://" + etcdtest.Start(b).Addr()
 	return func() (*recipes.Client, error) { return etcd.Dial(context.Background(), url, nil) }
 }

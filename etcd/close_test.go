@@ -11,9 +11,9 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 )
 
-// TestClose closes clients: a lock that is still held is free when Close returns, and nothing is left of a session that
-// has no locks soon after.
-func TestClose(t *testing.T) {
+// TestCloseRemovesSession checks that a held lock is free by the time Close returns, and that a session without locks
+// is removed soon afterward.
+func TestCloseRemovesSession(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	ctx := context.Background()

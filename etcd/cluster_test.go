@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,14 +25,13 @@ func clusterURL(cluster *etcdtest.Cluster) string {
 	return "etcd://" + strings.Join(cluster.Addrs(), ",")
 }
 
-// TestClusterMemberStops stops each member in turn, the leader first, while a
-// waiter waits: it is granted the lock by the others.
-func TestClusterMemberStops(t *testing.T) {
+// TestClusterHandoffSurvivesMemberStop stops each member in turn, starting with the leader.
+func TestClusterHandoffSurvivesMemberStop(t *testing.T) {
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	opts := &etcd.Options{TTL: time.Minute}
 	a, b := dial(t, clusterURL(cluster), opts), dial(t, clusterURL(cluster), opts)
-	v := view(t, a)
+	v := startViewer(t, a)
 	leader := cluster.Leader(t)
 	members := []*etcdtest.Server{leader}
 	for _, m := range cluster.Members {
@@ -43,8 +41,8 @@ func TestClusterMemberStops(t *testing.T) {
 	}
 	for _, m := range members {
 		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAside(context.Background(), mutex(t, b, "job"))
-		queued(t, a, 2)
+		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+		awaitQueueLen(t, a, 2)
 		m.Stop()
 		require.NoError(t, hold.Context().Err())
 		unlock(t, hold)
@@ -57,34 +55,33 @@ func TestClusterMemberStops(t *testing.T) {
 	}
 }
 
-// TestClusterMemberCutOff cuts the member that serves a waiter's watch off from
-// the others, and the others go on: the waiter is granted the lock by them.
-func TestClusterMemberCutOff(t *testing.T) {
+// TestClusterHandoffSurvivesPartition partitions the member that serves the waiter's watch.
+func TestClusterHandoffSurvivesPartition(t *testing.T) {
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	opts := &etcd.Options{TTL: time.Minute}
 	a := dial(t, clusterURL(cluster), opts)
 	hold := lock(t, mutex(t, a, "job"))
 	var before []int
-	eventually(t, "the holder's watches, of its session and its inbox", func() bool {
-		before = watches(cluster)
+	eventually(t, "the holder's watches on its session and its inbox", func() bool {
+		before = watchCounts(cluster)
 		return sum(before) == 2
 	})
 	b := dial(t, clusterURL(cluster), opts)
-	waiter := lockAside(context.Background(), mutex(t, b, "job"))
-	queued(t, a, 2)
+	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
 	var serving *etcdtest.Server
-	eventually(t, "the waiter's watches, of the entry ahead too", func() bool {
-		now := watches(cluster)
+	eventually(t, "the waiter's watches, including the one on its predecessor", func() bool {
+		now := watchCounts(cluster)
 		for i := range now {
-			if now[i] >= before[i]+2 { // those of the session and of the entry share a stream
+			if now[i] >= before[i]+2 { // the watches on the session and the predecessor share a stream
 				serving = cluster.Members[i]
 			}
 		}
 		return sum(now) == 5
 	})
 	require.NotNil(t, serving)
-	cutOff(t, cluster, serving)
+	partitionMember(t, cluster, serving)
 	cut := time.Now()
 	unlock(t, hold)
 	next := waiter.Granted(t)
@@ -94,46 +91,41 @@ func TestClusterMemberCutOff(t *testing.T) {
 	unlock(t, lock(t, mutex(t, b, "job")))
 }
 
-// memberBehind is a client that reads what any member may answer from one that can be cut
-// off, and asks the leader for all else.
-type memberBehind struct {
-	cluster *etcdtest.Cluster
-	behind  *etcdtest.Server
-	client  *clientv3.Client
-	session driver.Session
-	store   driver.Store
+// A laggingReads fixture is a client that sends serializable reads to a follower, which a test can partition, and all
+// other requests to the leader.
+type laggingReads struct {
+	cluster  *etcdtest.Cluster
+	follower *etcdtest.Server
+	client   *clientv3.Client
+	session  driver.Session
+	store    driver.Store
 
-	lose  atomic.Bool // the reply to the next transaction
-	stray atomic.Bool // the member was asked
+	dropReply    atomic.Bool // drop the reply to the next transaction
+	readFollower atomic.Bool // a read went to the follower
 }
 
-func newMemberBehind(t *testing.T) *memberBehind {
-	w := &memberBehind{cluster: etcdtest.StartCluster(t, 3)}
+func newLaggingReads(t *testing.T) *laggingReads {
+	w := &laggingReads{cluster: etcdtest.StartCluster(t, 3)}
 	leader := w.cluster.Leader(t)
-	w.behind = w.cluster.Members[0]
-	if w.behind == leader {
-		w.behind = w.cluster.Members[1]
+	w.follower = w.cluster.Members[0]
+	if w.follower == leader {
+		w.follower = w.cluster.Members[1]
 	}
-	local := w.behind.Client(t)
-	var err error
-	w.client, err = clientv3.New(clientv3.Config{
-		Endpoints: []string{leader.Addr()}, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(func(
-			ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
-		) error {
-			if read, ok := req.(*pb.RangeRequest); ok && read.Serializable {
-				w.stray.Store(true)
-				return local.ActiveConnection().Invoke(ctx, method, req, reply, opts...)
-			}
-			err := invoke(ctx, method, req, reply, conn, opts...)
-			if _, ok := req.(*pb.TxnRequest); ok && err == nil && w.lose.CompareAndSwap(true, false) {
-				return status.Error(codes.Unavailable, "the reply is lost")
-			}
-			return err
-		})},
+	local := w.follower.Client(t)
+	w.client = newEtcdClient(t, leader.Addr(), func(
+		ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+	) error {
+		if read, ok := req.(*pb.RangeRequest); ok && read.Serializable {
+			w.readFollower.Store(true)
+			return local.ActiveConnection().Invoke(ctx, method, req, reply, opts...)
+		}
+		err := invoke(ctx, method, req, reply, conn, opts...)
+		if _, ok := req.(*pb.TxnRequest); ok && err == nil && w.dropReply.CompareAndSwap(true, false) {
+			return status.Error(codes.Unavailable, "reply lost")
+		}
+		return err
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, w.client.Close()) })
+	var err error
 	w.store = etcd.NewStore(w.client, "/test", time.Minute, time.Minute)
 	w.session, err = w.store.Connect(context.Background())
 	require.NoError(t, err)
@@ -141,20 +133,20 @@ func newMemberBehind(t *testing.T) *memberBehind {
 	return w
 }
 
-// TestClusterAheadOfWhatIsGone has an entry removed, which a list shows. A member that is
-// behind must not say then that the entry is there.
-func TestClusterAheadOfWhatIsGone(t *testing.T) {
+// TestClusterAheadIgnoresLaggingMember checks that once List has shown that an entry is gone, a lagging member cannot
+// make it reappear.
+func TestClusterAheadIgnoresLaggingMember(t *testing.T) {
 	t.Parallel()
-	w := newMemberBehind(t)
+	w := newLaggingReads(t)
 	ctx := context.Background()
 	queue := driver.Queue{Space: driver.SpaceLock, Name: "job"}
 	own, _, err := w.session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
 	eventually(t, "the member to have the entry", func() bool {
 		_, err := w.session.Ahead(ctx, own)
-		return err == nil && w.stray.Load()
+		return err == nil && w.readFollower.Load()
 	})
-	cutOff(t, w.cluster, w.behind)
+	partitionMember(t, w.cluster, w.follower)
 	_, err = w.client.Delete(ctx, "/test/lock/job/"+own.ID)
 	require.NoError(t, err)
 	entries, err := w.store.List(ctx, driver.Scope{Space: queue.Space, Name: queue.Name})
@@ -164,31 +156,30 @@ func TestClusterAheadOfWhatIsGone(t *testing.T) {
 	require.ErrorIs(t, err, driver.ErrGone)
 }
 
-// TestClusterEnterAndMemberBehind loses the reply to the request that made an entry. Its
-// place is then asked for at a member that was cut off before: that the entry is not
-// there does not mean that it is gone.
-func TestClusterEnterAndMemberBehind(t *testing.T) {
+// TestClusterEnterIgnoresLaggingMember drops the reply to Enter, so the retry reads the queue from a partitioned
+// member. The entry's absence there must not be mistaken for its removal.
+func TestClusterEnterIgnoresLaggingMember(t *testing.T) {
 	t.Parallel()
-	w := newMemberBehind(t)
+	w := newLaggingReads(t)
 	session, ctx := w.session, context.Background()
 	queue := driver.Queue{Space: driver.SpaceLock, Name: "job"}
 	first, _, err := session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
-	cutOff(t, w.cluster, w.behind)
+	partitionMember(t, w.cluster, w.follower)
 
-	w.lose.Store(true)
+	w.dropReply.Store(true)
 	own, ahead, err := session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
-	require.False(t, w.lose.Load())
-	require.True(t, w.stray.Load(), "the member that is behind was asked")
+	require.False(t, w.dropReply.Load())
+	require.True(t, w.readFollower.Load(), "the lagging member was read")
 	require.NotNil(t, ahead)
 	require.Equal(t, first.ID, ahead.ID)
 	require.NoError(t, session.Leave(ctx, own))
 	require.NoError(t, session.Leave(ctx, first))
 }
 
-// cutOff cuts a member off and waits until the others go on without it.
-func cutOff(t testing.TB, cluster *etcdtest.Cluster, member *etcdtest.Server) {
+// partitionMember isolates a member and waits until the others commit without it.
+func partitionMember(t testing.TB, cluster *etcdtest.Cluster, member *etcdtest.Server) {
 	t.Helper()
 	ctx := context.Background()
 	behind := member.Client(t)
@@ -200,7 +191,7 @@ func cutOff(t testing.TB, cluster *etcdtest.Cluster, member *etcdtest.Server) {
 	}
 	ahead := member.ClientAt(t, others...)
 	cluster.CutOff(member)
-	eventually(t, "the others to go on alone", func() bool {
+	eventually(t, "the other members to commit", func() bool {
 		put, err := ahead.Put(ctx, "/elsewhere", "")
 		if err != nil {
 			return false
@@ -219,8 +210,8 @@ func sum(numbers []int) int {
 	return total
 }
 
-// watches are how many watches each member was asked for.
-func watches(cluster *etcdtest.Cluster) []int {
+// watchCounts returns how many watch requests each member has received.
+func watchCounts(cluster *etcdtest.Cluster) []int {
 	var n []int
 	for _, m := range cluster.Members {
 		n = append(n, m.Calls()["Watch"])
@@ -228,9 +219,9 @@ func watches(cluster *etcdtest.Cluster) []int {
 	return n
 }
 
-// TestClusterOnlyTheMemberCutOff has clients that know no other member: they lose
-// what they have in time, get nothing, and do not press the member with requests.
-func TestClusterOnlyTheMemberCutOff(t *testing.T) {
+// TestClusterClientsOfPartitionedMemberLoseLocks uses clients that know only that member. They must lose their locks
+// and queue entries in time, and not flood the member with requests.
+func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	cluster.Leader(t)
@@ -239,17 +230,17 @@ func TestClusterOnlyTheMemberCutOff(t *testing.T) {
 	a, b := dial(t, "etcd://"+member.Addr(), opts), dial(t, "etcd://"+member.Addr(), opts)
 	other := dial(t, "etcd://"+cluster.Members[1].Addr(), nil)
 	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAside(context.Background(), mutex(t, b, "job"))
-	queued(t, other, 2)
-	next := lockAside(context.Background(), mutex(t, other, "job"))
+	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+	awaitQueueLen(t, other, 2)
+	next := lockAsync(context.Background(), mutex(t, other, "job"))
 
-	cutOff(t, cluster, member)
+	partitionMember(t, cluster, member)
 	before := member.Calls()
 	for _, done := range []<-chan struct{}{hold.Context().Done(), waiter.Done()} {
 		select {
 		case <-done:
-		case <-time.After(patience):
-			t.Fatal("it does not end")
+		case <-time.After(waitTimeout):
+			t.Fatal("the hold or the wait did not end")
 		}
 	}
 	require.ErrorIs(t, waiter.Err, recipes.ErrLost)
@@ -267,9 +258,8 @@ func TestClusterOnlyTheMemberCutOff(t *testing.T) {
 	unlock(t, lock(t, mutex(t, b, "job")))
 }
 
-// TestClusterMemberSilent stalls the connection to each member in turn: opening a
-// session, a lock and closing all come about by way of the others.
-func TestClusterMemberSilent(t *testing.T) {
+// TestClusterFailsOverFromUnresponsiveMember stalls the connection to each member in turn.
+func TestClusterFailsOverFromUnresponsiveMember(t *testing.T) {
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	for i := range cluster.Members {
@@ -281,7 +271,7 @@ func TestClusterMemberSilent(t *testing.T) {
 		}
 		c, err := etcd.Dial(context.Background(), "etcd://"+strings.Join(addrs, ","), &etcd.Options{TTL: time.Minute})
 		require.NoError(t, err)
-		for range addrs { // all connections are there
+		for range addrs { // establish a connection to every member
 			_, err := c.Objects(context.Background(), recipes.Filter{})
 			require.NoError(t, err)
 		}

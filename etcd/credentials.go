@@ -11,18 +11,19 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// tlsCredentials adds three things to the gRPC library's: each connection has a configuration
-// of its own, whose certificates may be renewed ones; the server's name that the configuration
-// sets counts, which the library overrides by the address; and why the server has refused the
-// connection is told, where the library may tell only that it was closed.
+// tlsCredentials extends gRPC's TLS credentials in three ways:
+//
+//   - Each connection gets a fresh configuration, so renewed certificates take effect.
+//   - The configuration's ServerName is honored. gRPC would override it with the address.
+//   - It reports why the server rejected a connection. gRPC may only report that the connection was closed.
 type tlsCredentials struct {
 	credentials.TransportCredentials
 	config func() *tls.Config
-	tell   func(error)
+	report func(error)
 }
 
-func newTLSCredentials(config func() *tls.Config, tell func(error)) credentials.TransportCredentials {
-	return &tlsCredentials{TransportCredentials: credentials.NewTLS(config()), config: config, tell: tell}
+func newTLSCredentials(config func() *tls.Config, report func(error)) credentials.TransportCredentials {
+	return &tlsCredentials{TransportCredentials: credentials.NewTLS(config()), config: config, report: report}
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -33,47 +34,47 @@ func (c *tlsCredentials) ClientHandshake(ctx context.Context, authority string, 
 	}
 	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
 	if err != nil {
-		c.tell(fmt.Errorf("handshake failed: %w", err))
+		c.report(fmt.Errorf("handshake failed: %w", err))
 		return nil, nil, err
 	}
-	return &tlsConn{Conn: conn, tell: c.tell}, info, nil
+	return &tlsConn{Conn: conn, report: c.report}, info, nil
 }
 
 // Clone implements credentials.TransportCredentials.
 func (c *tlsCredentials) Clone() credentials.TransportCredentials {
-	return &tlsCredentials{TransportCredentials: c.TransportCredentials.Clone(), config: c.config, tell: c.tell}
+	return &tlsCredentials{TransportCredentials: c.TransportCredentials.Clone(), config: c.config, report: c.report}
 }
 
-// tlsConn tells of alerts, and with nil that there is none. A server that wants a certificate
-// says so in reply to the end of the handshake, when the client has begun to write.
+// A tlsConn reports TLS alerts from the server, and reports nil once the server has sent data. A server that requires a
+// client certificate sends its alert only after the handshake, when the client has already started writing.
 type tlsConn struct {
 	net.Conn
-	tell  func(error)
-	heard bool // something. Used by Read alone
+	report   func(error)
+	received bool // the server has sent data; accessed only by Read
 }
 
 func (c *tlsConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.heard {
-		c.heard = true
-		c.tell(nil)
+	if n > 0 && !c.received {
+		c.received = true
+		c.report(nil)
 	}
-	c.note(err)
+	c.reportAlert(err)
 	return n, err
 }
 
 func (c *tlsConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if err != nil && c.SetReadDeadline(time.Now().Add(time.Millisecond)) == nil {
-		_, why := c.Conn.Read(make([]byte, 1)) // the connection is of no more use
-		c.note(why)
+		_, readErr := c.Conn.Read(make([]byte, 1)) // the connection is already broken, so no data is lost
+		c.reportAlert(readErr)
 	}
 	return n, err
 }
 
-func (c *tlsConn) note(err error) {
-	var failed *net.OpError
-	if errors.As(err, &failed) && failed.Op == "remote error" {
-		c.tell(err)
+func (c *tlsConn) reportAlert(err error) {
+	var opErr *net.OpError
+	if errors.As(err, &opErr) && opErr.Op == "remote error" {
+		c.report(err)
 	}
 }

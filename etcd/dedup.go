@@ -11,7 +11,7 @@ import (
 // the queue under an ID that a predecessor still has in its list of successors.
 //
 // The entry cannot prove that it existed once it is gone, so each Enter also writes a deduplication key, and is
-// conditional on that key's version. The transaction therefore applies at most once, whoever removes the entry.
+// conditional on that key's version. The transaction therefore applies at most once, even if the entry is removed.
 // A session reuses its keys, and needs one for each concurrent Enter.
 
 // dedupKeys is a session's pool of deduplication keys. It is safe for concurrent use.
@@ -40,9 +40,9 @@ func (d *dedupKeys) take() dedupKey {
 	return dedupKey{key: fmt.Sprintf("%s%d", d.prefix, d.created)}
 }
 
-// applied returns a key to the pool after its transaction has been applied. After any other outcome the key
-// is not used again, because a late request could still change its version.
-func (d *dedupKeys) applied(k dedupKey) {
+// reuse returns a key to the pool after its transaction has been applied. After any other outcome the key must not be
+// reused, because a late request could still change its version.
+func (d *dedupKeys) reuse(k dedupKey) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.idle[k.key] = k.version + 1

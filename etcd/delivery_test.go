@@ -40,8 +40,8 @@ func (h *harness) OpenGated(t testing.TB, o delivery.Options) *recipes.Client {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, client.Close()) })
 	}
-	store := etcd.NewStore(client, "/"+o.Namespace, o.TTL, patience)
-	etcd.TakeTurnsWithin(store, time.Minute) // use the hand-off shortcuts however slow a run is
+	store := etcd.NewStore(client, "/"+o.Namespace, o.TTL, waitTimeout)
+	etcd.SetContentionWindow(store, time.Minute) // use the fast handoff paths even in a slow run
 	c, err := recipes.NewClient(store, &o.Client)
 	require.NoError(t, err)
 	return c
@@ -55,7 +55,7 @@ func (h *harness) Leftovers(t testing.TB, namespace string) []string {
 // A grpcGate presents unary calls and lease renewals to a gate. It sits below the client library's retries.
 type grpcGate struct {
 	gate   *delivery.Gate
-	direct *grpc.ClientConn // for copies, which may outlive the client
+	direct *grpc.ClientConn // sends duplicates, which may outlive the client
 }
 
 func (g grpcGate) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -19,48 +19,47 @@ import (
 	"github.com/lockctl/lockctl/internal/reach"
 )
 
-// The pauses between attempts to connect. The library's own grow to 2 min, and an
-// attempt may take 20 s; sessions don't last that long.
+// Bounds on the delay between connection attempts. gRPC's defaults, a delay of up to 2 min and 20 s per attempt, are
+// longer than a session lasts.
 const (
-	firstReconnect = 100 * time.Millisecond
-	lastReconnect  = 3 * time.Second
+	minReconnectDelay = 100 * time.Millisecond
+	maxReconnectDelay = 3 * time.Second
 )
 
-// repeatRead is the pause before the client library repeats a read that a member
-// has refused. The library's own is 25 ms, which presses members that have no
-// leader.
-const repeatRead = 200 * time.Millisecond
+// readRetryDelay is how long the client library waits before it retries a read that a member rejected. The default of
+// 25 ms puts too much load on members that have no leader.
+const readRetryDelay = 200 * time.Millisecond
 
-// window is how many bytes the service may send before it hears that they were read: the most that the gRPC library
-// would arrive at by itself. To get there it follows each reply with a ping, which costs a lock a tenth of its time.
-const window = 16 << 20
+// flowControlWindow is the HTTP/2 window size in bytes, and the largest that gRPC would choose by itself. Automatic
+// sizing sends a ping after each reply, which adds about 10% to the latency of a lock.
+const flowControlWindow = 16 << 20
 
-// dial makes the store's own client.
+// dial creates the etcd client that the store owns.
 func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	base, stop := context.WithCancel(context.Background())
-	defer context.AfterFunc(ctx, stop)() // with a user, New talks to the service
+	defer context.AfterFunc(ctx, stop)() // clientv3.New contacts the server if a user is set
 	auth := &authenticator{password: o.password}
 	options := []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(s.noteError, auth.intercept), grpc.WithPerRPCCredentials(auth),
-		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
+		grpc.WithChainUnaryInterceptor(s.recordError, auth.intercept), grpc.WithPerRPCCredentials(auth),
+		grpc.WithStaticStreamWindowSize(flowControlWindow), grpc.WithStaticConnWindowSize(flowControlWindow),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: firstReconnect, Multiplier: 1.6, Jitter: 0.2, MaxDelay: lastReconnect},
-			MinConnectTimeout: lastReconnect,
+			Backoff:           backoff.Config{BaseDelay: minReconnectDelay, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxReconnectDelay},
+			MinConnectTimeout: maxReconnectDelay,
 		}),
 	}
-	secure := insecure.NewCredentials()
+	creds := insecure.NewCredentials()
 	if o.tls != nil {
-		secure = newTLSCredentials(o.tls.Config, func(err error) { s.alert.Store(&err) })
+		creds = newTLSCredentials(o.tls.Config, func(err error) { s.tlsAlert.Store(&err) })
 	}
 	if len(servers) == 1 {
-		s.address = &address{}
+		s.endpoint = &singleEndpoint{}
 	}
-	options = append(options, grpc.WithTransportCredentials(s.address.credentials(secure)))
+	options = append(options, grpc.WithTransportCredentials(s.endpoint.credentials(creds)))
 	client, err := clientv3.New(clientv3.Config{
 		Context:              base,
 		Endpoints:            servers,
 		DialTimeout:          o.Client.ConnectTimeout,
-		BackoffWaitBetween:   repeatRead,
+		BackoffWaitBetween:   readRetryDelay,
 		DialKeepAliveTime:    pingInterval,
 		DialKeepAliveTimeout: pingTimeout,
 		DialOptions:          options,
@@ -74,72 +73,71 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return translate(err)
+		return classifyError(err)
 	}
 	s.client, s.stop = client, stop
-	// The client library ignores this one, and goes on without authentication.
-	if err := s.noted(); o.User != "" && errors.Is(err, rpctypes.ErrAuthNotEnabled) {
-		return translate(err)
+	// The client library ignores this error and continues without authentication.
+	if err := s.lastRequestError(); o.User != "" && errors.Is(err, rpctypes.ErrAuthNotEnabled) {
+		return classifyError(err)
 	}
 	return nil
 }
 
-// noteError remembers the last error of a request. The client library replaces it
-// by the context's when that has ended, although only the error tells why there
-// is no connection.
-func (s *store) noteError(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// recordError is a gRPC interceptor that saves the latest request error. Once the context is done, the client library
+// returns the context's error instead, which hides why the connection failed.
+func (s *store) recordError(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	if err != nil {
 		s.lastError.Store(&err)
-		s.address.judge(err)
+		s.endpoint.reconnectIfUnhealthy(err)
 	}
 	return err
 }
 
-// noted is the last error of a request, or nil.
-func (s *store) noted() error {
+// lastRequestError returns the error that recordError saved, or nil.
+func (s *store) lastRequestError() error {
 	if err := s.lastError.Load(); err != nil {
 		return rpctypes.Error(*err)
 	}
 	return nil
 }
 
-// explained is an error that says why there is no connection instead of that time was up, if it is
-// known, and how to log in if nobody has.
-func (s *store) explained(err error) error {
+// explainConnectError adds advice to an authentication error, and replaces a timeout with the reason for the connection
+// failure if that is known.
+func (s *store) explainConnectError(err error) error {
 	if errors.Is(err, rpctypes.ErrUserEmpty) {
 		return reach.Denied(err, err.Error()+": add a user to the URL, and "+backendurl.GivePassword)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))
 	}
-	if why := s.whyNoConnection(); why != "" && errors.Is(err, context.DeadlineExceeded) {
-		return &reach.Error{Text: why, Kind: context.DeadlineExceeded, Cause: err}
+	if reason := s.connectFailureReason(); reason != "" && errors.Is(err, context.DeadlineExceeded) {
+		return &reach.Error{Text: reason, Kind: context.DeadlineExceeded, Cause: err}
 	}
 	return err
 }
 
-// tlsProblem is why the last attempt to secure a connection has failed, or nil.
-func (s *store) tlsProblem() error {
-	if alert := s.alert.Load(); alert != nil {
+// tlsError returns the error from the latest TLS handshake, or nil.
+func (s *store) tlsError() error {
+	if alert := s.tlsAlert.Load(); alert != nil {
 		return *alert
 	}
 	return nil
 }
 
-// whyNoConnection says why the last attempt to connect has failed, if it is known.
-func (s *store) whyNoConnection() string {
-	if alert := s.tlsProblem(); alert != nil {
+// connectFailureReason returns why the latest connection attempt failed, or "" if that is unknown.
+func (s *store) connectFailureReason() string {
+	if alert := s.tlsError(); alert != nil {
 		return alert.Error()
 	}
-	err := s.noted()
+	err := s.lastRequestError()
 	if err == nil {
 		return ""
 	}
 	// The gRPC library wraps the reason twice.
-	_, why, _ := strings.Cut(status.Convert(err).Message(), "latest balancer error: ")
-	if inner, found := strings.CutPrefix(why, "connection error: desc = "); found {
-		why = strings.ReplaceAll(strings.Trim(inner, `"`), `\"`, `"`)
+	_, reason, _ := strings.Cut(status.Convert(err).Message(), "latest balancer error: ")
+	if inner, found := strings.CutPrefix(reason, "connection error: desc = "); found {
+		reason = strings.ReplaceAll(strings.Trim(inner, `"`), `\"`, `"`)
 	}
-	return strings.TrimPrefix(why, "transport: ")
+	return strings.TrimPrefix(reason, "transport: ")
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// unreachable are the ways in which a service can fail to answer. Each returns
-// an address and what an error about it says.
-func unreachable(t *testing.T) map[string]func() (addr, says string) {
+// unreachableServers lists the ways in which a server can fail to respond. Each function returns an address and the
+// text expected in the error.
+func unreachableServers(t *testing.T) map[string]func() (addr, wantErr string) {
 	return map[string]func() (string, string){
 		"nothing listens": func() (string, string) {
 			addr, err := etcdserver.FreeAddr()
@@ -42,66 +42,64 @@ func unreachable(t *testing.T) map[string]func() (addr, says string) {
 	}
 }
 
-// credentials are clients without and with a password: the second kind talks to
-// the service earlier.
-func credentials() []*etcd.Options {
+// withAndWithoutPassword returns options for both cases. With a password, the etcd client contacts the server as soon
+// as it is created.
+func withAndWithoutPassword() []*etcd.Options {
 	return []*etcd.Options{{}, {User: "u", Password: "p"}}
 }
 
-func TestDialUnreachable(t *testing.T) {
-	for name, start := range unreachable(t) {
+func TestDialUnreachableServerTimesOut(t *testing.T) {
+	for name, start := range unreachableServers(t) {
 		t.Run(name, func(t *testing.T) {
-			addr, says := start()
-			for _, opts := range credentials() {
+			addr, wantErr := start()
+			for _, opts := range withAndWithoutPassword() {
 				opts.Client.ConnectTimeout = 500 * time.Millisecond
-				began := time.Now()
+				start := time.Now()
 				_, err := etcd.Dial(context.Background(), "etcd://"+addr, opts)
-				took := time.Since(began)
+				took := time.Since(start)
 				require.ErrorIs(t, err, recipes.ErrUnavailable)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 				require.ErrorContains(t, err, addr)
-				require.ErrorContains(t, err, says)
+				require.ErrorContains(t, err, wantErr)
 				require.NotContains(t, err.Error(), "rpc error")
-				require.GreaterOrEqual(t, took, 500*time.Millisecond, "it tries for the whole time")
+				require.GreaterOrEqual(t, took, 500*time.Millisecond, "Dial retries until the timeout")
 				require.Less(t, took, 4*time.Second, "the default is 5 s")
 			}
 		})
 	}
 }
 
-func TestDialWithEndedContext(t *testing.T) {
-	for name, start := range unreachable(t) {
+func TestDialHonorsContext(t *testing.T) {
+	for name, start := range unreachableServers(t) {
 		t.Run(name, func(t *testing.T) {
 			addr, _ := start()
-			for _, opts := range credentials() {
+			for _, opts := range withAndWithoutPassword() {
 				opts.Client.ConnectTimeout = time.Minute
 				ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-				began := time.Now()
+				start := time.Now()
 				_, err := etcd.Dial(ctx, "etcd://"+addr, opts)
-				require.ErrorIs(t, err, context.DeadlineExceeded, "the context's is shorter")
-				require.Less(t, time.Since(began), 30*time.Second)
+				require.ErrorIs(t, err, context.DeadlineExceeded, "the context's deadline is earlier")
+				require.Less(t, time.Since(start), 30*time.Second)
 				cancel()
 
 				ctx, cancel = context.WithCancel(context.Background())
 				time.AfterFunc(100*time.Millisecond, cancel)
-				began = time.Now()
+				start = time.Now()
 				_, err = etcd.Dial(ctx, "etcd://"+addr, opts)
 				require.ErrorIs(t, err, context.Canceled)
-				require.Less(t, time.Since(began), 30*time.Second)
+				require.Less(t, time.Since(start), 30*time.Second)
 
 				_, err = etcd.Dial(ctx, "etcd://"+addr, opts)
-				require.ErrorIs(t, err, context.Canceled, "ended before")
+				require.ErrorIs(t, err, context.Canceled, "already canceled")
 			}
-			noClients(t)
+			awaitNoClientGoroutines(t)
 		})
 	}
 }
 
-// TestDialOneOfSeveral gives the addresses of servers that don't answer besides
-// one that does.
-func TestDialOneOfSeveral(t *testing.T) {
+func TestDialSkipsUnreachableEndpoints(t *testing.T) {
 	urls := "etcd://"
-	for _, start := range unreachable(t) {
+	for _, start := range unreachableServers(t) {
 		addr, _ := start()
 		urls += addr + ","
 	}
@@ -109,8 +107,7 @@ func TestDialOneOfSeveral(t *testing.T) {
 	unlock(t, lock(t, mutex(t, c, "job")))
 }
 
-// TestDialContextEndsLater shows that the context bounds the dialling only.
-func TestDialContextEndsLater(t *testing.T) {
+func TestClientOutlivesDialContext(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(context.Background())
 	c, err := etcd.Dial(ctx, "etcd://"+etcdtest.Start(t).Addr(), nil)
@@ -120,8 +117,7 @@ func TestDialContextEndsLater(t *testing.T) {
 	unlock(t, lock(t, mutex(t, c, "job")))
 }
 
-// TestCloseUnreachable closes a client that holds a lock while nothing answers.
-func TestCloseUnreachable(t *testing.T) {
+func TestCloseTimesOutWhileServerIsUnreachable(t *testing.T) {
 	link, err := faultlink.New(etcdtest.Start(t).Addr())
 	require.NoError(t, err)
 	defer link.Close()
@@ -131,34 +127,33 @@ func TestCloseUnreachable(t *testing.T) {
 	require.NoError(t, err)
 	hold := lock(t, mutex(t, c, "job"))
 	link.Stall(faultlink.Both)
-	began := time.Now()
+	start := time.Now()
 	require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
-	require.Less(t, time.Since(began), 4*time.Second, "the default is 5 s")
+	require.Less(t, time.Since(start), 4*time.Second, "the default is 5 s")
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
 	link.Cut()
-	noClients(t)
+	awaitNoClientGoroutines(t)
 }
 
-func openOver(t *testing.T, client *clientv3.Client, ttl time.Duration) *recipes.Client {
+func openWithClient(t *testing.T, client *clientv3.Client, ttl time.Duration) *recipes.Client {
 	t.Helper()
 	c, err := etcd.Open(context.Background(), client, &etcd.Options{TTL: ttl})
 	require.NoError(t, err)
 	return c
 }
 
-// TestOpenLeavesTheClientAlone closes a client over the user's etcd client: that
-// one goes on working, and nothing is left on the service.
-func TestOpenLeavesTheClientAlone(t *testing.T) {
+// TestCloseLeavesUserClientOpen also checks that nothing is left on the server.
+func TestCloseLeavesUserClientOpen(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	user := server.Client(t)
 	ctx := context.Background()
 	for range 2 {
-		c := openOver(t, user, 20*time.Second)
+		c := openWithClient(t, user, 20*time.Second)
 		lock(t, mutex(t, c, "job"))
 		waiting, cancel := context.WithCancel(ctx)
-		waiter := lockAside(waiting, mutex(t, c, "job"))
-		queued(t, c, 2)
+		waiter := lockAsync(waiting, mutex(t, c, "job"))
+		awaitQueueLen(t, c, 2)
 		cancel()
 		waiter.Wait(t)
 		require.NoError(t, c.Close())
@@ -174,7 +169,7 @@ func TestOpenLeavesTheClientAlone(t *testing.T) {
 	}
 }
 
-func TestOpenUnreachable(t *testing.T) {
+func TestOpenFailsForUnreachableOrClosedClient(t *testing.T) {
 	t.Parallel()
 	addr, err := etcdserver.FreeAddr()
 	require.NoError(t, err)
@@ -190,18 +185,17 @@ func TestOpenUnreachable(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrClosed)
 }
 
-// TestUserClosesTheClient closes the etcd client under a holder, a waiter and a
-// watch.
-func TestUserClosesTheClient(t *testing.T) {
+// TestClosingUserClientEndsAllOperations closes the etcd client while a holder, a waiter and a watch use it.
+func TestClosingUserClientEndsAllOperations(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	user, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr()}, Logger: zap.NewNop()})
 	require.NoError(t, err)
 	ctx := context.Background()
-	c := openOver(t, user, 4*time.Second)
+	c := openWithClient(t, user, 4*time.Second)
 	hold := lock(t, mutex(t, c, "job"))
-	waiter := lockAside(ctx, mutex(t, c, "job"))
-	queued(t, c, 2)
+	waiter := lockAsync(ctx, mutex(t, c, "job"))
+	awaitQueueLen(t, c, 2)
 	watched, live := make(chan error, 1), make(chan struct{}, 100)
 	go func() {
 		for change, err := range c.Watch(ctx, recipes.Filter{}) {
@@ -214,7 +208,7 @@ func TestUserClosesTheClient(t *testing.T) {
 		}
 	}()
 	<-live
-	began := time.Now()
+	start := time.Now()
 	require.NoError(t, user.Close())
 
 	_, err = c.Objects(ctx, recipes.Filter{})
@@ -228,5 +222,5 @@ func TestUserClosesTheClient(t *testing.T) {
 	require.Error(t, waiter.Err)
 	require.NotErrorIs(t, waiter.Err, recipes.ErrHeld)
 	require.ErrorIs(t, c.Close(), recipes.ErrClosed)
-	require.Less(t, time.Since(began), 10*time.Second)
+	require.Less(t, time.Since(start), 10*time.Second)
 }

@@ -65,18 +65,18 @@
 // To share a lock with etcd's concurrency.Mutex or "etcdctl lock", set MutexOptions.Path to the prefix they use.
 package etcd
 
-// Where things are:
+// Source files:
 //
-//	etcd.go       Open and Dial; dial.go connects, with credentials.go for TLS and auth.go for passwords
-//	  address.go  leaves a member that is cut off, where a load balancer hides the others
-//	queue.go      a session's part in a queue, from Enter to Leave
-//	  dedup.go    makes Enter idempotent
-//	  names.go    saves Enter reading what the session has removed
-//	  tail.go     saves Enter reading a long queue
-//	  handoff.go  saves making watches, and reads, where sessions take turns
-//	  successor.go  saves the read where many do
-//	session.go    what else a driver.Session does; renew.go keeps its lease
-//	  restore.go  ends a session whose writes a restore has undone
-//	store.go      what needs no session, with register.go and watch.go
-//
-// layout.go has the names of keys, and errors.go says what an error means for the caller.
+//	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
+//	  endpoint.go   fails over from a partitioned member behind a load balancer
+//	queue.go        a session's queue operations, from Enter to Leave
+//	  dedup.go      makes Enter idempotent
+//	  names.go      lets Enter skip the session's deleted keys
+//	  tail.go       lets Enter avoid reading a long queue
+//	  handoff.go    reuses watches, and avoids reads, under continuous contention
+//	  successor.go  avoids the read after a handoff in a crowded queue
+//	session.go      the session's lifecycle; renew.go renews its lease
+//	  restore.go    ends a session whose writes were undone by a restore
+//	store.go        operations that need no session, along with register.go, watch.go and follow.go
+//	layout.go       key names
+//	errors.go       maps etcd's errors to those of package driver

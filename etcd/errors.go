@@ -14,35 +14,34 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// driverError is an error of the service together with what the driver's contract
-// calls it. The text is the service's.
+// A driverError pairs an etcd error with the matching sentinel error of package driver. Its message is etcd's.
 type driverError struct{ kind, err error }
 
 func (e *driverError) Error() string   { return e.err.Error() }
 func (e *driverError) Unwrap() []error { return []error{e.kind, e.err} }
 
-// failed adds to an error what the driver's contract calls it, or why there is no connection.
-func (s *store) failed(err error) error {
-	if closed := s.closed(); err != nil && closed != nil {
+// mapError is like classifyError, but also reports a closed client, and adds the TLS error behind a timeout.
+func (s *store) mapError(err error) error {
+	if closed := s.checkOpen(); err != nil && closed != nil {
 		return closed
 	}
-	if why := s.tlsProblem(); why != nil && errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: TLS connection failed: %w", err, why)
+	if tlsErr := s.tlsError(); tlsErr != nil && errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: TLS connection failed: %w", err, tlsErr)
 	}
-	return translate(err)
+	return classifyError(err)
 }
 
-// closed is an error once the etcd client was closed. It is asked for before
-// requests too, which the client library would repeat a hundred times.
-func (s *store) closed() error {
+// checkOpen returns an error if the etcd client is closed. Callers also check before they send a request, because the
+// client library would retry it 100 times.
+func (s *store) checkOpen() error {
 	if s.client.Ctx().Err() == nil {
 		return nil
 	}
 	return &driverError{driver.ErrClosed, errors.New("the etcd client was closed")}
 }
 
-// translate wraps what the driver's contract names; other errors stay.
-func translate(err error) error {
+// classifyError wraps err with the matching sentinel error of package driver, if there is one.
+func classifyError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -50,14 +49,14 @@ func translate(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrLeaseNotFound):
 		return &driverError{driver.ErrSessionOver, err}
-	case denied(err):
+	case isDenied(err):
 		return &driverError{driver.ErrDenied, err}
 	}
 	return err
 }
 
-// serverError returns the service's own error if it is one. The reason for refusing a
-// watch arrives as the text of another error.
+// serverError converts err to an rpctypes error if it is a known etcd error. It also searches the message, because the
+// reason for a rejected watch arrives only as text.
 func serverError(err error) error {
 	if _, text, found := strings.Cut(err.Error(), "desc = "); found {
 		var known rpctypes.EtcdError
@@ -68,8 +67,8 @@ func serverError(err error) error {
 	return rpctypes.Error(err)
 }
 
-// code is the gRPC code of a serverError.
-func code(err error) codes.Code {
+// grpcCode returns the gRPC code of an error that serverError returned.
+func grpcCode(err error) codes.Code {
 	var known rpctypes.EtcdError
 	if errors.As(err, &known) {
 		return known.Code()
@@ -77,36 +76,35 @@ func code(err error) codes.Code {
 	return status.Code(err)
 }
 
-// denied reports whether a serverError is about credentials.
-func denied(err error) bool {
-	if c := code(err); c == codes.PermissionDenied || c == codes.Unauthenticated {
+// isDenied reports whether an error that serverError returned is an authentication or authorization failure.
+func isDenied(err error) bool {
+	if c := grpcCode(err); c == codes.PermissionDenied || c == codes.Unauthenticated {
 		return true
 	}
-	// These carry another code.
+	// These errors have other codes.
 	return isAny(err, rpctypes.ErrAuthFailed, rpctypes.ErrAuthNotEnabled, rpctypes.ErrAuthOldRevision,
 		rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound)
 }
 
-// stale reports whether the credentials of a stream, not those of the client,
-// were refused: a stream keeps the token that it was opened with.
-func stale(err error) bool {
+// isStaleToken reports whether etcd rejected a stream's auth token rather than the client's credentials. A stream keeps
+// the token that it was opened with.
+func isStaleToken(err error) bool {
 	return isAny(serverError(err), rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserEmpty)
 }
 
-// mayBeStale is stale for a watch: before 3.4.22 and 3.5.6 the service says of an old token that
-// permission is denied. Another stream tells.
-func mayBeStale(err error) bool {
-	return stale(err) || errors.Is(serverError(err), rpctypes.ErrPermissionDenied)
+// mayBeStaleToken is isStaleToken for watches. Before 3.4.22 and 3.5.6, etcd reports a stale token as "permission
+// denied", and only a retry on a new stream can distinguish the two.
+func mayBeStaleToken(err error) bool {
+	return isStaleToken(err) || errors.Is(serverError(err), rpctypes.ErrPermissionDenied)
 }
 
 func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-// permanent reports whether the service refused the request so that repeating it
-// cannot help, or only when something else has changed.
-func permanent(err error) bool {
-	switch code(err) {
+// isPermanent reports whether a retry would fail in the same way until something else changes.
+func isPermanent(err error) bool {
+	switch grpcCode(err) {
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.NotFound, codes.OutOfRange, codes.Unimplemented:
 		return true
 	}

@@ -23,12 +23,13 @@ const (
 	scheme      = "etcd"
 	defaultPort = "2379"
 
-	// What it wraps does not reach the streams that this package opens by itself.
+	// Clients wrapped by this package are rejected, because the wrappers do not apply to the streams that the driver
+	// opens directly.
 	namespacePackage = "go.etcd.io/etcd/client/v3/namespace"
 
 	connectTimeout = 5 * time.Second
 
-	// The gRPC library allows no shorter interval.
+	// This is the shortest interval that gRPC allows.
 	pingInterval = 10 * time.Second
 	pingTimeout  = 3 * time.Second
 )
@@ -55,8 +56,8 @@ type Options struct {
 	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
-	tls      *reload.TLS      // for Dial: TLS, or what the URL says; nil without
-	password *reload.Password // for Dial: Password, or what the URL says
+	tls      *reload.TLS      // set by Dial from the TLS field or the URL; nil if TLS is off
+	password *reload.Password // set by Dial from the Password field or the URL
 }
 
 func (o *Options) withDefaults() (Options, error) {
@@ -111,12 +112,12 @@ func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes
 	s.client = client
 	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), Given: true}, func(context.Context) error { return nil })
 	if err == nil {
-		warnOfOldServer(ctx, client, o.Warn)
+		warnIfOldServer(ctx, client, o.Warn)
 	}
 	return c, err
 }
 
-// clientProblem says why a client can't be used, or "".
+// clientProblem returns the reason why client cannot be used, or "" if it can.
 func clientProblem(client *clientv3.Client) string {
 	switch {
 	case client == nil:
@@ -137,13 +138,13 @@ func clientProblem(client *clientv3.Client) string {
 // password-file or the LOCKCTL_PASSWORD environment variable. Password and certificate files are reread for each
 // connection.
 //
-// Dial returns the same errors as [Open]. If the server is not etcd, the error says so.
+// Dial returns the same errors as [Open]. If the server is not etcd, the error reports that.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
 	u, err := backendurl.Parse(url, scheme, defaultPort)
 	if err != nil {
 		return nil, err
 	}
-	o, err := fromURL(u, opts)
+	o, err := optionsFromURL(u, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -151,12 +152,12 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		backendurl.WarnUnprotected(o.Warn, u.Servers, "tls=true")
 	}
 	s := newStore(o)
-	at := reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"}
-	return open(ctx, s, o, at, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
+	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"}
+	return open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
 }
 
-// fromURL fills in what opts leaves open.
-func fromURL(u backendurl.URL, opts *Options) (Options, error) {
+// optionsFromURL returns opts with its unset fields filled in from u and the defaults.
+func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 	var o Options
 	if opts != nil {
 		o = *opts
@@ -180,22 +181,22 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	return o.withDefaults()
 }
 
-// open makes the client, connects, and proves that the service answers.
-func open(ctx context.Context, s *store, o Options, at reach.Service, connect func(context.Context) error) (*recipes.Client, error) {
+// open creates the client, connects, and verifies that etcd responds.
+func open(ctx context.Context, s *store, o Options, service reach.Service, connect func(context.Context) error) (*recipes.Client, error) {
 	client, err := recipes.NewClient(s, &o.Client)
 	if err != nil {
 		return nil, err
 	}
-	at.Protocol, at.FailFast = reach.Etcd, o.FailFast
-	err = at.Connect(ctx, o.Client.ConnectTimeout, func(ctx context.Context) error {
+	service.Protocol, service.FailFast = reach.Etcd, o.FailFast
+	err = service.Connect(ctx, o.Client.ConnectTimeout, func(ctx context.Context) error {
 		err := connect(ctx)
 		if err == nil {
-			err = ctx.Err() // its end has closed what was connected
+			err = ctx.Err() // cancellation has closed the new connection
 		}
 		if err == nil {
 			err = s.probe(ctx)
 		}
-		return s.explained(err)
+		return s.explainConnectError(err)
 	})
 	if err != nil {
 		_ = client.Close() // the first error is the one to report

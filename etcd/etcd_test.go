@@ -14,9 +14,8 @@ import (
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	// The members of a cluster take a moment longer to hang up on each other than
-	// goleak waits.
-	deadline := time.Now().Add(patience)
+	// Cluster members take longer to disconnect from each other than goleak waits.
+	deadline := time.Now().Add(waitTimeout)
 	for err := goleak.Find(); err != nil && code == 0; err = goleak.Find() {
 		if time.Now().After(deadline) {
 			fmt.Fprintln(os.Stderr, err)
@@ -32,19 +31,18 @@ func TestConformance(t *testing.T) {
 	recipetest.Run(t, limits, startHarness)
 }
 
-// ofClusters are the tests that may come out differently on a cluster, where a member can
-// lag behind another: the soak has all.
-var ofClusters = []string{
+// clusterTests are the conformance tests that a lagging member could affect. The soak runs all of them.
+var clusterTests = []string{
 	"Exclusion", "ExpireWhileWaiting", "LossComesFirst", "LostReplyToLock", "CutWhileWaiting", "RemovedByHand",
 	"Watch", "Local", "RWExclusion", "SemaphoreLimitHolds", "Register", "RegisterWatchWhileReplaced", "Guard",
 	"LatchCount", "DoubleBarrierRounds", "GroupWatch", "QueueWorkers", "PartitionMoves", "ObjectsLocks",
 	"WatchThroughRestart", "CostOfCycle", "CostOfWakeUp",
 }
 
-// TestConformanceCluster runs the suite on three members. A wake-up can take a
-// second read: the first may be served by a member that lags.
+// TestConformanceCluster runs the suite on three members. A wakeup can take a second read, because a lagging member may
+// serve the first.
 func TestConformanceCluster(t *testing.T) {
 	t.Parallel()
 	limits := recipetest.Limits{CycleCommits: 2, CycleReads: 0, WakeReads: 2, TurnReads: 1, ViewWatches: 1}
-	recipetest.RunSome(t, limits, startClusterHarness, soak.Or(ofClusters, nil)...)
+	recipetest.RunSome(t, limits, startClusterHarness, soak.Or(clusterTests, nil)...)
 }

@@ -8,19 +8,18 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// NewStore gives tests the engine without the recipes, over the test's own etcd
-// client.
+// NewStore returns the bare driver, on top of the test's etcd client.
 func NewStore(client *clientv3.Client, root string, ttl, requestTimeout time.Duration) driver.Store {
 	s := newStore(Options{Root: root, TTL: ttl})
 	s.client, s.requestTimeout = client, requestTimeout
 	return s
 }
 
-// ReplayAtMost has a store of NewStore tell of so many revisions of the past.
-func ReplayAtMost(s driver.Store, revisions uint64) { s.(*store).longestReplay = revisions }
+// SetMaxReplay overrides maxReplay for a store from NewStore.
+func SetMaxReplay(s driver.Store, revisions uint64) { s.(*store).maxReplay = revisions }
 
-// TakeTurnsWithin has sessions of a store of NewStore take turns, however busy the machine is.
-func TakeTurnsWithin(s driver.Store, turnTime time.Duration) { s.(*store).turnTime = turnTime }
+// SetContentionWindow overrides contentionWindow, so that a slow machine still takes the fast handoff paths.
+func SetContentionWindow(s driver.Store, d time.Duration) { s.(*store).contentionWindow = d }
 
-// HearWithin has waiters of a store of NewStore wait so long to be told that they are the first.
-func HearWithin(s driver.Store, tellTime time.Duration) { s.(*store).tellTime = tellTime }
+// SetNotifyDelay overrides notifyDelay for a store from NewStore.
+func SetNotifyDelay(s driver.Store, d time.Duration) { s.(*store).notifyDelay = d }

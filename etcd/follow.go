@@ -17,59 +17,59 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// longestReplay is how many revisions of the past Follow tells of. To have a watch catch up, the service goes through
-// all that it has missed for every 1,000 revisions again, and writes nothing meanwhile: that takes up to a third of a
-// second at a time for so many, and ten times as long for ten times as many.
-const longestReplay = 100_000
+// maxReplay is the maximum number of past revisions that Follow replays. While a watch catches up, etcd rescans the
+// whole backlog for every 1,000 revisions, and blocks writes during each scan. A scan takes up to a third of a second
+// at this size, and grows linearly.
+const maxReplay = 100_000
 
-// Follow tells of everything by itself, as driver.Journal has it: the service keeps all revisions until they are
-// compacted.
+// Follow implements driver.Journal. It can report every change because etcd keeps all revisions until compaction.
 func (s *store) Follow(ctx context.Context, scope driver.Scope, from driver.Position, sink func(driver.Event)) error {
-	f := &follower{store: s, scope: scope, sink: sink, at: from, patience: silence}
+	f := &follower{store: s, scope: scope, sink: sink, pos: from, listTimeout: watchTimeout}
 	return s.keepWatching(ctx, sink, f.follow)
 }
 
-// follower is a Follow that is under way.
+// A follower holds the state of one Follow call.
 type follower struct {
-	store    *store
-	scope    driver.Scope
-	sink     func(driver.Event)
-	patience time.Duration // for reading everything
+	store       *store
+	scope       driver.Scope
+	sink        func(driver.Event)
+	listTimeout time.Duration // see listWithWatchdog
 
-	at     driver.Position // up to where all was told
-	begun  bool            // since the latest Reset
-	opened uint64          // the service's revision when the present watch began
+	pos        driver.Position // all changes up to here have been reported
+	synced     bool            // the sink has a snapshot that the watch can resume from
+	watchStart uint64          // etcd's revision when the current watch was created
 }
 
-// follow goes on from where it was, until something is wrong.
+// follow resumes from f.pos and reports changes until an error occurs.
 func (f *follower) follow(ctx context.Context, watchdog *time.Timer) error {
 	resp, err := f.store.client.Get(ctx, f.store.root+"/", clientv3.WithCountOnly())
 	if err != nil {
-		return f.store.failed(err)
+		return f.store.mapError(err)
 	}
 	now := position(resp.Header)
-	if !f.begun || !precedes(f.at, now) || now.Revision-f.at.Revision > f.store.longestReplay { // or it is another service now
-		if err := f.begin(ctx, now, watchdog); err != nil {
+	if !f.synced || !precedes(f.pos, now) || now.Revision-f.pos.Revision > f.store.maxReplay {
+		if err := f.resync(ctx, now, watchdog); err != nil {
 			return err
 		}
 	}
-	err = f.store.receive(ctx, f.scope, int64(f.at.Revision), watchdog, f.take)
+	err = f.store.receive(ctx, f.scope, int64(f.pos.Revision), watchdog, f.handleResponse)
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		f.begun = false
+		f.synced = false
 	}
 	return err
 }
 
-// begin tells what there was at the position from which to go on, or at the nearest that is not too far back.
-func (f *follower) begin(ctx context.Context, at driver.Position, watchdog *time.Timer) error {
-	if precedes(f.at, at) {
-		at.Revision = max(f.at.Revision, at.Revision-min(f.store.longestReplay, at.Revision))
+// resync reports a snapshot as of f.pos, or of the nearest revision that can still be replayed. If f.pos is not in this
+// cluster's history, it uses the current position, at.
+func (f *follower) resync(ctx context.Context, at driver.Position, watchdog *time.Timer) error {
+	if precedes(f.pos, at) {
+		at.Revision = max(f.pos.Revision, at.Revision-min(f.store.maxReplay, at.Revision))
 	}
 	resp, err := f.list(ctx, at, watchdog)
 	if errors.Is(err, rpctypes.ErrCompacted) {
 		var oldest uint64
-		if oldest, err = f.store.oldest(ctx); err != nil {
-			return f.store.failed(err)
+		if oldest, err = f.store.oldestRevision(ctx); err != nil {
+			return f.store.mapError(err)
 		}
 		at.Revision = max(at.Revision, oldest)
 		resp, err = f.list(ctx, at, watchdog)
@@ -77,32 +77,33 @@ func (f *follower) begin(ctx context.Context, at driver.Position, watchdog *time
 	if err != nil {
 		return err
 	}
-	watchdog.Stop() // working on it is not waiting for it
-	f.at, f.begun = at, true
-	f.sink(driver.Event{Type: driver.Reset, Position: f.at})
-	f.store.tellListed(resp, f.scope, f.sink)
+	watchdog.Stop() // time spent in the sink must not count as a timeout
+	f.pos, f.synced = at, true
+	f.sink(driver.Event{Type: driver.Reset, Position: f.pos})
+	f.store.reportListed(resp, f.scope, f.sink)
 	f.sink(driver.Event{Type: driver.Synced})
 	return nil
 }
 
 func (f *follower) list(ctx context.Context, at driver.Position, watchdog *time.Timer) (*clientv3.GetResponse, error) {
-	return f.store.listPatiently(ctx, f.scope, &f.patience, watchdog, clientv3.WithRev(int64(at.Revision)))
+	return f.store.listWithWatchdog(ctx, f.scope, &f.listTimeout, watchdog, clientv3.WithRev(int64(at.Revision)))
 }
 
-// position is that of a reply.
+// position returns the position of the reply with header h.
 func position(h *pb.ResponseHeader) driver.Position {
 	return driver.Position{Service: fmt.Sprintf("%x", h.ClusterId), Epoch: h.RaftTerm, Revision: uint64(h.Revision)}
 }
 
-// precedes reports whether a position is one of the same service's past. What was restored from a backup begins with
-// a small term, and often has the same ID.
+// precedes reports whether earlier is in the history of the cluster that is at now. A cluster that was restored from a
+// backup often keeps its ID, but restarts from a low raft term.
 func precedes(earlier, now driver.Position) bool {
 	return (earlier.Service == "" || earlier.Service == now.Service) && earlier.Epoch <= now.Epoch &&
 		0 < earlier.Revision && earlier.Revision <= now.Revision
 }
 
-// oldest is the first revision that the service can still show. Only a watch of what is gone tells it.
-func (s *store) oldest(ctx context.Context) (uint64, error) {
+// oldestRevision returns the oldest revision that etcd still has. etcd reveals it only to a watch that starts at a
+// compacted revision.
+func (s *store) oldestRevision(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := s.openWatch(ctx, s.root+"/", 1)
@@ -115,14 +116,14 @@ func (s *store) oldest(ctx context.Context) (uint64, error) {
 	return 0, err
 }
 
-// take tells what a response of the watch has.
-func (f *follower) take(resp *pb.WatchResponse) {
+// handleResponse reports the events in a watch response.
+func (f *follower) handleResponse(resp *pb.WatchResponse) {
 	now := position(resp.Header)
 	switch {
 	case resp.Created:
-		f.opened = now.Revision
-	case len(resp.Events) == 0: // a sign of life, which comes when all before it has
-		f.at.Revision = max(f.at.Revision, now.Revision)
+		f.watchStart = now.Revision
+	case len(resp.Events) == 0: // a progress notification, which follows all earlier events
+		f.pos.Revision = max(f.pos.Revision, now.Revision)
 	}
 	for events := resp.Events; len(events) > 0; {
 		revision := events[0].Kv.ModRevision
@@ -130,33 +131,34 @@ func (f *follower) take(resp *pb.WatchResponse) {
 		if n < 0 {
 			n = len(events)
 		}
-		if uint64(revision) > f.at.Revision { // the first has been told before
-			f.commit(events[:n])
-			f.at.Revision = uint64(revision)
+		if uint64(revision) > f.pos.Revision { // the watch starts at a revision that was already reported
+			f.reportTxn(events[:n])
+			f.pos.Revision = uint64(revision)
 		}
 		events = events[n:]
 	}
-	f.at.Service, f.at.Epoch = now.Service, max(f.at.Epoch, now.Epoch)
-	f.sink(driver.Event{Type: driver.Reached, Position: f.at, Late: f.at.Revision < f.opened})
+	f.pos.Service, f.pos.Epoch = now.Service, max(f.pos.Epoch, now.Epoch)
+	f.sink(driver.Event{Type: driver.Reached, Position: f.pos, Late: f.pos.Revision < f.watchStart})
 }
 
-// commit tells what was done in one transaction. The end of a session removes its key in the same as its entries.
-func (f *follower) commit(events []*mvccpb.Event) {
-	over := map[string]bool{}
+// reportTxn reports the events of one transaction. When a session ends, etcd deletes the session's key in the same
+// transaction as its entries.
+func (f *follower) reportTxn(events []*mvccpb.Event) {
+	ended := map[string]bool{}
 	for _, ev := range events {
 		if id, ok := strings.CutPrefix(string(ev.Kv.Key), f.store.sessionKey("")); ok && ev.Type == mvccpb.Event_DELETE {
-			over[id] = true
+			ended[id] = true
 		}
 	}
 	for _, ev := range events {
-		told, ok := f.store.event(ev, f.scope)
+		event, ok := f.store.event(ev, f.scope)
 		if !ok {
 			continue
 		}
-		told.Late = uint64(ev.Kv.ModRevision) <= f.opened
-		session, _, _ := strings.Cut(told.Entry.ID, "-") // as Enter names entries
-		told.SessionOver = told.Type == driver.Delete && over[session]
-		f.sink(told)
+		event.Late = uint64(ev.Kv.ModRevision) <= f.watchStart
+		session, _, _ := strings.Cut(event.Entry.ID, "-") // see entryNames.id
+		event.SessionOver = event.Type == driver.Delete && ended[session]
+		f.sink(event)
 	}
 }
 

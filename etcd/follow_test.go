@@ -14,8 +14,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// cycles locks and unlocks "cycles" so many times, and returns the tokens.
-func cycles(t testing.TB, c *recipes.Client, n int) (tokens []uint64) {
+// lockCycles acquires and releases the lock "cycles" n times, and returns the fencing tokens.
+func lockCycles(t testing.TB, c *recipes.Client, n int) (tokens []uint64) {
 	t.Helper()
 	m := mutex(t, c, "cycles")
 	for range n {
@@ -33,32 +33,32 @@ func tokensOf(holds []recipes.HoldRecord) (tokens []uint64) {
 	return tokens
 }
 
-// TestFollowGoesOn has locks change hands while nobody follows, and then has another follow from where the last has
-// stopped: it is told of each hold once, and that nobody knows when it was.
-func TestFollowGoesOn(t *testing.T) {
+// TestFollowResumesFromPosition checks that holds that were missed between two Follow calls are reported once each,
+// with inexact times.
+func TestFollowResumesFromPosition(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	past, stop := recipetest.Follow(t, c, recipes.Position{})
+	history, stop := recipetest.Follow(t, c, recipes.Position{})
 	open := lock(t, mutex(t, c, "open"))
-	seen := cycles(t, c, 3)
-	eventually(t, "all to be told", func() bool {
-		holds := past.Holds("cycles")
-		return slices.Equal(seen, tokensOf(holds)) && !holds[2].Ended.IsZero() && len(past.Holds("open")) == 1
+	seen := lockCycles(t, c, 3)
+	eventually(t, "all holds to be reported", func() bool {
+		holds := history.Holds("cycles")
+		return slices.Equal(seen, tokensOf(holds)) && !holds[2].Ended.IsZero() && len(history.Holds("open")) == 1
 	})
 	stop()
-	from := past.Position()
+	from := history.Position()
 	require.NotEmpty(t, from.Service)
 
-	missed := cycles(t, c, 40)
+	missed := lockCycles(t, c, 40)
 	unlock(t, open)
-	past, _ = recipetest.Follow(t, c, from)
-	live := cycles(t, c, 1)
-	eventually(t, "all to be told", func() bool {
-		holds := past.Holds("cycles")
+	history, _ = recipetest.Follow(t, c, from)
+	live := lockCycles(t, c, 1)
+	eventually(t, "all holds to be reported", func() bool {
+		holds := history.Holds("cycles")
 		return len(holds) > 0 && holds[len(holds)-1].Token == live[0] && !holds[len(holds)-1].Ended.IsZero()
 	})
-	holds := past.Holds("cycles")
+	holds := history.Holds("cycles")
 	require.Equal(t, append(missed, live...), tokensOf(holds))
 	for i, hold := range holds {
 		require.Equal(t, i == len(missed), hold.Ended.Exact())
@@ -68,73 +68,72 @@ func TestFollowGoesOn(t *testing.T) {
 			require.False(t, hold.Ended.After.Before(from.At))
 		}
 	}
-	past.Shows(t, "open", "mutex  holds since some time, released some time")
+	history.Shows(t, "open", "mutex  holds since some time, released some time")
 }
 
-// TestFollowBeyondACompaction goes on from what the service does not have any more, and from another one's position.
-func TestFollowBeyondACompaction(t *testing.T) {
+// TestFollowFromUnavailablePosition starts at a compacted revision, and at a position in another cluster.
+func TestFollowFromUnavailablePosition(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	lost := cycles(t, c, 5)
+	lost := lockCycles(t, c, 5)
 	compact(t, server)
-	kept := cycles(t, c, 5)
+	kept := lockCycles(t, c, 5)
 
-	from := recipes.Position{Position: driver.Position{Revision: 1}} // the oldest that there is
-	past, _ := recipetest.Follow(t, c, from)
-	eventually(t, "what is kept to be told", func() bool { return slices.Equal(kept, tokensOf(past.Holds("cycles"))) })
-	require.NotContains(t, tokensOf(past.Holds("cycles")), lost[4])
+	from := recipes.Position{Position: driver.Position{Revision: 1}} // the first revision
+	history, _ := recipetest.Follow(t, c, from)
+	eventually(t, "the retained holds to be reported", func() bool { return slices.Equal(kept, tokensOf(history.Holds("cycles"))) })
+	require.NotContains(t, tokensOf(history.Holds("cycles")), lost[4])
 
 	from.Service, from.Revision = "another", kept[0]>>12
-	past, _ = recipetest.Follow(t, c, from)
-	live := cycles(t, c, 1)
-	eventually(t, "the present to be told", func() bool { return slices.Equal(live, tokensOf(past.Holds("cycles"))) })
+	history, _ = recipetest.Follow(t, c, from)
+	live := lockCycles(t, c, 1)
+	eventually(t, "the new hold to be reported", func() bool { return slices.Equal(live, tokensOf(history.Holds("cycles"))) })
 }
 
-// TestFollowThroughARestart has the service restart while somebody follows.
-func TestFollowThroughARestart(t *testing.T) {
+func TestFollowSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	past, _ := recipetest.Follow(t, c, recipes.Position{})
-	before := cycles(t, c, 2)
+	history, _ := recipetest.Follow(t, c, recipes.Position{})
+	before := lockCycles(t, c, 2)
 	server.Restart(t)
-	after := cycles(t, c, 20)
-	eventually(t, "all to be told", func() bool { return slices.Equal(append(before, after...), tokensOf(past.Holds("cycles"))) })
+	after := lockCycles(t, c, 20)
+	eventually(t, "all holds to be reported", func() bool { return slices.Equal(append(before, after...), tokensOf(history.Holds("cycles"))) })
 }
 
-// TestFollowSlowly has a consumer that stands still for a while. It is told of each hold, and does not take those that
-// it is told of late for new ones.
-func TestFollowSlowly(t *testing.T) {
+// TestFollowWithSlowConsumer checks that a consumer that stalls still receives every hold, and that holds reported late
+// have inexact times.
+func TestFollowWithSlowConsumer(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
 	var held []uint64
 	holds := map[uint64]recipes.HoldRecord{}
-	told := map[uint64]int{} // in which beginning
+	reported := map[uint64]int{} // by token: how many times the stream had begun when the hold was reported
 	var open *recipes.Hold
-	begun := 0
+	resyncs := 0
 	for ev, err := range c.Follow(t.Context(), recipes.Position{}) {
 		require.NoError(t, err)
 		switch ev.Type {
 		case recipes.EventBegun:
-			begun++
+			resyncs++
 		case recipes.EventSynced:
-			if begun > 1 {
-				require.Equal(t, begun, told[open.Token()], "a hold that goes on is told again before")
+			if resyncs > 1 {
+				require.Equal(t, resyncs, reported[open.Token()], "an open hold is reported again before EventSynced")
 			} else {
 				open = lock(t, mutex(t, c, "open"))
-				held = cycles(t, c, 1200)
-				time.Sleep(2 * time.Second) // which is what is tested
-				held = append(held, cycles(t, c, 1)...)
+				held = lockCycles(t, c, 1200)
+				time.Sleep(2 * time.Second) // the stall under test
+				held = append(held, lockCycles(t, c, 1)...)
 			}
 		case recipes.EventHold:
-			told[ev.Hold.Token] = begun
+			reported[ev.Hold.Token] = resyncs
 			if ev.Hold.Name != "open" {
 				holds[ev.Hold.Token] = ev.Hold
 			}
 		}
-		if last, ok := holds[slices.Max(append(held, 0))]; ok && !last.Ended.IsZero() && begun > 1 {
+		if last, ok := holds[slices.Max(append(held, 0))]; ok && !last.Ended.IsZero() && resyncs > 1 {
 			break
 		}
 	}
@@ -149,41 +148,40 @@ func TestFollowSlowly(t *testing.T) {
 	require.Positive(t, late)
 }
 
-// TestFollowAnotherService has another service behind the address, whose revisions mean something else.
-func TestFollowAnotherService(t *testing.T) {
+// TestFollowDetectsReplacedCluster starts a new cluster, with unrelated revisions, at the same address.
+func TestFollowDetectsReplacedCluster(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	past, stop := recipetest.Follow(t, c, recipes.Position{})
-	before := cycles(t, c, 5)
-	eventually(t, "all to be told", func() bool { return slices.Equal(before, tokensOf(past.Holds("cycles"))) })
-	was := past.Position().Service
+	history, stop := recipetest.Follow(t, c, recipes.Position{})
+	before := lockCycles(t, c, 5)
+	eventually(t, "all holds to be reported", func() bool { return slices.Equal(before, tokensOf(history.Holds("cycles"))) })
+	was := history.Position().Service
 	server.Stop()
 	o := etcdtest.Options()
 	o.Listen = server.Addr()
 	etcdtest.StartWith(t, o)
-	eventually(t, "the new service to be followed", func() bool { return past.Position().Service != was })
+	eventually(t, "the new cluster to be followed", func() bool { return history.Position().Service != was })
 	m := mutex(t, c, "other")
 	unlock(t, lock(t, m))
-	past.Shows(t, "other", "mutex  holds, released")
+	history.Shows(t, "other", "mutex  holds, released")
 	stop()
-	require.NoError(t, c.Close()) // while that one is there
+	require.NoError(t, c.Close()) // before the second server stops
 }
 
-// TestFollowFromLongAgo goes on from further back than a service can tell of without harm to others.
-func TestFollowFromLongAgo(t *testing.T) {
+func TestFollowLimitsReplay(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	store := etcd.NewStore(server.Client(t), "/lockctl", time.Minute, patience)
-	etcd.ReplayAtMost(store, 20) // of which a hold takes two
+	store := etcd.NewStore(server.Client(t), "/lockctl", time.Minute, waitTimeout)
+	etcd.SetMaxReplay(store, 20) // each hold takes two revisions
 	c, err := recipes.NewClient(store, nil)
 	require.NoError(t, err)
 	defer c.Close()
-	held := cycles(t, c, 40)
-	past, stop := recipetest.Follow(t, c, recipes.Position{Position: driver.Position{Revision: 2}})
-	told := tokensOf(past.Holds("cycles"))
-	require.Equal(t, held[len(held)-len(told):], told)
-	require.Greater(t, len(told), 8)
-	require.Less(t, len(told), 12)
+	held := lockCycles(t, c, 40)
+	history, stop := recipetest.Follow(t, c, recipes.Position{Position: driver.Position{Revision: 2}})
+	reported := tokensOf(history.Holds("cycles"))
+	require.Equal(t, held[len(held)-len(reported):], reported)
+	require.Greater(t, len(reported), 8)
+	require.Less(t, len(reported), 12)
 	stop()
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestForeignKeysBesideOurs has keys among those of a lock and of a register that no client of ours
-// writes. They are in nobody's way, and hide nothing.
-func TestForeignKeysBesideOurs(t *testing.T) {
+// TestForeignKeysAreIgnored mixes foreign keys in with those of a lock and a register. They must neither block nor hide
+// anything.
+func TestForeignKeysAreIgnored(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client, ctx := server.Client(t), context.Background()
@@ -32,22 +32,22 @@ func TestForeignKeysBesideOurs(t *testing.T) {
 		"/tail", "/tail/lock", "/tail/lock/other", "/dedup/1.1", "/dedup/lock/job/1", "/void/1", "/void/lock/job/1", "/session/1", "/session/1/1", "/strange/job/1",
 		"/register/job/1", "/register/job/value/1",
 	} {
-		put(key, "\xff{rubbish", clientv3.WithLease(lease.ID))
+		put(key, "\xff{garbage", clientv3.WithLease(lease.ID))
 	}
 	put("/lock/job/value", "a value")
 	put("/lock/job/1", strings.Repeat("x", 1<<20))
-	for i := range 20 { // so many that entering doesn't read them all
+	for i := range 20 { // more than Enter reads
 		put(fmt.Sprintf("/lock/job/2-%x", i), "without a lease")
 	}
-	put("/tail/lock/job", "2-1") // to wait for that would take forever
+	put("/tail/lock/job", "2-1") // a waiter would wait for this key forever
 
-	early := view(t, dial(t, "etcd://"+server.Addr(), nil))
+	early := startViewer(t, dial(t, "etcd://"+server.Addr(), nil))
 	a, b := dial(t, "etcd://"+server.Addr(), nil), dial(t, "etcd://"+server.Addr(), nil)
-	for range 2 { // then the tail is ours
+	for range 2 { // in the second round, the driver has written the tail key
 		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAside(ctx, mutex(t, b, "job"))
-		queued(t, a, 2)
-		early.until(t, "the watch to show both", func() bool { return early.locks["job"] == 2 })
+		waiter := lockAsync(ctx, mutex(t, b, "job"))
+		awaitQueueLen(t, a, 2)
+		early.until(t, "the watch to show both entries", func() bool { return early.locks["job"] == 2 })
 		objects, err := b.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLock}})
 		require.NoError(t, err)
 		require.Len(t, objects, 1)
@@ -68,8 +68,7 @@ func TestForeignKeysBesideOurs(t *testing.T) {
 	}
 }
 
-// TestValueWithALease has another program write a register's value with a lease. Ours replace it.
-func TestValueWithALease(t *testing.T) {
+func TestUpdateDetachesRegisterFromForeignLease(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client, ctx := server.Client(t), context.Background()
@@ -86,23 +85,22 @@ func TestValueWithALease(t *testing.T) {
 	require.NoError(t, err)
 	v, err = r.Get(ctx)
 	require.NoError(t, err)
-	require.Equal(t, 8, v.Value, "it stays when the lease is gone")
+	require.Equal(t, 8, v.Value, "the value outlives the lease")
 }
 
-// TestEntryWrittenOver has another program write over a holder's entry, without its lease. A watch shows
-// what a list does.
-func TestEntryWrittenOver(t *testing.T) {
+// TestOverwrittenEntryCountsAsDeleted overwrites a holder's entry without its lease. Watch must agree with List.
+func TestOverwrittenEntryCountsAsDeleted(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
 	hold := lock(t, mutex(t, c, "job"))
-	v := view(t, c)
+	v := startViewer(t, c)
 	v.until(t, "the watch to show the holder", func() bool { return v.locks["job"] == 1 })
 	entries := keys(t, server, "/lockctl/lock/job/")
 	require.Len(t, entries, 1)
-	_, err := server.Client(t).Put(context.Background(), entries[0], "rubbish")
+	_, err := server.Client(t).Put(context.Background(), entries[0], "garbage")
 	require.NoError(t, err)
-	queued(t, c, 0)
-	v.until(t, "the watch to show none", func() bool { return v.locks["job"] == 0 })
+	awaitQueueLen(t, c, 0)
+	v.until(t, "the watch to show no entries", func() bool { return v.locks["job"] == 0 })
 	unlock(t, hold)
 }

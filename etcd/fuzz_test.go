@@ -10,8 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// FuzzKey has anything for a key below the root, and for its value. What is taken for an entry is found
-// again by what is known of it.
+// FuzzKey parses arbitrary keys below the root. If a key is accepted as an entry, the entry must map back to that key.
 func FuzzKey(f *testing.F) {
 	for _, key := range []string{
 		"lock/job/2d1f-1", "lock/jobs%2Fdaily/2d1f", "lock/job/value", "register/job/value", "claim/mails%00/value", "claim/mails%001/2d1f-2",
@@ -27,7 +26,7 @@ func FuzzKey(f *testing.F) {
 			{Prefix: true}, {Name: name, Prefix: true}, {Space: driver.SpaceLock, Name: name, Prefix: true},
 			{Space: driver.SpaceLock, Name: name}, {Space: driver.SpaceRegister, Name: name}, {Raw: "/root/lock/job"},
 		} {
-			q, ok := s.queue(string(kv.Key), scope)
+			q, ok := s.queueOf(string(kv.Key), scope)
 			if !ok {
 				continue
 			}
@@ -36,12 +35,12 @@ func FuzzKey(f *testing.F) {
 				continue
 			}
 			require.True(t, scope.Has(q))
-			require.True(t, strings.HasPrefix(string(kv.Key), s.scopePrefix(scope)), "the service finds it")
+			require.True(t, strings.HasPrefix(string(kv.Key), s.scopePrefix(scope)), "the scope's prefix covers the key")
 			require.Equal(t, string(kv.Key), s.prefix(q)+entry.ID)
 			require.Equal(t, string(kv.Key), entry.Handle.(*handle).key)
 			require.Equal(t, q.IsRegister(), entry.Session == "")
 			if q.Raw == "" {
-				again, ok := s.queue(string(kv.Key), driver.Scope{Space: q.Space, Name: q.Name})
+				again, ok := s.queueOf(string(kv.Key), driver.Scope{Space: q.Space, Name: q.Name})
 				require.True(t, ok)
 				require.Equal(t, q, again)
 			}

@@ -29,20 +29,20 @@ func guardedPut(t testing.TB, kv clientv3.KV, value string, holds ...*recipes.Ho
 		require.NoError(t, err)
 		guards = append(guards, guard)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	resp, err := kv.Txn(ctx).If(guards...).Then(clientv3.OpPut("/guarded", value)).Commit()
 	require.NoError(t, err)
 	return resp.Succeeded
 }
 
-func TestGuardRefuses(t *testing.T) {
+func TestGuardRejectsInvalidHold(t *testing.T) {
 	t.Parallel()
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
 	defer client.Close()
 	hold := lock(t, mutex(t, client, "job"))
-	for name, hold := range map[string]*recipes.Hold{"nil": nil, "of another engine": hold} {
+	for name, hold := range map[string]*recipes.Hold{"nil": nil, "from another driver": hold} {
 		_, err := etcd.Guard(hold)
 		var invalid *recipes.InvalidError
 		require.ErrorAs(t, err, &invalid, name)
@@ -51,8 +51,7 @@ func TestGuardRefuses(t *testing.T) {
 	unlock(t, hold)
 }
 
-// TestGuardElsewhere uses a guard where the lock's keys are not seen: it refuses.
-func TestGuardElsewhere(t *testing.T) {
+func TestGuardFailsOnOtherClusterOrNamespace(t *testing.T) {
 	t.Parallel()
 	server, other := etcdtest.Start(t), etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
@@ -63,14 +62,13 @@ func TestGuardElsewhere(t *testing.T) {
 	unlock(t, hold)
 }
 
-// TestGuardLeader has a leader write what only the leader may write.
-func TestGuardLeader(t *testing.T) {
+func TestGuardHoldsUntilLeaderResigns(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	kv := server.Client(t)
 	e, err := election.New(dial(t, "etcd://"+server.Addr(), nil), "scheduler", nil)
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	lead, err := e.Campaign(ctx, "a")
 	require.NoError(t, err)

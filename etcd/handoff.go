@@ -13,54 +13,54 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Who waits by Await has to make a watch, read, and read again when it fires. That is right
-// for those who wait for long. For sessions that take turns at one lock as fast as they can
-// it is most of the work. These keep watches on removals from the queue, for as long as they come back to it
-// within moments.
+// Each call to Await creates a watch and reads once, and the waiter reads again when the watch fires. That is fine for
+// long waits, but it dominates the cost when sessions contend for one lock continuously. Such sessions instead keep
+// watches on deletions open, for as long as they keep returning to the queue.
 //
-// Where few are ahead, one watch has all removals. It tells, in the order in which they happened, of
-// everything that was ahead and of the own entry too, so nothing has to be read. The price is that each
-// session hears of every removal.
+// A waiter with few entries ahead of it watches all deletions in the queue. The watch reports the deletions of those
+// entries and of the waiter's own entry in order, so no read is needed. The cost is that every session receives every
+// deletion.
 //
-// Where more are ahead, a watch has those of one other session: who takes turns is mostly behind the same one. So one
-// session hears of a removal, and is told whether it is the first (successor.go), or reads that.
+// A waiter further back watches only the deletions of its predecessor's session, which under continuous contention is
+// usually the same session each time. Only one session then receives each deletion. It learns that it is first from a
+// notification (see successor.go) or from a read.
 
 const (
-	// turnTime is for how long a session that waited and became the first counts as one that
-	// takes turns, and how long a removal watch outlasts its last use.
-	turnTime = 500 * time.Millisecond
-	// mostAhead is how many may be ahead of who waits by a watch on all removals.
-	mostAhead = 3
-	// mostRemovals is how many a removal watch remembers. Who entered before the oldest
-	// of them reads the queue.
-	mostRemovals = 512
+	// contentionWindow is how long a session counts as contending for a queue after it waited and became first. It is
+	// also how long an unused removal watch stays open.
+	contentionWindow = 500 * time.Millisecond
+	// maxAheadToWatchAll is the maximum number of entries ahead of a waiter that watches all deletions.
+	maxAheadToWatchAll = 3
+	// maxRemovals is how many deletions a removal watch remembers. A waiter that entered before the oldest of them
+	// reads the queue.
+	maxRemovals = 512
 )
 
-// removalWatches are those of a session, by the prefixes of the keys. There is one for each queue that it takes turns
-// at, if only to say so.
+// removalWatches holds a session's removal watches by key prefix. Each queue that the session is contending for has one
+// under the queue's prefix. That watch marks the queue as contended even if it is never started.
 type removalWatches struct {
 	mu       sync.Mutex
 	byPrefix map[string]*removalWatch
 }
 
-// A removalWatch is for removals from a queue, either all of them or those of one session.
+// A removalWatch records the deletions from a queue: either all of them, or those of one session's entries.
 type removalWatch struct {
 	prefix string
-	ctx    context.Context // ends with the watch
+	ctx    context.Context // canceled when the watch ends
 	stop   context.CancelFunc
 
-	// Guarded by removalWatches.
-	begun  bool        // it is not before someone waits by it
-	users  int         // who wait by it
-	expiry *time.Timer // ends it when it was not used for a while
+	// Guarded by removalWatches.mu.
+	started bool        // false until the first waiter uses the watch
+	users   int         // current number of waiters
+	expiry  *time.Timer // drops the watch after it has been idle for contentionWindow
 
-	made chan struct{} // closed when since is set
+	ready chan struct{} // closed when etcd has created the watch and since is set
 
 	mu      sync.Mutex
-	since   int64            // removals after this revision are known
-	removed map[string]int64 // the revisions of removals, by key
-	order   []string         // their keys, the oldest first
-	changed chan struct{}    // closed at each removal, then replaced
+	since   int64            // all deletions after this revision are known
+	removed map[string]int64 // deletion revision by key
+	order   []string         // the keys of removed, oldest first
+	changed chan struct{}    // closed and replaced after each batch of deletions
 }
 
 // Advance implements driver.Advancer.
@@ -68,13 +68,13 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	h, prefix := own.Handle.(*handle), s.store.prefix(own.Queue)
 	waiter := s.waiters.add(h.key)
 	defer s.waiters.remove(h.key)
-	if h.knowsAhead && len(h.ahead) <= mostAhead {
+	if h.knowsAhead && len(h.ahead) <= maxAheadToWatchAll {
 		first, err := s.awaitAll(ctx, prefix, own)
 		if first || err != nil {
 			return nil, err
 		}
 	}
-	gone, err := s.awaitOne(ctx, prefix, own, ahead, waiter.told)
+	gone, err := s.awaitOne(ctx, prefix, own, ahead, waiter.notified)
 	if !gone && err == nil {
 		err = s.Await(ctx, ahead)
 	}
@@ -83,15 +83,15 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	}
 	next, err := s.aheadAfterWait(ctx, own, waiter)
 	if err == nil && next == nil {
-		s.takesTurns(prefix)
+		s.markContended(prefix)
 	}
 	return next, err
 }
 
-// aheadAfterWait is Ahead for an entry that is likely to be the first. One that is not reads twice, but no hand-off
-// waits for that.
+// aheadAfterWait is Ahead, optimized for an entry that is probably first. If the entry is not first, it costs two
+// reads, but those do not delay a handoff.
 func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry, w *waiter) (*driver.Entry, error) {
-	first, err := s.toldFirst(ctx, own, w)
+	first, err := s.notifiedFirst(ctx, own, w)
 	if !first && err == nil {
 		first, err = s.readFirst(ctx, own)
 	}
@@ -101,11 +101,10 @@ func (s *session) aheadAfterWait(ctx context.Context, own driver.Entry, w *waite
 	return s.Ahead(ctx, own)
 }
 
-// awaitAll waits by the watch on all removals, and reports whether own is the first. If
-// not, nothing is known: there is no such watch, it has ended, or the wait is too long
-// for one.
+// awaitAll waits on the watch of all deletions, and reports whether own is first. A false result is inconclusive: there
+// is no such watch, the watch ended, or the wait exceeded contentionWindow.
 func (s *session) awaitAll(ctx context.Context, prefix string, own driver.Entry) (first bool, err error) {
-	w, err := s.useRemovals(ctx, prefix, prefix)
+	w, err := s.acquireRemovals(ctx, prefix, prefix)
 	if w == nil || err != nil {
 		return false, err
 	}
@@ -117,21 +116,21 @@ func (s *session) awaitAll(ctx context.Context, prefix string, own driver.Entry)
 	return s.awaitRemovals(ctx, w, own.Handle.(*handle), ahead, asOf, nil)
 }
 
-// awaitOne waits until an entry is gone, or has changed, by the watch on the removals of its session. If it reports
-// false, nothing is known, as with awaitAll.
-func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver.Entry, told <-chan struct{}) (gone bool, err error) {
+// awaitOne waits on the watch of the deletions of ahead's session, and reports whether ahead was removed or changed. As
+// with awaitAll, a false result is inconclusive.
+func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver.Entry, notified <-chan struct{}) (gone bool, err error) {
 	lease, _, ours := strings.Cut(ahead.ID, "-")
 	if !ours {
 		return false, nil
 	}
-	w, err := s.useRemovals(ctx, prefix, prefix+lease+"-")
+	w, err := s.acquireRemovals(ctx, prefix, prefix+lease+"-")
 	if w == nil || err != nil {
 		return false, err
 	}
 	defer s.releaseRemovals(w)
 	h := own.Handle.(*handle)
-	asOf := h.created        // it was there then, if it was read
-	if ahead.Revision == 0 { // the tail may have told when it was made
+	asOf := h.created        // if ahead was read, it existed at this revision
+	if ahead.Revision == 0 { // ahead came from the tail, which may record when it was created
 		asOf = ahead.Handle.(*handle).created
 	}
 	if since := w.knownSince(); since > asOf {
@@ -141,14 +140,14 @@ func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver
 		}
 		asOf = since
 	}
-	return s.awaitRemovals(ctx, w, h, []string{ahead.Handle.(*handle).key}, asOf, told)
+	return s.awaitRemovals(ctx, w, h, []string{ahead.Handle.(*handle).key}, asOf, notified)
 }
 
-// awaitRemovals waits until keys are gone that were there as of a revision or later, or own is told that it is the
-// first. It reports false if the watch does not know, or not soon.
-func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handle, keys []string, asOf int64, told <-chan struct{}) (gone bool, err error) {
-	long := time.NewTimer(s.store.turnTime)
-	defer long.Stop()
+// awaitRemovals waits until all keys, which existed at revision asOf or later, are deleted, or until notified is
+// closed. It returns false if the watch does not reach back to asOf, ends, or takes longer than contentionWindow.
+func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handle, keys []string, asOf int64, notified <-chan struct{}) (gone bool, err error) {
+	timeout := time.NewTimer(s.store.contentionWindow)
+	defer timeout.Stop()
 	for {
 		w.mu.Lock()
 		changed := w.changed
@@ -160,17 +159,17 @@ func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handl
 		case !known:
 			return false, nil
 		case removed:
-			return false, s.missing(ctx)
+			return false, s.missingError(ctx)
 		case len(keys) == 0:
 			return true, nil
 		}
 		select {
 		case <-changed:
-		case <-told:
+		case <-notified:
 			return true, nil
 		case <-w.ctx.Done():
 			return false, nil
-		case <-long.C:
+		case <-timeout.C:
 			return false, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
@@ -178,8 +177,8 @@ func (s *session) awaitRemovals(ctx context.Context, w *removalWatch, own *handl
 	}
 }
 
-// aheadSince returns the keys ahead of own as of a revision from which on the watch knows
-// of removals. ok is false if they are too many.
+// aheadSince returns the keys ahead of own as of a revision that w covers. ok is false if the queue is too long to
+// read.
 func (s *session) aheadSince(ctx context.Context, w *removalWatch, own driver.Entry) (ahead []string, asOf int64, ok bool, err error) {
 	h := own.Handle.(*handle)
 	since := w.knownSince()
@@ -198,44 +197,44 @@ func (s *session) aheadSince(ctx context.Context, w *removalWatch, own driver.En
 		}
 	}
 	if !found {
-		return nil, 0, false, s.missing(ctx)
+		return nil, 0, false, s.missingError(ctx)
 	}
 	return ahead, resp.Header.Revision, true, nil
 }
 
-// takesTurns notes that the session waited in a queue and became the first.
-func (s *session) takesTurns(prefix string) {
+// markContended records that the session waited in a queue and became first.
+func (s *session) markContended(prefix string) {
 	s.removals.mu.Lock()
 	defer s.removals.mu.Unlock()
-	if w := s.removalWatch(prefix); !w.begun { // one that has begun outlasts its last user
-		w.expiry.Reset(s.store.turnTime)
+	if w := s.removalWatchLocked(prefix); !w.started { // releaseRemovals resets the timer of a started watch
+		w.expiry.Reset(s.store.contentionWindow)
 	}
 }
 
-// removalWatch returns that of a prefix, which need not have begun. It is called with s.removals.mu held.
-func (s *session) removalWatch(prefix string) *removalWatch {
+// removalWatchLocked returns the watch for prefix, adding an unstarted one if needed. s.removals.mu must be held.
+func (s *session) removalWatchLocked(prefix string) *removalWatch {
 	if s.removals.byPrefix == nil {
 		s.removals.byPrefix = map[string]*removalWatch{}
 	}
 	w := s.removals.byPrefix[prefix]
 	if w == nil {
-		w = &removalWatch{prefix: prefix, removed: map[string]int64{}, changed: make(chan struct{}), made: make(chan struct{})}
+		w = &removalWatch{prefix: prefix, removed: map[string]int64{}, changed: make(chan struct{}), ready: make(chan struct{})}
 		w.ctx, w.stop = context.WithCancel(s.ctx)
-		w.expiry = time.AfterFunc(s.store.turnTime, func() { s.expireRemovals(w) })
+		w.expiry = time.AfterFunc(s.store.contentionWindow, func() { s.expireRemovals(w) })
 		s.removals.byPrefix[prefix] = w
 	}
 	return w
 }
 
-// useRemovals returns the watch on the removals of a prefix, once it is made, for as long as the caller waits by it. It
-// is nil if the session does not take turns at the queue.
-func (s *session) useRemovals(ctx context.Context, queue, prefix string) (*removalWatch, error) {
-	w := s.beginRemovals(queue, prefix)
+// acquireRemovals returns the removal watch for prefix once etcd has created it, or nil if the session is not
+// contending for the queue. The caller must pass a non-nil watch to releaseRemovals.
+func (s *session) acquireRemovals(ctx context.Context, queue, prefix string) (*removalWatch, error) {
+	w := s.startRemovals(queue, prefix)
 	if w == nil {
 		return nil, nil
 	}
 	select {
-	case <-w.made:
+	case <-w.ready:
 		return w, nil
 	case <-w.ctx.Done():
 	case <-ctx.Done():
@@ -244,22 +243,23 @@ func (s *session) useRemovals(ctx context.Context, queue, prefix string) (*remov
 	return nil, ctx.Err()
 }
 
-func (s *session) beginRemovals(queue, prefix string) *removalWatch {
+// startRemovals is acquireRemovals without the wait for etcd to create the watch.
+func (s *session) startRemovals(queue, prefix string) *removalWatch {
 	s.removals.mu.Lock()
 	defer s.removals.mu.Unlock()
 	all := s.removals.byPrefix[queue]
 	if all == nil {
 		return nil
 	}
-	if prefix != queue && all.begun && all.users == 0 { // more are ahead than before
-		s.dropRemovals(all)
-		s.removalWatch(queue)
+	if prefix != queue && all.started && all.users == 0 { // the queue has grown too long to watch all deletions
+		s.dropRemovalsLocked(all)
+		s.removalWatchLocked(queue)
 	}
-	w := s.removalWatch(prefix)
-	if !w.begun && !s.running.Go(func() { s.watchRemovals(w) }) {
+	w := s.removalWatchLocked(prefix)
+	if !w.started && !s.running.Go(func() { s.watchRemovals(w) }) {
 		return nil
 	}
-	w.begun = true
+	w.started = true
 	w.users++
 	return w
 }
@@ -268,21 +268,21 @@ func (s *session) releaseRemovals(w *removalWatch) {
 	s.removals.mu.Lock()
 	defer s.removals.mu.Unlock()
 	if w.users--; w.users == 0 {
-		w.expiry.Reset(s.store.turnTime)
+		w.expiry.Reset(s.store.contentionWindow)
 	}
 }
 
-// expireRemovals ends a removal watch that was not used for a while.
+// expireRemovals drops w unless it is in use.
 func (s *session) expireRemovals(w *removalWatch) {
 	s.removals.mu.Lock()
 	defer s.removals.mu.Unlock()
 	if w.users == 0 {
-		s.dropRemovals(w)
+		s.dropRemovalsLocked(w)
 	}
 }
 
-// dropRemovals ends a removal watch. It is called with s.removals.mu held.
-func (s *session) dropRemovals(w *removalWatch) {
+// dropRemovalsLocked stops and forgets w. s.removals.mu must be held.
+func (s *session) dropRemovalsLocked(w *removalWatch) {
 	w.expiry.Stop()
 	w.stop()
 	if s.removals.byPrefix[w.prefix] == w {
@@ -290,12 +290,12 @@ func (s *session) dropRemovals(w *removalWatch) {
 	}
 }
 
-// watchRemovals notes removals until the watch is dropped, or fails.
+// watchRemovals records deletions until w is dropped or fails.
 func (s *session) watchRemovals(w *removalWatch) {
 	defer func() {
 		s.removals.mu.Lock()
 		defer s.removals.mu.Unlock()
-		s.dropRemovals(w)
+		s.dropRemovalsLocked(w)
 	}()
 	stream := onStream(w.ctx, s.store.stream.Load())
 	for resp := range s.store.client.Watch(stream, w.prefix,
@@ -305,22 +305,22 @@ func (s *session) watchRemovals(w *removalWatch) {
 			return
 		case resp.Created:
 			w.since = resp.Header.Revision
-			close(w.made)
+			close(w.ready)
 		default:
-			s.store.see(resp.Header.Revision)
-			w.note(resp.Events)
+			s.store.observeRevision(resp.Header.Revision)
+			w.record(resp.Events)
 		}
 	}
 }
 
-// knownSince is the revision after which the watch knows of removals.
+// knownSince returns the revision after which w knows all deletions.
 func (w *removalWatch) knownSince() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.since
 }
 
-func (w *removalWatch) note(events []*clientv3.Event) {
+func (w *removalWatch) record(events []*clientv3.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, ev := range events {
@@ -331,7 +331,7 @@ func (w *removalWatch) note(events []*clientv3.Event) {
 		w.removed[key] = ev.Kv.ModRevision
 		w.order = append(w.order, key)
 	}
-	for len(w.order) > mostRemovals {
+	for len(w.order) > maxRemovals {
 		oldest := w.order[0]
 		w.order = w.order[1:]
 		w.since = max(w.since, w.removed[oldest])

@@ -50,7 +50,7 @@ func (h *harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	options := &etcd.Options{Root: o.Root, TTL: o.TTL}
 	options.Client.Owner.Label = o.Label
 	options.Client.Trace = o.Trace
-	options.Client.ConnectTimeout = time.Minute // a busy machine is not what is tested
+	options.Client.ConnectTimeout = time.Minute // tolerate a slow machine
 	options.Client.CloseTimeout = time.Minute
 	c, err := etcd.Dial(context.Background(), "etcd://"+strings.Join(addrs, ","), options)
 	require.NoError(t, err)
@@ -117,8 +117,8 @@ func queueKey(root, name string) string {
 	return root + "/" + driver.SpaceLock + "/" + driver.Escape(name) + "/"
 }
 
-// Foreign puts keys that are no entries of the queue: below the name, without a
-// lease, with a name of another form.
+// Foreign writes keys that are not entries of the queue: a nested key, one with a malformed ID, and one without a
+// lease.
 func (h *harness) Foreign(t testing.TB, root, name string) {
 	t.Helper()
 	lease, err := h.client.Grant(context.Background(), 600)
@@ -147,7 +147,7 @@ func (h *harness) Remove(t testing.TB, root, name string) {
 
 func (h *harness) Left(t testing.TB, root string) []string {
 	t.Helper()
-	resp, err := h.client.Get(context.Background(), root, clientv3.WithPrefix()) // with keys only, leases are left out
+	resp, err := h.client.Get(context.Background(), root, clientv3.WithPrefix()) // WithKeysOnly would omit the leases
 	require.NoError(t, err)
 	var left []string
 	for _, kv := range resp.Kvs {

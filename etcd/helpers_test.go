@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -18,11 +20,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const patience = testwait.Patience
+const waitTimeout = testwait.Patience
 
 var eventually = testwait.Eventually
 
-// dial makes a client that is closed, successfully, when the test ends.
+// dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
 	t.Helper()
 	var o etcd.Options
@@ -30,7 +32,7 @@ func dial(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
 		o = *opts
 	}
 	if o.Client.ConnectTimeout == 0 {
-		o.Client.ConnectTimeout = time.Minute // a busy machine is not what is tested
+		o.Client.ConnectTimeout = time.Minute // tolerate a slow machine
 	}
 	if o.Client.CloseTimeout == 0 {
 		o.Client.CloseTimeout = time.Minute
@@ -39,6 +41,18 @@ func dial(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
+}
+
+// newEtcdClient returns an etcd client that is closed when the test ends.
+func newEtcdClient(t testing.TB, addr string, interceptors ...grpc.UnaryClientInterceptor) *clientv3.Client {
+	t.Helper()
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{addr}, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(interceptors...)},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	return client
 }
 
 func mutex(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {
@@ -65,16 +79,16 @@ func unlock(t testing.TB, h *recipes.Hold) {
 	locktest.Unlock(t, h)
 }
 
-// attempt is a call to Lock that runs while the test goes on.
+// An attempt is a call to Lock that runs in the background.
 type attempt = locktest.Attempt[*recipes.Hold]
 
-func lockAside(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
+func lockAsync(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
 
-// queued waits until the queue of the lock has n entries.
-func queued(t testing.TB, c *recipes.Client, n int) {
+// awaitQueueLen waits until the lock "job" has n entries.
+func awaitQueueLen(t testing.TB, c *recipes.Client, n int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d entries in the queue of the lock job", n), func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		l, err := c.Inspect(ctx, "job")
 		require.NoError(t, err)
@@ -82,7 +96,7 @@ func queued(t testing.TB, c *recipes.Client, n int) {
 	})
 }
 
-// keys are the keys on the server that begin with the prefix.
+// keys returns the server's keys that have the prefix.
 func keys(t testing.TB, server *etcdtest.Server, prefix string) []string {
 	t.Helper()
 	c := server.Client(t)
@@ -96,13 +110,12 @@ func keys(t testing.TB, server *etcdtest.Server, prefix string) []string {
 	return found
 }
 
-// noClients waits until no goroutine of a client runs, neither ours nor one of the
-// client library. Servers in the process have goroutines of their own. It is for
-// tests that are not parallel.
-func noClients(t testing.TB) {
+// awaitNoClientGoroutines waits until all goroutines of the driver, package recipes and the etcd client have exited. It
+// ignores those of in-process servers, and cannot be used in parallel tests.
+func awaitNoClientGoroutines(t testing.TB) {
 	t.Helper()
 	stacks := make([]byte, 4<<20)
-	eventually(t, "all goroutines of clients to end", func() bool {
+	eventually(t, "all client goroutines to exit", func() bool {
 		text := string(stacks[:runtime.Stack(stacks, true)])
 		for _, where := range []string{"etcd/client/v3.(", "lockctl/etcd.(", "lockctl/recipes.("} {
 			if strings.Contains(text, where) {

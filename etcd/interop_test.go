@@ -19,9 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestForeignKeyInAPath has a key beside the entries of a path that is named as those of our
-// registers are. It is in nobody's way.
-func TestForeignKeyInAPath(t *testing.T) {
+func TestPathLockIgnoresKeyNamedLikeRegister(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	_, err := server.Client(t).Put(context.Background(), "/shared/path/value", "foreign")
@@ -31,8 +29,8 @@ func TestForeignKeyInAPath(t *testing.T) {
 	require.Equal(t, []string{"/shared/path/value"}, keys(t, server, "/shared/"))
 }
 
-// TestInteropWithConcurrency has etcd's own mutexes and ours contend for one path.
-func TestInteropWithConcurrency(t *testing.T) {
+// TestInteropExcludesConcurrencyMutex contends with etcd's concurrency.Mutex for one path.
+func TestInteropExcludesConcurrencyMutex(t *testing.T) {
 	t.Parallel()
 	const each, cycles = 3, 20
 	server := etcdtest.Start(t)
@@ -81,8 +79,7 @@ func TestInteropWithConcurrency(t *testing.T) {
 	require.Empty(t, keys(t, server, "/shared/"))
 }
 
-// TestInteropHeldByConcurrency looks at each side while the other holds.
-func TestInteropHeldByConcurrency(t *testing.T) {
+func TestInteropEachSideSeesTheOtherHolder(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	m := mutexAt(t, dial(t, "etcd://"+server.Addr(), nil), "/shared/path")
@@ -95,9 +92,9 @@ func TestInteropHeldByConcurrency(t *testing.T) {
 	require.NoError(t, foreign.Lock(ctx))
 	_, err = m.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.ErrorContains(t, err, "held by another program", "its holder is not known")
-	waiter := lockAside(ctx, m)
-	eventually(t, "the waiter to be in line", func() bool { return len(keys(t, server, "/shared/path/")) == 2 })
+	require.ErrorContains(t, err, "held by another program", "the holder is unknown")
+	waiter := lockAsync(ctx, m)
+	eventually(t, "the waiter to be queued", func() bool { return len(keys(t, server, "/shared/path/")) == 2 })
 	require.NoError(t, foreign.Unlock(ctx))
 	hold := waiter.Granted(t)
 
@@ -107,9 +104,8 @@ func TestInteropHeldByConcurrency(t *testing.T) {
 	require.NoError(t, foreign.Unlock(ctx))
 }
 
-// TestInteropKeysFurtherDown has a lock on a path below another lock's path, and
-// foreign keys there: none blocks the other.
-func TestInteropKeysFurtherDown(t *testing.T) {
+// TestInteropNestedPathsAreIndependent checks that locks and foreign keys below a lock's path do not block it.
+func TestInteropNestedPathsAreIndependent(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
@@ -134,29 +130,34 @@ func TestInteropKeysFurtherDown(t *testing.T) {
 	upper, lower := lock(t, mutexAt(t, c, "/shared/path")), lock(t, mutexAt(t, c, "/shared/path/1b"))
 	_, err = mutexAt(t, c, "/shared/path").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	waiter := lockAside(ctx, mutexAt(t, c, "/shared/path"))
+	waiter := lockAsync(ctx, mutexAt(t, c, "/shared/path"))
 	unlock(t, upper)
 	unlock(t, waiter.Granted(t))
 	unlock(t, lower)
 }
 
-// ctl is a running "etcdctl lock".
-type ctl struct {
+// An etcdctlLock is a running "etcdctl lock" process.
+type etcdctlLock struct {
 	cmd  *exec.Cmd
-	held chan struct{} // closed when it has printed the key that it holds
-	done chan struct{} // closed when it has ended
+	held chan struct{} // closed when it prints the key that it holds
+	done chan struct{} // closed when it exits
 }
 
-func startCtl(t testing.TB, addr, prefix string) *ctl {
+// requireEtcdctl skips the test if etcdctl is not installed, or fails it in CI.
+func requireEtcdctl(t testing.TB) {
 	t.Helper()
-	path, err := exec.LookPath("etcdctl")
-	if err != nil {
+	if _, err := exec.LookPath("etcdctl"); err != nil {
 		if os.Getenv("CI") != "" {
 			t.Fatal("etcdctl is not installed")
 		}
 		t.Skip("etcdctl is not installed")
 	}
-	c := &ctl{cmd: exec.Command(path, "--endpoints="+addr, "lock", prefix), held: make(chan struct{}), done: make(chan struct{})}
+}
+
+func startEtcdctlLock(t testing.TB, addr, prefix string) *etcdctlLock {
+	t.Helper()
+	requireEtcdctl(t)
+	c := &etcdctlLock{cmd: exec.Command("etcdctl", "--endpoints="+addr, "lock", prefix), held: make(chan struct{}), done: make(chan struct{})}
 	c.cmd.Env = append(os.Environ(), "ETCDCTL_API=3")
 	out, err := c.cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -168,23 +169,23 @@ func startCtl(t testing.TB, addr, prefix string) *ctl {
 				close(c.held)
 			}
 		}
-		_ = c.cmd.Wait() // it ends by a signal
+		_ = c.cmd.Wait() // it always exits on a signal
 	}()
 	t.Cleanup(func() {
-		_ = c.cmd.Process.Kill() // unless it has ended
+		_ = c.cmd.Process.Kill() // fails if it has already exited
 		<-c.done
 	})
 	return c
 }
 
-func (c *ctl) waitFor(t testing.TB, what string, happened <-chan struct{}) {
+func (c *etcdctlLock) waitFor(t testing.TB, what string, happened <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-happened:
 	case <-c.done:
-		t.Fatalf("etcdctl ended while the test waited for %s", what)
-	case <-time.After(patience):
-		t.Fatalf("waited %v for %s", patience, what)
+		t.Fatalf("etcdctl exited while the test waited for %s", what)
+	case <-time.After(waitTimeout):
+		t.Fatalf("waited %v for %s", waitTimeout, what)
 	}
 }
 
@@ -193,19 +194,19 @@ func TestInteropWithEtcdctl(t *testing.T) {
 	server := etcdtest.Start(t)
 	m := mutexAt(t, dial(t, "etcd://"+server.Addr(), nil), "/shared/path")
 	ctx := context.Background()
-	inLine := func() bool { return len(keys(t, server, "/shared/path/")) == 2 }
+	bothQueued := func() bool { return len(keys(t, server, "/shared/path/")) == 2 }
 
-	other := startCtl(t, server.Addr(), "/shared/path")
+	other := startEtcdctlLock(t, server.Addr(), "/shared/path")
 	other.waitFor(t, "etcdctl to hold the lock", other.held)
 	_, err := m.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	waiter := lockAside(ctx, m)
-	eventually(t, "the waiter to be in line", inLine)
+	waiter := lockAsync(ctx, m)
+	eventually(t, "the waiter to be queued", bothQueued)
 	require.NoError(t, other.cmd.Process.Signal(os.Interrupt))
 	hold := waiter.Granted(t)
 
-	other = startCtl(t, server.Addr(), "/shared/path")
-	eventually(t, "etcdctl to be in line", inLine)
+	other = startEtcdctlLock(t, server.Addr(), "/shared/path")
+	eventually(t, "etcdctl to be queued", bothQueued)
 	select {
 	case <-other.held:
 		t.Fatal("etcdctl holds the lock that we hold")

@@ -12,21 +12,21 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// handle is what the engine remembers of an entry.
+// A handle is the driver's private data for an entry.
 type handle struct {
-	key     string
-	created int64
-	asked   time.Time // when Enter began
-	// replacing is the latest version that Update has sent a request to replace.
+	key       string
+	created   int64     // create revision
+	enteredAt time.Time // when Enter was called
+	// replacing is the latest version that an Update request has tried to replace.
 	replacing atomic.Uint64
-	// ahead has the keys ahead as of the revision created, if all of them were read.
+	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.
 	ahead      []string
 	knowsAhead bool
-	dropTail   bool        // the queue was long once and is short again: its tail can go
-	successors *successors // once it is the first of a crowded queue
+	dropTail   bool        // the queue is short again, so Leave deletes its tail key
+	successors *successors // set when the entry becomes first in a crowded queue
 }
 
-// prefix is where a queue's keys begin.
+// prefix returns the common prefix of a queue's keys.
 func (s *store) prefix(q driver.Queue) string {
 	if q.Raw != "" {
 		return q.Raw + "/"
@@ -34,36 +34,35 @@ func (s *store) prefix(q driver.Queue) string {
 	return s.root + "/" + q.Space + "/" + driver.Escape(q.Name) + "/"
 }
 
-// tail is the key that tells of a long queue who was the last to enter it, see tail.go.
-func (s *store) tail(q driver.Queue) string {
-	return s.tails() + q.Space + "/" + driver.Escape(q.Name)
+// tailKey returns the key that records the last entry of a long queue. See tail.go.
+func (s *store) tailKey(q driver.Queue) string {
+	return s.tailPrefix() + q.Space + "/" + driver.Escape(q.Name)
 }
 
-func (s *store) tails() string { return s.root + "/tail/" }
+func (s *store) tailPrefix() string { return s.root + "/tail/" }
 
-// sessionKey is the key of the session with that ID.
 func (s *store) sessionKey(id string) string { return s.root + "/session/" + id }
 
-// dedupPrefix is where the deduplication keys of the session with that ID begin, see dedup.go. The keys have
-// one element too few for an entry, so that every version ignores them when it lists the root.
+// dedupPrefix returns the prefix of a session's deduplication keys (see dedup.go). They have one path element fewer
+// than an entry's key, so every lockctl version ignores them when it lists the root.
 func (s *store) dedupPrefix(id string) string { return s.root + "/dedup/" + id + "." }
 
-// scopePrefix is the shortest prefix that covers a scope.
+// scopePrefix returns a key prefix that covers scope.
 func (s *store) scopePrefix(scope driver.Scope) string {
 	switch {
 	case scope.Raw != "" || !scope.Prefix:
 		return s.prefix(driver.Queue{Space: scope.Space, Name: scope.Name, Raw: scope.Raw})
 	case scope.Space == "":
 		return s.root + "/"
-	case strings.Trim(scope.Name, ".") == "": // not a prefix of longer names once escaped
+	case strings.Trim(scope.Name, ".") == "": // escaped, a name of only dots is not a prefix of longer names
 		return s.root + "/" + scope.Space + "/"
 	default:
 		return s.root + "/" + scope.Space + "/" + driver.Escape(scope.Name)
 	}
 }
 
-// queue is the queue that a key in scope belongs to.
-func (s *store) queue(key string, scope driver.Scope) (driver.Queue, bool) {
+// queueOf returns the queue that key belongs to, and reports whether that queue is in scope.
+func (s *store) queueOf(key string, scope driver.Scope) (driver.Queue, bool) {
 	if scope.Raw != "" {
 		return driver.Queue{Raw: scope.Raw}, true
 	}
@@ -78,8 +77,8 @@ func (s *store) queue(key string, scope driver.Scope) (driver.Queue, bool) {
 	return q, scope.Has(q)
 }
 
-// entry reads a key of the queue. Other keys are foreign, see isEntry, and so are those of entries
-// without a lease. A value may have one, if another program wrote it.
+// entry converts kv to an entry of q. It returns false for a foreign key: one that fails isEntryID, or a queue entry
+// without a lease. A register may have a lease, if another program wrote it.
 func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) {
 	key := string(kv.Key)
 	id, ok := strings.CutPrefix(key, s.prefix(q))
@@ -87,7 +86,7 @@ func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) 
 		Queue: q, ID: id, Revision: uint64(kv.CreateRevision), Version: uint64(kv.ModRevision),
 		Value: kv.Value, Handle: &handle{key: key, created: kv.CreateRevision},
 	}
-	ok = ok && isEntry(id, q)
+	ok = ok && isEntryID(id, q)
 	if q.IsRegister() {
 		entry.Revision = entry.Version
 		return entry, ok
@@ -96,10 +95,9 @@ func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) 
 	return entry, ok && kv.Lease != 0
 }
 
-// isEntry reports whether the last element of a key is of the form that the queue's entries have:
-// a register's value has one name; others have hexadecimal digits, with hyphens in between for ours and
-// without for those of etcd's own recipes.
-func isEntry(id string, q driver.Queue) bool {
+// isEntryID reports whether id, the last element of a key, is valid for an entry of q. A register's ID is fixed. Other
+// IDs are hexadecimal, with a hyphen if this driver created them and without one if etcd's own recipes did.
+func isEntryID(id string, q driver.Queue) bool {
 	if q.IsRegister() {
 		return id == registerID
 	}

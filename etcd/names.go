@@ -10,27 +10,27 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// To read a range, etcd looks at every key that was there since its last compaction, also at those that are gone.
-// A session that locks and unlocks again and again would get slower each time by its own past. So the names of
-// its entries grow, and it does not read those of which it has removed all.
+// A range read in etcd scans every key that has existed since the last compaction, including deleted ones. A session
+// that locks and unlocks repeatedly would be slowed down more and more by its own deleted keys. So its entry IDs
+// increase, and its reads skip the range of IDs that it has already deleted.
 
-// entryNames gives a session's entries their names, and knows from which on they may exist.
+// entryNames generates a session's entry IDs, and tracks which of the entries may still exist.
 type entryNames struct {
 	lease clientv3.LeaseID
 
 	mu      sync.Mutex
 	last    uint64
-	present map[string]presentEntries // by the prefixes of their queues
-	ids     map[string]struct{}       // of all of those
+	present map[string]presentEntries // by queue prefix
+	ids     map[string]struct{}       // IDs of all entries that may exist
 }
 
-// presentEntries are those of a session in one queue, also those that are only asked for.
+// presentEntries summarizes a session's entries in one queue, including those whose creation is in flight.
 type presentEntries struct {
 	count int
-	first uint64 // none with a smaller number is there
+	first uint64 // no entry with a lower sequence number exists
 }
 
-// next returns the ID of a new entry, and the smallest number of those that may be in the queue.
+// next returns a new entry ID, and the lowest sequence number that the session may still have in the queue.
 func (n *entryNames) next(prefix string) (id string, first uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -46,8 +46,9 @@ func (n *entryNames) next(prefix string) (id string, first uint64) {
 	return id, p.first
 }
 
-// gone notes that an entry is not there, and never will be. It is idempotent, and ignores entries of other sessions.
-func (n *entryNames) gone(prefix, id string) {
+// markRemoved records that an entry does not exist and never will. It is idempotent, and ignores entries of other
+// sessions.
+func (n *entryNames) markRemoved(prefix, id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, ok := n.ids[id]; !ok {
@@ -62,8 +63,8 @@ func (n *entryNames) gone(prefix, id string) {
 	n.present[prefix] = p
 }
 
-// removed reports whether the key is that of one of the session's entries, and the entry is known to be gone.
-func (n *entryNames) removed(key string) bool {
+// isRemoved reports whether key belongs to one of the session's entries that is known to be removed.
+func (n *entryNames) isRemoved(key string) bool {
 	id := path.Base(key)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,21 +72,21 @@ func (n *entryNames) removed(key string) bool {
 	return !present && strings.HasPrefix(id, sessionID(n.lease)+"-")
 }
 
-// none reports whether all entries are gone.
-func (n *entryNames) none() bool {
+// empty reports whether the session has no entries.
+func (n *entryNames) empty() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.present) == 0
 }
 
-// id is the name of an entry. It begins with the number of digits, so that names are in order.
+// id formats an entry ID. The sequence number is prefixed with its length, so that IDs sort numerically.
 func (n *entryNames) id(number uint64) string {
 	digits := strconv.FormatUint(number, 16)
 	return fmt.Sprintf("%x-%x%s", int64(n.lease), len(digits), digits)
 }
 
-// others are the parts of a transaction that read a queue without the session's entries before the first one.
-func (n *entryNames) others(prefix string, first uint64) []clientv3.Op {
+// readOps returns the operations that read a queue, skipping the session's entries with numbers below first.
+func (n *entryNames) readOps(prefix string, first uint64) []clientv3.Op {
 	limit := clientv3.WithLimit(readLimit)
 	return []clientv3.Op{
 		clientv3.OpGet(prefix, clientv3.WithRange(fmt.Sprintf("%s%x-", prefix, int64(n.lease))), limit),

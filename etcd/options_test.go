@@ -15,41 +15,40 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestInvalidOptions has everything that is refused before anything is sent. The
-// address is one where nothing listens.
-func TestInvalidOptions(t *testing.T) {
+// TestDialRejectsInvalidOptions checks that validation precedes any request. Nothing listens at the address.
+func TestDialRejectsInvalidOptions(t *testing.T) {
 	t.Setenv("LOCKCTL_PASSWORD", "")
 	const url = "etcd://127.0.0.1:1"
 	missing := filepath.Join(t.TempDir(), "missing")
 	cases := []struct {
-		url   string
-		opts  etcd.Options
-		field string
-		says  string
+		url     string
+		opts    etcd.Options
+		field   string
+		wantErr string
 	}{
-		{url: "", field: "backend URL", says: "must begin with etcd://"},
-		{url: "zk://127.0.0.1:1", field: "backend URL", says: "must begin with etcd://"},
-		{url: "etcd://user@127.0.0.1:1", field: "backend URL", says: "without a password"},
-		{url: url + "/a//b", field: "backend URL", says: "root"},
-		{url: url + "?ttl=15", field: "backend URL", says: "ttl"},
-		{url: url + "?ttl=25h", field: "Options.TTL", says: "24h"},
-		{url: url + "?nonsense=1", field: "backend URL", says: "nonsense"},
-		{url: url + "?cert=c", field: "backend URL", says: "cert and key together"},
-		{url: url + "?cacert=" + missing, field: "backend URL", says: missing},
-		{url: url + "?cert=" + missing + "&key=" + missing, field: "backend URL", says: missing},
-		{url: url + "?user=u&password-file=" + missing, field: "backend URL", says: missing},
-		{url: url + "?password-file=" + missing, field: "backend URL", says: "no user"},
-		{url: url + "?user=u", field: "backend URL", says: "password"},
-		{url: url, opts: etcd.Options{User: "u"}, field: "backend URL", says: "password"},
-		{url: url, opts: etcd.Options{Password: "p"}, field: "Options.User", says: "password"},
-		{url: url, opts: etcd.Options{Root: "locks"}, field: "Options.Root", says: "begin"},
-		{url: url, opts: etcd.Options{Root: "/"}, field: "Options.Root", says: "begin"},
-		{url: url, opts: etcd.Options{Root: "/a/"}, field: "Options.Root", says: "element"},
-		{url: url, opts: etcd.Options{Root: "/a b"}, field: "Options.Root", says: "printable"},
-		{url: url, opts: etcd.Options{TTL: -1}, field: "Options.TTL", says: "between"},
-		{url: url, opts: etcd.Options{TTL: 25 * time.Hour}, field: "Options.TTL", says: "between"},
-		{url: url, opts: etcd.Options{Client: recipes.ClientOptions{ConnectTimeout: -1}}, field: "ClientOptions.ConnectTimeout", says: "negative"},
-		{url: url, opts: etcd.Options{Client: recipes.ClientOptions{CloseTimeout: -1}}, field: "ClientOptions.CloseTimeout", says: "negative"},
+		{url: "", field: "backend URL", wantErr: "must begin with etcd://"},
+		{url: "zk://127.0.0.1:1", field: "backend URL", wantErr: "must begin with etcd://"},
+		{url: "etcd://user@127.0.0.1:1", field: "backend URL", wantErr: "without a password"},
+		{url: url + "/a//b", field: "backend URL", wantErr: "root"},
+		{url: url + "?ttl=15", field: "backend URL", wantErr: "ttl"},
+		{url: url + "?ttl=25h", field: "Options.TTL", wantErr: "24h"},
+		{url: url + "?nonsense=1", field: "backend URL", wantErr: "nonsense"},
+		{url: url + "?cert=c", field: "backend URL", wantErr: "cert and key together"},
+		{url: url + "?cacert=" + missing, field: "backend URL", wantErr: missing},
+		{url: url + "?cert=" + missing + "&key=" + missing, field: "backend URL", wantErr: missing},
+		{url: url + "?user=u&password-file=" + missing, field: "backend URL", wantErr: missing},
+		{url: url + "?password-file=" + missing, field: "backend URL", wantErr: "no user"},
+		{url: url + "?user=u", field: "backend URL", wantErr: "password"},
+		{url: url, opts: etcd.Options{User: "u"}, field: "backend URL", wantErr: "password"},
+		{url: url, opts: etcd.Options{Password: "p"}, field: "Options.User", wantErr: "password"},
+		{url: url, opts: etcd.Options{Root: "locks"}, field: "Options.Root", wantErr: "begin"},
+		{url: url, opts: etcd.Options{Root: "/"}, field: "Options.Root", wantErr: "begin"},
+		{url: url, opts: etcd.Options{Root: "/a/"}, field: "Options.Root", wantErr: "element"},
+		{url: url, opts: etcd.Options{Root: "/a b"}, field: "Options.Root", wantErr: "printable"},
+		{url: url, opts: etcd.Options{TTL: -1}, field: "Options.TTL", wantErr: "between"},
+		{url: url, opts: etcd.Options{TTL: 25 * time.Hour}, field: "Options.TTL", wantErr: "between"},
+		{url: url, opts: etcd.Options{Client: recipes.ClientOptions{ConnectTimeout: -1}}, field: "ClientOptions.ConnectTimeout", wantErr: "negative"},
+		{url: url, opts: etcd.Options{Client: recipes.ClientOptions{CloseTimeout: -1}}, field: "ClientOptions.CloseTimeout", wantErr: "negative"},
 	}
 	for _, c := range cases {
 		start := time.Now()
@@ -59,12 +58,12 @@ func TestInvalidOptions(t *testing.T) {
 		var invalid *recipes.InvalidError
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, c.field, invalid.Field, "%+v", c)
-		require.ErrorContains(t, err, c.says)
-		require.Less(t, time.Since(start), 4*time.Second, "nothing was asked: %+v", c)
+		require.ErrorContains(t, err, c.wantErr)
+		require.Less(t, time.Since(start), 4*time.Second, "Dial must not try to connect: %+v", c)
 	}
 }
 
-func TestOpenInvalid(t *testing.T) {
+func TestOpenRejectsNilClient(t *testing.T) {
 	t.Parallel()
 	_, err := etcd.Open(context.Background(), nil, nil)
 	var invalid *recipes.InvalidError
@@ -72,8 +71,7 @@ func TestOpenInvalid(t *testing.T) {
 	require.Equal(t, "client", invalid.Field)
 }
 
-// TestOptionsGoFirst has URLs that are overruled by options.
-func TestOptionsGoFirst(t *testing.T) {
+func TestOptionsOverrideURL(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	url := "etcd://" + server.Addr() + "/from-url?ttl=30s"
@@ -94,7 +92,7 @@ func TestOptionsGoFirst(t *testing.T) {
 	_, err := etcd.Dial(context.Background(), url, &etcd.Options{
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12}, Client: recipes.ClientOptions{ConnectTimeout: time.Second},
 	})
-	require.ErrorIs(t, err, recipes.ErrUnavailable, "TLS towards a server without")
+	require.ErrorIs(t, err, recipes.ErrUnavailable, "TLS against a plaintext server")
 	require.True(t, errors.Is(err, context.DeadlineExceeded))
 	require.ErrorContains(t, err, "does not use TLS")
 }

@@ -9,34 +9,34 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// registerID is the last element of a register's key, which has no lease.
+// registerID is the last element of a register's key. The key has no lease.
 const registerID = "value"
 
-// Swap compares the key's last revision, which no later value of the register
-// can have. If it is another, the same transaction reads what is there.
+// Swap compares the key's mod revision, which is unique to each value of the register. On a mismatch, the same
+// transaction reads the current value.
 func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	key := s.prefix(old.Queue) + registerID
 	op := clientv3.OpDelete(key)
 	if value != nil {
 		op = clientv3.OpPut(key, string(value))
 	}
-	ctx, cancel := s.attempt(ctx)
+	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
 	resp, err := s.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
 		Then(op).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
-		return driver.Entry{}, s.notSwapped(ctx, key, old, s.failed(err))
+		return driver.Entry{}, s.swapError(ctx, key, old, s.mapError(err))
 	}
-	s.see(resp.Header.Revision)
+	s.observeRevision(resp.Header.Revision)
 	if !resp.Succeeded {
-		present := driver.Entry{Queue: old.Queue}
+		current := driver.Entry{Queue: old.Queue}
 		for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
 			if e, ok := s.entry(kv, old.Queue); ok {
-				present = e
+				current = e
 			}
 		}
-		return present, driver.ErrConflict
+		return current, driver.ErrConflict
 	}
 	revision := uint64(resp.Header.Revision)
 	return driver.Entry{
@@ -45,16 +45,16 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (drive
 	}, nil
 }
 
-// notSwapped tells whether a refusal for want of space means that nothing was written,
-// see commitOnce: if the key is as it was.
-func (s *store) notSwapped(ctx context.Context, key string, old driver.Entry, refusal error) error {
-	if !isAny(refusal, rpctypes.ErrNoSpace) {
-		return refusal
+// swapError returns the error for a failed Swap. etcd may apply a write despite an out-of-space error (see commitOnce),
+// so that error becomes ErrRefused only if the key is unchanged.
+func (s *store) swapError(ctx context.Context, key string, old driver.Entry, cause error) error {
+	if !isAny(cause, rpctypes.ErrNoSpace) {
+		return cause
 	}
 	resp, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
 		Else(clientv3.OpGet(key, clientv3.WithKeysOnly())).Commit()
 	if err != nil || !resp.Succeeded {
-		return refusal // its outcome is for the caller to find out
+		return cause // the outcome is unknown
 	}
-	return &driverError{driver.ErrRefused, refusal}
+	return &driverError{driver.ErrRefused, cause}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// TestFirstWriteRemoved loses the reply to a register's first write, and has the value removed
-// before the writer looks: it is not written again.
-func TestFirstWriteRemoved(t *testing.T) {
+// TestFirstWriteIsNotRepeatedAfterDelete drops the reply to a register's first write, and deletes the value before the
+// writer can check the outcome.
+func TestFirstWriteIsNotRepeatedAfterDelete(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
 	server := startHarness(t)
@@ -36,7 +36,7 @@ func TestFirstWriteRemoved(t *testing.T) {
 		written <- err
 	}()
 	var v recipes.Versioned[int]
-	testwait.Eventually(t, "the write to be done", func() bool {
+	testwait.Eventually(t, "the write to be applied", func() bool {
 		v, err = b.Get(ctx)
 		return err == nil && v.Version != 0
 	})

@@ -11,40 +11,39 @@ import (
 	"google.golang.org/grpc"
 )
 
-// renewer renews leases over a stream that it keeps open. The client library's
-// own ways don't do: its channel doesn't tell when a renewal was sent, and its
-// single renewal opens a stream each time, which with a password means a slow
-// hash and a commit.
+// A renewer renews a lease over a long-lived stream. Neither of the client library's methods is suitable. KeepAlive
+// does not report when a renewal was sent. KeepAliveOnce opens a stream for each call, which with password
+// authentication costs a slow hash and a commit.
 type renewer struct {
-	ctx    context.Context // of the stream
-	turn   chan struct{}   // has a value while one renewal is under way
+	ctx    context.Context // parent of the stream's context
+	sem    chan struct{}   // held during a renewal; guards the fields below
 	stream pb.Lease_LeaseKeepAliveClient
 	cancel context.CancelFunc
 	failed bool  // a stream has failed since the last renewal
 	seen   int64 // the store's latest revision at the last renewal
 }
 
-// Renew asks for one renewal. If the stream turns out to have ended since it was
-// last used, it is opened again, once.
+// Renew sends one renewal. If the stream has failed since its last use, Renew retries once on a new stream.
 func (s *session) Renew(ctx context.Context) error {
 	r := &s.renewer
 	select {
-	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
+	case r.sem <- struct{}{}:
+		defer func() { <-r.sem }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	conn := s.store.client.ActiveConnection()
 	used := r.stream != nil
-	resp, err := r.ask(ctx, conn, s.lease)
+	resp, err := r.keepAlive(ctx, conn, s.lease)
 	if err != nil && used && ctx.Err() == nil {
-		resp, err = r.ask(ctx, conn, s.lease)
+		resp, err = r.keepAlive(ctx, conn, s.lease)
 	}
 	switch {
 	case err == nil && resp.TTL <= 0:
 		err = rpctypes.ErrLeaseNotFound
 	case err == nil:
-		// Behind a proxy, only these show a restore. A member may lag, but rarely by a whole renewal interval.
+		// Behind a proxy, these are the only signs of a restore. A member may lag, but rarely by a whole renewal
+		// interval.
 		if r.failed || resp.Header.GetRevision() < r.seen {
 			s.verifySoon()
 		}
@@ -52,13 +51,13 @@ func (s *session) Renew(ctx context.Context) error {
 	case err != nil && ctx.Err() != nil:
 		err = ctx.Err()
 	}
-	s.store.address.judge(err)
-	return s.store.failed(err)
+	s.store.endpoint.reconnectIfUnhealthy(err)
+	return s.store.mapError(err)
 }
 
-// ask sends one request and waits for its reply. After a failure the stream is
-// given up: a late reply must not be taken for the next one's.
-func (r *renewer) ask(ctx context.Context, conn grpc.ClientConnInterface, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+// keepAlive sends one request and waits for the reply. It discards the stream after a failure, so that a late reply
+// cannot be mistaken for the reply to the next request.
+func (r *renewer) keepAlive(ctx context.Context, conn grpc.ClientConnInterface, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	if r.stream == nil {
 		if err := r.open(ctx, conn); err != nil {
 			return nil, err
@@ -89,5 +88,5 @@ func (r *renewer) exchange(req *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveRes
 	if err := r.stream.Send(req); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return r.stream.Recv() // after an io.EOF it tells what has happened
+	return r.stream.Recv() // if Send returned io.EOF, Recv returns the actual error
 }

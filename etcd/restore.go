@@ -54,7 +54,7 @@ func (s *session) verifySoon() {
 				s.end()
 				return
 			}
-			if (err == nil || permanent(err)) && s.verifications.CompareAndSwap(requested, 0) {
+			if (err == nil || isPermanent(err)) && s.verifications.CompareAndSwap(requested, 0) {
 				return
 			}
 		}
@@ -63,7 +63,7 @@ func (s *session) verifySoon() {
 
 // verify returns errRestored if the revision has gone backward, or if a confirmed Enter or Leave was undone.
 func (s *session) verify(ctx context.Context) error {
-	ctx, cancel := s.store.attempt(ctx)
+	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
 	if err := s.verifyEntered(ctx); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (s *session) verifyEntered(ctx context.Context) error {
 	seen, confirmed := s.store.seen.Load(), s.dedup.versions()
 	resp, err := s.store.client.Get(ctx, s.dedup.prefix, clientv3.WithPrefix())
 	if err != nil {
-		return s.store.failed(err)
+		return s.store.mapError(err)
 	}
 	if err := s.store.checkRevision(seen, resp.Header.Revision); err != nil {
 		return err
@@ -94,17 +94,17 @@ func (s *session) verifyEntered(ctx context.Context) error {
 func (s *session) verifyLeft(ctx context.Context) error {
 	lease, err := s.store.client.TimeToLive(ctx, s.lease, clientv3.WithAttachedKeys())
 	if err != nil {
-		return s.store.failed(err)
+		return s.store.mapError(err)
 	}
 	for _, raw := range lease.Keys {
 		key := string(raw)
-		if strings.HasPrefix(key, s.store.tails()) || !s.names.removed(key) {
+		if strings.HasPrefix(key, s.store.tailPrefix()) || !s.names.isRemoved(key) {
 			continue
 		}
 		// The lease's keys are not read linearizably, and the entry may have been removed since.
 		resp, err := s.store.client.Get(ctx, key, clientv3.WithCountOnly())
 		if err != nil {
-			return s.store.failed(err)
+			return s.store.mapError(err)
 		}
 		if resp.Count > 0 {
 			return errRestored

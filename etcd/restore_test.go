@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestRestoreBringsAnEntryBack restores a backup in which a client holds a lock that it has released since. The
-// client's next Lock succeeds in a new session, long before a renewal.
-func TestRestoreBringsAnEntryBack(t *testing.T) {
+// TestLockAfterRestoreUsesNewSession restores a backup that contains a lock that the client has since released. The
+// next Lock must succeed without waiting for a renewal.
+func TestLockAfterRestoreUsesNewSession(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	url := "etcd://" + server.Addr()
@@ -31,9 +31,9 @@ func TestRestoreBringsAnEntryBack(t *testing.T) {
 	unlock(t, lock(t, mutex(t, dial(t, url, nil), "job")))
 }
 
-// TestRestoreEndsTheSession has a session stay idle after the restore. It must end if its own writes were
-// lost, even when other writes have raised the revision again.
-func TestRestoreEndsTheSession(t *testing.T) {
+// TestRestoreEndsIdleSession checks that a session ends if its writes were lost, even when other writes have raised the
+// revision again.
+func TestRestoreEndsIdleSession(t *testing.T) {
 	t.Parallel()
 	leave := func(t *testing.T, s driver.Session, own driver.Entry) {
 		eventually(t, "the entry to be removed", func() bool { return s.Leave(t.Context(), own) == nil })
@@ -73,9 +73,9 @@ func TestRestoreEndsTheSession(t *testing.T) {
 	}
 }
 
-// TestReconnectKeepsTheSession is the other direction: a session that enters and leaves all the time is verified
-// after each reconnect, and never ends.
-func TestReconnectKeepsTheSession(t *testing.T) {
+// TestReconnectKeepsSession checks for false positives: a busy session is verified after each reconnect, and must not
+// end.
+func TestReconnectKeepsSession(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	link := newLink(t, server)
@@ -83,7 +83,7 @@ func TestReconnectKeepsTheSession(t *testing.T) {
 	ctx := testwait.Within(t)
 	for range 10 {
 		verified := server.Calls()["LeaseTimeToLive"]
-		enter(t, session) // stays
+		enter(t, session) // never removed
 		link.Cut()
 		eventually(t, "a renewal", func() bool { return session.Renew(ctx) == nil })
 		eventually(t, "a verification", func() bool {
@@ -99,11 +99,11 @@ func TestReconnectKeepsTheSession(t *testing.T) {
 	}
 }
 
-// TestRestoreWithPasswords has a client whose auth token is newer than the backup. etcd holds its calls instead
-// of rejecting them.
-func TestRestoreWithPasswords(t *testing.T) {
+// TestRestoreReplacesAuthToken uses an auth token that is newer than the backup. etcd blocks such calls instead of
+// rejecting them.
+func TestRestoreReplacesAuthToken(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, 0)
+	server := startAuthServer(t, 0)
 	restore := server.Backup(t)
 	admin := rootClient(t, server)
 	for range 200 {

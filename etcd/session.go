@@ -19,7 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// session implements driver.Session on a lease: here its life, in queue.go its part in queues.
+// session implements driver.Session with an etcd lease. Its queue operations are in queue.go.
 type session struct {
 	store *store
 	lease clientv3.LeaseID
@@ -29,21 +29,21 @@ type session struct {
 	names entryNames
 	dedup dedupKeys
 
-	ctx      context.Context // ends with Close
+	ctx      context.Context // canceled by Close
 	stop     context.CancelFunc
-	running  lifetime.Group // every goroutine of the session
+	running  lifetime.Group // all of the session's goroutines
 	renewer  renewer
 	removals removalWatches
 	waiters  waiters
 
-	hasKey atomic.Bool            // the session's key was made
-	short  atomic.Pointer[string] // prefix of the queue that it entered last, if that was short, see wasShort
-	crowd  atomic.Pointer[crowd]  // see wasCrowded
+	hasKey     atomic.Bool                  // the session's key has been created
+	shortQueue atomic.Pointer[string]       // prefix of the last queue entered, if it was short; see wasShort
+	crowded    atomic.Pointer[crowdedQueue] // see takeCrowded
 
-	verifications atomic.Int64 // requested and not completed, see verifySoon
+	verifications atomic.Int64 // requested but not completed; see verifySoon
 
 	mu      sync.Mutex
-	rewatch context.CancelFunc // has watchEnd watch anew
+	rewatch context.CancelFunc // makes monitorKey restart its watch
 }
 
 func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
@@ -53,7 +53,7 @@ func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
 	sess.dedup = dedupKeys{prefix: s.dedupPrefix(sess.ID()), idle: map[string]int64{}}
 	sess.waiters.byKey = map[string]*waiter{}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
-	sess.renewer = renewer{ctx: sess.ctx, turn: make(chan struct{}, 1)}
+	sess.renewer = renewer{ctx: sess.ctx, sem: make(chan struct{}, 1)}
 	return sess
 }
 
@@ -64,16 +64,16 @@ func (s *session) Done() <-chan struct{} { return s.done }
 // Prompt implements driver.Prompt.
 func (s *session) Prompt() bool { return true }
 
-// Close revokes the lease, which deletes all its keys in one commit. If it has none, nobody needs to wait for that, as
-// long as the service has the request. That is known where all goes over one connection.
+// Close revokes the lease, which deletes all of its keys in one commit. If the session has no entries, Close waits only
+// until etcd has received the request, which it can confirm if all requests share one connection.
 func (s *session) Close(ctx context.Context) error {
 	ended := s.running.Close()
 	s.stop()
 	<-ended
-	if s.store.address != nil && s.names.none() && s.askForEnd(ctx) == nil {
+	if s.store.endpoint != nil && s.names.empty() && s.revokeAsync(ctx) == nil {
 		return nil
 	}
-	err := s.store.untilAnswered(ctx, func(ctx context.Context) error {
+	err := s.store.withRetry(ctx, func(ctx context.Context) error {
 		_, err := s.store.client.Revoke(ctx, s.lease)
 		return err
 	})
@@ -83,12 +83,13 @@ func (s *session) Close(ctx context.Context) error {
 	return err
 }
 
-// askForEnd sends the request to revoke the lease, and does not wait for the commit. The answer to what it reads behind
-// that on the same connection tells that the service has the request.
-func (s *session) askForEnd(ctx context.Context) error {
-	end, cancel := context.WithCancel(clientv3.WithRequireLeader(context.WithoutCancel(ctx))) // or closing the client ends it
+// revokeAsync sends the revoke request without waiting for the commit. It then reads a key on the same connection. The
+// reply to that read proves that etcd has received the request.
+func (s *session) revokeAsync(ctx context.Context) error {
+	// The request must not be canceled when the client is closed after this call.
+	streamCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(context.WithoutCancel(ctx)))
 	defer context.AfterFunc(ctx, cancel)()
-	request, err := s.store.client.ActiveConnection().NewStream(end, &grpc.StreamDesc{}, pb.Lease_LeaseRevoke_FullMethodName)
+	request, err := s.store.client.ActiveConnection().NewStream(streamCtx, &grpc.StreamDesc{}, pb.Lease_LeaseRevoke_FullMethodName)
 	if err != nil {
 		return err
 	}
@@ -99,27 +100,27 @@ func (s *session) askForEnd(ctx context.Context) error {
 	return err
 }
 
-// key is bound to the lease, so its end tells of the lease's. The first entry brings it: a
-// session without entries has nothing to lose.
+// key returns the session's key. It is attached to the lease, so its deletion signals that the lease has ended. The
+// first Enter creates it, because a session without entries has nothing to lose.
 func (s *session) key() string { return s.store.sessionKey(s.ID()) }
 
-// putKey is the part of a transaction that makes the session's key.
-func (s *session) putKey() clientv3.Op {
+// putKeyOp returns the operation that creates the session's key.
+func (s *session) putKeyOp() clientv3.Op {
 	return clientv3.OpPut(s.key(), "", clientv3.WithLease(s.lease))
 }
 
-// keyExists notes that the session's key existed at a revision.
-func (s *session) keyExists(revision int64) {
+// markKeyCreated records that the session's key existed at revision, and starts monitoring the session.
+func (s *session) markKeyCreated(revision int64) {
 	if s.hasKey.CompareAndSwap(false, true) {
-		s.running.Go(func() { s.watchEnd(revision) })
+		s.running.Go(func() { s.monitorKey(revision) })
 		s.running.Go(s.verifyAfterReconnects)
 	}
 }
 
-// watchEnd notices the end of the session by the end of its key, which existed at the revision.
-// Safety doesn't need that; it only makes a revoked lease known at once. What is written to the key is for
-// the session's waiters, see successor.go.
-func (s *session) watchEnd(revision int64) {
+// monitorKey ends the session when its key, which existed at revision, is deleted. Safety does not depend on this; it
+// only detects a revoked lease promptly. Values written to the key are notifications for the session's waiters (see
+// successor.go).
+func (s *session) monitorKey(revision int64) {
 	var backoff retry.Backoff
 	for s.ctx.Err() == nil {
 		start := time.Now()
@@ -128,7 +129,7 @@ func (s *session) watchEnd(revision int64) {
 		if errors.Is(err, driver.ErrSessionOver) {
 			s.end()
 		}
-		if permanent(err) {
+		if isPermanent(err) {
 			return
 		}
 		if time.Since(start) > retry.Last {
@@ -138,8 +139,8 @@ func (s *session) watchEnd(revision int64) {
 	}
 }
 
-// watchKey returns ErrSessionOver when the session's key is gone, or nil when the
-// watch has ended otherwise, with a revision at which the key still existed.
+// watchKey runs one watch on the session's key, and returns ErrSessionOver if the key is deleted. If the watch ends for
+// another reason, it returns a revision at which the key still existed.
 func (s *session) watchKey(revision int64) (int64, error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -152,36 +153,35 @@ func (s *session) watchKey(revision int64) (int64, error) {
 			if ev.Type == mvccpb.Event_DELETE {
 				return 0, driver.ErrSessionOver
 			}
-			s.store.see(ev.Kv.ModRevision)
-			s.waiters.hear(ev.Kv.Value)
+			s.store.observeRevision(ev.Kv.ModRevision)
+			s.waiters.notify(ev.Kv.Value)
 		}
-		if err := resp.Err(); err != nil && mayBeStale(err) {
-			s.moveStream(stream)
+		if err := resp.Err(); err != nil && mayBeStaleToken(err) {
+			s.rotateStream(stream)
 		}
 	}
-	ctx, stop := s.store.attempt(s.ctx)
+	ctx, stop := s.store.attemptContext(s.ctx)
 	defer stop()
-	now, err := s.store.client.Get(ctx, s.key(), clientv3.WithKeysOnly())
+	resp, err := s.store.client.Get(ctx, s.key(), clientv3.WithKeysOnly())
 	switch {
 	case err != nil:
-		return revision, s.store.failed(err)
-	case len(now.Kvs) == 0:
+		return revision, s.store.mapError(err)
+	case len(resp.Kvs) == 0:
 		return 0, driver.ErrSessionOver
 	}
-	return now.Header.Revision, nil
+	return resp.Header.Revision, nil
 }
 
-// onStream makes watches with this context go to the stream of the given number:
-// the client library shares streams by the metadata of contexts.
+// onStream returns a context whose watches use the stream with the given number. The client library shares a stream
+// among watches whose contexts have the same metadata.
 func onStream(ctx context.Context, number int64) context.Context {
 	return metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "lockctl-stream", fmt.Sprint(number))
 }
 
-// moveStream opens a new stream for all watches made from now on, unless that was
-// done since the given one was in use: a stream keeps the token that it was opened with,
-// which the service may not know any more. That of watchEnd moves too, so that the stream
-// stays open.
-func (s *session) moveStream(old int64) {
+// rotateStream switches future watches to a new stream, unless old has already been replaced. A stream keeps the auth
+// token that it was opened with, which etcd may no longer accept. The watch on the session's key moves too, which keeps
+// the new stream open.
+func (s *session) rotateStream(old int64) {
 	if !s.store.stream.CompareAndSwap(old, old+1) {
 		return
 	}

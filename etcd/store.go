@@ -11,30 +11,32 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// requestTimeout bounds one attempt at a request, so that a member that does
-// not answer is left for another.
+// requestTimeout bounds each attempt of a request, so that the driver fails over from an unresponsive member.
 const requestTimeout = 3 * time.Second
 
 // store implements driver.Store.
 type store struct {
-	client  *clientv3.Client
-	stop    context.CancelFunc // ends what Dial has made; nil with a user's client
-	address *address           // nil if there are several, or with a user's client
-	root    string
-	ttl     time.Duration
+	client   *clientv3.Client
+	stop     context.CancelFunc // cancels the client that Dial created; nil for a user-supplied client
+	endpoint *singleEndpoint    // nil for several endpoints or a user-supplied client
+	root     string
+	ttl      time.Duration
 
-	requestTimeout time.Duration
-	turnTime       time.Duration
-	tellTime       time.Duration
-	longestReplay  uint64
-	seen           atomic.Int64          // the latest revision that the service told of, see read
-	stream         atomic.Int64          // number of the stream for watches, see moveStream
-	lastError      atomic.Pointer[error] // see noteError
-	alert          atomic.Pointer[error] // see tlsCredentials
+	requestTimeout   time.Duration
+	contentionWindow time.Duration
+	notifyDelay      time.Duration
+	maxReplay        uint64
+	seen             atomic.Int64          // the latest revision that etcd has reported; see read
+	stream           atomic.Int64          // number of the current watch stream; see rotateStream
+	lastError        atomic.Pointer[error] // see recordError
+	tlsAlert         atomic.Pointer[error] // see tlsCredentials
 }
 
 func newStore(o Options) *store {
-	return &store{root: o.Root, ttl: o.TTL, requestTimeout: requestTimeout, turnTime: turnTime, tellTime: tellTime, longestReplay: longestReplay}
+	return &store{
+		root: o.Root, ttl: o.TTL,
+		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
+	}
 }
 
 func (s *store) Engine() string { return "etcd" }
@@ -47,12 +49,11 @@ func (s *store) Close() error {
 	return s.client.Close()
 }
 
-// untilAnswered makes a request again until it is answered or refused, or the context
-// ends. Each attempt goes to the next member, and to one that has a leader. The first
-// ones are short, so that a few fit into a ConnectTimeout: a client that has just
-// connected can meet a member that is silent twice.
-func (s *store) untilAnswered(ctx context.Context, request func(context.Context) error) error {
-	if err := s.closed(); err != nil {
+// withRetry retries request until it succeeds or fails permanently, or ctx is done. Each attempt goes to the next
+// member, and requires it to have a leader. The first attempts are short so that several fit in ConnectTimeout, because
+// a newly connected client can hit the same unresponsive member twice.
+func (s *store) withRetry(ctx context.Context, request func(context.Context) error) error {
+	if err := s.checkOpen(); err != nil {
 		return err
 	}
 	var last error
@@ -61,15 +62,15 @@ func (s *store) untilAnswered(ctx context.Context, request func(context.Context)
 	for {
 		attempt, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), limit)
 		limit = min(2*limit, s.requestTimeout)
-		err := s.failed(request(attempt))
+		err := s.mapError(request(attempt))
 		cancel()
 		switch {
-		case err == nil || permanent(err):
+		case err == nil || isPermanent(err):
 			return err
 		case ctx.Err() == nil:
 			last = err
 		case last != nil:
-			return last // says more than that time was up
+			return last // more informative than the context's error
 		default:
 			return err
 		}
@@ -77,20 +78,19 @@ func (s *store) untilAnswered(ctx context.Context, request func(context.Context)
 	}
 }
 
-// probe asks for something, through the leader.
+// probe checks that the cluster serves a linearizable read.
 func (s *store) probe(ctx context.Context) error {
-	return s.untilAnswered(ctx, func(ctx context.Context) error {
+	return s.withRetry(ctx, func(ctx context.Context) error {
 		_, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly())
 		return err
 	})
 }
 
-// Connect makes a lease. If the reply to an attempt is lost, that one's lease
-// ends by itself.
+// Connect grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
 func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	seconds := int64((s.ttl + time.Second - 1) / time.Second)
 	var granted *clientv3.LeaseGrantResponse
-	err := s.untilAnswered(ctx, func(ctx context.Context) error {
+	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error
 		granted, err = s.client.Grant(ctx, seconds)
 		return err
@@ -103,7 +103,7 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	if scope.First && !scope.Prefix {
-		resp, err := s.listInTime(ctx, scope, clientv3.WithLimit(1))
+		resp, err := s.listWithRetry(ctx, scope, clientv3.WithLimit(1))
 		if err != nil {
 			return nil, err
 		}
@@ -111,26 +111,26 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 			return entries, nil
 		}
 	}
-	resp, err := s.listInTime(ctx, scope)
+	resp, err := s.listWithRetry(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
 	return s.entries(resp, scope), nil
 }
 
-// listInTime bounds each attempt, as untilAnswered does. What is long takes its time, so each
-// may take twice as long as the one before, if the service answers what is short.
-func (s *store) listInTime(ctx context.Context, scope driver.Scope, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	for limit := s.requestTimeout; ; limit = min(2*limit, longestList) {
+// listWithRetry bounds each attempt, like withRetry. A large listing can be slow, so the timeout doubles after each
+// attempt, as long as etcd still responds to a cheap probe.
+func (s *store) listWithRetry(ctx context.Context, scope driver.Scope, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	for limit := s.requestTimeout; ; limit = min(2*limit, maxListTimeout) {
 		attempt, cancel := context.WithTimeout(ctx, limit)
 		resp, err := s.list(attempt, scope, opts...)
-		late := attempt.Err() != nil && ctx.Err() == nil
+		timedOut := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil || !late {
+		if err == nil || !timedOut {
 			return resp, err
 		}
-		asking, cancel := context.WithTimeout(ctx, 2*s.requestTimeout) // a second member can be away too
-		err = s.probe(asking)
+		probeCtx, cancel := context.WithTimeout(ctx, 2*s.requestTimeout) // the next member may be unreachable too
+		err = s.probe(probeCtx)
 		cancel()
 		if err != nil {
 			return nil, err
@@ -139,34 +139,33 @@ func (s *store) listInTime(ctx context.Context, scope driver.Scope, opts ...clie
 }
 
 func (s *store) list(ctx context.Context, scope driver.Scope, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	if err := s.closed(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
 	opts = append(opts, clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
 	resp, err := s.client.Get(clientv3.WithRequireLeader(ctx), s.scopePrefix(scope), opts...)
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.mapError(err)
 	}
-	s.see(resp.Header.Revision)
+	s.observeRevision(resp.Header.Revision)
 	return resp, nil
 }
 
-// attempt bounds one request, which is to go to a member that has a leader.
-func (s *store) attempt(ctx context.Context) (context.Context, context.CancelFunc) {
+// attemptContext returns the context for one attempt of a request: it has a timeout and requires a leader.
+func (s *store) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), s.requestTimeout)
 	return noDeadline{ctx}, cancel
 }
 
-// A noDeadline context ends at its deadline, and does not tell when that is. gRPC would send that with each request, and
-// the service would keep a timer for it, which costs a lock a fiftieth of its time.
+// A noDeadline context expires at its deadline but does not report it. Otherwise, gRPC would send the deadline with
+// each request and etcd would set a timer for it, which adds about 2% to the latency of a lock.
 type noDeadline struct{ context.Context }
 
 // Deadline implements context.Context.
 func (noDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// read returns a state of the service that is not older than the revision. Any
-// member can serve it from its own copy if that is recent enough, even one that
-// has no leader; otherwise it is read through the leader.
+// read reads key at revision or later. It first tries a serializable read, which any member can serve, even one without
+// a leader. If that member is lagging, it falls back to a linearizable read.
 func (s *store) read(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, s.requestTimeout)
 	defer cancel()
@@ -177,14 +176,14 @@ func (s *store) read(ctx context.Context, revision int64, key string, opts ...cl
 		resp, err = s.client.Get(clientv3.WithRequireLeader(ctx), key, opts...)
 	}
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.mapError(err)
 	}
-	s.see(resp.Header.Revision)
+	s.observeRevision(resp.Header.Revision)
 	return resp, nil
 }
 
-// see remembers a revision of the service, so that no member that lags behind it is believed later.
-func (s *store) see(revision int64) {
+// observeRevision records a revision that etcd reported, so that later reads can detect a lagging member.
+func (s *store) observeRevision(revision int64) {
 	for {
 		old := s.seen.Load()
 		if revision <= old || s.seen.CompareAndSwap(old, revision) {
@@ -196,7 +195,7 @@ func (s *store) see(revision int64) {
 func (s *store) entries(resp *clientv3.GetResponse, scope driver.Scope) []driver.Entry {
 	var entries []driver.Entry
 	for _, kv := range resp.Kvs {
-		q, ok := s.queue(string(kv.Key), scope)
+		q, ok := s.queueOf(string(kv.Key), scope)
 		if !ok {
 			continue
 		}

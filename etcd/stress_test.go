@@ -23,19 +23,19 @@ import (
 
 func TestStressLocks(t *testing.T) {
 	soak.Heavy(t)
-	store, audit := startStressed(t)
+	store, audit := startStressStore(t)
 	stress.Locks(t, store)
 	require.Positive(t, audit.notifications.Load(), "holders that notified a successor")
 }
 
 func TestStressQueue(t *testing.T) {
 	soak.Heavy(t)
-	store, _ := startStressed(t)
+	store, _ := startStressStore(t)
 	stress.Queue(t, store)
 }
 
-// startStressed starts etcd, as a cluster in the soak. Its changes are audited, and compacted now and then.
-func startStressed(t *testing.T) (stress.Store, *successorAudit) {
+// startStressStore starts etcd, as a cluster in the soak. It audits every change, and compacts periodically.
+func startStressStore(t *testing.T) (stress.Store, *successorAudit) {
 	cluster := etcdtest.StartCluster(t, soak.Or(1, 3))
 	admin, audit := cluster.Client(t), &successorAudit{}
 	var auditor sync.WaitGroup
@@ -44,25 +44,25 @@ func startStressed(t *testing.T) (stress.Store, *successorAudit) {
 	return stress.Store{
 		Addrs: cluster.Addrs(),
 		Open: func(t *testing.T, i int, addr string) *recipes.Client {
-			store := etcd.NewStore(cluster.Members[0].ClientAt(t, addr), "/test", patience, 3*time.Second)
+			store := etcd.NewStore(cluster.Members[0].ClientAt(t, addr), "/test", waitTimeout, 3*time.Second)
 			switch {
 			case i%16 == 0:
-				etcd.TakeTurnsWithin(store, 0) // never notifies a successor, like the first release
+				etcd.SetContentionWindow(store, 0) // never notifies a successor, like the first release
 			case i%4 != 0:
-				etcd.TakeTurnsWithin(store, patience) // always does, however busy the machine is
-				etcd.HearWithin(store, 20*time.Millisecond)
+				etcd.SetContentionWindow(store, waitTimeout) // always notifies, even on a slow machine
+				etcd.SetNotifyDelay(store, 20*time.Millisecond)
 			}
-			c, err := recipes.NewClient(store, &recipes.ClientOptions{ConnectTimeout: patience, CloseTimeout: patience, BreakGrace: patience})
+			c, err := recipes.NewClient(store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout, BreakGrace: waitTimeout})
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
 			return c
 		},
-		Disturb: func() { _, _ = admin.Compact(context.Background(), audit.revision.Load()) }, // fails if that is done already
+		Disturb: func() { _, _ = admin.Compact(context.Background(), audit.revision.Load()) }, // fails if already compacted
 	}, audit
 }
 
-// A successorAudit checks every change in etcd: no entry is created twice, and an entry that is notified that it
-// is first is first in that revision.
+// A successorAudit checks every change in etcd against two invariants: no entry is created twice, and an entry is
+// notified only if it is first at that revision.
 type successorAudit struct {
 	revision      atomic.Int64 // checked so far
 	notifications atomic.Int64
@@ -84,7 +84,7 @@ func (a *successorAudit) run(t *testing.T, client *clientv3.Client) {
 				a.notifications.Add(1)
 				first, _, _ := strings.Cut(string(ev.Kv.Value), " ")
 				for other, created := range present {
-					assert.False(t, path.Dir(other) == path.Dir(first) && created < present[first], "%s is notified, and %s is ahead", first, other)
+					assert.False(t, path.Dir(other) == path.Dir(first) && created < present[first], "%s was notified although %s is ahead", first, other)
 				}
 			}
 			a.revision.Store(ev.Kv.ModRevision)

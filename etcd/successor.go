@@ -14,53 +14,54 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// When the entry ahead is gone, a waiter does not know yet that it is the first: that one may have given up, and its own may
-// have been removed. To read the queue, the service goes through all of its keys, also those that are gone since its last
-// compaction. So in a crowded queue one waiter reads for the next ones too:
+// When its predecessor is deleted, a waiter cannot assume that it is first: the predecessor may have stopped waiting,
+// or the waiter's own entry may have been removed. Reading the queue makes etcd scan all of its keys, including those
+// deleted since the last compaction. So in a crowded queue, one waiter reads on behalf of its successors:
 //
 //	a  reads the queue: a b c d …
-//	a  leaves, and in the same transaction writes "b c d" to the key of b's session, if b is still there
-//	b  hears that by the watch that each session has, and is the first without a read. It leaves, and writes "c d" to c
+//	a  leaves, and in the same transaction writes "b c d" to the key of b's session, if b is still queued
+//	b  receives that from the watch on its session's key, and is first without a read
+//	b  leaves, and writes "c d" to the key of c's session
 //
-// That is safe because entries are only added at the end, and never under an ID that was used before (dedup.go): once a was the
-// first and b the second, b is the first as soon as a is gone. Where the chain breaks, because an entry has gone early
-// or its version does not notify successors, the next waiter reads.
+// This is safe because entries are only appended, and IDs are never reused (see dedup.go). If a was first and b second,
+// then b is first as soon as a is gone. If the chain breaks, because an entry left early or belongs to a lockctl
+// version that does not notify successors, the next waiter reads the queue.
 
 const (
-	// mostSuccessors is for how many entries behind its own a waiter reads.
-	mostSuccessors = 32
-	// tellTime is how much later than of a removal a session may hear what was written with it.
-	tellTime = time.Millisecond
+	// maxSuccessors is how many of the entries behind its own a waiter reads.
+	maxSuccessors = 32
+	// notifyDelay is how long after a deletion a waiter waits for the notification from the same transaction.
+	notifyDelay = time.Millisecond
 )
 
-// successors are the IDs of the entries directly behind the first of a queue, in order.
+// successors lists the IDs of the entries directly behind a queue's first entry, in order.
 type successors struct {
 	ids   []string
-	since time.Time // when that entry was found to be the first
+	since time.Time // when the entry was found to be first
 }
 
-// waiters are the entries of a session that wait, by their keys.
+// waiters holds a session's waiting entries by key.
 type waiters struct {
 	mu    sync.Mutex
 	byKey map[string]*waiter
 }
 
-// A waiter may be told that it is the first.
+// A waiter receives the notification that its entry is first.
 type waiter struct {
-	told       chan struct{} // closed then
-	successors []string      // set before that
+	notified   chan struct{} // closed by the notification
+	successors []string      // set before notified is closed
 }
 
-// add makes a waiter, which hears until it is removed.
+// add registers a waiter for key. It can be notified until it is removed.
 func (ws *waiters) add(key string) *waiter {
-	w := &waiter{told: make(chan struct{})}
+	w := &waiter{notified: make(chan struct{})}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.byKey[key] = w
 	return w
 }
 
-// remove returns the waiter, or nil if there is none any more.
+// remove unregisters and returns the waiter for key, or nil if there is none.
 func (ws *waiters) remove(key string) *waiter {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -69,63 +70,64 @@ func (ws *waiters) remove(key string) *waiter {
 	return w
 }
 
-// hear takes a value of the session's key: the key of an entry that is the first, and its successors, with spaces between.
-func (ws *waiters) hear(value []byte) {
+// notify delivers a value that was written to the session's key. The value is a space-separated list: the key of the
+// entry that is now first, then the IDs of its successors.
+func (ws *waiters) notify(value []byte) {
 	key, ids, _ := strings.Cut(string(value), " ")
 	if w := ws.remove(key); w != nil {
 		w.successors = strings.Fields(ids)
-		close(w.told)
+		close(w.notified)
 	}
 }
 
-// toldFirst reports whether the entry that was ahead has said that own is the first.
-func (s *session) toldFirst(ctx context.Context, own driver.Entry, w *waiter) (first bool, err error) {
+// notifiedFirst reports whether the predecessor sent a notification that own is first.
+func (s *session) notifiedFirst(ctx context.Context, own driver.Entry, w *waiter) (first bool, err error) {
 	h := own.Handle.(*handle)
 	select {
-	case <-w.told:
+	case <-w.notified:
 	default:
-		if h.knowsAhead { // the queue was short, so that nothing is likely to come
+		if h.knowsAhead { // the queue was short, so a notification is unlikely
 			return false, nil
 		}
 		select {
-		case <-w.told:
-		case <-time.After(s.store.tellTime):
+		case <-w.notified:
+		case <-time.After(s.store.notifyDelay):
 			return false, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}
 	}
-	if len(w.successors) == 0 { // it has to read for the next ones
+	if len(w.successors) == 0 { // the list is used up, so read the queue to refill it
 		return false, nil
 	}
-	if time.Since(h.asked) > s.store.turnTime { // events can be late, and the entry removed since
+	if time.Since(h.enteredAt) > s.store.contentionWindow { // the event may be late, and the entry removed since
 		if same, err := s.unchanged(ctx, own, s.store.seen.Load()); !same || err != nil {
 			return false, err
 		}
 	}
-	s.firstOfCrowd(own, w.successors)
+	s.setSuccessors(own, w.successors)
 	return true, nil
 }
 
-// readFirst reports whether own is the first of its queue. Keys alone tell that, which etcd 3.7 serves from its index.
+// readFirst reports whether own is first in its queue. It reads only keys, which etcd 3.7 serves from its index.
 func (s *session) readFirst(ctx context.Context, own driver.Entry) (first bool, err error) {
 	prefix := s.store.prefix(own.Queue)
 	resp, err := s.store.read(ctx, s.store.seen.Load(), prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(),
-		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(1+mostSuccessors))
+		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(1+maxSuccessors))
 	if err != nil || len(resp.Kvs) == 0 || string(resp.Kvs[0].Key) != own.Handle.(*handle).key {
 		return false, err
 	}
-	if own.Queue.Raw == "" && len(resp.Kvs) >= leastCrowd {
-		s.firstOfCrowd(own, idsOf(resp.Kvs[1:], prefix, own.Queue))
+	if own.Queue.Raw == "" && len(resp.Kvs) >= minCrowdedLen {
+		s.setSuccessors(own, entryIDs(resp.Kvs[1:], prefix, own.Queue))
 	}
 	return true, nil
 }
 
-// idsOf are the IDs of keys, up to the first one that is no entry's.
-func idsOf(kvs []*mvccpb.KeyValue, prefix string, q driver.Queue) (ids []string) {
+// entryIDs returns the entry IDs in kvs, up to the first foreign key.
+func entryIDs(kvs []*mvccpb.KeyValue, prefix string, q driver.Queue) (ids []string) {
 	for _, kv := range kvs {
 		id := string(kv.Key[len(prefix):])
-		if !isEntry(id, q) {
+		if !isEntryID(id, q) {
 			break
 		}
 		ids = append(ids, id)
@@ -133,35 +135,35 @@ func idsOf(kvs []*mvccpb.KeyValue, prefix string, q driver.Queue) (ids []string)
 	return ids
 }
 
-// firstOfCrowd notes that own is the first of a crowded queue.
-func (s *session) firstOfCrowd(own driver.Entry, ids []string) {
+// setSuccessors records that own is first in a crowded queue, ahead of the entries with the given IDs.
+func (s *session) setSuccessors(own driver.Entry, ids []string) {
 	own.Handle.(*handle).successors = &successors{ids, time.Now()}
-	s.noteCrowd(s.store.prefix(own.Queue))
+	s.markCrowded(s.store.prefix(own.Queue))
 }
 
-// worthTelling reports whether a successor is known, and the turn was so short that a read would matter.
-func (s *session) worthTelling(h *handle) bool {
-	return h.successors != nil && len(h.successors.ids) > 0 && time.Since(h.successors.since) < s.store.turnTime
+// shouldNotify reports whether a successor is known and the hold was short enough for the cost of a read to matter.
+func (s *session) shouldNotify(h *handle) bool {
+	return h.successors != nil && len(h.successors.ids) > 0 && time.Since(h.successors.since) < s.store.contentionWindow
 }
 
-// leaveAndTell deletes the key of the first entry, and tells its successor.
-func (s *session) leaveAndTell(ctx context.Context, own driver.Entry) error {
+// deleteAndNotify deletes the key of the first entry and notifies its successor.
+func (s *session) deleteAndNotify(ctx context.Context, own driver.Entry) error {
 	h, prefix := own.Handle.(*handle), s.store.prefix(own.Queue)
 	ids := h.successors.ids
 	lease, _, _ := strings.Cut(ids[0], "-")
-	to, leave := s.store.sessionKey(lease), clientv3.OpDelete(h.key)
+	successorKey, leave := s.store.sessionKey(lease), clientv3.OpDelete(h.key)
 	resp, err := s.store.client.Txn(ctx).
-		If(clientv3.Compare(clientv3.CreateRevision(prefix+ids[0]), ">", 0), clientv3.Compare(clientv3.CreateRevision(to), ">", 0)).
-		Then(leave, clientv3.OpPut(to, prefix+strings.Join(ids, " "), clientv3.WithIgnoreLease())).
+		If(clientv3.Compare(clientv3.CreateRevision(prefix+ids[0]), ">", 0), clientv3.Compare(clientv3.CreateRevision(successorKey), ">", 0)).
+		Then(leave, clientv3.OpPut(successorKey, prefix+strings.Join(ids, " "), clientv3.WithIgnoreLease())).
 		Else(leave).Commit()
-	switch err = s.store.failed(err); {
+	switch err = s.store.mapError(err); {
 	case errors.Is(err, rpctypes.ErrNoSpace):
-		if err := s.leaveAlone(ctx, h); !errors.Is(err, driver.ErrGone) {
+		if err := s.deleteEntry(ctx, h); !errors.Is(err, driver.ErrGone) {
 			return err
 		}
-		return nil // etcd applied the request that it refused, see commitOnce
+		return nil // etcd applied the request despite the error; see commitOnce
 	case err != nil:
 		return err
 	}
-	return s.left(ctx, resp.Header.Revision, resp.Responses[0].GetResponseDeleteRange().Deleted)
+	return s.checkDeleted(ctx, resp.Header.Revision, resp.Responses[0].GetResponseDeleteRange().Deleted)
 }

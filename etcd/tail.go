@@ -10,67 +10,66 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A long queue has a key beside it, its tail, with the ID of the last entry, so that entering does
-// not get slower with the length. It is a hint: whoever waits for the wrong entry looks at the
-// queue when that is gone. So it doesn't matter that another may have entered meanwhile.
+// A long queue has a tail key that holds the ID of its last entry, so that the cost of Enter does not grow with the
+// length of the queue. The tail is only a hint, and may be outdated: a waiter that waits for the wrong entry reads the
+// queue once that entry is gone.
 //
-// What Enter sends depends on what the session has last seen of the queue:
+// Enter's transaction depends on what the session last knew about the queue:
 //
-//	nothing   it reads the queue, and replaces the tail if there is one
-//	short     it reads the queue, which spares the service a tenth of the work. Should the queue have a tail by now,
-//	          that names an earlier entry than the last until the next one enters
-//	crowded   it replaces the tail, and does not read the queue, for which the service would go through every
-//	          key that was there since its last compaction
+//	nothing   Read the queue, and replace the tail if there is one.
+//	short     Only read the queue, which saves etcd about 10% of the work. If the queue has gained a tail in the
+//	          meantime, the tail stays outdated until the next Enter.
+//	crowded   Only replace the tail. A read would scan every key that has existed since the last compaction.
 
-// leastCrowd is how many entries a crowded queue has when a waiter has become its first.
-const leastCrowd = 8
+// minCrowdedLen is the minimum length of a crowded queue, measured when a waiter becomes first.
+const minCrowdedLen = 8
 
-// A crowd is a queue that was crowded at a time.
-type crowd struct {
+// A crowdedQueue records when a queue was found to be crowded.
+type crowdedQueue struct {
 	prefix string
 	seen   time.Time
 }
 
-// swapTail is the part of a transaction that reads the tail, and notes the entry in its place.
+// swapTail returns the operations that read the tail key and set it to id.
 func (s *session) swapTail(q driver.Queue, id string) []clientv3.Op {
-	tail := s.store.tail(q)
+	tail := s.store.tailKey(q)
 	return []clientv3.Op{clientv3.OpGet(tail), clientv3.OpPut(tail, id, clientv3.WithLease(s.lease))}
 }
 
-// replaceTail is swapTail if there is a tail.
+// replaceTail is like swapTail, but does nothing if the queue has no tail key.
 func (s *session) replaceTail(q driver.Queue, id string) clientv3.Op {
-	return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(s.store.tail(q)), ">", 0)}, s.swapTail(q, id), nil)
+	return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(s.store.tailKey(q)), ">", 0)}, s.swapTail(q, id), nil)
 }
 
-// wasShort reports whether a queue is the one that the session entered last, and was short then.
+// wasShort reports whether the queue is the last one that the session entered, and was short at that time.
 func (s *session) wasShort(prefix string) bool {
-	short := s.short.Load()
+	short := s.shortQueue.Load()
 	return short != nil && *short == prefix
 }
 
-// noteLength notes what the session found when it entered a queue.
-func (s *session) noteLength(prefix string, short bool) {
+// recordLength records whether a queue was short when the session entered it.
+func (s *session) recordLength(prefix string, short bool) {
 	switch was := s.wasShort(prefix); {
 	case short && !was:
-		s.short.Store(&prefix)
+		s.shortQueue.Store(&prefix)
 	case !short && was:
-		s.short.Store(nil)
+		s.shortQueue.Store(nil)
 	}
 }
 
-// noteCrowd notes that a queue was crowded when the session became its first.
-func (s *session) noteCrowd(prefix string) {
-	s.crowd.Store(&crowd{prefix, time.Now()})
-	s.noteLength(prefix, false)
+// markCrowded records that a queue was crowded when the session became first in it.
+func (s *session) markCrowded(prefix string) {
+	s.crowded.Store(&crowdedQueue{prefix, time.Now()})
+	s.recordLength(prefix, false)
 }
 
-// wasCrowded reports, once, that a queue was crowded a moment ago.
-func (s *session) wasCrowded(prefix string) bool {
-	c := s.crowd.Load()
-	return c != nil && c.prefix == prefix && s.crowd.CompareAndSwap(c, nil) && time.Since(c.seen) < s.store.turnTime
+// takeCrowded reports whether the queue was recently marked as crowded, and clears the mark.
+func (s *session) takeCrowded(prefix string) bool {
+	c := s.crowded.Load()
+	return c != nil && c.prefix == prefix && s.crowded.CompareAndSwap(c, nil) && time.Since(c.seen) < s.store.contentionWindow
 }
 
-// replacedTail is what replaceTail has read, or nil if there was no tail, or that was left out.
+// replacedTail returns what replaceTail read, or nil if there was no tail key or Enter did not call replaceTail.
 func replacedTail(resp *clientv3.TxnResponse) *pb.RangeResponse {
 	if len(resp.Responses) < 4 || !resp.Responses[3].GetResponseTxn().GetSucceeded() {
 		return nil
@@ -78,25 +77,25 @@ func replacedTail(resp *clientv3.TxnResponse) *pb.RangeResponse {
 	return resp.Responses[3].GetResponseTxn().Responses[0].GetResponseRange()
 }
 
-// last is the entry that a tail names, unread, or nil. Another program may have written anything there.
-func (s *store) last(tail *pb.RangeResponse, q driver.Queue) *driver.Entry {
-	if len(tail.GetKvs()) == 0 || !isEntry(string(tail.Kvs[0].Value), q) {
+// tailEntry returns the entry that a tail key names, without reading it. It returns nil if the key is missing or
+// malformed, because another program may have written it.
+func (s *store) tailEntry(tail *pb.RangeResponse, q driver.Queue) *driver.Entry {
+	if len(tail.GetKvs()) == 0 || !isEntryID(string(tail.Kvs[0].Value), q) {
 		return nil
 	}
 	kv := tail.Kvs[0]
 	h := &handle{key: s.prefix(q) + string(kv.Value)}
-	if kv.Version > 1 { // or else noteTail may have named it after it was made
+	if kv.Version > 1 { // version 1 may come from createTail, which runs after the entry is created
 		h.created = kv.ModRevision
 	}
 	return &driver.Entry{Queue: q, ID: string(kv.Value), Handle: h}
 }
 
-// noteTail makes the tail of a queue that has turned out to be long. It doesn't matter
-// whether that succeeds.
-func (s *session) noteTail(ctx context.Context, own driver.Entry) {
+// createTail creates the tail key of a queue that has turned out to be long. It is best effort.
+func (s *session) createTail(ctx context.Context, own driver.Entry) {
 	ctx, cancel := context.WithTimeout(ctx, s.store.requestTimeout)
 	defer cancel()
-	tail := s.store.tail(own.Queue)
+	tail := s.store.tailKey(own.Queue)
 	_, _ = s.store.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(tail), "=", 0)).
 		Then(clientv3.OpPut(tail, own.ID, clientv3.WithLease(s.lease))).Commit()
 }

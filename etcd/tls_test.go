@@ -15,8 +15,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// startTLS runs a server that demands certificates of the authority.
-func startTLS(t testing.TB, ca *testcert.Authority, names ...string) *etcdtest.Server {
+// startTLSServer starts a server that requires client certificates signed by ca.
+func startTLSServer(t testing.TB, ca *testcert.Authority, names ...string) *etcdtest.Server {
 	t.Helper()
 	o := etcdtest.Options()
 	o.CertFile, o.KeyFile = ca.Server(t, names...)
@@ -24,19 +24,19 @@ func startTLS(t testing.TB, ca *testcert.Authority, names ...string) *etcdtest.S
 	return etcdtest.StartWith(t, o)
 }
 
-func TestTLS(t *testing.T) {
+func TestLocksWorkOverMutualTLS(t *testing.T) {
 	t.Parallel()
 	ca := testcert.NewAuthority(t, "ca")
-	server := startTLS(t, ca)
+	server := startTLSServer(t, ca)
 	cert, key := ca.Client(t)
 	url := "etcd://" + server.Addr() + "?cacert=" + ca.File + "&cert=" + cert + "&key=" + key
 	a, b := dial(t, url, nil), dial(t, url, nil)
 	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAside(context.Background(), mutex(t, b, "job"))
-	queued(t, a, 2)
+	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
-	v := view(t, a)
+	v := startViewer(t, a)
 	hold = lock(t, mutex(t, b, "job"))
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	unlock(t, hold)
@@ -49,14 +49,14 @@ func TestTLS(t *testing.T) {
 	unlock(t, lock(t, mutex(t, dial(t, "etcd://"+server.Addr(), &etcd.Options{TLS: config}), "job")))
 }
 
-func TestTLSRefusals(t *testing.T) {
+func TestDialReportsTLSFailures(t *testing.T) {
 	t.Parallel()
 	ca, other := testcert.NewAuthority(t, "ca"), testcert.NewAuthority(t, "other")
-	server := startTLS(t, ca)
+	server := startTLSServer(t, ca)
 	cert, key := ca.Client(t)
 	otherCert, otherKey := other.Client(t)
 	url := "etcd://" + server.Addr()
-	cases := []struct{ name, url, says string }{
+	cases := []struct{ name, url, wantErr string }{
 		{"wrong authority", url + "?cacert=" + other.File + "&cert=" + cert + "&key=" + key, "certificate signed by unknown authority"},
 		{"the system's authorities", url + "?tls=true&cert=" + cert + "&key=" + key, "certificate signed by unknown authority"},
 		{"no client certificate", url + "?cacert=" + ca.File, "certificate required"},
@@ -65,13 +65,13 @@ func TestTLSRefusals(t *testing.T) {
 		{"no TLS", url, ""},
 	}
 	for _, c := range cases {
-		for _, opts := range credentials() {
+		for _, opts := range withAndWithoutPassword() {
 			t.Run(c.name, func(t *testing.T) {
 				t.Parallel()
 				opts.Client.ConnectTimeout = 2 * time.Second
 				_, err := etcd.Dial(context.Background(), c.url, opts)
 				require.ErrorIs(t, err, recipes.ErrUnavailable)
-				require.ErrorContains(t, err, c.says)
+				require.ErrorContains(t, err, c.wantErr)
 				require.ErrorContains(t, err, server.Addr())
 				require.NotContains(t, err.Error(), "rpc error")
 			})
@@ -79,12 +79,10 @@ func TestTLSRefusals(t *testing.T) {
 	}
 }
 
-// TestTLSServerName gives the name that the certificate has, other than the
-// address.
-func TestTLSServerName(t *testing.T) {
+func TestTLSServerNameOverridesAddress(t *testing.T) {
 	t.Parallel()
 	ca := testcert.NewAuthority(t, "ca")
-	server := startTLS(t, ca, "etcd.example")
+	server := startTLSServer(t, ca, "etcd.example")
 	cert, key := ca.Client(t)
 	url := "etcd://" + server.Addr() + "?cacert=" + ca.File + "&cert=" + cert + "&key=" + key
 	unlock(t, lock(t, mutex(t, dial(t, url+"&server-name=etcd.example", nil), "job")))

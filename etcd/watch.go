@@ -21,43 +21,41 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The times of a watch: how often it asks for a sign of life, how long it waits for
-// any, and how long it lets the reading of everything take at most, as List does too.
 const (
-	signInterval = 2 * time.Second
-	silence      = 5 * time.Second
-	longestList  = 5 * time.Minute
+	progressInterval = 2 * time.Second // between a watch's progress requests
+	watchTimeout     = 5 * time.Second // how long a watch waits for any response
+	maxListTimeout   = 5 * time.Minute // maximum timeout for reading a whole scope, in Watch and List
 )
 
-var errSilence = errors.New("the backend stopped responding")
+var errWatchTimeout = errors.New("the backend stopped responding")
 
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	patience := silence // for reading everything
+	listTimeout := watchTimeout // see listWithWatchdog
 	return s.keepWatching(ctx, sink, func(ctx context.Context, watchdog *time.Timer) error {
-		return s.watchOnce(ctx, scope, &patience, watchdog, sink)
+		return s.watchOnce(ctx, scope, &listTimeout, watchdog, sink)
 	})
 }
 
-// keepWatching has watch begin again whenever it has ended, until that can't help. Its context ends when the
-// watchdog is not reset for as long as the service may be silent.
+// keepWatching restarts watch whenever it returns, until retrying cannot help. The context passed to watch is canceled
+// unless watch resets or stops the watchdog within watchTimeout.
 func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch func(context.Context, *time.Timer) error) error {
 	var backoff retry.Backoff
 	for {
 		start := time.Now()
 		attempt, cancel := context.WithCancelCause(clientv3.WithRequireLeader(ctx))
-		watchdog := time.AfterFunc(silence, func() { cancel(errSilence) })
+		watchdog := time.AfterFunc(watchTimeout, func() { cancel(errWatchTimeout) })
 		err := watch(attempt, watchdog)
 		watchdog.Stop()
-		if errors.Is(context.Cause(attempt), errSilence) {
-			err = errSilence
+		if errors.Is(context.Cause(attempt), errWatchTimeout) {
+			err = errWatchTimeout
 		}
 		cancel(nil)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case isAny(err, driver.ErrDenied, driver.ErrClosed) && !stale(err):
+		case isAny(err, driver.ErrDenied, driver.ErrClosed) && !isStaleToken(err):
 			return err
-		case errors.Is(err, rpctypes.ErrCompacted): // the service is there, only too far ahead
+		case errors.Is(err, rpctypes.ErrCompacted): // etcd is reachable; the watch only fell behind
 		default:
 			sink(driver.Event{Type: driver.Lost, Err: err})
 		}
@@ -68,59 +66,60 @@ func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch
 	}
 }
 
-// watchOnce reads everything and watches from there on, until something is wrong.
-func (s *store) watchOnce(ctx context.Context, scope driver.Scope, patience *time.Duration, watchdog *time.Timer, sink func(driver.Event)) error {
-	resp, err := s.listPatiently(ctx, scope, patience, watchdog)
+// watchOnce lists the scope and then watches it until an error occurs.
+func (s *store) watchOnce(ctx context.Context, scope driver.Scope, listTimeout *time.Duration, watchdog *time.Timer, sink func(driver.Event)) error {
+	resp, err := s.listWithWatchdog(ctx, scope, listTimeout, watchdog)
 	if err != nil {
 		return err
 	}
-	watchdog.Stop() // working on it is not waiting for it
+	watchdog.Stop() // time spent in the sink must not count as a timeout
 	sink(driver.Event{Type: driver.Reset})
-	s.tellListed(resp, scope, sink)
+	s.reportListed(resp, scope, sink)
 	sink(driver.Event{Type: driver.Synced})
 
-	// From the revision that was listed, not the next: for a watch of what is yet to
-	// come the service gives no sign of life until something is written.
+	// Start at the listed revision, not the next one. etcd sends no progress notifications to a watch on a future
+	// revision until something is written.
 	listed := resp.Header.Revision
 	return s.receive(ctx, scope, listed, watchdog, func(resp *pb.WatchResponse) {
 		for _, ev := range resp.Events {
 			if ev.Kv.ModRevision <= listed {
 				continue
 			}
-			if told, ok := s.event(ev, scope); ok {
-				sink(told)
+			if event, ok := s.event(ev, scope); ok {
+				sink(event)
 			}
 		}
 	})
 }
 
-// listedAtOnce is how many keys are read at once of a reply with very many.
-const listedAtOnce = 1000
+// listChunkSize is how many keys of a reply are converted to entries at a time.
+const listChunkSize = 1000
 
-// tellListed tells of the entries in a reply, and keeps nothing of it: both together would take much memory.
-func (s *store) tellListed(resp *clientv3.GetResponse, scope driver.Scope, sink func(driver.Event)) {
-	for some := range slices.Chunk(resp.Kvs, listedAtOnce) {
-		for _, e := range s.entries(&clientv3.GetResponse{Kvs: some}, scope) {
+// reportListed sends the entries in resp to sink. It clears resp as it goes, because keeping both the reply and the
+// entries would take too much memory.
+func (s *store) reportListed(resp *clientv3.GetResponse, scope driver.Scope, sink func(driver.Event)) {
+	for chunk := range slices.Chunk(resp.Kvs, listChunkSize) {
+		for _, e := range s.entries(&clientv3.GetResponse{Kvs: chunk}, scope) {
 			sink(driver.Event{Type: driver.Put, Entry: e})
 		}
-		clear(some)
+		clear(chunk)
 	}
 }
 
-// receive hands on what a watch from the revision on receives, until something is wrong.
-func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, watchdog *time.Timer, take func(*pb.WatchResponse)) error {
+// receive watches scope from the given revision, and passes each response to handle until an error occurs.
+func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, watchdog *time.Timer, handle func(*pb.WatchResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	defer cancel()
-	alive := func() { watchdog.Reset(silence) }
+	resetWatchdog := func() { watchdog.Reset(watchTimeout) }
 	if scope.Lazy {
-		alive = func() {}
+		resetWatchdog = func() {}
 	}
-	alive()
+	resetWatchdog()
 	stream, err := s.openWatch(ctx, s.scopePrefix(scope), from)
 	if err != nil {
-		return s.failed(err)
+		return s.mapError(err)
 	}
 	if !scope.Lazy {
 		requests.Go(func() { requestProgress(ctx, stream) })
@@ -132,35 +131,34 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 			err = watchError(resp)
 		}
 		if err != nil {
-			return s.failed(err)
+			return s.mapError(err)
 		}
-		s.see(resp.Header.Revision)
-		take(resp)
-		alive()
+		s.observeRevision(resp.Header.Revision)
+		handle(resp)
+		resetWatchdog()
 	}
 }
 
-// listPatiently reads everything. While the reply comes in nothing tells that it does. So
-// each time that takes too long, the next time may take twice as long; but then the
-// service must first answer what is answered at once.
-func (s *store) listPatiently(ctx context.Context, scope driver.Scope, patience *time.Duration, watchdog *time.Timer, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	if *patience > silence {
+// listWithWatchdog lists the scope. A large reply that is still arriving looks the same as an unresponsive server, so
+// *timeout doubles each time the watchdog fires. The longer timeout applies only after etcd has answered a cheap
+// request.
+func (s *store) listWithWatchdog(ctx context.Context, scope driver.Scope, timeout *time.Duration, watchdog *time.Timer, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	if *timeout > watchTimeout {
 		if _, err := s.client.Get(ctx, s.scopePrefix(scope), clientv3.WithCountOnly()); err != nil {
-			return nil, s.failed(err)
+			return nil, s.mapError(err)
 		}
-		watchdog.Reset(*patience)
+		watchdog.Reset(*timeout)
 	}
 	resp, err := s.list(ctx, scope, opts...)
-	if errors.Is(context.Cause(ctx), errSilence) {
-		*patience = min(2**patience, longestList)
+	if errors.Is(context.Cause(ctx), errWatchTimeout) {
+		*timeout = min(2**timeout, maxListTimeout)
 	}
 	return resp, err
 }
 
-// openWatch watches all keys with the prefix on a stream of its own. The client
-// library's watches would do, but it connects again silently, it leaves a stream
-// behind when a watch is given up before it was made, and it can't ask for a sign
-// of life while there is no connection.
+// openWatch watches all keys with the prefix on a dedicated stream. The client library's watches are unsuitable: they
+// reconnect silently, leak a stream if they are canceled during creation, and cannot request progress while
+// disconnected.
 func (s *store) openWatch(ctx context.Context, prefix string, revision int64) (pb.Watch_WatchClient, error) {
 	stream, err := pb.NewWatchClient(s.client.ActiveConnection()).Watch(ctx,
 		grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(math.MaxInt32))
@@ -174,10 +172,10 @@ func (s *store) openWatch(ctx context.Context, prefix string, revision int64) (p
 	}})
 }
 
-// requestProgress requests a progress notification now and then. That a request fails
-// is no matter: silence tells.
+// requestProgress periodically requests a progress notification. It ignores errors, because the watchdog detects a
+// broken stream.
 func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
-	ticks := time.NewTicker(signInterval)
+	ticks := time.NewTicker(progressInterval)
 	defer ticks.Stop()
 	for {
 		select {
@@ -191,7 +189,7 @@ func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 	}
 }
 
-// watchError is why the service has ended a watch, or nil.
+// watchError returns the reason why etcd ended a watch, or nil if it did not.
 func watchError(resp *pb.WatchResponse) error {
 	switch {
 	case resp.CompactRevision != 0:
@@ -202,10 +200,10 @@ func watchError(resp *pb.WatchResponse) error {
 	return nil
 }
 
-// event is what an event says of an entry in scope, if it does. An entry that was written over, so that it is none
-// any more, is gone.
+// event converts ev, and reports whether it concerns an entry in scope. An entry that was overwritten with something
+// that is not an entry counts as deleted.
 func (s *store) event(ev *mvccpb.Event, scope driver.Scope) (driver.Event, bool) {
-	q, ok := s.queue(string(ev.Kv.Key), scope)
+	q, ok := s.queueOf(string(ev.Kv.Key), scope)
 	if !ok {
 		return driver.Event{}, false
 	}
@@ -218,5 +216,5 @@ func (s *store) event(ev *mvccpb.Event, scope driver.Scope) (driver.Event, bool)
 		}
 	}
 	id, ok := strings.CutPrefix(string(ev.Kv.Key), s.prefix(q))
-	return driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: q, ID: id}}, ok && isEntry(id, q)
+	return driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: q, ID: id}}, ok && isEntryID(id, q)
 }

@@ -20,15 +20,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// viewer follows a watch in the background.
+// A viewer runs a watch in the background and records what it reports.
 type viewer struct {
 	mu     sync.Mutex
-	locks  map[string]int // entries by name
+	locks  map[string]int // number of entries by lock name
 	synced int
 	lost   int
 }
 
-func view(t testing.TB, c *recipes.Client) *viewer {
+func startViewer(t testing.TB, c *recipes.Client) *viewer {
 	t.Helper()
 	v := &viewer{locks: map[string]int{}}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -64,7 +64,7 @@ func (v *viewer) apply(change recipes.Change) {
 	}
 }
 
-// until waits for a condition on what was seen.
+// until waits until condition, which runs with v.mu held, is true.
 func (v *viewer) until(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	eventually(t, what, func() bool {
@@ -74,17 +74,16 @@ func (v *viewer) until(t testing.TB, what string, condition func() bool) {
 	})
 }
 
-// TestWatchTellsOfAnOutage stops the service for longer than a watch is patient.
-func TestWatchTellsOfAnOutage(t *testing.T) {
+func TestWatchReportsOutage(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), &etcd.Options{TTL: time.Minute})
-	v := view(t, c)
+	v := startViewer(t, c)
 	hold := lock(t, mutex(t, c, "job"))
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	server.Stop()
 	stopped := time.Now()
-	v.until(t, "the watch to tell", func() bool { return v.lost > 0 })
+	v.until(t, "the watch to report the outage", func() bool { return v.lost > 0 })
 	require.Less(t, time.Since(stopped), 15*time.Second)
 	synced := v.synced
 	server.Start(t)
@@ -93,16 +92,15 @@ func TestWatchTellsOfAnOutage(t *testing.T) {
 	v.until(t, "the lock to be free", func() bool { return v.locks["job"] == 0 })
 }
 
-// TestWatchTellsOfSilence stalls the watch's connection, which stays open.
-func TestWatchTellsOfSilence(t *testing.T) {
+func TestWatchReportsStalledConnection(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	link := newLink(t, server)
 	a := dial(t, "etcd://"+server.Addr(), nil)
-	v := view(t, dial(t, "etcd://"+link.Addr(), nil))
+	v := startViewer(t, dial(t, "etcd://"+link.Addr(), nil))
 	link.Stall(faultlink.Replies)
 	hold := lock(t, mutex(t, a, "job"))
-	v.until(t, "the watch to tell", func() bool { return v.lost > 0 })
+	v.until(t, "the watch to report the stall", func() bool { return v.lost > 0 })
 	link.Resume()
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	unlock(t, hold)
@@ -117,7 +115,7 @@ func newLink(t testing.TB, server *etcdtest.Server) *faultlink.Link {
 	return link
 }
 
-// compact makes the server forget everything but the present, and defragments it.
+// compact discards the server's history and defragments it.
 func compact(t testing.TB, server *etcdtest.Server) {
 	t.Helper()
 	ctx, c := context.Background(), server.Client(t)
@@ -130,19 +128,18 @@ func compact(t testing.TB, server *etcdtest.Server) {
 	require.NoError(t, c.Close())
 }
 
-// TestCompactionDisturbsNobody compacts while a waiter waits and a watch watches,
-// with and without their connections being cut.
-func TestCompactionDisturbsNobody(t *testing.T) {
+// TestCompactionDoesNotDisturbWaitersOrWatches runs with and without a reconnect.
+func TestCompactionDoesNotDisturbWaitersOrWatches(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	link := newLink(t, server)
 	a, b := dial(t, "etcd://"+server.Addr(), nil), dial(t, "etcd://"+link.Addr(), nil)
-	v := view(t, b)
+	v := startViewer(t, b)
 	for _, cut := range []bool{false, true} {
 		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAside(context.Background(), mutex(t, b, "job"))
-		queued(t, a, 2)
-		v.until(t, "both", func() bool { return v.locks["job"] == 2 })
+		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+		awaitQueueLen(t, a, 2)
+		v.until(t, "both entries", func() bool { return v.locks["job"] == 2 })
 		for i := range 20 {
 			unlock(t, lock(t, mutex(t, a, fmt.Sprint("other/", i))))
 		}
@@ -153,28 +150,27 @@ func TestCompactionDisturbsNobody(t *testing.T) {
 		}
 		unlock(t, hold)
 		unlock(t, waiter.Granted(t))
-		v.until(t, "none", func() bool { return v.locks["job"] == 0 && (cut || v.lost == 0) })
+		v.until(t, "an empty queue", func() bool { return v.locks["job"] == 0 && (cut || v.lost == 0) })
 	}
 }
 
-// TestWatchBeyondACompaction holds back what the watch should hear, until the
-// service has forgotten it: the watch starts over and ends up right.
-func TestWatchBeyondACompaction(t *testing.T) {
+// TestWatchResyncsAfterCompaction delays a watch's events until the server has compacted them.
+func TestWatchResyncsAfterCompaction(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	link := newLink(t, server)
 	a := dial(t, "etcd://"+server.Addr(), nil)
-	v := view(t, dial(t, "etcd://"+link.Addr(), nil))
+	v := startViewer(t, dial(t, "etcd://"+link.Addr(), nil))
 	for round := range 3 {
 		gone, stays := lock(t, mutex(t, a, "gone")), lock(t, mutex(t, a, "stays"))
-		v.until(t, "both", func() bool { return v.locks["gone"] == 1 && v.locks["stays"] == 1 })
+		v.until(t, "both locks", func() bool { return v.locks["gone"] == 1 && v.locks["stays"] == 1 })
 		synced := v.synced
 		link.Stall(faultlink.Both)
 		unlock(t, gone)
 		added := lock(t, mutex(t, a, "new"))
 		unlock(t, lock(t, mutex(t, a, "unseen")))
 		compact(t, server)
-		link.Cut() // it connects again, and asks for what is gone
+		link.Cut() // the watch reconnects after its revision was compacted
 		link.Resume()
 		v.until(t, "the watch to start over", func() bool { return v.synced > synced })
 		v.until(t, "the final state", func() bool {
@@ -186,47 +182,45 @@ func TestWatchBeyondACompaction(t *testing.T) {
 	}
 }
 
-// TestWatchOfAnIdleService watches for longer than a silence may last while
-// nothing at all is written.
-func TestWatchOfAnIdleService(t *testing.T) {
+// TestIdleWatchDoesNotTimeOut watches for longer than watchTimeout while nothing is written.
+func TestIdleWatchDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client, err := etcd.Dial(context.Background(), "etcd://"+server.Addr(), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	v := view(t, client)
+	v := startViewer(t, client)
 	before := server.Calls()["Range"]
 	start := time.Now()
 	v.until(t, "six seconds to pass", func() bool { return time.Since(start) > 6*time.Second })
 	v.until(t, "the watch to be undisturbed", func() bool { return v.lost == 0 && v.synced == 1 })
-	require.Equal(t, before, server.Calls()["Range"], "it was not started again")
+	require.Equal(t, before, server.Calls()["Range"], "the watch must not restart")
 }
 
-// TestListAndMemberThatHangs does not answer the first request for a list.
-func TestListAndMemberThatHangs(t *testing.T) {
+func TestListRetriesUnansweredRequest(t *testing.T) {
 	t.Parallel()
-	var asked atomic.Int32
+	var requests atomic.Int32
 	o := etcdtest.Options()
 	o.GRPC = []grpc.ServerOption{grpc.ChainUnaryInterceptor(func(
 		ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 	) (any, error) {
-		if _, ok := req.(*pb.RangeRequest); ok && asked.Add(1) == 1 {
+		if _, ok := req.(*pb.RangeRequest); ok && requests.Add(1) == 1 {
 			<-ctx.Done()
 		}
 		return handle(ctx, req)
 	})}
 	server := etcdtest.StartWith(t, o)
 	store := etcd.NewStore(server.Client(t), "/test", time.Minute, time.Second)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	_, err := store.List(ctx, driver.Scope{Space: driver.SpaceLock, Name: "job"})
 	require.NoError(t, err)
-	require.Greater(t, asked.Load(), int32(1))
+	require.Greater(t, requests.Load(), int32(1))
 }
 
-// TestWatchOfASlowListing has a service that takes longer to list everything than a silence
-// may last: the watch tells so, and gives the next listing more time.
-func TestWatchOfASlowListing(t *testing.T) {
+// TestWatchExtendsTimeoutForSlowListing makes the listing take longer than watchTimeout. The watch must report the
+// failure, and allow more time for the next attempt.
+func TestWatchExtendsTimeoutForSlowListing(t *testing.T) {
 	t.Parallel()
 	o := etcdtest.Options()
 	o.GRPC = []grpc.ServerOption{grpc.ChainUnaryInterceptor(func(
@@ -235,7 +229,7 @@ func TestWatchOfASlowListing(t *testing.T) {
 		if read, ok := req.(*pb.RangeRequest); ok && string(read.Key) == "/lockctl/" && len(read.RangeEnd) > 0 {
 			select {
 			case <-ctx.Done():
-			case <-time.After(7 * time.Second): // the service's slowness
+			case <-time.After(7 * time.Second): // simulate a slow server
 			}
 		}
 		return handle(ctx, req)
@@ -243,7 +237,7 @@ func TestWatchOfASlowListing(t *testing.T) {
 	server := etcdtest.StartWith(t, o)
 	c := dial(t, "etcd://"+server.Addr(), nil)
 	hold := lock(t, mutex(t, c, "job"))
-	v := view(t, c)
+	v := startViewer(t, c)
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 && v.lost > 0 })
 	unlock(t, hold)
 	v.until(t, "the lock to be free", func() bool { return v.locks["job"] == 0 })

@@ -13,20 +13,19 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
-// TestRenewedCertificates has all certificates renewed on disk while a lock is held.
-func TestRenewedCertificates(t *testing.T) {
+// TestRotatedCertificatesAreReloaded replaces all certificate files while a lock is held.
+func TestRotatedCertificatesAreReloaded(t *testing.T) {
 	t.Parallel()
 	front := tlsfront.Start(t, etcdtest.Start(t).Addr())
 	c := dial(t, "etcd://"+front.Addr()+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
 	front.Outlived(t, lock(t, mutex(t, c, "job")))
 	front.Lost(t, lock(t, mutex(t, c, "job")))
-	front.Renew(t) // for the end of the session
+	front.Renew(t) // so that Close can revoke the session
 }
 
-// TestRenewedPassword has a password changed, in its file and on the service.
-func TestRenewedPassword(t *testing.T) {
+func TestRotatedPasswordIsReloaded(t *testing.T) {
 	t.Parallel()
-	server := startAuth(t, time.Hour)
+	server := startAuthServer(t, time.Hour)
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
 	c := dial(t, "etcd://"+server.Addr()+"/team?ttl=8s&user=team&password-file="+file, nil)

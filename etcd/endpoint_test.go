@@ -10,13 +10,13 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestOneAddress has one address stand for a cluster, as that of a load balancer does, which
-// leads new connections to another member when the first one is of no use any more.
-func TestOneAddress(t *testing.T) {
+// TestFailoverBehindLoadBalancer gives the client one address for a whole cluster. The load balancer routes new
+// connections to a second member, and then the first member fails.
+func TestFailoverBehindLoadBalancer(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*etcdtest.Cluster, *faultlink.Link){
-		"member without the others": func(c *etcdtest.Cluster, _ *faultlink.Link) { cutOff(t, c, c.Members[0]) },
-		"silent member":             func(_ *etcdtest.Cluster, l *faultlink.Link) { l.Stall(faultlink.Both) },
+		"partitioned member":  func(c *etcdtest.Cluster, _ *faultlink.Link) { partitionMember(t, c, c.Members[0]) },
+		"unresponsive member": func(_ *etcdtest.Cluster, l *faultlink.Link) { l.Stall(faultlink.Both) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -15,7 +15,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
@@ -24,52 +23,53 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestNoSpace fills the service up: new entries are refused at once and with the
-// reason, and what there is can be given up and passed on.
-func TestNoSpace(t *testing.T) {
+func TestNoSpaceRejectsNewEntriesButAllowsHandoff(t *testing.T) {
 	t.Parallel()
-	o := etcdtest.Options()
-	o.Quota = 4 << 20
-	server := etcdtest.StartWith(t, o)
+	server := startSmallServer(t)
 	client, ctx := server.Client(t), context.Background()
 	url := "etcd://" + server.Addr()
 	a, b := dial(t, url, nil), dial(t, url, nil)
 	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAside(ctx, mutex(t, b, "job"))
-	queued(t, a, 2)
-	fill(t, client)
+	waiter := lockAsync(ctx, mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
+	fillQuota(t, client)
 
-	began := time.Now()
+	start := time.Now()
 	_, err := mutex(t, a, "other").Lock(ctx)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "database space exceeded")
 	_, err = mutex(t, dial(t, url, nil), "other").Lock(ctx)
-	require.ErrorIs(t, err, recipes.ErrUnavailable, "not even a session can be opened")
+	require.ErrorIs(t, err, recipes.ErrUnavailable, "opening a session fails too")
 	require.ErrorContains(t, err, "database space exceeded")
-	require.Less(t, time.Since(began), 10*time.Second)
+	require.Less(t, time.Since(start), 10*time.Second)
 
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 	require.Empty(t, keys(t, server, "/lockctl/lock/"))
 }
 
-// fill writes until the service has no space left.
-func fill(t testing.TB, client *clientv3.Client) {
+// startSmallServer starts a server whose quota fillQuota can exhaust quickly.
+func startSmallServer(t testing.TB) *etcdtest.Server {
 	t.Helper()
-	eventually(t, "the service to be full", func() bool {
+	o := etcdtest.Options()
+	o.Quota = 4 << 20
+	return etcdtest.StartWith(t, o)
+}
+
+// fillQuota writes until the server is out of space.
+func fillQuota(t testing.TB, client *clientv3.Client) {
+	t.Helper()
+	eventually(t, "the server to run out of space", func() bool {
 		_, err := client.Put(context.Background(), "/elsewhere", strings.Repeat("x", 1<<20))
 		return errors.Is(err, rpctypes.ErrNoSpace)
 	})
 }
 
-// TestNoSpaceWhileEntering has many enter queues while the service fills up: what Enter
-// returns an error for is not there. etcd does what was under way when the space ran out,
-// and says that it has none.
-func TestNoSpaceWhileEntering(t *testing.T) {
+// TestNoSpaceEnterResultMatchesStore exhausts the quota with concurrent Enter calls. etcd applies the requests in
+// flight but returns errors for them. An entry must exist exactly if its Enter succeeded.
+func TestNoSpaceEnterResultMatchesStore(t *testing.T) {
 	t.Parallel()
-	o := etcdtest.Options()
-	o.Quota = 4 << 20
-	server := etcdtest.StartWith(t, o)
+	server := startSmallServer(t)
 	ctx := context.Background()
 	session, err := etcd.NewStore(server.Client(t), "/test", time.Minute, 20*time.Second).Connect(ctx)
 	require.NoError(t, err)
@@ -92,69 +92,60 @@ func TestNoSpaceWhileEntering(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	there := keys(t, server, "/test/lock/")
-	for _, key := range there {
-		require.True(t, entered[key], "%s was refused", key)
+	stored := keys(t, server, "/test/lock/")
+	for _, key := range stored {
+		require.True(t, entered[key], "%s exists although Enter failed", key)
 		delete(entered, key)
 	}
 	for key, was := range entered {
-		require.False(t, was, "%s was made", key)
+		require.False(t, was, "%s is missing although Enter succeeded", key)
 	}
 	require.NoError(t, session.Close(ctx))
 }
 
-// misreported makes a client of the server, and something to set: an error that it gets
-// instead of the reply to the next transaction, which is done.
-func misreported(t testing.TB, server *etcdtest.Server) (*clientv3.Client, *atomic.Pointer[error]) {
+// newMisreportingClient returns a client and a slot for an error. Once the slot is set, the next transaction is applied
+// but returns that error.
+func newMisreportingClient(t testing.TB, server *etcdtest.Server) (*clientv3.Client, *atomic.Pointer[error]) {
 	t.Helper()
-	var instead atomic.Pointer[error]
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints: []string{server.Addr()}, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(func(
-			ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
-		) error {
-			err := invoke(ctx, method, req, reply, conn, opts...)
-			if _, ok := req.(*pb.TxnRequest); ok && err == nil {
-				if other := instead.Swap(nil); other != nil {
-					return *other
-				}
+	var injected atomic.Pointer[error]
+	client := newEtcdClient(t, server.Addr(), func(
+		ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+	) error {
+		err := invoke(ctx, method, req, reply, conn, opts...)
+		if _, ok := req.(*pb.TxnRequest); ok && err == nil {
+			if other := injected.Swap(nil); other != nil {
+				return *other
 			}
-			return err
-		})},
+		}
+		return err
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	return client, &instead
+	return client, &injected
 }
 
-// TestEnterAppliedAndRefused has etcd create an entry and report that it has no space, as it does for a transaction
-// that is under way when the space runs out.
-func TestEnterAppliedAndRefused(t *testing.T) {
+// TestEnterSucceedsIfAppliedDespiteNoSpace simulates a transaction that is in flight when etcd runs out of space.
+func TestEnterSucceedsIfAppliedDespiteNoSpace(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	client, instead := misreported(t, server)
+	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
 	session, err := etcd.NewStore(client, "/test", time.Minute, time.Minute).Connect(ctx)
 	require.NoError(t, err)
 	full := rpctypes.ErrGRPCNoSpace
-	instead.Store(&full)
+	injected.Store(&full)
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
 	require.NoError(t, err)
-	require.Nil(t, instead.Load())
+	require.Nil(t, injected.Load())
 	require.Equal(t, []string{"/test/lock/job/" + own.ID}, keys(t, server, "/test/lock/"))
 	require.NoError(t, session.Leave(ctx, own))
 	require.Empty(t, keys(t, server, "/test/lock/"))
 	require.NoError(t, session.Close(ctx))
 }
 
-// TestNoSpaceWhileUpdating updates an entry as the space runs out, and when there is none:
-// what is returned is what was done.
-func TestNoSpaceWhileUpdating(t *testing.T) {
+// TestNoSpaceUpdateResultMatchesStore updates an entry as space runs out, and again afterward.
+func TestNoSpaceUpdateResultMatchesStore(t *testing.T) {
 	t.Parallel()
-	o := etcdtest.Options()
-	o.Quota = 4 << 20
-	server := etcdtest.StartWith(t, o)
-	client, instead := misreported(t, server)
+	server := startSmallServer(t)
+	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
 	session, err := etcd.NewStore(client, "/test", time.Minute, time.Minute).Connect(ctx)
 	require.NoError(t, err)
@@ -169,14 +160,14 @@ func TestNoSpaceWhileUpdating(t *testing.T) {
 	}
 
 	full := rpctypes.ErrGRPCNoSpace
-	instead.Store(&full)
+	injected.Store(&full)
 	own, err = session.Update(ctx, own, []byte("done"))
 	require.NoError(t, err)
-	require.Nil(t, instead.Load())
+	require.Nil(t, injected.Load())
 	require.Equal(t, "done", string(own.Value))
 	require.Equal(t, "done", value())
 
-	fill(t, client)
+	fillQuota(t, client)
 	own, err = session.Update(ctx, own, []byte("refused"))
 	require.ErrorIs(t, err, driver.ErrRefused)
 	require.ErrorIs(t, err, rpctypes.ErrNoSpace)
@@ -188,14 +179,12 @@ func TestNoSpaceWhileUpdating(t *testing.T) {
 	require.NoError(t, session.Close(ctx))
 }
 
-// TestNoSpaceForValues writes values as the space runs out, and when there is none: what
-// is done is reported as done, and what is refused is so at once, with the reason.
-func TestNoSpaceForValues(t *testing.T) {
+// TestNoSpaceWriteResultMatchesStore writes values as space runs out, and again afterward. An applied write must
+// succeed, and a rejected one must fail with the reason.
+func TestNoSpaceWriteResultMatchesStore(t *testing.T) {
 	t.Parallel()
-	o := etcdtest.Options()
-	o.Quota = 4 << 20
-	server := etcdtest.StartWith(t, o)
-	client, instead := misreported(t, server)
+	server := startSmallServer(t)
+	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
 	c, err := etcd.Open(ctx, client, nil)
 	require.NoError(t, err)
@@ -207,25 +196,25 @@ func TestNoSpaceForValues(t *testing.T) {
 	hold := lock(t, mutex(t, c, "job"))
 
 	full := rpctypes.ErrGRPCNoSpace
-	instead.Store(&full)
+	injected.Store(&full)
 	n, err := counter.Add(ctx, 1)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)
-	require.Nil(t, instead.Load())
+	require.Nil(t, injected.Load())
 
-	fill(t, client)
+	fillQuota(t, client)
 	_, err = counter.Add(ctx, 1)
-	requireFull(t, err)
+	requireNoSpace(t, err)
 	_, err = queue.Put(ctx, "a", nil)
-	requireFull(t, err)
-	requireFull(t, hold.Publish(ctx, "working"))
+	requireNoSpace(t, err)
+	requireNoSpace(t, hold.Publish(ctx, "working"))
 	n, err = counter.Get(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)
 	unlock(t, hold)
 }
 
-func requireFull(t testing.TB, err error) {
+func requireNoSpace(t testing.TB, err error) {
 	t.Helper()
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "database space exceeded")

@@ -15,16 +15,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestDocumentedRights makes a user by the commands of the documentation. That one may do all that a client does below
-// the root, and nothing elsewhere.
-func TestDocumentedRights(t *testing.T) {
+// TestDocumentedPermissionsSuffice creates a user with the commands from the docs. The user must have full access below
+// the root, and none elsewhere.
+func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("etcdctl"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("etcdctl is not installed")
-		}
-		t.Skip("etcdctl is not installed")
-	}
+	requireEtcdctl(t)
 	text, err := os.ReadFile("../docs/reference/stores/etcd.md")
 	require.NoError(t, err)
 	commands := regexp.MustCompile(`(?m)^    (etcdctl .*)$`).FindAllSubmatch(text, -1)
@@ -45,8 +40,8 @@ func TestDocumentedRights(t *testing.T) {
 	secret := &etcd.Options{Password: "secret"}
 	a, b := dial(t, url+"/locks", secret), dial(t, url+"/locks", secret)
 	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAside(context.Background(), mutex(t, b, "job"))
-	queued(t, a, 2)
+	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
+	awaitQueueLen(t, a, 2)
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 	r, err := recipes.NewRegister[int](a, "n")
