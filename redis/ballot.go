@@ -2,52 +2,52 @@ package redis
 
 import "context"
 
-// A ballot is what is on its way of an attempt that a majority may have granted before all
-// have voted: a release must not overtake a vote, which would leave the key there.
+// A ballot tracks the in-flight requests of one Acquire attempt. A majority can grant the lock before every node has
+// voted, and a release that overtook a pending vote would leave the key behind on that node.
 type ballot struct {
-	ended map[*node]chan struct{} // closed when the node has voted, or was given up
-	left  int                     // of the nodes; guarded by redlock.mu
+	voted   map[*node]chan struct{} // closed when the node has voted or timed out
+	pending int                     // number of nodes yet to vote; guarded by redlock.mu
 }
 
-// open begins an attempt.
-func (r *redlock) open(id string) *ballot {
-	b := &ballot{ended: map[*node]chan struct{}{}, left: len(r.nodes)}
+// openBallot registers the ballot for a new attempt.
+func (r *redlock) openBallot(id string) *ballot {
+	b := &ballot{voted: map[*node]chan struct{}{}, pending: len(r.nodes)}
 	for _, n := range r.nodes {
-		b.ended[n] = make(chan struct{})
+		b.voted[n] = make(chan struct{})
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.voting[id] = b
+	r.ballots[id] = b
 	return b
 }
 
-// voted notes that a node has voted.
-func (r *redlock) voted(id string, b *ballot, n *node) {
-	close(b.ended[n])
+// recordVote records that n has voted, and forgets the ballot after the last vote.
+func (r *redlock) recordVote(id string, b *ballot, n *node) {
+	close(b.voted[n])
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b.left--; b.left == 0 {
-		delete(r.voting, id)
+	if b.pending--; b.pending == 0 {
+		delete(r.ballots, id)
 	}
 }
 
-// drop forgets an attempt that nobody will release.
-func (r *redlock) drop(id string) {
+// dropBallot forgets the ballot of a failed attempt, which will never be released.
+func (r *redlock) dropBallot(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.voting, id)
+	delete(r.ballots, id)
 }
 
-// wait returns when the node has voted.
-func (r *redlock) wait(ctx context.Context, id string, n *node) error {
+// awaitVote waits until n has voted on the attempt with the given ID.
+func (r *redlock) awaitVote(ctx context.Context, id string, n *node) error {
 	r.mu.Lock()
-	b := r.voting[id]
+	b := r.ballots[id]
 	r.mu.Unlock()
 	if b == nil {
 		return nil
 	}
 	select {
-	case <-b.ended[n]:
+	case <-b.voted[n]:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

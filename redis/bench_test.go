@@ -7,7 +7,7 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// BenchmarkLockUnlock measures a lock that nobody else wants, and its release.
+// BenchmarkLockUnlock measures an uncontended lock and unlock.
 func BenchmarkLockUnlock(b *testing.B) {
 	b.Run("redis", func(b *testing.B) {
 		c := dial(b, "redis://"+redisserver.Start(b).Addr(), nil)
@@ -26,15 +26,12 @@ func BenchmarkLockUnlock(b *testing.B) {
 		}
 	})
 	b.Run("redlock-5", func(b *testing.B) {
-		five := &several{}
-		for range 5 {
-			five.servers = append(five.servers, redisserver.Start(b))
-		}
-		c, err := redis.DialRedlock(b.Context(), five.url(nil), nil)
+		servers := startRedlockServers(b)
+		c, err := redis.DialRedlock(b.Context(), servers.url(nil), nil)
 		if err != nil {
 			b.Fatal(err)
 		}
-		b.Cleanup(func() { _ = c.Close() }) // what is not confirmed expires with the servers
+		b.Cleanup(func() { _ = c.Close() }) // unconfirmed releases do not matter, because the servers stop next
 		m, err := c.Mutex("bench", nil)
 		if err != nil {
 			b.Fatal(err)

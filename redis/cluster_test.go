@@ -15,20 +15,18 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// TestMovingSlot wants a lock while a cluster moves its slot to another server, and gets it
-// when that is done.
-func TestMovingSlot(t *testing.T) {
+func TestLockWaitsForSlotMigration(t *testing.T) {
 	t.Parallel()
 	servers := redisserver.StartCluster(t)
-	said := make(chan string, 10)
-	c := dial(t, cluster(servers).URL(), &redis.Options{Warn: func(problem string) { said <- problem }})
+	warnings := make(chan string, 10)
+	c := dial(t, cluster(servers).URL(), &redis.Options{Warn: func(problem string) { warnings <- problem }})
 	first := fencedLock(t, c, "job")
-	require.NoError(t, first.Unlock(within(t)))
+	require.NoError(t, first.Unlock(testContext(t)))
 
-	ctx := within(t)
+	ctx := testContext(t)
 	from, to := servers[0].Client(t), servers[1].Client(t)
 	slot := from.ClusterKeySlot(ctx, "job").Val()
-	require.Less(t, slot, int64(16384/3), "the first server has it")
+	require.Less(t, slot, int64(16384/3), "the first server owns the slot")
 	ids := map[*goredis.Client]string{}
 	for _, server := range []*goredis.Client{from, to} {
 		ids[server] = server.Do(ctx, "cluster", "myid").Val().(string)
@@ -47,11 +45,11 @@ func TestMovingSlot(t *testing.T) {
 		h, err := m.TryLock(ctx)
 		done <- outcome{h, err}
 	}()
-	require.Contains(t, <-said, "migrating")
+	require.Contains(t, <-warnings, "migrating")
 	host, port, _ := strings.Cut(servers[1].Addr(), ":")
 	keys := from.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()
-	require.Len(t, keys, 1, "the counter of tokens")
-	require.NoError(t, from.Migrate(ctx, host, port, keys[0], 0, patience).Err())
+	require.Len(t, keys, 1, "only the fencing token counter")
+	require.NoError(t, from.Migrate(ctx, host, port, keys[0], 0, waitTimeout).Err())
 	for _, server := range []*goredis.Client{to, from} {
 		require.NoError(t, server.Do(ctx, "cluster", "setslot", slot, "node", ids[to]).Err())
 	}
@@ -59,20 +57,20 @@ func TestMovingSlot(t *testing.T) {
 	require.NoError(t, got.err)
 	require.Greater(t, got.hold.Token(), first.Token())
 	require.NoError(t, got.hold.Unlock(ctx))
-	require.Empty(t, said, "once")
+	require.Empty(t, warnings, "only one warning")
 }
 
-// TestLostSlot has a plain URL, and its server lose a slot that it has served, as in a failover of a
-// cluster with one master: that passes when the slot is back.
-func TestLostSlot(t *testing.T) {
+// TestMovedSlotIsTransient uses a single-server URL for a server that loses a slot it has served, as in the failover of
+// a cluster with one master. Locks must work again once the slot is back.
+func TestMovedSlotIsTransient(t *testing.T) {
 	t.Parallel()
 	servers := redisserver.StartCluster(t)
 	c := dial(t, "redis://"+servers[0].Addr(), nil)
-	require.NoError(t, fencedLock(t, c, "job").Unlock(within(t)))
-	ctx := within(t)
+	require.NoError(t, fencedLock(t, c, "job").Unlock(testContext(t)))
+	ctx := testContext(t)
 	first, second := servers[0].Client(t), servers[1].Client(t)
 	slot := first.ClusterKeySlot(ctx, "job").Val()
-	give := func(owner *goredis.Client) {
+	assignSlot := func(owner *goredis.Client) {
 		t.Helper()
 		id := owner.Do(ctx, "cluster", "myid").Val()
 		for _, server := range []*goredis.Client{first, second} {
@@ -80,40 +78,39 @@ func TestLostSlot(t *testing.T) {
 		}
 	}
 	require.NoError(t, first.Del(ctx, first.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()...).Err())
-	give(second)
+	assignSlot(second)
 	m, err := c.Mutex("job", nil)
 	require.NoError(t, err)
 	_, err = m.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
-	give(first)
+	assignSlot(first)
 	require.NoError(t, fencedLock(t, c, "job").Unlock(ctx))
 }
 
-// TestWrongURL names servers that are not what the URL takes them for.
-func TestWrongURL(t *testing.T) {
+func TestWrongServerKindIsInvalid(t *testing.T) {
 	t.Parallel()
 	servers, failover := redisserver.StartCluster(t), redisserver.StartFailover(t)
-	for name, wrong := range map[string]struct{ url, says string }{
-		"a server of a cluster": {"redis://" + servers[0].Addr(), "add cluster=true"},
-		"a Sentinel":            {"redis://" + failover.Sentinels[0], "add master="},
+	for name, wrong := range map[string]struct{ url, wantErr string }{
+		"cluster node": {"redis://" + servers[0].Addr(), "add cluster=true"},
+		"Sentinel":     {"redis://" + failover.Sentinels[0], "add master="},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := dial(t, wrong.url, nil)
-			if _, err := c.Objects(within(t), recipes.Filter{}); err != nil { // a server of a cluster lists its own
-				require.ErrorContains(t, err, wrong.says)
+			if _, err := c.Objects(testContext(t), recipes.Filter{}); err != nil { // a cluster node can list its own keys
+				require.ErrorContains(t, err, wrong.wantErr)
 			}
 			found := 0
-			for _, name := range []string{"a", "b", "c", "d", "e", "f"} { // in slots of several servers
+			for _, name := range []string{"a", "b", "c", "d", "e", "f"} { // spread across the servers
 				m, err := c.Mutex(name, nil)
 				require.NoError(t, err)
-				h, err := m.Lock(within(t))
+				h, err := m.Lock(testContext(t))
 				if err == nil {
-					require.NoError(t, h.Unlock(within(t)))
+					require.NoError(t, h.Unlock(testContext(t)))
 					continue
 				}
 				found++
 				require.ErrorIs(t, err, recipes.ErrInvalid)
-				require.ErrorContains(t, err, wrong.says)
+				require.ErrorContains(t, err, wrong.wantErr)
 			}
 			require.Positive(t, found)
 		})
@@ -126,17 +123,16 @@ func TestWrongURL(t *testing.T) {
 	require.NoError(t, err)
 	m, err := c.Mutex("a", nil)
 	require.NoError(t, err)
-	_, err = m.Lock(within(t))
+	_, err = m.Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.NoError(t, c.Close())
 }
 
-// TestOldAuthentication has a server that knows no HELLO, as Redis before 6, whose AUTH takes a
-// password only.
-func TestOldAuthentication(t *testing.T) {
+// TestAuthWithoutHello simulates Redis before version 6, which has no HELLO and whose AUTH takes only a password.
+func TestAuthWithoutHello(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t, "--rename-command", "HELLO", "")
-	require.NoError(t, server.Client(t).ConfigSet(within(t), "requirepass", "secret").Err())
+	require.NoError(t, server.Client(t).ConfigSet(testContext(t), "requirepass", "secret").Err())
 	link, err := faultlink.New(server.Addr())
 	require.NoError(t, err)
 	t.Cleanup(link.Close)
@@ -151,17 +147,17 @@ func TestOldAuthentication(t *testing.T) {
 	})
 	for _, user := range []string{"", "&user=default"} {
 		c := dial(t, "redis://"+link.Addr()+"?password-file="+passwordFile(t, "secret")+user, nil)
-		require.NoError(t, fencedLock(t, c, "a").Unlock(within(t)))
+		require.NoError(t, fencedLock(t, c, "a").Unlock(testContext(t)))
 	}
-	require.NoError(t, fencedLock(t, dial(t, "redis://:secret@"+server.Addr(), nil), "a").Unlock(within(t)))
-	for where, says := range map[string]string{
+	require.NoError(t, fencedLock(t, dial(t, "redis://:secret@"+server.Addr(), nil), "a").Unlock(testContext(t)))
+	for prefix, wantErr := range map[string]string{
 		"redis://":        "the server requires a password: add user=default (or another user) to the URL, and set LOCKCTL_PASSWORD",
 		"redis://ann@":    `user "ann" requires a password: set LOCKCTL_PASSWORD`,
 		"redis://:wrong@": `wrong password for user "default"`,
 	} {
-		_, err := redis.Dial(within(t), where+server.Addr(), nil)
+		_, err := redis.Dial(testContext(t), prefix+server.Addr(), nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)
-		require.ErrorContains(t, err, "access denied: "+says)
+		require.ErrorContains(t, err, "access denied: "+wantErr)
 	}
 	mu.Lock()
 	defer mu.Unlock()

@@ -10,16 +10,15 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 )
 
-// TestCost counts the commands that a server carries out for a lock that is free, and for its release.
-func TestCost(t *testing.T) {
+func TestUncontendedLockCommandCounts(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
-	direct, c := server.Client(t), dial(t, "redis://"+server.Addr(), nil)
-	require.NoError(t, fencedLock(t, c, "a").Unlock(within(t))) // has the server know the scripts
+	admin, c := server.Client(t), dial(t, "redis://"+server.Addr(), nil)
+	require.NoError(t, fencedLock(t, c, "a").Unlock(testContext(t))) // load the scripts
 	calls := func(do func()) map[string]int {
-		require.NoError(t, direct.ConfigResetStat(within(t)).Err())
+		require.NoError(t, admin.ConfigResetStat(testContext(t)).Err())
 		do()
-		stats, err := direct.Info(within(t), "commandstats").Result()
+		stats, err := admin.Info(testContext(t), "commandstats").Result()
 		require.NoError(t, err)
 		found := map[string]int{}
 		for _, m := range regexp.MustCompile(`cmdstat_(\w+):calls=(\d+)`).FindAllStringSubmatch(stats, -1) {
@@ -31,10 +30,10 @@ func TestCost(t *testing.T) {
 	}
 	h := fencedLock(t, c, "b")
 	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "del": 1, "publish": 1}, calls(func() {
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Unlock(testContext(t)))
 	}))
 	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, calls(func() {
 		h = fencedLock(t, c, "b")
 	}))
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 }

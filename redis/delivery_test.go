@@ -14,8 +14,8 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// gated returns the address at which a client of the delivery suite reaches the server.
-func gated(t testing.TB, o delivery.Options, server *redisserver.Server) string {
+// gatedAddr returns the address through which a client of the delivery suite reaches the server.
+func gatedAddr(t testing.TB, o delivery.Options, server *redisserver.Server) string {
 	if o.Gate == nil {
 		return server.Addr()
 	}
@@ -26,7 +26,7 @@ func TestDelivery(t *testing.T) {
 	soak.Heavy(t)
 	server := redisserver.Start(t)
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
-		c, err := redis.Dial(t.Context(), "redis://"+gated(t, o, server), &redis.Options{Lease: o.Lease()})
+		c, err := redis.Dial(t.Context(), "redis://"+gatedAddr(t, o, server), &redis.Options{Lease: o.Lease()})
 		require.NoError(t, err)
 		return leasetest.Fenced(c)
 	}
@@ -40,7 +40,7 @@ func TestDeliveryRedlock(t *testing.T) {
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
 		var addrs []string
 		for _, server := range servers {
-			addrs = append(addrs, gated(t, o, server))
+			addrs = append(addrs, gatedAddr(t, o, server))
 		}
 		c, err := redis.DialRedlock(t.Context(), "redlock://"+strings.Join(addrs, ","), &redis.RedlockOptions{
 			Options: redis.Options{Lease: o.Lease()}, NodeTimeout: o.TTL / 4,

@@ -20,7 +20,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Parameters for Sentinels.
+// URL parameters for Sentinel credentials.
 const (
 	sentinelUser         = "sentinel-user"
 	sentinelPasswordFile = "sentinel-password-file"
@@ -31,7 +31,7 @@ const (
 	defaultSentinelPort = "26379"
 
 	defaultConnectTimeout = 5 * time.Second
-	leastReadTimeout      = defaultConnectTimeout
+	minReadTimeout        = defaultConnectTimeout
 )
 
 // Dial connects to Redis. The URL has one of these forms:
@@ -54,7 +54,7 @@ const (
 // Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
 // [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
-	t, err := readTarget(rawURL, "redis", "master", "cluster", sentinelUser, sentinelPasswordFile)
+	t, err := parseTarget(rawURL, "redis", "master", "cluster", sentinelUser, sentinelPasswordFile)
 	if err != nil {
 		return nil, err
 	}
@@ -65,14 +65,14 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if err := t.apply(&o); err != nil {
 		return nil, err
 	}
-	t.warn(o.Warn)
-	redisClient := t.client(readTimeout(o.Lease.Client.ConnectTimeout))
+	t.warnIfUnprotected(o.Warn)
+	redisClient := t.newClient(readTimeout(o.Lease.Client.ConnectTimeout))
 	client, err := open(redisClient, &o, true)
 	if err != nil {
 		return nil, oneline.Join(err, redisClient.Close())
 	}
 	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return t.explained(failed(redisClient.Ping(ctx).Err()))
+		return t.explainConnectError(classifyError(redisClient.Ping(ctx).Err()))
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())
@@ -80,25 +80,25 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	return client, nil
 }
 
-// A target is what a URL says.
+// A target is a parsed Redis or Redlock URL.
 type target struct {
 	backendurl.URL
-	master, prefix string
-	cluster        bool
-	poll           time.Duration
-	db             int
-	password       *reload.Password
-	sentinel       *reload.Password // for Sentinels, or nil
-	tls            *reload.TLS      // nil without TLS
+	master, prefix   string
+	cluster          bool
+	poll             time.Duration
+	db               int
+	password         *reload.Password
+	sentinelPassword *reload.Password // the Sentinels' password, or nil
+	tls              *reload.TLS      // nil without TLS
 }
 
-func invalid(format string, args ...any) error {
+func invalidURL(format string, args ...any) error {
 	return &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf(format, args...)}
 }
 
-// readTarget reads a URL with that scheme, or the same and an s, and with more
-// parameters than all have.
-func readTarget(raw, scheme string, more ...string) (*target, error) {
+// parseTarget parses a URL with the given scheme, or with its TLS variant, which ends in "s". It accepts the parameters
+// in more in addition to the common ones.
+func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	t := &target{}
 	port := defaultPort
 	if _, query, _ := strings.Cut(raw, "?"); strings.Contains("&"+query, "&master=") {
@@ -116,7 +116,7 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	t.master, t.prefix = t.More["master"], t.More["prefix"]
 	if text := t.More["poll"]; text != "" {
 		if t.poll, err = time.ParseDuration(text); err != nil || t.poll <= 0 {
-			return nil, invalid("has an invalid poll %.60q: %s", text, backendurl.DurationProblem(text))
+			return nil, invalidURL("has an invalid poll %.60q: %s", text, backendurl.DurationProblem(text))
 		}
 	}
 	switch text := t.More["cluster"]; text {
@@ -124,21 +124,21 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	case "true":
 		t.cluster = true
 	default:
-		return nil, invalid("has an invalid cluster value %q: expected true or false", text)
+		return nil, invalidURL("has an invalid cluster value %q: expected true or false", text)
 	}
 	if t.Root != "" {
 		if t.db, err = strconv.Atoi(t.Root[1:]); err != nil || t.db < 0 {
-			return nil, invalid("has an invalid database: expected a non-negative integer")
+			return nil, invalidURL("has an invalid database: expected a non-negative integer")
 		}
 	}
 	if t.User == "" && t.HasPassword() {
-		t.User = "default" // whom requirepass is about
+		t.User = "default" // the user that requirepass applies to
 	}
 	if t.password, err = t.Password(); err != nil {
 		return nil, err
 	}
 	if t.More[sentinelUser] != "" {
-		if t.sentinel, err = backendurl.ReadPassword(t.More[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
+		if t.sentinelPassword, err = backendurl.ReadPassword(t.More[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
 			return nil, err
 		}
 	}
@@ -146,19 +146,19 @@ func readTarget(raw, scheme string, more ...string) (*target, error) {
 	return t, err
 }
 
-// apply puts what the URL says into the options, where those don't say otherwise.
+// apply validates the combination of URL parameters, and fills in the unset fields of o.
 func (t *target) apply(o *Options) error {
 	switch {
 	case t.cluster && t.master != "":
-		return invalid("must not set both master and cluster")
+		return invalidURL("must not set both master and cluster")
 	case t.master == "" && (t.More[sentinelUser] != "" || t.More[sentinelPasswordFile] != ""):
-		return invalid("has Sentinel credentials but no master name: add master=NAME")
+		return invalidURL("has Sentinel credentials but no master name: add master=NAME")
 	case t.More[sentinelUser] == "" && t.More[sentinelPasswordFile] != "":
-		return invalid("sets %s without %s", sentinelPasswordFile, sentinelUser)
+		return invalidURL("sets %s without %s", sentinelPasswordFile, sentinelUser)
 	case t.cluster && t.db != 0:
-		return invalid("selects database %d, but Redis Cluster supports only database 0", t.db)
+		return invalidURL("selects database %d, but Redis Cluster supports only database 0", t.db)
 	case len(t.Servers) > 1 && t.master == "" && !t.cluster:
-		return invalid("lists several servers: add master=NAME for Sentinel or cluster=true for Redis Cluster, or use redlock:// for independent servers")
+		return invalidURL("lists several servers: add master=NAME for Sentinel or cluster=true for Redis Cluster, or use redlock:// for independent servers")
 	}
 	t.applyCommon(o)
 	return nil
@@ -176,25 +176,25 @@ func (t *target) applyCommon(o *Options) {
 	}
 }
 
-// warn tells of a password that is not protected, of the servers' or of the Sentinels'.
-func (t *target) warn(warn func(problem string)) {
-	if t.tls == nil && (t.User != "" || t.sentinel != nil) {
+// warnIfUnprotected warns if a server or Sentinel password would be sent without TLS.
+func (t *target) warnIfUnprotected(warn func(problem string)) {
+	if t.tls == nil && (t.User != "" || t.sentinelPassword != nil) {
 		backendurl.WarnUnprotected(warn, t.Servers, "tls=true")
 	}
 }
 
-// readTimeout is how long go-redis waits for a reply, even if the context allows more. It must not cut short the
-// timeout that the options set for a request.
-func readTimeout(configured time.Duration) time.Duration { return max(leastReadTimeout, configured) }
+// readTimeout returns go-redis's ReadTimeout, which applies even if the context allows more time. It must be at least
+// the configured request timeout.
+func readTimeout(configured time.Duration) time.Duration { return max(minReadTimeout, configured) }
 
-// client returns a go-redis client with retries disabled. Package recipes retries, because it knows when
-// that is too late.
-func (t *target) client(timeout time.Duration) redis.UniversalClient {
+// newClient returns a go-redis client with retries disabled. Package recipes retries instead, because it knows the
+// deadlines.
+func (t *target) newClient(timeout time.Duration) redis.UniversalClient {
 	switch {
 	case t.master != "":
 		var sentinel string
-		if t.sentinel != nil {
-			sentinel = t.sentinel.Now()
+		if t.sentinelPassword != nil {
+			sentinel = t.sentinelPassword.Now()
 		}
 		return redis.NewFailoverClient(&redis.FailoverOptions{
 			MasterName: t.master, SentinelAddrs: t.Servers, DB: t.db, CredentialsProvider: t.credentials(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
@@ -207,13 +207,13 @@ func (t *target) client(timeout time.Duration) redis.UniversalClient {
 			MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
 		})
 	default:
-		return t.server(t.Servers[0], timeout)
+		return t.newServerClient(t.Servers[0], timeout)
 	}
 }
 
-// server returns a client for one address. RESP2 and DisableIdentity keep the handshake short, which matters
+// newServerClient returns a client for one address. RESP2 and DisableIdentity keep the handshake short, which matters
 // because a reconnect counts against the timeout of a request.
-func (t *target) server(addr string, timeout time.Duration) *redis.Client {
+func (t *target) newServerClient(addr string, timeout time.Duration) *redis.Client {
 	return redis.NewClient(&redis.Options{
 		Addr: addr, DB: t.db, CredentialsProvider: t.credentials(), Dialer: peekable(t.dialer()), TLSConfig: t.tls.Config(),
 		MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
@@ -249,8 +249,8 @@ type peekableConn struct {
 // SyscallConn implements syscall.Conn.
 func (c peekableConn) SyscallConn() (syscall.RawConn, error) { return c.socket.SyscallConn() }
 
-// credentials are what each connection proves itself by: the password may be a renewed one. The
-// default user goes without a name, which Redis before 6 does not take.
+// credentials returns a provider that rereads the password for each connection. It omits the name of the default user,
+// because Redis before version 6 does not accept a user name.
 func (t *target) credentials() func() (user, password string) {
 	if t.User == "" {
 		return nil
@@ -262,8 +262,8 @@ func (t *target) credentials() func() (user, password string) {
 	return func() (string, string) { return user, t.password.Now() }
 }
 
-// dialer makes connections whose certificates may be renewed ones. It is nil without TLS. The
-// library's TLSConfig then only says that there is TLS.
+// dialer returns a TLS dialer that reloads the certificates for each connection, or nil if TLS is off. With this
+// dialer, go-redis's TLSConfig only signals that TLS is in use.
 func (t *target) dialer() dialFunc {
 	if t.tls == nil {
 		return nil
@@ -279,13 +279,13 @@ func (t *target) dialer() dialFunc {
 	}
 }
 
-// service is what the URL names.
+// service describes the target for package reach.
 func (t *target) service() reach.Service {
 	return reach.Service{Protocol: reach.Redis, Servers: t.Servers, TLS: t.tls != nil, WithTLS: "tls=true"}
 }
 
-// explained is an error of the server's with what to do about a password.
-func (t *target) explained(err error) error {
+// explainConnectError adds advice to an authentication error, and marks other error replies as answers from the server.
+func (t *target) explainConnectError(err error) error {
 	var reply redis.Error
 	if !errors.As(err, &reply) {
 		return err
@@ -293,7 +293,7 @@ func (t *target) explained(err error) error {
 	text := reply.Error()
 	missing, wrong := strings.HasPrefix(text, "NOAUTH"), strings.HasPrefix(text, "WRONGPASS") || strings.HasPrefix(text, "ERR invalid password")
 	switch {
-	case t.master != "": // it could be the Sentinels'
+	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
 		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.GivePassword)
 	case missing:

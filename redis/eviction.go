@@ -9,22 +9,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// warnOfEviction tells Options.Warn, once, that the server can remove locks that are held. A
-// user who may not ask for the server's policy is told nothing.
-func (n *node) warnOfEviction(ctx context.Context) {
+// warnIfEvicting warns, once, if the server can evict held locks. It stays silent if the user may not read the policy.
+func (n *node) warnIfEvicting(ctx context.Context) {
 	if n.warn == nil {
 		return
 	}
-	n.evicting.Do(func() {
-		policy, err := ask(ctx, n, func(ctx context.Context) (string, error) { return evictionPolicy(ctx, n.client) })
+	n.evictionWarning.Do(func() {
+		policy, err := call(ctx, n, func(ctx context.Context) (string, error) { return evictionPolicy(ctx, n.client) })
 		if err == nil && policy != "" {
 			n.warn(fmt.Sprintf("the server can evict held locks when it runs out of memory: its maxmemory-policy is %s; set it to noeviction", policy))
 		}
 	})
 }
 
-// evictionPolicy is the maxmemory-policy of a server, or of one in a cluster, that is not
-// noeviction; or "".
+// evictionPolicy returns the server's maxmemory-policy, or "" if it is noeviction. For a cluster, it returns the policy
+// of any master that evicts.
 func evictionPolicy(ctx context.Context, client redis.UniversalClient) (string, error) {
 	cluster, ok := client.(*redis.ClusterClient)
 	if !ok {

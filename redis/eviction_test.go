@@ -9,23 +9,22 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// TestEviction has servers that remove keys when they run out of memory, and one that doesn't.
-func TestEviction(t *testing.T) {
+func TestEvictionPolicyWarning(t *testing.T) {
 	t.Parallel()
-	warnings := func(policy string) (said []string) {
+	warningsFor := func(policy string) (warnings []string) {
 		server := redisserver.Start(t, "--maxmemory-policy", policy)
-		client, err := redis.Dial(within(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { said = append(said, problem) }})
+		client, err := redis.Dial(testContext(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
 		require.NoError(t, err)
 		for _, name := range []string{"a", "b"} {
-			require.NoError(t, fencedLock(t, client, name).Unlock(within(t)))
+			require.NoError(t, fencedLock(t, client, name).Unlock(testContext(t)))
 		}
 		require.NoError(t, client.Close())
-		return said
+		return warnings
 	}
 	for _, policy := range []string{"allkeys-lru", "volatile-ttl"} {
-		said := warnings(policy)
-		require.Len(t, said, 1, "once")
-		require.Contains(t, said[0], policy)
+		warnings := warningsFor(policy)
+		require.Len(t, warnings, 1, "only one warning")
+		require.Contains(t, warnings[0], policy)
 	}
-	require.Empty(t, warnings("noeviction"))
+	require.Empty(t, warningsFor("noeviction"))
 }

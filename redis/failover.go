@@ -9,11 +9,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A failover can move an address to a new master while pooled connections stay on the demoted one. This file leaves
-// them. A cluster client finds the new master by itself.
+// A failover can move an address to a new master while pooled connections stay on the demoted one. This file detects
+// and replaces those connections. A cluster client finds the new master by itself.
 
-// redialEvery limits how often listings reconnect to an address that leads to a replica, as it may on purpose.
-const redialEvery = time.Second
+// redialInterval limits how often listings reconnect to an address that leads to a replica, which may be intentional.
+const redialInterval = time.Second
 
 // A commander is a client, or one of its connections.
 type commander interface {
@@ -21,7 +21,7 @@ type commander interface {
 	Process(ctx context.Context, cmd redis.Cmder) error
 }
 
-// refusedByReplica reports whether a replica refused a request, which has then changed nothing.
+// refusedByReplica reports whether a replica rejected a request. Such a request has changed nothing.
 func refusedByReplica(err error) bool {
 	return redis.IsReadOnlyError(err) || redis.IsMasterDownError(err)
 }
@@ -53,12 +53,12 @@ func (n *node) preferMaster(ctx context.Context, read func(commander) error) err
 			return replica
 		}
 		if err = read(conn); err == nil || errors.Is(err, redis.Nil) {
-			n.noteRole(replica)
+			n.recordRole(replica)
 		}
 		return replica || refusedByReplica(err)
 	}
 	found := n.foundReplica.Load()
-	recent := found != nil && time.Since(*found) < redialEvery
+	recent := found != nil && time.Since(*found) < redialInterval
 	if attempt(recent) && !recent && n.redial(ctx, client, attempt) {
 		now := time.Now()
 		n.foundReplica.Store(&now)
@@ -66,15 +66,16 @@ func (n *node) preferMaster(ctx context.Context, read func(commander) error) err
 	return err
 }
 
-// noteRole warns when listings change from a master to a replica.
-func (n *node) noteRole(replica bool) {
+// recordRole warns when listings switch from a master to a replica.
+func (n *node) recordRole(replica bool) {
 	if n.sawMaster.Swap(!replica) && replica && n.warn != nil {
 		n.warn("the server has become a replica, so listed locks may be out of date: point the address at the new master")
 	}
 }
 
-// redial closes idle connections and retries until an attempt does not report a replica, or the pool has had to dial
-// the address again: connections that were in use come back to it. It returns the last attempt's report.
+// redial closes idle connections and retries until an attempt does not report a replica, or until it has tried as many
+// times as the pool has connections: those that were in use return to the pool later. It returns the result of the last
+// attempt.
 func (n *node) redial(ctx context.Context, client *redis.Client, attempt func(last bool) (replica bool)) bool {
 	n.listener.reset()
 	closeIdle(ctx, client)
@@ -92,7 +93,7 @@ func closeIdle(ctx context.Context, client *redis.Client) {
 	for range client.PoolStats().IdleConns {
 		conn := withOwnOptions(client).EphemeralConn()
 		_ = conn.Ping(ctx) // takes a connection from the pool, whatever the reply
-		_ = conn.Close()   // the retry reports a lasting error
+		_ = conn.Close()   // a persistent error surfaces in the retry
 	}
 }
 
@@ -102,16 +103,16 @@ func withOwnOptions(client *redis.Client) *redis.Client {
 	return client.WithTimeout(client.Options().ReadTimeout)
 }
 
-// isReplica asks by HELLO, which every user may run, and before Redis 6.2 by INFO. A server that refuses both counts
-// as a master.
+// isReplica checks the server's role with HELLO, which every user may run, or with INFO before Redis 6.2. A server that
+// rejects both counts as a master.
 func isReplica(ctx context.Context, server commander) (bool, error) {
-	var refusal redis.Error
+	var replyErr redis.Error
 	hello := redis.NewMapStringInterfaceCmd(ctx, "hello")
-	if err := server.Process(ctx, hello); !errors.As(err, &refusal) {
+	if err := server.Process(ctx, hello); !errors.As(err, &replyErr) {
 		return hello.Val()["role"] == "replica", err
 	}
 	info, err := server.Info(ctx, "replication").Result()
-	if errors.As(err, &refusal) {
+	if errors.As(err, &replyErr) {
 		return false, nil
 	}
 	return strings.Contains(info, "role:slave"), err

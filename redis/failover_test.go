@@ -52,7 +52,7 @@ func (a *movingAddress) demote(t *testing.T) {
 	unreachable.Stall(faultlink.Both)
 	host, port, err := net.SplitHostPort(unreachable.Addr())
 	require.NoError(t, err)
-	require.NoError(t, a.old.Client(t).Do(within(t), "replicaof", host, port).Err())
+	require.NoError(t, a.old.Client(t).Do(testContext(t), "replicaof", host, port).Err())
 }
 
 // fillPool makes the client open several connections.
@@ -63,21 +63,20 @@ func (a *movingAddress) fillPool(t *testing.T, c *recipes.LeaseClient) {
 	var wg sync.WaitGroup
 	for i := range 2 * connections {
 		wg.Go(func() {
-			_, err := c.Inspect(within(t), fmt.Sprint("filler ", i))
+			_, err := c.Inspect(testContext(t), fmt.Sprint("filler ", i))
 			assert.NoError(t, err)
 		})
 	}
 	admin := a.old.Client(t)
 	eventually(t, "the client to open connections", func() bool {
-		return strings.Count(admin.ClientList(within(t)).Val(), "\n") > connections
+		return strings.Count(admin.ClientList(testContext(t)).Val(), "\n") > connections
 	})
 	a.Resume()
 	wg.Wait()
 }
 
-// TestDemotedMaster checks that the first request after a failover reaches the new master, and that
-// the stale data of the old one decides nothing.
-func TestDemotedMaster(t *testing.T) {
+// TestFirstRequestAfterFailoverReachesNewMaster also checks that the old master's stale data decides nothing.
+func TestFirstRequestAfterFailoverReachesNewMaster(t *testing.T) {
 	t.Parallel()
 	o := &redis.Options{Lease: recipes.LeaseOptions{TTL: time.Hour}}
 	clients := map[string]func(t *testing.T, addr string) *recipes.LeaseClient{
@@ -93,19 +92,19 @@ func TestDemotedMaster(t *testing.T) {
 	// Each prepares the servers, and returns the first request after the failover.
 	requests := map[string]func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error{
 		"free lock": func(t *testing.T, _ *movingAddress, c *recipes.LeaseClient) func() error {
-			return func() error { return tryOnce(t, c, "job") }
+			return func() error { return tryFenced(t, c, "job") }
 		},
 		"lock held only on the old master": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
-			require.NoError(t, a.old.Client(t).Set(within(t), "job", "stale", time.Hour).Err())
-			return func() error { return tryOnce(t, c, "job") }
+			require.NoError(t, a.old.Client(t).Set(testContext(t), "job", "stale", time.Hour).Err())
+			return func() error { return tryFenced(t, c, "job") }
 		},
 		"renewal": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
 			h := a.heldOnNext(t, c)
-			return func() error { return h.Publish(within(t), "renewed") }
+			return func() error { return h.Publish(testContext(t), "renewed") }
 		},
 		"release": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
 			h := a.heldOnNext(t, c)
-			return func() error { return h.Unlock(within(t)) }
+			return func() error { return h.Unlock(testContext(t)) }
 		},
 	}
 	for client, open := range clients {
@@ -114,7 +113,7 @@ func TestDemotedMaster(t *testing.T) {
 				t.Run(client+"/"+request+"/stale data "+stale, func(t *testing.T) {
 					t.Parallel()
 					a := newMovingAddress(t)
-					require.NoError(t, a.old.Client(t).ConfigSet(within(t), "replica-serve-stale-data", stale).Err())
+					require.NoError(t, a.old.Client(t).ConfigSet(testContext(t), "replica-serve-stale-data", stale).Err())
 					c := open(t, a.Addr())
 					a.fillPool(t, c)
 					first := prepare(t, a, c)
@@ -126,31 +125,32 @@ func TestDemotedMaster(t *testing.T) {
 	}
 }
 
-// lists are the two ways to read locks. Each returns how many holders the lock "job" has.
-var lists = map[string]func(t *testing.T, c *recipes.LeaseClient) int{
+// listMethods are the two ways to read locks. Each returns the number of holders of the lock "job".
+var listMethods = map[string]func(t *testing.T, c *recipes.LeaseClient) int{
 	"Inspect": func(t *testing.T, c *recipes.LeaseClient) int {
-		lock, err := c.Inspect(within(t), "job")
+		lock, err := c.Inspect(testContext(t), "job")
 		require.NoError(t, err)
 		return len(lock.Holders())
 	},
 	"Objects": func(t *testing.T, c *recipes.LeaseClient) int {
-		locks, err := c.Objects(within(t), recipes.Filter{})
+		locks, err := c.Objects(testContext(t), recipes.Filter{})
 		require.NoError(t, err)
 		return len(locks)
 	},
 }
 
-// TestListingLeavesDemotedMaster checks the first listing after a failover, by a user who may neither write nor run INFO.
+// TestListingLeavesDemotedMaster checks the first listing after a failover, by a user who may neither write nor run
+// INFO.
 func TestListingLeavesDemotedMaster(t *testing.T) {
 	t.Parallel()
-	for name, list := range lists {
+	for name, list := range listMethods {
 		for _, stale := range []string{"yes", "no"} {
 			t.Run(name+"/stale data "+stale, func(t *testing.T) {
 				t.Parallel()
 				a := newMovingAddress(t)
-				require.NoError(t, a.old.Client(t).ConfigSet(within(t), "replica-serve-stale-data", stale).Err())
+				require.NoError(t, a.old.Client(t).ConfigSet(testContext(t), "replica-serve-stale-data", stale).Err())
 				for _, server := range []*redisserver.Server{a.old, a.next} {
-					allow(t, server, "viewer", "~* +@read +@scripting +ping")
+					createUser(t, server, "viewer", "~* +@read +@scripting +ping")
 				}
 				own := goredis.NewClient(&goredis.Options{Addr: a.Addr(), Username: "viewer", Password: "secret", PoolFIFO: true})
 				opened, err := redis.Open(own, nil)
@@ -168,15 +168,15 @@ func TestListingLeavesDemotedMaster(t *testing.T) {
 	}
 }
 
-// TestListingOnReplica checks an address that still leads to the demoted server, and moves later.
-func TestListingOnReplica(t *testing.T) {
+// TestListingOnReplicaWarnsAndFollowsAddress uses an address that stays on the demoted server, and moves later.
+func TestListingOnReplicaWarnsAndFollowsAddress(t *testing.T) {
 	t.Parallel()
-	for name, list := range lists {
+	for name, list := range listMethods {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, warnings := newMovingAddress(t), make(chan string, 100)
 			c := dial(t, "redis://"+a.Addr()+"?prefix=locks:", &redis.Options{Warn: func(problem string) { warnings <- problem }})
-			require.NoError(t, a.old.Client(t).Set(within(t), "locks:job", "another", time.Hour).Err())
+			require.NoError(t, a.old.Client(t).Set(testContext(t), "locks:job", "another", time.Hour).Err())
 			require.Equal(t, 1, list(t, c))
 			a.demote(t)
 			deliberate := dial(t, "redis://"+a.old.Addr()+"?prefix=locks:", &redis.Options{Warn: func(problem string) { t.Error(problem) }})
@@ -192,24 +192,24 @@ func TestListingOnReplica(t *testing.T) {
 	}
 }
 
-// heldOnNext returns a hold that only the new master knows.
+// heldOnNext returns a hold that exists only on the new master.
 func (a *movingAddress) heldOnNext(t *testing.T, c *recipes.LeaseClient) *recipes.Hold {
 	t.Helper()
 	h := fencedLock(t, c, "job")
-	require.NoError(t, a.next.Client(t).Set(within(t), "job", h.SessionID(), time.Hour).Err())
-	require.NoError(t, a.old.Client(t).Del(within(t), "job").Err())
+	require.NoError(t, a.next.Client(t).Set(testContext(t), "job", h.SessionID(), time.Hour).Err())
+	require.NoError(t, a.old.Client(t).Del(testContext(t), "job").Err())
 	return h
 }
 
-func tryOnce(t *testing.T, c *recipes.LeaseClient, name string) error {
+func tryFenced(t *testing.T, c *recipes.LeaseClient, name string) error {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.TryLock(within(t))
+	h, err := m.TryLock(testContext(t))
 	if err != nil {
 		return err
 	}
-	return h.Unlock(within(t))
+	return h.Unlock(testContext(t))
 }
 
 // TestReplicaIsUnavailable checks the error for an address that leads to a replica.
@@ -218,27 +218,26 @@ func TestReplicaIsUnavailable(t *testing.T) {
 	a := newMovingAddress(t)
 	c := dial(t, "redis://"+a.old.Addr(), nil)
 	a.failOver(t)
-	err := tryOnce(t, c, "job")
+	err := tryFenced(t, c, "job")
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "READONLY")
 }
 
-// TestDemotedRedlockNodes moves the addresses of a majority.
-func TestDemotedRedlockNodes(t *testing.T) {
+func TestRedlockFollowsFailoverOfMajority(t *testing.T) {
 	t.Parallel()
 	a, b := newMovingAddress(t), newMovingAddress(t)
-	c, err := redis.DialRedlock(within(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEmpty(t).Addr()+"?ttl=1m", nil)
+	c, err := redis.DialRedlock(testContext(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEmpty(t).Addr()+"?ttl=1m", nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	for _, name := range []string{"before", "after"} {
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
-		h, err := m.TryLock(within(t))
+		h, err := m.TryLock(testContext(t))
 		require.NoError(t, err)
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Unlock(testContext(t)))
 		for _, node := range []*movingAddress{a, b} {
 			if name == "before" {
-				require.NoError(t, node.old.Client(t).Set(within(t), "after", "stale", time.Hour).Err())
+				require.NoError(t, node.old.Client(t).Set(testContext(t), "after", "stale", time.Hour).Err())
 				node.failOver(t)
 			}
 		}
@@ -255,27 +254,27 @@ func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
 		done := make(chan error, 1)
-		go func() { done <- m.Do(within(t), func(context.Context, *recipes.Hold) error { return nil }) }()
+		go func() { done <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil }) }()
 		admin, channel := server.Client(t), "lockctl:released:"+name
-		eventually(t, "the subscription", func() bool { return admin.PubSubNumSub(within(t), channel).Val()[channel] == 1 })
+		eventually(t, "the subscription", func() bool { return admin.PubSubNumSub(testContext(t), channel).Val()[channel] == 1 })
 		return done
 	}
 	for _, server := range []*redisserver.Server{a.old, a.next} {
-		require.NoError(t, server.Client(t).Set(within(t), "early", "another", time.Hour).Err())
+		require.NoError(t, server.Client(t).Set(testContext(t), "early", "another", time.Hour).Err())
 	}
 	wait("early", a.old)
 	a.failOver(t)
-	require.NoError(t, tryOnce(t, c, "other"))
+	require.NoError(t, tryFenced(t, c, "other"))
 
 	h := fencedLock(t, dial(t, "redis://"+a.next.Addr()+"?ttl=1h", nil), "late")
 	late := wait("late", a.next)
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 	require.NoError(t, <-late)
 }
 
-// TestIdleConnectionClosed checks that no request fails because the server closed an idle connection, as its
+// TestClosedIdleConnectionIsReplaced checks that no request fails because the server closed an idle connection, as its
 // timeout setting does.
-func TestIdleConnectionClosed(t *testing.T) {
+func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := redisserver.StartEmpty(t)
 	front, admin := tlsfront.Start(t, server.Addr()), server.Client(t)
@@ -284,20 +283,19 @@ func TestIdleConnectionClosed(t *testing.T) {
 		"rediss://" + front.Addr() + "?cacert=" + front.CA + "&cert=" + front.Cert + "&key=" + front.Key,
 	} {
 		c := dial(t, url, nil)
-		require.NoError(t, tryOnce(t, c, "job"))
-		require.NoError(t, admin.ClientKillByFilter(within(t), "type", "normal", "skipme", "yes").Err())
-		time.Sleep(250 * time.Millisecond) // the client cannot be asked whether the close has reached its socket
-		require.NoError(t, tryOnce(t, c, "job"), url)
+		require.NoError(t, tryFenced(t, c, "job"))
+		require.NoError(t, admin.ClientKillByFilter(testContext(t), "type", "normal", "skipme", "yes").Err())
+		time.Sleep(250 * time.Millisecond) // there is no way to observe when the close reaches the client's socket
+		require.NoError(t, tryFenced(t, c, "job"), url)
 	}
 }
 
-// TestFlushAll checks that the holder learns of the loss at a renewal, and that tokens keep increasing.
-func TestFlushAll(t *testing.T) {
+func TestFlushAllLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
 	server := redisserver.StartEmpty(t)
 	c := dial(t, "redis://"+server.Addr()+"?ttl=4s", nil)
 	h := fencedLock(t, c, "job")
-	require.NoError(t, server.Client(t).FlushAll(within(t)).Err())
+	require.NoError(t, server.Client(t).FlushAll(testContext(t)).Err())
 	require.Greater(t, fencedLock(t, c, "job").Token(), h.Token())
 	eventually(t, "the hold to end", func() bool { return h.Context().Err() != nil })
 	var lost *recipes.LostError

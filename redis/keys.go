@@ -8,36 +8,35 @@ import (
 	"sync"
 )
 
-// channelPrefix and the key of a lock name the channel in which its releases are told.
+// channelPrefix, followed by a lock's key, is the pub/sub channel for that lock's releases.
 const channelPrefix = "lockctl:released:"
 
-// slots is how many parts the keys of a cluster are divided into.
-const slots = 16384
+// numSlots is the number of hash slots in a Redis Cluster.
+const numSlots = 16384
 
-// reserved are keys that accompany those of locks.
-var reserved = regexp.MustCompile(`^\{[0-9]+\}lockctl:`)
+// reservedKey matches the keys that store lock metadata and fencing token counters.
+var reservedKey = regexp.MustCompile(`^\{[0-9]+\}lockctl:`)
 
-// A layout says which keys a lock has. Its key is the prefix and its name, as it is, so
-// that others can meet there. What accompanies it begins with a hash tag, a number in
-// braces, that puts it into the same slot of a cluster: the note of who holds it, and
-// the counter of tokens, which all locks of a slot share, so that locks that are not
-// used any more leave nothing behind.
+// A layout maps lock names to keys. A lock's key is the prefix followed by the unescaped name, so that other libraries
+// can share the lock. Its two auxiliary keys start with a numeric hash tag that places them in the same cluster slot.
+// One stores the holder's metadata. The other is the fencing token counter, which all locks in a slot share so that
+// unused locks leave nothing behind.
 type layout struct{ prefix string }
 
-// tags are the smallest number in each slot. The first lock of a process finds them.
-var tags = sync.OnceValue(findTags)
+// slotTags returns, for each slot, the smallest number that hashes to it. The table is computed on first use.
+var slotTags = sync.OnceValue(computeSlotTags)
 
-func findTags() []int32 {
-	tags := slices.Repeat([]int32{-1}, slots)
-	var sums []uint16 // by number: each begins with another that has one digit less
-	for n, missing := int32(0), slots; missing > 0; n++ {
+func computeSlotTags() []int32 {
+	tags := slices.Repeat([]int32{-1}, numSlots)
+	var sums []uint16 // CRC by number; the CRC of n extends that of n/10 by one digit
+	for n, missing := int32(0), numSlots; missing > 0; n++ {
 		var sum uint16
 		if n >= 10 {
 			sum = sums[n/10]
 		}
 		sum = crcStep(sum, '0'+byte(n%10))
 		sums = append(sums, sum)
-		if s := sum % slots; tags[s] < 0 {
+		if s := sum % numSlots; tags[s] < 0 {
 			tags[s] = n
 			missing--
 		}
@@ -45,52 +44,55 @@ func findTags() []int32 {
 	return tags
 }
 
-// lock is the key of a lock.
-func (l layout) lock(name string) string { return l.prefix + name }
+// lockKey returns the key of a lock.
+func (l layout) lockKey(name string) string { return l.prefix + name }
 
-// keys are those of a lock, its note and its counter.
+// keys returns a lock's key, metadata key and counter key, in that order.
 func (l layout) keys(name string) []string {
-	key := l.lock(name)
-	tag := "{" + strconv.Itoa(int(tags()[slotOf(key)])) + "}lockctl:"
+	key := l.lockKey(name)
+	tag := "{" + strconv.Itoa(int(slotTags()[slotOf(key)])) + "}lockctl:"
 	return []string{key, tag + "note:" + key, tag + "token"}
 }
 
-// channel is where releases of a lock are told.
-func (l layout) channel(name string) string { return channelPrefix + l.lock(name) }
+// channel returns the pub/sub channel for a lock's releases.
+func (l layout) channel(name string) string { return channelPrefix + l.lockKey(name) }
 
-// quoted stands for itself in a pattern.
-var quoted = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
+// globEscaper escapes the special characters of a SCAN pattern.
+var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
-// pattern matches the keys of all locks whose names begin with the text, and notes matches theirs.
-func (l layout) pattern(name string) string { return quoted.Replace(l.lock(name)) + "*" }
-func (l layout) notes(name string) string {
-	return "{[0-9]*}lockctl:note:" + quoted.Replace(l.lock(name)) + "*"
+// lockPattern returns a pattern for the keys of all locks whose names start with name.
+func (l layout) lockPattern(name string) string { return globEscaper.Replace(l.lockKey(name)) + "*" }
+
+// metadataPattern is like lockPattern, but for metadata keys.
+func (l layout) metadataPattern(name string) string {
+	return "{[0-9]*}lockctl:note:" + globEscaper.Replace(l.lockKey(name)) + "*"
 }
 
-// nameOf is the name of the lock with that key, if it is one's, and nameOfNote that of a note.
-func (l layout) nameOf(key string) (string, bool) {
+// nameOfLockKey returns the name of the lock with the given key, and reports whether the key can be a lock's.
+func (l layout) nameOfLockKey(key string) (string, bool) {
 	name, ok := strings.CutPrefix(key, l.prefix)
-	return name, ok && name != "" && !reserved.MatchString(key)
+	return name, ok && name != "" && !reservedKey.MatchString(key)
 }
 
-func (l layout) nameOfNote(note string) (string, bool) {
-	_, key, _ := strings.Cut(note, "}lockctl:note:")
-	name, ok := l.nameOf(key)
-	return name, ok && l.keys(name)[1] == note // or else it is anything, in any slot
+// nameOfMetadataKey is like nameOfLockKey, but for a metadata key.
+func (l layout) nameOfMetadataKey(metadataKey string) (string, bool) {
+	_, key, _ := strings.Cut(metadataKey, "}lockctl:note:")
+	name, ok := l.nameOfLockKey(key)
+	return name, ok && l.keys(name)[1] == metadataKey // with any other tag, it is a foreign key in an arbitrary slot
 }
 
-// slotOf is the slot of a cluster that a key is in: that of the text between the first
-// brace and the next one that closes, if there is such, or else of the key.
+// slotOf returns the cluster slot of key. Only the hash tag is hashed if there is one: the non-empty text between the
+// first "{" and the next "}".
 func slotOf(key string) uint16 {
 	if _, rest, ok := strings.Cut(key, "{"); ok {
 		if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
 			key = tag
 		}
 	}
-	return crc16(key) % slots
+	return crc16(key) % numSlots
 }
 
-// crc16 is the checksum with the polynomial 0x1021, by which Redis assigns slots.
+// crc16 computes the checksum, with polynomial 0x1021, that Redis uses to assign slots.
 func crc16(text string) uint16 {
 	var sum uint16
 	for i := range len(text) {

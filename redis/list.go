@@ -10,17 +10,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// scanCount is how many keys a server looks at in one step of a scan.
+// scanCount is the COUNT argument of SCAN: how many keys the server examines per call.
 const scanCount = 1000
 
 func (n *node) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	if scope.Prefix {
-		return ask(ctx, n, func(ctx context.Context) ([]driver.Lease, error) { return n.scan(ctx, scope.Name) })
+		return call(ctx, n, func(ctx context.Context) ([]driver.Lease, error) { return n.scan(ctx, scope.Name) })
 	}
 	keys := n.layout.keys(scope.Name)[:2]
 	reply, err := n.inSlot(ctx, keys, func(ctx context.Context) (reply any, err error) {
 		err = n.preferMaster(ctx, func(server commander) error {
-			reply, err = eval(ctx, server, look, keys, nil)
+			reply, err = eval(ctx, server, inspectScript, keys, nil)
 			return err
 		})
 		return reply, err
@@ -28,21 +28,21 @@ func (n *node) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, er
 	if err != nil || reply == nil {
 		return nil, err
 	}
-	l, err := readLease(scope.Name, reply)
+	l, err := parseLease(scope.Name, reply)
 	return []driver.Lease{l}, err
 }
 
-// scan looks at the keys of all servers that are not replicas. Without a prefix of its own, only a
-// key with a note is known to be a lock, so it looks for notes.
+// scan lists the locks on all masters whose names start with prefix. Without Options.Prefix, only its metadata
+// identifies a key as a lock, so scan searches for metadata keys instead.
 func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) {
-	pattern, nameOf := n.layout.pattern(prefix), n.layout.nameOf
+	pattern, nameOf := n.layout.lockPattern(prefix), n.layout.nameOfLockKey
 	if n.layout.prefix == "" {
-		pattern, nameOf = n.layout.notes(prefix), n.layout.nameOfNote
+		pattern, nameOf = n.layout.metadataPattern(prefix), n.layout.nameOfMetadataKey
 	}
 	var mu sync.Mutex
-	found := map[string]driver.Lease{} // by name: a scan may show a key twice
+	found := map[string]driver.Lease{} // by name, because SCAN may return a key twice
 	visit := func(ctx context.Context, server commander) error {
-		if err := server.ScriptLoad(ctx, look.source).Err(); err != nil {
+		if err := server.ScriptLoad(ctx, inspectScript.source).Err(); err != nil {
 			return err
 		}
 		for cursor := uint64(0); ; {
@@ -56,7 +56,7 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 					names = append(names, name)
 				}
 			}
-			leases, err := n.lookAt(ctx, server, names)
+			leases, err := n.inspectAll(ctx, server, names)
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 		err = cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, server) })
 	} else {
 		err = n.preferMaster(ctx, func(server commander) error {
-			clear(found) // of an attempt on another server
+			clear(found) // discard the results of an attempt on another server
 			return visit(ctx, server)
 		})
 	}
@@ -86,18 +86,18 @@ func (n *node) scan(ctx context.Context, prefix string) ([]driver.Lease, error) 
 	return leases, err
 }
 
-// lookAt reads those of the names that are of locks, in one round trip. A key without an expiry is
-// none, though it is in the way of one.
-func (n *node) lookAt(ctx context.Context, server commander, names []string) ([]driver.Lease, error) {
+// inspectAll reads the named locks in one round trip. It omits keys without an expiry, which block a lock but are not
+// locks themselves.
+func (n *node) inspectAll(ctx context.Context, server commander, names []string) ([]driver.Lease, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
 	replies := make([]*redis.Cmd, len(names))
 	pipe := server.Pipeline()
 	for i, name := range names {
-		replies[i] = pipe.EvalSha(ctx, look.sum, n.layout.keys(name)[:2])
+		replies[i] = pipe.EvalSha(ctx, inspectScript.sha, n.layout.keys(name)[:2])
 	}
-	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) { // of one that is gone
+	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) { // Nil means that a lock is gone
 		return nil, err
 	}
 	var leases []driver.Lease
@@ -109,7 +109,7 @@ func (n *node) lookAt(ctx context.Context, server commander, names []string) ([]
 		if err != nil {
 			return nil, err
 		}
-		l, err := readLease(names[i], reply)
+		l, err := parseLease(names[i], reply)
 		if err != nil {
 			return nil, err
 		}

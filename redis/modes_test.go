@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
@@ -32,19 +33,19 @@ func fencedLock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.Lock(within(t))
+	h, err := m.Lock(testContext(t))
 	require.NoError(t, err)
 	return h
 }
 
-// TestCluster runs the suite on a cluster of three masters: what differs is which server has a
-// lock, and tells of it.
-func TestCluster(t *testing.T) {
+// TestConformanceCluster runs the suite on three masters. The short run has only the tests that depend on which server
+// stores a lock and publishes its releases.
+func TestConformanceCluster(t *testing.T) {
 	t.Parallel()
-	differs := []string{"RestartWhileWaiting", "Exclusion", "Wakes", "Tokens", "Names", "Publish", "Objects", "BreakTouchesNoOther", "Close"}
+	subset := []string{"RestartWhileWaiting", "Exclusion", "Wakes", "Tokens", "Names", "Publish", "Objects", "BreakTouchesNoOther", "Close"}
 	leasetest.RunOnly(t, func(t testing.TB) leasetest.Server {
 		return cluster(redisserver.StartCluster(t))
-	}, soak.Or(differs, nil)...)
+	}, soak.Or(subset, nil)...)
 }
 
 // cluster implements leasetest.Server.
@@ -65,8 +66,7 @@ func (c cluster) URL() string {
 	return "redis://" + strings.Join(addrs, ",") + "?cluster=true"
 }
 
-// Link returns nil: servers of a cluster tell clients their own addresses, which no link
-// is at.
+// Link returns nil, because cluster nodes advertise their own addresses, so clients would bypass a link.
 func (c cluster) Link(testing.TB) leasetest.Link { return nil }
 
 func (c cluster) Restart(t testing.TB) bool {
@@ -76,10 +76,9 @@ func (c cluster) Restart(t testing.TB) bool {
 	return true
 }
 
-// TestFailover kills a master that has confirmed a lock. The replica, which has it, takes
-// over: the hold goes on, another does not get it, and tokens go on growing. It is the same
-// with passwords, which the client needs again then.
-func TestFailover(t *testing.T) {
+// TestHoldSurvivesSentinelFailover kills a master after its replica has received a lock. The lock must stay exclusive,
+// and fencing tokens must keep increasing. With passwords, the client must authenticate again.
+func TestHoldSurvivesSentinelFailover(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"open", "protected"} {
 		t.Run(name, func(t *testing.T) {
@@ -87,10 +86,10 @@ func TestFailover(t *testing.T) {
 			f := redisserver.StartFailover(t)
 			url, password := sentinelURL(f), ""
 			if name == "protected" {
-				password = "of servers"
-				f.Protect(t, password, "of Sentinels")
+				password = "server secret"
+				f.Protect(t, password, "sentinel secret")
 				url += "&user=default&password-file=" + passwordFile(t, password) +
-					"&sentinel-user=default&sentinel-password-file=" + passwordFile(t, "of Sentinels")
+					"&sentinel-user=default&sentinel-password-file=" + passwordFile(t, "sentinel secret")
 			}
 			testFailover(t, f, url, password)
 		})
@@ -103,26 +102,26 @@ func testFailover(t *testing.T, f *redisserver.Failover, url, password string) {
 	first := fencedLock(t, c, "failover")
 	replica := goredis.NewClient(&goredis.Options{Addr: f.Replica.Addr(), Password: password})
 	t.Cleanup(func() { require.NoError(t, replica.Close()) })
-	eventually(t, "the replica to have it", func() bool {
-		id, err := replica.Get(within(t), "failover").Result()
+	eventually(t, "the replica to receive the lock", func() bool {
+		id, err := replica.Get(testContext(t), "failover").Result()
 		return err == nil && id == first.SessionID()
 	})
 	require.NoError(t, f.Master.Process().Signal(syscall.SIGKILL))
-	require.NoError(t, first.Publish(within(t), "kept"), "until the new master has confirmed")
+	require.NoError(t, first.Publish(testContext(t), "kept"), "Publish retries until the new master confirms")
 	m, err := other.Mutex("failover", nil)
 	require.NoError(t, err)
-	eventually(t, "the other client to hear of the new master", func() bool {
-		_, err = m.TryLock(within(t))
+	eventually(t, "the other client to find the new master", func() bool {
+		_, err = m.TryLock(testContext(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
 	})
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.NoError(t, first.Unlock(within(t)))
+	require.NoError(t, first.Unlock(testContext(t)))
 	second := fencedLock(t, other, "failover")
 	require.Greater(t, second.Token(), first.Token())
-	require.NoError(t, second.Unlock(within(t)))
+	require.NoError(t, second.Unlock(testContext(t)))
 }
 
-// sentinelURL has locks that outlast a failover, also on a busy machine.
+// sentinelURL returns a URL whose TTL outlasts a failover, even on a slow machine.
 func sentinelURL(f *redisserver.Failover) string {
 	return "redis://" + strings.Join(f.Sentinels, ",") + "/0?ttl=2m&master=" + f.Name
 }
@@ -134,37 +133,35 @@ func passwordFile(t *testing.T, password string) string {
 	return file
 }
 
-// TestSentinelPasswords has Sentinels with a password, and servers with another: who has
-// not both is refused, and who has them is served.
-func TestSentinelPasswords(t *testing.T) {
+func TestSentinelAndServerPasswordsAreBothRequired(t *testing.T) {
 	f := redisserver.StartFailover(t)
-	f.Protect(t, "of servers", "of Sentinels")
+	const serverPassword, sentinelPassword = "server secret", "sentinel secret"
+	f.Protect(t, serverPassword, sentinelPassword)
 	url := sentinelURL(f) + "&user=default"
-	for _, wrong := range []struct{ more, password, sentinel, says string }{
-		{"", "of servers", "of Sentinels", "NOAUTH"}, // without a user
-		{"&sentinel-user=default", "of servers", "wrong", "WRONGPASS"},
-		{"&sentinel-user=nobody", "of servers", "of Sentinels", "WRONGPASS"},
-		{"&sentinel-user=default", "wrong", "of Sentinels", "WRONGPASS"},
+	for _, wrong := range []struct{ more, password, sentinel, wantErr string }{
+		{"", serverPassword, sentinelPassword, "NOAUTH"}, // no Sentinel user
+		{"&sentinel-user=default", serverPassword, "wrong", "WRONGPASS"},
+		{"&sentinel-user=unknown", serverPassword, sentinelPassword, "WRONGPASS"},
+		{"&sentinel-user=default", "wrong", sentinelPassword, "WRONGPASS"},
 	} {
 		t.Setenv("LOCKCTL_PASSWORD", wrong.password)
 		t.Setenv("LOCKCTL_SENTINEL_PASSWORD", wrong.sentinel)
 		_, err := redis.Dial(t.Context(), url+wrong.more, nil)
 		require.ErrorIs(t, err, recipes.ErrDenied, "%+v", wrong)
 		require.NotErrorIs(t, err, context.DeadlineExceeded, "%+v", wrong)
-		require.ErrorContains(t, err, wrong.says)
+		require.ErrorContains(t, err, wrong.wantErr)
 	}
-	t.Setenv("LOCKCTL_PASSWORD", "of servers")
+	t.Setenv("LOCKCTL_PASSWORD", serverPassword)
 	t.Setenv("LOCKCTL_SENTINEL_PASSWORD", "wrong")
-	c := dial(t, url+"&sentinel-user=default&sentinel-password-file="+passwordFile(t, "of Sentinels"), nil)
-	t.Setenv("LOCKCTL_SENTINEL_PASSWORD", "of Sentinels")
+	c := dial(t, url+"&sentinel-user=default&sentinel-password-file="+passwordFile(t, sentinelPassword), nil)
+	t.Setenv("LOCKCTL_SENTINEL_PASSWORD", sentinelPassword)
 	other := dial(t, url+"&sentinel-user=default", nil)
-	require.NoError(t, fencedLock(t, c, "protected").Unlock(within(t)))
-	require.NoError(t, fencedLock(t, other, "protected").Unlock(within(t)))
+	require.NoError(t, fencedLock(t, c, "protected").Unlock(testContext(t)))
+	require.NoError(t, fencedLock(t, other, "protected").Unlock(testContext(t)))
 }
 
-// TestLostData has a server forget everything while a lock is held, as a failover can:
-// another gets the lock, with a larger token all the same, and the holder hears of it.
-func TestLostData(t *testing.T) {
+// TestDataLossLosesHoldAndKeepsTokensIncreasing restarts the server without its data, which a failover can also lose.
+func TestDataLossLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
 	server := redisserver.StartEmpty(t)
 	c, other := dial(t, "redis://"+server.Addr()+"?ttl=2s", nil), dial(t, "redis://"+server.Addr(), nil)
@@ -172,100 +169,92 @@ func TestLostData(t *testing.T) {
 	server.Restart(t)
 	second := fencedLock(t, other, "forgotten")
 	require.Greater(t, second.Token(), first.Token())
-	select {
-	case <-first.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the former holder was not told")
-	}
+	testwait.Await(t, first.Context().Done(), "the former holder to lose the lock")
 	require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
-	require.ErrorIs(t, first.Unlock(within(t)), recipes.ErrLost)
-	require.NoError(t, second.Unlock(within(t)))
+	require.ErrorIs(t, first.Unlock(testContext(t)), recipes.ErrLost)
+	require.NoError(t, second.Unlock(testContext(t)))
 }
 
-// TestClockSetBack has the counter of tokens be ahead of the server's clock.
-func TestClockSetBack(t *testing.T) {
+func TestTokensIncreaseAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	c := dial(t, "redis://"+server.Addr(), nil)
 	first := fencedLock(t, c, "ahead")
-	require.NoError(t, first.Unlock(within(t)))
-	direct := server.Client(t)
-	counters, err := direct.Keys(within(t), "{*}lockctl:token").Result()
+	require.NoError(t, first.Unlock(testContext(t)))
+	admin := server.Client(t)
+	counters, err := admin.Keys(testContext(t), "{*}lockctl:token").Result()
 	require.NoError(t, err)
 	require.Len(t, counters, 1)
 	ahead := first.Token() + uint64(time.Hour.Microseconds())
-	require.NoError(t, direct.Set(within(t), counters[0], ahead, 0).Err())
+	require.NoError(t, admin.Set(testContext(t), counters[0], ahead, 0).Err())
 	for i := range uint64(3) {
 		h := fencedLock(t, c, "ahead")
 		require.Equal(t, ahead+1+i, h.Token())
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Unlock(testContext(t)))
 	}
 }
 
-// TestNothingStays has locks leave nothing behind but the counter.
-func TestNothingStays(t *testing.T) {
+func TestUnlockLeavesOnlyTheCounter(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	c := dial(t, "redis://"+server.Addr()+"?prefix=locks:", nil)
 	h := fencedLock(t, c, "a")
-	direct := server.Client(t)
-	keys, err := direct.Keys(within(t), "*").Result()
+	admin := server.Client(t)
+	keys, err := admin.Keys(testContext(t), "*").Result()
 	require.NoError(t, err)
 	require.Len(t, keys, 3)
 	for _, key := range keys {
-		left, err := direct.PTTL(within(t), key).Result()
+		left, err := admin.PTTL(testContext(t), key).Result()
 		require.NoError(t, err)
 		require.Equal(t, strings.HasSuffix(key, "lockctl:token"), left < 0, "%s expires after %v", key, left)
 	}
-	require.NoError(t, h.Unlock(within(t)))
-	keys, err = direct.Keys(within(t), "*").Result()
+	require.NoError(t, h.Unlock(testContext(t)))
+	keys, err = admin.Keys(testContext(t), "*").Result()
 	require.NoError(t, err)
 	require.Len(t, keys, 1)
 }
 
-// TestListing lists locks among other keys.
-func TestListing(t *testing.T) {
+func TestListingSkipsOtherKeys(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
-	direct := server.Client(t)
-	for key, ttl := range map[string]time.Duration{"locks:other": patience, "locks:data": 0, "else": patience} {
-		require.NoError(t, direct.Set(within(t), key, "value", ttl).Err())
+	admin := server.Client(t)
+	for key, ttl := range map[string]time.Duration{"locks:other": waitTimeout, "locks:data": 0, "else": waitTimeout} {
+		require.NoError(t, admin.Set(testContext(t), key, "value", ttl).Err())
 	}
-	require.NoError(t, direct.HSet(within(t), "locks:hash", "a", "b").Err())
+	require.NoError(t, admin.HSet(testContext(t), "locks:hash", "a", "b").Err())
 	names := func(c *recipes.LeaseClient) (names []string) {
-		objects, err := c.Objects(within(t), recipes.Filter{})
+		objects, err := c.Objects(testContext(t), recipes.Filter{})
 		require.NoError(t, err)
 		for _, o := range objects {
 			names = append(names, o.Name)
 		}
 		return names
 	}
-	all, some := dial(t, "redis://"+server.Addr(), nil), dial(t, "redis://"+server.Addr()+"?prefix=locks:", nil)
-	h := fencedLock(t, some, "a")
+	all, prefixed := dial(t, "redis://"+server.Addr(), nil), dial(t, "redis://"+server.Addr()+"?prefix=locks:", nil)
+	h := fencedLock(t, prefixed, "a")
 	require.ElementsMatch(t, []string{"locks:a"}, names(all))
-	require.ElementsMatch(t, []string{"a", "other"}, names(some))
-	m, err := some.Mutex("hash", nil) // such as another library's lock
+	require.ElementsMatch(t, []string{"a", "other"}, names(prefixed))
+	m, err := prefixed.Mutex("hash", nil) // such as another library's lock
 	require.NoError(t, err)
-	eventually(t, "the other client to hear of the new master", func() bool {
-		_, err = m.TryLock(within(t))
+	eventually(t, "TryLock to get a reply", func() bool {
+		_, err = m.TryLock(testContext(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
 	})
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 }
 
-// TestPasswordAlone has a server with requirepass, and a password without a user.
-func TestPasswordAlone(t *testing.T) {
+func TestPasswordWithoutUserMatchesRequirepass(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
-	require.NoError(t, server.Client(t).ConfigSet(within(t), "requirepass", "secret").Err())
+	require.NoError(t, server.Client(t).ConfigSet(testContext(t), "requirepass", "secret").Err())
 	_, err := redis.Dial(t.Context(), "redis://"+server.Addr(), nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	h := fencedLock(t, dial(t, "redis://"+server.Addr()+"?password-file="+passwordFile(t, "secret"), nil), "a")
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 }
 
-func TestInvalid(t *testing.T) {
+func TestInvalidInputIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, url := range []string{
 		"", "redis://", "etcd://a", "redis://a:b", "redis://a/x", "redis://a?ttl=0s", "redis://a?poll=x", "redis://a?unknown=1",
@@ -287,6 +276,6 @@ func TestInvalid(t *testing.T) {
 	server := redisserver.Start(t)
 	m, err := dial(t, "redis://"+server.Addr(), nil).Mutex("{1}lockctl:token", nil)
 	require.NoError(t, err)
-	_, err = m.Lock(within(t))
+	_, err = m.Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }

@@ -22,19 +22,19 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A node is a server, or a cluster of them, and what can be asked of it. All its
-// methods may be called at the same time.
+// A node runs lock operations on one Redis deployment: a server, a Sentinel-managed master or a cluster. It is safe for
+// concurrent use.
 type node struct {
-	client   redis.UniversalClient
-	layout   layout
-	listener *listener
-	owned    bool // the client is closed with the node
-	redlock  bool // it is one of several that know nothing of each other
-	warn     func(problem string)
-	evicting sync.Once // for one warning
-	moving   sync.Once // for another
-	served   sync.Map  // the slots in which a script has run, by their tags
-	last     atomic.Pointer[lockKeys]
+	client           redis.UniversalClient
+	layout           layout
+	listener         *listener
+	owned            bool // closing the node closes the client
+	inRedlock        bool // the node is one of a Redlock's independent servers
+	warn             func(problem string)
+	evictionWarning  sync.Once // see warnIfEvicting
+	migrationWarning sync.Once // see warnMigrating
+	servedSlots      sync.Map  // set of the hash tags of slots in which a script has succeeded
+	lastKeys         atomic.Pointer[lockKeys]
 
 	sawMaster    atomic.Bool               // the last listing was served by a master
 	foundReplica atomic.Pointer[time.Time] // when a new connection last led to a replica
@@ -42,8 +42,8 @@ type node struct {
 	mu      sync.Mutex
 	closed  bool
 	done    chan struct{}  // closed by close
-	workers *lifetime.Pool // run requests
-	wg      sync.WaitGroup // of workers
+	workers *lifetime.Pool // runs requests
+	wg      sync.WaitGroup // tracks the workers
 }
 
 func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
@@ -81,71 +81,71 @@ func (n *node) start(f func()) bool {
 	return !n.closed
 }
 
-// ask runs a request and returns when it completes or the context ends. The request runs in another goroutine
-// because go-redis ignores cancellation, and by default also deadlines.
-func ask[T any](ctx context.Context, n *node, request func(ctx context.Context) (T, error)) (T, error) {
+// call runs a request and returns when it completes or ctx is done. The request runs in another goroutine because
+// go-redis ignores cancellation, and by default also deadlines.
+func call[T any](ctx context.Context, n *node, request func(ctx context.Context) (T, error)) (T, error) {
 	type outcome struct {
 		reply T
 		err   error
 	}
-	var none T
+	var zero T
 	if err := ctx.Err(); err != nil {
-		return none, err
+		return zero, err
 	}
 	done := make(chan outcome, 1)
 	if !n.start(func() {
 		reply, err := request(ctx)
-		done <- outcome{reply, n.failed(err)}
+		done <- outcome{reply, n.mapError(err)}
 	}) {
-		return none, driver.ErrClosed
+		return zero, driver.ErrClosed
 	}
 	select {
 	case o := <-done:
 		if deadline, ok := ctx.Deadline(); ok && errors.Is(o.err, os.ErrDeadlineExceeded) && !time.Now().Before(deadline) {
-			return none, context.DeadlineExceeded // the socket's timer fired before the context's
+			return zero, context.DeadlineExceeded // the socket's timer fired before the context's
 		}
 		return o.reply, o.err
 	case <-ctx.Done():
-		return none, ctx.Err()
+		return zero, ctx.Err()
 	}
 }
 
-// noScripts is the answer of a server that does not know the commands for scripts.
-var noScripts = regexp.MustCompile(`(?i)^ERR unknown command .?(evalsha|eval|script)\b`)
+// noScriptingReply matches the error from a server that lacks the scripting commands.
+var noScriptingReply = regexp.MustCompile(`(?i)^ERR unknown command .?(evalsha|eval|script)\b`)
 
-// failed is the driver's error for one of the client. What says that the server is not what it
-// was taken for is the caller's mistake.
-func (n *node) failed(err error) error {
+// mapError is like classifyError, but returns a configuration error if the reply shows that the client is connected to
+// the wrong kind of server.
+func (n *node) mapError(err error) error {
 	if err == nil {
 		return nil
 	}
 	var reply redis.Error
 	if _, single := n.client.(*redis.Client); !single || !errors.As(err, &reply) {
-		return failed(err)
+		return classifyError(err)
 	}
 	text := reply.Error()
-	member := strings.HasPrefix(text, "MOVED ") || strings.HasPrefix(text, "ASK ")
-	scriptless := noScripts.MatchString(text)
+	clusterNode := strings.HasPrefix(text, "MOVED ") || strings.HasPrefix(text, "ASK ")
+	scriptless := noScriptingReply.MatchString(text)
 	switch {
-	case !member && !scriptless:
-		return failed(err)
-	case !n.owned && member:
+	case !clusterNode && !scriptless:
+		return classifyError(err)
+	case !n.owned && clusterNode:
 		return &recipes.InvalidError{Field: "client", Problem: "is connected to a single Redis Cluster node: use a *redis.ClusterClient"}
 	case !n.owned:
 		return &recipes.InvalidError{Field: "client", Problem: "is connected to a server that does not support scripts, such as a Sentinel"}
-	case n.redlock && member:
-		return invalid("points to a Redis Cluster node: Redlock requires independent servers")
-	case n.redlock:
-		return invalid("points to a server that does not support scripts, such as a Sentinel")
-	case member:
-		return invalid("points to a Redis Cluster node: add cluster=true")
+	case n.inRedlock && clusterNode:
+		return invalidURL("points to a Redis Cluster node: Redlock requires independent servers")
+	case n.inRedlock:
+		return invalidURL("points to a server that does not support scripts, such as a Sentinel")
+	case clusterNode:
+		return invalidURL("points to a Redis Cluster node: add cluster=true")
 	default:
-		return invalid("points to a server that does not support scripts: if it is a Sentinel, add master=NAME")
+		return invalidURL("points to a server that does not support scripts: if it is a Sentinel, add master=NAME")
 	}
 }
 
-// failed is the driver's error for one of the client.
-func failed(err error) error {
+// classifyError converts a go-redis error to the matching error of package driver or recipes, if there is one.
+func classifyError(err error) error {
 	var reply redis.Error
 	switch {
 	case err == nil:
@@ -158,39 +158,41 @@ func failed(err error) error {
 	if counter, ok := strings.CutPrefix(reply.Error(), "COUNTER "); ok {
 		return &reach.Error{Text: fmt.Sprintf("%v: the fencing token counter %s has reached its maximum: delete that key", recipes.ErrInvalid, counter), Kind: recipes.ErrInvalid, Cause: err}
 	}
-	for _, refusal := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR AUTH", "ERR invalid password"} {
-		if strings.HasPrefix(reply.Error(), refusal) {
+	for _, prefix := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR AUTH", "ERR invalid password"} {
+		if strings.HasPrefix(reply.Error(), prefix) {
 			return reach.Denied(err, err.Error())
 		}
 	}
-	if strings.Contains(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "can't run this command") { // in a script
+	// A command inside a script was denied.
+	if strings.Contains(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "can't run this command") {
 		return reach.Denied(err, err.Error())
 	}
 	return err
 }
 
-// A once is a command that the client does not repeat by itself.
-type once struct{ *redis.Cmd }
+// A noRetryCmd is a command that go-redis does not retry.
+type noRetryCmd struct{ *redis.Cmd }
 
-// NoRetry tells the client so.
-func (once) NoRetry() bool { return true }
+// NoRetry disables go-redis's retries for the command.
+func (noRetryCmd) NoRetry() bool { return true }
 
 // run runs a script that may write.
 func (n *node) run(ctx context.Context, s script, keys []string, args ...string) (any, error) {
 	return n.inSlot(ctx, keys, func(ctx context.Context) (any, error) { return n.evalOnMaster(ctx, s, keys, args) })
 }
 
-// inSlot runs a request for a lock's keys. It retries while a cluster migrates the lock's slot, because neither server has
-// all of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced it.
+// inSlot runs a request for a lock's keys. It retries while a cluster migrates the lock's slot, because neither server
+// has all of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced
+// it.
 func (n *node) inSlot(ctx context.Context, keys []string, request func(context.Context) (any, error)) (any, error) {
 	slot, _, _ := strings.Cut(keys[1], "}")
-	return ask(ctx, n, func(ctx context.Context) (any, error) {
-		for pause := firstMovingPause; ; pause = min(2*pause, lastMovingPause) {
+	return call(ctx, n, func(ctx context.Context) (any, error) {
+		for delay := minMigrationDelay; ; delay = min(2*delay, maxMigrationDelay) {
 			reply, err := request(ctx)
-			switch _, served := n.served.Load(slot); {
+			switch _, served := n.servedSlots.Load(slot); {
 			case err == nil || errors.Is(err, redis.Nil):
 				if !served {
-					n.served.Store(slot, nil)
+					n.servedSlots.Store(slot, nil)
 				}
 				return reply, nil
 			case served && redis.HasErrorPrefix(err, "MOVED"):
@@ -198,9 +200,9 @@ func (n *node) inSlot(ctx context.Context, keys []string, request func(context.C
 			case !redis.IsTryAgainError(err):
 				return reply, err
 			}
-			n.tellMoving()
+			n.warnMigrating()
 			select {
-			case <-time.After(pause):
+			case <-time.After(delay):
 			case <-ctx.Done():
 				return nil, fmt.Errorf("the cluster is migrating the lock's hash slot to another server: %w", err)
 			}
@@ -209,14 +211,14 @@ func (n *node) inSlot(ctx context.Context, keys []string, request func(context.C
 }
 
 const (
-	firstMovingPause = 10 * time.Millisecond
-	lastMovingPause  = 500 * time.Millisecond
+	minMigrationDelay = 10 * time.Millisecond
+	maxMigrationDelay = 500 * time.Millisecond
 )
 
-// tellMoving tells Options.Warn, once.
-func (n *node) tellMoving() {
+// warnMigrating warns, once, that the cluster is migrating slots.
+func (n *node) warnMigrating() {
 	if n.warn != nil {
-		n.moving.Do(func() {
+		n.migrationWarning.Do(func() {
 			n.warn("the cluster is migrating hash slots: locks in those slots cannot be acquired until the migration completes")
 		})
 	}
@@ -231,58 +233,58 @@ func eval(ctx context.Context, server commander, s script, keys, args []string) 
 			request = append(request, text)
 		}
 		cmd := redis.NewCmd(ctx, request...)
-		err := server.Process(ctx, once{cmd})
+		err := server.Process(ctx, noRetryCmd{cmd})
 		return cmd.Val(), err
 	}
-	reply, err := send("evalsha", s.sum)
+	reply, err := send("evalsha", s.sha)
 	if err != nil && redis.HasErrorPrefix(err, "NOSCRIPT") {
 		return send("eval", s.source)
 	}
 	return reply, err
 }
 
-// milliseconds of a TTL, rounded up: what the server keeps is never less.
+// milliseconds formats ttl in milliseconds. It rounds up, so that the key never expires early.
 func milliseconds(ttl time.Duration) string {
 	return strconv.FormatInt(int64((ttl+time.Millisecond-1)/time.Millisecond), 10)
 }
 
-// lockKeys are what the layout says of a lock.
+// lockKeys holds the keys and the channel of a lock.
 type lockKeys struct {
 	name, channel string
 	keys          []string
-	reserved      bool // the lock's key accompanies other locks
+	reserved      bool // the lock's key matches reservedKey
 }
 
-// keysOf remembers those of the last lock, which is mostly the next one too.
+// keysOf returns a lock's keys. It caches the last result, because consecutive calls usually name the same lock.
 func (n *node) keysOf(name string) *lockKeys {
-	k := n.last.Load()
+	k := n.lastKeys.Load()
 	if k == nil || k.name != name {
-		k = &lockKeys{name, n.layout.channel(name), n.layout.keys(name), reserved.MatchString(n.layout.lock(name))}
-		n.last.Store(k)
+		k = &lockKeys{name, n.layout.channel(name), n.layout.keys(name), reservedKey.MatchString(n.layout.lockKey(name))}
+		n.lastKeys.Store(k)
 	}
 	return k
 }
 
-// take runs acquire or vote.
-func (n *node) take(ctx context.Context, s script, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+// acquire runs s, which is acquireScript or voteScript.
+func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	k := n.keysOf(want.Name)
 	if k.reserved {
 		return want, &recipes.InvalidError{Field: "name", Problem: `starts with "{NUMBER}lockctl:", which is reserved for fencing tokens and lock metadata`}
 	}
-	n.warnOfEviction(ctx)
+	n.warnIfEvicting(ctx)
 	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))
 	if err != nil {
 		return want, err
 	}
 	if now, ok := reply.(string); ok { // the lock was free
 		want.Left = ttl
-		if !n.redlock {
-			want.Token = readToken(now)
+		if !n.inRedlock {
+			want.Token = parseToken(now)
 		}
-		want.Created = readTime(now)
+		want.Created = parseTime(now)
 		return want, nil
 	}
-	got, err := readLease(want.Name, reply)
+	got, err := parseLease(want.Name, reply)
 	if err == nil && got.ID != want.ID {
 		return got, driver.ErrTaken
 	}
@@ -291,24 +293,24 @@ func (n *node) take(ctx context.Context, s script, want driver.Lease, ttl time.D
 }
 
 func (n *node) renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	return n.change(ctx, renew, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), strconv.FormatUint(l.Token, 10))
+	return n.modify(ctx, renewScript, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), strconv.FormatUint(l.Token, 10))
 }
 
-// release releases the lease, of any attempt if attempts is set.
-func (n *node) release(ctx context.Context, l driver.Lease, attempts bool) error {
-	flag := "0"
+// release releases l. If anyAttempt is set, it also matches l.ID followed by a Redlock attempt number.
+func (n *node) release(ctx context.Context, l driver.Lease, anyAttempt bool) error {
+	mode := "0"
 	switch {
-	case attempts:
-		flag = "1"
-	case l.Token != 0: // which only locks have
-		flag = "2"
+	case anyAttempt:
+		mode = "1"
+	case l.Token != 0: // only real locks have fencing tokens
+		mode = "2"
 	}
 	k := n.keysOf(l.Name)
-	return n.change(ctx, release, k.keys[:2], l.ID, k.channel, flag)
+	return n.modify(ctx, releaseScript, k.keys[:2], l.ID, k.channel, mode)
 }
 
-// change runs a script that tells whether it has done something, or what it has left alone.
-func (n *node) change(ctx context.Context, s script, keys []string, args ...string) error {
+// modify runs renewScript or releaseScript, and converts the reply to an error.
+func (n *node) modify(ctx context.Context, s script, keys []string, args ...string) error {
 	reply, err := n.run(ctx, s, keys, args...)
 	switch {
 	case err != nil:
@@ -316,20 +318,20 @@ func (n *node) change(ctx context.Context, s script, keys []string, args ...stri
 	case reply == int64(0):
 		return driver.ErrGone
 	case reply == withoutExpiry, reply == anotherType:
-		return &recipes.InvalidError{Field: "name", Problem: fmt.Sprintf("refers to %s, which is not a lock: remove it with the application that created it", explain[reply])}
+		return &recipes.InvalidError{Field: "name", Problem: fmt.Sprintf("refers to %s, which is not a lock: remove it with the application that created it", foreignKeyDescriptions[reply])}
 	}
 	return nil
 }
 
-// explain says what is at a lock's key and is none of this package.
-var explain = map[any]string{
+// foreignKeyDescriptions describes the keys that occupy a lock's name but are not locks.
+var foreignKeyDescriptions = map[any]string{
 	withoutExpiry: "a key without an expiry",
 	anotherType:   "a non-string key",
 }
 
-// readLease reads what scripts tell of a lock. They have looked at what others may have written. A token
-// or a time that is none is left out.
-func readLease(name string, reply any) (driver.Lease, error) {
+// parseLease parses the reply of the Lua function describe, which has already sanitized what other programs may have
+// written. An invalid fencing token or time becomes zero.
+func parseLease(name string, reply any) (driver.Lease, error) {
 	l := driver.Lease{Name: name}
 	fields, ok := reply.([]any)
 	if !ok || len(fields) != 6 {
@@ -337,22 +339,22 @@ func readLease(name string, reply any) (driver.Lease, error) {
 	}
 	texts := make([]string, len(fields))
 	for i, f := range fields {
-		texts[i], _ = f.(string) // or a number
+		texts[i], _ = f.(string) // numbers are read separately
 	}
 	left, _ := fields[1].(int64)
-	l.ID, l.Left = texts[0], time.Duration(min(max(left, 0), longestLeft))*time.Millisecond
+	l.ID, l.Left = texts[0], time.Duration(min(max(left, 0), maxLeftMillis))*time.Millisecond
 	if fields[2] != int64(1) {
-		if what := explain[l.ID]; what != "" {
+		if what := foreignKeyDescriptions[l.ID]; what != "" {
 			l.Value = []byte(what)
 		}
 		return l, nil
 	}
-	l.Token, l.Created, l.Value = readToken(texts[3]), readTime(texts[4]), []byte(texts[5])
+	l.Token, l.Created, l.Value = parseToken(texts[3]), parseTime(texts[4]), []byte(texts[5])
 	return l, nil
 }
 
-// readToken is 0 for what is no token.
-func readToken(text string) uint64 {
+// parseToken parses a fencing token, and returns 0 if it is invalid.
+func parseToken(text string) uint64 {
 	token, err := strconv.ParseUint(text, 10, 63)
 	if err != nil {
 		return 0
@@ -360,16 +362,17 @@ func readToken(text string) uint64 {
 	return token
 }
 
-// readTime is zero for what is no time: it may have been lost.
-func readTime(text string) time.Time {
+// parseTime parses a time in Unix microseconds. It returns the zero time if text is invalid, as it is when the metadata
+// was lost.
+func parseTime(text string) time.Time {
 	since, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || since <= 0 || since >= latest {
+	if err != nil || since <= 0 || since >= maxUnixMicro {
 		return time.Time{}
 	}
 	return time.UnixMicro(since).UTC()
 }
 
 const (
-	longestLeft = int64(math.MaxInt64 / time.Millisecond)
-	latest      = 253402300800 * 1e6 // the year 10000, which times in JSON can't have, in microseconds
+	maxLeftMillis = int64(math.MaxInt64 / time.Millisecond) // the largest time.Duration
+	maxUnixMicro  = 253402300800 * 1e6                      // the year 10000, which JSON cannot encode
 )

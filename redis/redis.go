@@ -74,7 +74,7 @@ func (s *store) Close() error   { return s.node.close() }
 func (s *store) Prompt() bool   { return true }
 
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	return s.node.take(ctx, acquire, want, ttl)
+	return s.node.acquire(ctx, acquireScript, want, ttl)
 }
 
 func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {

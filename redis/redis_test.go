@@ -35,38 +35,37 @@ func TestConformance(t *testing.T) {
 	t.Run("dialled", func(t *testing.T) {
 		t.Parallel()
 		leasetest.Run(t, func(t testing.TB) leasetest.Server {
-			return &single{server: redisserver.Start(t), prefix: "dialled:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
+			return &singleServer{server: redisserver.Start(t), prefix: "dialled:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
 				return redis.Dial(t.Context(), "redis://"+addr+"?prefix=dialled:", o)
 			}}
 		})
 	})
-	// A client of the user's, with all that it does by default: it repeats commands, and
-	// looks at no context.
+	// A user-supplied client with go-redis's defaults, which retry commands and ignore contexts.
 	t.Run("opened", func(t *testing.T) {
 		t.Parallel()
-		differs := []string{
+		subset := []string{
 			"Exclusion", "CancelWhileWaiting", "EndedContext", "Close", "LossComesFirst", "LostReplyToLock", "LostReplyThenCancel",
 			"LostReplyThenClose", "InLineWhileAway", "LostReplyToUnlock", "LostReplyToRenewal", "UnlockAfterLoss",
 		}
 		leasetest.RunOnly(t, func(t testing.TB) leasetest.Server {
-			return &single{server: redisserver.Start(t), prefix: "opened:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
+			return &singleServer{server: redisserver.Start(t), prefix: "opened:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
 				own := goredis.NewClient(&goredis.Options{Addr: addr})
 				t.Cleanup(func() { require.NoError(t, own.Close()) })
 				o.Prefix = "opened:"
 				return redis.Open(own, o)
 			}}
-		}, soak.Or(differs, nil)...)
+		}, soak.Or(subset, nil)...)
 	})
 }
 
-// single implements leasetest.Server.
-type single struct {
+// singleServer implements leasetest.Server for one Redis server.
+type singleServer struct {
 	server *redisserver.Server
 	prefix string
 	open   func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error)
 }
 
-func (s *single) Open(t testing.TB, o leasetest.Options) leasetest.Client {
+func (s *singleServer) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	t.Helper()
 	addr := s.server.Addr()
 	if o.Link != nil {
@@ -77,28 +76,28 @@ func (s *single) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	return leasetest.Fenced(c)
 }
 
-func (s *single) URL() string { return "redis://" + s.server.Addr() + "?prefix=" + s.prefix }
+func (s *singleServer) URL() string { return "redis://" + s.server.Addr() + "?prefix=" + s.prefix }
 
 func options(o leasetest.Options) *redis.Options { return &redis.Options{Lease: o.Lease()} }
 
-func (s *single) Link(t testing.TB) leasetest.Link { return newLink(t, s.server) }
+func (s *singleServer) Link(t testing.TB) leasetest.Link { return newLink(t, s.server) }
 
-func (s *single) Restart(t testing.TB) bool {
+func (s *singleServer) Restart(t testing.TB) bool {
 	s.server.Restart(t)
 	return true
 }
 
-// A link is one to each of some servers, which are disturbed together.
+// A link is a set of faultlinks, one per server, that fail together.
 type link struct{ links []*faultlink.Link }
 
 func newLink(t testing.TB, servers ...*redisserver.Server) *link {
 	t.Helper()
 	l := &link{}
 	for _, s := range servers {
-		one, err := faultlink.New(s.Addr())
+		fl, err := faultlink.New(s.Addr())
 		require.NoError(t, err)
-		t.Cleanup(one.Close)
-		l.links = append(l.links, one)
+		t.Cleanup(fl.Close)
+		l.links = append(l.links, fl)
 	}
 	return l
 }
@@ -106,8 +105,8 @@ func newLink(t testing.TB, servers ...*redisserver.Server) *link {
 func (l *link) addr() string { return l.links[0].Addr() }
 
 func (l *link) each(do func(*faultlink.Link)) {
-	for _, one := range l.links {
-		do(one)
+	for _, fl := range l.links {
+		do(fl)
 	}
 }
 
@@ -118,9 +117,9 @@ func (l *link) Resume()        { l.each((*faultlink.Link).Resume) }
 func (l *link) LoseReply()     { l.each((*faultlink.Link).LoseReply) }
 func (l *link) Cut()           { l.each((*faultlink.Link).Cut) }
 
-const patience = testwait.Patience
+const waitTimeout = testwait.Patience
 
 var (
-	within     = testwait.Within
-	eventually = testwait.Eventually
+	testContext = testwait.Within
+	eventually  = testwait.Eventually
 )

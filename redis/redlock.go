@@ -16,28 +16,27 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A redlock is a driver.Leaser over nodes that know nothing of each other. A lease is
-// whose ID a majority of them has.
+// A redlock implements driver.Leaser on independent nodes. A lease belongs to the ID that a majority of them store.
 //
-// Each attempt to acquire writes an ID of its own, the lease's with a number behind it, so
-// that what is undone of an attempt never undoes part of a later one.
+// Each attempt to acquire writes a unique ID, the lease ID followed by an attempt number, so that rolling back one
+// attempt never affects a later one.
 type redlock struct {
-	nodes    []*node
-	quorum   int
-	drift    float64       // of clocks, as a part of the time
-	bound    time.Duration // of a request to one node; 0 for a part of the TTL
-	attempts atomic.Uint64
-	ttl      atomic.Int64 // the longest that was asked for: so long a key can last
+	nodes       []*node
+	quorum      int
+	drift       float64       // maximum clock drift, as a fraction of elapsed time
+	nodeTimeout time.Duration // 0 selects a fraction of the TTL
+	attempts    atomic.Uint64
+	maxTTL      atomic.Int64 // the longest TTL requested so far, which bounds the lifetime of any key
 
-	ctx  context.Context // ends when it is closed
+	ctx  context.Context // canceled by Close
 	stop context.CancelFunc
-	pool *lifetime.Pool // for requests
+	pool *lifetime.Pool // runs requests
 
-	mu     sync.Mutex
-	closed bool
-	split  map[string]time.Time // when contenders last got in each other's way, by name
-	voting map[string]*ballot   // by the ID of the attempt, while a node's vote is on its way
-	wg     sync.WaitGroup       // of requests, and of what is undone
+	mu         sync.Mutex
+	closed     bool
+	splitVotes map[string]time.Time // time of the last split vote, by lock name
+	ballots    map[string]*ballot   // by attempt ID, while votes are in flight
+	wg         sync.WaitGroup       // tracks requests and rollbacks
 }
 
 var (
@@ -47,19 +46,22 @@ var (
 )
 
 const (
-	boundPart        = 10                     // a request to a node is given up after this part of the TTL
-	leastDrift       = 2 * time.Millisecond   // for the precision of expiry
-	undoBound        = 500 * time.Millisecond // of an attempt to undo something on a node, also while the store is closed
-	undoPause        = 50 * time.Millisecond  // between attempts to undo something on a node, at first
-	longestUndoPause = time.Second            // the same, later
-	splitFor         = time.Second            // so long contenders keep out of each other's way
-	splitsKept       = 1000                   // names, before those are dropped for which that is over
-	lookBound        = 4 * time.Second        // of a request that is not about a TTL
-	restBound        = 100 * time.Millisecond // for the rest of the nodes, when a majority has told what it has
+	nodeTimeoutDivisor    = 10                     // the default node timeout is the TTL divided by this
+	minDrift              = 2 * time.Millisecond   // allows for the precision of key expiry
+	rollbackTimeout       = 500 * time.Millisecond // for one rollback request, which Close does not cancel
+	minRollbackDelay      = 50 * time.Millisecond  // initial delay between rollback requests
+	maxRollbackDelay      = time.Second            // maximum delay between rollback requests
+	splitVoteWindow       = time.Second            // how long a lock counts as contended after a split vote
+	maxSplitVotes         = 1000                   // size of splitVotes at which expired records are pruned
+	defaultRequestTimeout = 4 * time.Second        // for requests that have no TTL
+	stragglerTimeout      = 100 * time.Millisecond // how long List waits for the other nodes once a majority has replied
 )
 
-func newRedlock(nodes []*node, drift float64, bound time.Duration) *redlock {
-	r := &redlock{nodes: nodes, quorum: len(nodes)/2 + 1, drift: drift, bound: bound, split: map[string]time.Time{}, voting: map[string]*ballot{}}
+func newRedlock(nodes []*node, drift float64, nodeTimeout time.Duration) *redlock {
+	r := &redlock{
+		nodes: nodes, quorum: len(nodes)/2 + 1, drift: drift, nodeTimeout: nodeTimeout,
+		splitVotes: map[string]time.Time{}, ballots: map[string]*ballot{},
+	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.pool = lifetime.NewPool(&r.wg, r.ctx.Done())
 	return r
@@ -67,10 +69,10 @@ func newRedlock(nodes []*node, drift float64, bound time.Duration) *redlock {
 
 func (r *redlock) Engine() string { return "redlock" }
 
-// Prompt implements driver.Prompt: requests go on in goroutines of the store.
+// Prompt implements driver.Prompt. Canceled requests continue in background goroutines.
 func (r *redlock) Prompt() bool { return true }
 
-// Close waits for what is on its way, and gives up what could not be undone yet.
+// Close waits for requests in flight, and abandons unfinished rollbacks.
 func (r *redlock) Close() error {
 	r.mu.Lock()
 	r.closed = true
@@ -84,36 +86,36 @@ func (r *redlock) Close() error {
 	return oneline.Join(errs...)
 }
 
-// perNode is how long a node may take.
-func (r *redlock) perNode(ttl time.Duration) time.Duration {
-	if r.bound > 0 {
-		return r.bound
+// timeoutFor returns the timeout of a request to one node.
+func (r *redlock) timeoutFor(ttl time.Duration) time.Duration {
+	if r.nodeTimeout > 0 {
+		return r.nodeTimeout
 	}
-	return ttl / boundPart
+	return ttl / nodeTimeoutDivisor
 }
 
-// driftOf is by how much clocks may have come apart during a TTL.
-func driftOf(ttl time.Duration, drift float64) time.Duration {
-	return time.Duration(float64(ttl)*drift) + leastDrift
+// maxDrift returns how far the clocks may drift apart during ttl.
+func maxDrift(ttl time.Duration, drift float64) time.Duration {
+	return time.Duration(float64(ttl)*drift) + minDrift
 }
 
-// since is the time that has passed, by the clock by which more has: the monotonic one
-// stands still while the machine is suspended, the other one may be set.
-func since(start time.Time) time.Duration {
+// elapsed returns the time since start by the monotonic clock or the wall clock, whichever is greater. The monotonic
+// clock stops while the machine is suspended, and the wall clock can be set back.
+func elapsed(start time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(start), now.Round(0).Sub(start.Round(0)))
 }
 
-// An answer is one node's.
-type answer struct {
+// A nodeReply is the result of a request to one node.
+type nodeReply struct {
 	node  *node
 	lease driver.Lease
 	err   error
 }
 
-// each asks the nodes at the same time, for the given time each. It returns false if the
-// store is closed. What then is run for each node, when it has answered or was given up.
-func (r *redlock) each(nodes []*node, bound time.Duration, request func(context.Context, *node) (driver.Lease, error), then func(answer)) bool {
+// fanOut sends request to the nodes concurrently, and calls onReply for each node when it responds or times out. It
+// does not wait for the replies, and returns false if r is closed.
+func (r *redlock) fanOut(nodes []*node, timeout time.Duration, request func(context.Context, *node) (driver.Lease, error), onReply func(nodeReply)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -121,54 +123,54 @@ func (r *redlock) each(nodes []*node, bound time.Duration, request func(context.
 	}
 	for _, n := range nodes {
 		r.pool.Go(func() {
-			ctx, cancel := context.WithTimeout(r.ctx, bound)
+			ctx, cancel := context.WithTimeout(r.ctx, timeout)
 			lease, err := request(ctx, n)
 			cancel()
-			then(answer{n, lease, err})
+			onReply(nodeReply{n, lease, err})
 		})
 	}
 	return true
 }
 
-// Acquire implements driver.Leaser. It asks all nodes at the same time. Where
-// contenders have just split the nodes among them, so that none had a majority, it asks the
-// first node before the others: who gets that is likely to get the rest.
+// Acquire implements driver.Leaser. It normally contacts all nodes concurrently. After a recent split vote, in which no
+// contender got a majority, it contacts the first node before the others, because the contender that gets that node is
+// likely to get the rest.
 func (r *redlock) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	start := time.Now()
-	r.lasts(ttl)
-	mine := want
-	mine.ID += ":" + strconv.FormatUint(r.attempts.Add(1), 10)
-	answers, decided := make(chan answer, len(r.nodes)), make(chan struct{})
-	granted := false // as of decided
-	b := r.open(mine.ID)
-	ask := func(nodes []*node) bool {
-		return r.each(nodes, r.perNode(ttl), func(ctx context.Context, n *node) (driver.Lease, error) {
-			return n.take(ctx, vote, mine, ttl)
-		}, func(a answer) {
-			answers <- a
-			r.voted(mine.ID, b, a.node)
+	r.raiseMaxTTL(ttl)
+	attempt := want
+	attempt.ID += ":" + strconv.FormatUint(r.attempts.Add(1), 10)
+	replies, decided := make(chan nodeReply, len(r.nodes)), make(chan struct{})
+	granted := false // final once decided is closed
+	b := r.openBallot(attempt.ID)
+	requestVotes := func(nodes []*node) bool {
+		return r.fanOut(nodes, r.timeoutFor(ttl), func(ctx context.Context, n *node) (driver.Lease, error) {
+			return n.acquire(ctx, voteScript, attempt, ttl)
+		}, func(a nodeReply) {
+			replies <- a
+			r.recordVote(attempt.ID, b, a.node)
 			if <-decided; !granted && !errors.Is(a.err, driver.ErrTaken) {
-				r.undo(a.node, mine, a.err == nil)
+				r.rollBack(a.node, attempt, a.err == nil)
 			}
 		})
 	}
 	defer func() {
 		if !granted {
-			r.drop(mine.ID)
+			r.dropBallot(attempt.ID)
 		}
 		close(decided)
 	}()
-	t := tally{nodes: len(r.nodes), quorum: r.quorum, asked: len(r.nodes), seen: map[string]driver.Lease{}, count: map[string]int{}}
-	if r.contended(want.Name) {
+	t := tally{nodes: len(r.nodes), quorum: r.quorum, asked: len(r.nodes), holders: map[string]driver.Lease{}, count: map[string]int{}}
+	if r.hadSplitVote(want.Name) {
 		t.asked = 1
 	}
 	for from := 0; from < t.asked; {
-		if !ask(r.nodes[from:t.asked]) {
+		if !requestVotes(r.nodes[from:t.asked]) {
 			return want, driver.ErrClosed
 		}
 		for from = t.asked; !t.decided(); {
 			select {
-			case a := <-answers:
+			case a := <-replies:
 				t.add(a)
 			case <-ctx.Done():
 				return want, ctx.Err()
@@ -179,55 +181,55 @@ func (r *redlock) Acquire(ctx context.Context, want driver.Lease, ttl time.Durat
 		}
 	}
 	got, err := t.outcome(want)
-	if errors.Is(err, driver.ErrTaken) && t.yes > 0 {
-		r.contend(want.Name)
+	if errors.Is(err, driver.ErrTaken) && t.granted > 0 {
+		r.recordSplitVote(want.Name)
 	}
 	if err != nil {
 		return got, err
 	}
-	if left := ttl - since(start) - driftOf(ttl, r.drift); left <= 0 {
-		return want, fmt.Errorf("reaching a majority took %v, too long for a TTL of %v", since(start), ttl)
+	if left := ttl - elapsed(start) - maxDrift(ttl, r.drift); left <= 0 {
+		return want, fmt.Errorf("reaching a majority took %v, too long for a TTL of %v", elapsed(start), ttl)
 	}
 	granted = true
 	return got, nil
 }
 
-// contend notes that contenders got in each other's way.
-func (r *redlock) contend(name string) {
+// recordSplitVote records that contenders for a lock split the nodes among them.
+func (r *redlock) recordSplitVote(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if len(r.split) >= splitsKept {
-		maps.DeleteFunc(r.split, func(_ string, at time.Time) bool { return now.Sub(at) > splitFor })
+	if len(r.splitVotes) >= maxSplitVotes {
+		maps.DeleteFunc(r.splitVotes, func(_ string, at time.Time) bool { return now.Sub(at) > splitVoteWindow })
 	}
-	r.split[name] = now
+	r.splitVotes[name] = now
 }
 
-// contended reports whether they did so lately.
-func (r *redlock) contended(name string) bool {
+// hadSplitVote reports whether the lock had a split vote within splitVoteWindow.
+func (r *redlock) hadSplitVote(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at, ok := r.split[name]
-	return ok && time.Since(at) <= splitFor
+	at, ok := r.splitVotes[name]
+	return ok && time.Since(at) <= splitVoteWindow
 }
 
-// lasts notes for how long a key can last.
-func (r *redlock) lasts(ttl time.Duration) {
+// raiseMaxTTL raises r.maxTTL to at least ttl.
+func (r *redlock) raiseMaxTTL(ttl time.Duration) {
 	for {
-		known := r.ttl.Load()
-		if int64(ttl) <= known || r.ttl.CompareAndSwap(known, int64(ttl)) {
+		known := r.maxTTL.Load()
+		if int64(ttl) <= known || r.maxTTL.CompareAndSwap(known, int64(ttl)) {
 			return
 		}
 	}
 }
 
-// undo releases the lease on a node, until that confirms or the key has expired. If the
-// node has not answered, its word that there is nothing does not settle it: the request
-// may be on its way. It is called in a goroutine of the store's.
-func (r *redlock) undo(n *node, l driver.Lease, answered bool) {
-	expired := time.Now().Add(time.Duration(r.ttl.Load()))
-	for wait := undoPause; time.Now().Before(expired); wait = min(2*wait, longestUndoPause) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), undoBound)
+// rollBack releases l on a node, retrying until the node confirms or the key must have expired. If the node never
+// answered the original request, that request may still be in flight, so ErrGone is not conclusive. rollBack must run
+// in a goroutine that Close waits for.
+func (r *redlock) rollBack(n *node, l driver.Lease, answered bool) {
+	expired := time.Now().Add(time.Duration(r.maxTTL.Load()))
+	for wait := minRollbackDelay; time.Now().Before(expired); wait = min(2*wait, maxRollbackDelay) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), rollbackTimeout)
 		err := n.release(ctx, l, true)
 		cancel()
 		if err == nil || answered && errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrDenied) || errors.Is(err, recipes.ErrInvalid) {
@@ -243,16 +245,16 @@ func (r *redlock) undo(n *node, l driver.Lease, answered bool) {
 	}
 }
 
-// Renew implements driver.Leaser. Nodes that don't have the key don't get it again.
+// Renew implements driver.Leaser. It does not recreate the key on nodes that have lost it.
 func (r *redlock) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	r.lasts(ttl)
-	return r.majority(ctx, r.perNode(ttl), func(ctx context.Context, n *node) error {
+	r.raiseMaxTTL(ttl)
+	return r.broadcast(ctx, r.timeoutFor(ttl), func(ctx context.Context, n *node) error {
 		return n.renew(ctx, l, ttl)
-	}, nil, r.counted)
+	}, nil, r.needQuorum)
 }
 
-// counted is the verdict that a majority has to have done it.
-func (r *redlock) counted(done, gone, failed int) (bool, error) {
+// needQuorum is a decide function for broadcast that requires success on a majority of the nodes.
+func (r *redlock) needQuorum(done, gone, failed int) (bool, error) {
 	switch {
 	case done >= r.quorum:
 		return true, nil
@@ -264,15 +266,15 @@ func (r *redlock) counted(done, gone, failed int) (bool, error) {
 	return false, nil
 }
 
-// Release implements driver.Leaser. It is confirmed when a majority of the nodes don't
-// have the lease any more; on others it is undone later.
+// Release implements driver.Leaser. It succeeds once a majority of the nodes no longer have the lease. Nodes that
+// failed are retried in the background.
 func (r *redlock) Release(ctx context.Context, l driver.Lease) error {
-	return r.majority(ctx, lookBound, func(ctx context.Context, n *node) error {
-		if err := r.wait(ctx, l.ID, n); err != nil {
+	return r.broadcast(ctx, defaultRequestTimeout, func(ctx context.Context, n *node) error {
+		if err := r.awaitVote(ctx, l.ID, n); err != nil {
 			return err
 		}
 		return n.release(ctx, l, true)
-	}, func(n *node) { r.undo(n, l, false) }, func(done, gone, failed int) (bool, error) {
+	}, func(n *node) { r.rollBack(n, l, false) }, func(done, gone, failed int) (bool, error) {
 		settled := done+gone >= r.quorum
 		all := done+gone+failed == len(r.nodes)
 		switch {
@@ -287,19 +289,19 @@ func (r *redlock) Release(ctx context.Context, l driver.Lease) error {
 	})
 }
 
-// majority asks all nodes until verdict says that the matter is settled, which is given
-// how many have done it, have said that it is gone, and have failed. Where one has failed,
-// later is run.
-func (r *redlock) majority(ctx context.Context, bound time.Duration, request func(context.Context, *node) error, later func(*node),
-	verdict func(done, gone, failed int) (bool, error),
+// broadcast sends request to all nodes, and returns as soon as decide reports an outcome. decide receives the numbers
+// of nodes that have succeeded, returned ErrGone and failed. If onFailure is not nil, it is called for each node that
+// fails.
+func (r *redlock) broadcast(ctx context.Context, timeout time.Duration, request func(context.Context, *node) error, onFailure func(*node),
+	decide func(done, gone, failed int) (bool, error),
 ) error {
-	answers := make(chan error, len(r.nodes))
-	if !r.each(r.nodes, bound, func(ctx context.Context, n *node) (driver.Lease, error) {
+	replies := make(chan error, len(r.nodes))
+	if !r.fanOut(r.nodes, timeout, func(ctx context.Context, n *node) (driver.Lease, error) {
 		return driver.Lease{}, request(ctx, n)
-	}, func(a answer) {
-		answers <- a.err
-		if later != nil && a.err != nil && !errors.Is(a.err, driver.ErrGone) {
-			later(a.node)
+	}, func(a nodeReply) {
+		replies <- a.err
+		if onFailure != nil && a.err != nil && !errors.Is(a.err, driver.ErrGone) {
+			onFailure(a.node)
 		}
 	}) {
 		return driver.ErrClosed
@@ -308,7 +310,7 @@ func (r *redlock) majority(ctx context.Context, bound time.Duration, request fun
 	var last error
 	for {
 		select {
-		case err := <-answers:
+		case err := <-replies:
 			switch {
 			case err == nil:
 				done++
@@ -321,10 +323,10 @@ func (r *redlock) majority(ctx context.Context, bound time.Duration, request fun
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if settled, err := verdict(done, gone, failed); settled {
+		if settled, err := decide(done, gone, failed); settled {
 			switch {
 			case err == nil || last == nil || errors.Is(err, driver.ErrGone):
-			case errors.Is(last, recipes.ErrInvalid): // it did answer
+			case errors.Is(last, recipes.ErrInvalid): // the node did respond
 				return last
 			default:
 				return fmt.Errorf("%w: %w", err, last)

@@ -11,33 +11,38 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
 )
 
-// TestRedlockConformance runs the suite on five servers. Its test Contenders is the hard one: a release
-// wakes all who wait, who can then split the servers among them again and again.
+// TestRedlockConformance runs the suite on five servers. The contention test is the hard one: a release wakes all
+// waiters, which can then split the vote repeatedly.
 func TestRedlockConformance(t *testing.T) {
 	t.Parallel()
-	leasetest.Run(t, func(t testing.TB) leasetest.Server {
-		five := &several{}
-		for range 5 {
-			five.servers = append(five.servers, redisserver.Start(t))
-		}
-		return five
-	})
+	leasetest.Run(t, func(t testing.TB) leasetest.Server { return startRedlockServers(t) })
 }
 
-// several implements leasetest.Server.
-type several struct{ servers []*redisserver.Server }
+// redlockServers implements leasetest.Server for independent servers.
+type redlockServers struct{ servers []*redisserver.Server }
 
-func (s *several) url(through *link) string {
+// startRedlockServers starts five servers.
+func startRedlockServers(t testing.TB) *redlockServers {
+	s := &redlockServers{}
+	for range 5 {
+		s.servers = append(s.servers, redisserver.Start(t))
+	}
+	return s
+}
+
+func (s *redlockServers) url(via *link) string {
 	var addrs []string
 	for i, server := range s.servers {
-		if through != nil {
-			addrs = append(addrs, through.links[i].Addr())
+		if via != nil {
+			addrs = append(addrs, via.links[i].Addr())
 		} else {
 			addrs = append(addrs, server.Addr())
 		}
@@ -45,17 +50,17 @@ func (s *several) url(through *link) string {
 	return "redlock://" + strings.Join(addrs, ",")
 }
 
-func (s *several) Open(t testing.TB, o leasetest.Options) leasetest.Client {
+func (s *redlockServers) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	t.Helper()
-	through, _ := o.Link.(*link)
-	c, err := openRedlock(t.Context(), s.url(through), o)
+	via, _ := o.Link.(*link)
+	c, err := openRedlock(t.Context(), s.url(via), o)
 	require.NoError(t, err)
 	return c
 }
 
 func openRedlock(ctx context.Context, url string, o leasetest.Options) (leasetest.Client, error) {
 	c, err := redis.DialRedlock(ctx, url, &redis.RedlockOptions{
-		Options: *options(o), NodeTimeout: o.TTL / 4, // on a busy machine
+		Options: *options(o), NodeTimeout: o.TTL / 4, // tolerate a slow machine
 	})
 	if err != nil {
 		return nil, err
@@ -63,26 +68,26 @@ func openRedlock(ctx context.Context, url string, o leasetest.Options) (leasetes
 	return leasetest.Unfenced(c), nil
 }
 
-func (s *several) URL() string { return s.url(nil) }
+func (s *redlockServers) URL() string { return s.url(nil) }
 
-func (s *several) Link(t testing.TB) leasetest.Link { return newLink(t, s.servers...) }
+func (s *redlockServers) Link(t testing.TB) leasetest.Link { return newLink(t, s.servers...) }
 
-func (s *several) Restart(t testing.TB) bool {
+func (s *redlockServers) Restart(t testing.TB) bool {
 	for _, server := range s.servers {
 		server.Restart(t)
 	}
 	return true
 }
 
-// nodes are five that forget everything when they are restarted, and a link to each.
-type nodes struct {
-	several
+// A redlockFixture is five servers that lose their data on restart, with a link to each.
+type redlockFixture struct {
+	redlockServers
 	link *link
 }
 
-func startNodes(t testing.TB) *nodes {
+func newRedlockFixture(t testing.TB) *redlockFixture {
 	t.Helper()
-	n := &nodes{}
+	n := &redlockFixture{}
 	for range 5 {
 		n.servers = append(n.servers, redisserver.StartEmpty(t))
 	}
@@ -90,28 +95,28 @@ func startNodes(t testing.TB) *nodes {
 	return n
 }
 
-func (n *nodes) dial(t testing.TB, through *link, ttl time.Duration) *recipes.UnfencedClient {
+func (n *redlockFixture) dial(t testing.TB, via *link, ttl time.Duration) *recipes.UnfencedClient {
 	t.Helper()
-	c, err := redis.DialRedlock(t.Context(), n.url(through), &redis.RedlockOptions{
+	c, err := redis.DialRedlock(t.Context(), n.url(via), &redis.RedlockOptions{
 		Options:     redis.Options{Lease: recipes.LeaseOptions{TTL: ttl, Poll: 50 * time.Millisecond}},
-		NodeTimeout: ttl / 4, // on a busy machine
+		NodeTimeout: ttl / 4, // tolerate a slow machine
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		if through != nil {
-			through.Resume()
+		if via != nil {
+			via.Resume()
 		}
 		require.NoError(t, c.Close())
 	})
 	return c
 }
 
-// holders are the values of the lock's key, by node.
-func (n *nodes) holders(t testing.TB, name string) []string {
+// holders returns the value of the lock's key on each node, or "" where it is missing.
+func (n *redlockFixture) holders(t testing.TB, name string) []string {
 	t.Helper()
 	var all []string
 	for _, s := range n.servers {
-		value, err := s.Client(t).Get(within(t), name).Result()
+		value, err := s.Client(t).Get(testContext(t), name).Result()
 		if err != nil {
 			require.ErrorIs(t, err, goredis.Nil)
 		}
@@ -120,91 +125,92 @@ func (n *nodes) holders(t testing.TB, name string) []string {
 	return all
 }
 
-func locked(t testing.TB, c *recipes.UnfencedClient, name string) *recipes.UnfencedHold {
+func unfencedLock(t testing.TB, c *recipes.UnfencedClient, name string) *recipes.UnfencedHold {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.Lock(within(t))
+	h, err := m.Lock(testContext(t))
 	require.NoError(t, err)
 	return h
 }
 
-func tryLock(t testing.TB, c *recipes.UnfencedClient, name string) error {
+func tryUnfenced(t testing.TB, c *recipes.UnfencedClient, name string) error {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.TryLock(within(t))
+	h, err := m.TryLock(testContext(t))
 	if err == nil {
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Unlock(testContext(t)))
 	}
 	return err
 }
 
+// awaitRenewal waits for the next renewal of h, and fails the test if h is lost instead.
+func awaitRenewal(t testing.TB, h *recipes.UnfencedHold) {
+	t.Helper()
+	before := h.Deadline()
+	eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
+	require.NoError(t, context.Cause(h.Context()))
+}
+
 const (
-	calmTTL  = 20 * time.Second
+	longTTL  = 20 * time.Second
 	shortTTL = 4 * time.Second
 )
 
-// TestRedlockNodesDown locks, excludes, renews and unlocks with one and two nodes that do
-// not answer, and does not lock with three.
-func TestRedlockNodesDown(t *testing.T) {
+// TestRedlockToleratesMinorityDown checks that locks work with one or two of five nodes down, but not with three.
+func TestRedlockToleratesMinorityDown(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
+	n := newRedlockFixture(t)
 	for _, down := range []int{1, 2} {
-		through := newLink(t, n.servers...)
-		c, other := n.dial(t, through, shortTTL), n.dial(t, through, calmTTL)
-		for _, l := range through.links[:down] {
+		via := newLink(t, n.servers...)
+		c, other := n.dial(t, via, shortTTL), n.dial(t, via, longTTL)
+		for _, l := range via.links[:down] {
 			l.Close() // connections are refused
 		}
-		h := locked(t, c, "down")
-		require.ErrorIs(t, tryLock(t, other, "down"), recipes.ErrHeld)
-		before := h.Deadline()
-		eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
-		require.NoError(t, context.Cause(h.Context()))
-		require.NoError(t, h.Unlock(within(t)))
-		require.NoError(t, tryLock(t, other, "down"))
+		h := unfencedLock(t, c, "down")
+		require.ErrorIs(t, tryUnfenced(t, other, "down"), recipes.ErrHeld)
+		awaitRenewal(t, h)
+		require.NoError(t, h.Unlock(testContext(t)))
+		require.NoError(t, tryUnfenced(t, other, "down"))
 	}
 	c := n.dial(t, n.link, shortTTL)
 	for _, l := range n.link.links[:3] {
 		l.Close()
 	}
-	require.ErrorIs(t, tryLock(t, c, "down"), recipes.ErrUnavailable)
-	// What it got of the two that are left is removed.
+	require.ErrorIs(t, tryUnfenced(t, c, "down"), recipes.ErrUnavailable)
 	eventually(t, "the minority's keys to be removed", func() bool {
 		return strings.Join(n.holders(t, "down"), "") == ""
 	})
 }
 
-// TestRedlockMinority cuts a holder off from a minority of the nodes, which changes
-// nothing, and then from a majority: it loses the lock before another gets it.
-func TestRedlockMinority(t *testing.T) {
+// TestRedlockHolderNeedsMajority partitions a holder from a minority of the nodes, which has no effect, and then from a
+// majority. It must lose the lock before another client acquires it.
+func TestRedlockHolderNeedsMajority(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
-	c, other := n.dial(t, n.link, shortTTL), n.dial(t, nil, calmTTL)
-	h := locked(t, c, "cut")
+	n := newRedlockFixture(t)
+	c, other := n.dial(t, n.link, shortTTL), n.dial(t, nil, longTTL)
+	h := unfencedLock(t, c, "cut")
 	for _, l := range n.link.links[:2] {
-		l.Stall(3)
+		l.Stall(faultlink.Both)
 	}
-	before := h.Deadline()
-	eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
-	require.NoError(t, context.Cause(h.Context()))
-	require.ErrorIs(t, tryLock(t, other, "cut"), recipes.ErrHeld)
+	awaitRenewal(t, h)
+	require.ErrorIs(t, tryUnfenced(t, other, "cut"), recipes.ErrHeld)
 
-	n.link.links[2].Stall(3) // the majority
-	next := locked(t, other, "cut")
-	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost, "the former holder knows by now")
-	require.NoError(t, next.Unlock(within(t)))
+	n.link.links[2].Stall(faultlink.Both) // the majority
+	next := unfencedLock(t, other, "cut")
+	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost, "the former holder has already lost the lock")
+	require.NoError(t, next.Unlock(testContext(t)))
 }
 
-// TestRedlockEmptyNode restarts a node without its data: the others still exclude, and
-// nobody gives it the key again. When a majority has lost the lock, the holder hears of
-// it with the next renewal.
-func TestRedlockEmptyNode(t *testing.T) {
+// TestRedlockNodeDataLoss restarts one node without its data. The others must keep the lock exclusive, and renewals
+// must not recreate the key. Once a majority has lost the key, the next renewal ends the hold.
+func TestRedlockNodeDataLoss(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
-	c, other := n.dial(t, nil, shortTTL), n.dial(t, nil, calmTTL)
-	h := locked(t, c, "empty")
-	eventually(t, "all nodes to have it", func() bool {
+	n := newRedlockFixture(t)
+	c, other := n.dial(t, nil, shortTTL), n.dial(t, nil, longTTL)
+	h := unfencedLock(t, c, "empty")
+	eventually(t, "all nodes to have the key", func() bool {
 		for _, holder := range n.holders(t, "empty") {
 			if holder != h.SessionID() {
 				return false
@@ -213,124 +219,112 @@ func TestRedlockEmptyNode(t *testing.T) {
 		return true
 	})
 	n.servers[0].Restart(t)
-	require.ErrorIs(t, tryLock(t, other, "empty"), recipes.ErrHeld)
-	before := h.Deadline()
-	eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
-	require.NoError(t, context.Cause(h.Context()))
-	eventually(t, "the attempt of the other to be undone", func() bool { return n.holders(t, "empty")[0] == "" })
+	require.ErrorIs(t, tryUnfenced(t, other, "empty"), recipes.ErrHeld)
+	awaitRenewal(t, h)
+	eventually(t, "the other client's attempt to be rolled back", func() bool { return n.holders(t, "empty")[0] == "" })
 
 	n.servers[1].Restart(t)
 	n.servers[2].Restart(t)
-	select {
-	case <-h.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the holder was not told")
-	}
+	testwait.Await(t, h.Context().Done(), "the holder to lose the lock")
 	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost)
-	require.NoError(t, locked(t, other, "empty").Unlock(within(t)))
+	require.NoError(t, unfencedLock(t, other, "empty").Unlock(testContext(t)))
 }
 
-// TestRedlockPartial has another hold the key on three nodes: an attempt gets the other
-// two, and gives them up. It takes nothing from who is there.
-func TestRedlockPartial(t *testing.T) {
+// TestRedlockRollsBackMinority lets another program hold the key on three nodes. A failed attempt must release the
+// other two, and leave those three alone.
+func TestRedlockRollsBackMinority(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
+	n := newRedlockFixture(t)
 	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).SetNX(within(t), "partial", "another", patience).Err())
+		require.NoError(t, s.Client(t).SetNX(testContext(t), "partial", "another", waitTimeout).Err())
 	}
-	c := n.dial(t, nil, calmTTL)
-	require.ErrorIs(t, tryLock(t, c, "partial"), recipes.ErrHeld)
+	c := n.dial(t, nil, longTTL)
+	require.ErrorIs(t, tryUnfenced(t, c, "partial"), recipes.ErrHeld)
 	eventually(t, "the minority's keys to be removed", func() bool {
 		return strings.Join(n.holders(t, "partial"), ",") == "another,another,another,,"
 	})
-	o, err := c.Inspect(within(t), "partial")
+	o, err := c.Inspect(testContext(t), "partial")
 	require.NoError(t, err)
 	require.Equal(t, "another", o.Entries[0].ID)
 	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).Del(within(t), "partial").Err())
+		require.NoError(t, s.Client(t).Del(testContext(t), "partial").Err())
 	}
-	require.NoError(t, tryLock(t, c, "partial"))
+	require.NoError(t, tryUnfenced(t, c, "partial"))
 }
 
-// TestRedlockLate has a node answer, and take the key, after the attempt was given up:
-// the key is removed.
-func TestRedlockLate(t *testing.T) {
+// TestRedlockRollsBackLateVote lets a node grant the lock after the attempt has failed.
+func TestRedlockRollsBackLateVote(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
+	n := newRedlockFixture(t)
 	c := n.dial(t, n.link, 2*shortTTL)
-	require.NoError(t, locked(t, c, "late").Unlock(within(t))) // connects
-	eventually(t, "no node to have it", func() bool { return strings.Join(n.holders(t, "late"), "") == "" })
+	require.NoError(t, unfencedLock(t, c, "late").Unlock(testContext(t))) // connects
+	eventually(t, "no node to have the key", func() bool { return strings.Join(n.holders(t, "late"), "") == "" })
 	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).SetNX(within(t), "late", "another", patience).Err())
+		require.NoError(t, s.Client(t).SetNX(testContext(t), "late", "another", waitTimeout).Err())
 	}
-	n.link.links[4].Stall(1) // requests
-	require.ErrorIs(t, tryLock(t, c, "late"), recipes.ErrHeld)
-	eventually(t, "the request to be on its way", func() bool { return n.link.links[4].Waiting() > 0 })
+	n.link.links[4].Stall(faultlink.Requests)
+	require.ErrorIs(t, tryUnfenced(t, c, "late"), recipes.ErrHeld)
+	eventually(t, "the request to be in flight", func() bool { return n.link.links[4].Waiting() > 0 })
 	n.link.Resume()
 	eventually(t, "the keys to be removed", func() bool {
 		return strings.Join(n.holders(t, "late"), ",") == "another,another,another,,"
 	})
 }
 
-// TestRedlockNothingLeft releases locks as soon as they are granted, when some nodes have not
-// voted yet: no key stays.
-func TestRedlockNothingLeft(t *testing.T) {
+// TestRedlockEarlyReleaseLeavesNoKeys releases locks as soon as they are granted, before all nodes have voted.
+func TestRedlockEarlyReleaseLeavesNoKeys(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
-	c := n.dial(t, nil, patience)
+	n := newRedlockFixture(t)
+	c := n.dial(t, nil, waitTimeout)
 	for i := range 300 {
-		require.NoError(t, tryLock(t, c, fmt.Sprint("name ", i)))
+		require.NoError(t, tryUnfenced(t, c, fmt.Sprint("name ", i)))
 	}
-	deadline := time.Now().Add(patience / 3) // before anything expires
+	deadline := time.Now().Add(waitTimeout / 3) // before anything expires
 	for _, s := range n.servers {
-		direct := s.Client(t)
+		admin := s.Client(t)
 		eventually(t, "the node to be empty", func() bool {
-			require.True(t, time.Now().Before(deadline), "keys were left: %v", direct.Keys(within(t), "*").Val())
-			return direct.DBSize(within(t)).Val() == 0
+			require.True(t, time.Now().Before(deadline), "keys were left: %v", admin.Keys(testContext(t), "*").Val())
+			return admin.DBSize(testContext(t)).Val() == 0
 		})
 	}
 }
 
-// TestRedlockLapsed has a lease expire on the nodes while its holder can't renew it: a
-// renewal that comes then does not take it again.
-func TestRedlockLapsed(t *testing.T) {
+// TestRedlockRenewalDoesNotRecreateKeys simulates a lease that has expired on a majority of the nodes.
+func TestRedlockRenewalDoesNotRecreateKeys(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
+	n := newRedlockFixture(t)
 	c := n.dial(t, n.link, shortTTL)
-	h := locked(t, c, "lapsed")
-	eventually(t, "all nodes to have it", func() bool { return !slices.Contains(n.holders(t, "lapsed"), "") })
+	h := unfencedLock(t, c, "lapsed")
+	eventually(t, "all nodes to have the key", func() bool { return !slices.Contains(n.holders(t, "lapsed"), "") })
 	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).Del(within(t), "lapsed").Err())
+		require.NoError(t, s.Client(t).Del(testContext(t), "lapsed").Err())
 	}
-	select {
-	case <-h.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the holder was not told")
-	}
-	require.ErrorIs(t, h.Unlock(within(t)), recipes.ErrLost)
-	eventually(t, "the rest to be removed", func() bool { return strings.Join(n.holders(t, "lapsed"), "") == "" })
+	testwait.Await(t, h.Context().Done(), "the holder to lose the lock")
+	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
+	eventually(t, "the remaining keys to be removed", func() bool { return strings.Join(n.holders(t, "lapsed"), "") == "" })
 }
 
-func TestRedlockInvalid(t *testing.T) {
+func TestRedlockInvalidInputIsRejected(t *testing.T) {
 	t.Parallel()
-	three := []*goredis.Client{}
+	valid := []*goredis.Client{}
 	for range 3 {
 		c := goredis.NewClient(&goredis.Options{Addr: "127.0.0.1:1"})
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		three = append(three, c)
+		valid = append(valid, c)
 	}
 	for what, clients := range map[string][]*goredis.Client{
-		"none": nil, "two": three[:2], "a nil": {three[0], three[1], nil}, "one twice": {three[0], three[1], three[0]},
+		"none": nil, "two": valid[:2], "nil client": {valid[0], valid[1], nil}, "one twice": {valid[0], valid[1], valid[0]},
 	} {
 		_, err := redis.OpenRedlock(clients, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, what)
 	}
 	for _, o := range []redis.RedlockOptions{
 		{Drift: -1}, {Drift: 0.13}, {NodeTimeout: -1}, {NodeTimeout: 4 * time.Second},
-		{Drift: 0.12, Options: redis.Options{Lease: recipes.LeaseOptions{TTL: 200 * time.Millisecond}}}, // with 2 ms it is more
+		// The extra 2 ms exceed the limit.
+		{Drift: 0.12, Options: redis.Options{Lease: recipes.LeaseOptions{TTL: 200 * time.Millisecond}}},
 		{Options: redis.Options{Lease: recipes.LeaseOptions{TTL: 1}}},
 	} {
-		_, err := redis.OpenRedlock(three, &o)
+		_, err := redis.OpenRedlock(valid, &o)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%+v", o)
 	}
 	for _, url := range []string{"redis://a,b,c", "redlock://a,b", "redlock://a,b,a", "redlock://a,b,c?master=m", "redlock://a,b,c/x", "redlock://a,b,c?poll=0s"} {

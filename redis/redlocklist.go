@@ -9,14 +9,14 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// List implements driver.Leaser. It shows the leases that may have a majority, as far as
-// the nodes that answer tell; a majority of them must.
+// List implements driver.Leaser. It returns the leases that may have a majority, judging by the nodes that respond. A
+// majority must respond.
 func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
-	type found struct {
+	type result struct {
 		leases []driver.Lease
 		err    error
 	}
-	answers := make(chan found, len(r.nodes))
+	replies := make(chan result, len(r.nodes))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.mu.Lock()
@@ -27,7 +27,7 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 	for _, n := range r.nodes {
 		r.wg.Go(func() {
 			leases, err := n.list(ctx, scope)
-			answers <- found{leases, err}
+			replies <- result{leases, err}
 		})
 	}
 	r.mu.Unlock()
@@ -37,22 +37,22 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 	seen := map[key]driver.Lease{}
 	replied, failed := 0, 0
 	var errs error
-	enough := time.NewTimer(lookBound)
-	defer enough.Stop()
+	timeout := time.NewTimer(defaultRequestTimeout)
+	defer timeout.Stop()
 	for waiting := true; waiting && replied+failed < len(r.nodes); {
 		select {
-		case <-enough.C:
+		case <-timeout.C:
 			waiting = false
-		case answer := <-answers:
-			if answer.err != nil {
+		case reply := <-replies:
+			if reply.err != nil {
 				failed++
-				errs = oneline.Join(errs, answer.err)
+				errs = oneline.Join(errs, reply.err)
 				continue
 			}
 			if replied++; replied == r.quorum {
-				enough.Reset(restBound)
+				timeout.Reset(stragglerTimeout)
 			}
-			for _, l := range answer.leases {
+			for _, l := range reply.leases {
 				k := key{l.Name, l.ID}
 				count[k]++
 				if before, ok := seen[k]; !ok || fresher(l, before) {

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	leastNodes    = 3
+	minNodes      = 3
 	defaultDrift  = 0.01
-	defaultTTL    = 15 * time.Second // that of recipes.LeaseOptions
-	clientsMargin = 8                // recipes lets a hold end this part of its TTL early
+	defaultTTL    = 15 * time.Second // matches the default of recipes.LeaseOptions
+	marginDivisor = 8                // package recipes ends a hold TTL/marginDivisor early
 )
 
 // RedlockOptions configures a Redlock client. A nil *RedlockOptions selects the defaults.
@@ -43,7 +43,7 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 	if ttl == 0 {
 		ttl = defaultTTL
 	}
-	if opts.Drift < 0 || ttl > 0 && driftOf(ttl, opts.Drift) > ttl/clientsMargin {
+	if opts.Drift < 0 || ttl > 0 && maxDrift(ttl, opts.Drift) > ttl/marginDivisor {
 		return opts, &recipes.InvalidError{Field: "RedlockOptions.Drift", Problem: fmt.Sprintf("must not be negative, and the resulting drift plus 2ms must not exceed one eighth of the TTL (%v)", ttl)}
 	}
 	if opts.NodeTimeout < 0 || opts.NodeTimeout > ttl/4 {
@@ -79,8 +79,8 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(clients) < leastNodes {
-		return nil, nil, &recipes.InvalidError{Field: "clients", Problem: fmt.Sprintf("has too few servers (%d): Redlock requires at least %d", len(clients), leastNodes)}
+	if len(clients) < minNodes {
+		return nil, nil, &recipes.InvalidError{Field: "clients", Problem: fmt.Sprintf("has too few servers (%d): Redlock requires at least %d", len(clients), minNodes)}
 	}
 	nodes := make([]*node, len(clients))
 	for i, c := range clients {
@@ -88,7 +88,7 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 			return nil, nil, &recipes.InvalidError{Field: "clients", Problem: "contains a nil or duplicate client"}
 		}
 		nodes[i] = newNode(c, &o.Options, owned)
-		nodes[i].redlock = true
+		nodes[i].inRedlock = true
 	}
 	leaser := newRedlock(nodes, o.Drift, o.NodeTimeout)
 	client, err := recipes.NewUnfencedClient(leaser, &o.Lease)
@@ -101,7 +101,7 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 //
 // DialRedlock returns once a majority of the servers have responded. It returns the same errors as Dial.
 func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
-	t, err := readTarget(rawURL, "redlock")
+	t, err := parseTarget(rawURL, "redlock")
 	if err != nil {
 		return nil, err
 	}
@@ -112,13 +112,13 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 	t.applyCommon(&o.Options)
 	for i, s := range t.Servers {
 		if slices.Contains(t.Servers[:i], s) {
-			return nil, invalid("lists the server %s twice", s)
+			return nil, invalidURL("lists the server %s twice", s)
 		}
 	}
-	t.warn(o.Warn)
+	t.warnIfUnprotected(o.Warn)
 	clients := make([]*redis.Client, len(t.Servers))
 	for i, addr := range t.Servers {
-		clients[i] = t.server(addr, readTimeout(max(o.Lease.Client.ConnectTimeout, o.NodeTimeout)))
+		clients[i] = t.newServerClient(addr, readTimeout(max(o.Lease.Client.ConnectTimeout, o.NodeTimeout)))
 	}
 	leaser, client, err := openRedlock(clients, &o, true)
 	if err != nil {
@@ -128,7 +128,7 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 		return nil, err
 	}
 	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return t.explained(leaser.greet(ctx))
+		return t.explainConnectError(leaser.ping(ctx))
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())
@@ -136,14 +136,14 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 	return client, nil
 }
 
-// greet returns when a majority has answered.
-func (r *redlock) greet(ctx context.Context) error {
+// ping waits until a majority of the nodes have responded.
+func (r *redlock) ping(ctx context.Context) error {
 	limit := defaultConnectTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = time.Until(deadline)
 	}
-	return r.majority(ctx, limit, func(ctx context.Context, n *node) error {
-		_, err := ask(ctx, n, func(ctx context.Context) (string, error) { return n.client.Ping(ctx).Result() })
+	return r.broadcast(ctx, limit, func(ctx context.Context, n *node) error {
+		_, err := call(ctx, n, func(ctx context.Context) (string, error) { return n.client.Ping(ctx).Result() })
 		return err
-	}, nil, r.counted)
+	}, nil, r.needQuorum)
 }

@@ -9,29 +9,28 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// settleTime is how long the nodes that are told of a release last may lag behind the
-// first.
+// settleTime is how long the other nodes' notifications of a release may lag behind the first.
 const settleTime = 5 * time.Millisecond
 
-// A sign is what happens to one node's watch.
-type sign int
+// A watchEvent is a change in one node's release watch.
+type watchEvent int
 
 const (
-	signReady sign = iota
-	signTold       // of a release
-	signEnded      // or it did not begin
+	watchReady    watchEvent = iota
+	watchNotified            // the node published a release
+	watchEnded               // the watch ended or failed to start
 )
 
-var errTooFewListen = errors.New("too few servers are available for release notifications")
+var errTooFewSubscribed = errors.New("too few servers are available for release notifications")
 
-// Releases implements driver.ReleaseWatcher. It listens on so many nodes that each
-// majority has one of them, and tells when a majority has told, or soon after the first.
+// Releases implements driver.ReleaseWatcher. It subscribes on enough nodes to overlap with every majority. It notifies
+// the caller once a majority has published a release, or settleTime after the first node has.
 func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	signs := make(chan sign)
-	send := func(s sign) {
+	events := make(chan watchEvent)
+	send := func(s watchEvent) {
 		select {
-		case signs <- s:
+		case events <- s:
 		case <-ctx.Done():
 		}
 	}
@@ -43,14 +42,14 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 	}
 	for _, n := range r.nodes {
 		r.wg.Go(func() {
-			defer send(signEnded)
+			defer send(watchEnded)
 			releases, err := n.listener.watch(ctx, n.layout.channel(name))
 			if err != nil {
 				return
 			}
-			send(signReady)
+			send(watchReady)
 			for range releases {
-				send(signTold)
+				send(watchNotified)
 			}
 		})
 	}
@@ -59,21 +58,21 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 		defer cancel()
 		defer context.AfterFunc(r.ctx, cancel)()
 		defer close(out)
-		r.merge(ctx, signs, out, ready)
+		r.merge(ctx, events, out, ready)
 	})
 	r.mu.Unlock()
 	select {
 	case <-ready:
 		return out, nil
 	case <-ctx.Done():
-		return nil, oneline.Join(errTooFewListen, ctx.Err())
+		return nil, oneline.Join(errTooFewSubscribed, ctx.Err())
 	}
 }
 
-// merge makes one watch of the nodes' until there are too few.
-func (r *redlock) merge(ctx context.Context, signs <-chan sign, out, ready chan struct{}) {
+// merge combines the nodes' watches into out, until too few of them remain. It closes ready once enough have started.
+func (r *redlock) merge(ctx context.Context, events <-chan watchEvent, out, ready chan struct{}) {
 	needed := len(r.nodes) - r.quorum + 1
-	listening, ended, told := 0, 0, 0
+	listening, ended, notified := 0, 0, 0
 	settled := time.NewTimer(0)
 	defer settled.Stop()
 	for {
@@ -81,26 +80,26 @@ func (r *redlock) merge(ctx context.Context, signs <-chan sign, out, ready chan 
 		case <-ctx.Done():
 			return
 		case <-settled.C:
-			if told > 0 {
-				told = 0
+			if notified > 0 {
+				notified = 0
 				wake(out)
 			}
-		case s := <-signs:
+		case s := <-events:
 			switch s {
-			case signReady:
+			case watchReady:
 				if listening++; listening == needed {
 					close(ready)
 				}
-			case signEnded:
+			case watchEnded:
 				if ended++; len(r.nodes)-ended < needed {
 					return
 				}
-			case signTold:
-				if told++; told == 1 {
+			case watchNotified:
+				if notified++; notified == 1 {
 					settled.Reset(settleTime)
 				}
-				if told >= r.quorum {
-					told = 0
+				if notified >= r.quorum {
+					notified = 0
 					wake(out)
 				}
 			}

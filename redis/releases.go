@@ -10,46 +10,46 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// pingEvery is how often a connection that listens is checked, and what nobody waits for
-// any more is given up.
-const pingEvery = 5 * time.Second
+// pingInterval is how often a pub/sub connection is checked, and unsubscribed from channels without waiters.
+const pingInterval = 5 * time.Second
 
-// mostUnheeded is after how many releases that nobody has waited for a topic is given up sooner: each costs the server a write.
-const mostUnheeded = 8
+// maxUnusedMessages is how many messages a channel without waiters may receive before it is unsubscribed early. Each
+// message costs the server a write.
+const maxUnusedMessages = 8
 
-// A listener has one connection that hears of releases, while someone wants to know.
+// A listener receives release notifications. All waiters share one pub/sub connection, which is open only while it is
+// needed.
 type listener struct {
 	client redis.UniversalClient
 
 	mu     sync.Mutex
-	live   *listening // nil while nobody wants to know
+	conn   *pubsubConn // nil while there is no connection
 	closed bool
-	wg     sync.WaitGroup // of listenings
+	wg     sync.WaitGroup // tracks the connections' goroutines
 }
 
-// A listening is one connection of a listener's. What is not atomic is guarded by the
-// listener's mu.
-type listening struct {
-	pubsub *redis.PubSub
-	stop   context.CancelFunc
-	kick   chan struct{} // there may be something to subscribe to, or to give up
-	heard  atomic.Bool   // something, since the last ping
-	topics map[string]*topic
-	ended  bool
+// A pubsubConn is one connection of a listener. topics and ended are guarded by listener.mu.
+type pubsubConn struct {
+	pubsub   *redis.PubSub
+	stop     context.CancelFunc
+	kick     chan struct{} // signals that the subscriptions may need to change
+	received atomic.Bool   // a message has arrived since the last ping
+	topics   map[string]*topic
+	ended    bool
 }
 
-// A topic is a channel of Redis that is subscribed to, or is about to be or not to be.
+// A topic is the subscription state of one Redis channel.
 type topic struct {
-	waiting  map[chan struct{}]struct{}
-	on       bool          // as of the last command
-	pending  int           // commands that are not confirmed
-	ready    chan struct{} // closed when it is on, and that is confirmed
-	unheeded int           // messages since somebody last waited
+	waiters        map[chan struct{}]struct{}
+	subscribed     bool          // the last command sent was SUBSCRIBE
+	pending        int           // number of unconfirmed commands
+	ready          chan struct{} // closed when the subscription is confirmed
+	unusedMessages int           // messages received since the last waiter left
 }
 
-// turnOff notes that a command to unsubscribe is sent.
-func (t *topic) turnOff() {
-	t.on = false
+// markUnsubscribed records that an UNSUBSCRIBE command is being sent.
+func (t *topic) markUnsubscribed() {
+	t.subscribed = false
 	t.pending++
 	t.ready = make(chan struct{})
 }
@@ -61,7 +61,8 @@ var (
 	errListenerBroken = errors.New("the pub/sub connection was lost")
 )
 
-// watch has messages in the channel told until the context ends, or the connection does.
+// watch returns a Go channel that signals messages on the Redis channel. It is closed when ctx is done or the
+// connection ends.
 func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, error) {
 	c := make(chan struct{}, 1)
 	l.mu.Lock()
@@ -69,27 +70,27 @@ func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, 
 		l.mu.Unlock()
 		return nil, errListenerClosed
 	}
-	if l.live == nil {
-		l.begin()
+	if l.conn == nil {
+		l.connectLocked()
 	}
-	now := l.live
-	t := now.topics[channel]
+	conn := l.conn
+	t := conn.topics[channel]
 	if t == nil {
-		t = &topic{waiting: map[chan struct{}]struct{}{}, ready: make(chan struct{})}
-		now.topics[channel] = t
+		t = &topic{waiters: map[chan struct{}]struct{}{}, ready: make(chan struct{})}
+		conn.topics[channel] = t
 	}
-	t.waiting[c], t.unheeded = struct{}{}, 0
+	t.waiters[c], t.unusedMessages = struct{}{}, 0
 	ready := t.ready
-	if !t.on {
-		wake(now.kick)
+	if !t.subscribed {
+		wake(conn.kick)
 	}
 	l.mu.Unlock()
 
 	context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if _, ok := t.waiting[c]; ok {
-			delete(t.waiting, c)
+		if _, ok := t.waiters[c]; ok {
+			delete(t.waiters, c)
 			close(c)
 		}
 	})
@@ -97,7 +98,7 @@ func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, 
 	case <-ready:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if now.ended {
+		if conn.ended {
 			return nil, errListenerBroken
 		}
 		return c, nil
@@ -113,180 +114,179 @@ func wake(c chan struct{}) {
 	}
 }
 
-// begin starts a connection. It is called with l.mu held.
-func (l *listener) begin() {
+// connectLocked starts a connection. l.mu must be held.
+func (l *listener) connectLocked() {
 	ctx, stop := context.WithCancel(context.Background())
-	now := &listening{pubsub: l.client.Subscribe(ctx), stop: stop, kick: make(chan struct{}, 1), topics: map[string]*topic{}}
-	l.live = now
+	conn := &pubsubConn{pubsub: l.client.Subscribe(ctx), stop: stop, kick: make(chan struct{}, 1), topics: map[string]*topic{}}
+	l.conn = conn
 	l.wg.Go(func() {
-		l.command(ctx, now)
+		l.run(ctx, conn)
 		stop()
-		_ = now.pubsub.Close() // so that receive returns
+		_ = conn.pubsub.Close() // unblocks receive
 	})
 }
 
-// command subscribes, starts to receive, checks the connection, and returns when it is of
-// no more use.
-func (l *listener) command(ctx context.Context, now *listening) {
-	defer l.end(now)
-	check := time.NewTicker(pingEvery)
+// run manages the connection's subscriptions and pings it, until it is idle, broken or stopped.
+func (l *listener) run(ctx context.Context, conn *pubsubConn) {
+	defer l.end(conn)
+	check := time.NewTicker(pingInterval)
 	defer check.Stop()
 	receiving := false
-	now.heard.Store(true)
+	conn.received.Store(true)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-now.kick:
-			channels, unheeded := l.wanted(now)
-			if len(unheeded) > 0 && now.pubsub.Unsubscribe(ctx, unheeded...) != nil {
+		case <-conn.kick:
+			channels, unused := l.subscriptionChanges(conn)
+			if len(unused) > 0 && conn.pubsub.Unsubscribe(ctx, unused...) != nil {
 				return
 			}
 			if len(channels) == 0 {
 				continue
 			}
-			if now.pubsub.Subscribe(ctx, channels...) != nil {
+			if conn.pubsub.Subscribe(ctx, channels...) != nil {
 				return
 			}
-			if !receiving { // which connects, if that was not done
+			if !receiving { // start only after Subscribe has connected, because receive would connect too
 				receiving = true
-				l.wg.Go(func() { l.receive(ctx, now) })
+				l.wg.Go(func() { l.receive(ctx, conn) })
 			}
 		case <-check.C:
-			channels, idle := l.unwanted(now)
-			if idle || !now.heard.Swap(false) {
+			channels, idle := l.unusedChannels(conn)
+			if idle || !conn.received.Swap(false) {
 				return
 			}
-			if len(channels) > 0 && now.pubsub.Unsubscribe(ctx, channels...) != nil {
+			if len(channels) > 0 && conn.pubsub.Unsubscribe(ctx, channels...) != nil {
 				return
 			}
-			if now.pubsub.Ping(ctx) != nil {
+			if conn.pubsub.Ping(ctx) != nil {
 				return
 			}
 		}
 	}
 }
 
-// wanted are the channels to subscribe to, and those to give up at once.
-func (l *listener) wanted(now *listening) (channels, unheeded []string) {
+// subscriptionChanges returns the channels to subscribe to, and those to unsubscribe from early.
+func (l *listener) subscriptionChanges(conn *pubsubConn) (channels, unused []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for channel, t := range now.topics {
+	for channel, t := range conn.topics {
 		switch {
-		case !t.on && len(t.waiting) > 0:
-			t.on = true
+		case !t.subscribed && len(t.waiters) > 0:
+			t.subscribed = true
 			t.pending++
 			channels = append(channels, channel)
-		case t.on && t.unheeded >= mostUnheeded:
-			t.turnOff()
-			unheeded = append(unheeded, channel)
+		case t.subscribed && t.unusedMessages >= maxUnusedMessages:
+			t.markUnsubscribed()
+			unused = append(unused, channel)
 		}
 	}
-	return channels, unheeded
+	return channels, unused
 }
 
-// unwanted are the channels that nobody waits for. If there are no others, the listening
-// is idle, and nobody finds it any more.
-func (l *listener) unwanted(now *listening) (channels []string, idle bool) {
+// unusedChannels returns the subscribed channels that have no waiters. If no channel has any, it reports the connection
+// as idle and detaches it, so that new waiters open another.
+func (l *listener) unusedChannels(conn *pubsubConn) (channels []string, idle bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	idle = true
-	for channel, t := range now.topics {
-		if len(t.waiting) > 0 {
+	for channel, t := range conn.topics {
+		if len(t.waiters) > 0 {
 			idle = false
 			continue
 		}
-		if t.on {
-			t.turnOff()
+		if t.subscribed {
+			t.markUnsubscribed()
 			channels = append(channels, channel)
 		}
 	}
-	if idle && l.live == now {
-		l.live = nil
+	if idle && l.conn == conn {
+		l.conn = nil
 	}
 	return channels, idle
 }
 
 // receive reads from the connection until it breaks.
-func (l *listener) receive(ctx context.Context, now *listening) {
-	defer now.stop()
+func (l *listener) receive(ctx context.Context, conn *pubsubConn) {
+	defer conn.stop()
 	for {
-		message, err := now.pubsub.ReceiveTimeout(ctx, 0)
+		message, err := conn.pubsub.ReceiveTimeout(ctx, 0)
 		if err != nil {
 			return
 		}
-		now.heard.Store(true)
-		l.handle(now, message)
+		conn.received.Store(true)
+		l.handle(conn, message)
 	}
 }
 
-// handle passes on what the connection received.
-func (l *listener) handle(now *listening, message any) {
+// handle dispatches a received message.
+func (l *listener) handle(conn *pubsubConn, message any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.ended { // everybody who waits was told
+	if conn.ended { // all waiters' channels are already closed
 		return
 	}
 	switch m := message.(type) {
 	case *redis.Message:
-		now.tell(m.Channel)
+		conn.notify(m.Channel)
 	case *redis.Subscription:
-		now.confirm(m.Channel)
+		conn.confirm(m.Channel)
 	}
 }
 
-// tell wakes the waiters for a release. It is called with the listener's mu held.
-func (now *listening) tell(channel string) {
-	t := now.topics[channel]
+// notify wakes the waiters on channel. listener.mu must be held.
+func (conn *pubsubConn) notify(channel string) {
+	t := conn.topics[channel]
 	if t == nil {
 		return
 	}
-	for c := range t.waiting {
+	for c := range t.waiters {
 		wake(c)
 	}
-	if len(t.waiting) > 0 {
+	if len(t.waiters) > 0 {
 		return
 	}
-	if t.unheeded++; t.unheeded == mostUnheeded {
-		wake(now.kick)
+	if t.unusedMessages++; t.unusedMessages == maxUnusedMessages {
+		wake(conn.kick)
 	}
 }
 
-// confirm notes that a command was carried out. It is called with the listener's mu held.
-func (now *listening) confirm(channel string) {
-	t := now.topics[channel]
+// confirm handles the confirmation of a SUBSCRIBE or UNSUBSCRIBE command. listener.mu must be held.
+func (conn *pubsubConn) confirm(channel string) {
+	t := conn.topics[channel]
 	switch {
 	case t == nil:
 		return
-	case t.pending == 0: // the library has connected anew by itself: releases may have been missed
-		now.stop()
+	case t.pending == 0: // go-redis has reconnected by itself, so releases may have been missed
+		conn.stop()
 		return
 	}
 	t.pending--
 	switch {
 	case t.pending > 0:
-	case t.on:
+	case t.subscribed:
 		close(t.ready)
-	case len(t.waiting) == 0:
-		delete(now.topics, channel)
+	case len(t.waiters) == 0:
+		delete(conn.topics, channel)
 	default:
-		wake(now.kick)
+		wake(conn.kick)
 	}
 }
 
-// end tells all who wait that releases may be missed.
-func (l *listener) end(now *listening) {
+// end closes all waiters' channels, which signals that they may miss releases.
+func (l *listener) end(conn *pubsubConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now.ended = true
-	if l.live == now {
-		l.live = nil
+	conn.ended = true
+	if l.conn == conn {
+		l.conn = nil
 	}
-	for _, t := range now.topics {
-		for c := range t.waiting {
+	for _, t := range conn.topics {
+		for c := range t.waiters {
 			close(c)
 		}
-		clear(t.waiting)
+		clear(t.waiters)
 		select {
 		case <-t.ready:
 		default:
@@ -299,18 +299,18 @@ func (l *listener) end(now *listening) {
 func (l *listener) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.live != nil {
-		l.live.stop()
-		l.live = nil
+	if l.conn != nil {
+		l.conn.stop()
+		l.conn = nil
 	}
 }
 
-// close ends the connection, and waits until it has ended.
+// close stops the connection and waits for its goroutines to exit.
 func (l *listener) close() {
 	l.mu.Lock()
 	l.closed = true
-	if l.live != nil {
-		l.live.stop()
+	if l.conn != nil {
+		l.conn.stop()
 	}
 	l.mu.Unlock()
 	l.wg.Wait()

@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
-// TestListenerEndsEarly ends listeners at any moment of their first subscription.
-func TestListenerEndsEarly(t *testing.T) {
+// TestListenerCloseDuringSubscribe closes listeners at random points in their first subscription.
+func TestListenerCloseDuringSubscribe(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: redisserver.Start(t).Addr()})
 	defer func() { require.NoError(t, client.Close()) }()
@@ -24,23 +24,25 @@ func TestListenerEndsEarly(t *testing.T) {
 		go func() {
 			defer close(ended)
 			if c, err := l.watch(context.Background(), "any"); err == nil {
-				<-c // closed
+				<-c // wait until it is closed
 			}
 		}()
-		time.Sleep(rand.N(time.Millisecond)) // any moment
+		time.Sleep(rand.N(time.Millisecond))
 		l.close()
 		<-ended
 	}
 }
 
-// TestListenerGivesUpUnheeded has others release a lock that nobody here waits for any more, and then waits for it again.
-func TestListenerGivesUpUnheeded(t *testing.T) {
+// TestListenerUnsubscribesUnusedChannel publishes releases of a lock that has no waiters left, and then waits for that
+// lock again.
+func TestListenerUnsubscribesUnusedChannel(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: redisserver.Start(t).Addr()})
 	defer func() { require.NoError(t, client.Close()) }()
 	l := newListener(client)
 	defer l.close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // too short for the periodic check to do it each time
+	// The timeout is too short for the periodic check to unsubscribe in every round.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	release := func() (subscribers int64) {
 		subscribers, err := client.Publish(ctx, "busy", "").Result()
@@ -49,17 +51,17 @@ func TestListenerGivesUpUnheeded(t *testing.T) {
 	}
 	for round := range 100 {
 		waiting, stop := context.WithCancel(ctx)
-		told, err := l.watch(waiting, "busy")
+		notified, err := l.watch(waiting, "busy")
 		require.NoError(t, err)
-		for range 2 * mostUnheeded {
+		for range 2 * maxUnusedMessages {
 			require.EqualValues(t, 1, release())
-			_, open := <-told
+			_, open := <-notified
 			require.True(t, open)
 		}
 		stop()
 		for n := 1; release() > 0; n++ {
-			if round%2 == 1 && n == mostUnheeded {
-				break // the next waiter comes while it is being given up
+			if round%2 == 1 && n == maxUnusedMessages {
+				break // the next waiter arrives while the unsubscribe is in flight
 			}
 		}
 	}

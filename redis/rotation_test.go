@@ -10,29 +10,28 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
-// TestRenewedCertificates has all certificates renewed on disk while a lock is held.
-func TestRenewedCertificates(t *testing.T) {
+// TestRotatedCertificatesAreReloaded replaces all certificate files while a lock is held.
+func TestRotatedCertificatesAreReloaded(t *testing.T) {
 	t.Parallel()
 	front := tlsfront.Start(t, redisserver.Start(t).Addr())
 	files := "&cacert=" + front.CA + "&cert=" + front.Cert + "&key=" + front.Key
 	c := dial(t, "rediss://"+front.Addr()+"?ttl=8s"+files, nil)
 	front.Outlived(t, fencedLock(t, c, "job"))
 	front.Lost(t, fencedLock(t, c, "job"))
-	front.Renew(t) // for the end of the client
+	front.Renew(t) // so that Close can reach the server
 }
 
-// TestRenewedPassword has a password changed, in its file and on the server.
-func TestRenewedPassword(t *testing.T) {
+func TestRotatedPasswordIsReloaded(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	admin := server.Client(t)
-	require.NoError(t, admin.ConfigSet(within(t), "requirepass", "secret").Err())
-	require.NoError(t, admin.Do(within(t), "auth", "secret").Err())
+	require.NoError(t, admin.ConfigSet(testContext(t), "requirepass", "secret").Err())
+	require.NoError(t, admin.Do(testContext(t), "auth", "secret").Err())
 	file := passwordFile(t, "secret")
 	c := dial(t, "redis://"+server.Addr()+"?password-file="+file, nil)
 	h := fencedLock(t, c, "job")
 	require.NoError(t, os.WriteFile(file, []byte("another\n"), 0o600))
-	require.NoError(t, admin.ConfigSet(within(t), "requirepass", "another").Err())
-	require.NoError(t, admin.ClientKillByFilter(within(t), "type", "normal", "skipme", "yes").Err())
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, admin.ConfigSet(testContext(t), "requirepass", "another").Err())
+	require.NoError(t, admin.ClientKillByFilter(testContext(t), "type", "normal", "skipme", "yes").Err())
+	require.NoError(t, h.Unlock(testContext(t)))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// A peer is another library: it takes the lock at a key for a minute, and gives it up.
+// A peer is another lock library. Its locks expire after a minute.
 type peer struct {
 	lock   func(key string) error
 	unlock func(key string) error
@@ -35,28 +35,27 @@ func peers(t *testing.T, clients ...*goredis.Client) map[string]peer {
 	all := map[string]peer{"redsync": {
 		lock: func(key string) error {
 			mutexes[key] = sync.NewMutex(key, redsync.WithTries(1), redsync.WithExpiry(time.Minute))
-			return mutexes[key].LockContext(within(t))
+			return mutexes[key].LockContext(testContext(t))
 		},
 		unlock: func(key string) error {
-			_, err := mutexes[key].UnlockContext(within(t))
+			_, err := mutexes[key].UnlockContext(testContext(t))
 			return err
 		},
 	}}
 	if len(clients) == 1 {
 		all["redislock"] = peer{
 			lock: func(key string) (err error) {
-				locks[key], err = redislock.Obtain(within(t), clients[0], key, time.Minute, nil)
+				locks[key], err = redislock.Obtain(testContext(t), clients[0], key, time.Minute, nil)
 				return err
 			},
-			unlock: func(key string) error { return locks[key].Release(within(t)) },
+			unlock: func(key string) error { return locks[key].Release(testContext(t)) },
 		}
 	}
 	return all
 }
 
-// TestPeers has other libraries and this one exclude each other at the same key, and
-// give it to each other.
-func TestPeers(t *testing.T) {
+// TestInteropWithOtherLibraries checks exclusion and handoff in both directions.
+func TestInteropWithOtherLibraries(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	c := dial(t, "redis://"+server.Addr()+"?prefix=locks:&poll=20ms", nil)
@@ -64,21 +63,21 @@ func TestPeers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m, err := c.Mutex(name, nil)
 			require.NoError(t, err)
-			h, err := m.Lock(within(t))
+			h, err := m.Lock(testContext(t))
 			require.NoError(t, err)
 			require.Error(t, p.lock("locks:"+name))
 			require.NoError(t, h.Context().Err())
-			require.NoError(t, h.Unlock(within(t)))
+			require.NoError(t, h.Unlock(testContext(t)))
 
 			require.NoError(t, p.lock("locks:"+name))
-			_, err = m.TryLock(within(t))
+			_, err = m.TryLock(testContext(t))
 			require.ErrorIs(t, err, recipes.ErrHeld)
-			o, err := c.Inspect(within(t), name)
+			o, err := c.Inspect(testContext(t), name)
 			require.NoError(t, err)
 			require.Len(t, o.Entries, 1)
 			got := make(chan error, 1)
 			go func() {
-				got <- m.Do(within(t), func(context.Context, *recipes.Hold) error { return nil })
+				got <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil })
 			}()
 			require.NoError(t, p.unlock("locks:"+name))
 			require.NoError(t, <-got)
@@ -86,10 +85,9 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-// TestRedlockPeers does the same with redsync on five nodes.
-func TestRedlockPeers(t *testing.T) {
+func TestRedlockInteropWithRedsync(t *testing.T) {
 	t.Parallel()
-	n := startNodes(t)
+	n := newRedlockFixture(t)
 	var clients []*goredis.Client
 	for _, s := range n.servers {
 		clients = append(clients, s.Client(t))
@@ -98,12 +96,12 @@ func TestRedlockPeers(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	p := peers(t, clients...)["redsync"]
-	h := locked(t, c, "both")
+	h := unfencedLock(t, c, "both")
 	require.Error(t, p.lock("both"))
 	require.NoError(t, h.Context().Err())
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 	require.NoError(t, p.lock("both"))
-	require.ErrorIs(t, tryLock(t, c, "both"), recipes.ErrHeld)
+	require.ErrorIs(t, tryUnfenced(t, c, "both"), recipes.ErrHeld)
 	require.NoError(t, p.unlock("both"))
-	require.NoError(t, tryLock(t, c, "both"))
+	require.NoError(t, tryUnfenced(t, c, "both"))
 }

@@ -1,0 +1,116 @@
+package redis_test
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/redis"
+)
+
+// documentedACL returns the lines of ACL rules in a documentation file. The last line applies only to clusters.
+func documentedACL(t testing.TB, file string) (lines []string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	for _, m := range regexp.MustCompile(`(?m)^(?://\t|    )([~+]\S+( [~&+]\S+)*)$`).FindAllSubmatch(text, -1) {
+		lines = append(lines, string(m[1]))
+	}
+	require.Len(t, lines, 3)
+	return lines
+}
+
+// createUser creates a user with exactly the given ACL rules.
+func createUser(t testing.TB, server *redisserver.Server, user string, rules ...string) {
+	t.Helper()
+	rule := []any{"acl", "setuser", user, "on", ">secret", "resetchannels", "-@all"}
+	for acl := range strings.FieldsSeq(strings.Join(rules, " ")) {
+		rule = append(rule, acl)
+	}
+	require.NoError(t, server.Client(t).Do(testContext(t), rule...).Err())
+}
+
+// TestDocumentedPermissionsSuffice checks that the documented ACL rules allow every operation, but no access to locks
+// with another prefix.
+func TestDocumentedPermissionsSuffice(t *testing.T) {
+	t.Parallel()
+	rules := documentedACL(t, "doc.go")
+	require.Equal(t, rules, documentedACL(t, "../docs/reference/stores/redis.md"))
+	secret := passwordFile(t, "secret")
+	t.Run("server", func(t *testing.T) {
+		t.Parallel()
+		server := redisserver.Start(t)
+		createUser(t, server, "ann", rules[:2]...)
+		createUser(t, server, "bob", strings.ReplaceAll(strings.Join(rules[:2], " "), "locks:", "others:"))
+		testPermissions(t, []*redisserver.Server{server}, "redis://"+server.Addr()+"?password-file="+secret)
+	})
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		servers := redisserver.StartCluster(t)
+		for _, s := range servers {
+			createUser(t, s, "ann", rules...)
+			createUser(t, s, "bob", strings.ReplaceAll(strings.Join(rules, " "), "locks:", "others:"))
+		}
+		testPermissions(t, servers, cluster(servers).URL()+"&password-file="+secret)
+	})
+}
+
+func testPermissions(t *testing.T, servers []*redisserver.Server, url string) {
+	t.Helper()
+	polls := &redis.Options{Lease: recipes.LeaseOptions{Poll: time.Hour}, Warn: func(problem string) { t.Error(problem) }}
+	c, other := dial(t, url+"&user=ann&prefix=locks:", polls), dial(t, url+"&user=ann&prefix=locks:", polls)
+	h := fencedLock(t, c, "a")
+	got := make(chan *recipes.Hold)
+	go func() { got <- fencedLock(t, other, "a") }()
+	eventually(t, "the waiter to subscribe", func() bool {
+		for _, s := range servers {
+			channels, err := s.Client(t).PubSubChannels(testContext(t), "*").Result()
+			if err == nil && len(channels) == 1 {
+				return true
+			}
+		}
+		return false
+	})
+	require.NoError(t, h.Publish(testContext(t), "renewed"))
+	objects, err := c.Objects(testContext(t), recipes.Filter{})
+	require.NoError(t, err)
+	require.Len(t, objects, 1)
+	require.NoError(t, h.Unlock(testContext(t)))
+	h = <-got
+	require.NoError(t, c.Break(testContext(t), "a", soleHolder(t, c, "a")))
+	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
+
+	theirs := fencedLock(t, dial(t, url+"&user=bob&prefix=others:", nil), "a")
+	intruder := dial(t, url+"&user=ann&prefix=others:", nil)
+	m, err := intruder.Mutex("a", nil)
+	require.NoError(t, err)
+	_, err = m.TryLock(testContext(t))
+	require.ErrorIs(t, err, recipes.ErrDenied)
+	_, err = intruder.Inspect(testContext(t), "a")
+	require.ErrorIs(t, err, recipes.ErrDenied)
+	for _, s := range servers {
+		for _, metadataKey := range s.Client(t).Keys(testContext(t), "*note:others:a").Val() {
+			conn := s.Client(t).Conn()
+			require.NoError(t, conn.AuthACL(testContext(t), "ann", "secret").Err())
+			require.ErrorContains(t, conn.HMGet(testContext(t), metadataKey, "value").Err(), "NOPERM")
+			require.NoError(t, conn.Close())
+		}
+	}
+	require.NoError(t, theirs.Unlock(testContext(t)))
+}
+
+func TestWrongPasswordIsDenied(t *testing.T) {
+	server := redisserver.Start(t)
+	createUser(t, server, "ann", "+ping")
+	t.Setenv("LOCKCTL_PASSWORD", "wrong")
+	_, err := redis.Dial(t.Context(), "redis://"+server.Addr()+"?user=ann", nil)
+	require.ErrorIs(t, err, recipes.ErrDenied)
+	t.Setenv("LOCKCTL_PASSWORD", "secret")
+	dial(t, "redis://"+server.Addr()+"?user=ann", nil)
+}
