@@ -6,8 +6,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 )
 
-// BenchmarkLockUnlock measures a lock that nobody else wants, and its release, on dynalite,
-// which says little of DynamoDB itself.
+// BenchmarkLockUnlock measures an uncontended lock and unlock on dynalite, which is not representative of DynamoDB.
 func BenchmarkLockUnlock(b *testing.B) {
 	c := dial(b, url(dynaserver.Start(b).Addr()))
 	m := mutex(b, c, "bench")

@@ -10,53 +10,54 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// renewed are credentials that are read again when their file has changed, which the library
-// reads once. What it gets elsewhere it renews itself.
-type renewed struct {
+// reloadingCredentials reloads the shared credentials file when it changes, because the SDK reads it only once. The SDK
+// refreshes credentials from other sources by itself.
+type reloadingCredentials struct {
 	load func(context.Context) (aws.Config, error)
 
-	mu   sync.Mutex
-	last aws.CredentialsProvider
-	file string    // that they are from, or ""
-	read time.Time // what the file said of its last change then
+	mu       sync.Mutex
+	provider aws.CredentialsProvider
+	file     string    // the credentials' source file, or ""
+	modTime  time.Time // the file's modification time when it was last read
 }
 
-// fromFile is what the library says of the source of credentials in front of the file's name.
-const fromFile = "SharedConfigCredentials: "
+// fileSourcePrefix precedes the file name in aws.Credentials.Source.
+const fileSourcePrefix = "SharedConfigCredentials: "
 
 // Retrieve implements aws.CredentialsProvider.
-func (r *renewed) Retrieve(ctx context.Context) (aws.Credentials, error) {
+func (r *reloadingCredentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	found, err := r.current(ctx).Retrieve(ctx)
-	if file, ok := strings.CutPrefix(found.Source, fromFile); ok {
+	if file, ok := strings.CutPrefix(found.Source, fileSourcePrefix); ok {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if file != r.file {
-			r.file, r.read = file, modified(file)
+			r.file, r.modTime = file, modTime(file)
 		}
 	}
 	return found, err
 }
 
-// current reads the file again if it has changed. While it is of no use, what it had before counts.
-func (r *renewed) current(ctx context.Context) aws.CredentialsProvider {
+// current returns the provider, after reloading the file if it has changed. While the file is unusable, the previous
+// credentials stay in effect.
+func (r *reloadingCredentials) current(ctx context.Context) aws.CredentialsProvider {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	changed := modified(r.file)
-	if changed.IsZero() || changed.Equal(r.read) {
-		return r.last
+	changed := modTime(r.file)
+	if changed.IsZero() || changed.Equal(r.modTime) {
+		return r.provider
 	}
-	settings, err := r.load(ctx)
+	cfg, err := r.load(ctx)
 	if err != nil {
-		return r.last
+		return r.provider
 	}
-	if _, err := settings.Credentials.Retrieve(ctx); err == nil {
-		r.last, r.read = settings.Credentials, changed
+	if _, err := cfg.Credentials.Retrieve(ctx); err == nil {
+		r.provider, r.modTime = cfg.Credentials, changed
 	}
-	return r.last
+	return r.provider
 }
 
-// modified is when a file was last changed, or zero.
-func modified(file string) time.Time {
+// modTime returns a file's modification time, or the zero time if it is unknown.
+func modTime(file string) time.Time {
 	if file == "" {
 		return time.Time{}
 	}

@@ -19,14 +19,14 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// TestRenewedCredentials has the credentials in a file replaced while a lock is held. In front of
-// dynalite, which takes any, stands something that takes those of the day.
-func TestRenewedCredentials(t *testing.T) {
+// TestRotatedCredentialsAreReloaded replaces the credentials file while a lock is held. dynalite accepts any
+// credentials, so a proxy rejects all but the current ones.
+func TestRotatedCredentialsAreReloaded(t *testing.T) {
 	target, err := neturl.Parse("http://" + dynaserver.Start(t).Addr())
 	require.NoError(t, err)
 	var key atomic.Value
 	forward := httputil.NewSingleHostReverseProxy(target)
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	proxyServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.Header.Get("Authorization"), "Credential="+key.Load().(string)+"/") {
 			w.Header().Set("Content-Type", "application/x-amz-json-1.0")
 			w.WriteHeader(http.StatusBadRequest)
@@ -35,7 +35,7 @@ func TestRenewedCredentials(t *testing.T) {
 		}
 		forward.ServeHTTP(w, r)
 	}))
-	t.Cleanup(front.Close)
+	t.Cleanup(proxyServer.Close)
 
 	file := filepath.Join(t.TempDir(), "credentials")
 	renew := func(id string) {
@@ -46,7 +46,7 @@ func TestRenewedCredentials(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
 	renew("MONDAY")
-	c, err := dynamodb.Dial(testwait.Within(t), "dynamodb://eu-west-1/locks?endpoint="+neturl.QueryEscape(front.URL), nil)
+	c, err := dynamodb.Dial(testwait.Within(t), "dynamodb://eu-west-1/locks?endpoint="+neturl.QueryEscape(proxyServer.URL), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	m, err := c.Mutex("job", nil)

@@ -29,10 +29,10 @@ import (
 
 const (
 	defaultTable   = "distributed_locks"
-	migrateTimeout = time.Minute // for a table to be made, which takes seconds
-	attempts       = 5           // of a request that is throttled or fails, within its context
-	longestBackoff = time.Second // between them
-	idleConns      = 16
+	migrateTimeout = time.Minute // creating a table takes seconds
+	maxAttempts    = 5           // per throttled or failed request, within its context
+	maxBackoff     = time.Second // between attempts
+	maxIdleConns   = 16
 )
 
 // Options configures a client. A nil *Options selects the defaults.
@@ -46,7 +46,7 @@ type Options struct {
 	Lease recipes.LeaseOptions
 }
 
-// isTableName follows DynamoDB's rules.
+// isTableName reports whether DynamoDB accepts name as a table name.
 func isTableName(name string) bool {
 	return len(name) >= 3 && len(name) <= 255 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") == ""
 }
@@ -72,7 +72,7 @@ func Open(client *dynamodb.Client, opts *Options) (*recipes.LeaseClient, error) 
 	return open(client, opts, func() {})
 }
 
-func open(client *dynamodb.Client, opts *Options, free func()) (*recipes.LeaseClient, error) {
+func open(client *dynamodb.Client, opts *Options, cleanup func()) (*recipes.LeaseClient, error) {
 	o, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func open(client *dynamodb.Client, opts *Options, free func()) (*recipes.LeaseCl
 	if client == nil {
 		return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
 	}
-	return recipes.NewLeaseClient(newStore(client, o.Table, free), &o.Lease)
+	return recipes.NewLeaseClient(newStore(client, o.Table, cleanup), &o.Lease)
 }
 
 // Migrate creates the lock table with on-demand capacity if it does not exist, and waits until it is active. To
@@ -97,7 +97,7 @@ func Migrate(ctx context.Context, client *dynamodb.Client, opts *Options) error 
 	case err == nil && out.Table.TableStatus == types.TableStatusActive:
 		return nil
 	case errors.As(err, &missing):
-		err = create(ctx, client, o.Table)
+		err = createTable(ctx, client, o.Table)
 	}
 	if err != nil {
 		return fmt.Errorf("create table %s: %w", o.Table, err)
@@ -111,14 +111,14 @@ func Migrate(ctx context.Context, client *dynamodb.Client, opts *Options) error 
 	return nil
 }
 
-func create(ctx context.Context, client *dynamodb.Client, table string) error {
+func createTable(ctx context.Context, client *dynamodb.Client, table string) error {
 	_, err := client.CreateTable(ctx, &dynamodb.CreateTableInput{
 		TableName:            &table,
 		AttributeDefinitions: []types.AttributeDefinition{{AttributeName: aws.String(attrKey), AttributeType: types.ScalarAttributeTypeS}},
 		KeySchema:            []types.KeySchemaElement{{AttributeName: aws.String(attrKey), KeyType: types.KeyTypeHash}},
 		BillingMode:          types.BillingModePayPerRequest,
 	})
-	var exists *types.ResourceInUseException // another has just made it
+	var exists *types.ResourceInUseException // another client has just created it
 	if errors.As(err, &exists) {
 		return nil
 	}
@@ -137,28 +137,28 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if opts != nil {
 		o = *opts
 	}
-	region, endpoint, err := readURL(rawURL, &o)
+	region, endpoint, err := parseURL(rawURL, &o)
 	if err != nil {
 		return nil, err
 	}
 	load := func(ctx context.Context) (aws.Config, error) {
 		return config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithHTTPClient(awshttp.NewBuildableClient()),
-			config.WithLogger(logging.Nop{}), // what goes wrong is returned
+			config.WithLogger(logging.Nop{}), // errors are returned, not logged
 			config.WithRetryer(func() aws.Retryer {
-				return retry.NewStandard(func(r *retry.StandardOptions) { r.MaxAttempts, r.MaxBackoff = attempts, longestBackoff })
+				return retry.NewStandard(func(r *retry.StandardOptions) { r.MaxAttempts, r.MaxBackoff = maxAttempts, maxBackoff })
 			}))
 	}
-	settings, err := load(ctx)
+	cfg, err := load(ctx)
 	if err != nil {
 		return nil, &recipes.InvalidError{Field: "AWS configuration", Problem: "cannot be loaded: " + err.Error()}
 	}
-	settings.Credentials = &renewed{load: load, last: settings.Credentials}
+	cfg.Credentials = &reloadingCredentials{load: load, provider: cfg.Credentials}
 	transport := &http.Transport{}
-	if built, ok := settings.HTTPClient.(*awshttp.BuildableClient); ok { // with the certificates that were configured
+	if built, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok { // keep the configured CA certificates
 		transport = built.GetTransport()
 	}
-	transport.MaxIdleConnsPerHost = idleConns
-	client := dynamodb.NewFromConfig(settings, func(d *dynamodb.Options) {
+	transport.MaxIdleConnsPerHost = maxIdleConns
+	client := dynamodb.NewFromConfig(cfg, func(d *dynamodb.Options) {
 		d.HTTPClient = &http.Client{Transport: transport}
 		if endpoint != "" {
 			d.BaseEndpoint = &endpoint
@@ -174,7 +174,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	return leases, nil
 }
 
-// service is what the URL names.
+// service describes the region or endpoint for package reach.
 func service(region, endpoint string) reach.Service {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" {
@@ -186,81 +186,82 @@ func service(region, endpoint string) reach.Service {
 	return s
 }
 
-// prepare is Migrate; where the user may not describe or make tables, or wants none to be
-// made, it looks for the table. Its errors are those of recipes.
-func prepare(ctx context.Context, client *dynamodb.Client, o *Options, at reach.Service) error {
-	full, err := o.withDefaults()
+// prepare verifies the connection and runs Migrate. If Options.Existing is set or the user may not describe tables, it
+// only checks that the table is readable. It returns the errors of package recipes.
+func prepare(ctx context.Context, client *dynamodb.Client, o *Options, endpoint reach.Service) error {
+	opts, err := o.withDefaults()
 	if err != nil {
 		return err
 	}
-	s := newStore(client, full.Table, func() {})
-	look := func(ctx context.Context) error {
+	s := newStore(client, opts.Table, func() {})
+	probe := func(ctx context.Context) error {
 		_, _, err := s.get(ctx, "lockctl")
 		return err
 	}
 	describe := func(ctx context.Context) error {
-		out, err := client.DescribeTable(ctx, &dynamodb.DescribeTableInput{TableName: &full.Table})
+		out, err := client.DescribeTable(ctx, &dynamodb.DescribeTableInput{TableName: &opts.Table})
 		if err == nil && out.Table.TableStatus != types.TableStatusActive {
 			err = errNotActive
 		}
-		return s.failed(err)
+		return s.mapError(err)
 	}
-	first := describe
-	if full.Existing {
-		first = look
+	check := describe
+	if opts.Existing {
+		check = probe
 	}
-	var answer error
-	err = at.Connect(ctx, full.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		answer = first(ctx)
-		if said := smithy.APIError(nil); errors.As(answer, &said) || errors.Is(answer, errNotActive) {
-			return nil // it has answered
+	var checkErr error
+	err = endpoint.Connect(ctx, opts.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+		checkErr = check(ctx)
+		if apiErr := smithy.APIError(nil); errors.As(checkErr, &apiErr) || errors.Is(checkErr, errNotActive) {
+			return nil // DynamoDB is reachable
 		}
-		return unsent(answer)
+		return connectError(checkErr)
 	})
 	switch {
-	case err != nil || full.Existing:
-	case errors.Is(answer, driver.ErrDenied):
-		answer = look(ctx)
-	case answer != nil:
-		answer = s.failed(Migrate(ctx, client, o))
+	case err != nil || opts.Existing:
+	case errors.Is(checkErr, driver.ErrDenied):
+		checkErr = probe(ctx)
+	case checkErr != nil:
+		checkErr = s.mapError(Migrate(ctx, client, o))
 	}
-	return cmp.Or(err, at.Failed(answer))
+	return cmp.Or(err, endpoint.Failed(checkErr))
 }
 
-// errNotActive says that a table is being made.
+// errNotActive means that the table is still being created.
 var errNotActive = errors.New("the table is not active yet")
 
-// unsent is why a request was not answered, without what the library has tried.
-func unsent(err error) error {
-	var sent *url.Error
-	var other *smithy.DeserializationError
+// connectError extracts the reason why a request got no answer from the SDK's wrapped error.
+func connectError(err error) error {
+	var urlErr *url.Error
+	var decodeErr *smithy.DeserializationError
 	switch {
 	case err == nil:
 		return nil
-	case strings.Contains(err.Error(), "get identity: "): // the look for it can have asked others
+	// This case comes first, because a credential lookup can fail with its own *url.Error.
+	case strings.Contains(err.Error(), "get identity: "):
 		return reach.Answered(err, "no AWS credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
-	case errors.As(err, &sent):
-		return sent.Err
-	case errors.As(err, &other):
+	case errors.As(err, &urlErr):
+		return urlErr.Err
+	case errors.As(err, &decodeErr):
 		return &reach.Error{Text: "the endpoint did not return a DynamoDB response", Kind: recipes.ErrUnavailable, Cause: err}
 	}
 	return err
 }
 
-func invalid(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }
+func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }
 
-// readURL reads a URL into the options, where those don't say otherwise.
-func readURL(raw string, o *Options) (region, endpoint string, err error) {
+// parseURL parses a URL and fills in the unset fields of o.
+func parseURL(raw string, o *Options) (region, endpoint string, err error) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:
-		return "", "", invalid("cannot be parsed")
+		return "", "", invalidURL("cannot be parsed")
 	case u.Scheme != "dynamodb" || u.Host == "":
-		return "", "", invalid("must begin with dynamodb:// followed by a region")
+		return "", "", invalidURL("must begin with dynamodb:// followed by a region")
 	case u.User != nil:
-		return "", "", invalid("must not contain a user or password: credentials come from the default AWS credential chain")
+		return "", "", invalidURL("must not contain a user or password: credentials come from the default AWS credential chain")
 	case strings.Contains(raw, "#"):
-		return "", "", invalid("must not contain a #")
+		return "", "", invalidURL("must not contain a #")
 	}
 	if table := strings.Trim(u.Path, "/"); o.Table == "" {
 		o.Table = table

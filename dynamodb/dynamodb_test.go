@@ -16,7 +16,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	for name, value := range map[string]string{ // dynalite takes any
+	for name, value := range map[string]string{ // dynalite accepts any credentials
 		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
 	} {
 		if err := os.Setenv(name, value); err != nil {
@@ -31,15 +31,26 @@ func TestConformance(t *testing.T) {
 	leasetest.Run(t, func(t testing.TB) leasetest.Server { return &server{dynaserver.Start(t)} })
 }
 
-// TestItems has tests that share a server, which takes longer to start than most of them do.
+// TestItems runs tests that share one server, because starting a server takes longer than most of them do.
 func TestItems(t *testing.T) {
 	t.Parallel()
 	server := dynaserver.Start(t)
 	for name, test := range map[string]func(*testing.T, *dynaserver.Server){
-		"Item": testItem, "ForeignHolder": testForeignHolder, "ForeignRelease": testForeignRelease, "ForeignTakeover": testForeignTakeover,
-		"TryLockFindsTheDead": testTryLockFindsTheDead, "Cost": testCost, "Throttled": testThrottled, "Invalid": testInvalid, "Fence": testFence,
-		"ForeignItem": testForeignItem, "ForeignTokens": testForeignTokens, "Rights": testRights,
-		"LateWrites": testLateWrites, "VersionAhead": testVersionAhead, "LateAcquireAfterBreak": testLateAcquireAfterBreak,
+		"StoredAttributes":                 testStoredAttributes,
+		"ForeignHolderKeepsLockByRenewing": testForeignHolderKeepsLockByRenewing,
+		"TokensIncreaseAfterForeignWrite":  testTokensIncreaseAfterForeignWrite,
+		"ForeignTakeoverLosesHold":         testForeignTakeoverLosesHold,
+		"TryLockTakesOverExpiredLock":      testTryLockTakesOverExpiredLock,
+		"RequestCounts":                    testRequestCounts,
+		"ThrottlingIsNotReportedAsHeld":    testThrottlingIsNotReportedAsHeld,
+		"InvalidInputIsRejected":           testInvalidInputIsRejected,
+		"FenceRejectsFormerHolder":         testFenceRejectsFormerHolder,
+		"ForeignItemIsNeverModified":       testForeignItemIsNeverModified,
+		"MalformedTokenIsReplaced":         testMalformedTokenIsReplaced,
+		"DocumentedPermissionsSuffice":     testDocumentedPermissionsSuffice,
+		"LateWritesHaveNoEffect":           testLateWritesHaveNoEffect,
+		"FutureVersionIsTolerated":         testFutureVersionIsTolerated,
+		"LateAcquireDoesNotReviveHold":     testLateAcquireDoesNotReviveHold,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -48,11 +59,11 @@ func TestItems(t *testing.T) {
 	}
 }
 
-func TestExisting(t *testing.T) {
+func TestExistingOptionDoesNotCreateTable(t *testing.T) {
 	t.Parallel()
 	to := url(dynaserver.Start(t).Addr())
 	existing := &dynamodb.Options{Existing: true}
-	for range 2 { // the first has made nothing
+	for range 2 { // the first attempt must not have created the table
 		_, err := dynamodb.Dial(t.Context(), to, existing)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorIs(t, err, recipes.ErrNoStore)
@@ -109,6 +120,6 @@ func (l *link) StallRequests() { l.Stall(faultlink.Requests) }
 func (l *link) StallReplies()  { l.Stall(faultlink.Replies) }
 func (l *link) StallBoth()     { l.Stall(faultlink.Both) }
 
-const patience = testwait.Patience
+const waitTimeout = testwait.Patience
 
-var within = testwait.Within
+var testContext = testwait.Within

@@ -13,31 +13,29 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestErrors has the service's errors about credentials and tables.
-func TestErrors(t *testing.T) {
+func TestMapErrorClassifiesAPIErrors(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]struct {
-		kind error
-		says string
+		kind    error
+		wantErr string
 	}{
 		"AccessDeniedException": {driver.ErrDenied, "refused"}, "UnrecognizedClientException": {driver.ErrDenied, "refused"},
 		"ExpiredTokenException":     {driver.ErrDenied, "refresh them"},
 		"ResourceNotFoundException": {recipes.ErrInvalid, "Migrate"}, "ValidationException": {recipes.ErrInvalid, "table locks"},
 	} {
-		err := (&store{table: "locks"}).failed(&smithy.GenericAPIError{Code: code, Message: "refused"})
+		err := (&store{table: "locks"}).mapError(&smithy.GenericAPIError{Code: code, Message: "refused"})
 		require.ErrorIs(t, err, want.kind, code)
-		require.ErrorContains(t, err, want.says)
+		require.ErrorContains(t, err, want.wantErr)
 	}
-	err := (&store{}).failed(&smithy.GenericAPIError{Code: "InternalServerError"})
+	err := (&store{}).mapError(&smithy.GenericAPIError{Code: "InternalServerError"})
 	require.NotErrorIs(t, err, driver.ErrDenied)
 	require.NotErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// TestUnsent has requests that nobody has answered.
-func TestUnsent(t *testing.T) {
+func TestConnectErrorExtractsCause(t *testing.T) {
 	t.Parallel()
-	require.NoError(t, unsent(nil))
+	require.NoError(t, connectError(nil))
 	refused := &url.Error{Op: "Post", URL: "http://127.0.0.1", Err: errors.New("refused")}
-	require.EqualError(t, unsent(fmt.Errorf("exceeded maximum number of attempts: %w", refused)), "refused")
-	require.ErrorContains(t, unsent(fmt.Errorf("get identity: get credentials: %w", refused)), "set AWS_ACCESS_KEY_ID")
+	require.EqualError(t, connectError(fmt.Errorf("exceeded maximum number of attempts: %w", refused)), "refused")
+	require.ErrorContains(t, connectError(fmt.Errorf("get identity: get credentials: %w", refused)), "set AWS_ACCESS_KEY_ID")
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// writers are the two ways to write the item "report" under a hold.
-func writers(t *testing.T, client *awsdb.Client) map[string]func(h *recipes.Hold, value string) error {
+// fencedWriters returns the two ways to write the item "report" under a hold.
+func fencedWriters(t *testing.T, client *awsdb.Client) map[string]func(h *recipes.Hold, value string) error {
 	t.Helper()
 	return map[string]func(h *recipes.Hold, value string) error{
 		"put": func(h *recipes.Hold, value string) error {
 			fence := dynamodb.Fence(h, "token")
-			_, err := client.PutItem(within(t), &awsdb.PutItemInput{
+			_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{
 				TableName: aws.String("locks"), Item: attributes{"key": text("report"), "value": text(value), "token": fence.Token},
 				ConditionExpression: &fence.Condition, ExpressionAttributeNames: fence.Names, ExpressionAttributeValues: fence.Values,
 			})
@@ -33,7 +33,7 @@ func writers(t *testing.T, client *awsdb.Client) map[string]func(h *recipes.Hold
 			values := attributes{":value": text(value), ":no": text("nothing")}
 			maps.Copy(values, fence.Values)
 			fence.Names["#value"] = "value"
-			_, err := client.UpdateItem(within(t), &awsdb.UpdateItemInput{
+			_, err := client.UpdateItem(testContext(t), &awsdb.UpdateItemInput{
 				TableName: aws.String("locks"), Key: attributes{"key": text("report")},
 				UpdateExpression:         aws.String("SET #value = :value, " + fence.Set),
 				ConditionExpression:      aws.String("#value <> :no AND " + fence.Condition),
@@ -44,35 +44,35 @@ func writers(t *testing.T, client *awsdb.Client) map[string]func(h *recipes.Hold
 	}
 }
 
-// testFence has a holder that was cut off write late, when another has the lock and has
-// written: that is refused, and nothing else is.
-func testFence(t *testing.T, server *dynaserver.Server) {
-	client := direct(t, server.Addr())
-	through, err := faultlink.New(server.Addr())
+// testFenceRejectsFormerHolder lets a partitioned holder write after the next holder has written. Only that write must
+// be rejected.
+func testFenceRejectsFormerHolder(t *testing.T, server *dynaserver.Server) {
+	client := awsClient(t, server.Addr())
+	link, err := faultlink.New(server.Addr())
 	require.NoError(t, err)
-	t.Cleanup(through.Close)
-	c, other := dial(t, url(through.Addr())+"&ttl=4s"), dial(t, url(server.Addr())+"&poll=20ms")
-	t.Cleanup(through.Resume) // before the client is closed
-	for name, write := range writers(t, client) {
+	t.Cleanup(link.Close)
+	c, other := dial(t, url(link.Addr())+"&ttl=4s"), dial(t, url(server.Addr())+"&poll=20ms")
+	t.Cleanup(link.Resume) // before the client is closed
+	for name, write := range fencedWriters(t, client) {
 		t.Run(name, func(t *testing.T) {
-			_, err := client.DeleteItem(within(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("report")}})
+			_, err := client.DeleteItem(testContext(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("report")}})
 			require.NoError(t, err)
 			stored := func() string { return get(t, client, "report")["value"].(*types.AttributeValueMemberS).Value }
 
 			first := lock(t, c, name)
 			require.NoError(t, write(first, "first"), "there is no item")
-			require.NoError(t, write(first, "again"), "of the same hold")
-			through.Stall(faultlink.Both)
+			require.NoError(t, write(first, "again"), "the same hold may write again")
+			link.Stall(faultlink.Both)
 			second := lock(t, other, name)
 			require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
 			require.NoError(t, write(second, "second"))
 			var refused *types.ConditionalCheckFailedException
 			require.ErrorAs(t, write(first, "late"), &refused)
 			require.Equal(t, "second", stored())
-			require.NoError(t, second.Unlock(within(t)))
-			through.Resume()
+			require.NoError(t, second.Unlock(testContext(t)))
+			link.Resume()
 
-			_, err = client.PutItem(within(t), &awsdb.PutItemInput{
+			_, err = client.PutItem(testContext(t), &awsdb.PutItemInput{
 				TableName: aws.String("locks"), Item: attributes{"key": text("report"), "value": text("old")},
 			})
 			require.NoError(t, err)

@@ -24,9 +24,9 @@ import (
 
 func number(n string) types.AttributeValue { return &types.AttributeValueMemberN{Value: n} }
 
-// testForeignItem has items of other programs in the table: they exclude, can't be broken, and stay as they are.
-func testForeignItem(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())), direct(t, server.Addr())
+// testForeignItemIsNeverModified checks that other programs' items block a lock, and cannot be broken.
+func testForeignItemIsNeverModified(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	items := map[string]attributes{
 		"cart":       {"price": number("5")},
 		"owned":      {"ownerName": text("ann"), "data": text("secret")},
@@ -36,71 +36,71 @@ func testForeignItem(t *testing.T, server *dynaserver.Server) {
 	}
 	for name, item := range items {
 		item["key"] = text("foreign " + name)
-		_, err := client.PutItem(within(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
+		_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
 		require.NoError(t, err)
 	}
 	h := lock(t, c, "foreign good")
-	objects, err := c.Objects(within(t), recipes.Filter{Prefix: "foreign "})
+	objects, err := c.Objects(testContext(t), recipes.Filter{Prefix: "foreign "})
 	require.NoError(t, err)
 	var names []string
 	for _, o := range objects {
 		names = append(names, strings.TrimPrefix(o.Name, "foreign "))
 	}
-	require.Equal(t, []string{"good", "owned", "types", "undecided"}, names, "what has anything of a lock")
-	require.NoError(t, h.Unlock(within(t)))
+	require.Equal(t, []string{"good", "owned", "types", "undecided"}, names, "items with any lock attribute")
+	require.NoError(t, h.Unlock(testContext(t)))
 	for name, item := range items {
 		name = "foreign " + name
-		_, err := mutex(t, c, name).TryLock(within(t))
+		_, err := mutex(t, c, name).TryLock(testContext(t))
 		require.ErrorIs(t, err, recipes.ErrHeld, name)
-		o, err := c.Inspect(within(t), name)
+		o, err := c.Inspect(testContext(t), name)
 		require.NoError(t, err)
 		for _, e := range o.Entries {
 			require.Equal(t, "an item that is not a lock", string(e.Value))
-			require.ErrorIs(t, c.Break(within(t), name, e), recipes.ErrInvalid)
+			require.ErrorIs(t, c.Break(testContext(t), name, e), recipes.ErrInvalid)
 		}
-		require.ErrorIs(t, c.Break(within(t), name, recipes.Entry{ID: "ann"}), recipes.ErrConflict)
+		require.ErrorIs(t, c.Break(testContext(t), name, recipes.Entry{ID: "ann"}), recipes.ErrConflict)
 		require.Equal(t, item, get(t, client, name))
 	}
 }
 
-// testForeignTokens has tokens that are none: locks can be taken, and their tokens grow.
-func testForeignTokens(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())), direct(t, server.Addr())
+// testMalformedTokenIsReplaced checks that the lock can still be acquired, with a larger fencing token.
+func testMalformedTokenIsReplaced(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	h := lock(t, c, "tokens")
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 	for _, token := range []types.AttributeValue{text("x"), number("-5"), number("1.5"), number("1e100"), number("9223372036854775807"), &types.AttributeValueMemberNULL{Value: true}} {
 		item := get(t, client, "tokens")
 		item["fencingToken"] = token
-		_, err := client.PutItem(within(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
+		_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
 		require.NoError(t, err)
-		next, err := mutex(t, c, "tokens").TryLock(within(t))
+		next, err := mutex(t, c, "tokens").TryLock(testContext(t))
 		require.NoError(t, err)
 		require.Greater(t, next.Token(), h.Token())
-		require.NoError(t, next.Unlock(within(t)))
+		require.NoError(t, next.Unlock(testContext(t)))
 		h = next
 	}
 }
 
-// testRights has a server that lets a user do what the documentation names for each purpose, and no more.
-func testRights(t *testing.T, server *dynaserver.Server) {
+// testDocumentedPermissionsSuffice uses a proxy that allows only the documented actions for each purpose.
+func testDocumentedPermissionsSuffice(t *testing.T, server *dynaserver.Server) {
 	page, err := os.ReadFile("../docs/reference/stores/dynamodb.md")
 	require.NoError(t, err)
 	rows := regexp.MustCompile(`(?m)^\|.*\| .dynamodb:.*$`).FindAllString(string(page), -1)
-	var rights [][]string // to lock, to list, to make the table
+	var permissions [][]string // for locking, listing and creating the table
 	for _, purpose := range rows {
 		var actions []string
 		for _, m := range regexp.MustCompile("`dynamodb:([A-Z][A-Za-z]+)`").FindAllStringSubmatch(purpose, -1) {
 			actions = append(actions, m[1])
 		}
-		rights = append(rights, actions)
+		permissions = append(permissions, actions)
 	}
-	require.Len(t, rights, 3)
-	with := func(actions ...string) string {
+	require.Len(t, permissions, 3)
+	allowOnly := func(actions ...string) string {
 		to := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&neturl.URL{Scheme: "http", Host: server.Addr()})
-			r.Out.Host = r.In.Host // which is signed
+			r.Out.Host = r.In.Host // the signature covers the host
 		}}
-		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		proxyServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if _, action, _ := strings.Cut(r.Header.Get("X-Amz-Target"), "."); !slices.Contains(actions, action) {
 				w.WriteHeader(http.StatusBadRequest)
 				_, _ = io.WriteString(w, `{"__type":"com.amazon.coral.service#AccessDeniedException","Message":"not authorized"}`)
@@ -108,20 +108,20 @@ func testRights(t *testing.T, server *dynaserver.Server) {
 			}
 			to.ServeHTTP(w, r)
 		}))
-		t.Cleanup(front.Close)
-		return strings.TrimPrefix(front.URL, "http://")
+		t.Cleanup(proxyServer.Close)
+		return strings.TrimPrefix(proxyServer.URL, "http://")
 	}
-	dial(t, url(server.Addr())) // which makes the table
-	c := dial(t, url(with(rights[0]...)))
+	dial(t, url(server.Addr())) // creates the table
+	c := dial(t, url(allowOnly(permissions[0]...)))
 	h := lock(t, c, "rights")
-	_, err = mutex(t, c, "rights").TryLock(within(t))
+	_, err = mutex(t, c, "rights").TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.NoError(t, h.Publish(within(t), "renewed"))
-	_, err = c.Objects(within(t), recipes.Filter{})
+	require.NoError(t, h.Publish(testContext(t), "renewed"))
+	_, err = c.Objects(testContext(t), recipes.Filter{})
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 
-	_, err = dial(t, url(with(append(rights[0], rights[1]...)...))).Objects(within(t), recipes.Filter{})
+	_, err = dial(t, url(allowOnly(append(permissions[0], permissions[1]...)...))).Objects(testContext(t), recipes.Filter{})
 	require.NoError(t, err)
-	require.NoError(t, dynamodb.Migrate(within(t), direct(t, with(rights[2]...)), &dynamodb.Options{Table: "rights"}))
+	require.NoError(t, dynamodb.Migrate(testContext(t), awsClient(t, allowOnly(permissions[2]...)), &dynamodb.Options{Table: "rights"}))
 }

@@ -11,15 +11,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// FuzzReadItem has items whose attributes are of any type: each digit of types stands for one's.
+// FuzzReadItem parses items whose attributes have arbitrary types. Each octal digit of kinds selects one attribute's
+// type.
 func FuzzReadItem(f *testing.F) {
 	f.Add("job", "java", "20000", "v1", "", `{"kind":"mutex"}`, "1797756580123456", uint32(0o1200000))
 	f.Add("job", "java", "20s", "v1", "1", "", "1e100", uint32(0o1230000))
 	f.Add("", "", "", "", "", "", "", uint32(0))
-	f.Fuzz(func(t *testing.T, key, owner, lease, version, free, data, token string, kinds uint32) {
+	f.Fuzz(func(t *testing.T, key, owner, lease, version, cleanup, data, token string, kinds uint32) {
 		all := attributes{}
 		for i, a := range []struct{ name, value string }{
-			{attrKey, key}, {attrOwner, owner}, {attrLease, lease}, {attrVersion, version}, {attrReleased, free}, {attrData, data}, {attrToken, token},
+			{attrKey, key}, {attrOwner, owner}, {attrLease, lease}, {attrVersion, version}, {attrReleased, cleanup}, {attrData, data}, {attrToken, token},
 		} {
 			switch kinds >> (3 * i) & 7 {
 			case 0:
@@ -34,7 +35,7 @@ func FuzzReadItem(f *testing.F) {
 				all[a.name] = &types.AttributeValueMemberM{Value: attributes{a.value: nil}}
 			}
 		}
-		i, ok := readItem(all)
+		i, ok := parseItem(all)
 		if !ok {
 			require.Empty(t, i.name)
 			return
@@ -49,13 +50,13 @@ func FuzzReadItem(f *testing.F) {
 	})
 }
 
-// FuzzReadURL has anything be a URL.
+// FuzzReadURL parses arbitrary URLs.
 func FuzzReadURL(f *testing.F) {
 	f.Add("dynamodb://eu-west-1/locks?ttl=15s&poll=1s&endpoint=http://127.0.0.1:8000")
 	f.Add("dynamodb://ann:secret@eu-west-1/%zz?ttl=-1s")
 	f.Fuzz(func(t *testing.T, raw string) {
 		var o Options
-		region, _, err := readURL(raw, &o)
+		region, _, err := parseURL(raw, &o)
 		if err != nil {
 			require.ErrorIs(t, err, recipes.ErrInvalid)
 			return

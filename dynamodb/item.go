@@ -14,34 +14,34 @@ import (
 const (
 	attrKey      = "key"
 	attrOwner    = "ownerName"
-	attrLease    = "leaseDuration" // in milliseconds, as text
+	attrLease    = "leaseDuration" // in milliseconds, as a string
 	attrVersion  = "recordVersionNumber"
-	attrReleased = "isReleased" // is there, as "1", when the lock is free
+	attrReleased = "isReleased" // "1" when the lock is free, otherwise absent
 	attrData     = "data"
 	attrToken    = "fencingToken"
 )
 
-const released = "1"
+const releasedValue = "1"
 
 type attributes = map[string]types.AttributeValue
 
-// An item is what is known of a lock.
+// An item is the stored state of a lock.
 type item struct {
 	name, owner, version string
-	lease                time.Duration // 0 if it can't be read: then it does not expire
+	lease                time.Duration // 0 if malformed, in which case the lock never expires
 	released             bool
-	foreign              bool // it has no owner or version: another program's, which is in the way and never taken
+	foreign              bool // another program's item, without an owner or version; blocks the lock forever
 	token                uint64
 	data                 []byte
 }
 
-// foreignItem stands for the ID of what is at a lock's name and is none.
-const foreignItem = "foreign-item"
+// foreignItemID is the lease ID that is reported for an item that is not a lock.
+const foreignItemID = "foreign-item"
 
-// readItem reads an item, which another program can have written. It reports false if there is none.
-func readItem(all attributes) (item, bool) {
+// parseItem parses an item, which another program may have written. It returns false if there is no item.
+func parseItem(attrs attributes) (item, bool) {
 	text := func(name string) string {
-		if s, ok := all[name].(*types.AttributeValueMemberS); ok {
+		if s, ok := attrs[name].(*types.AttributeValueMemberS); ok {
 			return s.Value
 		}
 		return ""
@@ -50,25 +50,25 @@ func readItem(all attributes) (item, bool) {
 	if i.name == "" {
 		return i, false
 	}
-	i.released = text(attrReleased) == released
+	i.released = text(attrReleased) == releasedValue
 	if i.foreign = !i.released && (i.owner == "" || i.version == ""); i.foreign {
 		return i, true
 	}
-	i.lease = readLease(text(attrLease))
-	if n, ok := all[attrToken].(*types.AttributeValueMemberN); ok {
-		if token, err := strconv.ParseUint(n.Value, 10, 63); err == nil { // it stays 0 for what is no token
+	i.lease = parseLeaseDuration(text(attrLease))
+	if n, ok := attrs[attrToken].(*types.AttributeValueMemberN); ok {
+		if token, err := strconv.ParseUint(n.Value, 10, 63); err == nil { // an invalid token stays 0
 			i.token = token
 		}
 	}
-	if b, ok := all[attrData].(*types.AttributeValueMemberB); ok {
+	if b, ok := attrs[attrData].(*types.AttributeValueMemberB); ok {
 		i.data = b.Value
 	}
 	return i, true
 }
 
-// readLease reads for how long a lease is: in milliseconds, as the AWS lock client writes
-// it, or with a unit, as dynamolock does. It is 0 for what can't be read.
-func readLease(text string) time.Duration {
+// parseLeaseDuration parses a duration in milliseconds, as the AWS lock client writes it, or with a unit, as dynamolock
+// does. It returns 0 if text is malformed.
+func parseLeaseDuration(text string) time.Duration {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms > 0 && ms < int64(maxLease/time.Millisecond) {
 		return time.Duration(ms) * time.Millisecond
 	}
@@ -78,21 +78,21 @@ func readLease(text string) time.Duration {
 	return 0
 }
 
-// maxLease is the longest lease that is believed in.
+// maxLease is the longest lease duration that is accepted as valid.
 const maxLease = 10 * 365 * 24 * time.Hour
 
-// toLease is the item as a lease that ends then.
+// toLease converts the item to a lease with the given remaining time.
 func (i item) toLease(left time.Duration) driver.Lease {
 	if i.foreign {
-		return driver.Lease{Name: i.name, ID: foreignItem, Value: []byte("an item that is not a lock"), Left: left}
+		return driver.Lease{Name: i.name, ID: foreignItemID, Value: []byte("an item that is not a lock"), Left: left}
 	}
 	return driver.Lease{Name: i.name, ID: i.owner, Token: i.token, Value: i.data, Left: left, Due: i.due()}
 }
 
-// heldBy reports whether the lease with this ID has the lock.
+// heldBy reports whether the lease with the given ID holds the lock.
 func (i item) heldBy(id string) bool { return i.owner == id && !i.released && !i.foreign }
 
-// due is when the lease expires by its holder's clock, or zero if the version doesn't tell.
+// due returns when the lease expires by its holder's clock, or the zero time if the version has no timestamp.
 func (i item) due() time.Time {
 	_, written, _ := strings.Cut(i.version, "@")
 	ms, err := strconv.ParseInt(written, 10, 64)
@@ -102,10 +102,10 @@ func (i item) due() time.Time {
 	return time.UnixMilli(ms).Add(i.lease)
 }
 
-// claims reports whether an item has anything of a lock.
-func claims(all attributes) bool {
+// hasLockAttribute reports whether an item has any of a lock's attributes.
+func hasLockAttribute(attrs attributes) bool {
 	for _, name := range []string{attrOwner, attrLease, attrVersion, attrToken} {
-		if _, ok := all[name]; ok {
+		if _, ok := attrs[name]; ok {
 			return true
 		}
 	}
@@ -118,7 +118,7 @@ func number(n int64) types.AttributeValue {
 	return &types.AttributeValueMemberN{Value: strconv.FormatInt(n, 10)}
 }
 
-// milliseconds of a TTL as text, rounded up: others wait for no less.
+// milliseconds formats ttl in milliseconds. It rounds up, so that waiters never take over early.
 func milliseconds(ttl time.Duration) string {
 	return strconv.FormatInt(int64((ttl+time.Millisecond-1)/time.Millisecond), 10)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -22,25 +23,26 @@ import (
 
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 type attributes = map[string]types.AttributeValue
 
-// direct is AWS's client of the server. Its table is "locks".
-func direct(t testing.TB, addr string) *awsdb.Client {
+// awsClient returns an AWS SDK client for the server at addr.
+func awsClient(t testing.TB, addr string) *awsdb.Client {
 	t.Helper()
-	closes := awshttp.NewBuildableClient().WithTransportOptions(func(tr *http.Transport) { tr.DisableKeepAlives = true })
-	settings, err := config.LoadDefaultConfig(t.Context(), config.WithRegion("us-east-1"), config.WithHTTPClient(closes))
+	noKeepAlive := awshttp.NewBuildableClient().WithTransportOptions(func(tr *http.Transport) { tr.DisableKeepAlives = true })
+	cfg, err := config.LoadDefaultConfig(t.Context(), config.WithRegion("us-east-1"), config.WithHTTPClient(noKeepAlive))
 	require.NoError(t, err)
-	return awsdb.NewFromConfig(settings, func(o *awsdb.Options) { o.BaseEndpoint = aws.String("http://" + addr) })
+	return awsdb.NewFromConfig(cfg, func(o *awsdb.Options) { o.BaseEndpoint = aws.String("http://" + addr) })
 }
 
-// dial makes a client that is patient with a busy machine.
+// dial returns a client whose timeouts tolerate a slow machine.
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
 	o := &dynamodb.Options{}
-	o.Lease.Client.ConnectTimeout, o.Lease.Client.CloseTimeout = patience, patience
+	o.Lease.Client.ConnectTimeout, o.Lease.Client.CloseTimeout = waitTimeout, waitTimeout
 	c, err := dynamodb.Dial(t.Context(), url, o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
@@ -56,14 +58,14 @@ func mutex(t testing.TB, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 
 func lock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold {
 	t.Helper()
-	h, err := mutex(t, c, name).Lock(within(t))
+	h, err := mutex(t, c, name).Lock(testContext(t))
 	require.NoError(t, err)
 	return h
 }
 
 func get(t testing.TB, client *awsdb.Client, name string) attributes {
 	t.Helper()
-	out, err := client.GetItem(within(t), &awsdb.GetItemInput{
+	out, err := client.GetItem(testContext(t), &awsdb.GetItemInput{
 		TableName: aws.String("locks"), Key: attributes{"key": text(name)}, ConsistentRead: aws.Bool(true),
 	})
 	require.NoError(t, err)
@@ -72,18 +74,16 @@ func get(t testing.TB, client *awsdb.Client, name string) attributes {
 
 func text(s string) types.AttributeValue { return &types.AttributeValueMemberS{Value: s} }
 
-// foreign is an item as the AWS lock client writes it.
-func foreign(name, version string, more attributes) *awsdb.PutItemInput {
+// foreignLock returns a request to write an item as the AWS lock client does.
+func foreignLock(name, version string, more attributes) *awsdb.PutItemInput {
 	item := attributes{"key": text(name), "ownerName": text("java"), "leaseDuration": text("1000"), "recordVersionNumber": text(version)}
-	for name, value := range more {
-		item[name] = value
-	}
+	maps.Copy(item, more)
 	return &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item}
 }
 
-// testItem looks at what is stored of a lock that is held, and of one that was released.
-func testItem(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())+"&ttl=7s"), direct(t, server.Addr())
+// testStoredAttributes checks the item of a held lock and of a released one.
+func testStoredAttributes(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())+"&ttl=7s"), awsClient(t, server.Addr())
 	h := lock(t, c, "item")
 	item := get(t, client, "item")
 	require.Equal(t, text(h.SessionID()), item["ownerName"])
@@ -92,7 +92,7 @@ func testItem(t *testing.T, server *dynaserver.Server) {
 	require.IsType(t, &types.AttributeValueMemberB{}, item["data"])
 	require.NotContains(t, item, "isReleased")
 	require.Len(t, item, 6)
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 	after := get(t, client, "item")
 	require.Equal(t, text("1"), after["isReleased"])
 	require.Equal(t, item["fencingToken"], after["fencingToken"])
@@ -100,140 +100,135 @@ func testItem(t *testing.T, server *dynaserver.Server) {
 	require.NotContains(t, after, "data")
 }
 
-// testForeignHolder has another library hold the lock: it is not taken as long as its version
-// changes, nor before that has stood still for the holder's lease.
-func testForeignHolder(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())+"&poll=20ms"), direct(t, server.Addr())
+// testForeignHolderKeepsLockByRenewing checks that another library's lock is taken over only after its version has been
+// unchanged for the holder's lease duration.
+func testForeignHolderKeepsLockByRenewing(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())+"&poll=20ms"), awsClient(t, server.Addr())
 	const lease = 3 * time.Second
 	length := attributes{"leaseDuration": text(fmt.Sprint(lease.Milliseconds()))}
-	_, err := client.PutItem(within(t), foreign("foreign", "1", length))
+	_, err := client.PutItem(testContext(t), foreignLock("foreign", "1", length))
 	require.NoError(t, err)
 	m := mutex(t, c, "foreign")
-	_, err = m.TryLock(within(t))
+	_, err = m.TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	got := make(chan time.Time, 1)
 	go func() {
-		if h, err := m.Lock(within(t)); err == nil {
+		if h, err := m.Lock(testContext(t)); err == nil {
 			got <- time.Now()
-			_ = h.Unlock(within(t)) // ends with the client otherwise
+			_ = h.Unlock(testContext(t)) // on failure, Close releases it
 		}
 	}()
 	var last time.Time
 	for version := range 12 { // for longer than the lease
 		last = time.Now()
-		_, err := client.PutItem(within(t), foreign("foreign", strings.Repeat("v", version+1), length))
+		_, err := client.PutItem(testContext(t), foreignLock("foreign", strings.Repeat("v", version+1), length))
 		require.NoError(t, err)
 		select {
 		case <-got:
-			t.Fatal("a lock was taken whose holder renews it")
+			t.Fatal("the lock was taken over while its holder was renewing it")
 		case <-time.After(lease / 10): // between renewals
 		}
 	}
 	require.GreaterOrEqual(t, (<-got).Sub(last), lease)
 }
 
-// testForeignRelease has another library release the lock in its two ways. Tokens go on
-// growing, also when it has dropped the last one.
-func testForeignRelease(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())), direct(t, server.Addr())
+// testTokensIncreaseAfterForeignWrite lets another library release the lock by replacing the item and by deleting it.
+// Both discard the last fencing token.
+func testTokensIncreaseAfterForeignWrite(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	first := lock(t, c, "released")
-	require.NoError(t, first.Unlock(within(t)))
-	_, err := client.PutItem(within(t), foreign("released", "1", attributes{"isReleased": text("1")}))
+	require.NoError(t, first.Unlock(testContext(t)))
+	_, err := client.PutItem(testContext(t), foreignLock("released", "1", attributes{"isReleased": text("1")}))
 	require.NoError(t, err)
 	second := lock(t, c, "released")
 	require.Greater(t, second.Token(), first.Token())
-	require.NoError(t, second.Unlock(within(t)))
-	_, err = client.DeleteItem(within(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("released")}})
+	require.NoError(t, second.Unlock(testContext(t)))
+	_, err = client.DeleteItem(testContext(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("released")}})
 	require.NoError(t, err)
 	third := lock(t, c, "released")
 	require.Greater(t, third.Token(), second.Token())
-	require.NoError(t, third.Unlock(within(t)))
+	require.NoError(t, third.Unlock(testContext(t)))
 }
 
-// testForeignTakeover has another library try to take over a lock by a version that it has
-// seen: not after a renewal; and once it has, the holder hears of it.
-func testForeignTakeover(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())+"&ttl=4s"), direct(t, server.Addr())
+// testForeignTakeoverLosesHold checks that another library's conditional takeover fails after a renewal, and that the
+// holder detects a takeover that succeeds.
+func testForeignTakeoverLosesHold(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())+"&ttl=4s"), awsClient(t, server.Addr())
 	h := lock(t, c, "takeover")
 	takeOver := func(version types.AttributeValue) error {
-		in := foreign("takeover", "mine", nil)
+		in := foreignLock("takeover", "mine", nil)
 		in.ConditionExpression = aws.String("recordVersionNumber = :seen")
 		in.ExpressionAttributeValues = attributes{":seen": version}
-		_, err := client.PutItem(within(t), in)
+		_, err := client.PutItem(testContext(t), in)
 		return err
 	}
 	seen := get(t, client, "takeover")["recordVersionNumber"]
 	before := h.Deadline()
-	require.Eventually(t, func() bool { return h.Deadline().After(before) }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return h.Deadline().After(before) }, waitTimeout, 5*time.Millisecond)
 	var refused *types.ConditionalCheckFailedException
 	require.ErrorAs(t, takeOver(seen), &refused)
 	require.NoError(t, h.Context().Err())
 
-	_, err := client.PutItem(within(t), foreign("takeover", "mine", nil))
+	_, err := client.PutItem(testContext(t), foreignLock("takeover", "mine", nil))
 	require.NoError(t, err)
-	select {
-	case <-h.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the holder was not told")
-	}
-	require.ErrorIs(t, h.Unlock(within(t)), recipes.ErrLost)
+	testwait.Await(t, h.Context().Done(), "the holder to lose the lock")
+	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
 	require.Equal(t, text("mine"), get(t, client, "takeover")["recordVersionNumber"])
 }
 
-// TestLeaseWithUnit has another library, such as dynamolock, write for how long its lease is
-// with a unit: it is respected for that long, and not for good.
-func TestLeaseWithUnit(t *testing.T) {
+// TestLeaseDurationWithUnitExpires checks that a duration with a unit, as dynamolock writes it, is honored for exactly
+// that long. A lock with a malformed duration never expires.
+func TestLeaseDurationWithUnitExpires(t *testing.T) {
 	t.Parallel()
 	server := dynaserver.Start(t)
-	c, client := dial(t, url(server.Addr())+"&poll=20ms"), direct(t, server.Addr())
+	c, client := dial(t, url(server.Addr())+"&poll=20ms"), awsClient(t, server.Addr())
 	for name, lease := range map[string]string{"seconds": "1.5s", "milliseconds": "1500"} {
 		start := time.Now()
-		_, err := client.PutItem(within(t), foreign(name, "1", attributes{"leaseDuration": text(lease)}))
+		_, err := client.PutItem(testContext(t), foreignLock(name, "1", attributes{"leaseDuration": text(lease)}))
 		require.NoError(t, err)
-		require.NoError(t, lock(t, c, name).Unlock(within(t)))
+		require.NoError(t, lock(t, c, name).Unlock(testContext(t)))
 		require.GreaterOrEqual(t, time.Since(start), 1500*time.Millisecond, lease)
 	}
 	for _, lease := range []string{"", "0", "-1s", "soon"} {
-		_, err := client.PutItem(within(t), foreign("unknown", "1", attributes{"leaseDuration": text(lease)}))
+		_, err := client.PutItem(testContext(t), foreignLock("unknown", "1", attributes{"leaseDuration": text(lease)}))
 		require.NoError(t, err)
-		_, err = mutex(t, c, "unknown").TryLock(within(t))
+		_, err = mutex(t, c, "unknown").TryLock(testContext(t))
 		require.ErrorIs(t, err, recipes.ErrHeld, lease)
 	}
 }
 
-// testTryLockFindsTheDead has TryLock alone, called from time to time, take over a lock
-// whose holder has died.
-func testTryLockFindsTheDead(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())), direct(t, server.Addr())
+// testTryLockTakesOverExpiredLock checks that repeated TryLock calls are enough to detect a dead holder.
+func testTryLockTakesOverExpiredLock(t *testing.T, server *dynaserver.Server) {
+	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	start := time.Now()
-	_, err := client.PutItem(within(t), foreign("dead", "1", nil))
+	_, err := client.PutItem(testContext(t), foreignLock("dead", "1", nil))
 	require.NoError(t, err)
 	m := mutex(t, c, "dead")
 	require.Eventually(t, func() bool {
-		h, err := m.TryLock(within(t))
+		h, err := m.TryLock(testContext(t))
 		if err != nil {
 			return false
 		}
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Unlock(testContext(t)))
 		return true
-	}, patience, 20*time.Millisecond)
+	}, waitTimeout, 20*time.Millisecond)
 	require.GreaterOrEqual(t, time.Since(start), time.Second)
 }
 
-// A front stands before a server, counts what is asked of it, and can refuse it.
-type front struct {
+// A countingProxy counts requests and can throttle them.
+type countingProxy struct {
 	addr string
 
 	mu       sync.Mutex
 	counts   map[string]int // by operation
-	throttle int            // so many requests are refused
+	throttle int            // number of requests still to reject
 }
 
-func newFront(t testing.TB, server *dynaserver.Server) *front {
+func newCountingProxy(t testing.TB, server *dynaserver.Server) *countingProxy {
 	t.Helper()
 	target, err := neturl.Parse("http://" + server.Addr())
 	require.NoError(t, err)
-	f := &front{counts: map[string]int{}}
+	f := &countingProxy{counts: map[string]int{}}
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	transport := &http.Transport{}
 	proxy.Transport = transport
@@ -260,72 +255,67 @@ func newFront(t testing.TB, server *dynaserver.Server) *front {
 	return f
 }
 
-func (f *front) reset(throttle int) {
+func (f *countingProxy) reset(throttle int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.counts)
 	f.throttle = throttle
 }
 
-func (f *front) count() map[string]int {
+func (f *countingProxy) count() map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	counts := map[string]int{}
-	for operation, n := range f.counts {
-		counts[operation] = n
-	}
-	return counts
+	return maps.Clone(f.counts)
 }
 
-// testCost counts requests: of a lock and its release, of attempts that find it held, and of
-// many who wait in one process.
-func testCost(t *testing.T, server *dynaserver.Server) {
-	f := newFront(t, server)
+// testRequestCounts counts the requests of an uncontended lock and unlock, and of attempts on a held lock.
+func testRequestCounts(t *testing.T, server *dynaserver.Server) {
+	f := newCountingProxy(t, server)
 	c, other := dial(t, url(f.addr)), dial(t, url(server.Addr()))
 	f.reset(0)
-	require.NoError(t, lock(t, c, "cost").Unlock(within(t)))
+	require.NoError(t, lock(t, c, "cost").Unlock(testContext(t)))
 	require.Equal(t, map[string]int{"UpdateItem": 2}, f.count())
 
 	h := lock(t, other, "cost")
 	m := mutex(t, c, "cost")
-	_, err := m.TryLock(within(t)) // finds out
+	_, err := m.TryLock(testContext(t)) // observes the holder
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	f.reset(0)
 	for range 3 {
-		_, err := m.TryLock(within(t))
+		_, err := m.TryLock(testContext(t))
 		require.ErrorIs(t, err, recipes.ErrHeld)
 	}
 	require.Equal(t, map[string]int{"GetItem": 3}, f.count())
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 }
 
-// testThrottled has the service refuse requests: briefly, which nobody notices; and for as
-// long as TryLock tries, which is no sign that the lock is held.
-func testThrottled(t *testing.T, server *dynaserver.Server) {
-	f := newFront(t, server)
-	c := dial(t, url(f.addr)+"&ttl=4m") // a request may take a quarter of it
+// testThrottlingIsNotReportedAsHeld throttles requests briefly, which retries must hide, and then for longer than
+// TryLock retries.
+func testThrottlingIsNotReportedAsHeld(t *testing.T, server *dynaserver.Server) {
+	f := newCountingProxy(t, server)
+	c := dial(t, url(f.addr)+"&ttl=4m") // a request may take a quarter of the TTL
 	m := mutex(t, c, "throttled")
 	f.reset(2)
-	h, err := m.TryLock(within(t))
+	h, err := m.TryLock(testContext(t))
 	require.NoError(t, err)
 	require.Equal(t, 3, f.count()["UpdateItem"])
 	f.reset(2)
-	require.NoError(t, h.Unlock(within(t)))
+	require.NoError(t, h.Unlock(testContext(t)))
 
 	f.reset(1_000_000)
-	_, err = m.TryLock(within(t))
+	_, err = m.TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.NotErrorIs(t, err, recipes.ErrHeld)
 	got := make(chan error, 1)
 	go func() {
-		got <- m.Do(within(t), func(context.Context, *recipes.Hold) error { return nil })
+		got <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil })
 	}()
-	require.Eventually(t, func() bool { return f.count()["UpdateItem"] > 5 }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return f.count()["UpdateItem"] > 5 }, waitTimeout, 5*time.Millisecond)
 	f.reset(0)
 	require.NoError(t, <-got)
 }
 
-func testInvalid(t *testing.T, server *dynaserver.Server) {
+func testInvalidInputIsRejected(t *testing.T, server *dynaserver.Server) {
 	for _, bad := range []string{
 		"", "dynamodb:", "dynamodb:///locks", "redis://us-east-1/locks", "dynamodb://u:p@us-east-1/locks", "dynamodb://us-east-1/a",
 		"dynamodb://us-east-1/lo cks", "dynamodb://us-east-1/locks?ttl=0s", "dynamodb://us-east-1/locks?x=1", "dynamodb://us-east-1/locks?ttl=1ms",
@@ -340,14 +330,14 @@ func testInvalid(t *testing.T, server *dynaserver.Server) {
 	_, err = dynamodb.Dial(t.Context(), url("127.0.0.1:1"), short)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 
-	client := direct(t, server.Addr())
+	client := awsClient(t, server.Addr())
 	c, err := dynamodb.Open(client, &dynamodb.Options{Table: "missing"})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	_, err = mutex(t, c, "a").Lock(within(t))
+	_, err = mutex(t, c, "a").Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "Migrate")
-	require.NoError(t, dynamodb.Migrate(within(t), client, &dynamodb.Options{Table: "missing"}))
-	require.NoError(t, dynamodb.Migrate(within(t), client, &dynamodb.Options{Table: "missing"}))
-	require.NoError(t, lock(t, c, "a").Unlock(within(t)))
+	require.NoError(t, dynamodb.Migrate(testContext(t), client, &dynamodb.Options{Table: "missing"}))
+	require.NoError(t, dynamodb.Migrate(testContext(t), client, &dynamodb.Options{Table: "missing"}))
+	require.NoError(t, lock(t, c, "a").Unlock(testContext(t)))
 }

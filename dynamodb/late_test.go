@@ -40,9 +40,9 @@ func newRecorder(t *testing.T, server *dynaserver.Server, faults map[int]fault) 
 	proxy := httputil.NewSingleHostReverseProxy(&neturl.URL{Scheme: "http", Host: server.Addr()})
 	proxy.Transport = &http.Transport{DisableKeepAlives: true}
 	rec := &recorder{server: proxy, faults: faults}
-	front := httptest.NewServer(rec)
-	t.Cleanup(front.Close)
-	rec.addr = front.Listener.Addr().String()
+	proxyServer := httptest.NewServer(rec)
+	t.Cleanup(proxyServer.Close)
+	rec.addr = proxyServer.Listener.Addr().String()
 	return rec
 }
 
@@ -80,7 +80,7 @@ func (rec *recorder) recorded() []func(http.ResponseWriter) {
 // requireInert delivers every recorded write again, and requires that none changes the item.
 func (rec *recorder) requireInert(t *testing.T, server *dynaserver.Server, name string) {
 	t.Helper()
-	client := direct(t, server.Addr())
+	client := awsClient(t, server.Addr())
 	want := get(t, client, name)
 	for i, deliver := range rec.recorded() {
 		deliver(httptest.NewRecorder())
@@ -91,9 +91,9 @@ func (rec *recorder) requireInert(t *testing.T, server *dynaserver.Server, name 
 // noRenewals is a TTL within which a test sees only the writes that it causes.
 const noRenewals = "&ttl=1h&poll=20ms"
 
-// testLateWrites delivers each write of a hold late and twice. A version that came back would look
-// unchanged to every contender, including the AWS lock client and earlier releases.
-func testLateWrites(t *testing.T, server *dynaserver.Server) {
+// testLateWritesHaveNoEffect delivers each write of a hold again later. If an old version reappeared, the item would
+// look unchanged to every contender, including the AWS lock client and older lockctl versions.
+func testLateWritesHaveNoEffect(t *testing.T, server *dynaserver.Server) {
 	for start, item := range map[string]attributes{
 		"new":            nil,
 		"released":       {"isReleased": text("1"), "fencingToken": number("7")},
@@ -111,60 +111,60 @@ func testLateWrites(t *testing.T, server *dynaserver.Server) {
 				rec := newRecorder(t, server, faults)
 				c, other := dial(t, url(rec.addr)+noRenewals), dial(t, url(server.Addr())+noRenewals)
 				if item != nil {
-					_, err := direct(t, server.Addr()).PutItem(within(t), foreign(name, "1", item))
+					_, err := awsClient(t, server.Addr()).PutItem(testContext(t), foreignLock(name, "1", item))
 					require.NoError(t, err)
 				}
 				h := lock(t, c, name)
 				require.NotZero(t, h.Token())
 				for value := range 2 { // each is a renewal
-					require.NoError(t, h.Publish(within(t), value))
+					require.NoError(t, h.Publish(testContext(t), value))
 				}
 				rec.requireInert(t, server, name)
-				require.NoError(t, h.Unlock(within(t)))
+				require.NoError(t, h.Unlock(testContext(t)))
 				next := lock(t, other, name)
 				require.Greater(t, next.Token(), h.Token())
-				require.NoError(t, next.Unlock(within(t)))
+				require.NoError(t, next.Unlock(testContext(t)))
 				rec.requireInert(t, server, name)
 			})
 		}
 	}
 }
 
-// testVersionAhead has items whose versions sort after the client's own, as after a write by a host
-// whose clock is ahead. They can still be locked, renewed, broken and released.
-func testVersionAhead(t *testing.T, server *dynaserver.Server) {
-	client := direct(t, server.Addr())
+// testFutureVersionIsTolerated uses items whose versions sort after the client's own, as after a write by a host whose
+// clock is ahead. They must still be lockable, renewable, breakable and releasable.
+func testFutureVersionIsTolerated(t *testing.T, server *dynaserver.Server) {
+	client := awsClient(t, server.Addr())
 	future := fmt.Sprintf("v%016xX@1", time.Now().Add(24*time.Hour).UnixMicro())
 	for _, version := range []string{future, "v7fffffffffffffff", "vffffffffffffffff", "zzz"} {
 		name := "ahead " + version
 		c, operator := dial(t, url(server.Addr())+noRenewals), dial(t, url(server.Addr()))
-		_, err := client.PutItem(within(t), foreign(name, version, attributes{"isReleased": text("1")}))
+		_, err := client.PutItem(testContext(t), foreignLock(name, version, attributes{"isReleased": text("1")}))
 		require.NoError(t, err)
-		h, err := mutex(t, c, name).TryLock(within(t))
+		h, err := mutex(t, c, name).TryLock(testContext(t))
 		require.NoError(t, err, version)
 		if version == future {
 			require.Greater(t, fmt.Sprint(get(t, client, name)["recordVersionNumber"]), fmt.Sprint(text(version)))
 		}
-		require.NoError(t, h.Publish(within(t), "renewed"))
-		require.NoError(t, h.Unlock(within(t)))
+		require.NoError(t, h.Publish(testContext(t), "renewed"))
+		require.NoError(t, h.Unlock(testContext(t)))
 
-		_, err = client.PutItem(within(t), foreign(name, version, nil))
+		_, err = client.PutItem(testContext(t), foreignLock(name, version, nil))
 		require.NoError(t, err)
-		require.NoError(t, operator.Break(within(t), name, recipes.Entry{ID: "java"}))
+		require.NoError(t, operator.Break(testContext(t), name, recipes.Entry{ID: "java"}))
 		require.Equal(t, text("1"), get(t, client, name)["isReleased"])
 	}
 }
 
-// testLateAcquireAfterBreak duplicates an acquire after another client has replaced the item. The
-// item names the former holder again, whose lock must stay lost.
-func testLateAcquireAfterBreak(t *testing.T, server *dynaserver.Server) {
+// testLateAcquireDoesNotReviveHold duplicates an acquire after another client has replaced the item. The item names the
+// former holder again, whose lock must stay lost.
+func testLateAcquireDoesNotReviveHold(t *testing.T, server *dynaserver.Server) {
 	const name = "regranted"
-	rec, client := newRecorder(t, server, nil), direct(t, server.Addr())
-	require.NoError(t, lock(t, dial(t, url(server.Addr())), name).Unlock(within(t)))
+	rec, client := newRecorder(t, server, nil), awsClient(t, server.Addr())
+	require.NoError(t, lock(t, dial(t, url(server.Addr())), name).Unlock(testContext(t)))
 	h := lock(t, dial(t, url(rec.addr)+noRenewals), name)
-	_, err := client.PutItem(within(t), foreign(name, "1", attributes{"isReleased": text("1")}))
+	_, err := client.PutItem(testContext(t), foreignLock(name, "1", attributes{"isReleased": text("1")}))
 	require.NoError(t, err)
 	rec.recorded()[0](httptest.NewRecorder())
 	require.Equal(t, text(h.SessionID()), get(t, client, name)["ownerName"])
-	require.ErrorIs(t, h.Publish(within(t), "renewed"), recipes.ErrLost)
+	require.ErrorIs(t, h.Publish(testContext(t), "renewed"), recipes.ErrLost)
 }

@@ -22,28 +22,28 @@ import (
 type store struct {
 	client   *dynamodb.Client
 	table    string
-	seen     sightings
-	looks    *looks
+	seen     observations
+	reads    *readGroup
 	versions versionClock
-	free     func() // what was opened with the store
+	cleanup  func() // releases the resources that Dial opened
 }
 
 var _ driver.Leaser = (*store)(nil)
 
-func newStore(client *dynamodb.Client, table string, free func()) *store {
-	return &store{client: client, table: table, seen: sightings{all: map[string]sighting{}}, looks: newLooks(), free: free}
+func newStore(client *dynamodb.Client, table string, cleanup func()) *store {
+	return &store{client: client, table: table, seen: observations{byName: map[string]observation{}}, reads: newReadGroup(), cleanup: cleanup}
 }
 
 func (s *store) Engine() string { return "dynamodb" }
 
 func (s *store) Close() error {
-	s.looks.close()
-	s.free()
+	s.reads.close()
+	s.cleanup()
 	return nil
 }
 
-// failed is the driver's error for one of the service.
-func (s *store) failed(err error) error {
+// mapError converts a DynamoDB error to the matching error of package driver or recipes, if there is one.
+func (s *store) mapError(err error) error {
 	var api smithy.APIError
 	if err == nil || !errors.As(err, &api) {
 		return err
@@ -51,15 +51,15 @@ func (s *store) failed(err error) error {
 	invalid := func(what string) error {
 		return &reach.Error{Text: fmt.Sprintf("%v: %s", recipes.ErrInvalid, what), Kind: recipes.ErrInvalid, Cause: err}
 	}
-	switch said := api.ErrorMessage(); api.ErrorCode() {
+	switch message := api.ErrorMessage(); api.ErrorCode() {
 	case "ResourceNotFoundException":
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
 		return invalid("table " + s.table + " does not exist: create it with Migrate")
 	case "ValidationException":
-		return invalid("table " + s.table + ": " + said)
+		return invalid("table " + s.table + ": " + message)
 	case "AccessDeniedException", "UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException",
 		"IncompleteSignatureException", "InvalidClientTokenId":
-		return reach.Denied(err, said)
+		return reach.Denied(err, message)
 	case "ExpiredTokenException", "ExpiredToken":
 		return reach.Denied(err, "the AWS credentials have expired: refresh them")
 	}
@@ -105,18 +105,18 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 	var refused *types.ConditionalCheckFailedException
 	switch {
 	case err == nil:
-		i, _ := readItem(out.Attributes)
+		i, _ := parseItem(out.Attributes)
 		return i, nil
 	case !errors.As(err, &refused):
-		return item{}, s.failed(err)
+		return item{}, s.mapError(err)
 	}
-	i, ok := readItem(refused.Item)
+	i, ok := parseItem(refused.Item)
 	if !ok {
-		now, err := s.looks.at(ctx, name, s.get)
+		read, err := s.reads.read(ctx, name, s.get)
 		if err != nil {
 			return item{}, err
 		}
-		i = now.item
+		i = read.item
 	}
 	if i.version == version { // an earlier delivery of this request was applied
 		return i, nil
@@ -125,15 +125,15 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 	return i, errCondition
 }
 
-// get reads an item. It reports whether there is one.
+// get reads an item, and reports whether it exists.
 func (s *store) get(ctx context.Context, name string) (item, bool, error) {
 	out, err := s.client.GetItem(ctx, &dynamodb.GetItemInput{
 		TableName: &s.table, Key: attributes{attrKey: text(name)}, ConsistentRead: aws.Bool(true),
 	})
 	if err != nil {
-		return item{}, false, s.failed(err)
+		return item{}, false, s.mapError(err)
 	}
-	i, ok := readItem(out.Item)
+	i, ok := parseItem(out.Item)
 	s.versions.observe(i.version)
 	return i, ok, nil
 }
@@ -145,21 +145,21 @@ const (
 	firstToken = ":now + :one"
 )
 
-// taking returns the change that grants the lease with the given token expression.
-func taking(want driver.Lease, ttl time.Duration, token string) change {
+// grantChange returns the change that grants the lease with the given token expression.
+func grantChange(want driver.Lease, ttl time.Duration, token string) change {
 	return change{
 		update: "SET " + attrOwner + " = :owner, " + attrLease + " = :lease, " + attrVersion + " = :version, #data = :data, " +
 			attrToken + " = " + token + " REMOVE " + attrReleased,
 		values: attributes{
 			":owner": text(want.ID), ":lease": text(milliseconds(ttl)), ":data": &types.AttributeValueMemberB{Value: want.Value},
-			":now": number(time.Now().UnixMicro()), ":one": number(1), ":released": text(released),
+			":now": number(time.Now().UnixMicro()), ":one": number(1), ":released": text(releasedValue),
 		},
 	}
 }
 
 // takeFree takes a lock that is released or has no item, without reading it first.
 func (s *store) takeFree(ctx context.Context, want driver.Lease, ttl time.Duration) (item, error) {
-	c := taking(want, ttl, nextToken)
+	c := grantChange(want, ttl, nextToken)
 	c.condition, c.creates = isReleased, true
 	found, err := s.update(ctx, want.Name, c)
 	if refused := smithy.APIError(nil); errors.As(err, &refused) && refused.ErrorCode() == "ValidationException" {
@@ -176,7 +176,7 @@ func (s *store) takeOver(ctx context.Context, want driver.Lease, ttl time.Durati
 	if seen.token == 0 {
 		token = firstToken
 	}
-	c := taking(want, ttl, token)
+	c := grantChange(want, ttl, token)
 	c.condition, c.replaces = isReleased, seen.version
 	if !seen.released { // the AWS lock client releases without changing the version
 		c.condition, c.values[":seenOwner"] = attrOwner+" = :seenOwner AND "+unreleased, text(seen.owner)
@@ -184,63 +184,63 @@ func (s *store) takeOver(ctx context.Context, want driver.Lease, ttl time.Durati
 	return s.update(ctx, want.Name, c)
 }
 
-// Acquire implements driver.Leaser. Where another was seen to have the lock it reads before
-// it writes, since a write that is refused costs as much as one that is not.
+// Acquire implements driver.Leaser. If another client was seen holding the lock, it reads before it writes, because a
+// rejected write costs as much as a successful one.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	if !s.seen.has(want.Name) {
 		return s.take(ctx, want, ttl, nil)
 	}
-	now, err := s.looks.at(ctx, want.Name, s.get)
+	read, err := s.reads.read(ctx, want.Name, s.get)
 	if err != nil {
 		return want, err
 	}
-	if now.found && !now.item.released && now.item.owner != want.ID {
-		if left := s.seen.left(now.item); left > 0 {
-			return now.item.toLease(left), driver.ErrTaken
+	if read.found && !read.item.released && read.item.owner != want.ID {
+		if left := s.seen.observe(read.item); left > 0 {
+			return read.item.toLease(left), driver.ErrTaken
 		}
 	}
-	// Of those who see the same, one tries.
+	// Only one of the callers that shared the read attempts the write.
 	select {
-	case now.turn <- struct{}{}:
-		defer func() { <-now.turn }()
+	case read.sem <- struct{}{}:
+		defer func() { <-read.sem }()
 	case <-ctx.Done():
 		return want, ctx.Err()
 	}
-	if now.taken != nil {
-		return *now.taken, driver.ErrTaken
+	if read.holder != nil {
+		return *read.holder, driver.ErrTaken
 	}
-	got, err := s.take(ctx, want, ttl, now)
+	got, err := s.take(ctx, want, ttl, read)
 	if err == nil || errors.Is(err, driver.ErrTaken) {
-		now.taken = &got
+		read.holder = &got
 	}
 	return got, err
 }
 
-// takeOvers limits the writes of one Acquire after its first: one takes the lock, one repairs the token.
-const takeOvers = 2
+// maxTakeOvers limits the writes of one Acquire after its first: one takes the lock, and one repairs the token.
+const maxTakeOvers = 2
 
-// take gets the lock if it is free or its lease has expired. now is a recent read, or nil.
-func (s *store) take(ctx context.Context, want driver.Lease, ttl time.Duration, now *look) (driver.Lease, error) {
+// take acquires the lock if it is free or its lease has expired. read is a recent read, or nil.
+func (s *store) take(ctx context.Context, want driver.Lease, ttl time.Duration, read *sharedRead) (driver.Lease, error) {
 	var found item
 	err := errCondition // nil if this call has written found
-	if now == nil || !now.found || now.item.released {
+	if read == nil || !read.found || read.item.released {
 		found, err = s.takeFree(ctx, want, ttl)
 	} else {
-		found = now.item
+		found = read.item
 	}
 	for n := 0; err == nil || errors.Is(err, errCondition); n++ {
 		switch {
 		case found.heldBy(want.ID) && found.token != 0:
-			return s.granted(ctx, want, found, ttl, err == nil)
+			return s.confirmGrant(ctx, want, found, ttl, err == nil)
 		case found.name == "" || found.released && found.version == "": // just deleted, or not a lock
 			s.seen.forget(want.Name)
 			return driver.Lease{Name: want.Name}, driver.ErrTaken
 		case !found.released && !found.heldBy(want.ID):
-			if left := s.seen.left(found); left > 0 {
+			if left := s.seen.observe(found); left > 0 {
 				return found.toLease(left), driver.ErrTaken
 			}
 		}
-		if n == takeOvers {
+		if n == maxTakeOvers {
 			if found.heldBy(want.ID) {
 				return want, fmt.Errorf("another client keeps invalidating %s in table %s", attrToken, s.table)
 			}
@@ -251,9 +251,9 @@ func (s *store) take(ctx context.Context, want driver.Lease, ttl time.Duration, 
 	return want, err
 }
 
-// granted returns the lease that the item grants to the caller. Unless the current call has written the
-// item, an earlier request whose reply was lost has, and the TTL must start again.
-func (s *store) granted(ctx context.Context, want driver.Lease, found item, ttl time.Duration, written bool) (driver.Lease, error) {
+// confirmGrant returns the lease that the item grants to the caller. If the current call did not write the item, an
+// earlier request whose reply was lost did, so the lease is renewed to restart its TTL.
+func (s *store) confirmGrant(ctx context.Context, want driver.Lease, found item, ttl time.Duration, written bool) (driver.Lease, error) {
 	if !written {
 		want.Token = found.token
 		if err := s.Renew(ctx, want, ttl); errors.Is(err, driver.ErrGone) {
@@ -275,7 +275,7 @@ const (
 
 // whileHeld applies a change to the item of a lease, or returns ErrGone. A token of 0 matches any token.
 func (s *store) whileHeld(ctx context.Context, l driver.Lease, c change, opts ...func(*dynamodb.Options)) error {
-	c.condition, c.values[":owner"], c.values[":released"] = held, text(l.ID), text(released)
+	c.condition, c.values[":owner"], c.values[":released"] = held, text(l.ID), text(releasedValue)
 	if l.Token != 0 {
 		c.condition, c.values[":token"] = held+" AND "+attrToken+" = :token", number(int64(l.Token))
 	}
@@ -287,7 +287,7 @@ func (s *store) whileHeld(ctx context.Context, l driver.Lease, c change, opts ..
 		if !found.heldBy(l.ID) || l.Token != 0 && found.token != l.Token {
 			return driver.ErrGone
 		}
-		c.replaces = found.version // which was written by a clock that is ahead
+		c.replaces = found.version // the stored version came from a clock that is ahead
 	}
 }
 
@@ -300,11 +300,10 @@ func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 	})
 }
 
-// Release implements driver.Leaser. The item stays, for its token. The AWS library does not
-// repeat the request, as it does others: whoever calls Release does, and knows then what it
-// means that the lease is gone.
+// Release implements driver.Leaser. It keeps the item, to preserve the fencing token. The SDK's retries are disabled,
+// because the caller must know about a retry to interpret ErrGone.
 func (s *store) Release(ctx context.Context, l driver.Lease) error {
-	if l.ID == foreignItem {
+	if l.ID == foreignItemID {
 		if i, _, err := s.get(ctx, l.Name); err != nil || !i.foreign {
 			return cmp.Or(err, driver.ErrGone)
 		}
@@ -313,11 +312,11 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 	return s.whileHeld(ctx, l, change{
 		update: "SET " + attrReleased + " = :released, " + attrVersion + " = :version REMOVE #data",
 		values: attributes{},
-	}, once)
+	}, noRetry)
 }
 
-// once has the AWS library send a request once.
-func once(o *dynamodb.Options) { o.RetryMaxAttempts = 1 }
+// noRetry disables the SDK's retries for a request.
+func noRetry(o *dynamodb.Options) { o.RetryMaxAttempts = 1 }
 
 // List implements driver.Leaser.
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
@@ -326,11 +325,11 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 		if err != nil || !ok {
 			return nil, err
 		}
-		return s.append(nil, i), nil
+		return s.appendIfHeld(nil, i), nil
 	}
 	in := &dynamodb.ScanInput{
 		TableName: &s.table, ConsistentRead: aws.Bool(true), FilterExpression: aws.String(unreleased),
-		ExpressionAttributeValues: attributes{":released": text(released)},
+		ExpressionAttributeValues: attributes{":released": text(releasedValue)},
 	}
 	if scope.Name != "" {
 		*in.FilterExpression += " AND begins_with(#key, :prefix)"
@@ -341,23 +340,23 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 	for pages := dynamodb.NewScanPaginator(s.client, in); pages.HasMorePages(); {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.mapError(err)
 		}
-		for _, all := range page.Items {
-			if i, ok := readItem(all); ok && (!i.foreign || claims(all)) {
-				leases = s.append(leases, i)
+		for _, attrs := range page.Items {
+			if i, ok := parseItem(attrs); ok && (!i.foreign || hasLockAttribute(attrs)) {
+				leases = s.appendIfHeld(leases, i)
 			}
 		}
 	}
 	return leases, nil
 }
 
-// append adds a lock that is held, as far as it is known.
-func (s *store) append(leases []driver.Lease, i item) []driver.Lease {
+// appendIfHeld appends i to leases unless it is released or known to have expired.
+func (s *store) appendIfHeld(leases []driver.Lease, i item) []driver.Lease {
 	if i.released {
 		return leases
 	}
-	if left := s.seen.left(i); left > 0 {
+	if left := s.seen.observe(i); left > 0 {
 		return append(leases, i.toLease(left))
 	}
 	return leases

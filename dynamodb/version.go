@@ -44,7 +44,7 @@ func (c *versionClock) observe(version string) {
 	if !ok || len(digits) < clockDigits {
 		return
 	}
-	seen, err := strconv.ParseUint(digits[:clockDigits], 16, 63) // leaves room to count on
+	seen, err := strconv.ParseUint(digits[:clockDigits], 16, 63) // 63 bits leave room to increment
 	if err != nil {
 		return
 	}
