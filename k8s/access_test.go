@@ -21,38 +21,38 @@ import (
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
 
-// account is one whose Role has this about Leases.
+// account creates a service account whose Role has the given rule for Leases, and returns its configuration.
 func (c *cluster) account(t *testing.T, name, rule string) *rest.Config {
 	t.Helper()
 	c.Grant(t, c.namespace, name, "{apiGroups: [coordination.k8s.io], resources: [leases], "+rule+"}")
 	return c.Config(c.Addr, c.Token(t, c.namespace, name))
 }
 
-func testRights(t *testing.T, c *cluster) {
-	polls := leasetest.Options{TTL: time.Hour, Poll: 20 * time.Millisecond}
-	c.plant(t, "name: one-lease", "")
+func testMinimalRolesSuffice(t *testing.T, c *cluster) {
+	polling := leasetest.Options{TTL: time.Hour, Poll: 20 * time.Millisecond}
+	c.createLease(t, "name: one-lease", "")
 	for name, rule := range map[string]string{
 		"as-client-go": "verbs: [get, create, update]", "one-lease": "verbs: [get, update], resourceNames: [one-lease]",
 	} {
 		config := c.account(t, name, rule)
-		hold := locktest.Lock(t, mutex(t, c.client(t, config, polls), name).Lock)
-		waiter := locktest.Aside(within(t), mutex(t, c.client(t, config, polls), name).Lock)
+		hold := locktest.Lock(t, mutex(t, c.client(t, config, polling), name).Lock)
+		waiter := locktest.Aside(testContext(t), mutex(t, c.client(t, config, polling), name).Lock)
 		locktest.Unlock(t, hold)
 		require.NoError(t, waiter.Wait(t).Err, name)
 	}
-	reader := c.client(t, c.account(t, "reader", "verbs: [get, list]"), calm)
-	all, err := reader.Objects(within(t), recipes.Filter{})
+	reader := c.client(t, c.account(t, "reader", "verbs: [get, list]"), noTimers)
+	all, err := reader.Objects(testContext(t), recipes.Filter{})
 	require.NoError(t, err)
 	require.Len(t, all, 2)
-	require.ErrorIs(t, reader.Break(within(t), all[0].Name, all[0].Entries[0]), recipes.ErrDenied)
-	_, err = mutex(t, reader, "x").Lock(within(t))
+	require.ErrorIs(t, reader.Break(testContext(t), all[0].Name, all[0].Entries[0]), recipes.ErrDenied)
+	_, err = mutex(t, reader, "x").Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.ErrorContains(t, err, `cannot create resource "leases"`)
 }
 
-// testStartingServer has a waiter ask a server that has not read its Roles yet.
-func testStartingServer(t *testing.T, c *cluster) {
-	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), calm), "x").Lock)
+// testWaiterSurvivesServerRestart lets a waiter poll a restarted server that has not loaded its Roles yet.
+func testWaiterSurvivesServerRestart(t *testing.T, c *cluster) {
+	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
 	client := c.client(t, c.account(t, "app", `verbs: ["*"]`), leasetest.Options{TTL: time.Hour, Poll: 5 * time.Millisecond})
 	waiter := locktest.Aside(t.Context(), mutex(t, client, "x").Lock)
 	c.Restart(t)
@@ -60,9 +60,9 @@ func testStartingServer(t *testing.T, c *cluster) {
 	require.NoError(t, waiter.Wait(t).Err)
 }
 
-// testPlugin has credentials from a program, as clusters in clouds do. It hangs at first, and then gives
-// a token that has been revoked.
-func testPlugin(t *testing.T, c *cluster) {
+// testCredentialPluginRecovers uses an exec credential plugin, as cloud clusters do. The plugin first hangs, and then
+// returns a revoked token.
+func testCredentialPluginRecovers(t *testing.T, c *cluster) {
 	dir := t.TempDir()
 	config := c.Config(c.Addr, "")
 	config.ExecProvider = &clientcmd.ExecConfig{
@@ -73,7 +73,7 @@ func testPlugin(t *testing.T, c *cluster) {
 			echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "'$1'"}}'`,
 			dir, kubeserver.Admin},
 	}
-	client := c.client(t, config, calm)
+	client := c.client(t, config, noTimers)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err := client.Inspect(short, "x")
@@ -82,36 +82,36 @@ func testPlugin(t *testing.T, c *cluster) {
 	locktest.Lock(t, mutex(t, client, "x").Lock)
 }
 
-func testDial(t *testing.T, c *cluster) {
-	nobody, err := freeport.Addr()
+func testDialErrors(t *testing.T, c *cluster) {
+	unusedAddr, err := freeport.Addr()
 	require.NoError(t, err)
 	for url, want := range map[string]struct {
 		kind error
 		text string
 	}{
-		"k8s:team":                           {recipes.ErrInvalid, "must begin with k8s://"},
-		"k8s://127.0.0.1:6443/team":          {recipes.ErrInvalid, "must have the form k8s://namespace"},
-		"k8s://team?kubeconfig=/no/such":     {recipes.ErrInvalid, "no such file"},
-		"k8s://team?kubeconfig=/dev/null":    {recipes.ErrInvalid, "does not specify a cluster"},
-		c.url + "&context=other":             {recipes.ErrInvalid, "other"},
-		c.url + "&ttl=15":                    {recipes.ErrInvalid, "invalid ttl"},
-		c.url + "&table=x":                   {recipes.ErrInvalid, "valid parameters are ttl, poll, kubeconfig, context"},
-		c.Server.URL(t, c.Addr, "a.b"):       {recipes.ErrInvalid, "must consist of at most 63"},
-		c.Server.URL(t, nobody, c.namespace): {recipes.ErrUnavailable, "connection refused"},
+		"k8s:team":                               {recipes.ErrInvalid, "must begin with k8s://"},
+		"k8s://127.0.0.1:6443/team":              {recipes.ErrInvalid, "must have the form k8s://namespace"},
+		"k8s://team?kubeconfig=/no/such":         {recipes.ErrInvalid, "no such file"},
+		"k8s://team?kubeconfig=/dev/null":        {recipes.ErrInvalid, "does not specify a cluster"},
+		c.url + "&context=other":                 {recipes.ErrInvalid, "other"},
+		c.url + "&ttl=15":                        {recipes.ErrInvalid, "invalid ttl"},
+		c.url + "&table=x":                       {recipes.ErrInvalid, "valid parameters are ttl, poll, kubeconfig, context"},
+		c.Server.URL(t, c.Addr, "a.b"):           {recipes.ErrInvalid, "must consist of at most 63"},
+		c.Server.URL(t, unusedAddr, c.namespace): {recipes.ErrUnavailable, "connection refused"},
 
 		"k8s://?kubeconfig=" + c.Kubeconfig(t, c.Addr, "wrong"): {recipes.ErrDenied, "credentials are invalid"},
 	} {
-		_, err := k8s.Dial(within(t), url, &k8s.Options{Lease: leasetest.Options{}.Lease()})
+		_, err := k8s.Dial(testContext(t), url, &k8s.Options{Lease: leasetest.Options{}.Lease()})
 		require.ErrorIs(t, err, want.kind, url)
 		require.ErrorContains(t, err, want.text)
 	}
 	missing := &cluster{Server: c.Server, namespace: "missing"}
-	_, err = mutex(t, missing.client(t, c.admin(), calm), "x").Lock(within(t))
+	_, err = mutex(t, missing.client(t, c.admin(), noTimers), "x").Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, `"missing" not found`)
 
 	proxy := httptest.NewServer(http.NotFoundHandler())
 	defer proxy.Close()
-	_, err = c.client(t, &rest.Config{Host: proxy.URL}, calm).Inspect(within(t), "x")
-	require.ErrorIs(t, err, recipes.ErrUnavailable, "the 404 of a proxy is no free lock")
+	_, err = c.client(t, &rest.Config{Host: proxy.URL}, noTimers).Inspect(testContext(t), "x")
+	require.ErrorIs(t, err, recipes.ErrUnavailable, "a proxy's 404 must not count as a free lock")
 }

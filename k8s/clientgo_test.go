@@ -31,25 +31,25 @@ import (
 )
 
 const (
-	candidateEnv = "K8S_TEST_CANDIDATE" // has the kind of a candidate, in its process
+	candidateEnv = "K8S_TEST_CANDIDATE" // set in a candidate's process, to its kind
 	ours, theirs = "lockctl", "client-go"
 	electionTTL  = 4 * time.Second
 )
 
-// testWithClientGo has two processes of each library stand in one election, and ends each leader in some way.
-// With -v it prints how long there was no leader.
-func testWithClientGo(t *testing.T, c *cluster) {
+// testElectionSharedWithClientGo runs two candidates of each library in one election, and stops each leader in several
+// ways. With -v, it prints how long there was no leader.
+func testElectionSharedWithClientGo(t *testing.T, c *cluster) {
 	log := filepath.Join(t.TempDir(), "log")
 	require.NoError(t, os.WriteFile(log, nil, 0o600))
 	var all []*candidate
 	for _, kind := range []string{ours, ours, theirs, theirs} {
 		link := newLink(t, c.Addr)
-		one := &candidate{kind: kind, link: link, args: []string{c.Kubeconfig(t, link.Addr(), kubeserver.Admin), c.namespace, log}}
-		one.start(t)
-		t.Cleanup(func() { one.end(syscall.SIGKILL) })
-		all = append(all, one)
+		cand := &candidate{kind: kind, link: link, args: []string{c.Kubeconfig(t, link.Addr(), kubeserver.Admin), c.namespace, log}}
+		cand.start(t)
+		t.Cleanup(func() { cand.stop(syscall.SIGKILL) })
+		all = append(all, cand)
 	}
-	// leader waits for one whose term has begun after a time.
+	// leader waits for a leader whose term started after the given time.
 	leader := func(after time.Time) (found *candidate, last term) {
 		testwait.Eventually(t, "a leader", func() bool {
 			if terms := readTerms(t, log); len(terms) > 0 {
@@ -67,42 +67,42 @@ func testWithClientGo(t *testing.T, c *cluster) {
 	old, _ := leader(time.Time{})
 	for range soak.Or(1, 5) {
 		for _, fault := range []string{"TERM", "KILL", "cut"} {
-			for _, absent := range []string{ours, theirs, ""} { // so that each kind follows the other
-				for _, one := range all {
-					if one != old && one.kind == absent {
-						one.link.Stall(faultlink.Both)
+			for _, stalledKind := range []string{ours, theirs, ""} { // so that each kind succeeds the other
+				for _, cand := range all {
+					if cand != old && cand.kind == stalledKind {
+						cand.link.Stall(faultlink.Both)
 					}
 				}
 				at := time.Now()
-				old.suffer(fault)
-				next, begun := leader(at)
-				t.Logf("%-4s of %-9s → %-9s after %v", fault, old.kind, next.kind, begun.from.Sub(at).Round(time.Millisecond))
-				for _, one := range all {
-					one.link.Resume()
+				old.injectFault(fault)
+				next, newTerm := leader(at)
+				t.Logf("%-4s of %-9s → %-9s after %v", fault, old.kind, next.kind, newTerm.from.Sub(at).Round(time.Millisecond))
+				for _, cand := range all {
+					cand.link.Resume()
 				}
 				if fault != "cut" {
 					old.start(t)
 				}
 				old = next
-				testwait.Eventually(t, "it to lead while the others come back", func() bool {
-					old, begun = leader(at)
-					return begun.to.Sub(begun.from) > electionTTL/soak.Or[time.Duration](8, 2)
+				testwait.Eventually(t, "the new leader to keep leading while the others reconnect", func() bool {
+					old, newTerm = leader(at)
+					return newTerm.to.Sub(newTerm.from) > electionTTL/soak.Or[time.Duration](8, 2)
 				})
 			}
 		}
 	}
 	var before term
 	var token uint64
-	for _, now := range readTerms(t, log) {
-		require.True(t, now.from.After(before.to), "two leaders: %+v and %+v", before, now)
-		if before = now; now.token != 0 {
-			require.Greater(t, now.token, token)
-			token = now.token
+	for _, current := range readTerms(t, log) {
+		require.True(t, current.from.After(before.to), "two leaders: %+v and %+v", before, current)
+		if before = current; current.token != 0 {
+			require.Greater(t, current.token, token)
+			token = current.token
 		}
 	}
 }
 
-// A candidate is a process with a link of its own.
+// A candidate is a child process with its own link to the server.
 type candidate struct {
 	kind string
 	link *faultlink.Link
@@ -117,52 +117,52 @@ func (c *candidate) start(t *testing.T) {
 	require.NoError(t, c.cmd.Start())
 }
 
-func (c *candidate) end(sig syscall.Signal) {
-	_ = c.cmd.Process.Signal(sig) // it may have ended
+func (c *candidate) stop(sig syscall.Signal) {
+	_ = c.cmd.Process.Signal(sig) // it may have exited
 	_ = c.cmd.Wait()
 }
 
-func (c *candidate) suffer(fault string) {
+func (c *candidate) injectFault(fault string) {
 	switch fault {
 	case "TERM":
-		c.end(syscall.SIGTERM)
+		c.stop(syscall.SIGTERM)
 	case "KILL":
-		c.end(syscall.SIGKILL)
+		c.stop(syscall.SIGKILL)
 	default:
 		c.link.Stall(faultlink.Both)
 		c.link.Cut()
 	}
 }
 
-// A term is from when to when a process is known to have led.
+// A term is a period in which a process is known to have led.
 type term struct {
 	pid      int
 	token    uint64 // 0 for client-go
 	from, to time.Time
 }
 
-// readTerms returns the terms of the log in the order in which they began.
+// readTerms returns the terms in the log, ordered by their start.
 func readTerms(t *testing.T, log string) (terms []term) {
 	t.Helper()
 	data, err := os.ReadFile(log)
 	require.NoError(t, err)
 	index := map[int64]int{}
 	for line := range strings.Lines(string(data)) {
-		var one term
+		var parsed term
 		var from, to int64
-		if _, err := fmt.Sscanf(line, "%d %d %d %d;", &one.pid, &one.token, &from, &to); err != nil {
-			continue // it is being written
+		if _, err := fmt.Sscanf(line, "%d %d %d %d;", &parsed.pid, &parsed.token, &from, &to); err != nil {
+			continue // the line is still being written
 		}
-		one.from, one.to = time.Unix(0, from), time.Unix(0, to)
+		parsed.from, parsed.to = time.Unix(0, from), time.Unix(0, to)
 		if _, ok := index[from]; !ok {
-			index[from], terms = len(terms), append(terms, one)
+			index[from], terms = len(terms), append(terms, parsed)
 		}
-		terms[index[from]] = one
+		terms[index[from]] = parsed
 	}
 	return terms
 }
 
-// runCandidate is the process of a candidate, which writes to the log while it leads, until TERM.
+// runCandidate is the main function of a candidate process. It writes to the log while it leads, until SIGTERM.
 func runCandidate(kind, kubeconfig, namespace, log string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()

@@ -58,7 +58,7 @@ func open(api *kubeapi.Client, o *Options) (*recipes.LeaseClient, error) {
 // denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	o := *cmp.Or(opts, &Options{})
-	params, err := readURL(rawURL, &o)
+	params, err := parseURL(rawURL, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	err = api.Service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		var found struct{ GroupVersion string } // which every user may ask for, whatever the Role
+		var found struct{ GroupVersion string } // API discovery needs no Role
 		err := api.Do(ctx, http.MethodGet, "/apis/"+apiVersion, nil, &found)
 		if err == nil && found.GroupVersion != apiVersion {
 			return errors.New("the server does not provide the Kubernetes Lease API")
@@ -89,19 +89,19 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	return client, nil
 }
 
-// readURL reads a URL into the options, where those don't say otherwise, and returns its parameters.
-func readURL(raw string, o *Options) (url.Values, error) {
+// parseURL parses a URL, fills in the unset fields of o, and returns the URL's parameters.
+func parseURL(raw string, o *Options) (url.Values, error) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:
-		return nil, invalid("cannot be parsed")
+		return nil, invalidURL("cannot be parsed")
 	case u.Scheme != "k8s" || u.Opaque != "":
-		return nil, invalid("must begin with k8s://")
+		return nil, invalidURL("must begin with k8s://")
 	case u.User != nil || u.Port() != "" || strings.Trim(u.Path, "/") != "" || strings.Contains(raw, "#"):
-		return nil, invalid("must have the form k8s://namespace: the server and credentials come from the kubeconfig or the pod's service account")
+		return nil, invalidURL("must have the form k8s://namespace: the server and credentials come from the kubeconfig or the pod's service account")
 	}
 	o.Namespace = cmp.Or(o.Namespace, strings.ToLower(u.Host))
 	return backendurl.LeaseParams(u.RawQuery, &o.Lease, "kubeconfig", "context")
 }
 
-func invalid(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }
+func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

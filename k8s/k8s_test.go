@@ -26,15 +26,26 @@ func TestConformance(t *testing.T) {
 	leasetest.Run(t, func(t testing.TB) leasetest.Server { return newCluster(t, kubeserver.Start(t)) })
 }
 
-// TestLeases has tests that share a server, each in a namespace of its own.
+// TestLeases runs tests that share one server, each in its own namespace.
 func TestLeases(t *testing.T) {
 	server := kubeserver.Start(t)
-	t.Run("StartingServer", func(t *testing.T) { testStartingServer(t, newCluster(t, server)) })
+	t.Run("WaiterSurvivesServerRestart", func(t *testing.T) { testWaiterSurvivesServerRestart(t, newCluster(t, server)) })
 	for name, test := range map[string]func(*testing.T, *cluster){
-		"Stored": testStored, "Deleted": testDeleted, "OfOthers": testOfOthers, "Cost": testCost, "WatchWakes": testWatchWakes,
-		"RenewTime": testRenewTime, "ClientGoSeesRenewals": testClientGoSeesRenewals, "DeadConnection": testDeadConnection, "ForeignLeader": testForeignLeader,
-		"Rights": testRights, "Plugin": testPlugin, "Dial": testDial, "Pages": testPages, "WithClientGo": testWithClientGo,
-		"LateCreation": testLateCreation,
+		"StoredFields":                  testStoredFields,
+		"DeletedLeaseLosesHold":         testDeletedLeaseLosesHold,
+		"ForeignFieldsArePreserved":     testForeignFieldsArePreserved,
+		"RequestCounts":                 testRequestCounts,
+		"WatchWakesWaiter":              testWatchWakesWaiter,
+		"ExpiryIgnoresHolderClock":      testExpiryIgnoresHolderClock,
+		"ClientGoSeesRenewals":          testClientGoSeesRenewals,
+		"DeadConnectionIsReplaced":      testDeadConnectionIsReplaced,
+		"ForeignLeaderIsReported":       testForeignLeaderIsReported,
+		"MinimalRolesSuffice":           testMinimalRolesSuffice,
+		"CredentialPluginRecovers":      testCredentialPluginRecovers,
+		"DialErrors":                    testDialErrors,
+		"ListReadsAllPages":             testListReadsAllPages,
+		"ElectionSharedWithClientGo":    testElectionSharedWithClientGo,
+		"LateCreationDoesNotReviveHold": testLateCreationDoesNotReviveHold,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

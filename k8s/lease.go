@@ -20,17 +20,17 @@ import (
 
 const apiVersion = "coordination.k8s.io/v1"
 
-// The annotations of a Lease. client-go leaves them behind when it takes over, so those of a holder
-// count only while holderIdentity ends with its ID.
+// The annotations of a Lease. client-go leaves them in place when it takes over, so a holder's annotations are valid
+// only while holderIdentity ends with its ID.
 const (
-	nameKey  = "lockctl/name" // of the lock; only in Leases that this package has made
+	nameKey  = "lockctl/name" // the lock's name; only on Leases that this package created
 	idKey    = "lockctl/id"
 	ownerKey = "lockctl/owner"
-	ttlKey   = "lockctl/ttl"   // more exact than leaseDurationSeconds
-	tokenKey = "lockctl/token" // from the first renewal on: until then it is the resourceVersion
+	ttlKey   = "lockctl/ttl"   // more precise than leaseDurationSeconds
+	tokenKey = "lockctl/token" // set by the first renewal; until then, the token is the resourceVersion
 )
 
-// A lease is the object of Kubernetes. Its methods return changed copies.
+// A lease is a Kubernetes Lease object. Its methods return modified copies.
 type lease struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta `json:"metadata"`
@@ -52,16 +52,16 @@ func LeaseName(name string) string {
 	if len(validation.IsDNS1123Subdomain(name)) == 0 {
 		return name
 	}
-	const beginning = 40
+	const maxPrefixLen = 40
 	words := strings.Join(strings.FieldsFunc(strings.ToLower(name), func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < '0' || r > '9')
 	}), "-")
 	sum := sha256.Sum256([]byte(name))
-	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", beginning, words, sum[:10]), "-")
+	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", maxPrefixLen, words, sum[:10]), "-")
 }
 
-// absent stands for the Lease of a lock that has none. To write it creates it.
-func absent(name string) lease {
+// newLease returns the Lease for a lock that does not have one yet. Writing it creates it.
+func newLease(name string) lease {
 	return lease{ObjectMeta: metav1.ObjectMeta{
 		Name:        LeaseName(name),
 		Labels:      map[string]string{"app.kubernetes.io/managed-by": "lockctl"},
@@ -71,8 +71,8 @@ func absent(name string) lease {
 
 func (l lease) exists() bool { return l.ResourceVersion != "" }
 
-// disposable reports whether nobody would miss the Lease, and to delete it takes effect at once.
-func (l lease) disposable() bool { return l.Annotations[nameKey] != "" && len(l.Finalizers) == 0 }
+// deletable reports whether this package created the Lease, and no finalizer would delay its deletion.
+func (l lease) deletable() bool { return l.Annotations[nameKey] != "" && len(l.Finalizers) == 0 }
 
 // lockName is the inverse of LeaseName.
 func (l lease) lockName() string {
@@ -88,7 +88,8 @@ func (l lease) foreign() bool {
 	return id == "" || !strings.HasSuffix(l.Spec.Holder, id)
 }
 
-// id is that of the hold, "" if the Lease is free. Other programs use one identity for all their terms.
+// id returns the ID of the hold, or "" if the Lease is free. Other programs keep one identity across terms, so their
+// IDs include the acquire time.
 func (l lease) id() string {
 	switch {
 	case l.Spec.Holder == "":
@@ -99,7 +100,7 @@ func (l lease) id() string {
 	return l.Annotations[idKey]
 }
 
-// ttl is for how long the holder counts on the Lease. One that doesn't say is never taken over.
+// ttl returns how long the holder relies on the Lease. A Lease without a duration is never taken over.
 func (l lease) ttl() time.Duration {
 	if ttl, err := time.ParseDuration(l.Annotations[ttlKey]); err == nil && ttl > 0 && !l.foreign() {
 		return ttl
@@ -110,17 +111,17 @@ func (l lease) ttl() time.Duration {
 	return time.Duration(l.Spec.Seconds) * time.Second
 }
 
-// revision is the resourceVersion, or 0 if that is no number of 63 bits.
-func (l lease) revision() uint64 { return number(l.ResourceVersion) }
+// revision returns the resourceVersion, or 0 if it is not a 63-bit number.
+func (l lease) revision() uint64 { return parseUint63(l.ResourceVersion) }
 
 func (l lease) token() uint64 {
-	if token := number(l.Annotations[tokenKey]); token != 0 {
+	if token := parseUint63(l.Annotations[tokenKey]); token != 0 {
 		return token
 	}
 	return l.revision()
 }
 
-func number(text string) uint64 {
+func parseUint63(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 63)
 	if err != nil {
 		return 0
@@ -128,7 +129,7 @@ func number(text string) uint64 {
 	return n
 }
 
-// released is the Lease without a holder.
+// released returns the Lease without a holder.
 func (l lease) released() lease {
 	annotations := map[string]string{}
 	maps.Copy(annotations, l.Annotations)
@@ -139,7 +140,7 @@ func (l lease) released() lease {
 	return l
 }
 
-// heldBy is the Lease after that hold has taken or renewed it.
+// heldBy returns the Lease as acquired or renewed by hold.
 func (l lease) heldBy(hold driver.Lease, ttl time.Duration, now time.Time) lease {
 	next := l.released()
 	next.Annotations[idKey], next.Annotations[ownerKey], next.Annotations[ttlKey] = hold.ID, string(hold.Value), ttl.String()
@@ -154,21 +155,22 @@ func (l lease) heldBy(hold driver.Lease, ttl time.Duration, now time.Time) lease
 	}
 	next.Spec.Holder = l.Spec.Holder
 	next.Annotations[tokenKey] = strconv.FormatUint(cmp.Or(hold.Token, l.token()), 10)
-	// client-go compares times by the second. It would miss this renewal, and count from the one before.
+	// client-go compares times in whole seconds. Without another change, it would miss this renewal and count from the
+	// previous one.
 	if l.Spec.Renewed.Unix() == now.Unix() {
 		next.Spec.Seconds++
 	}
 	return next
 }
 
-// identity is the holder as kubectl shows it: the host, which is the pod's name, and the ID.
+// identity returns the holderIdentity that kubectl shows: the host, which is the pod's name, and the hold's ID.
 func identity(hold driver.Lease) string {
 	var owner struct{ Host string }
-	_ = json.Unmarshal(hold.Value, &owner) // the ID alone will do
+	_ = json.Unmarshal(hold.Value, &owner) // on failure, the ID alone is enough
 	return strings.TrimPrefix(owner.Host+"_"+hold.ID, "_")
 }
 
-// toDriver is the hold of the lock called name, which has so much time left.
+// toDriver converts the Lease to a driver.Lease with the given lock name and remaining time.
 func (l lease) toDriver(name string, left time.Duration) driver.Lease {
 	hold := driver.Lease{Name: name, ID: l.id(), Left: left}
 	if !l.Spec.Renewed.IsZero() {
@@ -182,16 +184,16 @@ func (l lease) toDriver(name string, left time.Duration) driver.Lease {
 	return hold
 }
 
-// foreignValue describes another program's holder. One that has acquired its Lease, unlike a node that
-// only shows that it lives, is put as package election stores a leader, without a term. Otherwise
-// observers would see no leader while client-go leads, and every operator would be a lock held for too long.
+// foreignValue describes another program's holder. If the Lease has an acquire time, which a node's heartbeat Lease
+// does not, the holder is encoded as an election leader without a term. Otherwise, observers would see no leader while
+// client-go leads, and every Kubernetes operator would appear as a lock that is held for too long.
 func (l lease) foreignValue() []byte {
 	if l.Spec.Acquired.IsZero() {
 		return []byte(l.Spec.Holder)
 	}
 	type object = map[string]any
-	host, _, _ := strings.Cut(l.Spec.Holder, "_") // by custom, a random ID follows
-	value, _ := json.Marshal(object{              // texts and times always encode
+	host, _, _ := strings.Cut(l.Spec.Holder, "_") // by convention, a random ID follows the host
+	value, _ := json.Marshal(object{              // strings and times always encode
 		"kind": recipes.KindElection, "program": "another program", "host": fmt.Sprintf("%.253s", host), "since": l.Spec.Acquired,
 		"published": object{"lead": object{"since": l.Spec.Acquired}},
 	})

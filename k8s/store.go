@@ -20,11 +20,11 @@ import (
 // A store implements driver.Leaser.
 type store struct {
 	api      *kubeapi.Client
-	path     string // of the namespace's Leases
-	seen     sightings
-	attempts attempts
+	path     string // URL path of the namespace's Leases
+	seen     observations
+	acquires acquireGroup
 	watches  sync.WaitGroup
-	granted  sync.Map // the UID of the Lease of each hold, by the hold's ID
+	granted  sync.Map // Lease UID by hold ID
 }
 
 var (
@@ -35,50 +35,50 @@ var (
 func newStore(api *kubeapi.Client, namespace string) *store {
 	return &store{
 		api: api, path: "/apis/" + apiVersion + "/namespaces/" + namespace + "/leases",
-		seen: sightings{all: map[string]sighting{}}, attempts: attempts{lines: map[string]*line{}},
+		seen: observations{byName: map[string]observation{}}, acquires: acquireGroup{queues: map[string]*acquireQueue{}},
 	}
 }
 
 func (s *store) Engine() string { return "kubernetes" }
 
 func (s *store) Close() error {
-	s.watches.Wait() // their contexts have ended with the client
+	s.watches.Wait() // the client has already canceled their contexts
 	s.api.Disconnect()
 	return nil
 }
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	return s.attempts.share(ctx, want, func() (driver.Lease, error) { return s.acquire(ctx, want, ttl) })
+	return s.acquires.do(ctx, want, func() (driver.Lease, error) { return s.acquire(ctx, want, ttl) })
 }
 
 func (s *store) acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	defer s.reconnectIfLate(ctx)
-	if guess := s.seen.of(want.Name); guess.left() <= 0 {
-		// Who may not create Leases may still have the right to one that exists.
-		if got, err := s.take(ctx, guess.lease, want, ttl); !errors.Is(err, kubeapi.ErrConflict) && !errors.Is(err, driver.ErrDenied) {
+	defer s.reconnectOnTimeout(ctx)
+	if cached := s.seen.get(want.Name); cached.left() <= 0 {
+		// A user who may not create Leases may still be allowed to update an existing one.
+		if got, err := s.take(ctx, cached.lease, want, ttl); !errors.Is(err, kubeapi.ErrConflict) && !errors.Is(err, driver.ErrDenied) {
 			return got, err
 		}
 	}
 	for {
-		now, err := s.get(ctx, want.Name)
+		current, err := s.get(ctx, want.Name)
 		if err != nil {
 			return want, err
 		}
-		if left := now.left(); left > 0 && now.id() != want.ID {
-			return now.toDriver(want.Name, left), driver.ErrTaken
+		if left := current.left(); left > 0 && current.id() != want.ID {
+			return current.toDriver(want.Name, left), driver.ErrTaken
 		}
-		if got, err := s.take(ctx, now.lease, want, ttl); !errors.Is(err, kubeapi.ErrConflict) {
+		if got, err := s.take(ctx, current.lease, want, ttl); !errors.Is(err, kubeapi.ErrConflict) {
 			return got, err
 		}
 	}
 }
 
-// take gives a Lease to the hold, unless it has changed.
+// take writes l with want as its holder. It fails if l has changed since it was read.
 func (s *store) take(ctx context.Context, l lease, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	got, err := s.put(ctx, l.heldBy(want, ttl, time.Now()))
 	switch {
-	case errors.Is(err, kubeapi.ErrNotFound): // the namespace
+	case errors.Is(err, kubeapi.ErrNotFound): // the namespace does not exist
 		return want, fmt.Errorf("%w: %w", recipes.ErrInvalid, err)
 	case err != nil:
 		return want, err
@@ -92,7 +92,7 @@ func (s *store) take(ctx context.Context, l lease, want driver.Lease, ttl time.D
 // Renew implements driver.Leaser. Creation is the only write without a precondition, so a late one can
 // bring back a Lease that was deleted. That Lease has the hold's ID, but a new UID.
 func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration) error {
-	defer s.reconnectIfLate(ctx)
+	defer s.reconnectOnTimeout(ctx)
 	return s.whileHeld(ctx, hold, func(l lease) error {
 		if uid, _ := s.granted.Load(hold.ID); uid != l.UID {
 			return driver.ErrGone
@@ -102,11 +102,11 @@ func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration)
 	})
 }
 
-// Release implements driver.Leaser. It deletes the Lease if it can: locks with ever new names would
+// Release implements driver.Leaser. It deletes the Lease if it can, because locks with unique names would otherwise
 // fill the cluster's etcd.
 func (s *store) Release(ctx context.Context, hold driver.Lease) error {
 	err := s.whileHeld(ctx, hold, func(l lease) error {
-		if l.disposable() {
+		if l.deletable() {
 			if err := s.delete(ctx, l); !errors.Is(err, driver.ErrDenied) {
 				return err
 			}
@@ -120,18 +120,18 @@ func (s *store) Release(ctx context.Context, hold driver.Lease) error {
 	return err
 }
 
-// whileHeld calls write with the Lease as it was last seen, and then as it is, until that meets no
-// other change or the hold is gone.
+// whileHeld calls write with the cached Lease. After a conflict it rereads the Lease and retries, until the write goes
+// through or the hold is gone.
 func (s *store) whileHeld(ctx context.Context, hold driver.Lease, write func(lease) error) (err error) {
-	for now, read := s.seen.of(hold.Name), false; ; read = true {
-		if now.id() == hold.ID {
-			if err := write(now.lease); !errors.Is(err, kubeapi.ErrConflict) && !errors.Is(err, kubeapi.ErrNotFound) {
+	for current, read := s.seen.get(hold.Name), false; ; read = true {
+		if current.id() == hold.ID {
+			if err := write(current.lease); !errors.Is(err, kubeapi.ErrConflict) && !errors.Is(err, kubeapi.ErrNotFound) {
 				return err
 			}
 		} else if read {
 			return driver.ErrGone
 		}
-		if now, err = s.get(ctx, hold.Name); err != nil {
+		if current, err = s.get(ctx, hold.Name); err != nil {
 			return err
 		}
 	}
@@ -139,14 +139,14 @@ func (s *store) whileHeld(ctx context.Context, hold driver.Lease, write func(lea
 
 // List implements driver.Leaser.
 func (s *store) List(ctx context.Context, scope driver.Scope) (holds []driver.Lease, err error) {
-	add := func(name string, seen sighting) {
+	add := func(name string, seen observation) {
 		if left := seen.left(); left > 0 {
 			holds = append(holds, seen.toDriver(name, left))
 		}
 	}
 	if !scope.Prefix {
-		now, err := s.get(ctx, scope.Name)
-		add(scope.Name, now)
+		current, err := s.get(ctx, scope.Name)
+		add(scope.Name, current)
 		return holds, err
 	}
 	for next := ""; ; {
@@ -159,7 +159,7 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (holds []driver.Le
 		}
 		for _, l := range page.Items {
 			if name := l.lockName(); strings.HasPrefix(name, scope.Name) {
-				add(name, s.seen.note(l))
+				add(name, s.seen.observe(l))
 			}
 		}
 		if next = page.Metadata.Continue; next == "" {
@@ -168,20 +168,20 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (holds []driver.Le
 	}
 }
 
-// get reads the Lease of a lock, linearizably.
-func (s *store) get(ctx context.Context, name string) (sighting, error) {
+// get reads a lock's Lease linearizably.
+func (s *store) get(ctx context.Context, name string) (observation, error) {
 	var l lease
 	switch err := s.api.Do(ctx, http.MethodGet, s.path+"/"+LeaseName(name), nil, &l); {
 	case errors.Is(err, kubeapi.ErrNotFound):
-		l = absent(name)
+		l = newLease(name)
 	case err != nil:
-		return sighting{}, err
+		return observation{}, err
 	}
-	return s.seen.note(l), nil
+	return s.seen.observe(l), nil
 }
 
-// put creates a Lease, or replaces the version that it was made from. Its UID keeps the server from
-// creating one anew that was deleted.
+// put creates l, or replaces the version that l was derived from. The UID in l prevents the server from recreating a
+// Lease that was deleted.
 func (s *store) put(ctx context.Context, l lease) (written lease, err error) {
 	method, path := http.MethodPost, s.path
 	if l.exists() {
@@ -189,24 +189,24 @@ func (s *store) put(ctx context.Context, l lease) (written lease, err error) {
 	}
 	l.APIVersion, l.Kind = apiVersion, "Lease"
 	if err = s.api.Do(ctx, method, path, l, &written); err == nil {
-		s.seen.note(written)
+		s.seen.observe(written)
 	}
 	return written, err
 }
 
-// delete removes that version of a Lease.
+// delete deletes the Lease if it is still at l's version.
 func (s *store) delete(ctx context.Context, l lease) error {
-	only := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion}}
-	err := s.api.Do(ctx, http.MethodDelete, s.path+"/"+l.Name, only, nil)
+	opts := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion}}
+	err := s.api.Do(ctx, http.MethodDelete, s.path+"/"+l.Name, opts, nil)
 	if err == nil {
-		s.seen.note(l.released())
+		s.seen.observe(l.released())
 	}
 	return err
 }
 
-// reconnectIfLate gives up the connection after a request that ran out of time. All requests share
-// it, and client-go takes 45 s to find that it is dead, while another API server could renew the lock.
-func (s *store) reconnectIfLate(ctx context.Context) {
+// reconnectOnTimeout drops the connection after a request timed out. All requests share that connection, and client-go
+// takes 45 s to detect that it is dead, during which another API server could have renewed the lock.
+func (s *store) reconnectOnTimeout(ctx context.Context) {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.api.Disconnect()
 	}

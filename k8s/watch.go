@@ -12,12 +12,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// watchPause is the time before a watch begins again, about.
-const watchPause = time.Second
+// watchRetryDelay is the delay before a watch restarts, before jitter.
+const watchRetryDelay = time.Second
 
-// Releases implements driver.ReleaseWatcher. The server ends each watch within an hour, and a candidate
-// waits for months, so it watches again and again. It wakes the waiter each time that a watch has begun,
-// for what was missed before.
+// Releases implements driver.ReleaseWatcher. The server ends every watch within an hour, while a candidate can wait for
+// months, so the watch is restarted indefinitely. Each new watch wakes the waiter, in case it missed a release.
 func (s *store) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
 	released := make(chan struct{}, 1)
 	wake := func() {
@@ -26,27 +25,27 @@ func (s *store) Releases(ctx context.Context, name string) (<-chan struct{}, err
 		default:
 		}
 	}
-	// From version 0 a watch begins at once, with whatever the server's cache has.
+	// With resourceVersion=0, the watch starts immediately from the server's cache.
 	path := s.path + "?watch=true&resourceVersion=0&fieldSelector=metadata.name%3D" + LeaseName(name)
 	s.watches.Go(func() {
 		defer close(released)
-		for ; ctx.Err() == nil; retry.Sleep(ctx, retry.Jitter(watchPause)) {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, retry.Jitter(watchRetryDelay)) {
 			events, err := s.api.Stream(ctx, http.MethodGet, path, nil)
 			if errors.Is(err, driver.ErrDenied) {
 				return // the waiter polls
 			}
 			if err == nil {
 				wake()
-				s.follow(events, name, wake)
+				s.consumeWatch(events, name, wake)
 			}
 		}
 	})
 	return released, nil
 }
 
-// follow reads one watch to its end. It notes renewals too, so that the TTL of a holder that dies
-// counts from its last one, and not from the waiter's next look.
-func (s *store) follow(events io.ReadCloser, name string, wake func()) {
+// consumeWatch reads one watch until it ends. It also records renewals, so that a dead holder's TTL counts from its
+// last renewal rather than from the waiter's next poll.
+func (s *store) consumeWatch(events io.ReadCloser, name string, wake func()) {
 	defer events.Close()
 	for stream := json.NewDecoder(events); ; {
 		var event struct {
@@ -60,8 +59,8 @@ func (s *store) follow(events io.ReadCloser, name string, wake func()) {
 		if event.Type == "DELETED" {
 			l = l.released()
 		}
-		if l.revision() > s.seen.of(name).revision() { // the cache can be behind what was read
-			s.seen.note(l)
+		if l.revision() > s.seen.get(name).revision() { // the server's cache can lag behind a direct read
+			s.seen.observe(l)
 		}
 		if l.id() == "" {
 			wake()
