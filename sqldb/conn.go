@@ -9,31 +9,31 @@ import (
 	"time"
 )
 
-// The pauses between retries after conflicts.
+// Backoff bounds for retries after a transaction conflict.
 const (
-	firstPause = time.Millisecond
-	lastPause  = 50 * time.Millisecond
+	minBackoff = time.Millisecond
+	maxBackoff = 50 * time.Millisecond
 )
 
-// do runs a request on one connection of the pool. It retries while the request conflicts with other
-// transactions, as it can above the isolation level READ COMMITTED and on clusters.
+// do runs a request on one pooled connection. It retries if the request conflicts with another transaction, which can
+// happen on clusters and at isolation levels stricter than READ COMMITTED.
 func (s *Store) do(ctx context.Context, request func(*sql.Conn) error) error {
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
-		err := s.skipStale(ctx, request)
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		err := s.retryStale(ctx, request)
 		if err == nil || s.dialect.Conflict == nil || !s.dialect.Conflict(err) {
-			return s.failed(err)
+			return s.mapError(err)
 		}
 		select {
 		case <-ctx.Done():
-			return s.failed(err)
-		case <-time.After(rand.N(pause)):
+			return s.mapError(err)
+		case <-time.After(rand.N(backoff)):
 		}
 	}
 }
 
-// skipStale retries a request that fails on a stale connection until the pool has had to open a new one. After a
-// failover, that one reaches the new primary. The failed statement has changed nothing, so the retry is safe.
-func (s *Store) skipStale(ctx context.Context, request func(*sql.Conn) error) error {
+// retryStale retries a request that fails on a stale connection until the pool has opened a new one, which reaches the
+// new primary after a failover. Retrying is safe because the failed statement had no effect.
+func (s *Store) retryStale(ctx context.Context, request func(*sql.Conn) error) error {
 	stale, err := s.attempt(ctx, request)
 	if !stale {
 		return err
@@ -44,14 +44,14 @@ func (s *Store) skipStale(ctx context.Context, request func(*sql.Conn) error) er
 	return err
 }
 
-// attempt runs a request once. It reports whether the connection was broken or led to a read-only
-// server, and has then removed it from the pool.
+// attempt runs a request once. If the connection is broken or its server is read-only, attempt removes the connection
+// from the pool and reports it as stale.
 func (s *Store) attempt(ctx context.Context, request func(*sql.Conn) error) (stale bool, err error) {
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = conn.Close() }() // it fails if the connection was discarded
+	defer func() { _ = conn.Close() }() // fails if the connection was discarded
 	if s.dialect.Check != nil {
 		err = s.dialect.Check(ctx, conn)
 	}
@@ -70,5 +70,5 @@ func (s *Store) attempt(ctx context.Context, request func(*sql.Conn) error) (sta
 
 // discard closes a connection instead of returning it to the pool.
 func discard(conn *sql.Conn) {
-	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // returns that error
+	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // Raw only returns the same error
 }

@@ -38,8 +38,7 @@ type Options struct {
 	Lease recipes.LeaseOptions
 }
 
-// isPlainTable reports whether a name of a table, or of a schema and a table, needs no
-// quoting in any database.
+// isPlainTable reports whether name has the form "table" or "schema.table" and needs no quoting in any database.
 func isPlainTable(name string) bool {
 	parts := strings.Split(name, ".")
 	for _, part := range parts {
@@ -131,12 +130,12 @@ type Store struct {
 	db      *sql.DB
 	dialect Dialect
 	table   string
-	owned   bool // the db is closed with the store
+	owned   bool // Close also closes db
 
 	existing bool        // Options.Existing
-	listed   atomic.Bool // List has seen the table
+	listed   atomic.Bool // List has succeeded at least once
 
-	acquire, release func() string // the statements that each lock needs, made when first used
+	acquire, release func() string // hot-path statements, built on first use
 }
 
 var (
@@ -181,7 +180,7 @@ func Migrate(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 		return err
 	}
 	err = create(ctx, db, d, table)
-	if err != nil { // PostgreSQL fails if another client has just created the table, which exists then
+	if err != nil { // PostgreSQL fails if another client creates the table concurrently
 		err = create(ctx, db, d, table)
 	}
 	if err != nil {
@@ -205,14 +204,14 @@ func create(ctx context.Context, db *sql.DB, d Dialect, table string) error {
 	return nil
 }
 
-// addIndex makes the index if it can, over a connection that nobody uses after it: the
-// statements may change what holds for the session.
+// addIndex tries to create the index. It discards the connection afterward, because the statements can change session
+// settings.
 func addIndex(ctx context.Context, db *sql.DB, d Dialect, table string) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return
 	}
-	defer func() { _ = conn.Close() }() // it fails if it is closed already
+	defer func() { _ = conn.Close() }() // fails if the connection was discarded
 	var one int
 	if err := conn.QueryRowContext(ctx, d.Indexed(table)).Scan(&one); !errors.Is(err, sql.ErrNoRows) {
 		return
@@ -225,8 +224,7 @@ func addIndex(ctx context.Context, db *sql.DB, d Dialect, table string) {
 	discard(conn)
 }
 
-// maxConns is how many connections a client has that was dialled: for requests, none of
-// which is long.
+// maxConns is the pool size of a client created by Dial. Requests are short, so a few connections are enough.
 const maxConns = 4
 
 // Bound limits db to 4 connections. The Dial functions call it on the pools that they open.
@@ -246,16 +244,16 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout(o))
 	defer cancel()
-	look := func() error {
+	checkTable := func() error {
 		_, err := s.List(ctx, driver.Scope{})
 		return err
 	}
-	err = look()
-	if errors.Is(err, recipes.ErrInvalid) && (o == nil || !o.Existing) { // there is no table
-		if err = Migrate(ctx, db, d, o); err != nil && look() == nil {
-			return nil // another has made it
+	err = checkTable()
+	if errors.Is(err, recipes.ErrInvalid) && (o == nil || !o.Existing) { // the table is missing
+		if err = Migrate(ctx, db, d, o); err != nil && checkTable() == nil {
+			return nil // another client created it
 		}
-		if err = s.failed(err); errors.Is(err, driver.ErrDenied) {
+		if err = s.mapError(err); errors.Is(err, driver.ErrDenied) {
 			err = reach.Denied(err, fmt.Sprintf("cannot create the lock table %s: %v: as a user with the CREATE privilege, "+
 				"call %s.Migrate or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
 		}
@@ -298,8 +296,8 @@ func (s *Store) Close() error {
 	return s.db.Close()
 }
 
-// failed is the driver's error for one of the database.
-func (s *Store) failed(err error) error {
+// mapError converts a database error to the corresponding error of package driver.
+func (s *Store) mapError(err error) error {
 	if errors.Is(err, driver.ErrTaken) || errors.Is(err, driver.ErrGone) {
 		return err
 	}
@@ -307,17 +305,17 @@ func (s *Store) failed(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	if known := s.dialect.Classify(err); known != nil {
-		return known
+	if mapped := s.dialect.Classify(err); mapped != nil {
+		return mapped
 	}
-	if err.Error() == closedDB {
+	if err.Error() == closedDBMessage {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
 	return err
 }
 
-// closedDB is what package sql says of a DB that was closed, by an error of no name.
-const closedDB = "sql: database is closed"
+// closedDBMessage is the text of the unexported error that database/sql returns for a closed DB.
+const closedDBMessage = "sql: database is closed"
 
 // Acquire implements driver.Leaser.
 func (s *Store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
@@ -339,7 +337,7 @@ func (s *Store) acquireOn(ctx context.Context, conn *sql.Conn, want driver.Lease
 		if err != nil {
 			return want, err
 		}
-		got, err := s.acquired(ctx, conn, want, want.Name)
+		got, err := s.runAcquire(ctx, conn, want, want.Name)
 		if taken > 0 || got.ID != "" && got.ID != want.ID || err != nil && !errors.Is(err, driver.ErrTaken) {
 			return got, err
 		}
@@ -350,7 +348,7 @@ func (s *Store) acquireOn(ctx context.Context, conn *sql.Conn, want driver.Lease
 		err := conn.QueryRowContext(ctx, s.dialect.Held(s.table), want.Name, want.ID).Scan(&one)
 		switch {
 		case err == nil:
-			return s.acquired(ctx, conn, want, want.Name)
+			return s.runAcquire(ctx, conn, want, want.Name)
 		case !errors.Is(err, sql.ErrNoRows):
 			return want, err
 		}
@@ -361,13 +359,14 @@ func (s *Store) acquireOn(ctx context.Context, conn *sql.Conn, want driver.Lease
 		}
 		args = args[:1]
 	}
-	return s.acquired(ctx, conn, want, args...)
+	return s.runAcquire(ctx, conn, want, args...)
 }
 
-// acquired returns the lease as it is after an attempt to get it, and ErrTaken if it is another.
-func (s *Store) acquired(ctx context.Context, conn *sql.Conn, want driver.Lease, args ...any) (driver.Lease, error) {
+// runAcquire runs the Acquire query and returns the resulting lease. It returns ErrTaken if the lease belongs to
+// another owner.
+func (s *Store) runAcquire(ctx context.Context, conn *sql.Conn, want driver.Lease, args ...any) (driver.Lease, error) {
 	got := driver.Lease{Name: want.Name}
-	err := scan(conn.QueryRowContext(ctx, s.acquire(), args...), &got)
+	err := scanLease(conn.QueryRowContext(ctx, s.acquire(), args...), &got)
 	if errors.Is(err, sql.ErrNoRows) || err == nil && got.ID != want.ID {
 		return got, driver.ErrTaken
 	}
@@ -378,9 +377,9 @@ func (s *Store) acquired(ctx context.Context, conn *sql.Conn, want driver.Lease,
 // lockctl writes are always shorter.
 const LongestValue = "131072"
 
-// scan reads what is known of a lease, after the columns that go into first. Another program can have
-// written any of it.
-func scan(row interface{ Scan(...any) error }, l *driver.Lease, first ...any) error {
+// scanLease scans a row's leading columns into first, and the remaining columns into l. It clamps the values, because
+// another program may have written them.
+func scanLease(row interface{ Scan(...any) error }, l *driver.Lease, first ...any) error {
 	var value string
 	var token, locked, left int64
 	if err := row.Scan(append(first, &l.ID, &token, &value, &locked, &left)...); err != nil {
@@ -393,7 +392,7 @@ func scan(row interface{ Scan(...any) error }, l *driver.Lease, first ...any) er
 
 // Renew implements driver.Leaser.
 func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	err := s.change(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
+	err := s.updateRow(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
 	if errors.Is(err, recipes.ErrNoStore) { // ErrSessionOver makes the hold's error include the text
 		return &reach.Error{Text: "table " + s.table + " no longer exists", Kind: driver.ErrSessionOver, Cause: driver.ErrGone}
 	}
@@ -402,11 +401,11 @@ func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 
 // Release implements driver.Leaser.
 func (s *Store) Release(ctx context.Context, l driver.Lease) error {
-	return s.change(ctx, s.release(), l.Name, l.ID, int64(l.Token))
+	return s.updateRow(ctx, s.release(), l.Name, l.ID, int64(l.Token))
 }
 
-// change executes a statement that changes one row, or returns ErrGone.
-func (s *Store) change(ctx context.Context, statement string, args ...any) error {
+// updateRow executes a statement that changes one row. It returns ErrGone if no row matches.
+func (s *Store) updateRow(ctx context.Context, statement string, args ...any) error {
 	return s.do(ctx, func(conn *sql.Conn) error {
 		if s.dialect.Queried {
 			var done any
@@ -444,7 +443,7 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 		defer rows.Close()
 		for rows.Next() {
 			var l driver.Lease
-			if err := scan(rows, &l, &l.Name); err != nil {
+			if err := scanLease(rows, &l, &l.Name); err != nil {
 				return err
 			}
 			leases = append(leases, l)

@@ -17,14 +17,14 @@ import (
 type Source struct {
 	url      url.URL
 	password *reload.Password
-	sure     bool // the URL has the password, or names its file
+	explicit bool // the URL contains the password or names a password file
 }
 
 // Password returns the password for a new connection. The found argument is the password that the database/sql
 // driver found by itself, or "". It takes precedence over LOCKCTL_PASSWORD, but not over a password or
 // password-file in the URL.
 func (s *Source) Password(found string) string {
-	if password := s.password.Now(); password != "" && (s.sure || found == "") {
+	if password := s.password.Now(); password != "" && (s.explicit || found == "") {
 		return password
 	}
 	return found
@@ -35,7 +35,7 @@ func (s *Source) Take(name string) string {
 	values := s.url.Query()
 	text := values.Get(name)
 	values.Del(name)
-	s.url.RawQuery = encode(values)
+	s.url.RawQuery = encodeQuery(values)
 	return text
 }
 
@@ -57,8 +57,8 @@ func ParseURL(raw string, opts *Options, schemes ...string) (*url.URL, *Options,
 	return source.URL(), o, nil
 }
 
-// longestURL is far more than one with several servers and all parameters has.
-const longestURL = 64 << 10
+// maxURLLength is far larger than a URL with several servers and every parameter.
+const maxURLLength = 64 << 10
 
 // ReadURL parses a database URL such as "postgres://user@host:5432/db?ttl=15s", whose scheme must be one of
 // schemes. It returns a copy of opts in which the parameters ttl, poll and table fill in any unset fields.
@@ -73,69 +73,69 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if opts != nil {
 		o = *opts
 	}
-	if len(raw) > longestURL {
-		return nil, nil, invalid("is longer than 64 KiB")
+	if len(raw) > maxURLLength {
+		return nil, nil, invalidURL("is longer than 64 KiB")
 	}
 	raw, user := backendurl.CutUser(raw)
 	u, err := url.Parse(raw)
 	switch {
-	case strings.Contains(raw, "#"): // what follows would be left out
-		return nil, nil, invalid("must not contain a #: encode it as %23 in a name or password")
+	case strings.Contains(raw, "#"): // url.Parse would drop the rest as a fragment
+		return nil, nil, invalidURL("must not contain a #: encode it as %23 in a name or password")
 	case err != nil:
-		return nil, nil, invalid("cannot be parsed: " + backendurl.Encode)
+		return nil, nil, invalidURL("cannot be parsed: " + backendurl.Encode)
 	}
 	known := false
 	for _, s := range schemes {
 		known = known || u.Scheme == s
 	}
 	if !known {
-		return nil, nil, invalid("must begin with " + strings.Join(schemes, ": or ") + ":")
+		return nil, nil, invalidURL("must begin with " + strings.Join(schemes, ": or ") + ":")
 	}
 	values, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return nil, nil, invalid("has invalid parameters: separate them with &")
+		return nil, nil, invalidURL("has invalid parameters: separate them with &")
 	}
 	for name := range values {
-		if strings.Contains(name, "@") { // the rest of a password
-			return nil, nil, invalid("has invalid parameters: " + backendurl.Encode)
+		if strings.Contains(name, "@") { // probably the tail of an unescaped password
+			return nil, nil, invalidURL("has invalid parameters: " + backendurl.Encode)
 		}
 	}
-	own := func(name string) string {
+	take := func(name string) string {
 		v := values.Get(name)
 		values.Del(name)
 		return v
 	}
 	for name, into := range map[string]*time.Duration{"ttl": &o.Lease.TTL, "poll": &o.Lease.Poll} {
-		text := own(name)
+		text := take(name)
 		if text == "" || *into != 0 {
 			continue
 		}
 		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return nil, nil, invalid(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationProblem(text)))
+			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationProblem(text)))
 		}
 	}
-	if table := own("table"); table != "" && o.Table == "" {
+	if table := take("table"); table != "" && o.Table == "" {
 		o.Table = table
 	}
-	file, inURL := own("password-file"), ""
+	file, inURL := take("password-file"), ""
 	if inURL, _ = user.Password(); inURL != "" && file != "" {
-		return nil, nil, invalid("has both a password and a password-file: specify only one")
+		return nil, nil, invalidURL("has both a password and a password-file: specify only one")
 	}
 	password, err := reload.NewPassword(file, cmp.Or(inURL, os.Getenv("LOCKCTL_PASSWORD")))
 	if err != nil {
-		return nil, nil, invalid("has an invalid password-file: " + err.Error())
+		return nil, nil, invalidURL("has an invalid password-file: " + err.Error())
 	}
-	if name := cmp.Or(own("user"), user.Username()); name != "" {
+	if name := cmp.Or(take("user"), user.Username()); name != "" {
 		u.User = url.User(name)
 	}
-	u.RawQuery = encode(values)
-	return &Source{url: *u, password: password, sure: file != "" || inURL != ""}, &o, nil
+	u.RawQuery = encodeQuery(values)
+	return &Source{url: *u, password: password, explicit: file != "" || inURL != ""}, &o, nil
 }
 
-// encode writes parameters as the drivers read them: pgx takes a + for one, and that of MySQL takes
-// some as they are.
-func encode(values url.Values) string {
+// encodeQuery encodes parameters so that both SQL drivers parse them correctly: pgx treats "+" literally, and the MySQL
+// driver does not unescape some values.
+func encodeQuery(values url.Values) string {
 	return strings.NewReplacer("+", "%20", "%2C", ",").Replace(values.Encode())
 }
 
-func invalid(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }
+func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

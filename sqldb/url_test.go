@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// FuzzParseURL has anything be a URL: what is read of one is read the same again, and no error has a password.
+// FuzzParseURL checks that a parsed URL survives a round trip, and that any error is a short ErrInvalid.
 func FuzzParseURL(f *testing.F) {
 	f.Add("postgres://ann:secret@db:5432/app?ttl=15s&poll=1s&table=a.b&sslmode=disable")
 	f.Add("sqlite:/var/lib/app/locks.db?ttl=15s")
@@ -20,7 +20,7 @@ func FuzzParseURL(f *testing.F) {
 	f.Add("postgres://a%zz:%@[::1/?%")
 	f.Fuzz(func(t *testing.T, raw string) {
 		if plain, err := url.QueryUnescape(raw); err == nil && strings.Contains(plain, "password") {
-			return // it could name any file
+			return // password-file could name any file
 		}
 		u, o, err := sqldb.ParseURL(raw, nil, "postgres", "mysql", "sqlite")
 		if err != nil {

@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCertificateName has the server's certificate checked for the name in the URL.
-func TestCertificateName(t *testing.T) {
+func TestTLSServerNameComesFromURL(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]struct{ addr, name string }{
 		"mysql://u@db.example/a?tls=true":      {"db.example:3306", "db.example"},
@@ -17,7 +16,7 @@ func TestCertificateName(t *testing.T) {
 	} {
 		u, err := url.Parse(raw)
 		require.NoError(t, err)
-		config, err := readConfig(u)
+		config, err := parseConfig(u)
 		require.NoError(t, err)
 		require.Equal(t, want.addr, config.Addr)
 		require.Equal(t, want.name, config.TLS.ServerName)

@@ -1,7 +1,6 @@
 package mysql_test
 
 import (
-	"database/sql"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -37,16 +36,11 @@ func TestOvertakenRenewal(t *testing.T) {
 	t.Parallel()
 	server, ctx := mariaserver.Start(t), testwait.Within(t)
 	database := server.Database(t)
-	c, err := mysql.Dial(ctx, "mysql://root@"+server.Addr()+"/"+database+"?ttl=1h", nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
+	c := dial(t, "mysql://root@"+server.Addr()+"/"+database+"?ttl=1h")
+	m := newMutex(t, c, "job")
 	hold := locktest.Lock(t, m.Lock)
 
-	db, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+database)
-	require.NoError(t, err)
-	defer db.Close()
+	db := openAsRoot(t, server, database)
 	later, err := db.BeginTx(ctx, nil)
 	require.NoError(t, err)
 	const expiry = "SELECT expires_at FROM distributed_locks FOR UPDATE"
@@ -76,11 +70,8 @@ func TestPublishInEveryMode(t *testing.T) {
 		"charset=latin1", "collation=utf8mb4_bin",
 	} {
 		ctx := testwait.Within(t)
-		c, err := mysql.Dial(ctx, "mysql://root@"+server.Addr()+"/"+server.Database(t)+"?ttl=1h&"+params, nil)
-		require.NoError(t, err, params)
-		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		m, err := c.Mutex("job", nil)
-		require.NoError(t, err)
+		c := dial(t, "mysql://root@"+server.Addr()+"/"+server.Database(t)+"?ttl=1h&"+params)
+		m := newMutex(t, c, "job")
 		hold := locktest.Lock(t, m.Lock)
 		for _, value := range []string{"z", "é", "a"} {
 			require.NoError(t, hold.Publish(ctx, value), params)

@@ -13,20 +13,19 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// columns are read also where another program has left them empty, in a table that lets it, or with a date
-// of zeros.
+// columns selects a lease. It tolerates NULLs and zero dates, which another program may have written.
 const columns = `COALESCE(id, LEFT('-', 0)), COALESCE(token, 0), LEFT(COALESCE(locked_by, LEFT('-', 0)), ` + sqldb.LongestValue + `),
 	COALESCE(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', locked_at), 0),
 	COALESCE(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), expires_at), 250000000000000000)`
 
-// dialect is that of MySQL 8 and MariaDB 10.3, and later.
+// dialect returns the dialect for MySQL 8 or later and MariaDB 10.3 or later.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:   "mysql",
 		DDL:      ddl,
 		Prepare:  prepare,
 		Take:     take,
-		Acquire:  acquired,
+		Acquire:  acquire,
 		Renew:    renew,
 		Release:  release,
 		Get:      func(table string) string { return list(table, "name = ?") },
@@ -52,8 +51,8 @@ func ddl(table string) []string {
 ) ENGINE=InnoDB`, table)}
 }
 
-// index does not wait for a transaction that uses the table, as everybody else would have to
-// wait for it meanwhile.
+// index returns the statements that add the index. The short timeout keeps ALTER TABLE from waiting for a long
+// transaction, which would block all other clients in the meantime.
 func index(table string) []string {
 	return []string{"SET SESSION lock_wait_timeout = 1", fmt.Sprintf("ALTER TABLE %s ADD KEY holder (name, token, id)", table)}
 }
@@ -67,70 +66,70 @@ func indexed(table string) string {
 WHERE table_schema = %s AND table_name = '%s' AND index_name = 'holder' LIMIT 1`, schema, name)
 }
 
-// empty is a text without characters in every sql_mode: with EMPTY_STRING_IS_NULL the literal is NULL.
-const empty = `LEFT('-', 0)`
+// emptyString is an empty string in every sql_mode. With EMPTY_STRING_IS_NULL, an empty literal is NULL.
+const emptyString = `LEFT('-', 0)`
 
 // clockToken is the lower bound of a new token, so that tokens keep increasing after rows are lost or restored.
 const clockToken = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`
 
-// take reads no column that it assigns before: depending on sql_mode, such a column has its
-// old value or the new one.
+// take returns the statement that acquires a free row. It never reads a column after assigning it, because sql_mode
+// determines whether such a read sees the old value or the new one.
 func take(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET token = GREATEST(COALESCE(token, 0) + 1, `+clockToken+`), locked_at = UTC_TIMESTAMP(6), locked_by = ?, id = ?,
 	expires_at = DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)
-WHERE name = ? AND (id = `+empty+` OR id IS NULL OR expires_at <= UTC_TIMESTAMP(6))`, table)
+WHERE name = ? AND (id = `+emptyString+` OR id IS NULL OR expires_at <= UTC_TIMESTAMP(6))`, table)
 }
 
-// leastExpiry is the lower bound of a renewed lease's expiry. UTC_TIMESTAMP is the time at which a statement started,
-// so one that was blocked would shorten a lease that a later one has extended. The microsecond makes the
-// row count as changed.
-const leastExpiry = `COALESCE(expires_at + INTERVAL 1 MICROSECOND, UTC_TIMESTAMP(6))`
+// minExpiry is the lower bound of a renewed lease's expiry. UTC_TIMESTAMP is the time at which a statement started, so
+// a blocked renewal could otherwise shorten a lease that a later one has extended. The extra microsecond makes the row
+// count as changed.
+const minExpiry = `COALESCE(expires_at + INTERVAL 1 MICROSECOND, UTC_TIMESTAMP(6))`
 
 func prepare(table string) string {
 	return fmt.Sprintf(`INSERT INTO %s (name, id, token, locked_by, locked_at, expires_at)
 VALUES (?, ?, `+clockToken+`, ?, UTC_TIMESTAMP(6), DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND))
-ON DUPLICATE KEY UPDATE expires_at = IF(id = VALUES(id), GREATEST(`+leastExpiry+`, VALUES(expires_at)), expires_at)`, table)
+ON DUPLICATE KEY UPDATE expires_at = IF(id = VALUES(id), GREATEST(`+minExpiry+`, VALUES(expires_at)), expires_at)`, table)
 }
 
-// acquired locks the row so that proxies which send reads to replicas send this one to the server
-// that writes: replicas may not know yet who has the lock.
-func acquired(table string) string {
+// acquire returns the query that reads the result of an acquisition. FOR UPDATE makes read/write-splitting proxies send
+// it to the primary, because a replica may not have seen the new holder yet.
+func acquire(table string) string {
 	return fmt.Sprintf("SELECT %s FROM %s WHERE name = ? FOR UPDATE", columns, table)
 }
 
-// renew keeps a newer value, in case the request is late: see driver.Supersedes.
+// renew returns the renewal statement. A delayed renewal does not overwrite a newer value; see driver.Supersedes.
 func renew(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(`+leastExpiry+`, DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)),
-	locked_by = GREATEST(IF(INSTR(locked_by, '`+driver.RevisionPrefix+`') = 1, locked_by, `+empty+`), ?)
+	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(`+minExpiry+`, DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)),
+	locked_by = GREATEST(IF(INSTR(locked_by, '`+driver.RevisionPrefix+`') = 1, locked_by, `+emptyString+`), ?)
 WHERE name = ? AND id = ? AND token = ?`, table)
 }
 
 func release(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET id = `+empty+`, locked_by = `+empty+`, expires_at = UTC_TIMESTAMP(6)
+	return fmt.Sprintf(`UPDATE %s SET id = `+emptyString+`, locked_by = `+emptyString+`, expires_at = UTC_TIMESTAMP(6)
 WHERE name = ? AND id = ? AND ? IN (0, token)`, table)
 }
 
 func list(table, where string) string {
-	return fmt.Sprintf(`SELECT name, %s FROM %s WHERE %s AND id <> `+empty+` AND (expires_at <= UTC_TIMESTAMP(6)) IS NOT TRUE`, columns, table, where)
+	return fmt.Sprintf(`SELECT name, %s FROM %s WHERE %s AND id <> `+emptyString+` AND (expires_at <= UTC_TIMESTAMP(6)) IS NOT TRUE`, columns, table, where)
 }
 
-// guard locks the index's entry: a renewal does not change that, and whoever takes the lock does.
+// guard returns a query that locks only the index entry, which a takeover changes but a renewal does not.
 func guard(table string) string {
 	return fmt.Sprintf(`SELECT 1 FROM %s FORCE INDEX (holder) WHERE name = ? AND id = ? AND token = ? LOCK IN SHARE MODE`, table)
 }
 
-// guardRow is for a table without the index.
+// guardRow is like guard, but locks the whole row, so it needs no index.
 func guardRow(table string) string {
 	return fmt.Sprintf(`SELECT 1 FROM %s WHERE name = ? AND id = ? AND token = ? FOR UPDATE`, table)
 }
 
-// touch is for clusters in which several nodes take writes. Locks of rows hold on one node, but
-// if two have changed the same row, one of them can't commit.
+// touch returns a statement that modifies the lock's row. In a multi-primary cluster, row locks are local to one node,
+// but only one of two transactions that modify the same row can commit.
 func touch(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET locked_at = locked_at + INTERVAL 1 MICROSECOND WHERE name = ?`, table)
 }
 
-// The numbers of errors.
+// Server error numbers.
 const (
 	noDatabase       = 1046
 	noSuchDatabase   = 1049
@@ -142,11 +141,11 @@ const (
 	deniedCommand    = 1142
 	deniedColumn     = 1143
 	deniedPrivilege  = 1227
-	deniedPlugin     = 1698 // of MariaDB, as by unix_socket
+	deniedPlugin     = 1698 // MariaDB only, for example with the unix_socket plugin
 	accountLocked    = 3118
-	accountIsLocked  = 4151 // of MariaDB
+	accountIsLocked  = 4151 // MariaDB only
 	passwordExpired  = 1862
-	syntaxError      = 1064 // in what the URL has the driver set
+	syntaxError      = 1064 // in a SET statement that the driver built from URL parameters
 	noSuchVariable   = 1193
 	badValue         = 1231
 	badType          = 1232
@@ -154,36 +153,36 @@ const (
 	fixedVariable    = 1238
 	outOfRange       = 1690
 	changedSinceRead = 1020 // with innodb_snapshot_isolation
-	deadlock         = 1213 // also conflicts between nodes of a cluster
-	readOnlyOption   = 1290 // also of other options
+	deadlock         = 1213 // also reported for conflicts between cluster nodes
+	readOnlyOption   = 1290 // also reported for options other than read_only
 	readOnlySession  = 1792
 	readOnlyMode     = 1836
 )
 
-// numberOf is the number of the server's error, or 0.
-func numberOf(err error) uint16 {
-	var numbered *driversql.MySQLError
-	if !errors.As(err, &numbered) {
+// errorNumber returns the server's error number, or 0 if err is not a server error.
+func errorNumber(err error) uint16 {
+	var serverErr *driversql.MySQLError
+	if !errors.As(err, &serverErr) {
 		return 0
 	}
-	return numbered.Number
+	return serverErr.Number
 }
 
 func readOnly(err error) bool {
-	n := numberOf(err)
+	n := errorNumber(err)
 	return n == readOnlyOption || n == readOnlySession || n == readOnlyMode
 }
 
 func conflict(err error) bool {
-	n := numberOf(err)
+	n := errorNumber(err)
 	return n == deadlock || n == changedSinceRead
 }
 
 func classify(err error) error {
-	invalid := func(what string) error {
-		return &reach.Error{Text: fmt.Sprintf("%v: %s: %s", recipes.ErrInvalid, message(err), what), Kind: recipes.ErrInvalid, Cause: err}
+	invalid := func(advice string) error {
+		return &reach.Error{Text: fmt.Sprintf("%v: %s: %s", recipes.ErrInvalid, serverMessage(err), advice), Kind: recipes.ErrInvalid, Cause: err}
 	}
-	number := numberOf(err)
+	number := errorNumber(err)
 	if number == noSuchTable || number == noSuchDatabase {
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
 	}
@@ -201,19 +200,19 @@ func classify(err error) error {
 	case syntaxError, noSuchVariable, badValue, badType, badTimeZone, fixedVariable:
 		return invalid("the server rejected a parameter in the URL")
 	case deniedToDatabase:
-		return reach.Denied(err, message(err)+", or the database does not exist")
+		return reach.Denied(err, serverMessage(err)+", or the database does not exist")
 	case deniedToUser, deniedCommand, deniedColumn, deniedPrivilege, accountLocked, accountIsLocked, passwordExpired:
-		return reach.Denied(err, message(err))
+		return reach.Denied(err, serverMessage(err))
 	case deniedPlugin:
-		return reach.Denied(err, message(err)+": this user can log in without a password only from the server's own host")
+		return reach.Denied(err, serverMessage(err)+": this user can log in without a password only from the server's own host")
 	}
 	return nil
 }
 
-// message is what the server says, without the number.
-func message(err error) string {
-	if said := (*driversql.MySQLError)(nil); errors.As(err, &said) {
-		return said.Message
+// serverMessage returns the server's error message without the error number.
+func serverMessage(err error) string {
+	if serverErr := (*driversql.MySQLError)(nil); errors.As(err, &serverErr) {
+		return serverErr.Message
 	}
 	return err.Error()
 }

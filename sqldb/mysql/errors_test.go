@@ -11,12 +11,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestErrors has the servers' errors about users, databases and settings.
-func TestErrors(t *testing.T) {
+func TestClassifyMapsPermanentErrors(t *testing.T) {
 	t.Parallel()
 	for number, want := range map[uint16]struct {
 		kind error
-		says string
+		text string
 	}{
 		1044: {driver.ErrDenied, "refused"}, 1045: {driver.ErrDenied, "refused"}, 1142: {driver.ErrDenied, "refused"}, 1143: {driver.ErrDenied, "refused"},
 		1227: {driver.ErrDenied, "refused"}, 1862: {driver.ErrDenied, "refused"}, 3118: {driver.ErrDenied, "refused"}, 4151: {driver.ErrDenied, "refused"},
@@ -27,8 +26,8 @@ func TestErrors(t *testing.T) {
 	} {
 		err := classify(&driversql.MySQLError{Number: number, Message: "refused"})
 		require.ErrorIs(t, err, want.kind, number)
-		require.ErrorContains(t, err, want.says)
+		require.ErrorContains(t, err, want.text)
 	}
 	require.NoError(t, classify(&driversql.MySQLError{Number: 1040})) // too many connections
-	require.NoError(t, classify(errors.New("else")))
+	require.NoError(t, classify(errors.New("other")))
 }

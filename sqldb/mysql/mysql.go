@@ -51,7 +51,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	if err != nil {
 		return nil, err
 	}
-	config, err := readConfig(source.URL())
+	config, err := parseConfig(source.URL())
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 		backendurl.WarnUnprotected(o.Warn, []string{config.Addr}, "tls=true")
 	}
 	err = config.Apply(driversql.BeforeConnect(func(_ context.Context, config *driversql.Config) error {
-		config.Passwd, _ = source.URL().User.Password() // it may have been renewed
+		config.Passwd, _ = source.URL().User.Password() // the password may have been rotated
 		return nil
 	}))
 	if err != nil {
@@ -75,9 +75,9 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	if err != nil {
 		return nil, oneline.Join(err, db.Close())
 	}
-	at := reach.Service{Protocol: reach.MySQL, Servers: []string{config.Addr}}
-	err = at.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return explained(sqldb.Prepare(ctx, db, dialect(), o), config.User, source)
+	service := reach.Service{Protocol: reach.MySQL, Servers: []string{config.Addr}}
+	err = service.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+		return explainError(sqldb.Prepare(ctx, db, dialect(), o), config.User, source)
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())
@@ -85,14 +85,13 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	return client, nil
 }
 
-// explained is an error of the server's with what to do about a password, of which the server tells
-// only whether there was one.
-func explained(err error, user string, source *sqldb.Source) error {
-	_, has := source.URL().User.Password()
-	switch number := numberOf(err); {
+// explainError adds advice to authentication errors. The server reports only whether a password was sent.
+func explainError(err error, user string, source *sqldb.Source) error {
+	_, hasPassword := source.URL().User.Password()
+	switch number := errorNumber(err); {
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
-	case number == deniedToUser && !has:
+	case number == deniedToUser && !hasPassword:
 		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s", user, backendurl.GivePassword))
 	case number == deniedToUser:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", user))
@@ -102,8 +101,9 @@ func explained(err error, user string, source *sqldb.Source) error {
 	return err
 }
 
-// readConfig is the driver's configuration for a URL that has no parameters but the driver's.
-func readConfig(u *url.URL) (*driversql.Config, error) {
+// parseConfig converts a URL to the MySQL driver's configuration. The caller must have removed lockctl's own
+// parameters.
+func parseConfig(u *url.URL) (*driversql.Config, error) {
 	addr := u.Host
 	if u.Port() == "" {
 		addr = net.JoinHostPort(u.Hostname(), "3306")
@@ -113,12 +113,12 @@ func readConfig(u *url.URL) (*driversql.Config, error) {
 			return nil, &recipes.InvalidError{Field: "URL", Problem: problem}
 		}
 	}
-	// With the address, from which the driver takes the name that a certificate must have.
+	// Include the address, because the driver derives the TLS server name from it.
 	config, err := driversql.ParseDSN("tcp(" + addr + ")/?" + u.RawQuery)
 	if err != nil {
 		return nil, &recipes.InvalidError{Field: "URL", Problem: "has a server address that the MySQL driver rejects: " + err.Error()}
 	}
-	if !u.Query().Has("charset") { // say it all the same: the server may have a default of its own
+	if !u.Query().Has("charset") { // always set it, because the server may have a different default
 		charset, _, _ := strings.Cut(cmp.Or(config.Collation, "utf8mb4"), "_")
 		if err := config.Apply(driversql.Charset(charset, config.Collation)); err != nil {
 			return nil, err
@@ -138,11 +138,11 @@ func readConfig(u *url.URL) (*driversql.Config, error) {
 	return config, nil
 }
 
-// unsafe are the encodings in which a quotation mark can be a part of a character: the driver puts
-// names into its statements. It refuses their collations itself.
-var unsafe = regexp.MustCompile(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
+// unsafeCharsets matches the encodings in which a quote can be part of a multibyte character. They are unsafe because
+// the driver interpolates lock names into statements. The driver already rejects their collations.
+var unsafeCharsets = regexp.MustCompile(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
 
-// parameterProblem says what is wrong with one of the driver's parameters, or "".
+// parameterProblem describes what is wrong with a driver parameter, or returns "" if it is valid.
 func parameterProblem(parameter string) string {
 	name, value, _ := strings.Cut(parameter, "=")
 	switch strings.ToLower(name) {
@@ -151,19 +151,19 @@ func parameterProblem(parameter string) string {
 	case "password":
 		return "must not have a password parameter: use password-file= or LOCKCTL_PASSWORD"
 	case "charset", "character_set_client", "character_set_connection", "names":
-		if unsafe.MatchString(value) {
+		if unsafeCharsets.MatchString(value) {
 			return fmt.Sprintf("sets %s to %q, in which lock names cannot be escaped safely: omit it or use utf8mb4", name, value)
 		}
 	}
 	config, err := driversql.ParseDSN("/?" + parameter)
 	if err == nil {
-		config.InterpolateParams = true // for which not all collations are safe
+		config.InterpolateParams = true // makes the driver reject unsafe collations
 		_, err = driversql.NewConnector(config)
 	}
 	switch {
 	case err == nil:
 		return ""
-	case strings.HasPrefix(err.Error(), "time: "): // of a duration
+	case strings.HasPrefix(err.Error(), "time: "): // from time.ParseDuration
 		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationProblem(value))
 	}
 	return fmt.Sprintf("has an invalid %s: %v", name, err)
@@ -186,24 +186,24 @@ func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Opti
 // a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
 // *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
-	several, err := severalWriters(ctx, tx)
+	multiPrimary, err := isMultiPrimary(ctx, tx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("guard %q: %w", hold.Name(), err)
-	case several:
-		return guardNodes(ctx, tx, hold, opts)
+	case multiPrimary:
+		return guardMultiPrimary(ctx, tx, hold, opts)
 	}
 	d := dialect()
 	err = sqldb.GuardTx(ctx, tx, d, opts, hold)
-	if numberOf(err) == noSuchIndex {
+	if errorNumber(err) == noSuchIndex {
 		d.Guard = guardRow
 		err = sqldb.GuardTx(ctx, tx, d, opts, hold)
 	}
 	return err
 }
 
-// guardNodes is Guard where locks of rows hold on one node only.
-func guardNodes(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
+// guardMultiPrimary implements Guard for clusters in which row locks are local to one node.
+func guardMultiPrimary(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
 	d := dialect()
 	d.Guard = guardRow
 	if err := sqldb.GuardTx(ctx, tx, d, opts, hold); err != nil {
@@ -219,8 +219,8 @@ func guardNodes(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqld
 	return nil
 }
 
-// severalWriters reports whether more nodes than this one may take writes.
-func severalWriters(ctx context.Context, tx sqldb.Tx) (bool, error) {
+// isMultiPrimary reports whether other nodes may also accept writes.
+func isMultiPrimary(ctx context.Context, tx sqldb.Tx) (bool, error) {
 	rows, err := tx.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE variable_name IN
 ('wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode')`)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -21,6 +22,30 @@ import (
 )
 
 func TestMain(m *testing.M) { sqldbtest.Main(m, mysql.Dial) }
+
+// openAsRoot opens a database, whose name may be followed by DSN parameters.
+func openAsRoot(t testing.TB, server *mariaserver.Server, database string) *sql.DB {
+	t.Helper()
+	db, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+database)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
+}
+
+func dial(t testing.TB, url string) *recipes.LeaseClient {
+	t.Helper()
+	c, err := mysql.Dial(testwait.Within(t), url, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+func newMutex(t testing.TB, c *recipes.LeaseClient, name string) *recipes.LeaseMutex {
+	t.Helper()
+	m, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	return m
+}
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
@@ -35,11 +60,8 @@ func TestConformance(t *testing.T) {
 		Restart: server.Restart,
 		Open: func(t testing.TB) *sql.DB {
 			t.Helper()
-			// MariaDB has this on from 11.6.
-			db, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+name+"?innodb_snapshot_isolation=1")
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, db.Close()) })
-			return db
+			// Snapshot isolation is the default since MariaDB 11.6.
+			return openAsRoot(t, server, name+"?innodb_snapshot_isolation=1")
 		},
 		Client:  mysql.Open,
 		Migrate: mysql.Migrate,
@@ -63,23 +85,14 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// TestModes has servers that read statements differently: a lock that is used again is held.
-func TestModes(t *testing.T) {
+func TestReacquireInEverySQLMode(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	for _, mode := range []string{"ORACLE", "SIMULTANEOUS_ASSIGNMENT", "EMPTY_STRING_IS_NULL", "ANSI", "TRADITIONAL", ""} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			where := "mysql://root@" + server.Addr() + "/" + server.Database(t) + "?sql_mode=" + url.QueryEscape("'"+mode+"'")
-			mutex := func() *recipes.LeaseMutex {
-				c, err := mysql.Dial(testwait.Within(t), where, nil)
-				require.NoError(t, err)
-				t.Cleanup(func() { require.NoError(t, c.Close()) })
-				m, err := c.Mutex("job", nil)
-				require.NoError(t, err)
-				return m
-			}
-			a, b := mutex(), mutex()
+			dbURL := "mysql://root@" + server.Addr() + "/" + server.Database(t) + "?sql_mode=" + url.QueryEscape("'"+mode+"'")
+			a, b := newMutex(t, dial(t, dbURL), "job"), newMutex(t, dial(t, dbURL), "job")
 			for range 2 {
 				for _, m := range []struct{ holder, other *recipes.LeaseMutex }{{a, b}, {b, a}} {
 					hold, err := m.holder.Lock(testwait.Within(t))
@@ -93,14 +106,12 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestRenewedPassword has a password changed, in its file and on the server, while a lock is held.
-func TestRenewedPassword(t *testing.T) {
+// TestRotatedPasswordIsUsed changes the password, in its file and on the server, while a lock is held.
+func TestRotatedPasswordIsUsed(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	name := server.Database(t)
-	admin, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+name)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, admin.Close()) })
+	admin := openAsRoot(t, server, name)
 	file := filepath.Join(t.TempDir(), "password")
 	set := func(password string, statements ...string) {
 		require.NoError(t, os.WriteFile(file, []byte(password+"\n"), 0o600))
@@ -110,41 +121,31 @@ func TestRenewedPassword(t *testing.T) {
 		}
 	}
 	set("secret", "CREATE USER ann IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO ann")
-	c, err := mysql.Dial(testwait.Within(t), "mysql://ann@"+server.Addr()+"/"+name+"?password-file="+file, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
-	h, err := m.Lock(testwait.Within(t))
-	require.NoError(t, err)
+	c := dial(t, "mysql://ann@"+server.Addr()+"/"+name+"?password-file="+file)
+	h := locktest.Lock(t, newMutex(t, c, "job").Lock)
 	set("another", "SET PASSWORD FOR ann = PASSWORD('another')", "KILL USER ann")
 	require.NoError(t, h.Unlock(testwait.Within(t)))
 }
 
-func TestFailover(t *testing.T) {
+func TestClientFollowsFailover(t *testing.T) {
 	t.Parallel()
 	former, next := mariaserver.Start(t), mariaserver.Start(t)
 	name := former.Database(t)
 	require.Equal(t, name, next.Database(t))
 	exec := func(t testing.TB, server *mariaserver.Server, statements ...string) {
-		admin, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+name)
-		require.NoError(t, err)
-		defer admin.Close()
+		admin := openAsRoot(t, server, name)
 		for _, statement := range statements {
 			_, err := admin.Exec(statement)
 			require.NoError(t, err)
 		}
 	}
 	for _, server := range []*mariaserver.Server{former, next} {
-		exec(t, server, "CREATE USER ann", "GRANT ALL ON "+name+".* TO ann") // whom read_only is about
+		exec(t, server, "CREATE USER ann", "GRANT ALL ON "+name+".* TO ann") // root is exempt from read_only
 	}
 	sqldbtest.Failover{
 		Old: former.Addr(), New: next.Addr(),
 		Dial: func(t testing.TB, addr string) *recipes.LeaseClient {
-			c, err := mysql.Dial(testwait.Within(t), "mysql://ann@"+addr+"/"+name, nil)
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, c.Close()) })
-			return c
+			return dial(t, "mysql://ann@"+addr+"/"+name)
 		},
 		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
 			db, err := sql.Open("mysql", "ann@tcp("+addr+")/"+name)
@@ -158,7 +159,7 @@ func TestFailover(t *testing.T) {
 	}.Run(t)
 }
 
-// cluster is a database on two nodes that both take writes.
+// A cluster is a database on two writable nodes.
 type cluster struct {
 	urls    []string
 	dbs     []*sql.DB
@@ -171,9 +172,7 @@ func startCluster(t *testing.T) *cluster {
 	name := nodes[0].Database(t)
 	c := &cluster{}
 	for _, node := range nodes {
-		db, err := sql.Open("mysql", "root@tcp("+node.Addr()+")/"+name)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, db.Close()) })
+		db := openAsRoot(t, node, name)
 		testwait.Eventually(t, "the database on each node", func() bool { return db.Ping() == nil })
 		c.urls, c.dbs = append(c.urls, "mysql://root@"+node.Addr()+"/"+name), append(c.dbs, db)
 	}
@@ -182,31 +181,27 @@ func startCluster(t *testing.T) *cluster {
 	return c
 }
 
-// with is the cluster with a client on each node.
-func (c cluster) with(t *testing.T, ttl string) *cluster {
+// withClients returns a copy of the cluster with a new client on each node.
+func (c cluster) withClients(t *testing.T, ttl string) *cluster {
 	t.Helper()
 	c.clients = nil
 	for _, url := range c.urls {
 		client, err := mysql.Dial(testwait.Within(t), url+"?ttl="+ttl, nil)
 		require.NoError(t, err)
-		t.Cleanup(func() { _ = client.Close() }) // one is cut off
+		t.Cleanup(func() { _ = client.Close() }) // fails for a client that is blocked
 		c.clients = append(c.clients, client)
 	}
 	return &c
 }
 
-// lock takes the lock called name on a node.
+// lock acquires the named lock on a node.
 func (c *cluster) lock(t *testing.T, node int, name string) *recipes.Hold {
 	t.Helper()
-	m, err := c.clients[node].Mutex(name, nil)
-	require.NoError(t, err)
-	h, err := m.Lock(testwait.Within(t))
-	require.NoError(t, err)
-	return h
+	return locktest.Lock(t, newMutex(t, c.clients[node], name).Lock)
 }
 
-// write begins a transaction on a node that writes a value.
-func (c *cluster) write(t *testing.T, node, value int) *sql.Tx {
+// beginWrite starts a transaction on a node and inserts a value.
+func (c *cluster) beginWrite(t *testing.T, node, value int) *sql.Tx {
 	t.Helper()
 	tx, err := c.dbs[node].Begin()
 	require.NoError(t, err)
@@ -215,16 +210,16 @@ func (c *cluster) write(t *testing.T, node, value int) *sql.Tx {
 	return tx
 }
 
-func TestCluster(t *testing.T) {
+func TestMultiPrimaryCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	t.Run("guard waits", func(t *testing.T) { testGuardWaits(t, c.with(t, "2s")) })
-	t.Run("guard behind", func(t *testing.T) { testGuardBehind(t, c.with(t, "10m")) })
+	t.Run("takeover aborts guarded transaction", func(t *testing.T) { testTakeoverAbortsGuardedTx(t, c.withClients(t, "2s")) })
+	t.Run("guard on lagging node", func(t *testing.T) { testGuardOnLaggingNode(t, c.withClients(t, "10m")) })
 	t.Run("conflicts", func(t *testing.T) {
 		var clients []*recipes.LeaseClient
 		sqldbtest.Conflicts(t, func(testing.TB) *recipes.LeaseClient {
 			if len(clients) == 0 {
-				clients = c.with(t, "1m").clients // one on each node
+				clients = c.withClients(t, "1m").clients // one on each node
 			}
 			next := clients[0]
 			clients = clients[1:]
@@ -233,32 +228,32 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// testGuardWaits has the lock given away on one node while a guarded transaction is under way
-// on another: it can't commit.
-func testGuardWaits(t *testing.T, c *cluster) {
+// testTakeoverAbortsGuardedTx checks that a guarded transaction cannot commit after another node has granted the lock
+// to a different client.
+func testTakeoverAbortsGuardedTx(t *testing.T, c *cluster) {
 	hold := c.lock(t, 0, "job")
-	tx := c.write(t, 0, 1)
+	tx := c.beginWrite(t, 0, 1)
 	require.NoError(t, mysql.Guard(testwait.Within(t), tx, hold, nil))
-	next := c.lock(t, 1, "job") // the first can't renew, as it waits for its transaction
+	next := c.lock(t, 1, "job") // the first holder's renewals are blocked by its own transaction
 	require.Greater(t, next.Token(), hold.Token())
 	require.Error(t, tx.Commit())
 
-	tx = c.write(t, 1, 1)
+	tx = c.beginWrite(t, 1, 1)
 	require.NoError(t, mysql.Guard(testwait.Within(t), tx, next, nil))
 	require.NoError(t, tx.Commit())
 	require.NoError(t, next.Unlock(testwait.Within(t)))
 }
 
-// testGuardBehind has a former holder guard its transaction on a node that has not heard
-// yet that another has the lock, as it is busy with a large transaction from before that.
-func testGuardBehind(t *testing.T, c *cluster) {
+// testGuardOnLaggingNode checks that a former holder cannot commit a guarded transaction on a node that has not applied
+// the takeover yet. An earlier, large transaction makes the node lag.
+func testGuardOnLaggingNode(t *testing.T, c *cluster) {
 	_, err := c.dbs[1].Exec("CREATE TABLE large (n INTEGER PRIMARY KEY, text TEXT)")
 	require.NoError(t, err)
 	for value, rows := 10, 100_000; ; value, rows = value+1, 2*rows {
 		name := fmt.Sprint("job ", value)
 		hold := c.lock(t, 0, name)
 		var entry recipes.Entry
-		testwait.Eventually(t, "the other node to hear of the lock", func() bool {
+		testwait.Eventually(t, "the other node to replicate the lock", func() bool {
 			object, err := c.clients[1].Inspect(testwait.Within(t), name)
 			require.NoError(t, err)
 			if object.Gone() {
@@ -272,20 +267,20 @@ func testGuardBehind(t *testing.T, c *cluster) {
 		require.NoError(t, c.clients[1].Break(testwait.Within(t), name, entry))
 		next := c.lock(t, 1, name)
 
-		tx := c.write(t, 0, value)
-		guarded := mysql.Guard(testwait.Within(t), tx, hold, nil)
-		if guarded == nil { // it was behind
-			require.Error(t, tx.Commit(), "another had the lock")
+		tx := c.beginWrite(t, 0, value)
+		guardErr := mysql.Guard(testwait.Within(t), tx, hold, nil)
+		if guardErr == nil { // the node was lagging
+			require.Error(t, tx.Commit(), "another client held the lock")
 			require.NoError(t, next.Unlock(testwait.Within(t)))
 			return
 		}
-		t.Logf("%d rows were too few: %v", rows, guarded)
+		t.Logf("%d rows were too few: %v", rows, guardErr)
 		_ = tx.Rollback()
 		require.Less(t, rows, 10_000_000)
 	}
 }
 
-func TestPage(t *testing.T) {
+func TestDocsShowDDL(t *testing.T) {
 	t.Parallel()
 	sqldbtest.Page(t, "mysql.md", mysql.DDL)
 }

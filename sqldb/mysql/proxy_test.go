@@ -16,33 +16,29 @@ import (
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )
 
-// TestSplittingProxy has a proxy send reads to a replica that is behind: a lock is taken all the
-// same, and others are told who has it.
-func TestSplittingProxy(t *testing.T) {
+// TestLockThroughSplittingProxy checks that a client can acquire a lock, and that other clients see its holder, when a
+// proxy sends reads to a lagging replica.
+func TestLockThroughSplittingProxy(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	connector := func() sqldriver.Connector {
 		name := server.Database(t)
-		db, err := sql.Open("mysql", "root@tcp("+server.Addr()+")/"+name)
-		require.NoError(t, err)
-		defer db.Close()
+		db := openAsRoot(t, server, name)
 		require.NoError(t, mysql.Migrate(t.Context(), db, nil))
 		c, err := driversql.NewConnector(&driversql.Config{User: "root", Net: "tcp", Addr: server.Addr(), DBName: name, AllowNativePasswords: true, InterpolateParams: true})
 		require.NoError(t, err)
 		return c
 	}
-	db := sql.OpenDB(splitter{connector(), connector()})
+	db := sql.OpenDB(splitConnector{connector(), connector()})
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	mutex := func() *recipes.LeaseMutex {
 		c, err := mysql.Open(db, nil)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		m, err := c.Mutex("job", nil)
-		require.NoError(t, err)
-		return m
+		return newMutex(t, c, "job")
 	}
 	a, b := mutex(), mutex()
-	for range 2 { // the first one makes the row
+	for range 2 { // the first round inserts the row
 		hold, err := a.TryLock(testwait.Within(t))
 		require.NoError(t, err)
 		_, err = b.TryLock(testwait.Within(t))
@@ -53,13 +49,13 @@ func TestSplittingProxy(t *testing.T) {
 	}
 }
 
-// A splitter connects to a server that writes, and to a replica for reads. It tells them apart as
-// proxies do: a statement that locks what it reads is not for the replica.
-type splitter struct{ writer, replica sqldriver.Connector }
+// A splitConnector imitates a read/write-splitting proxy. It sends writes and locking reads to the writer, and all
+// other reads to the replica.
+type splitConnector struct{ writer, replica sqldriver.Connector }
 
-func (s splitter) Driver() sqldriver.Driver { return s.writer.Driver() }
+func (s splitConnector) Driver() sqldriver.Driver { return s.writer.Driver() }
 
-func (s splitter) Connect(ctx context.Context) (sqldriver.Conn, error) {
+func (s splitConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 	writer, err := s.writer.Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -86,6 +82,6 @@ func (c *splitConn) QueryContext(ctx context.Context, query string, args []sqldr
 }
 
 func (c *splitConn) Close() error {
-	_ = c.replica.Close() // of the two errors one will do
+	_ = c.replica.Close() // one error is enough
 	return c.Conn.Close()
 }

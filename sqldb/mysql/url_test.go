@@ -12,15 +12,15 @@ import (
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )
 
-// TestParameters has all parameters that the driver documents, and some of the server: each works,
-// or is refused by its name. The server has texts in an encoding of its own, in which a quotation
-// mark can be a part of a character.
-func TestParameters(t *testing.T) {
+// TestURLParameters checks that every documented driver parameter, and some server variables, either work or are
+// rejected with an error that names them. The server defaults to GBK, in which a quote can be part of a multibyte
+// character.
+func TestURLParameters(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t, "--character-set-server=gbk", "--collation-server=gbk_chinese_ci", "--skip-character-set-client-handshake", "--autocommit=0")
 	database := "mysql://root@" + server.Addr() + "/" + server.Database(t)
-	use := func(t *testing.T, where string) error {
-		c, err := mysql.Dial(testwait.Within(t), where, nil)
+	dialAndLock := func(t *testing.T, dbURL string) error {
+		c, err := mysql.Dial(testwait.Within(t), dbURL, nil)
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func TestParameters(t *testing.T) {
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()
-			require.NoError(t, use(t, database+"?"+strings.ReplaceAll(p, " ", "%20")))
+			require.NoError(t, dialAndLock(t, database+"?"+strings.ReplaceAll(p, " ", "%20")))
 		})
 	}
 	for _, p := range []string{
@@ -58,7 +58,7 @@ func TestParameters(t *testing.T) {
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()
-			err := use(t, database+"?"+p)
+			err := dialAndLock(t, database+"?"+p)
 			require.ErrorIs(t, err, recipes.ErrInvalid)
 			name, _, _ := strings.Cut(p, "=")
 			require.Contains(t, strings.ToLower(err.Error()), strings.ToLower(name))

@@ -23,8 +23,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A connector makes connections by a URL. Each reads the files that it names, which may have
-// been renewed; while one is of no use, what it had before counts.
+// A connector opens connections for a URL. It rereads the files that the URL names for each connection, because they
+// may have been rotated. While a file is unusable, it uses the last valid configuration.
 type connector struct {
 	source *sqldb.Source
 
@@ -36,30 +36,30 @@ func newConnector(source *sqldb.Source) (*connector, error) {
 	c := &connector{source: source}
 	config, err := c.parse()
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: problem(source.URL(), err)}
+		return nil, &recipes.InvalidError{Field: "URL", Problem: urlProblem(source.URL(), err)}
 	}
 	c.last = config
 	return c, nil
 }
 
-// problem says what pgx doesn't take of a URL, and why. Its own error repeats the URL, and not
-// always the name of the parameter.
-func problem(u *url.URL, err error) string {
-	where := "was rejected by pgx"
+// urlProblem describes which part of a URL pgx rejects, and why. pgx's own error repeats the URL and does not always
+// name the parameter.
+func urlProblem(u *url.URL, err error) string {
+	summary := "was rejected by pgx"
 	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
-		if _, alone := pgx.ParseConfig("postgres://localhost/?" + parameter); alone != nil {
+		if _, paramErr := pgx.ParseConfig("postgres://localhost/?" + parameter); paramErr != nil {
 			name, _, _ := strings.Cut(parameter, "=")
-			where, err = "has an invalid "+name, alone
+			summary, err = "has an invalid "+name, paramErr
 			break
 		}
 	}
-	if why := errors.Unwrap(err); why != nil {
-		return where + ": " + why.Error()
+	if cause := errors.Unwrap(err); cause != nil {
+		return summary + ": " + cause.Error()
 	}
-	return where
+	return summary
 }
 
-// parse reads the URL. User and password may be those that pgx finds in the environment.
+// parse parses the URL. The user and password may come from pgx's environment variables and files.
 func (c *connector) parse() (*pgx.ConnConfig, error) {
 	config, err := pgx.ParseConfig(c.source.URL().String())
 	if err != nil {
@@ -67,12 +67,12 @@ func (c *connector) parse() (*pgx.ConnConfig, error) {
 	}
 	config.Password = c.source.Password(config.Password)
 	if config.StatementCacheCapacity == 0 && config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		config.DefaultQueryExecMode = pgx.QueryExecModeExec // pgx refuses the default then
+		config.DefaultQueryExecMode = pgx.QueryExecModeExec // pgx rejects the default mode without a cache
 	}
 	return config, nil
 }
 
-// config is the configuration for a connection that is made now.
+// config returns the configuration for a new connection.
 func (c *connector) config() *pgx.ConnConfig {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,34 +82,35 @@ func (c *connector) config() *pgx.ConnConfig {
 	return c.last.Copy()
 }
 
-// open returns a pool of connections: to a server that takes writes or, as locks can be listed
-// there too, to another if there is none.
+// open returns a connection pool that prefers a writable server. It falls back to a read-only server, which can still
+// list locks.
 func (c *connector) open() *sql.DB {
-	return sql.OpenDB(preferring{c.to(pgconn.ValidateConnectTargetSessionAttrsReadWrite), c.to(nil)})
+	return sql.OpenDB(fallbackConnector{c.withValidator(pgconn.ValidateConnectTargetSessionAttrsReadWrite), c.withValidator(nil)})
 }
 
-// to connects to servers that are such, unless the URL says which by target_session_attrs.
-func (c *connector) to(such pgconn.ValidateConnectFunc) driver.Connector {
+// withValidator returns a driver.Connector that accepts only servers that pass validate, unless the URL sets
+// target_session_attrs.
+func (c *connector) withValidator(validate pgconn.ValidateConnectFunc) driver.Connector {
 	return stdlib.GetConnector(*c.config(), stdlib.OptionBeforeConnect(func(_ context.Context, config *pgx.ConnConfig) error {
 		*config = *c.config()
 		if config.ValidateConnect == nil {
-			config.ValidateConnect = such
+			config.ValidateConnect = validate
 		}
 		return nil
 	}))
 }
 
-// preferring connects to others where there are only such that take no writes.
-type preferring struct {
+// A fallbackConnector uses its fallback if the embedded Connector finds only read-only servers.
+type fallbackConnector struct {
 	driver.Connector
-	others driver.Connector
+	fallback driver.Connector
 }
 
 // Connect implements driver.Connector.
-func (p preferring) Connect(ctx context.Context) (driver.Conn, error) {
+func (p fallbackConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	conn, err := p.Connector.Connect(ctx)
 	if errors.Is(err, pgconn.ErrReadOnlyConnection) {
-		return p.others.Connect(ctx)
+		return p.fallback.Connect(ctx)
 	}
 	return conn, err
 }
@@ -123,13 +124,13 @@ func (c *connector) connect(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, config)
 }
 
-// service is what the URL names, for errors.
+// service describes the URL's servers, for use in error messages.
 func (c *connector) service() reach.Service {
 	config := c.config()
 	s := reach.Service{Protocol: reach.PostgreSQL, TLS: config.SSLNegotiation == "direct"}
 	add := func(host string, port uint16) {
 		server := net.JoinHostPort(host, strconv.Itoa(int(port)))
-		if !strings.HasPrefix(host, "/") && !slices.Contains(s.Servers, server) { // a socket in the file system
+		if !strings.HasPrefix(host, "/") && !slices.Contains(s.Servers, server) { // a leading slash means a Unix socket
 			s.Servers = append(s.Servers, server)
 		}
 	}
@@ -140,38 +141,38 @@ func (c *connector) service() reach.Service {
 	return s
 }
 
-// warn tells if a password goes to another machine in the clear.
-func (c *connector) warn(tell func(problem string)) {
+// warnPlaintext calls warn if a password would be sent to a remote host without TLS.
+func (c *connector) warnPlaintext(warn func(problem string)) {
 	if config := c.config(); config.Password != "" && config.TLSConfig == nil {
-		backendurl.WarnUnprotected(tell, c.service().Servers, "sslmode=verify-full")
+		backendurl.WarnUnprotected(warn, c.service().Servers, "sslmode=verify-full")
 	}
 }
 
-// innermost is what an error has come from.
-func innermost(err error) error {
+// rootCause returns the innermost error that err wraps.
+func rootCause(err error) error {
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 		err = next
 	}
 	return err
 }
 
-// explained is an error without how pgx has connected, and with what to do about a password, of which
-// the server tells nothing.
-func (c *connector) explained(err error) error {
-	config, code := c.config(), codeOf(err)
-	switch failed := (*pgconn.ConnectError)(nil); {
+// explainError strips pgx's connection details from an error, and adds advice to authentication errors, for which the
+// server gives no details.
+func (c *connector) explainError(err error) error {
+	config, code := c.config(), sqlState(err)
+	switch connectErr := (*pgconn.ConnectError)(nil); {
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
-	case code == "" && errors.As(err, &failed):
-		return &reach.Error{Text: innermost(failed).Error(), Kind: recipes.ErrUnavailable, Cause: err}
+	case code == "" && errors.As(err, &connectErr):
+		return &reach.Error{Text: rootCause(connectErr).Error(), Kind: recipes.ErrUnavailable, Cause: err}
 	case code == wrongPassword && config.Password == "":
 		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.GivePassword))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
-	case code == "42501": // insufficient privilege: the text says what for
+	case code == "42501": // insufficient privilege; the full text names the operation
 		return reach.Answered(err, err.Error())
 	case code != "":
-		return reach.Answered(err, message(err))
+		return reach.Answered(err, serverMessage(err))
 	}
 	return err
 }

@@ -28,19 +28,19 @@ const micros = " * INTERVAL '1 microsecond'"
 // clockToken is the lower bound of a new token, so that tokens keep increasing after rows are lost or restored.
 const clockToken = "(EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint"
 
-// epoch is a time in seconds from 1970, which for others' rows can be infinite, or out of the range of those
-// that JSON has.
+// epoch returns an expression for a column's Unix time in seconds. It clamps the result, because a row from another
+// program can have a time that is infinite or cannot be encoded as JSON.
 func epoch(column string) string {
 	return "LEAST(GREATEST(EXTRACT(EPOCH FROM COALESCE(" + column + ", 'infinity')), 0), 253402300799)"
 }
 
-// columns are read also where another program has left them empty, in a table that lets it.
+// columns selects a lease. It tolerates NULLs, which another program may have written.
 var columns = `COALESCE(id, '') AS id, COALESCE(token, 0) AS token, LEFT(COALESCE(locked_by, ''), ` + sqldb.LongestValue + `) AS locked_by,
 	(` + epoch("locked_at") + ` * 1000000)::bigint AS locked,
 	((` + epoch("expires_at") + ` - EXTRACT(EPOCH FROM clock_timestamp())) * 1000000)::bigint AS left_for`
 
-// dialect is that of PostgreSQL 12 and later. clock_timestamp is the time of day when it
-// is evaluated, unlike now, which is that of the transaction's begin.
+// dialect returns the dialect for PostgreSQL 12 or later. Its statements use clock_timestamp(), because now() is the
+// time at which the transaction started.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:   "postgres",
@@ -74,8 +74,8 @@ func ddl(table string) []string {
 )`, table)}
 }
 
-// index makes what UNIQUE in the table does. It does not wait for a transaction that writes to the
-// table, as everybody else would have to wait for it meanwhile.
+// index returns the statements that add the equivalent of the table's UNIQUE constraint. The short timeout keeps CREATE
+// INDEX from waiting for a long write transaction, which would block all other clients in the meantime.
 func index(table string) []string {
 	_, name, qualified := strings.Cut(table, ".")
 	if !qualified {
@@ -84,15 +84,15 @@ func index(table string) []string {
 	return []string{"SET lock_timeout = '1s'", fmt.Sprintf("CREATE UNIQUE INDEX IF NOT EXISTS %s_name_token_key ON %s (name, token)", name, table)}
 }
 
-// indexed finds an index that makes the token a part of the row's key.
+// indexed returns a query for a unique index that makes the token a key column.
 func indexed(table string) string {
 	return fmt.Sprintf(`SELECT 1 FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
 WHERE i.indrelid = to_regclass('%s') AND a.attname = 'token' AND i.indisunique AND i.indisvalid AND i.indimmediate
 	AND i.indpred IS NULL AND i.indexprs IS NULL`, table)
 }
 
-// plainAcquire takes the lease, or tells who has it. What the second part sees is from before
-// the statement, and may be that the lease was this one, which another has just taken.
+// plainAcquire returns a query that acquires the lease or selects its holder. The final SELECT reads a snapshot from
+// before the statement, so it skips the caller's own lease, which another client may have just taken over.
 func plainAcquire(table string) string {
 	return strings.NewReplacer("{table}", table, "{columns}", columns).Replace(`WITH taken AS (
 	INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
@@ -111,14 +111,15 @@ UNION ALL
 SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2 AND NOT EXISTS (SELECT FROM taken)`)
 }
 
-// acquire is plainAcquire, but an attempt that is refused waits for neither disk nor replica. It has changed nothing, yet
-// locked the row, so the holder's release waits for its commit. The statement must be a transaction by itself.
+// acquire is like plainAcquire, but a refused attempt commits without waiting for the disk or a replica. Such an
+// attempt changes nothing, but it locks the row, so the holder's release has to wait for its commit. The statement must
+// run in its own transaction.
 func acquire(table string) string {
 	return plainAcquire(table) + `
 	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`
 }
 
-// renew keeps a newer value, in case the request is late: see driver.Supersedes.
+// renew returns the renewal statement. A delayed renewal does not overwrite a newer value; see driver.Supersedes.
 func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = clock_timestamp() + $1::bigint`+micros+`,
 	locked_by = CASE WHEN starts_with(locked_by, '`+driver.RevisionPrefix+`') AND locked_by COLLATE "C" > $2 THEN locked_by ELSE $2 END
@@ -133,13 +134,13 @@ func release(table string) string {
 SELECT pg_notify('%s', name) FROM released`, table, channel(table))
 }
 
-// longestChannel is what PostgreSQL allows for names.
-const longestChannel = 63
+// maxChannelLength is PostgreSQL's limit for identifiers.
+const maxChannelLength = 63
 
-// channel is where releases are told, in each database by itself.
+// channel returns the NOTIFY channel for a table's releases. Channels are local to a database.
 func channel(table string) string {
 	name := "locks_" + strings.ReplaceAll(table, ".", "_")
-	if len(name) > longestChannel {
+	if len(name) > maxChannelLength {
 		name = fmt.Sprintf("locks_%x", sha256.Sum224([]byte(table)))
 	}
 	return name
@@ -149,8 +150,8 @@ func list(table, where string) string {
 	return fmt.Sprintf(`SELECT name, %s FROM %s WHERE %s AND id <> '' AND (expires_at <= clock_timestamp()) IS NOT TRUE`, columns, table, where)
 }
 
-// guard locks the row's key, of which the token is a part: a renewal does not change that, and
-// whoever takes the lock does. In a table without the index it locks all of the row.
+// guard returns a query that locks the row's key. The key includes the token, which a takeover changes but a renewal
+// does not. If the table lacks the index, the query locks the whole row.
 func guard(table string) string {
 	return strings.NewReplacer(
 		"{row}", "SELECT 1 AS held FROM "+table+" WHERE name = $1 AND id = $2 AND token = $3",
@@ -159,8 +160,8 @@ func guard(table string) string {
 SELECT held FROM of_key UNION ALL SELECT held FROM of_row`)
 }
 
-// codeOf is the SQLSTATE code of an error, or "".
-func codeOf(err error) string {
+// sqlState returns the error's SQLSTATE code, or "" if it has none.
+func sqlState(err error) string {
 	var coded interface{ SQLState() string }
 	if !errors.As(err, &coded) {
 		return ""
@@ -168,20 +169,20 @@ func codeOf(err error) string {
 	return coded.SQLState()
 }
 
-func readOnly(err error) bool { return codeOf(err) == "25006" }
+func readOnly(err error) bool { return sqlState(err) == "25006" }
 
-// conflict knows serialization failures and deadlocks.
-func conflict(err error) bool { return codeOf(err) == "40001" || codeOf(err) == "40P01" }
+// conflict reports whether err is a serialization failure or a deadlock.
+func conflict(err error) bool { return sqlState(err) == "40001" || sqlState(err) == "40P01" }
 
-// wrongPassword is the SQLSTATE code for that, and for a user who does not exist.
+// wrongPassword is the SQLSTATE code for a wrong password or an unknown user.
 const wrongPassword = "28P01"
 
-// classify knows SQLSTATE codes.
+// classify implements Dialect.Classify.
 func classify(err error) error {
-	invalid := func(what string) error {
-		return &reach.Error{Text: fmt.Sprintf("%v: %s: %s", recipes.ErrInvalid, message(err), what), Kind: recipes.ErrInvalid, Cause: err}
+	invalid := func(advice string) error {
+		return &reach.Error{Text: fmt.Sprintf("%v: %s: %s", recipes.ErrInvalid, serverMessage(err), advice), Kind: recipes.ErrInvalid, Cause: err}
 	}
-	code := codeOf(err)
+	code := sqlState(err)
 	if code == "42P01" || code == "3D000" || code == "3F000" { // no such table, database or schema
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
 	}
@@ -199,15 +200,15 @@ func classify(err error) error {
 	case code == "42704", code == "22023": // settings in the URL
 		return invalid("the server rejected a parameter in the URL")
 	case code == "42501", strings.HasPrefix(code, "28"): // privilege, authorization
-		return reach.Denied(err, message(err))
+		return reach.Denied(err, serverMessage(err))
 	}
 	return nil
 }
 
-// message is what the server says, without how pgx has connected to it.
-func message(err error) string {
-	if said := (*pgconn.PgError)(nil); errors.As(err, &said) {
-		return said.Message
+// serverMessage returns the server's error message without pgx's connection details.
+func serverMessage(err error) string {
+	if serverErr := (*pgconn.PgError)(nil); errors.As(err, &serverErr) {
+		return serverErr.Message
 	}
 	return err.Error()
 }

@@ -11,12 +11,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestErrors has the server's errors about users, databases and settings.
-func TestErrors(t *testing.T) {
+func TestClassifyMapsPermanentErrors(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]struct {
 		kind error
-		says string
+		text string
 	}{
 		"28000": {driver.ErrDenied, "refused"}, "28P01": {driver.ErrDenied, "refused"}, "42501": {driver.ErrDenied, "refused"},
 		"3D000": {recipes.ErrInvalid, "create the database"}, "3F000": {recipes.ErrInvalid, "create the schema"},
@@ -25,8 +24,8 @@ func TestErrors(t *testing.T) {
 	} {
 		err := classify(&pgconn.PgError{Code: code, Message: "refused"})
 		require.ErrorIs(t, err, want.kind, code)
-		require.ErrorContains(t, err, want.says)
+		require.ErrorContains(t, err, want.text)
 	}
 	require.NoError(t, classify(&pgconn.PgError{Code: "53300"})) // too many connections
-	require.NoError(t, classify(errors.New("else")))
+	require.NoError(t, classify(errors.New("other")))
 }

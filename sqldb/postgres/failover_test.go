@@ -19,22 +19,22 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqldbtest"
 )
 
-func TestFailover(t *testing.T) {
+func TestClientFollowsFailover(t *testing.T) {
 	t.Parallel()
 	former, next := pgserver.Start(t), pgserver.Start(t)
 	direct := former.Database(t)
 	u, err := url.Parse(next.Database(t))
 	require.NoError(t, err)
-	through := func(addr string) string {
+	urlAt := func(addr string) string {
 		at := *u
 		at.Host = addr
 		return at.String()
 	}
 	sqldbtest.Failover{
 		Old: former.Addr(), New: next.Addr(),
-		Dial: func(_ testing.TB, addr string) *recipes.LeaseClient { return dial(t, through(addr)) },
+		Dial: func(_ testing.TB, addr string) *recipes.LeaseClient { return dial(t, urlAt(addr)) },
 		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
-			db, err := sql.Open("pgx", through(addr))
+			db, err := sql.Open("pgx", urlAt(addr))
 			require.NoError(t, err)
 			c, err := postgres.Open(db, nil)
 			require.NoError(t, err)
@@ -44,23 +44,21 @@ func TestFailover(t *testing.T) {
 		Demote: func(t testing.TB) { demote(t, direct) },
 	}.Run(t)
 
-	// Of several servers, those that take locks find the one that writes.
-	h := lock(t, dial(t, through(former.Addr()+","+next.Addr())), "several")
+	// If the URL lists several servers, the client finds the writable one.
+	h := lock(t, dial(t, urlAt(former.Addr()+","+next.Addr())), "several")
 	require.NoError(t, h.Unlock(testwait.Within(t)))
 }
 
 // demote makes the server read-only without closing its connections.
 func demote(t testing.TB, url string) {
 	t.Helper()
-	db, err := sql.Open("pgx", url)
-	require.NoError(t, err)
-	defer db.Close()
+	db := openDB(t, url)
 	for _, statement := range []string{"ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()"} {
-		_, err = db.Exec(statement)
+		_, err := db.Exec(statement)
 		require.NoError(t, err)
 	}
 	db.SetMaxIdleConns(0) // a new session inherits the setting only after the server has signaled the others
-	testwait.Eventually(t, "the server to take no writes", func() bool {
+	testwait.Eventually(t, "the server to become read-only", func() bool {
 		var readOnly string
 		require.NoError(t, db.QueryRow("SHOW default_transaction_read_only").Scan(&readOnly))
 		return readOnly == "on"
@@ -79,9 +77,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 		require.NoError(t, err)
 		done := make(chan error, 1)
 		go func() { done <- m.Do(testwait.Within(t), func(context.Context, *recipes.Hold) error { return nil }) }()
-		db, err := sql.Open("pgx", server)
-		require.NoError(t, err)
-		defer db.Close()
+		db := openDB(t, server)
 		testwait.Eventually(t, "the waiter to listen", func() (listening bool) {
 			require.NoError(t, db.QueryRow("SELECT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN%')").Scan(&listening))
 			return listening
@@ -104,19 +100,19 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 	require.NoError(t, <-late)
 }
 
-// TestIsolation has databases in which transactions that conflict fail.
-func TestIsolation(t *testing.T) {
+// TestStrictIsolationLevels uses the isolation levels at which conflicting transactions fail.
+func TestStrictIsolationLevels(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	for _, level := range []string{"serializable", "repeatable read"} {
 		t.Run(level, func(t *testing.T) {
 			t.Parallel()
-			where := server.Database(t) + "&default_transaction_isolation=" + url.PathEscape(level)
-			sqldbtest.Conflicts(t, func(testing.TB) *recipes.LeaseClient { return dial(t, where) })
+			dbURL := server.Database(t) + "&default_transaction_isolation=" + url.PathEscape(level)
+			sqldbtest.Conflicts(t, func(testing.TB) *recipes.LeaseClient { return dial(t, dbURL) })
 		})
 	}
 	t.Run("GuardPgx", func(t *testing.T) {
 		t.Parallel()
-		guardPgx(t, server.Database(t))
+		testGuardPgx(t, server.Database(t))
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-// guardPgx guards transactions of a pgx pool, at each level of isolation.
-func guardPgx(t *testing.T, url string) {
+// testGuardPgx guards transactions from a pgx pool at each isolation level.
+func testGuardPgx(t *testing.T, url string) {
 	client := dial(t, url)
 	pool, err := pgxpool.New(t.Context(), url)
 	require.NoError(t, err)
@@ -25,12 +25,12 @@ func guardPgx(t *testing.T, url string) {
 		t.Run(string(level), func(t *testing.T) {
 			mutex, err := client.Mutex(string(level), nil)
 			require.NoError(t, err)
-			guardPgxAt(t, pool, level, mutex)
+			testGuardPgxAtLevel(t, pool, level, mutex)
 		})
 	}
 }
 
-func guardPgxAt(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, mutex *recipes.LeaseMutex) {
+func testGuardPgxAtLevel(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, mutex *recipes.LeaseMutex) {
 	lock := func() *recipes.Hold {
 		hold, err := mutex.Lock(t.Context())
 		require.NoError(t, err)
@@ -39,7 +39,7 @@ func guardPgxAt(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, mutex *r
 	begin := func() pgx.Tx {
 		tx, err := pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: level})
 		require.NoError(t, err)
-		_, err = tx.Exec(t.Context(), "INSERT INTO report VALUES ('late')") // what the transaction sees is from now
+		_, err = tx.Exec(t.Context(), "INSERT INTO report VALUES ('late')") // takes the transaction's snapshot
 		require.NoError(t, err)
 		return tx
 	}
@@ -57,12 +57,12 @@ func guardPgxAt(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, mutex *r
 	if level != pgx.ReadCommitted {
 		var failure *pgconn.PgError
 		require.ErrorAs(t, err, &failure)
-		require.Equal(t, "40001", failure.Code, "to be repeated")
+		require.Equal(t, "40001", failure.Code, "expected a serialization failure")
 		require.NoError(t, tx.Rollback(t.Context()))
 		tx = begin()
 		err = guard(tx, former)
 	}
-	require.ErrorIs(t, err, recipes.ErrLost, "another has it")
+	require.ErrorIs(t, err, recipes.ErrLost, "acquired by another holder")
 	require.NoError(t, tx.Rollback(t.Context()))
 
 	tx = begin()

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// A listeningStore is a store that tells of releases: a driver.ReleaseWatcher.
+// A listeningStore is a store that implements driver.ReleaseWatcher.
 type listeningStore struct {
 	*store
 	listener *listener
@@ -26,130 +26,132 @@ func (s *listeningStore) Close() error {
 	return s.Store.Close()
 }
 
-// idleTime is for how long a connection goes on to listen when nobody wants to know: the next one often does soon, and
-// a new connection is a new process of the server's.
-const idleTime = 5 * time.Second
+// idleTimeout is how long a connection keeps listening after its last watcher leaves. Another watcher often follows
+// soon, and each new connection costs the server a process.
+const idleTimeout = 5 * time.Second
 
-// A listener has one connection that listens, while someone wants to know and a little longer.
+// A listener maintains one LISTEN connection while it has watchers, and for idleTimeout afterward.
 type listener struct {
-	connect connect
+	connect connectFunc
 	channel string
 
 	mu     sync.Mutex
-	live   *listening // nil while nobody wants to know
+	conn   *listenConn // nil if there is no connection
 	closed bool
-	wg     sync.WaitGroup // of listenings
+	wg     sync.WaitGroup // one goroutine per listenConn
 }
 
-// A listening is one connection of a listener's.
-type listening struct {
+// A listenConn is one connection of a listener.
+type listenConn struct {
 	stop  context.CancelFunc
-	ready chan struct{} // closed when it listens, or has failed
-	err   error         // why it has failed, as of ready
+	ready chan struct{} // closed once LISTEN has succeeded or failed
+	err   error         // the failure, if any; valid after ready is closed
 
-	waiting map[string]map[chan struct{}]struct{} // by name; nil when it has ended. Under listener.mu
-	users   int                                   // under listener.mu
-	idle    *time.Timer                           // since there were no users; nil before. Under listener.mu
+	// Guarded by listener.mu.
+	watchers map[string]map[chan struct{}]struct{} // by lock name; nil after the connection has ended
+	refs     int                                   // number of watchers
+	idle     *time.Timer                           // reset whenever the last watcher leaves; initially nil
 }
 
-func newListener(connect connect, channel string) *listener {
+func newListener(connect connectFunc, channel string) *listener {
 	return &listener{connect: connect, channel: channel}
 }
 
 var errListenerClosed = errors.New("listener closed")
 
-// watch has releases of the name told until the context ends, or the connection does.
+// watch returns a channel that receives the named lock's releases. The channel is closed when ctx is done or the
+// connection ends.
 func (l *listener) watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
 		return nil, errListenerClosed
 	}
-	now := l.live
-	if now == nil {
-		now = l.begin()
+	lc := l.conn
+	if lc == nil {
+		lc = l.start()
 	}
 	c := make(chan struct{}, 1)
-	if now.waiting[name] == nil {
-		now.waiting[name] = map[chan struct{}]struct{}{}
+	if lc.watchers[name] == nil {
+		lc.watchers[name] = map[chan struct{}]struct{}{}
 	}
-	now.waiting[name][c] = struct{}{}
-	now.users++
+	lc.watchers[name][c] = struct{}{}
+	lc.refs++
 	l.mu.Unlock()
 
-	context.AfterFunc(ctx, func() { l.leave(now, name, c) })
+	context.AfterFunc(ctx, func() { l.unwatch(lc, name, c) })
 	select {
-	case <-now.ready:
-		return c, now.err
+	case <-lc.ready:
+		return c, lc.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// leave ends a watch, and the connection a while after the last one.
-func (l *listener) leave(now *listening, name string, c chan struct{}) {
+// unwatch removes a watcher. After the last one, it starts the idle timer.
+func (l *listener) unwatch(lc *listenConn, name string, c chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, ok := now.waiting[name][c]; ok {
-		if delete(now.waiting[name], c); len(now.waiting[name]) == 0 {
-			delete(now.waiting, name)
+	if _, ok := lc.watchers[name][c]; ok {
+		if delete(lc.watchers[name], c); len(lc.watchers[name]) == 0 {
+			delete(lc.watchers, name)
 		}
 		close(c)
 	}
-	if now.users--; now.users > 0 {
+	if lc.refs--; lc.refs > 0 {
 		return
 	}
-	if now.idle == nil {
-		now.idle = time.AfterFunc(idleTime, func() { l.endIdle(now) })
+	if lc.idle == nil {
+		lc.idle = time.AfterFunc(idleTimeout, func() { l.closeIfIdle(lc) })
 	} else {
-		now.idle.Reset(idleTime)
+		lc.idle.Reset(idleTimeout)
 	}
 }
 
-// endIdle ends a connection that nobody wants to hear from.
-func (l *listener) endIdle(now *listening) {
+// closeIfIdle closes the connection if it has no watchers.
+func (l *listener) closeIfIdle(lc *listenConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.users > 0 {
+	if lc.refs > 0 {
 		return
 	}
-	now.stop()
-	if l.live == now {
-		l.live = nil
+	lc.stop()
+	if l.conn == lc {
+		l.conn = nil
 	}
 }
 
-// begin starts a connection. It is called with l.mu held.
-func (l *listener) begin() *listening {
+// start opens a connection in the background. The caller must hold l.mu.
+func (l *listener) start() *listenConn {
 	ctx, stop := context.WithCancel(context.Background())
-	now := &listening{stop: stop, ready: make(chan struct{}), waiting: map[string]map[chan struct{}]struct{}{}}
-	l.live = now
+	lc := &listenConn{stop: stop, ready: make(chan struct{}), watchers: map[string]map[chan struct{}]struct{}{}}
+	l.conn = lc
 	l.wg.Go(func() {
 		defer stop()
-		err := l.run(ctx, now)
+		err := l.run(ctx, lc)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, channels := range now.waiting {
+		for _, channels := range lc.watchers {
 			for c := range channels {
 				close(c)
 			}
 		}
-		now.waiting = nil
-		if l.live == now {
-			l.live = nil
+		lc.watchers = nil
+		if l.conn == lc {
+			l.conn = nil
 		}
 		select {
-		case <-now.ready:
+		case <-lc.ready:
 		default:
-			now.err = err
-			close(now.ready)
+			lc.err = err
+			close(lc.ready)
 		}
 	})
-	return now
+	return lc
 }
 
-// run listens until the context ends or the connection breaks.
-func (l *listener) run(ctx context.Context, now *listening) error {
+// run delivers notifications until ctx is done or the connection breaks.
+func (l *listener) run(ctx context.Context, lc *listenConn) error {
 	conn, err := l.connect(ctx)
 	if err != nil {
 		return err
@@ -157,19 +159,19 @@ func (l *listener) run(ctx context.Context, now *listening) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = conn.Close(ctx) // what it could not say goodbye to is closed all the same
+		_ = conn.Close(ctx) // the socket is closed even if Close fails
 	}()
 	if _, err := conn.Exec(ctx, "LISTEN "+pgx.Identifier{l.channel}.Sanitize()); err != nil {
 		return err
 	}
-	close(now.ready)
+	close(lc.ready)
 	for {
 		n, err := conn.WaitForNotification(ctx)
 		if err != nil {
 			return err
 		}
 		l.mu.Lock()
-		for c := range now.waiting[n.Payload] {
+		for c := range lc.watchers[n.Payload] {
 			select {
 			case c <- struct{}{}:
 			default:
@@ -183,18 +185,18 @@ func (l *listener) run(ctx context.Context, now *listening) error {
 func (l *listener) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.live != nil {
-		l.live.stop()
-		l.live = nil
+	if l.conn != nil {
+		l.conn.stop()
+		l.conn = nil
 	}
 }
 
-// close ends the connection, and waits until it has ended.
+// close closes the connection and waits for its goroutine to exit.
 func (l *listener) close() {
 	l.mu.Lock()
 	l.closed = true
-	if l.live != nil {
-		l.live.stop()
+	if l.conn != nil {
+		l.conn.stop()
 	}
 	l.mu.Unlock()
 	l.wg.Wait()

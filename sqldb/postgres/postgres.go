@@ -58,22 +58,22 @@ func Open(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
 	if opts != nil {
 		o = *opts
 	}
-	var listen connect
+	var listen connectFunc
 	if o.ListenURL != "" {
 		listen = connectTo(o.ListenURL)
 	}
 	return open(db, o, listen, false)
 }
 
-// A connect makes a connection.
-type connect func(ctx context.Context) (*pgx.Conn, error)
+// A connectFunc opens a connection.
+type connectFunc func(ctx context.Context) (*pgx.Conn, error)
 
-func connectTo(url string) connect {
+func connectTo(url string) connectFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }
 }
 
-// open makes a client. It does not listen if listen is nil.
-func open(db *sql.DB, o Options, listen connect, owned bool) (*recipes.LeaseClient, error) {
+// open returns a client. If listen is nil, its waiters poll.
+func open(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipes.LeaseClient, error) {
 	table, err := o.TableName()
 	if err != nil {
 		return nil, err
@@ -95,11 +95,11 @@ func open(db *sql.DB, o Options, listen connect, owned bool) (*recipes.LeaseClie
 	return recipes.NewLeaseClient(leaser, &o.Lease)
 }
 
-// A store goes on with plainAcquire where the user may not call set_config.
+// A store falls back to plainAcquire if the user is not allowed to call set_config.
 type store struct {
 	*sqldb.Store
-	plain  *sqldb.Store
-	denied atomic.Bool
+	plain           *sqldb.Store
+	setConfigDenied atomic.Bool
 }
 
 func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *store, err error) {
@@ -114,12 +114,12 @@ func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *sto
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	if !s.denied.Load() {
+	if !s.setConfigDenied.Load() {
 		got, err := s.Store.Acquire(ctx, want, ttl)
 		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "set_config") {
 			return got, err
 		}
-		s.denied.Store(true)
+		s.setConfigDenied.Store(true)
 	}
 	return s.plain.Acquire(ctx, want, ttl)
 }
@@ -143,20 +143,20 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	o.Options = *common
-	listening := source.Take("listen")
+	listenParam := source.Take("listen")
 	connector, err := newConnector(source)
 	if err != nil {
 		return nil, err
 	}
-	connector.warn(o.Warn)
+	connector.warnPlaintext(o.Warn)
 	listen := connector.connect
 	switch {
 	case o.ListenURL != "":
 		listen = connectTo(o.ListenURL)
-	case listening == "false":
+	case listenParam == "false":
 		listen = nil
-	case listening != "" && listening != "true":
-		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf("has an invalid listen value %q: expected true or false", listening)}
+	case listenParam != "" && listenParam != "true":
+		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf("has an invalid listen value %q: expected true or false", listenParam)}
 	}
 	db := connector.open()
 	sqldb.Bound(db)
@@ -165,7 +165,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, oneline.Join(err, db.Close())
 	}
 	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return connector.explained(prepare(ctx, db, &o.Options))
+		return connector.explainError(prepare(ctx, db, &o.Options))
 	})
 	if err != nil {
 		return nil, oneline.Join(err, client.Close())
@@ -184,16 +184,16 @@ func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*s
 	if err != nil {
 		return nil, err
 	}
-	connector.warn(o.Warn)
+	connector.warnPlaintext(o.Warn)
 	db := connector.open()
 	sqldb.Bound(db)
-	db.SetConnMaxLifetime(time.Minute) // after a failover, new ones find the server that writes
+	db.SetConnMaxLifetime(time.Minute) // after a failover, new connections find the new primary
 	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		err := oneline.Error(db.PingContext(ctx))
 		if err == nil {
 			return nil
 		}
-		return connector.explained(Fault(err))
+		return connector.explainError(Fault(err))
 	})
 	if err != nil {
 		return nil, oneline.Join(err, db.Close())

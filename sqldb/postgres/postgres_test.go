@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// database is one on a server of its own. listen says whether clients hear of releases.
-func database(t *testing.T, listen bool) sqldbtest.Database {
+// startDatabase starts a server with one database. If listen is true, clients receive release notifications.
+func startDatabase(t *testing.T, listen bool) sqldbtest.Database {
 	t.Helper()
 	server := pgserver.Start(t)
 	url := server.Database(t)
@@ -32,7 +32,7 @@ func database(t *testing.T, listen bool) sqldbtest.Database {
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
 			through := strings.Replace(url, server.Addr(), addr, 1)
 			if listen {
-				return postgres.Dial(ctx, through, &postgres.Options{Options: *orDefault(o)})
+				return postgres.Dial(ctx, through, wrapOptions(o))
 			}
 			db, err := sql.Open("pgx", through)
 			if err != nil {
@@ -40,7 +40,7 @@ func database(t *testing.T, listen bool) sqldbtest.Database {
 			}
 			db.SetMaxOpenConns(2)
 			t.Cleanup(func() { require.NoError(t, db.Close()) })
-			options := &postgres.Options{Options: *orDefault(o)}
+			options := wrapOptions(o)
 			if err := postgres.Migrate(ctx, db, options); err != nil {
 				return nil, err
 			}
@@ -48,28 +48,22 @@ func database(t *testing.T, listen bool) sqldbtest.Database {
 		},
 		URL:     url,
 		Restart: server.Restart,
-		Open: func(t testing.TB) *sql.DB {
-			t.Helper()
-			db, err := sql.Open("pgx", url)
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, db.Close()) })
-			return db
-		},
+		Open:    func(t testing.TB) *sql.DB { return openDB(t, url) },
 		Client: func(db *sql.DB, o *sqldb.Options) (*recipes.LeaseClient, error) {
-			options := &postgres.Options{Options: *orDefault(o)}
+			options := wrapOptions(o)
 			if listen {
 				options.ListenURL = url
 			}
 			return postgres.Open(db, options)
 		},
 		Migrate: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-			return postgres.Migrate(ctx, db, &postgres.Options{Options: *orDefault(o)})
+			return postgres.Migrate(ctx, db, wrapOptions(o))
 		},
 		Guard: func(ctx context.Context, tx *sql.Tx, h *recipes.Hold, o *sqldb.Options) error {
-			return postgres.Guard(ctx, tx, h, &postgres.Options{Options: *orDefault(o)})
+			return postgres.Guard(ctx, tx, h, wrapOptions(o))
 		},
 		GuardTx: func(ctx context.Context, tx sqldb.Tx, h *recipes.Hold, o *sqldb.Options) error {
-			return postgres.GuardTx(ctx, tx, h, &postgres.Options{Options: *orDefault(o)})
+			return postgres.GuardTx(ctx, tx, h, wrapOptions(o))
 		},
 		Unindex: "ALTER TABLE old DROP CONSTRAINT old_name_token_key",
 		Rights: sqldbtest.Rights{
@@ -90,27 +84,36 @@ func database(t *testing.T, listen bool) sqldbtest.Database {
 	}
 }
 
-func orDefault(o *sqldb.Options) *sqldb.Options {
+// wrapOptions converts the suite's options, which may be nil, to this driver's.
+func wrapOptions(o *sqldb.Options) *postgres.Options {
 	if o == nil {
-		return &sqldb.Options{}
+		return &postgres.Options{}
 	}
-	return o
+	return &postgres.Options{Options: *o}
+}
+
+func openDB(t testing.TB, url string) *sql.DB {
+	t.Helper()
+	db, err := sql.Open("pgx", url)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
 }
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	t.Run("listening", func(t *testing.T) {
 		t.Parallel()
-		sqldbtest.Run(t, database(t, true))
+		sqldbtest.Run(t, startDatabase(t, true))
 	})
 	t.Run("polling", func(t *testing.T) {
 		t.Parallel()
-		differs := []string{"Exclusion", "Wakes", "CancelWhileWaiting", "Objects", "Close", "LossComesFirst", "InLineWhileAway"}
-		sqldbtest.Run(t, database(t, false), soak.Or(differs, nil)...)
+		pollingTests := []string{"Exclusion", "Wakes", "CancelWhileWaiting", "Objects", "Close", "LossComesFirst", "InLineWhileAway"}
+		sqldbtest.Run(t, startDatabase(t, false), soak.Or(pollingTests, nil)...)
 	})
 }
 
-func TestPage(t *testing.T) {
+func TestDocsShowDDL(t *testing.T) {
 	t.Parallel()
 	sqldbtest.Page(t, "postgresql.md", postgres.DDL)
 }

@@ -12,19 +12,19 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A layout describes where the tables of one unqualified name are. The name resolves through each
-// login's search_path, so two logins can use different tables and both acquire the same lock.
+// A layout describes the tables that share an unqualified name. The name resolves through each login's search_path, so
+// two logins can use different tables and both acquire the same lock.
 type layout struct {
 	own      string // the qualified table that the name resolves to, or that CREATE TABLE would create
 	exists   bool   // own exists
-	view     bool   // own is no table, and presumably leads to one of the others
-	other    string // the first by name of the lock tables in other schemas, or ""
-	more     int    // further lock tables
+	view     bool   // own is a view or foreign table, which presumably refers to one of the others
+	other    string // the alphabetically first lock table in another schema, or ""
+	more     int    // number of lock tables besides own and other
 	explicit bool   // the client set search_path itself
 }
 
-// layoutQuery reads the catalogs, which also list tables that the login has no rights on. Unlike to_regclass, it
-// bypasses the session's caches. A table of another library has other columns.
+// layoutQuery reads the catalogs, which also list tables that the login has no privileges on. Unlike to_regclass, it
+// bypasses the session's caches. It checks the columns to exclude other libraries' tables of the same name.
 const layoutQuery = `WITH named AS (
 	SELECT c.oid, c.relkind, c.relpersistence, format('%I.%I', n.nspname, c.relname) AS name,
 		array_position(current_schemas(true), n.nspname) AS rank
@@ -49,18 +49,19 @@ func readLayout(ctx context.Context, q querier, table string) (l layout, err err
 	return l, err
 }
 
-// shared returns the table to share. Every login must arrive at the same one, or those that follow the advice swap tables.
-func (l layout) shared() string {
+// sharedTable returns the table that all clients should use. Every login must get the same answer, or clients that
+// follow the advice would only swap tables.
+func (l layout) sharedTable() string {
 	if l.exists {
 		return min(l.own, l.other)
 	}
 	return l.other
 }
 
-// refused reports whether create refuses to add a table beside the others.
+// refused reports whether create must refuse to add another lock table.
 func (l layout) refused() bool { return !l.exists && l.other != "" && !l.explicit }
 
-// problem names both tables and says what to do.
+// problem returns a message that names both tables and explains the fix.
 func (l layout) problem() string {
 	others := l.other
 	if l.more > 0 {
@@ -70,12 +71,12 @@ func (l layout) problem() string {
 	if !l.exists {
 		state = "the lock table " + others + " is outside this login's search_path, and locks in a new table would not exclude its locks"
 	}
-	first := "grant access to " + l.shared()
+	first := "grant access to " + l.sharedTable()
 	if l.exists || l.more > 0 {
-		first = "stop all clients that do not use " + l.shared() + ", grant them access to it,"
+		first = "stop all clients that do not use " + l.sharedTable() + ", grant them access to it,"
 	}
 	return fmt.Sprintf("%s: to share locks, %s and set table=%s in every client's URL (Options.Table); "+
-		"to keep them separate, set table=%s", state, first, l.shared(), l.own)
+		"to keep them separate, set table=%s", state, first, l.sharedTable(), l.own)
 }
 
 // creationLock is the key of the advisory lock that serializes creation: "lockctl" in ASCII.
@@ -89,7 +90,7 @@ func create(ctx context.Context, db *sql.DB, table string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // it fails after Commit
+	defer func() { _ = tx.Rollback() }() // fails after Commit
 	if !strings.Contains(table, ".") {
 		if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock("+creationLock+")"); err != nil {
 			return err
@@ -131,7 +132,7 @@ func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		return err
 	}
 	if l := warnOfOtherTables(ctx, db, o); err != nil && l.refused() { // err advises creating the table
-		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.shared())
+		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.sharedTable())
 		return &reach.Error{Text: text, Kind: recipes.ErrInvalid, Cause: err}
 	}
 	return err

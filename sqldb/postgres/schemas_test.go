@@ -16,22 +16,17 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-// twoSchemas is a database in which the logins web and batch each own a schema, and have no rights on the other's.
+// twoSchemas is a database in which the logins web and batch each own a schema and cannot access the other's.
 type twoSchemas struct {
 	*testing.T
 	url string
 }
 
-func (s twoSchemas) as(user string) string {
+func (s twoSchemas) urlFor(user string) string {
 	return strings.Replace(s.url, "://postgres@", "://"+user+"@", 1)
 }
 
-func (s twoSchemas) open(user string) *sql.DB {
-	db, err := sql.Open("pgx", s.as(user))
-	require.NoError(s, err)
-	s.Cleanup(func() { require.NoError(s, db.Close()) })
-	return db
-}
+func (s twoSchemas) open(user string) *sql.DB { return openDB(s, s.urlFor(user)) }
 
 func (s twoSchemas) exec(user, statement string) {
 	s.Helper()
@@ -42,14 +37,14 @@ func (s twoSchemas) exec(user, statement string) {
 // dial returns the client and its warnings.
 func (s twoSchemas) dial(user, parameters string, existing bool) (c *recipes.LeaseClient, warnings string, err error) {
 	o := sqldb.Options{Existing: existing, Warn: func(problem string) { warnings += problem }}
-	if c, err = postgres.Dial(testwait.Within(s), s.as(user)+parameters, &postgres.Options{Options: o}); err == nil {
+	if c, err = postgres.Dial(testwait.Within(s), s.urlFor(user)+parameters, &postgres.Options{Options: o}); err == nil {
 		s.Cleanup(func() { require.NoError(s, c.Close()) })
 	}
 	return c, warnings, err
 }
 
-// quiet dials and requires that there is no warning.
-func (s twoSchemas) quiet(user, parameters string) *recipes.LeaseClient {
+// mustDial dials and requires that there is no error or warning.
+func (s twoSchemas) mustDial(user, parameters string) *recipes.LeaseClient {
 	s.Helper()
 	c, warnings, err := s.dial(user, parameters, false)
 	require.NoError(s, err)
@@ -57,7 +52,7 @@ func (s twoSchemas) quiet(user, parameters string) *recipes.LeaseClient {
 	return c
 }
 
-func (s twoSchemas) tables(name string) (schemas string) {
+func (s twoSchemas) schemasWithTable(name string) (schemas string) {
 	const query = "SELECT string_agg(schemaname, ' ' ORDER BY schemaname) FROM pg_tables WHERE tablename = $1"
 	db := s.open("postgres")
 	defer db.Close()
@@ -65,13 +60,13 @@ func (s twoSchemas) tables(name string) (schemas string) {
 	return schemas
 }
 
-func TestSchemas(t *testing.T) {
+func TestUnqualifiedTableInSeveralSchemas(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	twoSchemas{t, server.Database(t)}.exec("postgres", "CREATE ROLE web LOGIN; CREATE ROLE batch LOGIN")
 	for name, test := range map[string]func(twoSchemas){
-		"second table is refused": secondTableIsRefused, "simultaneous start": simultaneousStart, "existing tables": existingTables,
-		"tenants": tenants, "shared table is not shadowed": sharedTable, "unrelated tables": unrelatedTables,
+		"second table is refused": testSecondTableIsRefused, "simultaneous start": testSimultaneousStart, "existing tables": testExistingTables,
+		"tenants": testTenants, "shared table is not shadowed": testSharedTableIsNotShadowed, "unrelated tables": testUnrelatedTables,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -82,8 +77,8 @@ func TestSchemas(t *testing.T) {
 	}
 }
 
-func secondTableIsRefused(s twoSchemas) {
-	lock(s.T, s.quiet("web", ""), "deploy")
+func testSecondTableIsRefused(s twoSchemas) {
+	lock(s.T, s.mustDial("web", ""), "deploy")
 	_, _, dialed := s.dial("batch", "", false)
 	_, _, upper := s.dial("batch", "&table=Distributed_Locks", false)
 	for _, err := range []error{dialed, upper, postgres.Migrate(testwait.Within(s), s.open("batch"), nil)} {
@@ -91,23 +86,23 @@ func secondTableIsRefused(s twoSchemas) {
 		require.ErrorContains(s, err, "table=web.distributed_locks")
 		require.ErrorContains(s, err, "table=batch.distributed_locks")
 	}
-	require.Equal(s, "web", s.tables("distributed_locks"))
+	require.Equal(s, "web", s.schemasWithTable("distributed_locks"))
 
 	_, warnings, err := s.dial("batch", "", true)
 	require.ErrorIs(s, err, recipes.ErrNoStore)
-	require.Contains(s, warnings, "table=web.distributed_locks", "a client that only lists locks is told where they are")
+	require.Contains(s, warnings, "table=web.distributed_locks", "a read-only client gets a warning that names the table")
 
 	_, _, err = s.dial("batch", "&table=web.distributed_locks", false)
 	require.ErrorIs(s, err, recipes.ErrDenied)
 	s.exec("web", "GRANT USAGE ON SCHEMA web TO batch; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO batch")
-	m, err := s.quiet("batch", "&table=web.distributed_locks").Mutex("deploy", nil)
+	m, err := s.mustDial("batch", "&table=web.distributed_locks").Mutex("deploy", nil)
 	require.NoError(s, err)
 	_, err = m.TryLock(testwait.Within(s))
 	require.ErrorIs(s, err, recipes.ErrHeld)
 }
 
-func simultaneousStart(s twoSchemas) {
-	s.url += "&default_transaction_isolation=serializable" // whose snapshot would predate the wait for the other login
+func testSimultaneousStart(s twoSchemas) {
+	s.url += "&default_transaction_isolation=serializable" // a snapshot would predate the wait for the other login
 	dbs := []*sql.DB{s.open("web"), s.open("batch")}
 	for round := range 10 {
 		o := &postgres.Options{Options: sqldb.Options{Table: fmt.Sprint("locks", round)}}
@@ -123,11 +118,11 @@ func simultaneousStart(s twoSchemas) {
 		}
 		require.NoError(s, errs[1-loser])
 		require.ErrorIs(s, errs[loser], recipes.ErrInvalid)
-		require.Equal(s, winner, s.tables(o.Table))
+		require.Equal(s, winner, s.schemasWithTable(o.Table))
 	}
 }
 
-func existingTables(s twoSchemas) {
+func testExistingTables(s twoSchemas) {
 	for _, user := range []string{"web", "batch"} {
 		s.exec(user, postgres.DDL("distributed_locks"))
 	}
@@ -143,37 +138,39 @@ func existingTables(s twoSchemas) {
 			require.Regexp(s, `to share locks, stop [^;]* set table=batch\.distributed_locks in every`, warning, "both logins get the same advice")
 			require.Contains(s, warning, "separate, set table="+user+".distributed_locks")
 		}
-		s.quiet(user, "&table="+user+".distributed_locks")
+		s.mustDial(user, "&table="+user+".distributed_locks")
 	}
 }
 
-func tenants(s twoSchemas) {
-	lock(s.T, s.quiet("web", ""), "deploy")
-	lock(s.T, s.quiet("batch", "&table=batch.distributed_locks"), "deploy")
+func testTenants(s twoSchemas) {
+	lock(s.T, s.mustDial("web", ""), "deploy")
+	lock(s.T, s.mustDial("batch", "&table=batch.distributed_locks"), "deploy")
 	s.exec("postgres", `CREATE SCHEMA "Tenant 3"`)
 	c, warnings, err := s.dial("postgres", "&search_path=%22Tenant%203%22", false)
 	require.NoError(s, err)
 	require.Contains(s, warnings, `"Tenant 3".distributed_locks`)
 	lock(s.T, c, "deploy")
-	require.Equal(s, "Tenant 3 batch web", s.tables("distributed_locks"))
+	require.Equal(s, "Tenant 3 batch web", s.schemasWithTable("distributed_locks"))
 }
 
-// sharedTable has the table in public, which follows the login's own schema in the default search_path.
-func sharedTable(s twoSchemas) {
-	s.quiet("postgres", "")
+// testSharedTableIsNotShadowed puts the table in public, which follows the login's own schema in the default
+// search_path.
+func testSharedTableIsNotShadowed(s twoSchemas) {
+	s.mustDial("postgres", "")
 	s.exec("postgres", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO web")
 	require.NoError(s, postgres.Migrate(testwait.Within(s), s.open("web"), nil))
-	s.quiet("web", "")
+	s.mustDial("web", "")
 	_, _, err := s.dial("batch", "", false)
 	require.ErrorIs(s, err, recipes.ErrDenied)
-	require.Equal(s, "public", s.tables("distributed_locks"))
+	require.Equal(s, "public", s.schemasWithTable("distributed_locks"))
 }
 
-// unrelatedTables has another library's table of the same name, and a view of the lock table.
-func unrelatedTables(s twoSchemas) {
+// testUnrelatedTables checks that another library's table of the same name, or a view of the lock table, causes no
+// warning.
+func testUnrelatedTables(s twoSchemas) {
 	s.exec("postgres", "CREATE SCHEMA other; CREATE TABLE other.distributed_locks (key text, owner text)")
-	s.quiet("web", "")
+	s.mustDial("web", "")
 	s.exec("postgres", "CREATE VIEW batch.distributed_locks AS SELECT * FROM web.distributed_locks; GRANT ALL ON batch.distributed_locks TO batch")
-	s.quiet("batch", "")
-	s.quiet("web", "")
+	s.mustDial("batch", "")
+	s.mustDial("web", "")
 }

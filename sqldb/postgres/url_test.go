@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-// try takes a lock in the database and releases it, if the URL is one to connect by.
-func try(t *testing.T, database string) error {
+// dialAndLock acquires and releases a lock in the database. It returns the error from Dial or Unlock.
+func dialAndLock(t *testing.T, database string) error {
 	c, err := postgres.Dial(testwait.Within(t), database, nil)
 	if err != nil {
 		return err
@@ -32,9 +32,9 @@ func try(t *testing.T, database string) error {
 	return h.Unlock(testwait.Within(t))
 }
 
-// TestParameters has parameters of pgx, of the server, and of this package: each works, or is
-// refused by its name.
-func TestParameters(t *testing.T) {
+// TestURLParameters checks that parameters for pgx, the server and this package either work or are rejected with an
+// error that names them.
+func TestURLParameters(t *testing.T) {
 	t.Parallel()
 	database, _, _ := strings.Cut(pgserver.Start(t).Database(t), "?")
 	for _, p := range []string{
@@ -45,7 +45,7 @@ func TestParameters(t *testing.T) {
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()
-			require.NoError(t, try(t, database+"?"+strings.ReplaceAll(p, " ", "%20")))
+			require.NoError(t, dialAndLock(t, database+"?"+strings.ReplaceAll(p, " ", "%20")))
 		})
 	}
 	for _, p := range []string{
@@ -53,20 +53,20 @@ func TestParameters(t *testing.T) {
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()
-			err := try(t, database+"?"+p)
+			err := dialAndLock(t, database+"?"+p)
 			require.ErrorIs(t, err, recipes.ErrInvalid)
 			name, _, _ := strings.Cut(p, "=")
 			require.Contains(t, strings.ToLower(err.Error()), name)
 		})
 	}
 	t.Run("no database", func(t *testing.T) {
-		require.ErrorIs(t, try(t, database+"x"), recipes.ErrInvalid)
-		require.ErrorContains(t, try(t, database+"?search_path=none"), "create the schema")
+		require.ErrorIs(t, dialAndLock(t, database+"x"), recipes.ErrInvalid)
+		require.ErrorContains(t, dialAndLock(t, database+"?search_path=none"), "create the schema")
 	})
 }
 
-// TestUser has the user in every place in which pgx finds one, and the password in a file.
-func TestUser(t *testing.T) {
+// TestPasswordFileWithEveryUserSource takes the user from the userinfo, a parameter and the environment.
+func TestPasswordFileWithEveryUserSource(t *testing.T) {
 	direct := pgserver.Start(t).Database(t)
 	admin, err := pgx.Connect(testwait.Within(t), direct)
 	require.NoError(t, err)
@@ -77,9 +77,9 @@ func TestUser(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
 	u, err := url.Parse(direct)
 	require.NoError(t, err)
-	where := u.Host + u.Path + "?password-file=" + file
-	require.NoError(t, try(t, "postgres://ann@"+where))
-	require.NoError(t, try(t, "postgres://"+where+"&user=ann"))
+	target := u.Host + u.Path + "?password-file=" + file
+	require.NoError(t, dialAndLock(t, "postgres://ann@"+target))
+	require.NoError(t, dialAndLock(t, "postgres://"+target+"&user=ann"))
 	t.Setenv("PGUSER", "ann")
-	require.NoError(t, try(t, "postgres://"+where))
+	require.NoError(t, dialAndLock(t, "postgres://"+target))
 }

@@ -27,12 +27,10 @@ func (f Failover) Run(t *testing.T) {
 	link, err := faultlink.New(f.Old)
 	require.NoError(t, err)
 	t.Cleanup(link.Close)
-	f.Dial(t, f.New) // it has the table
+	f.Dial(t, f.New) // creates the table
 	c := f.Dial(t, link.Addr())
 	take := func(c *recipes.LeaseClient, name string) *recipes.Hold {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
-		h, err := m.Lock(testwait.Within(t))
+		h, err := mutex(t, c, name).Lock(testwait.Within(t))
 		require.NoError(t, err)
 		return h
 	}
@@ -55,11 +53,9 @@ func (f Failover) Run(t *testing.T) {
 	reader := f.Dial(t, f.Old)
 	objects, err := reader.Objects(testwait.Within(t), recipes.Filter{})
 	require.NoError(t, err)
-	require.Len(t, objects, 1, "what is held can still be read there")
-	m, err := reader.Mutex("before", nil)
-	require.NoError(t, err)
-	_, err = m.TryLock(testwait.Within(t))
+	require.Len(t, objects, 1, "the old server can still list held locks")
+	_, err = mutex(t, reader, "before").TryLock(testwait.Within(t))
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "read")
-	_ = kept.Unlock(testwait.Within(t)) // the new server does not know it
+	_ = kept.Unlock(testwait.Within(t)) // the new server has no such lease
 }

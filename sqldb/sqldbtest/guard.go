@@ -15,8 +15,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// testGuard writes in transactions that are guarded by a hold: while it is there, after
-// it was released, and when another has the lock.
+// testGuard checks guarded writes while the lock is held, after its release, and after another hold has started.
 func testGuard(t *testing.T, d Database) {
 	c, db := dial(t, d, nil), d.Open(t)
 	_, err := db.ExecContext(t.Context(), "CREATE TABLE guarded (value INTEGER)")
@@ -24,7 +23,7 @@ func testGuard(t *testing.T, d Database) {
 	write := func(hold *recipes.Hold) error {
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
-		defer func() { _ = tx.Rollback() }() // it may have been committed
+		defer func() { _ = tx.Rollback() }() // fails after Commit
 		_, err = tx.ExecContext(t.Context(), "INSERT INTO guarded VALUES (1)")
 		require.NoError(t, err)
 		if err := d.Guard(t.Context(), tx, hold, nil); err != nil {
@@ -37,8 +36,7 @@ func testGuard(t *testing.T, d Database) {
 		require.NoError(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM guarded").Scan(&n))
 		return n
 	}
-	m, err := c.Mutex("guarded", nil)
-	require.NoError(t, err)
+	m := mutex(t, c, "guarded")
 	first, err := m.Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, write(first))
@@ -51,18 +49,18 @@ func testGuard(t *testing.T, d Database) {
 	require.NoError(t, write(second))
 	require.Equal(t, 3, rows())
 
-	requireGuarded(t, d, second, nil)
+	requireGuardBlocksTakeover(t, d, second, nil)
 }
 
-// testGuardTx guards transactions in the ways of libraries over database/sql.
+// testGuardTx guards the kinds of transaction that libraries built on database/sql provide.
 func testGuardTx(t *testing.T, d Database) {
 	if d.GuardTx == nil {
-		t.Skip("the package has none")
+		t.Skip("the driver has no GuardTx")
 	}
 	db := d.Open(t)
 	hold, err := mutex(t, dial(t, d, nil), "guarded elsewhere").Lock(t.Context())
 	require.NoError(t, err)
-	require.ErrorIs(t, d.GuardTx(t.Context(), db, hold, nil), recipes.ErrInvalid, "it has no transaction")
+	require.ErrorIs(t, d.GuardTx(t.Context(), db, hold, nil), recipes.ErrInvalid, "an *sql.DB is not a transaction")
 	conn, err := db.Conn(t.Context())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, conn.Close()) }()
@@ -78,15 +76,14 @@ func testGuardTx(t *testing.T, d Database) {
 	require.NoError(t, guard())
 	tx, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
-	require.NoError(t, d.GuardTx(t.Context(), struct{ *sql.Tx }{tx}, hold, nil), "a type of a library")
+	require.NoError(t, d.GuardTx(t.Context(), struct{ *sql.Tx }{tx}, hold, nil), "a library's wrapper type")
 	require.NoError(t, tx.Commit())
 	require.NoError(t, hold.Unlock(t.Context()))
 	require.ErrorIs(t, guard(), recipes.ErrLost)
 }
 
-// requireGuarded shows that whoever wants the lock waits for the guarded transaction. The hold
-// is over after that.
-func requireGuarded(t *testing.T, d Database, hold *recipes.Hold, o *sqldb.Options) {
+// requireGuardBlocksTakeover checks that the next holder has to wait for a guarded transaction. It releases the hold.
+func requireGuardBlocksTakeover(t *testing.T, d Database, hold *recipes.Hold, o *sqldb.Options) {
 	t.Helper()
 	tx, err := d.Open(t).BeginTx(t.Context(), nil)
 	require.NoError(t, err)
@@ -95,7 +92,7 @@ func requireGuarded(t *testing.T, d Database, hold *recipes.Hold, o *sqldb.Optio
 	got := make(chan error, 1)
 	go func() {
 		ctx := context.WithoutCancel(t.Context())
-		if err := hold.Unlock(ctx); err != nil { // may wait, too
+		if err := hold.Unlock(ctx); err != nil { // the release can block too
 			got <- err
 			return
 		}
@@ -107,28 +104,28 @@ func requireGuarded(t *testing.T, d Database, hold *recipes.Hold, o *sqldb.Optio
 	}()
 	select {
 	case err := <-got:
-		t.Fatalf("another got the lock within the guarded transaction: %v", err)
-	case <-time.After(200 * time.Millisecond): // it would have been
+		t.Fatalf("another client acquired the lock during the guarded transaction: %v", err)
+	case <-time.After(200 * time.Millisecond): // long enough for an unblocked takeover
 	}
 	require.NoError(t, tx.Commit())
 	require.NoError(t, <-got)
 }
 
-// testGuardLasts has transactions that last: the lock is renewed before and after Guard, at
-// each level of isolation.
-func testGuardLasts(t *testing.T, d Database) {
+// testGuardAllowsRenewals checks at each isolation level that a long transaction does not block renewals, before or
+// after it calls Guard.
+func testGuardAllowsRenewals(t *testing.T, d Database) {
 	if d.Unindex == "" {
-		t.Skip("the database has no locks of rows")
+		t.Skip("the database has no row locks")
 	}
 	for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable} {
 		t.Run(level.String(), func(t *testing.T) {
 			t.Parallel()
-			requireLasts(t, d, level, nil)
+			requireGuardAllowsRenewals(t, d, level, nil)
 		})
 	}
 }
 
-func requireLasts(t *testing.T, d Database, level sql.IsolationLevel, o *sqldb.Options) {
+func requireGuardAllowsRenewals(t *testing.T, d Database, level sql.IsolationLevel, o *sqldb.Options) {
 	t.Helper()
 	options := sqldb.Options{Lease: recipes.LeaseOptions{TTL: 2 * suite.ShortTTL}}
 	if o != nil {
@@ -136,7 +133,7 @@ func requireLasts(t *testing.T, d Database, level sql.IsolationLevel, o *sqldb.O
 	}
 	hold, err := mutex(t, dial(t, d, &options), "lasts "+level.String()).Lock(t.Context())
 	require.NoError(t, err)
-	renewed := func(n int) {
+	awaitRenewals := func(n int) {
 		for range n {
 			before := hold.Deadline()
 			testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(before) || hold.Context().Err() != nil })
@@ -149,21 +146,20 @@ func requireLasts(t *testing.T, d Database, level sql.IsolationLevel, o *sqldb.O
 	require.NoError(t, err)
 	tx, err := db.BeginTx(t.Context(), &sql.TxOptions{Isolation: level})
 	require.NoError(t, err)
-	defer func() { _ = tx.Rollback() }() // it may have been committed
+	defer func() { _ = tx.Rollback() }() // fails after Commit
 	var rows int
 	require.NoError(t, tx.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM "+table).Scan(&rows))
-	renewed(1)
+	awaitRenewals(1)
 	require.NoError(t, d.Guard(t.Context(), tx, hold, o))
-	renewed(5) // more than a TTL
+	awaitRenewals(5) // more than a TTL
 	require.NoError(t, tx.Commit())
 	require.NoError(t, hold.Unlock(t.Context()))
 }
 
-// testGuardOldTable has a table of an earlier version: Guard works, and after Migrate renewals
-// need not wait for it.
+// testGuardOldTable checks that Guard works on a table without the index, and no longer blocks renewals after Migrate.
 func testGuardOldTable(t *testing.T, d Database) {
 	if d.Unindex == "" || d.Migrate == nil {
-		t.Skip("tables are as they were")
+		t.Skip("the driver has no index to add")
 	}
 	o, db := &sqldb.Options{Table: "old"}, d.Open(t)
 	c := dial(t, d, o)
@@ -171,7 +167,7 @@ func testGuardOldTable(t *testing.T, d Database) {
 	require.NoError(t, err)
 	hold, err := mutex(t, c, "old").Lock(t.Context())
 	require.NoError(t, err)
-	requireGuarded(t, d, hold, o)
+	requireGuardBlocksTakeover(t, d, hold, o)
 	require.NoError(t, d.Migrate(t.Context(), db, o))
-	requireLasts(t, d, sql.LevelRepeatableRead, o)
+	requireGuardAllowsRenewals(t, d, sql.LevelRepeatableRead, o)
 }

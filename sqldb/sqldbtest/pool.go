@@ -17,10 +17,10 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// small is the database by a pool of one connection, and a client that shares it.
-func small(t *testing.T, d Database, ttl time.Duration) (*sql.DB, *recipes.LeaseClient) {
+// openSingleConn returns a pool of one connection and a client that shares it.
+func openSingleConn(t *testing.T, d Database, ttl time.Duration) (*sql.DB, *recipes.LeaseClient) {
 	t.Helper()
-	require.NoError(t, dial(t, d, nil).Close()) // makes the table
+	require.NoError(t, dial(t, d, nil).Close()) // creates the table
 	db := d.Open(t)
 	db.SetMaxOpenConns(1)
 	c, err := d.Client(db, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl}})
@@ -36,20 +36,19 @@ func mutex(t *testing.T, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 	return m
 }
 
-// testSmallPool has a pool of one connection do for many locks that are held, others who wait
-// for one, and the user's own queries, over more than the TTL. A machine that is too busy for
-// that many renewals gets more time.
+// testSmallPool checks that one connection can serve many holders, many waiters and the application's own queries for
+// longer than the TTL. If the machine is too busy for that many renewals, it retries with a longer TTL.
 func testSmallPool(t *testing.T, d Database) {
-	for ttl := 4 * suite.ShortTTL; !smallPoolKeeps(t, d, ttl); ttl *= 2 {
-		require.Less(t, ttl, testwait.Patience, "locks were lost each time")
+	for ttl := 4 * suite.ShortTTL; !smallPoolKeepsLocks(t, d, ttl); ttl *= 2 {
+		require.Less(t, ttl, testwait.Patience, "locks were lost at every TTL")
 	}
 }
 
-// smallPoolKeeps reports whether no lock was lost.
-func smallPoolKeeps(t *testing.T, d Database, ttl time.Duration) bool {
+// smallPoolKeepsLocks runs one round of testSmallPool and reports whether no lock was lost.
+func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 	t.Helper()
 	holders, waiters := soak.Or(20, 50), soak.Or(10, 20)
-	db, c := small(t, d, ttl)
+	db, c := openSingleConn(t, d, ttl)
 	var holds []*recipes.Hold
 	for i := range holders {
 		h, err := mutex(t, c, fmt.Sprint("pool ", i)).Lock(testwait.Within(t))
@@ -58,7 +57,7 @@ func smallPoolKeeps(t *testing.T, d Database, ttl time.Duration) bool {
 	}
 	done := make(chan error, waiters)
 	for range waiters {
-		m := mutex(t, c, holds[0].Name()) // each asks by itself
+		m := mutex(t, c, holds[0].Name()) // separate mutexes, so that each waiter contacts the database
 		go func() {
 			done <- m.Do(testwait.Within(t), func(ctx context.Context, _ *recipes.Hold) error { return ctx.Err() })
 		}()
@@ -69,33 +68,33 @@ func smallPoolKeeps(t *testing.T, d Database, ttl time.Duration) bool {
 		time.Sleep(10 * time.Millisecond) // between queries
 	}
 	early, kept := len(done), true
-	keeps := func(err error) {
+	checkKept := func(err error) {
 		if err != nil {
 			require.ErrorIs(t, err, recipes.ErrLost)
 			kept = false
 		}
 	}
 	for _, h := range holds {
-		keeps(h.Unlock(testwait.Within(t)))
+		checkKept(h.Unlock(testwait.Within(t)))
 	}
 	if kept {
 		require.Zero(t, early, "two holders")
 	}
 	for range waiters {
-		keeps(<-done)
+		checkKept(<-done)
 	}
 	return kept
 }
 
-// testPoolIsTaken has the user take the only connection: holds end by their deadline, and
-// calls when their contexts do. When it is back they go on.
-func testPoolIsTaken(t *testing.T, d Database) {
-	db, c := small(t, d, suite.ShortTTL)
+// testPoolExhausted occupies the pool's only connection. Holds must end at their deadline, and calls must honor their
+// contexts. The client must recover once the connection is free.
+func testPoolExhausted(t *testing.T, d Database) {
+	db, c := openSingleConn(t, d, suite.ShortTTL)
 	h, err := mutex(t, c, "taken").Lock(testwait.Within(t))
 	require.NoError(t, err)
 	tx, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
-	defer func() { _ = tx.Rollback() }() // it may have been
+	defer func() { _ = tx.Rollback() }() // fails after the Rollback below
 	for _, call := range []func(context.Context) (*recipes.Hold, error){mutex(t, c, "other").Lock, mutex(t, c, "other").TryLock} {
 		ctx, cancel := context.WithTimeout(t.Context(), suite.ShortTTL/10)
 		_, err = call(ctx)
@@ -108,7 +107,7 @@ func testPoolIsTaken(t *testing.T, d Database) {
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(h.Context()), &lost)
 	require.Equal(t, recipes.LostExpired, lost.Reason)
-	require.ErrorIs(t, lost, recipes.ErrUnavailable, "which is why")
+	require.ErrorIs(t, lost, recipes.ErrUnavailable, "the error includes the cause")
 	require.NoError(t, tx.Rollback())
 	require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
 	for _, name := range []string{"taken", "other"} {

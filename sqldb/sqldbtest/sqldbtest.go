@@ -51,8 +51,8 @@ type Database struct {
 	Rights Rights
 }
 
-// restarts is the suite's test that restarts the server.
-const restarts = "RestartWhileWaiting"
+// restartTest is the name of the suite's test that restarts the server.
+const restartTest = "RestartWhileWaiting"
 
 // Run runs all tests against the database. If names are given, it runs only those tests from the lease store suite.
 // Tests run in parallel, except for the one that restarts the server.
@@ -61,15 +61,24 @@ func Run(t *testing.T, d Database, names ...string) {
 	if len(names) == 0 {
 		names = leasetest.Names()
 	}
-	if slices.Contains(names, restarts) {
-		leasetest.RunOnly(t, start, restarts)
-		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == restarts })
+	if slices.Contains(names, restartTest) {
+		leasetest.RunOnly(t, start, restartTest)
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == restartTest })
 	}
 	tests := map[string]func(*testing.T, Database){
-		"leases": func(t *testing.T, _ Database) { leasetest.RunOnly(t, start, names...) },
-		"Guard":  testGuard, "GuardTx": testGuardTx, "GuardLasts": testGuardLasts, "GuardOldTable": testGuardOldTable, "MadeTogether": testTogether, "TableIsMissing": testMissing,
-		"Rubbish": testRubbish, "Rights": testRights, "SmallPool": testSmallPool, "PoolIsTaken": testPoolIsTaken, "Invalid": testInvalid,
-		"DataLoss": testDataLoss,
+		"leases":               func(t *testing.T, _ Database) { leasetest.RunOnly(t, start, names...) },
+		"Guard":                testGuard,
+		"GuardTx":              testGuardTx,
+		"GuardAllowsRenewals":  testGuardAllowsRenewals,
+		"GuardOldTable":        testGuardOldTable,
+		"ConcurrentMigrate":    testConcurrentMigrate,
+		"DroppedTable":         testDroppedTable,
+		"MalformedRows":        testMalformedRows,
+		"DocumentedPrivileges": testDocumentedPrivileges,
+		"SmallPool":            testSmallPool,
+		"PoolExhausted":        testPoolExhausted,
+		"InvalidOptions":       testInvalidOptions,
+		"DataLoss":             testDataLoss,
 	}
 	t.Run("shared", func(t *testing.T) {
 		for name, test := range tests {
@@ -153,25 +162,25 @@ func dial(t *testing.T, d Database, o *sqldb.Options) *recipes.LeaseClient {
 	return c
 }
 
-// testTogether has several who begin at the same time make the table.
-func testTogether(t *testing.T, d Database) {
+// testConcurrentMigrate checks that several clients can create the table at the same time.
+func testConcurrentMigrate(t *testing.T, d Database) {
 	if d.Migrate == nil {
-		t.Skip("Migrate was not given")
+		t.Skip("the driver has no Migrate")
 	}
 	const clients = 8
-	made := make(chan error, clients)
+	errs := make(chan error, clients)
 	for range clients {
 		db := d.Open(t)
 		require.NoError(t, db.PingContext(t.Context()))
-		go func() { made <- d.Migrate(t.Context(), db, &sqldb.Options{Table: "together"}) }()
+		go func() { errs <- d.Migrate(t.Context(), db, &sqldb.Options{Table: "together"}) }()
 	}
 	for range clients {
-		require.NoError(t, <-made)
+		require.NoError(t, <-errs)
 	}
 }
 
-// testMissing has a table that was dropped be told of as such, at once.
-func testMissing(t *testing.T, d Database) {
+// testDroppedTable checks that watches and locks report a dropped table immediately.
+func testDroppedTable(t *testing.T, d Database) {
 	o := &sqldb.Options{Table: "dropped"}
 	c, viewer := dial(t, d, o), dial(t, d, &sqldb.Options{Table: o.Table, Existing: true})
 	_, err := viewer.Objects(t.Context(), recipes.Filter{})
@@ -184,14 +193,13 @@ func testMissing(t *testing.T, d Database) {
 		require.ErrorContains(t, change.Err, "no longer")
 		break
 	}
-	m, err := c.Mutex("a", nil)
-	require.NoError(t, err)
+	m := mutex(t, c, "a")
 	_, err = m.Lock(t.Context())
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "Migrate")
 }
 
-func testInvalid(t *testing.T, d Database) {
+func testInvalidOptions(t *testing.T, d Database) {
 	for _, o := range []sqldb.Options{
 		{Table: "a b"}, {Table: `a"`}, {Table: "a.b.c"}, {Table: ";"},
 		{Lease: recipes.LeaseOptions{TTL: 1}},

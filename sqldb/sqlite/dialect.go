@@ -12,29 +12,29 @@ import (
 
 const engine = "sqlite"
 
-// now and later are texts in UTC, to the millisecond, which are ordered as the times
-// are. The time of "now" is the same all through a statement.
+// Timestamps are UTC strings with millisecond precision, which sort chronologically. SQLite's 'now' is constant within
+// a statement.
 const (
 	now = `strftime('%Y-%m-%d %H:%M:%f', 'now')`
-	// Columns can have values of any type, or none, where another program has written them.
+	// columns selects a lease. It tolerates NULLs and values of any type, which another program may have written.
 	columns = `CAST(COALESCE(id, '') AS TEXT), CASE typeof(token) WHEN 'integer' THEN token ELSE 0 END,
 	CAST(substr(COALESCE(locked_by, ''), 1, ` + sqldb.LongestValue + `) AS TEXT),
 	COALESCE(CAST((julianday(locked_at) - 2440587.5) * 86400000000 AS INTEGER), 0),
 	COALESCE(CAST((julianday(expires_at) - julianday('now')) * 86400000000 AS INTEGER), 250000000000000000)`
 	// clockToken is the lower bound of a new token, so that tokens keep increasing after rows or the file are lost. It
-	// is in microseconds, although SQLite's clock has milliseconds.
+	// is in microseconds, although SQLite's clock has millisecond resolution.
 	clockToken = `(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) * 1000)`
-	// next is the token after that of a row. abs fails if there is no larger one.
-	next = `CASE WHEN typeof(l.token) <> 'integer' THEN excluded.token
+	// nextToken is the token for a row's next holder. If there is no larger token, abs raises an overflow error.
+	nextToken = `CASE WHEN typeof(l.token) <> 'integer' THEN excluded.token
 		WHEN l.token < 9223372036854775807 THEN max(l.token + 1, excluded.token) ELSE abs(-9223372036854775807 - 1) END`
 )
 
-// later is the time after as many microseconds as the parameter says.
-func later(parameter string) string {
+// nowPlus returns an expression for the current time plus the given parameter, in microseconds.
+func nowPlus(parameter string) string {
 	return `strftime('%Y-%m-%d %H:%M:%f', 'now', printf('+%.3f seconds', ` + parameter + ` / 1000000.0))`
 }
 
-// dialect is that of SQLite 3.35 and later.
+// dialect returns the dialect for SQLite 3.35 or later.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:   engine,
@@ -68,7 +68,7 @@ func held(table string) string {
 }
 
 func prepare(table string) string {
-	return strings.NewReplacer("{table}", table, "{now}", now, "{later}", later("?4"), "{next}", next).Replace(
+	return strings.NewReplacer("{table}", table, "{now}", now, "{later}", nowPlus("?4"), "{next}", nextToken).Replace(
 		`INSERT INTO {table} AS l (name, id, token, locked_by, locked_at, expires_at)
 VALUES (?1, ?2, ` + clockToken + `, ?3, {now}, {later})
 ON CONFLICT (name) DO UPDATE SET
@@ -80,11 +80,11 @@ ON CONFLICT (name) DO UPDATE SET
 WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= {now}`)
 }
 
-// renew keeps a newer value, in case the request is late: see driver.Supersedes.
+// renew returns the renewal statement. A delayed renewal does not overwrite a newer value; see driver.Supersedes.
 func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = %s,
 	locked_by = CASE WHEN instr(locked_by, '`+driver.RevisionPrefix+`') = 1 AND locked_by > ?2 THEN locked_by ELSE ?2 END
-WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, later("?1"))
+WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, nowPlus("?1"))
 }
 
 func release(table string) string {
@@ -96,7 +96,7 @@ func list(table, where string) string {
 	return fmt.Sprintf(`SELECT name, %s FROM %s WHERE %s AND id <> '' AND (expires_at <= %s) IS NOT TRUE`, columns, table, where, now)
 }
 
-// guard writes, so that the transaction has the lock of the file.
+// guard returns a no-op update, which makes the transaction acquire the file's write lock.
 func guard(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET token = token WHERE name = ? AND id = ? AND token = ? RETURNING 1`, table)
 }
@@ -104,7 +104,7 @@ func guard(table string) string {
 func classify(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no such table"):
-		return missing(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
+		return noStoreError(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
 	case strings.Contains(text, "no such column"):
 		return fmt.Errorf("%w: %w: the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it",
 			recipes.ErrInvalid, err)
@@ -115,7 +115,7 @@ func classify(err error) error {
 	return nil
 }
 
-// missing is an error of that kind that is recipes.ErrNoStore as well.
-func missing(text string, kind, err error) error {
+// noStoreError returns an error that matches both kind and recipes.ErrNoStore.
+func noStoreError(text string, kind, err error) error {
 	return &reach.Error{Text: text, Kind: kind, Cause: fmt.Errorf("%w: %w", recipes.ErrNoStore, err)}
 }

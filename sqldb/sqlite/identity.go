@@ -13,21 +13,21 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// errReplaced reports that connections have a file open that its path no longer names. In WAL mode SQLite keeps
-// using such a file, while other processes create a new one and acquire the same locks there.
+// errReplaced means that the path no longer refers to the file that the connections have open. In WAL mode, SQLite
+// keeps using such a file, while other processes create a new one and acquire the same locks there.
 var errReplaced = errors.New("the SQLite file, or its -wal or -shm file, was deleted or replaced")
 
-// An identity tells apart the files that a path names over time. A file system reuses an
-// inode only after the last connection has closed it.
+// An identity distinguishes the files that a path refers to over time. A file system reuses an inode only after the
+// last connection has closed it.
 type identity struct {
 	database string // a hash of the database file's inode; "" if there is no file
-	log      string // a hash of the inodes of its -wal and -shm files; "" if there is no -wal file
+	wal      string // a hash of the inodes of its -wal and -shm files; "" if there is no -wal file
 }
 
 // identify returns the identity of the files at path. It never opens them: closing one would release
 // the POSIX locks that SQLite holds on it in this process.
 func identify(path string) (identity, error) {
-	path, err := filepath.EvalSymlinks(path) // the log is beside the file itself
+	path, err := filepath.EvalSymlinks(path) // the WAL is next to the link's target
 	if errors.Is(err, fs.ErrNotExist) {
 		return identity{}, nil
 	}
@@ -53,15 +53,15 @@ func hash(first, second string) string {
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(first+" "+second)))
 }
 
-// matches reports whether the files are unchanged in now. A log counts only if id has one.
-func (id identity) matches(now identity) bool {
-	return id.database == now.database && (id.log == "" || id.log == now.log)
+// matches reports whether current refers to the same files as id. It compares the WAL only if id has one.
+func (id identity) matches(current identity) bool {
+	return id.database == current.database && (id.wal == "" || id.wal == current.wal)
 }
 
-// suffix is appended to the IDs of leases. It lets Renew, and Guard, which has no access to the client, find out in which
-// files a lease was acquired. The generation differs even if the file system reuses the inodes.
+// suffix returns the suffix for lease IDs. It lets Renew, and Guard, which has no access to the client, determine in
+// which files a lease was acquired. The generation differs even if the file system reuses the inodes.
 func (id identity) suffix(generation int) string {
-	return fmt.Sprintf(":%s.%s.%d", id.database, id.log, generation)
+	return fmt.Sprintf(":%s.%s.%d", id.database, id.wal, generation)
 }
 
 // identityOf returns the identity in a lease's ID, if it has one.
@@ -74,7 +74,7 @@ func identityOf(leaseID string) (identity, bool) {
 	return identity{parts[0], parts[1]}, true
 }
 
-// schemaOf returns the attached database that has the table.
+// schemaOf returns the name of the attached database that contains the table.
 func schemaOf(o *sqldb.Options) string {
 	table, _ := o.TableName() // an invalid name is reported where it is used
 	if schema, _, qualified := strings.Cut(table, "."); qualified {
@@ -102,10 +102,10 @@ func pathOf(ctx context.Context, conn sqldb.Tx, schema string) (path string, err
 	return path, err
 }
 
-// usesLog reports whether a connection is in WAL mode. If it is, it keeps the -wal and -shm files open from now on.
-func usesLog(ctx context.Context, conn sqldb.Tx, schema string) (bool, error) {
+// usesWAL reports whether a connection is in WAL mode. If so, the call leaves the -wal and -shm files open.
+func usesWAL(ctx context.Context, conn sqldb.Tx, schema string) (bool, error) {
 	var version int64
-	if err := scanRow(ctx, conn, "PRAGMA "+schema+".schema_version", &version); err != nil { // a read opens the log
+	if err := scanRow(ctx, conn, "PRAGMA "+schema+".schema_version", &version); err != nil { // a read opens the WAL
 		return false, err
 	}
 	var mode string

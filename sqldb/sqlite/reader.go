@@ -17,17 +17,17 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A reader is a store that lists locks without a change to the file or its directory. What changes a lock
-// opens the file as usual.
+// A reader is a store that lists locks without modifying the file or its directory. Requests that change a lock open
+// the file as usual.
 type reader struct {
 	store
 	file    string
 	options *sqldb.Options
 }
 
-// openExisting is Dial for a client that makes nothing.
+// openExisting implements Dial for Options.Existing.
 func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-	source, err := newDialed(file, o)
+	source, err := newFileSource(file, o)
 	if err != nil {
 		return nil, err
 	}
@@ -42,37 +42,37 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 	return client, nil
 }
 
-// attempts is how often a file without a log is read that changes meanwhile, before it is read with one.
-const attempts = 5
+// maxImmutableReads is how often list tries to read a changing file as immutable before it reads the file normally.
+const maxImmutableReads = 5
 
-// List implements driver.Leaser. Dial saw the table, so a file without one is new, and the next lock creates it.
+// List implements driver.Leaser. The table existed at Dial, so a file without it must be new, and the next acquisition
+// recreates the table.
 func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	leases, err := r.list(ctx, scope)
 	if errors.Is(err, recipes.ErrNoStore) && errors.Is(err, recipes.ErrInvalid) {
-		return nil, missing(errNoTable.Error(), recipes.ErrUnavailable, errNoTable)
+		return nil, noStoreError(errNoTable.Error(), recipes.ErrUnavailable, errNoTable)
 	}
 	return leases, err
 }
 
 var errNoTable = errors.New("the file no longer has a lock table")
 
-// list reads the file. While nobody has a file open that uses a write-ahead log, the log is not there,
-// and SQLite would make one to read the file. So it is told that the file can't change, and what it has read
-// counts if the file has not.
+// list reads the file. A WAL-mode database has no WAL while no process has it open, and a normal read would create one.
+// In that case, list opens the file as immutable, and uses the result only if the file did not change meanwhile.
 func (r *reader) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
-	for range attempts {
-		before, err := stateOf(r.file)
+	for range maxImmutableReads {
+		before, err := statFile(r.file)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, missing(errNoFile.Error(), recipes.ErrUnavailable, err)
+			return nil, noStoreError(errNoFile.Error(), recipes.ErrUnavailable, err)
 		}
-		if err != nil || before.log {
+		if err != nil || before.hasWAL {
 			break
 		}
-		leases, logs, err := r.read(ctx, scope, "mode=ro&immutable=1")
-		if !logs {
+		leases, ok, err := r.read(ctx, scope, "mode=ro&immutable=1")
+		if !ok {
 			break
 		}
-		if after, changed := stateOf(r.file); changed == nil && after == before {
+		if after, statErr := statFile(r.file); statErr == nil && after == before {
 			return leases, err
 		}
 	}
@@ -80,13 +80,13 @@ func (r *reader) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, 
 	return leases, err
 }
 
-// logging returns 2 for a file that uses a write-ahead log. Only SQLite may open the file: to close it would
-// end the locks that other connections of this process have on it.
-const logging = "SELECT unicode(CAST(substr(data, 20, 1) AS TEXT)) FROM sqlite_dbpage WHERE pgno = 1"
+// formatVersionQuery reads the file format version from the header, which is 2 in WAL mode. Only SQLite may open the
+// file, because closing another descriptor would release this process's POSIX locks on it.
+const formatVersionQuery = "SELECT unicode(CAST(substr(data, 20, 1) AS TEXT)) FROM sqlite_dbpage WHERE pgno = 1"
 
-// read lists the locks. It reports whether the file uses a write-ahead log, and lists nothing if it is read as
-// one that does and does not.
-func (r *reader) read(ctx context.Context, scope driver.Scope, parameters string) (leases []driver.Lease, logs bool, err error) {
+// read opens the file with the given parameters and lists the locks. An immutable read is only for files in WAL mode.
+// For any other file, it lists nothing and returns ok == false.
+func (r *reader) read(ctx context.Context, scope driver.Scope, parameters string) (leases []driver.Lease, ok bool, err error) {
 	db, err := sqlitefile.DB(r.file, parameters)
 	if err != nil {
 		return nil, false, err
@@ -97,7 +97,7 @@ func (r *reader) read(ctx context.Context, scope driver.Scope, parameters string
 	}
 	if strings.Contains(parameters, "immutable") {
 		version := 0
-		if err := db.QueryRowContext(ctx, logging).Scan(&version); err != nil || version != 2 {
+		if err := db.QueryRowContext(ctx, formatVersionQuery).Scan(&version); err != nil || version != 2 {
 			return nil, false, store.Close()
 		}
 	}
@@ -105,22 +105,22 @@ func (r *reader) read(ctx context.Context, scope driver.Scope, parameters string
 	return leases, true, oneline.Join(err, store.Close())
 }
 
-// A state is what shows that a file has changed.
-type state struct {
-	log      bool // there is a write-ahead log
+// A fileState is compared to detect that a file has changed.
+type fileState struct {
+	hasWAL   bool // the -wal file exists
 	size     int64
 	modified time.Time
 }
 
-func stateOf(file string) (state, error) {
-	file, err := filepath.EvalSymlinks(file) // the log is beside the file itself
+func statFile(file string) (fileState, error) {
+	file, err := filepath.EvalSymlinks(file) // the WAL is next to the link's target
 	if err != nil {
-		return state{}, err
+		return fileState{}, err
 	}
 	info, err := os.Stat(file)
 	if err != nil {
-		return state{}, err
+		return fileState{}, err
 	}
 	_, err = os.Stat(file + "-wal")
-	return state{log: !errors.Is(err, fs.ErrNotExist), size: info.Size(), modified: info.ModTime()}, nil
+	return fileState{hasWAL: !errors.Is(err, fs.ErrNotExist), size: info.Size(), modified: info.ModTime()}, nil
 }

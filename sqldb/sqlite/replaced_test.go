@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// mishaps are what can happen to the files of an open database.
-var mishaps = map[string]func(t *testing.T, file string){
+// fileFaults lists the ways in which an open database can lose its files.
+var fileFaults = map[string]func(t *testing.T, file string){
 	"all deleted":      func(t *testing.T, file string) { remove(t, file, "", "-wal", "-shm") },
 	"database deleted": func(t *testing.T, file string) { remove(t, file, "") },
 	"log deleted":      func(t *testing.T, file string) { remove(t, file, "-wal") },
@@ -34,12 +34,12 @@ var mishaps = map[string]func(t *testing.T, file string){
 	},
 }
 
-func eachMishap(t *testing.T, test func(t *testing.T, file string, happen func())) {
-	for name, mishap := range mishaps {
+func forEachFault(t *testing.T, test func(t *testing.T, file string, inject func())) {
+	for name, fault := range fileFaults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			file := filepath.Join(t.TempDir(), "locks.db")
-			test(t, file, func() { mishap(t, file) })
+			test(t, file, func() { fault(t, file) })
 		})
 	}
 }
@@ -63,8 +63,8 @@ func dial(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
 	return c
 }
 
-// pool opens the file as an application would.
-func pool(t *testing.T, file, journal string) *sql.DB {
+// openPool opens the file as an application would.
+func openPool(t *testing.T, file, journal string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=busy_timeout(10000)")
 	require.NoError(t, err)
@@ -83,16 +83,16 @@ func open(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.LeaseClient {
 	return c
 }
 
-func try(t *testing.T, c *recipes.LeaseClient, name string) (*recipes.Hold, error) {
+func tryLock(t *testing.T, c *recipes.LeaseClient, name string) (*recipes.Hold, error) {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
 	return m.TryLock(testwait.Within(t))
 }
 
-func take(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
+func mustLock(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
 	t.Helper()
-	hold, err := try(t, c, name)
+	hold, err := tryLock(t, c, name)
 	require.NoError(t, err)
 	return hold
 }
@@ -105,7 +105,7 @@ func guard(t *testing.T, db *sql.DB, hold *recipes.Hold) error {
 	return sqlite.Guard(testwait.Within(t), tx, hold, nil)
 }
 
-// requireLost requires that a renewal ends the hold, and says why.
+// requireLost requires that a renewal ends the hold with an error that explains the loss.
 func requireLost(t *testing.T, hold *recipes.Hold) {
 	t.Helper()
 	select {
@@ -129,15 +129,15 @@ func TestFileLostWhileHeld(t *testing.T) {
 			return dial(t, file, o)
 		},
 		"Open": func(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
-			return open(t, pool(t, file, "WAL"), o)
+			return open(t, openPool(t, file, "WAL"), o)
 		},
 	}
 	for name, client := range clients {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			eachMishap(t, func(t *testing.T, file string, happen func()) {
-				hold := take(t, client(t, file, withTTL(4*time.Second)), "job")
-				happen()
+			forEachFault(t, func(t *testing.T, file string, inject func()) {
+				hold := mustLock(t, client(t, file, withTTL(4*time.Second)), "job")
+				inject()
 				requireLost(t, hold)
 			})
 		})
@@ -147,25 +147,25 @@ func TestFileLostWhileHeld(t *testing.T) {
 // TestDialRecovers checks that a long-lived client's next lock is in the file that other clients see.
 func TestDialRecovers(t *testing.T) {
 	t.Parallel()
-	eachMishap(t, func(t *testing.T, file string, happen func()) {
+	forEachFault(t, func(t *testing.T, file string, inject func()) {
 		c := dial(t, file, withTTL(time.Hour))
-		before, kept := take(t, c, "job"), take(t, c, "kept")
+		before, kept := mustLock(t, c, "job"), mustLock(t, c, "kept")
 		require.NoError(t, before.Unlock(testwait.Within(t)))
-		happen()
-		after := take(t, c, "job")
+		inject()
+		after := mustLock(t, c, "job")
 		require.Greater(t, after.Token(), before.Token())
-		_, err := try(t, dial(t, file, nil), "job")
+		_, err := tryLock(t, dial(t, file, nil), "job")
 		require.ErrorIs(t, err, recipes.ErrHeld)
 		require.NoError(t, after.Publish(testwait.Within(t), "renewed"))
-		require.Error(t, kept.Publish(testwait.Within(t), "renewed"), "reopening the file revives no hold")
-		require.NoError(t, guard(t, pool(t, file, "WAL"), after))
+		require.Error(t, kept.Publish(testwait.Within(t), "renewed"), "reopening the file must not revive a hold")
+		require.NoError(t, guard(t, openPool(t, file, "WAL"), after))
 		require.NoError(t, after.Unlock(testwait.Within(t)))
 	})
 }
 
-// TestIdleClientLetsGo checks that an idle client closes a deleted database. While it has the leftover -shm file
-// open, other processes cannot use the new one.
-func TestIdleClientLetsGo(t *testing.T) {
+// TestIdleClientClosesDeletedFile matters because other processes cannot use the new database while a client keeps the
+// leftover -shm file open.
+func TestIdleClientClosesDeletedFile(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
 		t.Skip("open files cannot be listed")
@@ -193,31 +193,31 @@ func TestIdleClientLetsGo(t *testing.T) {
 // TestOpenRefusesLostFile checks that no client acquires a lock through a pool whose file is gone.
 func TestOpenRefusesLostFile(t *testing.T) {
 	t.Parallel()
-	eachMishap(t, func(t *testing.T, file string, happen func()) {
-		db := pool(t, file, "WAL")
+	forEachFault(t, func(t *testing.T, file string, inject func()) {
+		db := openPool(t, file, "WAL")
 		used, unused := open(t, db, nil), open(t, db, nil)
-		require.NoError(t, take(t, used, "job").Unlock(testwait.Within(t)))
-		happen()
+		require.NoError(t, mustLock(t, used, "job").Unlock(testwait.Within(t)))
+		inject()
 		for _, c := range []*recipes.LeaseClient{used, unused} {
-			_, err := try(t, c, "job")
+			_, err := tryLock(t, c, "job")
 			require.ErrorIs(t, err, recipes.ErrInvalid)
 			require.ErrorContains(t, err, "deleted or replaced")
 		}
 		_ = db.Close() // SQLite may fail to checkpoint a deleted log
-		take(t, open(t, pool(t, file, "WAL"), nil), "job")
+		mustLock(t, open(t, openPool(t, file, "WAL"), nil), "job")
 	})
 }
 
 // TestGuardOnLostFile checks Guard before any renewal has noticed the loss.
 func TestGuardOnLostFile(t *testing.T) {
 	t.Parallel()
-	eachMishap(t, func(t *testing.T, file string, happen func()) {
-		db, o := pool(t, file, "WAL"), withTTL(time.Hour)
-		holds := []*recipes.Hold{take(t, dial(t, file, o), "dialed"), take(t, open(t, db, o), "opened")}
+	forEachFault(t, func(t *testing.T, file string, inject func()) {
+		db, o := openPool(t, file, "WAL"), withTTL(time.Hour)
+		holds := []*recipes.Hold{mustLock(t, dial(t, file, o), "dialed"), mustLock(t, open(t, db, o), "opened")}
 		for _, hold := range holds {
 			require.NoError(t, guard(t, db, hold))
 		}
-		happen()
+		inject()
 		for _, hold := range holds {
 			require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost, hold.Name())
 		}
@@ -229,8 +229,8 @@ func TestGuardOnLostFile(t *testing.T) {
 func TestRollbackJournalLost(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
-	db := pool(t, file, "DELETE")
-	hold := take(t, open(t, db, withTTL(4*time.Second)), "job")
+	db := openPool(t, file, "DELETE")
+	hold := mustLock(t, open(t, db, withTTL(4*time.Second)), "job")
 	remove(t, file, "")
 	require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost)
 	requireLost(t, hold)
@@ -241,19 +241,19 @@ func TestSymlinkRetargeted(t *testing.T) {
 	dir := t.TempDir()
 	link := filepath.Join(dir, "current")
 	require.NoError(t, os.Symlink(t.TempDir(), link))
-	hold := take(t, dial(t, filepath.Join(link, "locks.db"), withTTL(4*time.Second)), "job")
+	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), withTTL(4*time.Second)), "job")
 	require.NoError(t, hold.Publish(testwait.Within(t), "renewed"))
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(t.TempDir(), link))
 	requireLost(t, hold)
 }
 
-// TestRoutineFileChanges checks that SQLite's own handling of its files costs no lock.
+// TestRoutineFileChanges checks that no lock is lost when SQLite itself creates, truncates or deletes files.
 func TestRoutineFileChanges(t *testing.T) {
 	t.Parallel()
 	ctx, file, o := testwait.Within(t), filepath.Join(t.TempDir(), "locks.db"), withTTL(time.Hour)
-	db := pool(t, file, "DELETE")
-	holds := []*recipes.Hold{take(t, open(t, db, o), "opened")}
+	db := openPool(t, file, "DELETE")
+	holds := []*recipes.Hold{mustLock(t, open(t, db, o), "opened")}
 	renew := func() {
 		t.Helper()
 		for _, hold := range holds {
@@ -266,7 +266,7 @@ func TestRoutineFileChanges(t *testing.T) {
 	db.SetMaxIdleConns(0) // SQLite now deletes the log after each request
 	renew()
 	require.NoFileExists(t, file+"-wal")
-	holds = append(holds, take(t, dial(t, file, o), "dialed"))
+	holds = append(holds, mustLock(t, dial(t, file, o), "dialed"))
 	for _, statement := range []string{"VACUUM", "PRAGMA wal_checkpoint(TRUNCATE)"} {
 		_, err := db.ExecContext(ctx, statement)
 		require.NoError(t, err)
@@ -274,7 +274,7 @@ func TestRoutineFileChanges(t *testing.T) {
 	}
 }
 
-// TestWatchSurvivesEmptyFile replaces the file by one without a table, which is also how a new file begins.
+// TestWatchSurvivesEmptyFile replaces the file with one that has no table, like a newly created database.
 func TestWatchSurvivesEmptyFile(t *testing.T) {
 	t.Parallel()
 	file, o := filepath.Join(t.TempDir(), "locks.db"), &sqldb.Options{Existing: true}
@@ -292,7 +292,7 @@ func TestWatchSurvivesEmptyFile(t *testing.T) {
 			require.ErrorIs(t, change.Err, recipes.ErrUnavailable)
 			_, err = sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), o)
 			require.ErrorIs(t, err, recipes.ErrInvalid, "a new client still refuses the file")
-			take(t, dial(t, file, nil), "job")
+			mustLock(t, dial(t, file, nil), "job")
 		case change.Kind == recipes.ObjectChanged:
 			require.Equal(t, "job", change.Object.Name)
 			return
@@ -307,7 +307,7 @@ func TestMissingDirectoryIsNamed(t *testing.T) {
 	file := filepath.Join(dir, "locks.db")
 	c := dial(t, file, nil)
 	require.NoError(t, os.RemoveAll(dir))
-	_, locked := try(t, c, "job")
+	_, locked := tryLock(t, c, "job")
 	_, dialed := sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), nil)
 	for _, err := range []error{locked, dialed} {
 		require.ErrorIs(t, err, recipes.ErrUnavailable)

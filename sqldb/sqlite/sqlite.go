@@ -28,8 +28,8 @@ func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close() }() // it fails if the connection broke
-	// The first lock may come much later, and must notice if the file has changed by then.
+	defer func() { _ = conn.Close() }() // fails if the connection broke
+	// Mark the connection, so that the first acquisition notices if the file has changed in the meantime.
 	path, err := localPath(ctx, conn, schemaOf(opts))
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func DDL(table string) string { return ddl(table)[0] }
 // If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
 // recover, close db, then open a new database and a new client.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
-	source, err := newBorrowed(db, opts)
+	source, err := newPoolSource(db, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	if file == sqlitefile.Memory {
 		return openMemory(ctx, o)
 	}
-	source, err := newDialed(file, o)
+	source, err := newFileSource(file, o)
 	if err != nil {
 		return nil, err
 	}
@@ -102,10 +102,10 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	return client, nil
 }
 
-// creating are the parameters of connections that create the file. The file keeps its journal mode.
-const creating = "mode=rwc&_pragma=journal_mode(WAL)"
+// createParams are the parameters for connections that create the file. WAL mode persists in the file.
+const createParams = "mode=rwc&_pragma=journal_mode(WAL)"
 
-// newClient returns a client over a store, which it closes if it fails.
+// newClient returns a client that uses s. It closes s on failure.
 func newClient(s driver.Leaser, o *sqldb.Options) (*recipes.LeaseClient, error) {
 	var lease *recipes.LeaseOptions
 	if o != nil {
@@ -118,13 +118,13 @@ func newClient(s driver.Leaser, o *sqldb.Options) (*recipes.LeaseClient, error) 
 	return client, nil
 }
 
-// openMemory is Dial for a database in memory.
+// openMemory implements Dial for an in-memory database.
 func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, error) {
-	db, err := sqlitefile.DB(sqlitefile.Memory, creating)
+	db, err := sqlitefile.DB(sqlitefile.Memory, createParams)
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(1) // each connection has a database of its own
+	db.SetMaxOpenConns(1) // each connection would get its own database
 	db.SetConnMaxIdleTime(0)
 	client, err := sqldb.Open(db, dialect(), o, true)
 	if err != nil {
@@ -149,17 +149,17 @@ func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Opti
 // a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
 // *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
-	guarded := sqldb.GuardTx(ctx, tx, dialect(), opts, hold)
-	if errors.Is(guarded, recipes.ErrInvalid) || errors.Is(guarded, recipes.ErrLost) {
-		return guarded
+	guardErr := sqldb.GuardTx(ctx, tx, dialect(), opts, hold)
+	if errors.Is(guardErr, recipes.ErrInvalid) || errors.Is(guardErr, recipes.ErrLost) {
+		return guardErr
 	}
-	switch err := checkFile(ctx, tx, hold, schemaOf(opts)); { // which also explains a failed statement
+	switch err := checkFile(ctx, tx, hold, schemaOf(opts)); { // a replaced file also explains a failed statement
 	case errors.Is(err, errReplaced):
 		return &recipes.LostError{Name: hold.Name(), Reason: recipes.LostSession, Err: err}
-	case err != nil && guarded == nil:
+	case err != nil && guardErr == nil:
 		return fmt.Errorf("guard %q: %w", hold.Name(), err)
 	}
-	return guarded
+	return guardErr
 }
 
 // checkFile returns errReplaced if the files in which the hold was acquired are no longer at their path.
@@ -175,13 +175,13 @@ func checkFile(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, schema stri
 	if err != nil {
 		return err
 	}
-	now, err := identify(path)
+	current, err := identify(path)
 	switch {
 	case err != nil:
 		return err
-	case !acquired.matches(now):
+	case !acquired.matches(current):
 		return errReplaced
-	case acquired.log == "":
+	case acquired.wal == "":
 		return checkConn(ctx, tx, schema, path)
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -53,7 +52,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-func TestURL(t *testing.T) {
+func TestDialRejectsBadURLs(t *testing.T) {
 	t.Parallel()
 	for _, u := range []string{
 		"", "sqlite:", "sqlite://host/file", "sqlite:f?x=1", "sqlite:f?ttl=x", "sqlite:f?ttl=-1s", "sqlite:f?poll=0s", "sqlite:f?table=a-b", "mysql:f",
@@ -66,34 +65,24 @@ func TestURL(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 }
 
-// TestHeldWhileWritten asks for a lock that another has, while a transaction keeps everybody from writing.
-func TestHeldWhileWritten(t *testing.T) {
+// TestTryLockDuringWriteTransaction checks that TryLock reports the holder while a transaction blocks all writers.
+func TestTryLockDuringWriteTransaction(t *testing.T) {
 	t.Parallel()
-	ctx, file := testwait.Within(t), "sqlite:"+escape(filepath.Join(t.TempDir(), "locks.db"))
-	var locks []*recipes.LeaseMutex
-	for range 2 {
-		c, err := sqlite.Dial(ctx, file, nil)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		m, err := c.Mutex("job", nil)
-		require.NoError(t, err)
-		locks = append(locks, m)
-	}
-	hold, err := locks[0].Lock(ctx)
-	require.NoError(t, err)
-	db, err := sql.Open("sqlite", "file:"+strings.TrimPrefix(file, "sqlite:")+"?_txlock=immediate")
+	ctx, file := testwait.Within(t), filepath.Join(t.TempDir(), "locks.db")
+	holder, other := dial(t, file, nil), dial(t, file, nil)
+	hold := mustLock(t, holder, "job")
+	db, err := sql.Open("sqlite", "file:"+escape(file)+"?_txlock=immediate")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	tx, err := db.BeginTx(ctx, nil)
 	require.NoError(t, err)
-	_, err = locks[1].TryLock(ctx)
+	_, err = tryLock(t, other, "job")
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.NoError(t, tx.Rollback())
 	require.NoError(t, hold.Unlock(ctx))
 }
 
-// TestMemory has goroutines share locks in a database that is no file.
-func TestMemory(t *testing.T) {
+func TestInMemoryDatabaseExcludesGoroutines(t *testing.T) {
 	t.Parallel()
 	c, err := sqlite.Dial(t.Context(), "sqlite::memory:?poll=10ms", nil)
 	require.NoError(t, err)
@@ -114,7 +103,7 @@ func TestMemory(t *testing.T) {
 	require.Equal(t, 10, counter)
 }
 
-func TestExisting(t *testing.T) {
+func TestExistingCreatesNothing(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
 	existing := &sqldb.Options{Existing: true}
@@ -133,9 +122,9 @@ func TestExisting(t *testing.T) {
 	}
 }
 
-// TestLooksOnly has locks listed in files that nobody may write: nothing beside them is made, and they stay as they
-// are, also while somebody else has them open.
-func TestLooksOnly(t *testing.T) {
+// TestListingModifiesNothing checks that listing locks works while another connection has the file open, and on a
+// read-only file, which must stay unchanged and get no side files.
+func TestListingModifiesNothing(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"DELETE", "WAL"} {
 		t.Run(mode, func(t *testing.T) {
@@ -145,29 +134,29 @@ func TestLooksOnly(t *testing.T) {
 			db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=journal_mode("+mode+")")
 			require.NoError(t, err)
 			require.NoError(t, sqlite.Migrate(t.Context(), db, nil))
-			held := func(name string) {
+			insertLock := func(name string) {
 				_, err := db.ExecContext(t.Context(), "INSERT INTO distributed_locks VALUES (?, 'x', 1, '', '2000-01-01', '9999-12-31')", name)
 				require.NoError(t, err)
 			}
-			held("a")
+			insertLock("a")
 			client, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), &sqldb.Options{Existing: true})
 			require.NoError(t, err)
-			look := func(n int) {
+			requireLocks := func(n int) {
 				t.Helper()
 				objects, err := client.Objects(t.Context(), recipes.Filter{})
 				require.NoError(t, err)
 				require.Len(t, objects, n)
 			}
-			look(1)
-			held("b") // may be in a log
-			look(2)
+			requireLocks(1)
+			insertLock("b") // may still be in the WAL
+			requireLocks(2)
 			require.NoError(t, db.Close())
 			require.NoError(t, os.Chmod(file, 0o400))
 			require.NoError(t, os.Chmod(dir, 0o500))
 			t.Cleanup(func() { _ = os.Chmod(dir, 0o700) }) // so that it can be removed
 			before, err := os.ReadFile(file)
 			require.NoError(t, err)
-			look(2)
+			requireLocks(2)
 			require.NoError(t, client.Close())
 			after, err := os.ReadFile(file)
 			require.NoError(t, err)
@@ -184,7 +173,7 @@ func escape(file string) string {
 	return u.EscapedPath()
 }
 
-func TestPage(t *testing.T) {
+func TestDocsShowDDL(t *testing.T) {
 	t.Parallel()
 	sqldbtest.Page(t, "sqlite.md", sqlite.DDL)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// A source provides connections to the file that a path names at present.
+// A source provides connections to the file that is currently at a path.
 type source interface {
-	// use calls request with the table and the suffix for leases in its file. ttl is how long a lease lasts that the
-	// request writes. create allows creating a missing file; otherwise the error is errNoFile.
+	// use calls request with the table and the file's suffix for lease IDs. ttl is the TTL of the lease that the
+	// request writes. If the file is missing, use creates it if create is true, and otherwise returns errNoFile.
 	use(ctx context.Context, ttl time.Duration, create bool, request func(table *sqldb.Store, suffix string) error) error
 	Close() error
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// testRubbish has rows in the table that other programs have written: all that is held is listed, whatever is
-// wrong with it, and what is free can be taken.
-func testRubbish(t *testing.T, d Database) {
+// testMalformedRows checks that malformed rows from other programs are listed if they are held, and can be acquired if
+// they are free.
+func testMalformedRows(t *testing.T, d Database) {
 	if d.Rubbish == nil {
-		t.Skip("there is none for this database")
+		t.Skip("the database defines no malformed rows")
 	}
 	ctx, db, o := testwait.Within(t), d.Open(t), &sqldb.Options{Table: "rubbish"}
 	require.NoError(t, d.Migrate(ctx, db, o))
@@ -59,11 +59,10 @@ func testRubbish(t *testing.T, d Database) {
 	}
 	require.NoError(t, names.Err())
 	for _, name := range free {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
+		m := mutex(t, c, name)
 		last := uint64(0)
 		for range 2 {
-			h, err := m.Lock(ctx) // others write to the file
+			h, err := m.Lock(ctx) // not TryLock, because parallel tests also write to a SQLite file
 			if name == "full" {
 				require.ErrorIs(t, err, recipes.ErrInvalid)
 				require.ErrorContains(t, err, "has reached its maximum")

@@ -15,51 +15,52 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// TestTakenMeanwhile asks for an expired lease of one's own while another's transaction, which
-// takes it, is not committed: what is read of it is from before that.
-func TestTakenMeanwhile(t *testing.T) {
-	t.Parallel()
-	ctx := testwait.Within(t)
-	server := pgserver.Start(t)
-	db, err := sql.Open("pgx", server.Database(t))
+// openMigrated starts a server and returns a database that has the lock table.
+func openMigrated(t *testing.T) *sql.DB {
+	t.Helper()
+	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, Migrate(ctx, db, nil))
+	require.NoError(t, Migrate(testwait.Within(t), db, nil))
+	return db
+}
+
+// TestReacquireDuringTakeoverFails reacquires an expired lease while another client's takeover is uncommitted, so the
+// statement's snapshot still shows the caller's own lease.
+func TestReacquireDuringTakeoverFails(t *testing.T) {
+	t.Parallel()
+	db, ctx := openMigrated(t), testwait.Within(t)
 	store, err := sqldb.NewStore(db, dialect(), nil, false)
 	require.NoError(t, err)
 	mine := driver.Lease{Name: "a", ID: "mine", Value: []byte("{}")}
 	_, err = store.Acquire(ctx, mine, time.Millisecond)
 	require.NoError(t, err)
-	is := func(condition string) func() bool {
+	queryTrue := func(condition string) func() bool {
 		return func() bool {
 			var yes bool
 			require.NoError(t, db.QueryRowContext(ctx, "SELECT "+condition).Scan(&yes))
 			return yes
 		}
 	}
-	testwait.Eventually(t, "the lease to expire", is("expires_at <= clock_timestamp() FROM "+store.Table()))
+	testwait.Eventually(t, "the lease to expire", queryTrue("expires_at <= clock_timestamp() FROM "+store.Table()))
 	tx, err := db.BeginTx(ctx, nil)
 	require.NoError(t, err)
 	_, err = tx.ExecContext(ctx, acquire(store.Table()), mine.Name, "another's", "{}", time.Hour.Microseconds())
 	require.NoError(t, err)
-	asked := make(chan error, 1)
+	acquired := make(chan error, 1)
 	go func() {
 		_, err := store.Acquire(ctx, mine, time.Hour)
-		asked <- err
+		acquired <- err
 	}()
-	testwait.Eventually(t, "the request to wait for the transaction", is("EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock')"))
+	testwait.Eventually(t, "the request to wait for the transaction", queryTrue("EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock')"))
 	require.NoError(t, tx.Commit())
-	require.ErrorIs(t, <-asked, driver.ErrTaken)
+	require.ErrorIs(t, <-acquired, driver.ErrTaken)
 }
 
-// TestOnlyGrantsAreFlushed looks at how each kind of attempt commits, also once the server plans it generically.
+// TestOnlyGrantsAreFlushed checks synchronous_commit after each kind of attempt, with custom and generic plans.
 func TestOnlyGrantsAreFlushed(t *testing.T) {
 	t.Parallel()
-	ctx := testwait.Within(t)
-	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, Migrate(ctx, db, nil))
+	db, ctx := openMigrated(t), testwait.Within(t)
 	db.SetMaxOpenConns(1)
 	const table = "distributed_locks"
 	commit := func(name, id string, ttl time.Duration) (synchronous string) {
@@ -72,50 +73,41 @@ func TestOnlyGrantsAreFlushed(t *testing.T) {
 		return synchronous
 	}
 	for _, plan := range []string{"force_custom_plan", "force_generic_plan"} {
-		_, err = db.ExecContext(ctx, "SET synchronous_commit = on; SET plan_cache_mode = "+plan)
+		_, err := db.ExecContext(ctx, "SET synchronous_commit = on; SET plan_cache_mode = "+plan)
 		require.NoError(t, err)
 		require.Equal(t, "on", commit(plan, "first", -time.Hour), "a new lock")
-		require.Equal(t, "on", commit(plan, "second", time.Hour), "one that has expired")
-		require.Equal(t, "off", commit(plan, "third", time.Hour), "another's")
-		require.Equal(t, "on", commit(plan, "second", time.Hour), "the own one")
+		require.Equal(t, "on", commit(plan, "second", time.Hour), "an expired lease")
+		require.Equal(t, "off", commit(plan, "third", time.Hour), "another client's lease")
+		require.Equal(t, "on", commit(plan, "second", time.Hour), "the caller's own lease")
 		_, err = db.ExecContext(ctx, release(table), plan, "second", 0)
 		require.NoError(t, err)
-		require.Equal(t, "on", commit(plan, "third", time.Hour), "one that was released")
+		require.Equal(t, "on", commit(plan, "third", time.Hour), "a released lease")
 	}
 }
 
-// TestWithoutSetConfig has a database whose users may not call that.
-func TestWithoutSetConfig(t *testing.T) {
+func TestAcquireWithoutSetConfigPrivilege(t *testing.T) {
 	t.Parallel()
-	ctx := testwait.Within(t)
-	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, Migrate(ctx, db, nil))
+	db, ctx := openMigrated(t), testwait.Within(t)
 	db.SetMaxOpenConns(1)
-	_, err = db.ExecContext(ctx, `REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC;
+	_, err := db.ExecContext(ctx, `REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC;
 		CREATE ROLE app; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO app; SET ROLE app`)
 	require.NoError(t, err)
 	s, err := newStore(db, dialect(), nil, false)
 	require.NoError(t, err)
 	_, err = s.Acquire(ctx, driver.Lease{Name: "a", ID: "first"}, time.Hour)
 	require.NoError(t, err)
-	require.True(t, s.denied.Load())
+	require.True(t, s.setConfigDenied.Load())
 	holder, err := s.Acquire(ctx, driver.Lease{Name: "a", ID: "second"}, time.Hour)
 	require.ErrorIs(t, err, driver.ErrTaken)
 	require.Equal(t, "first", holder.ID)
 }
 
-// TestChannel has the longest name that a table can have, whose channel can't have it.
-func TestChannel(t *testing.T) {
+// TestLongestTableName uses a table name that is too long to be part of a NOTIFY channel's name.
+func TestLongestTableName(t *testing.T) {
 	t.Parallel()
-	ctx := testwait.Within(t)
-	server := pgserver.Start(t)
-	db, err := sql.Open("pgx", server.Database(t))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db, ctx := openMigrated(t), testwait.Within(t)
 	schema := strings.Repeat("s", 48)
-	_, err = db.ExecContext(ctx, "CREATE SCHEMA "+schema)
+	_, err := db.ExecContext(ctx, "CREATE SCHEMA "+schema)
 	require.NoError(t, err)
 	o := &Options{Options: sqldb.Options{Table: schema + "." + strings.Repeat("t", 48)}}
 	require.NoError(t, Migrate(ctx, db, o))

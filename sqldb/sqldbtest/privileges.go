@@ -25,7 +25,7 @@ type Rights struct {
 	Open      func(user string) (*sql.DB, error)
 }
 
-// documented are the rights that the page names: on the table, and for Migrate in addition.
+// documented returns the privileges that the page lists for locking, and the additional ones for Migrate.
 func (r Rights) documented(t testing.TB) (table, migrate string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", r.Page))
@@ -42,14 +42,14 @@ func (r Rights) documented(t testing.TB) (table, migrate string) {
 	return list(found[1]), list(found[2])
 }
 
-// testRights has the rights that the page names be enough.
-func testRights(t *testing.T, d Database) {
+// testDocumentedPrivileges checks that the privileges listed on the store's page are sufficient.
+func testDocumentedPrivileges(t *testing.T, d Database) {
 	if d.Rights.Page == "" {
-		t.Skip("the database has none")
+		t.Skip("the database has no privileges")
 	}
 	ctx, admin := testwait.Within(t), d.Open(t)
 	table, migrate := d.Rights.documented(t)
-	as := func(user string, grants ...string) *sql.DB {
+	openAs := func(user string, grants ...string) *sql.DB {
 		t.Helper()
 		for _, statement := range append([]string{fmt.Sprintf(d.Rights.User, user)}, grants...) {
 			_, err := admin.ExecContext(ctx, statement)
@@ -62,12 +62,11 @@ func testRights(t *testing.T, d Database) {
 	}
 	o := &sqldb.Options{Table: "granted"}
 	require.NoError(t, d.Migrate(ctx, admin, o))
-	db := as("locker", fmt.Sprintf(d.Rights.OnTable, table, o.Table, "locker"))
+	db := openAs("locker", fmt.Sprintf(d.Rights.OnTable, table, o.Table, "locker"))
 	c, err := d.Client(db, o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
+	m := mutex(t, c, "job")
 	for range 2 {
 		h, err := m.Lock(ctx)
 		require.NoError(t, err)
@@ -83,6 +82,6 @@ func testRights(t *testing.T, d Database) {
 		require.Len(t, objects, 1)
 		require.NoError(t, h.Unlock(ctx))
 	}
-	maker := as("maker", fmt.Sprintf(d.Rights.ToMigrate, migrate, "maker"))
-	require.NoError(t, d.Migrate(ctx, maker, &sqldb.Options{Table: "made"}))
+	migrator := openAs("maker", fmt.Sprintf(d.Rights.ToMigrate, migrate, "maker"))
+	require.NoError(t, d.Migrate(ctx, migrator, &sqldb.Options{Table: "made"}))
 }

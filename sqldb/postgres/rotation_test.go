@@ -1,7 +1,6 @@
 package postgres_test
 
 import (
-	"database/sql"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
@@ -28,13 +28,11 @@ func lock(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.Lock(testwait.Within(t))
-	require.NoError(t, err)
-	return h
+	return locktest.Lock(t, m.Lock)
 }
 
-// TestRenewed has certificates and passwords renewed on disk while a lock is held.
-func TestRenewed(t *testing.T) {
+// TestRotatedCredentialsAreUsed replaces certificates and passwords on disk while a lock is held.
+func TestRotatedCredentialsAreUsed(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	direct := server.Database(t)
@@ -52,16 +50,14 @@ func TestRenewed(t *testing.T) {
 		c := dial(t, through.String())
 		front.Outlived(t, lock(t, c, "certificates"))
 		front.Lost(t, lock(t, c, "certificates"))
-		front.Renew(t) // for the end of the client
+		front.Renew(t) // lets the client close cleanly
 	})
 	t.Run("password", func(t *testing.T) {
 		t.Parallel()
 		file := filepath.Join(t.TempDir(), "password")
 		require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
-		admin, err := sql.Open("pgx", direct)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, admin.Close()) })
-		_, err = admin.Exec("CREATE ROLE " + pgserver.WithPassword + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE " + pgserver.WithPassword)
+		admin := openDB(t, direct)
+		_, err := admin.Exec("CREATE ROLE " + pgserver.WithPassword + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE " + pgserver.WithPassword)
 		require.NoError(t, err)
 		mine := *u
 		mine.User = url.User("ann")
