@@ -9,39 +9,40 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A backend is a service by a name. If the URL behind the name leads to another service, or two consoles give one name to two of
-// them, each is a backend. And if two consoles call one service by different names, what they record stands under the name that
-// was there first, and is found by either.
+// A backend is identified by its name and its service ID, such as an etcd cluster ID. One name can have several
+// backends, if its URL is redirected or two consoles use it for different services. Conversely, if two consoles use
+// different names for one service, those names are aliases: the history is stored under the earliest (canonical) name,
+// and queries find it under either one.
 
-// sameBackends selects the ids of all names of the services that are called by one.
-const sameBackends = `SELECT id FROM lockctl_backends WHERE COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE name = ?)`
+// backendAliases selects the IDs of the backends with a given name, and of all their aliases.
+const backendAliases = `SELECT id FROM lockctl_backends WHERE COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE name = ?)`
 
-// abandoned is after how long nobody follows a service any more.
-const abandoned = 20 * idleEvery
+// abandonedAfter is the age of a saved position at which its service counts as no longer followed.
+const abandonedAfter = 20 * checkpointInterval
 
-// backendID finds the row of a backend, or makes it. It also returns the row under which its holds stand.
-func (r *Record) backendID(ctx context.Context, tx *sql.Tx, name, service string) (id, known int64, err error) {
+// backendID finds or creates a backend's row. It also returns the canonical row, under which holds are stored.
+func (r *Record) backendID(ctx context.Context, tx *sql.Tx, name, service string) (id, canonical int64, err error) {
 	const find = "SELECT id, COALESCE(same, id) FROM lockctl_backends WHERE name = $1 AND service = $2"
-	err = tx.QueryRowContext(ctx, r.dialect.sql(find), raw(name), raw(service)).Scan(&id, &known)
+	err = tx.QueryRowContext(ctx, r.dialect.expand(find), blob(name), blob(service)).Scan(&id, &canonical)
 	if !errors.Is(err, sql.ErrNoRows) {
-		return id, known, err
+		return id, canonical, err
 	}
 	const add = `INSERT INTO lockctl_backends (name, service, epoch, revision, at) VALUES ($1, $2, 0, 0, 0)
 ON CONFLICT (name, service) DO UPDATE SET name = excluded.name RETURNING id, COALESCE(same, id)`
-	return id, known, tx.QueryRowContext(ctx, r.dialect.sql(add), raw(name), raw(service)).Scan(&id, &known)
+	return id, canonical, tx.QueryRowContext(ctx, r.dialect.expand(add), blob(name), blob(service)).Scan(&id, &canonical)
 }
 
-// progress returns up to where a service was recorded, and what was open then, which is nil if it never was. If the service is nil
-// it is the one that was recorded last by that name.
-func (r *Record) progress(ctx context.Context, name string, service *string) (from recipes.Position, open map[key]struct{}, err error) {
-	var known, epoch, revision, at int64
+// loadPosition returns a service's saved position and the keys of its open holds. The map is nil if the service was
+// never recorded. A nil service selects the one that was most recently recorded under the name.
+func (r *Record) loadPosition(ctx context.Context, name string, service *string) (from recipes.Position, open map[key]struct{}, err error) {
+	var canonical, epoch, revision, at int64
 	var found []byte
-	of, args := "name = $1", []any{raw(name)}
+	condition, args := "name = $1", []any{blob(name)}
 	if service != nil {
-		of, args = of+" AND service = $2", append(args, raw(*service))
+		condition, args = condition+" AND service = $2", append(args, blob(*service))
 	}
-	latest := "SELECT COALESCE(same, id), service, epoch, revision, at FROM lockctl_backends WHERE " + of + " ORDER BY at DESC LIMIT 1"
-	err = r.db.QueryRowContext(ctx, r.dialect.sql(latest), args...).Scan(&known, &found, &epoch, &revision, &at)
+	latest := "SELECT COALESCE(same, id), service, epoch, revision, at FROM lockctl_backends WHERE " + condition + " ORDER BY at DESC LIMIT 1"
+	err = r.db.QueryRowContext(ctx, r.dialect.expand(latest), args...).Scan(&canonical, &found, &epoch, &revision, &at)
 	if errors.Is(err, sql.ErrNoRows) {
 		return from, nil, nil
 	}
@@ -52,9 +53,9 @@ func (r *Record) progress(ctx context.Context, name string, service *string) (fr
 	if at != 0 {
 		from.At = timeOf(at)
 	}
-	const unended = `SELECT h.since, h.id FROM lockctl_holds AS h JOIN lockctl_objects AS o ON o.id = h.object JOIN lockctl_backends AS b ON b.id = o.backend
+	const selectOpen = `SELECT h.since, h.id FROM lockctl_holds AS h JOIN lockctl_objects AS o ON o.id = h.object JOIN lockctl_backends AS b ON b.id = o.backend
 WHERE {lasting} AND h.ended IS NULL AND COALESCE(b.same, b.id) = $1`
-	rows, err := r.db.QueryContext(ctx, r.dialect.sql(unended), known)
+	rows, err := r.db.QueryContext(ctx, r.dialect.expand(selectOpen), canonical)
 	if err != nil {
 		return from, nil, err
 	}
@@ -70,37 +71,38 @@ WHERE {lasting} AND h.ended IS NULL AND COALESCE(b.same, b.id) = $1`
 	return from, open, rows.Err()
 }
 
-// settle looks at the other names and services that have to do with a backend.
-func (r *Record) settle(ctx context.Context, name string, b *batch, begun time.Time) error {
-	if err := r.findName(ctx, name, b, begun); err != nil {
+// reconcile merges a backend with its aliases, and ends the open holds of abandoned services with the same name.
+func (r *Record) reconcile(ctx context.Context, name string, b *batch, loadedAt time.Time) error {
+	if err := r.mergeAliases(ctx, name, b, loadedAt); err != nil {
 		return err
 	}
 	return r.endAbandoned(ctx, name, b.service)
 }
 
-// findName finds out whether the service has an earlier name, by holds of a batch that stand under it.
-func (r *Record) findName(ctx context.Context, name string, b *batch, begun time.Time) error {
+// mergeAliases detects that the service already has another name, by looking up the backend under which a few of the
+// batch's holds are stored.
+func (r *Record) mergeAliases(ctx context.Context, name string, b *batch, loadedAt time.Time) error {
 	const find = `SELECT COALESCE(b.same, b.id) FROM lockctl_holds AS h JOIN lockctl_objects AS o ON o.id = h.object
 JOIN lockctl_backends AS b ON b.id = o.backend WHERE h.since = $1 AND h.id = $2`
-	// The service can have names already for which this one was the first.
+	// This name may already be canonical for other aliases, so update those too.
 	const merge = `UPDATE lockctl_backends SET same = $1 WHERE COALESCE(same, id) > $1
 AND COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE name = $2 AND service = $3)`
-	asked := 0
+	lookups := 0
 	for k := range b.holds {
-		// What is older can be in two services, of which one was made from a backup of the other.
-		if k.time < micros(begun) {
+		// An older hold can exist in two services, if one was restored from a backup of the other.
+		if k.time < micros(loadedAt) {
 			continue
 		}
-		if asked++; asked > 5 {
+		if lookups++; lookups > 5 {
 			break
 		}
 		var id int64
-		err := r.db.QueryRowContext(ctx, r.dialect.sql(find), k.time, k.id).Scan(&id)
+		err := r.db.QueryRowContext(ctx, r.dialect.expand(find), k.time, k.id).Scan(&id)
 		if errors.Is(err, sql.ErrNoRows) {
-			continue // it was removed
+			continue // already deleted
 		}
 		if err == nil {
-			_, err = r.db.ExecContext(ctx, r.dialect.sql(merge), id, raw(name), raw(b.service))
+			_, err = r.db.ExecContext(ctx, r.dialect.expand(merge), id, blob(name), blob(b.service))
 		}
 		if err != nil {
 			return err
@@ -109,31 +111,31 @@ AND COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE
 	return nil
 }
 
-// endAbandoned ends what was open in other services of the name that nobody follows any more. Who has just begun to follow one has
-// no position yet.
+// endAbandoned ends the open holds of other services with the same name that are no longer followed. It skips services
+// without a saved position, because their writer may have just started.
 func (r *Record) endAbandoned(ctx context.Context, name, service string) error {
-	// With +object it is the index of what is open that finds them, and not that of all holds of the service.
-	const end = `UPDATE lockctl_holds SET ` + unseenEnd + ` WHERE {lasting} AND ended IS NULL AND +object IN (SELECT id FROM lockctl_objects WHERE backend = $3)`
+	// The unary + makes the planner use the index of open holds instead of the index by object.
+	const end = `UPDATE lockctl_holds SET ` + setUnobservedEnd + ` WHERE {lasting} AND ended IS NULL AND +object IN (SELECT id FROM lockctl_objects WHERE backend = $3)`
 	const others = "SELECT id, at FROM lockctl_backends WHERE name = $1 AND service <> $2 AND same IS NULL AND at BETWEEN 1 AND $3"
 	now := time.Now()
-	rows, err := r.db.QueryContext(ctx, r.dialect.sql(others), raw(name), raw(service), micros(now.Add(-abandoned)))
+	rows, err := r.db.QueryContext(ctx, r.dialect.expand(others), blob(name), blob(service), micros(now.Add(-abandonedAfter)))
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
-	left := map[int64]int64{}
+	lastSeen := map[int64]int64{}
 	for rows.Next() {
 		var id, at int64
 		if err := rows.Scan(&id, &at); err != nil {
 			return err
 		}
-		left[id] = at
+		lastSeen[id] = at
 	}
 	if err := rows.Err(); err != nil {
 		return err
 	}
-	for id, at := range left {
-		if _, err := r.db.ExecContext(ctx, r.dialect.sql(end), micros(now), at, id); err != nil {
+	for id, at := range lastSeen {
+		if _, err := r.db.ExecContext(ctx, r.dialect.expand(end), micros(now), at, id); err != nil {
 			return err
 		}
 	}

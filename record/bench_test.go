@@ -15,7 +15,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A script is a Follower that tells events without a pause.
+// A script is a Follower that yields its events without pausing.
 type script iter.Seq[recipes.Event]
 
 func (s script) Engine() string { return "test" }
@@ -30,7 +30,7 @@ func (s script) Follow(context.Context, recipes.Position) iter.Seq2[recipes.Even
 	}
 }
 
-// traffic is what etcd tells of n holds, in two events each: 100 processes share 500 locks, and take 500 a second.
+// traffic returns etcd-like events for n holds, two per hold: 100 processes acquire 500 locks at 500 holds per second.
 func traffic(n int) script {
 	return func(yield func(recipes.Event) bool) {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -49,16 +49,16 @@ func traffic(n int) script {
 				Token: uint64(5_000_000+2*i) << 12, Since: since,
 				Granted: recipes.Moment{At: since.Add(time.Duration(random.ExpFloat64() * float64(20*time.Millisecond)))},
 			}
-			if !yield(held(h)) {
+			if !yield(holdEvent(h)) {
 				return
 			}
 			h.Ended, h.End = recipes.Moment{At: h.Granted.At.Add(time.Duration(random.ExpFloat64() * float64(300*time.Millisecond)))}, recipes.EndReleased
-			if !yield(held(h)) {
+			if !yield(holdEvent(h)) {
 				return
 			}
 			if i%100 == 99 {
 				p.At, p.Revision = h.Ended.At, uint64(i)
-				if !yield(reached(p)) {
+				if !yield(reachedEvent(p)) {
 					return
 				}
 			}
@@ -66,8 +66,8 @@ func traffic(n int) script {
 	}
 }
 
-// BenchmarkRecord tells what it takes to record a hold, and how large a million holds are. For figures, run it with
-// -benchtime 1000000x.
+// BenchmarkRecord measures the time to record a hold and the size of a million holds. For meaningful figures, run it
+// with -benchtime 1000000x.
 func BenchmarkRecord(b *testing.B) {
 	b.Run("SQLite", func(b *testing.B) {
 		db := openSQLite(b)

@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// TestClient has two at a time record what etcd tells, and go on from an earlier position than the record has come to, as after
-// a crash: nothing stands twice, and what is held stays so.
-func TestClient(t *testing.T) {
+// TestReplayFromEtcdIsIdempotent runs two writers against etcd and rewinds their position, as a crash might. No hold
+// may be recorded twice, and open holds must stay open.
+func TestReplayFromEtcdIsIdempotent(t *testing.T) {
 	t.Parallel()
 	c, err := etcd.Dial(t.Context(), "etcd://"+etcdtest.Start(t).Addr(), nil)
 	require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestClient(t *testing.T) {
 		for range cap(done) {
 			go func() { done <- r.Follow(ctx, "etcd", c) }()
 		}
-		testwait.Eventually(t, "all to be recorded", until)
+		testwait.Eventually(t, "the holds to be recorded", until)
 		cancel()
 		for range cap(done) {
 			require.ErrorIs(t, <-done, context.Canceled)
@@ -56,7 +56,7 @@ func TestClient(t *testing.T) {
 	require.NotZero(t, revision)
 
 	require.NoError(t, gone.Unlock(t.Context()))
-	const many = 1200 // more than etcd tells at once
+	const many = 1200 // more than etcd sends in one response
 	for range many {
 		cycle("often")
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A key names a hold, or an act, whoever has recorded it.
+// A key is the primary key of a hold or an audit entry. Every writer derives the same key.
 type key struct{ time, id int64 }
 
 func (k key) compare(other key) int {
@@ -23,23 +23,23 @@ func (k key) compare(other key) int {
 	return 1
 }
 
-// shortID is how many bits the id of a hold has: SQLite stores it in 6 bytes, and those that have begun in the
-// same microsecond are few.
-const shortID = 48
+// holdIDBits is the size of a hold's ID. SQLite stores 48 bits in 6 bytes, which is enough to distinguish the few holds
+// that start in the same microsecond.
+const holdIDBits = 48
 
-func keyOf(h *recipes.HoldRecord) key {
+func holdKey(h *recipes.HoldRecord) key {
 	id := hash(string(h.Kind.Family()), h.Name, h.Part, h.ID, h.Session, string(binary.BigEndian.AppendUint64(nil, h.Token)))
-	return key{micros(h.Since), int64(uint64(id) >> (64 - shortID))}
+	return key{micros(h.Since), int64(uint64(id) >> (64 - holdIDBits))}
 }
 
-// keyOfAct has what names an act, however much is told of it.
-func keyOfAct(a *recipes.Act) key {
-	return key{micros(a.At), hash(string(a.Do), a.Name, a.Part, a.By.Host, pidText(a.By.PID))}
+// actKey returns an audit entry's key. It uses only the fields that every report of the action includes.
+func actKey(a *recipes.Act) key {
+	return key{micros(a.At), hash(string(a.Do), a.Name, a.Part, a.By.Host, intBytes(a.By.PID))}
 }
 
-func pidText(pid int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(pid))) }
+func intBytes(pid int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(pid))) }
 
-// hash tells lists of texts apart.
+// hash returns a hash of a list of strings. Length prefixes keep the boundaries between them unambiguous.
 func hash(texts ...string) int64 {
 	var all []byte
 	for _, text := range texts {
@@ -50,26 +50,26 @@ func hash(texts ...string) int64 {
 	return int64(binary.BigEndian.Uint64(sum[:]))
 }
 
-// The earliest and the latest time that a record has: the differences of any two can be stored.
+// Times are clamped to this range, so that the difference between any two fits in a column.
 var (
-	firstTime = time.Time{}
-	lastTime  = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
+	minTime = time.Time{}
+	maxTime = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
 )
 
 func micros(t time.Time) int64 {
-	if t.Before(firstTime) {
-		t = firstTime
-	} else if t.After(lastTime) {
-		t = lastTime
+	if t.Before(minTime) {
+		t = minTime
+	} else if t.After(maxTime) {
+		t = maxTime
 	}
 	return t.UnixMicro()
 }
 
 func timeOf(micros int64) time.Time { return time.UnixMicro(micros).UTC() }
 
-// moment is when something has happened, counted from since, and for how long before nobody watched. Each is nil if there is
-// none.
-func moment(m recipes.Moment, since int64) (at, gap any) {
+// encodeMoment returns a moment's offset from since, and the length of the unobserved gap before it, in microseconds.
+// The gap is nil for an exact moment, and both are nil for the zero moment.
+func encodeMoment(m recipes.Moment, since int64) (at, gap any) {
 	if m.IsZero() {
 		return nil, nil
 	}
@@ -79,7 +79,7 @@ func moment(m recipes.Moment, since int64) (at, gap any) {
 	return micros(m.At) - since, gap
 }
 
-func momentOf(at, gap *int64, since int64) recipes.Moment {
+func decodeMoment(at, gap *int64, since int64) recipes.Moment {
 	if at == nil {
 		return recipes.Moment{}
 	}
@@ -90,20 +90,21 @@ func momentOf(at, gap *int64, since int64) recipes.Moment {
 	return m
 }
 
-// endings have the more telling ones later: those stay, whatever else another has seen. The first two take no space in SQLite.
+// endings lists the endings by their stored code. More specific endings come later, and the highest code wins when
+// writers disagree. Codes 0 and 1 take no space in SQLite.
 var endings = []recipes.Ending{
 	recipes.EndUnknown, recipes.EndReleased, recipes.EndSession, recipes.EndReturned, recipes.EndDone, recipes.EndDead, recipes.EndFailed,
 	recipes.EndBroken,
 }
 
-func endingCode(h *recipes.HoldRecord) int64 {
+func encodeEnding(h *recipes.HoldRecord) int64 {
 	if h.Ended.IsZero() {
 		return 0
 	}
 	return int64(max(slices.Index(endings, h.End), 0))
 }
 
-func endingOf(code int, ended recipes.Moment) recipes.Ending {
+func decodeEnding(code int, ended recipes.Moment) recipes.Ending {
 	switch {
 	case ended.IsZero():
 		return ""
@@ -113,73 +114,74 @@ func endingOf(code int, ended recipes.Moment) recipes.Ending {
 	return endings[code]
 }
 
-// The values of column mode. Who knows of which kind a lock is, knows more.
+// Values of the mode column. The highest value wins when writers disagree, so a known kind of lock replaces the generic
+// KindLock.
 const (
-	modeVagueShared int64 = iota - 1
-	modeVague
+	modeGenericShared int64 = iota - 1
+	modeGeneric
 	modeExclusive
 	modeShared
 )
 
-func modeOf(h *recipes.HoldRecord) int64 {
-	switch vague := h.Kind == recipes.KindLock; {
-	case vague && h.Shared:
-		return modeVagueShared
-	case vague:
-		return modeVague
+func encodeMode(h *recipes.HoldRecord) int64 {
+	switch generic := h.Kind == recipes.KindLock; {
+	case generic && h.Shared:
+		return modeGenericShared
+	case generic:
+		return modeGeneric
 	case h.Shared:
 		return modeShared
 	}
 	return modeExclusive
 }
 
-func permitsOf(h *recipes.HoldRecord) any {
+func encodePermits(h *recipes.HoldRecord) any {
 	if h.Permits == 0 {
 		return nil
 	}
 	return int64(h.Permits)
 }
 
-// The first byte of column ident says how ID and session are written: most engines name an entry after its session, which
-// then is stored once for all holds of a process, and a lease is a session of its own.
+// The first byte of the ident column determines how the entry ID and session are encoded. Most drivers prefix an
+// entry's ID with its session, which is then stored only once, in the owner's row. A lease is its own session.
 const (
-	identWhole   = '=' // the ID; the session is the owner's
-	identWithin  = '+' // the ID without the session before it, which is the owner's
-	identSession = '*' // the ID, which is the session's too
+	identFull    = '=' // the full ID; the session is in the owner's row
+	identSuffix  = '+' // the ID without its session prefix, which is in the owner's row
+	identSession = '*' // the ID, which is also the session
 )
 
-// identOf returns the session to store with the owner, and the column.
-func identOf(h *recipes.HoldRecord) (session string, ident []byte) {
+// encodeIdent returns the session for the owner's row and the value of the ident column.
+func encodeIdent(h *recipes.HoldRecord) (session string, ident []byte) {
 	if h.ID == h.Session {
 		return "", append([]byte{identSession}, h.ID...)
 	}
 	if rest, ok := strings.CutPrefix(h.ID, h.Session); ok {
-		return h.Session, append([]byte{identWithin}, rest...)
+		return h.Session, append([]byte{identSuffix}, rest...)
 	}
-	return h.Session, append([]byte{identWhole}, h.ID...)
+	return h.Session, append([]byte{identFull}, h.ID...)
 }
 
-func readIdent(session, ident []byte) (id, sessionID string) {
+func decodeIdent(session, ident []byte) (id, sessionID string) {
 	if len(ident) == 0 {
 		return "", string(session)
 	}
 	switch rest := string(ident[1:]); ident[0] {
 	case identSession:
 		return rest, rest
-	case identWithin:
+	case identSuffix:
 		return string(session) + rest, string(session)
 	default:
 		return rest, string(session)
 	}
 }
 
-// orNull is a text for a column that is mostly empty.
-func orNull(text string) any {
+// blobOrNull encodes a string for a nullable column. The empty string becomes NULL.
+func blobOrNull(text string) any {
 	if text == "" {
 		return nil
 	}
 	return []byte(text)
 }
 
-// raw is a text for a column that always has one.
-func raw(text string) []byte { return append([]byte{}, text...) }
+// blob encodes a string for a NOT NULL column. The result is never nil.
+func blob(text string) []byte { return append([]byte{}, text...) }

@@ -16,5 +16,5 @@ func (r *Record) Trim(ctx context.Context, now time.Time) error {
 	return r.trim(ctx, now, r.trimmer.log.uptime+maxProbation)
 }
 
-// SetFew has queries sort no more holds than these.
-func (r *Record) SetFew(n int) { r.few = n }
+// SetSortLimit overrides the maximum number of holds that a query sorts.
+func (r *Record) SetSortLimit(n int) { r.sortLimit = n }

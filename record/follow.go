@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	// flushEvery is how often what was heard is written. A hold that is over by then is written once.
-	flushEvery = time.Second
-	// idleEvery is how often a position alone is written.
-	idleEvery = 15 * time.Second
-	// settleEvery is how often it is looked for other names of a service, and for other services of the name.
-	settleEvery = time.Minute
-	// maxPending is how much is heard before it is written, and maxTexts how many bytes of texts; the feed waits then.
-	maxPending = 10_000
-	maxTexts   = 16 << 20
-	// answerTime is how long the database may take for one of those, and to say where the record has come to.
-	answerTime = time.Minute
-	// lastWrite is how long Follow may take to write what is pending after its context has ended.
-	lastWrite = 5 * time.Second
+	// flushInterval is how often pending events are written. A shorter hold is usually written only once.
+	flushInterval = time.Second
+	// checkpointInterval is how often the position is saved if there are no other events.
+	checkpointInterval = 15 * time.Second
+	// reconcileInterval is how often the writer checks for aliases and abandoned services.
+	reconcileInterval = time.Minute
+	// maxPending and maxPendingBytes limit the buffered events and their strings. At either limit, reading pauses.
+	maxPending      = 10_000
+	maxPendingBytes = 16 << 20
+	// dbTimeout limits each database operation, such as writing a batch or loading the position.
+	dbTimeout = time.Minute
+	// finalFlushTimeout is how long Follow may spend writing pending events after its context is done.
+	finalFlushTimeout = 5 * time.Second
 )
 
 // Follow records the events of client, resuming from the last recorded position. The backend argument is the
@@ -35,78 +35,78 @@ const (
 func (r *Record) Follow(ctx context.Context, backend string, client Follower) error {
 	var service *string
 	var failing bool
-	var backoff retry.Backoff // a name can lead to one service and another in turn
+	var backoff retry.Backoff // a name can alternate between two services
 	for {
-		f := &follow{
+		f := &recorder{
 			record: r, backend: backend, service: service, failing: failing,
 			open: map[key]int{}, pending: newBatch(), full: make(chan struct{}, 1), taken: make(chan struct{}),
 		}
 		err := f.run(ctx, client)
-		if f.other == nil {
+		if f.nextService == nil {
 			return err
 		}
-		service, failing = f.other, f.failing
+		service, failing = f.nextService, f.failing
 		backoff.Pause(ctx)
 	}
 }
 
-// A follow records one service, until another is behind its name.
-type follow struct {
-	record  *Record
-	backend string
-	service *string // nil until it is known; under mu
-	other   *string // the one that is there instead
+// A recorder records one service, until the backend's name resolves to a different service.
+type recorder struct {
+	record      *Record
+	backend     string
+	service     *string // the service ID, or nil until it is known; guarded by mu
+	nextService *string // the ID of the service that has replaced it, if any
 
-	from   recipes.Position
-	looked time.Time        // when the record was read
-	stored map[key]struct{} // what was open in the record then and was not told yet
+	from       recipes.Position
+	loadedAt   time.Time        // when from and storedOpen were read from the database
+	storedOpen map[key]struct{} // holds that were open at loadedAt and have not been reported since
 
-	round  int         // counts the times that all was told
-	open   map[key]int // what was told and is not over, with the round
-	synced bool
-	seen   time.Time // when the service was there last
+	round    int         // number of snapshots that the feed has started
+	open     map[key]int // reported holds that have not ended, with the round of their last report
+	synced   bool
+	lastSeen time.Time // the time of the service's latest position
 
 	mu      sync.Mutex
 	pending *batch
 	taken   chan struct{} // closed when pending is replaced
-	full    chan struct{} // says that pending is
+	full    chan struct{} // signals that pending is full
 
-	// What follows is the writer's alone.
-	unsaved *batch // what could not be written yet
-	written time.Time
-	settled time.Time // see settleEvery
-	failing bool
+	// Only the writer goroutine uses the fields below.
+	unsaved       *batch // a batch that has been taken but not written yet
+	lastWrite     time.Time
+	lastReconcile time.Time // see reconcileInterval
+	failing       bool
 }
 
-func (f *follow) run(ctx context.Context, client Follower) error {
+func (f *recorder) run(ctx context.Context, client Follower) error {
 	if err := f.resume(ctx); err != nil {
 		return err
 	}
-	listening, stop := context.WithCancel(ctx)
-	var writing sync.WaitGroup
-	writing.Go(func() { f.writeUntil(listening) })
-	writing.Go(func() { f.record.trimUntil(listening) })
-	err := f.listen(ctx, client)
+	workerCtx, stop := context.WithCancel(ctx)
+	var workers sync.WaitGroup
+	workers.Go(func() { f.writeLoop(workerCtx) })
+	workers.Go(func() { f.record.trimLoop(workerCtx) })
+	err := f.consume(ctx, client)
 	stop()
-	writing.Wait()
-	f.writeRest(ctx)
+	workers.Wait()
+	f.finalFlush(ctx)
 	return err
 }
 
-// resume reads where the record has come to, as soon as the database answers.
-func (f *follow) resume(ctx context.Context) error {
+// resume loads the saved position, retrying until the database responds.
+func (f *recorder) resume(ctx context.Context) error {
 	var backoff retry.Backoff
 	for {
-		f.looked = time.Now()
-		err := within(ctx, func(ctx context.Context) (err error) {
-			f.from, f.stored, err = f.record.progress(ctx, f.backend, f.service)
+		f.loadedAt = time.Now()
+		err := withDBTimeout(ctx, func(ctx context.Context) (err error) {
+			f.from, f.storedOpen, err = f.record.loadPosition(ctx, f.backend, f.service)
 			return err
 		})
 		if err == nil {
-			if f.stored != nil {
+			if f.storedOpen != nil {
 				f.service = &f.from.Service
 			}
-			f.seen = f.from.At
+			f.lastSeen = f.from.At
 			f.report(nil)
 			return nil
 		}
@@ -118,15 +118,15 @@ func (f *follow) resume(ctx context.Context) error {
 	}
 }
 
-// within does something that a database which has gone silent must not hold up for ever.
-func within(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// withDBTimeout calls do with a timeout, so that an unresponsive database cannot block it forever.
+func withDBTimeout(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, dbTimeout)
 	defer cancel()
 	return do(ctx)
 }
 
-// report tells of trouble when it begins and ends.
-func (f *follow) report(err error) {
+// report calls Options.Trouble when a failure starts or ends.
+func (f *recorder) report(err error) {
 	if failing := err != nil; failing != f.failing {
 		f.failing = failing
 		if f.record.options.Trouble != nil {
@@ -135,7 +135,7 @@ func (f *follow) report(err error) {
 	}
 }
 
-func (f *follow) listen(ctx context.Context, client Follower) error {
+func (f *recorder) consume(ctx context.Context, client Follower) error {
 	for event, err := range client.Follow(ctx, f.from) {
 		if err != nil {
 			if ctx.Err() != nil {
@@ -143,10 +143,10 @@ func (f *follow) listen(ctx context.Context, client Follower) error {
 			}
 			return err
 		}
-		if !f.isFrom(&event) {
+		if !f.checkService(&event) {
 			return nil
 		}
-		f.hear(&event)
+		f.apply(&event)
 		if err := f.waitForRoom(ctx); err != nil {
 			return err
 		}
@@ -154,8 +154,9 @@ func (f *follow) listen(ctx context.Context, client Follower) error {
 	return ctx.Err()
 }
 
-// isFrom reports whether an event is told by the service that is recorded, as far as it says so.
-func (f *follow) isFrom(e *recipes.Event) bool {
+// checkService reports whether an event comes from the service being recorded. Events without a position are assumed
+// to. On a mismatch, it sets f.nextService.
+func (f *recorder) checkService(e *recipes.Event) bool {
 	if e.Type != recipes.EventBegun && e.Type != recipes.EventReached {
 		return true
 	}
@@ -166,21 +167,21 @@ func (f *follow) isFrom(e *recipes.Event) bool {
 		f.service = &service
 	}
 	if *f.service != service {
-		f.other = &service
+		f.nextService = &service
 	}
-	return f.other == nil
+	return f.nextService == nil
 }
 
-// named is the service, as far as it is known.
-func (f *follow) named() string {
+// serviceID returns the ID of the service, or "" if it is not known yet.
+func (f *recorder) serviceID() string {
 	if f.service == nil {
 		return ""
 	}
 	return *f.service
 }
 
-// hear takes an event into what is pending.
-func (f *follow) hear(e *recipes.Event) {
+// apply adds an event to the pending batch.
+func (f *recorder) apply(e *recipes.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch e.Type {
@@ -188,75 +189,75 @@ func (f *follow) hear(e *recipes.Event) {
 		f.round++
 		f.synced = false
 	case recipes.EventHold:
-		f.seeHold(&e.Hold)
+		f.applyHold(&e.Hold)
 	case recipes.EventJob:
-		for _, h := range attempts(e.Job) {
-			f.seeHold(&h)
+		for _, h := range attemptHolds(e.Job) {
+			f.applyHold(&h)
 		}
 	case recipes.EventAct:
-		f.pending.acts[keyOfAct(&e.Act)] = e.Act
+		f.pending.acts[actKey(&e.Act)] = e.Act
 	case recipes.EventSynced:
-		f.allTold()
+		f.finishSnapshot()
 	case recipes.EventReached:
-		f.seen, f.pending.position = e.Position.At, e.Position
-		if f.synced && !e.Position.At.Before(f.looked) {
+		f.lastSeen, f.pending.position = e.Position.At, e.Position
+		if f.synced && !e.Position.At.Before(f.loadedAt) {
 			f.endStored(e.Position.At)
 		}
 	}
 }
 
-// seeHold takes in what is told of a hold.
-func (f *follow) seeHold(h *recipes.HoldRecord) {
-	k := keyOf(h)
-	delete(f.stored, k)
-	delete(f.pending.over, k) // a service that is behind can tell of it late
+// applyHold merges a report of a hold into the pending batch.
+func (f *recorder) applyHold(h *recipes.HoldRecord) {
+	k := holdKey(h)
+	delete(f.storedOpen, k)
+	delete(f.pending.unobservedEnds, k) // a lagging server can report a hold after it was presumed ended
 	if h.Ended.IsZero() {
 		f.open[k] = f.round
 	} else {
 		delete(f.open, k)
 	}
-	f.pending.texts += len(h.Name) + len(h.Part) + len(h.ID) + len(h.Reason) + len(h.Owner.Program) + len(h.Owner.Label)
+	f.pending.bytes += len(h.Name) + len(h.Part) + len(h.ID) + len(h.Reason) + len(h.Owner.Program) + len(h.Owner.Label)
 	if known, ok := f.pending.holds[k]; ok {
-		learn(&known, h)
+		mergeHold(&known, h)
 		f.pending.holds[k] = known
 	} else {
 		f.pending.holds[k] = *h
 	}
 }
 
-// allTold ends what was told before all was, and was not told then.
-func (f *follow) allTold() {
+// finishSnapshot ends the holds that were open before the latest snapshot but are missing from it.
+func (f *recorder) finishSnapshot() {
 	f.synced = true
 	now := time.Now()
 	for k, round := range f.open {
 		if round < f.round {
-			f.end(k, f.seen, now)
+			f.endUnobserved(k, f.lastSeen, now)
 			delete(f.open, k)
 		}
 	}
-	if f.named() == "" { // what was told is the present
+	if f.serviceID() == "" { // without a journal, the snapshot is the current state
 		f.endStored(now)
 	}
 }
 
-// endStored ends what was open in the record, as of a moment after that was read, and was not told since. The service has
-// told of all that there was then.
-func (f *follow) endStored(at time.Time) {
-	for k := range f.stored {
-		f.end(k, f.from.At, at)
+// endStored ends the holds that were open in the database and have not been reported since. The caller must ensure that
+// the feed is complete up to at, and that at is not before f.loadedAt.
+func (f *recorder) endStored(at time.Time) {
+	for k := range f.storedOpen {
+		f.endUnobserved(k, f.from.At, at)
 	}
-	f.stored = nil
+	f.storedOpen = nil
 }
 
-func (f *follow) end(k key, after, at time.Time) {
-	f.pending.over[k] = recipes.Moment{At: at, After: after}
+func (f *recorder) endUnobserved(k key, after, at time.Time) {
+	f.pending.unobservedEnds[k] = recipes.Moment{At: at, After: after}
 }
 
-// waitForRoom waits while too much is pending.
-func (f *follow) waitForRoom(ctx context.Context) error {
+// waitForRoom blocks while the pending batch is full.
+func (f *recorder) waitForRoom(ctx context.Context) error {
 	for {
 		f.mu.Lock()
-		room, taken := f.pending.len() < maxPending && f.pending.texts < maxTexts, f.taken
+		room, taken := f.pending.len() < maxPending && f.pending.bytes < maxPendingBytes, f.taken
 		f.mu.Unlock()
 		if room {
 			return nil
@@ -273,13 +274,13 @@ func (f *follow) waitForRoom(ctx context.Context) error {
 	}
 }
 
-// take returns what is pending, nil if there is nothing that must be written now.
-func (f *follow) take(last bool) *batch {
+// takeBatch removes and returns the pending batch, or returns nil if nothing needs to be written yet.
+func (f *recorder) takeBatch(final bool) *batch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b := f.pending
-	b.service = f.named()
-	if b.len() == 0 && (b.position == (recipes.Position{}) || !last && time.Since(f.written) < idleEvery) {
+	b.service = f.serviceID()
+	if b.len() == 0 && (b.position == (recipes.Position{}) || !final && time.Since(f.lastWrite) < checkpointInterval) {
 		return nil
 	}
 	f.pending = newBatch()
@@ -288,9 +289,9 @@ func (f *follow) take(last bool) *batch {
 	return b
 }
 
-// writeUntil writes what is pending from time to time until the context ends.
-func (f *follow) writeUntil(ctx context.Context) {
-	tick := time.NewTicker(flushEvery)
+// writeLoop periodically writes the pending batch until ctx is done.
+func (f *recorder) writeLoop(ctx context.Context) {
+	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
@@ -299,52 +300,52 @@ func (f *follow) writeUntil(ctx context.Context) {
 		case <-tick.C:
 		case <-f.full:
 		}
-		if f.unsaved != nil || f.next(false) {
-			_ = f.save(ctx) // writeRest writes what is left
+		if f.unsaved != nil || f.nextBatch(false) {
+			_ = f.save(ctx) // finalFlush writes what is left
 		}
 	}
 }
 
-// writeRest writes what is still pending when all was heard. It takes its time until the context ends.
-func (f *follow) writeRest(follow context.Context) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(follow))
+// finalFlush writes the remaining events after the feed has ended. It gives up finalFlushTimeout after parent is done.
+func (f *recorder) finalFlush(parent context.Context) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
-	defer context.AfterFunc(follow, func() { time.AfterFunc(lastWrite, cancel) })()
-	for f.unsaved != nil || f.next(true) {
+	defer context.AfterFunc(parent, func() { time.AfterFunc(finalFlushTimeout, cancel) })()
+	for f.unsaved != nil || f.nextBatch(true) {
 		if f.save(ctx) != nil {
 			return
 		}
 	}
 }
 
-func (f *follow) next(last bool) bool {
-	f.unsaved = f.take(last)
+func (f *recorder) nextBatch(final bool) bool {
+	f.unsaved = f.takeBatch(final)
 	return f.unsaved != nil
 }
 
-// save writes what was taken, again and again until the context ends.
-func (f *follow) save(ctx context.Context) error {
+// save writes f.unsaved, retrying until ctx is done.
+func (f *recorder) save(ctx context.Context) error {
 	var backoff retry.Backoff
 	for attempt := 1; ; attempt++ {
-		err := within(ctx, func(ctx context.Context) error { return f.record.write(ctx, f.backend, f.unsaved) })
+		err := withDBTimeout(ctx, func(ctx context.Context) error { return f.record.write(ctx, f.backend, f.unsaved) })
 		if err == nil {
 			break
 		}
 		if ctx.Err() != nil {
 			return errors.Join(ctx.Err(), err)
 		}
-		if attempt > 1 { // the first can be another writer's
+		if attempt > 1 { // a single failure can be a conflict with another writer
 			f.report(err)
 		}
 		backoff.Pause(ctx)
 	}
-	if time.Since(f.settled) > settleEvery {
-		settle := func(ctx context.Context) error { return f.record.settle(ctx, f.backend, f.unsaved, f.looked) }
-		if within(ctx, settle) == nil { // or the next time
-			f.settled = time.Now()
+	if time.Since(f.lastReconcile) > reconcileInterval {
+		reconcile := func(ctx context.Context) error { return f.record.reconcile(ctx, f.backend, f.unsaved, f.loadedAt) }
+		if withDBTimeout(ctx, reconcile) == nil { // on failure, the next save tries again
+			f.lastReconcile = time.Now()
 		}
 	}
-	f.unsaved, f.written = nil, time.Now()
-	f.report(f.record.trimmer.trouble())
+	f.unsaved, f.lastWrite = nil, time.Now()
+	f.report(f.record.trimmer.lastError())
 	return nil
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// fewHolds is how many are sorted for each page. Where more belong to what was asked for, one finds the latest of them soon by
-// looking at all holds, the latest first.
-var fewHolds = map[Dialect]int{SQLite: 100_000, PostgreSQL: 30_000}
+// sortLimits is the maximum number of holds that a query sorts for each page. If more holds match, scanning all holds
+// from the newest finds a page of matches faster.
+var sortLimits = map[Dialect]int{SQLite: 100_000, PostgreSQL: 30_000}
 
 const (
 	holdColumns = `h.since, h.id, b.name, o.kind, o.name, h.part, h.ident, w.session, w.program, w.host, w.pid, w.login, w.label,
@@ -23,9 +23,9 @@ const (
 LEFT JOIN lockctl_owners AS x ON x.id = h.breaker`
 )
 
-// A choice is some of the holds that a query selects. Either they are looked through by their time, or there are few, which
-// are found by other tables and then sorted.
-type choice struct {
+// A plan selects some of the holds that match a query. It either scans the holds by time or, if there are few, finds
+// them through another table and sorts them.
+type plan struct {
 	where  *where
 	tables string
 	before key
@@ -33,28 +33,28 @@ type choice struct {
 
 const byTime = "lockctl_holds AS h"
 
-// choosing is a reading of columns of the holds, and of tables that are joined to those of each page.
-func choosing[T any](c choice, columns, joined string, limit, page int, scan func(*sql.Rows) (T, key, error)) reading[T] {
+// newCursor returns a cursor over the given columns of a plan's holds. The tables in joined are joined to each page.
+func newCursor[T any](p plan, columns, joined string, limit, size int, scan func(*sql.Rows) (T, key, error)) cursor[T] {
 	order := "h.since DESC, h.id DESC"
 	sorted := order
-	if c.tables != byTime {
-		sorted = "h.since + 0 DESC, h.id DESC" // which no index has
+	if p.tables != byTime {
+		sorted = "h.since + 0 DESC, h.id DESC" // + 0 keeps the planner from scanning the primary key
 	}
-	statement := "SELECT " + columns + " FROM (SELECT h.* FROM " + c.tables + " WHERE {where} ORDER BY " + sorted + " LIMIT {limit}) AS h" + joined + " ORDER BY " + order
-	return reading[T]{statement, c.where, "h.since, h.id", c.before, limit, page, scan}
+	statement := "SELECT " + columns + " FROM (SELECT h.* FROM " + p.tables + " WHERE {where} ORDER BY " + sorted + " LIMIT {limit}) AS h" + joined + " ORDER BY " + order
+	return cursor[T]{statement, p.where, "h.since, h.id", p.before, limit, size, scan}
 }
 
 // Holds returns the matching holds and waits, most recently requested first. It implements [Source].
 func (r *Record) Holds(ctx context.Context, q Query) iter.Seq2[Hold, error] {
 	return func(yield func(Hold, error) bool) {
-		choices, err := r.choose(ctx, &q)
+		plans, err := r.planQuery(ctx, &q)
 		if err != nil {
 			yield(Hold{}, err)
 			return
 		}
 		left := q.limit()
-		for _, c := range choices {
-			for h, err := range read(ctx, r, choosing(c, holdColumns, holdTables, left, page, scanHold)) {
+		for _, p := range plans {
+			for h, err := range readAll(ctx, r, newCursor(p, holdColumns, holdTables, left, pageSize, scanHold)) {
 				if !yield(h, err) || err != nil {
 					return
 				}
@@ -66,77 +66,78 @@ func (r *Record) Holds(ctx context.Context, q Query) iter.Seq2[Hold, error] {
 	}
 }
 
-// A filter is what a query says of the objects of holds, or of their owners.
+// A filter holds a query's conditions on either the objects table or the owners table.
 type filter struct {
 	where
 	column, table string
 }
 
-// holds are tables in which those that the filter lets through are found by an index, whatever the database expects.
-func (f *filter) holds(d Dialect) string {
+// joinHolds returns a FROM clause that forces the planner to find the filter's holds through the index on f.column.
+func (f *filter) joinHolds(d Dialect) string {
 	if d == SQLite {
 		return f.table + " CROSS JOIN lockctl_holds AS h ON h." + f.column + " = " + f.id()
 	}
 	return f.table + " CROSS JOIN LATERAL (SELECT * FROM lockctl_holds WHERE " + f.column + " = " + f.id() + " OFFSET 0) AS h"
 }
 
-// id is the column of the table that names its rows.
+// id returns the ID column of the filter's table, qualified with the table's one-letter alias.
 func (f *filter) id() string { return f.table[len(f.table)-1:] + ".id" }
 
-// choose returns the holds that a query selects: those of each choice, the latest first, come before those of the next.
-func (r *Record) choose(ctx context.Context, q *Query) ([]choice, error) {
+// planQuery returns the plans for a query. Concatenating their results yields the matching holds, newest first.
+func (r *Record) planQuery(ctx context.Context, q *Query) ([]plan, error) {
 	objects, owners := filter{column: "object", table: "lockctl_objects AS o"}, filter{column: "owner", table: "lockctl_owners AS w"}
-	objects.named(q, "o")
+	objects.matchObject(q, "o")
 	if q.User != "" {
-		owners.is("w.login", q.User)
+		owners.equals("w.login", q.User)
 	}
 	var all where
 	for _, f := range []struct{ by, other *filter }{{&objects, &owners}, {&owners, &objects}} {
 		if len(f.by.conditions) == 0 {
 			continue
 		}
-		few, err := r.selectsFew(ctx, f.by)
+		selective, err := r.isSelective(ctx, f.by)
 		if err != nil {
 			return nil, readError(err)
 		}
-		if few {
+		if selective {
 			found := f.by.clone()
 			if len(f.other.conditions) > 0 {
 				found.and(fmt.Sprintf("+h.%s IN (SELECT id FROM %s WHERE %s)", f.other.column, f.other.table, f.other), f.other.args...)
 			}
-			found.since(q)
-			return []choice{{found, f.by.holds(r.dialect), q.latest()}}, nil
+			found.notEndedBefore(q)
+			return []plan{{found, f.by.joinHolds(r.dialect), q.upperBound()}}, nil
 		}
 		all.and(fmt.Sprintf("(SELECT %s FROM %s WHERE %s = h.%s)", f.by, f.by.table, f.by.id(), f.by.column), f.by.args...)
 	}
-	return all.inTime(q), nil
+	return all.scanPlans(q), nil
 }
 
-// selectsFew reports whether a filter lets few holds through.
-func (r *Record) selectsFew(ctx context.Context, f *filter) (bool, error) {
+// isSelective reports whether a filter matches few enough holds to sort them.
+func (r *Record) isSelective(ctx context.Context, f *filter) (bool, error) {
 	var number int
-	count := fmt.Sprintf("SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s LIMIT %d) AS counted", f.holds(r.dialect), f, r.few+1)
-	err := r.look(ctx, count, f.args, func(rows *sql.Rows) error { return rows.Scan(&number) })
-	return number <= r.few, err
+	count := fmt.Sprintf("SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s LIMIT %d) AS counted", f.joinHolds(r.dialect), f, r.sortLimit+1)
+	err := r.queryRows(ctx, count, f.args, func(rows *sql.Rows) error { return rows.Scan(&number) })
+	return number <= r.sortLimit, err
 }
 
-// inTime returns what is found by looking at all holds of a time. What has begun long before that is found by itself.
-func (w *where) inTime(q *Query) []choice {
+// scanPlans returns the plans that scan the query's time range. A second plan uses the index of long holds to find
+// those that started well before the range.
+func (w *where) scanPlans(q *Query) []plan {
 	if q.Since.IsZero() {
-		return []choice{{w, byTime, q.latest()}}
+		return []plan{{w, byTime, q.upperBound()}}
 	}
-	begun := key{micros(q.Since) - long, math.MinInt64}
-	recent, earlier := w.with("h.since >= ?", begun.time), w.with("{lasting}")
-	recent.since(q)
-	earlier.since(q)
-	if q.latest().compare(begun) < 0 {
-		begun = q.latest()
+	boundary := key{micros(q.Since) - longHoldMicros, math.MinInt64}
+	recent, earlier := w.with("h.since >= ?", boundary.time), w.with("{lasting}")
+	recent.notEndedBefore(q)
+	earlier.notEndedBefore(q)
+	if q.upperBound().compare(boundary) < 0 {
+		boundary = q.upperBound()
 	}
-	return []choice{{recent, byTime, q.latest()}, {earlier, byTime, begun}}
+	return []plan{{recent, byTime, q.upperBound()}, {earlier, byTime, boundary}}
 }
 
-// since selects what had not ended at the beginning of the time of a query.
-func (w *where) since(q *Query) {
+// notEndedBefore excludes the holds that ended before q.Since.
+func (w *where) notEndedBefore(q *Query) {
 	if !q.Since.IsZero() {
 		w.and("(h.ended IS NULL OR h.since + h.ended >= ?)", micros(q.Since))
 	}
@@ -156,13 +157,13 @@ func scanHold(rows *sql.Rows) (h Hold, k key, err error) {
 		return h, k, err
 	}
 	h.Backend, h.Kind, h.Name, h.Part, h.Reason = string(backend), recipes.Kind(kind), string(name), string(part), string(reason)
-	h.ID, h.Session = readIdent(session, ident)
-	h.Owner, h.Token = owner.read(), uint64(token)
-	h.Shared, h.Permits = mode == modeShared || mode == modeVagueShared, int(permits)
-	h.Since, h.Granted, h.Ended = timeOf(k.time), momentOf(granted, grantedGap, k.time), momentOf(ended, endedGap, k.time)
-	h.End = endingOf(ending, h.Ended)
+	h.ID, h.Session = decodeIdent(session, ident)
+	h.Owner, h.Token = owner.decode(), uint64(token)
+	h.Shared, h.Permits = mode == modeShared || mode == modeGenericShared, int(permits)
+	h.Since, h.Granted, h.Ended = timeOf(k.time), decodeMoment(granted, grantedGap, k.time), decodeMoment(ended, endedGap, k.time)
+	h.End = decodeEnding(ending, h.Ended)
 	if broken {
-		h.By = by.read()
+		h.By = by.decode()
 	}
 	return h, k, nil
 }

@@ -8,31 +8,31 @@ import (
 	"strings"
 )
 
-// partSizes are how many rows a statement inserts. They are few, so that statements stay prepared. In SQLite one for many
-// rows would write down how to undo a half of it.
-var partSizes = map[Dialect][]int{SQLite: {1}, PostgreSQL: {100, 10, 1}}
+// chunkSizes lists the numbers of rows that one statement may insert. Using few sizes keeps the statements cached.
+// SQLite inserts single rows, because a multi-row statement needs a statement journal for partial rollback.
+var chunkSizes = map[Dialect][]int{SQLite: {1}, PostgreSQL: {100, 10, 1}}
 
-// An executor is a transaction, or a statement that it has prepared.
+// An executor runs one statement in a transaction, whether or not the statement is prepared.
 type executor struct {
 	exec  func(ctx context.Context, args ...any) (sql.Result, error)
 	query func(ctx context.Context, args ...any) (*sql.Rows, error)
 }
 
-// insert executes a statement, in which {rows} stands for rows, for all that there are, and hands on what it returns. If scan
-// is nil it returns nothing.
+// insert executes a statement for all rows, replacing {rows} with placeholders. It calls scan for each returned row. If
+// the statement returns no rows, scan must be nil.
 func (d Dialect) insert(ctx context.Context, tx *sql.Tx, text string, rows [][]any, scan func(*sql.Rows) error) error {
-	for _, size := range partSizes[d] {
+	for _, size := range chunkSizes[d] {
 		if len(rows) < size {
 			continue
 		}
-		e, closed, err := d.prepare(ctx, tx, strings.Replace(d.sql(text), "{rows}", d.parameters(size, len(rows[0])), 1))
+		e, closeStmt, err := d.prepare(ctx, tx, strings.Replace(d.expand(text), "{rows}", d.placeholders(size, len(rows[0])), 1))
 		if err != nil {
 			return err
 		}
 		for ; len(rows) >= size && err == nil; rows = rows[size:] {
 			err = e.execute(ctx, slices.Concat(rows[:size]...), scan)
 		}
-		closed()
+		closeStmt()
 		if err != nil {
 			return err
 		}
@@ -40,14 +40,15 @@ func (d Dialect) insert(ctx context.Context, tx *sql.Tx, text string, rows [][]a
 	return nil
 }
 
-// prepare readies a statement. Drivers of PostgreSQL do so by themselves.
-func (d Dialect) prepare(ctx context.Context, tx *sql.Tx, statement string) (e executor, closed func(), err error) {
+// prepare returns an executor for a statement. It prepares the statement only on SQLite, because PostgreSQL drivers do
+// so automatically.
+func (d Dialect) prepare(ctx context.Context, tx *sql.Tx, statement string) (e executor, closeStmt func(), err error) {
 	if d == SQLite {
 		s, err := tx.PrepareContext(ctx, statement)
 		if err != nil {
 			return e, nil, err
 		}
-		return executor{s.ExecContext, s.QueryContext}, func() { _ = s.Close() }, nil // what it did is done
+		return executor{s.ExecContext, s.QueryContext}, func() { _ = s.Close() }, nil // the rows are already written
 	}
 	e.exec = func(ctx context.Context, args ...any) (sql.Result, error) {
 		return tx.ExecContext(ctx, statement, args...)
@@ -76,8 +77,9 @@ func (e executor) execute(ctx context.Context, args []any, scan func(*sql.Rows) 
 	return found.Err()
 }
 
-// parameters are "($1, $2), ($3, $4)" for 2 rows of 2 columns, or question marks.
-func (d Dialect) parameters(rows, columns int) string {
+// placeholders returns the placeholders of a VALUES list, such as "($1, $2), ($3, $4)" for 2 rows of 2 columns. SQLite
+// gets question marks.
+func (d Dialect) placeholders(rows, columns int) string {
 	var b strings.Builder
 	for i := range rows * columns {
 		switch {

@@ -8,23 +8,22 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// attempts are the attempts at a job's ticks that are known: the present one, and the one that ended last. Each is
-// recorded as a hold whose part is the tick, and which its owner wanted from that moment on. The job says when they
-// began and ended, so nobody need have watched.
-func attempts(o recipes.Object) (holds []recipes.HoldRecord) {
+// attemptHolds returns a job's current and last attempts as holds. Each hold's part is the tick, and its wait starts at
+// the tick's time. The job's state includes the start and end times, so they are exact even if no client was watching.
+func attemptHolds(o recipes.Object) (holds []recipes.HoldRecord) {
 	s, err := job.StateOf(o)
 	if err != nil {
-		return nil // another program's, or of a later version
+		return nil // written by another program or a later version
 	}
 	for _, a := range []*job.Attempt{s.Last, s.Current} {
 		if a != nil {
-			holds = append(holds, attempt(o.Name, a))
+			holds = append(holds, attemptHold(o.Name, a))
 		}
 	}
 	return holds
 }
 
-func attempt(name string, a *job.Attempt) recipes.HoldRecord {
+func attemptHold(name string, a *job.Attempt) recipes.HoldRecord {
 	h := recipes.HoldRecord{
 		Kind: recipes.KindJob, Name: name, Part: a.Tick.UTC().Format(time.RFC3339), ID: fmt.Sprint("attempt-", a.Attempt),
 		Session: a.Session, Owner: a.By, Token: a.Token, Since: a.Tick, Granted: recipes.Moment{At: a.Started}, Reason: a.Error,
@@ -40,7 +39,7 @@ func attempt(name string, a *job.Attempt) recipes.HoldRecord {
 		h.End = recipes.EndUnknown
 	}
 	h.Ended.At = a.Ended
-	if a.Ended.IsZero() { // its process has not lived to say so
+	if a.Ended.IsZero() { // the process died before it recorded the end
 		h.Ended = recipes.Moment{At: time.Now(), After: a.Started}
 	}
 	return h

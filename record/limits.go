@@ -11,37 +11,37 @@ import (
 )
 
 const (
-	// trimEvery is how often the limits are enforced.
-	trimEvery = 10 * time.Second
-	// step is how many rows one statement deletes, so that writers wait only briefly.
-	step = 500
+	// trimInterval is how often the limits are enforced.
+	trimInterval = 10 * time.Second
+	// deleteBatchSize is how many rows one statement deletes. It is small, so that writers wait only briefly.
+	deleteBatchSize = 500
 )
 
-// A trimmer is the state of enforcing the limits. All calls of Follow share one.
+// A trimmer holds the state for enforcing the limits. All calls to Follow share one.
 type trimmer struct {
-	problem atomic.Pointer[error]
+	err atomic.Pointer[error]
 
-	mu              sync.Mutex // guards the fields below
-	opened          time.Time  // the origin of uptime
-	objects, owners int64      // the IDs at which the search for unreferenced rows continues
-	schedule        schedule
-	clock           clockGuard
-	log             trimLog
+	mu                    sync.Mutex // guards the fields below
+	opened                time.Time  // the origin of uptime
+	nextObject, nextOwner int64      // the IDs at which the search for unreferenced rows continues
+	schedule              schedule
+	clock                 clockGuard
+	log                   trimLog
 }
 
-// trouble returns the error of the latest pass.
-func (t *trimmer) trouble() error {
-	if problem := t.problem.Load(); problem != nil {
-		return *problem
+// lastError returns the error of the latest pass.
+func (t *trimmer) lastError() error {
+	if err := t.err.Load(); err != nil {
+		return *err
 	}
 	return nil
 }
 
-// trimUntil enforces the limits until ctx is canceled.
-func (r *Record) trimUntil(ctx context.Context) {
+// trimLoop enforces the limits until ctx is canceled.
+func (r *Record) trimLoop(ctx context.Context) {
 	t := &r.trimmer
 	defer t.ifIdle(t.log.flush)
-	tick := time.NewTicker(trimEvery)
+	tick := time.NewTicker(trimInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -51,7 +51,7 @@ func (r *Record) trimUntil(ctx context.Context) {
 		}
 		t.ifIdle(func() {
 			if err := r.trim(ctx, time.Now(), time.Since(t.opened)); ctx.Err() == nil {
-				t.problem.Store(&err) // the next write reports it
+				t.err.Store(&err) // the next write reports it
 			}
 		})
 	}
@@ -65,8 +65,8 @@ func (t *trimmer) ifIdle(do func()) {
 	}
 }
 
-// trim deletes what exceeds the limits, oldest first. It never deletes a hold that has not ended. now is the wall clock,
-// and uptime is the monotonic time since Open.
+// trim deletes the history that exceeds the limits, oldest first. It never deletes a hold that has not ended. now is
+// the wall clock, and uptime is the monotonic time since Open.
 func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) error {
 	r.trimmer.log.uptime = uptime
 	defer r.trimmer.log.flushDue()
@@ -89,7 +89,7 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 	return nil
 }
 
-// A selection is the rows of one table that exceed a limit.
+// A selection describes the rows of one table that exceed a limit.
 type selection struct {
 	table  string
 	column string // the time in the primary key
@@ -105,30 +105,31 @@ func actsWhere(where string) selection { return selection{"lockctl_acts", "at", 
 
 var surplusActs = actsWhere("at < (SELECT at FROM lockctl_acts ORDER BY at DESC LIMIT 1 OFFSET $1)")
 
-// maxActs is how many acts are kept. The size limit deletes only holds, because acts are few and stay useful for longer.
+// maxActs is the maximum number of audit entries. The size limit deletes only holds, because audit entries are few and
+// stay useful for longer.
 const maxActs = 100_000
 
-// deleteAll deletes the selected rows in batches. It announces the first deletion of a kind beforehand, because the process
-// may be killed before it can log a total.
+// deleteAll deletes the selected rows in batches. It logs the first deletion of each kind in advance, because the
+// process may be killed before it can log a total.
 func (r *Record) deleteAll(ctx context.Context, into *deletions, s selection, args ...any) error {
 	rows := fmt.Sprintf("SELECT %s, id FROM %s WHERE %s ORDER BY %[1]s LIMIT ", s.column, s.table, s.where)
 	if !into.announced {
 		var found int
-		if err := r.ask(ctx, "SELECT count(*) FROM ("+rows+"1) AS found", args, &found); err != nil || found == 0 {
+		if err := r.queryRow(ctx, "SELECT count(*) FROM ("+rows+"1) AS found", args, &found); err != nil || found == 0 {
 			return err
 		}
-		r.trimmer.log.announce(into, "deleting %s %s", into.many, into.why)
+		r.trimmer.log.announce(into, "deleting %s %s", into.plural, into.reason)
 	}
-	statement := fmt.Sprintf("DELETE FROM %s WHERE (%s, id) IN (%s%d) RETURNING %s", s.table, s.column, rows, step, s.logged)
+	statement := fmt.Sprintf("DELETE FROM %s WHERE (%s, id) IN (%s%d) RETURNING %s", s.table, s.column, rows, deleteBatchSize, s.logged)
 	for {
-		if deleted, err := r.deleteRows(ctx, statement, args, into.add); err != nil || deleted < step {
+		if deleted, err := r.deleteRows(ctx, statement, args, into.add); err != nil || deleted < deleteBatchSize {
 			return err
 		}
 	}
 }
 
-// deleteRows executes a DELETE statement that returns one number per row. It then pauses for as long as the statement took,
-// which leaves the database to writers half of the time.
+// deleteRows executes a DELETE statement that returns one number per row. It then pauses for as long as the statement
+// took, so that writers get at least half of the database's time.
 func (r *Record) deleteRows(ctx context.Context, statement string, args []any, each func(int64)) (deleted int, err error) {
 	start := time.Now()
 	var returned int64
@@ -144,8 +145,8 @@ func (r *Record) deleteRows(ctx context.Context, statement string, args []any, e
 
 // eachRow scans each row of a result into columns, and calls each.
 func (r *Record) eachRow(ctx context.Context, statement string, args, columns []any, each func()) error {
-	return within(ctx, func(ctx context.Context) error {
-		rows, err := r.db.QueryContext(ctx, r.dialect.sql(statement), args...)
+	return withDBTimeout(ctx, func(ctx context.Context) error {
+		rows, err := r.db.QueryContext(ctx, r.dialect.expand(statement), args...)
 		if err != nil {
 			return err
 		}
@@ -160,9 +161,9 @@ func (r *Record) eachRow(ctx context.Context, statement string, args, columns []
 	})
 }
 
-// ask reads one row.
-func (r *Record) ask(ctx context.Context, statement string, args []any, into ...any) error {
-	return within(ctx, func(ctx context.Context) error {
-		return r.db.QueryRowContext(ctx, r.dialect.sql(statement), args...).Scan(into...)
+// queryRow scans a single row.
+func (r *Record) queryRow(ctx context.Context, statement string, args []any, into ...any) error {
+	return withDBTimeout(ctx, func(ctx context.Context) error {
+		return r.db.QueryRowContext(ctx, r.dialect.expand(statement), args...).Scan(into...)
 	})
 }

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// logEvery limits how often a message repeats. A full history deletes something in almost every pass.
-const logEvery = time.Hour
+// logInterval limits how often a message repeats. A full history deletes something in almost every pass.
+const logInterval = time.Hour
 
-// A trimLog reports what the limits delete. It announces the first deletion of each kind, logs its total, and then logs hourly
-// totals.
+// A trimLog reports what the limits delete. It announces the first deletion of each kind, logs its total, and then logs
+// hourly totals.
 type trimLog struct {
 	log    func(message string) // nil discards the messages
 	uptime time.Duration        // at the start of the current pass
@@ -26,21 +26,21 @@ func newTrimLog(o *Options) trimLog {
 	expired := "older than keep=" + durationText(o.Keep)
 	return trimLog{
 		log:          o.Log,
-		expiredHolds: deletions{one: "hold", many: "holds", why: expired},
-		expiredActs:  deletions{one: "audit entry", many: "audit entries", why: expired},
-		surplusHolds: deletions{one: "hold", many: "holds", why: "to stay within size=" + sizeText(o.Size)},
-		surplusActs:  deletions{one: "audit entry", many: "audit entries", why: fmt.Sprint("to keep at most ", maxActs)},
+		expiredHolds: deletions{singular: "hold", plural: "holds", reason: expired},
+		expiredActs:  deletions{singular: "audit entry", plural: "audit entries", reason: expired},
+		surplusHolds: deletions{singular: "hold", plural: "holds", reason: "to stay within size=" + sizeText(o.Size)},
+		surplusActs:  deletions{singular: "audit entry", plural: "audit entries", reason: fmt.Sprint("to keep at most ", maxActs)},
 		quietUntil:   map[string]time.Duration{},
 	}
 }
 
 // A deletions value counts the rows of one kind that were deleted for one reason and are not logged yet.
 type deletions struct {
-	one, many, why string
-	announced      bool
-	rows           int
-	first, last    int64
-	quietUntil     time.Duration
+	singular, plural, reason string
+	announced                bool
+	rows                     int
+	first, last              int64
+	quietUntil               time.Duration
 }
 
 func (t *deletions) add(at int64) {
@@ -67,7 +67,7 @@ func (l *trimLog) announce(kind *deletions, format string, args ...any) {
 // warn logs a message unless one on the same topic was logged recently.
 func (l *trimLog) warn(topic, format string, args ...any) {
 	if l.uptime >= l.quietUntil[topic] {
-		l.quietUntil[topic] = l.uptime + logEvery
+		l.quietUntil[topic] = l.uptime + logInterval
 		l.printf(format, args...)
 	}
 }
@@ -83,12 +83,12 @@ func (l *trimLog) flushAt(uptime time.Duration) {
 		if t.rows == 0 || uptime < t.quietUntil {
 			continue
 		}
-		noun := t.many
+		noun := t.plural
 		if t.rows == 1 {
-			noun = t.one
+			noun = t.singular
 		}
-		l.printf("deleted %d %s %s (from %s to %s)", t.rows, noun, t.why, timeText(timeOf(t.first)), timeText(timeOf(t.last)))
-		t.rows, t.quietUntil = 0, l.uptime+logEvery
+		l.printf("deleted %d %s %s (from %s to %s)", t.rows, noun, t.reason, timeText(timeOf(t.first)), timeText(timeOf(t.last)))
+		t.rows, t.quietUntil = 0, l.uptime+logInterval
 	}
 }
 

@@ -8,19 +8,21 @@ import (
 const (
 	// minHolds is how many of the newest ended holds survive any size limit.
 	minHolds = 100
-	// measurePause is the minimum ratio of the pause after a measurement to the duration of the measurement.
-	measurePause = 20
-	// measureEvery is how often a full history is measured if it hardly grows.
-	measureEvery = time.Hour
-	// freePages is how many pages may stay unused in an SQLite file that is within the limit. The next writes take them.
-	freePages = 1000
+	// measurePauseRatio is the minimum ratio of the pause after a measurement to the duration of the measurement.
+	measurePauseRatio = 20
+	// measureInterval is how often a full history is measured if it hardly grows.
+	measureInterval = time.Hour
+	// maxFreePages is how many pages may stay unused in a SQLite file that is within the limit. Later writes reuse
+	// them.
+	maxFreePages = 1000
 )
 
-// surplusHolds selects up to an end time and ID rather than a number of rows, so concurrent processes delete the same holds.
+// surplusHolds selects holds up to an end time and ID rather than by count, so that concurrent processes delete the
+// same holds.
 var surplusHolds = endedHolds("since <= $1 AND (" + holdEnd + ", id) <= ($1, $2)")
 
-// allocatedBytes selects an upper bound of the live data that is cheap to read. It includes dead space: unreferenced rows,
-// partly empty pages, and on PostgreSQL the space of all deleted rows.
+// allocatedBytes selects an upper bound of the live data that is cheap to read. It includes dead space: unreferenced
+// rows, partly empty pages, and on PostgreSQL the space of all deleted rows.
 var allocatedBytes = map[Dialect]string{
 	SQLite: "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size",
 	PostgreSQL: `SELECT pg_total_relation_size('lockctl_holds') + pg_total_relation_size('lockctl_objects') +
@@ -30,7 +32,7 @@ var allocatedBytes = map[Dialect]string{
 // enforceSize deletes the holds that ended first until the live data fits into Options.Size.
 func (r *Record) enforceSize(ctx context.Context, now time.Time, uptime time.Duration) error {
 	var allocated int64
-	if err := r.ask(ctx, allocatedBytes[r.dialect], nil, &allocated); err != nil || allocated <= r.options.Size {
+	if err := r.queryRow(ctx, allocatedBytes[r.dialect], nil, &allocated); err != nil || allocated <= r.options.Size {
 		return err
 	}
 	if due, err := r.measurementDue(ctx, uptime); err != nil || !due {
@@ -48,7 +50,7 @@ func (r *Record) enforceSize(ctx context.Context, now time.Time, uptime time.Dur
 			return err
 		}
 	}
-	r.trimmer.schedule = schedule{earliest: uptime + measurePause*elapsed, latest: uptime + measureEvery, since: micros(now), growth: u.holds/100 + 1}
+	r.trimmer.schedule = schedule{earliest: uptime + measurePauseRatio*elapsed, latest: uptime + measureInterval, since: micros(now), growth: u.holds/100 + 1}
 	return nil
 }
 
@@ -65,7 +67,7 @@ func (r *Record) measurementDue(ctx context.Context, uptime time.Duration) (bool
 		return uptime >= s.earliest, nil
 	}
 	var added int
-	err := r.ask(ctx, "SELECT count(*) FROM (SELECT 1 FROM lockctl_holds WHERE since > $1 LIMIT $2) AS added", []any{s.since, s.growth}, &added)
+	err := r.queryRow(ctx, "SELECT count(*) FROM (SELECT 1 FROM lockctl_holds WHERE since > $1 LIMIT $2) AS added", []any{s.since, s.growth}, &added)
 	return added >= s.growth, err
 }
 
@@ -85,10 +87,10 @@ func (r *Record) vacuum(ctx context.Context) error {
 	const statement = "SELECT page_count * page_size, freelist_count FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 	for previous := int64(-1); ; {
 		var bytes, free int64
-		if err := r.ask(ctx, statement, nil, &bytes, &free); err != nil {
+		if err := r.queryRow(ctx, statement, nil, &bytes, &free); err != nil {
 			return err
 		}
-		needed := free > freePages || free > 0 && bytes > r.options.Size
+		needed := free > maxFreePages || free > 0 && bytes > r.options.Size
 		if !needed || previous >= 0 && free >= previous { // without auto_vacuum, the pragma has no effect
 			return nil
 		}

@@ -34,7 +34,7 @@ func (d database) history(t *testing.T) *history {
 	return h
 }
 
-// restart opens the database again with other limits, as a restarted console does.
+// restart reopens the history with new options, as a restarted console does.
 func (h *history) restart(t *testing.T, o record.Options) {
 	t.Helper()
 	o.Log = func(message string) { h.log = append(h.log, message) }
@@ -43,19 +43,19 @@ func (h *history) restart(t *testing.T, o record.Options) {
 
 func (h *history) logged() string { return strings.Join(h.log, "\n") }
 
-// A shape modifies the hold with a number.
+// A shape customizes the hold with the given number.
 type shape func(h *recipes.HoldRecord, number int)
 
 func sameOwner(*recipes.HoldRecord, int) {}
 
-// ownOwner resembles the holds of "lockctl hold", each of which is a process.
-func ownOwner(h *recipes.HoldRecord, number int) {
+// uniqueOwner imitates "lockctl hold", where each hold has its own process.
+func uniqueOwner(h *recipes.HoldRecord, number int) {
 	h.Session, h.Owner.PID = fmt.Sprintf("694d%012x", number*7919), number
 	h.ID = h.Session + "-1"
 }
 
-// ownName resembles locks whose names contain a key.
-func ownName(h *recipes.HoldRecord, number int) {
+// uniqueName imitates locks whose names contain a key.
+func uniqueName(h *recipes.HoldRecord, number int) {
 	h.Name = fmt.Sprintf("orders/%s/%d", noise(number, 100), number)
 }
 
@@ -80,9 +80,9 @@ func (h *history) add(t *testing.T, first, last int, interval time.Duration, mod
 			Granted: recipes.Moment{At: since}, Ended: recipes.Moment{At: since.Add(time.Millisecond)}, End: recipes.EndReleased,
 		}
 		modify(&hold, n)
-		events = append(events, held(hold))
+		events = append(events, holdEvent(hold))
 	}
-	tell(t, h.Record, events...)
+	recordEvents(t, h.Record, events...)
 }
 
 // remaining returns the number of readable holds. It checks that they are the newest ones, up to number last.
@@ -93,14 +93,6 @@ func (h *history) remaining(t *testing.T, last int) int {
 		require.EqualValues(t, last-i, hold.Token, "the holds that remain must be the newest")
 	}
 	return len(all)
-}
-
-func (h *history) exec(t *testing.T, statements ...string) {
-	t.Helper()
-	for _, statement := range statements {
-		_, err := h.db.Exec(statement)
-		require.NoError(t, err)
-	}
 }
 
 // bytes returns the size on disk.
@@ -117,11 +109,11 @@ func (h *history) bytes(t *testing.T) (size int64) {
 // age makes all objects and owners old enough to be deleted once they are unreferenced.
 func (h *history) age(t *testing.T) {
 	t.Helper()
-	h.exec(t, "UPDATE lockctl_objects SET used = used - 3", "UPDATE lockctl_owners SET used = used - 3")
+	exec(t, h.db, "UPDATE lockctl_objects SET used = used - 3", "UPDATE lockctl_owners SET used = used - 3")
 }
 
-// testSmallerSize halves the size limit. About half of the holds must remain, whichever table takes the space, and further
-// passes must not mistake the space of the deleted holds for live data.
+// testSmallerSize halves the size limit. About half of the holds must remain, whichever table takes the space, and
+// further passes must not mistake the space of the deleted holds for live data.
 func testSmallerSize(t *testing.T, d database) {
 	for name, c := range map[string]struct {
 		shape shape
@@ -129,9 +121,9 @@ func testSmallerSize(t *testing.T, d database) {
 		aged  bool
 	}{
 		"SharedOwner":  {sameOwner, soak.Or(6000, 50_000), false},
-		"RecentOwners": {ownOwner, soak.Or(4000, 50_000), false},
-		"OldOwners":    {ownOwner, soak.Or(4000, 50_000), true},
-		"RecentNames":  {ownName, soak.Or(3000, 50_000), false},
+		"RecentOwners": {uniqueOwner, soak.Or(4000, 50_000), false},
+		"OldOwners":    {uniqueOwner, soak.Or(4000, 50_000), true},
+		"RecentNames":  {uniqueName, soak.Or(3000, 50_000), false},
 		"LargeReasons": {func(h *recipes.HoldRecord, n int) { h.Reason = noise(n, 10_000) }, 400, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -167,15 +159,15 @@ func testSmallerSize(t *testing.T, d database) {
 			require.InEpsilon(t, left, h.remaining(t, last), 0.05)
 
 			if d.dialect == record.SQLite { // PostgreSQL keeps dead rows while other tests have transactions open
-				h.exec(t, "VACUUM")
+				exec(t, h.db, "VACUUM")
 				require.InEpsilon(t, size, h.bytes(t), 0.25, "the size without dead space")
 			}
 		})
 	}
 }
 
-// testSizeByEnd halves the size limit of histories whose holds end in another order than they start. The holds that ended
-// last must remain, and they must count toward the limit.
+// testSizeByEnd halves the size limit of histories whose holds do not end in the order in which they start. The holds
+// that ended last must remain, and they must count toward the limit.
 func testSizeByEnd(t *testing.T, d database) {
 	const total = 6000 // more than one page of a measurement
 	for name, end := range map[string]func(n int) float64{
@@ -211,7 +203,7 @@ func testSizeByEnd(t *testing.T, d database) {
 func testLogFirst(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 1200, time.Second, sameOwner)
-	tell(t, h.Record, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: noon}})
+	recordEvents(t, h.Record, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: noon}})
 	var log []string
 	r := d.record(t, h.db, &record.Options{Keep: day, Log: func(message string) {
 		log = append(log, fmt.Sprint(message, ": ", len(holds(t, h, record.Query{Limit: -1})), " ", len(acts(t, h, record.Query{}))))
@@ -222,7 +214,8 @@ func testLogFirst(t *testing.T, d database) {
 	require.Equal(t, []string{"deleting holds older than keep=1d: 1200 1", "deleting audit entries older than keep=1d: 0 1"}, log[:2])
 }
 
-// testAcknowledgements checks that Keep spares an acknowledgement until it expires, together with the entries that override it.
+// testAcknowledgements checks that Keep spares an acknowledgement until it expires, together with the entries that
+// override it.
 func testAcknowledgements(t *testing.T, d database) {
 	h := d.history(t)
 	h.restart(t, record.Options{Keep: day})
@@ -259,14 +252,14 @@ func testAcknowledgements(t *testing.T, d database) {
 	require.Empty(t, after(31*day))
 }
 
-// testMeasurementSchedule has a full history grow. It is measured again after 1% of growth, or after an hour.
+// testMeasurementSchedule checks that a full history is measured again after 1% of growth, or after an hour.
 func testMeasurementSchedule(t *testing.T, d database) {
 	h := d.history(t)
-	h.add(t, 1, 3000, time.Second, ownOwner)
+	h.add(t, 1, 3000, time.Second, uniqueOwner)
 	h.restart(t, record.Options{Size: h.bytes(t) / 2})
 	last := 3000
 	pass := func(added int, uptime time.Duration) int {
-		h.add(t, last+1, last+added, time.Second, ownOwner)
+		h.add(t, last+1, last+added, time.Second, uniqueOwner)
 		last += added
 		require.NoError(t, h.TrimAt(t.Context(), at(float64(last)), uptime))
 		return h.remaining(t, last)
@@ -277,10 +270,10 @@ func testMeasurementSchedule(t *testing.T, d database) {
 	require.Equal(t, full, pass(5, 2*time.Hour))
 }
 
-// testDeadSpace has a large database with little live data, which is left after Keep was lowered.
+// testDeadSpace checks that the size limit ignores the space that lowering Keep has freed.
 func testDeadSpace(t *testing.T, d database) {
 	h := d.history(t)
-	h.add(t, 1, 4000, time.Minute, ownOwner)
+	h.add(t, 1, 4000, time.Minute, uniqueOwner)
 	h.restart(t, record.Options{Size: h.bytes(t) / 2, Keep: 1000 * time.Minute})
 	require.NoError(t, h.Trim(t.Context(), noon.Add(4001*time.Minute)))
 	require.Equal(t, 1000, h.remaining(t, 4000))
@@ -307,7 +300,7 @@ func testTinySize(t *testing.T, d database) {
 		for n := range 1500 {
 			events = append(events, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, Reason: noise(n, 400), At: at(float64(n))}})
 		}
-		tell(t, h.Record, events...)
+		recordEvents(t, h.Record, events...)
 		h.add(t, 1, 8000, time.Second, sameOwner)
 		h.restart(t, record.Options{Size: 512 << 10})
 		require.NoError(t, h.Trim(t.Context(), noon))
@@ -327,10 +320,10 @@ func testTinySize(t *testing.T, d database) {
 	})
 }
 
-// testConcurrentTrim has several processes enforce one limit. Together they must not delete more than one does.
+// testConcurrentTrim checks that several processes that enforce the same limit delete no more than one would.
 func testConcurrentTrim(t *testing.T, d database) {
 	h := d.history(t)
-	h.add(t, 1, 4000, time.Second, ownOwner)
+	h.add(t, 1, 4000, time.Second, uniqueOwner)
 	o := &record.Options{Size: h.bytes(t) / 2}
 	var trimming sync.WaitGroup
 	for range 3 {
@@ -345,17 +338,18 @@ func testConcurrentTrim(t *testing.T, d database) {
 	require.InDelta(t, 0.5, float64(h.remaining(t, 4000))/4000, 0.15)
 }
 
-// testCachedOwner has a writer reuse the cached ID of an owner whose holds the size limit has deleted.
+// testCachedOwner checks that a cached owner ID stays valid after the size limit has deleted the owner's holds.
 func testCachedOwner(t *testing.T, d database) {
 	h := d.history(t)
-	h.add(t, 1, 2000, time.Second, ownOwner)
+	h.add(t, 1, 2000, time.Second, uniqueOwner)
 	require.NoError(t, d.record(t, h.db, &record.Options{Size: h.bytes(t) / 2}).Trim(t.Context(), noon))
 	require.Less(t, h.remaining(t, 2000), 2000)
-	h.add(t, 2001, 2001, time.Second, func(h *recipes.HoldRecord, _ int) { ownOwner(h, 1) })
+	h.add(t, 2001, 2001, time.Second, func(h *recipes.HoldRecord, _ int) { uniqueOwner(h, 1) })
 	h.remaining(t, 2001)
 }
 
-// testClockJump has a history of 40 days with one hold per hour, and the default Keep of 30 days.
+// testClockJump checks that a clock jump deletes nothing. It uses 40 days of hourly holds and the default Keep of 30
+// days.
 func testClockJump(t *testing.T, d database) {
 	const last = 40 * 24
 	now := noon.Add(last*time.Hour + time.Minute)
@@ -383,7 +377,7 @@ func testClockJump(t *testing.T, d database) {
 	require.Contains(t, h.logged(), "postponing the deletion of history older than keep=30d for up to 1d")
 	require.Equal(t, 28*24-2+1, pass(now.Add(2*time.Hour), time.Hour), "the clock is corrected")
 
-	h.exec(t, "DELETE FROM lockctl_holds WHERE token = 1")
+	exec(t, h.db, "DELETE FROM lockctl_holds WHERE token = 1")
 	h.restart(t, record.Options{})
 	require.Equal(t, 28*24-2, pass(wrong, 0), "a year has really passed")
 	require.Equal(t, 28*24-2, pass(wrong.Add(23*time.Hour), 23*time.Hour))
@@ -412,10 +406,10 @@ func testLogRate(t *testing.T, d database) {
 	}, h.log)
 }
 
-// testSchemas has PostgreSQL logins with their own schemas.
+// testSchemas checks the warnings for PostgreSQL logins that have separate histories in their own schemas.
 func testSchemas(t *testing.T, url string) {
-	admin := &history{db: openDB(t, "pgx", url)}
-	admin.exec(t, "CREATE ROLE history_a LOGIN", "CREATE SCHEMA AUTHORIZATION history_a", "CREATE ROLE history_b LOGIN", "CREATE SCHEMA AUTHORIZATION history_b")
+	admin := openDB(t, "pgx", url)
+	exec(t, admin, "CREATE ROLE history_a LOGIN", "CREATE SCHEMA AUTHORIZATION history_a", "CREATE ROLE history_b LOGIN", "CREATE SCHEMA AUTHORIZATION history_b")
 	open := func(login, parameters string, readOnly bool) (log []string, err error) {
 		db := openDB(t, "pgx", strings.Replace(url, "://postgres@", "://"+login+"@", 1)+parameters)
 		_, err = record.Open(t.Context(), db, record.PostgreSQL, &record.Options{ReadOnly: readOnly, Log: func(m string) { log = append(log, m) }})

@@ -9,23 +9,24 @@ import (
 	"strings"
 )
 
-// measurePage is how many holds one statement reads. Short statements do not hold up checkpoints or vacuuming.
-const measurePage = 5000
+// measurePageSize is how many holds one statement reads. Short statements do not hold up checkpoints or vacuuming.
+const measurePageSize = 5000
 
-// holdEnd is the time by which the size limit orders holds. It never precedes the start, even if the owner's clock was ahead.
+// holdEnd is the time by which the size limit orders holds. It never precedes the start, even if the owner's clock was
+// ahead.
 const holdEnd = "since + {greatest}(COALESCE(ended, 0), 0)"
 
 // A usage is the live data that fits into the size limit.
 type usage struct {
-	permanent int64 // the bytes that the limit cannot delete: empty tables, acts, backends and open holds
+	permanent int64 // bytes that the limit cannot delete: empty tables, audit entries, backends and open holds
 	fit
 }
 
-// measure adds up the live data, and finds the ended holds that fit. An object or owner counts with the hold that started
-// last. Dead space and unreferenced rows do not count, because deleting holds cannot reduce them.
+// measure adds up the live data and finds the ended holds that fit. An object or owner is attributed to its newest
+// hold. Dead space and unreferenced rows do not count, because deleting holds cannot reduce them.
 func (r *Record) measure(ctx context.Context) (u usage, err error) {
 	others := fmt.Sprintf("SELECT %d + %s + %s", emptyBytes[r.dialect], actsTable.totalBytes(r.dialect), backendsTable.totalBytes(r.dialect))
-	if err := r.ask(ctx, others, nil, &u.permanent); err != nil {
+	if err := r.queryRow(ctx, others, nil, &u.permanent); err != nil {
 		return u, err
 	}
 	m := meter{record: r, objects: newReferences(objectsTable), owners: newReferences(ownersTable)}
@@ -38,7 +39,7 @@ func (r *Record) measure(ctx context.Context) (u usage, err error) {
 		return u, err
 	}
 	// Ended holds always get half of the limit, so that permanent data cannot displace them all.
-	ended := ranking{room: max(r.options.Size-u.permanent, r.options.Size/2)}
+	ended := ranking{budget: max(r.options.Size-u.permanent, r.options.Size/2)}
 	err = m.walk(ctx, "ended IS NOT NULL", ended.add)
 	ended.cut()
 	u.fit = ended.fit
@@ -61,8 +62,8 @@ type measuredHold struct {
 // endKey orders holds by their end.
 func (h *measuredHold) endKey() key { return key{h.end, h.id} }
 
-// walk calls yield for each page of the holds that match a condition, latest start first. The bytes of a hold include the
-// objects and owners that no hold before has referred to.
+// walk calls yield for each page of the holds that match a condition, latest start first. A hold's bytes include those
+// of its object and owners, unless they were attributed to a hold that walk has already visited.
 func (m *meter) walk(ctx context.Context, condition string, yield func(page []measuredHold)) error {
 	for before := (key{math.MaxInt64, math.MaxInt64}); ; {
 		holds, err := m.readPage(ctx, condition, before)
@@ -78,7 +79,7 @@ func (m *meter) walk(ctx context.Context, condition string, yield func(page []me
 			before = h.key
 		}
 		yield(holds)
-		if len(holds) < measurePage {
+		if len(holds) < measurePageSize {
 			return nil
 		}
 	}
@@ -88,15 +89,15 @@ func (m *meter) walk(ctx context.Context, condition string, yield func(page []me
 func (m *meter) readPage(ctx context.Context, condition string, before key) (holds []measuredHold, err error) {
 	r := m.record
 	statement := fmt.Sprintf("SELECT since, id, %s, %s, object, owner, breaker FROM lockctl_holds AS t WHERE %s AND (since, id) < ($1, $2) "+
-		"ORDER BY since DESC, id DESC LIMIT %d", holdEnd, holdsTable.rowBytes(r.dialect), condition, measurePage)
+		"ORDER BY since DESC, id DESC LIMIT %d", holdEnd, holdsTable.rowBytes(r.dialect), condition, measurePageSize)
 	var h measuredHold
 	err = r.eachRow(ctx, statement, []any{before.time, before.id}, []any{&h.time, &h.id, &h.end, &h.bytes, &h.object, &h.owner, &h.breaker}, func() {
 		h.bytes = withOverflow(r.dialect, h.bytes)
 		holds = append(holds, h)
-		m.objects.note(h.object)
-		m.owners.note(h.owner)
+		m.objects.add(h.object)
+		m.owners.add(h.owner)
 		if h.breaker.Valid {
-			m.owners.note(h.breaker.Int64)
+			m.owners.add(h.breaker.Int64)
 		}
 	})
 	if err == nil {
@@ -133,7 +134,7 @@ func newReferences(t table) *references {
 	return &references{table: t, seen: map[int64]uint64{}, sizes: map[int64]int64{}}
 }
 
-func (s *references) note(id int64) {
+func (s *references) add(id int64) {
 	if bit := uint64(1) << (id & 63); s.seen[id>>6]&bit == 0 {
 		s.seen[id>>6] |= bit
 		s.unloaded = append(s.unloaded, strconv.FormatInt(id, 10))
@@ -170,8 +171,8 @@ type table struct {
 	indexed string          // the column in texts whose prefix is in an index, if any
 }
 
-// The figures approximate tables in steady use. PostgreSQL deduplicates index entries, so the entries for a hold's object
-// and owner count with those rows.
+// These figures approximate tables in a steady state. PostgreSQL deduplicates index entries, so the entries for a
+// hold's object and owner are attributed to those rows.
 var (
 	holdsTable    = table{"lockctl_holds", map[Dialect]int{SQLite: 120, PostgreSQL: 152}, []string{"ident", "part", "reason"}, ""}
 	objectsTable  = table{"lockctl_objects", map[Dialect]int{SQLite: 60, PostgreSQL: 150}, []string{"kind", "name"}, "name"}

@@ -2,7 +2,8 @@ package record
 
 import "slices"
 
-// rankGroups is about how many groups fill the room of a ranking. Up to 15 MiB of room, each hold is a group of its own.
+// rankGroups is the approximate number of groups that fill a ranking's budget. With a budget of up to 15 MiB, each hold
+// is its own group.
 const rankGroups = 1 << 17
 
 // A fit describes the holds that ended last and fit into the size limit.
@@ -13,12 +14,12 @@ type fit struct {
 	cutoff   key  // the latest end of those other holds, and that hold's ID
 }
 
-// A ranking finds the fit of holds that arrive in any order. No index orders holds by their end, and there can be too many
-// to sort in memory, so it sorts each page and keeps only totals for groups of adjacent holds. The cutoff is an exact
-// boundary, but the totals can be too high by one group for each page that spans the cutoff.
+// A ranking finds the fit of holds that arrive in any order. No index orders holds by their end, and there can be too
+// many to sort in memory, so it sorts each page and keeps only totals for groups of adjacent holds. The cutoff is an
+// exact boundary, but the totals can be too high by one group for each page that spans the cutoff.
 type ranking struct {
-	fit    // of all groups; it can exceed room until the next cut
-	room   int64
+	fit    // totals of all groups; can exceed budget until the next cut
+	budget int64
 	groups []holdGroup
 }
 
@@ -36,14 +37,14 @@ func (r *ranking) add(page []measuredHold) {
 		if r.exceeded && h.endKey().compare(r.cutoff) <= 0 {
 			break
 		}
-		if group == nil || group.bytes >= r.room/rankGroups {
+		if group == nil || group.bytes >= r.budget/rankGroups {
 			r.groups = append(r.groups, holdGroup{last: h.endKey()})
 			group = &r.groups[len(r.groups)-1]
 		}
 		group.bytes, group.holds = group.bytes+h.bytes, group.holds+1
 		r.bytes, r.holds = r.bytes+h.bytes, r.holds+1
 	}
-	if r.bytes-r.room > r.room/4 { // bounds the memory without sorting after every page
+	if r.bytes-r.budget > r.budget/4 { // bounds the memory without sorting after every page
 		r.cut()
 	}
 }
@@ -51,7 +52,7 @@ func (r *ranking) add(page []measuredHold) {
 // cut drops the groups that ended first until the rest fits, but keeps minHolds holds.
 func (r *ranking) cut() {
 	slices.SortFunc(r.groups, func(a, b holdGroup) int { return b.last.compare(a.last) })
-	for r.bytes > r.room {
+	for r.bytes > r.budget {
 		first := r.groups[len(r.groups)-1]
 		if r.holds-first.holds < minHolds {
 			return

@@ -11,11 +11,11 @@ import (
 // records who broke them and why.
 func (r *Record) Note(ctx context.Context, backend string, act recipes.Act, broken ...recipes.HoldRecord) error {
 	b := newBatch()
-	b.acts[keyOfAct(&act)] = act
+	b.acts[actKey(&act)] = act
 	for _, h := range broken {
 		h.End, h.By, h.Reason = recipes.EndBroken, act.By, act.Reason
 		h.Ended = recipes.Moment{At: act.At}
-		b.holds[keyOf(&h)] = h
+		b.holds[holdKey(&h)] = h
 	}
 	return r.write(ctx, backend, b)
 }

@@ -46,9 +46,9 @@ type Record struct {
 	db              *sql.DB
 	dialect         Dialect
 	options         Options
-	objects, owners interned
+	objects, owners idCache
 	trimmer         trimmer
-	few             int // fewHolds, but in tests
+	sortLimit       int // from sortLimits; tests override it
 }
 
 // Open returns the history in db, creating its tables if they do not exist. The caller remains responsible for
@@ -65,7 +65,7 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 	switch {
 	case db == nil:
 		return nil, &recipes.InvalidError{Field: "db", Problem: "is nil"}
-	case words[d] == nil:
+	case macros[d] == nil:
 		return nil, &recipes.InvalidError{Field: "Dialect", Problem: "is not SQLite or PostgreSQL"}
 	case o.Keep < 0 || o.Size < 0:
 		return nil, &recipes.InvalidError{Field: "Options", Problem: "has a negative limit"}
@@ -81,15 +81,15 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 	if err := prepare(ctx, db, d, &o); err != nil {
 		return nil, oneline.Error(err)
 	}
-	r := &Record{db: db, dialect: d, options: o, few: fewHolds[d]}
+	r := &Record{db: db, dialect: d, options: o, sortLimit: sortLimits[d]}
 	r.trimmer.opened, r.trimmer.log = time.Now(), newTrimLog(&o)
 	return r, nil
 }
 
 // prepare checks the tables, and creates them if they are missing and o allows it.
 func prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
-	err := check(ctx, db, d)
-	missing := errors.Is(err, errNone)
+	err := checkSchema(ctx, db, d)
+	missing := errors.Is(err, errNoTables)
 	if err != nil && !missing {
 		return err
 	}
@@ -98,7 +98,7 @@ func prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 			err = fmt.Errorf("create the tables: %w", err)
 		}
 	}
-	// This follows migrate, so that of two logins that start concurrently, the second sees the tables of the first.
+	// Check after migrate, so that if two logins start concurrently, the second sees the first one's tables.
 	others, othersErr := describeOthers(ctx, db, d)
 	switch {
 	case others != "" && err != nil:

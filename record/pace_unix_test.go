@@ -14,8 +14,8 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// BenchmarkPace records 500 holds a second, which each begin and end. An operation is a second, and %core is how much of a
-// processor this process takes for it.
+// BenchmarkPace records 500 complete holds per second. One operation is one second, and %core is the process's CPU
+// usage.
 func BenchmarkPace(b *testing.B) {
 	pace := func(b *testing.B, r *record.Record) {
 		const perSecond = 500
@@ -30,10 +30,10 @@ func BenchmarkPace(b *testing.B) {
 				}
 			}
 		}
-		before := used(b)
+		before := cpuTime(b)
 		start := time.Now()
 		require.NoError(b, r.Follow(b.Context(), "prod", script(paced)))
-		b.ReportMetric(100*(used(b)-before).Seconds()/time.Since(start).Seconds(), "%core")
+		b.ReportMetric(100*(cpuTime(b)-before).Seconds()/time.Since(start).Seconds(), "%core")
 	}
 	b.Run("SQLite", func(b *testing.B) { pace(b, database{dialect: record.SQLite}.record(b, openSQLite(b), nil)) })
 	b.Run("PostgreSQL", func(b *testing.B) {
@@ -41,8 +41,8 @@ func BenchmarkPace(b *testing.B) {
 	})
 }
 
-// used is the time of processors that this process has taken.
-func used(b *testing.B) time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
 	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))

@@ -14,8 +14,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// page is how many rows are read at once, so that who reads slowly keeps no transaction open.
-const page = 1000
+// pageSize is how many rows are read at once. Paging keeps a slow consumer from holding a transaction open.
+const pageSize = 1000
 
 func (q Query) limit() int {
 	if q.Limit == 0 {
@@ -24,7 +24,7 @@ func (q Query) limit() int {
 	return q.Limit
 }
 
-// A where is conditions, in which ? stands for each argument.
+// A where builds a WHERE clause. Its conditions use ? as the placeholder.
 type where struct {
 	conditions []string
 	args       []any
@@ -36,7 +36,7 @@ func (w *where) and(condition string, args ...any) {
 
 func (w *where) clone() *where { return &where{slices.Clone(w.conditions), slices.Clone(w.args)} }
 
-// with is a copy with one more condition.
+// with returns a copy of w with one more condition.
 func (w *where) with(condition string, args ...any) *where {
 	c := w.clone()
 	c.and(condition, args...)
@@ -45,19 +45,19 @@ func (w *where) with(condition string, args ...any) *where {
 
 func (w *where) String() string { return strings.Join(w.conditions, " AND ") }
 
-// is has a column be a text. Indexes have the beginnings of texts.
-func (w *where) is(column, text string) {
-	w.and("substr("+column+", 1, {indexed}) = ?", raw(text[:min(len(text), indexed)]))
-	if len(text) >= indexed {
-		w.and(column+" = ?", raw(text))
+// equals requires that a column equals text. It compares the prefix separately, because only prefixes are indexed.
+func (w *where) equals(column, text string) {
+	w.and("substr("+column+", 1, {indexed}) = ?", blob(text[:min(len(text), indexedPrefix)]))
+	if len(text) >= indexedPrefix {
+		w.and(column+" = ?", blob(text))
 	}
 }
 
-// begins has a column begin with a text.
-func (w *where) begins(column, text string) {
-	first := text[:min(len(text), indexed)]
-	w.and("substr("+column+", 1, {indexed}) >= ?", raw(first))
-	after := raw(first)
+// hasPrefix requires that a column starts with text.
+func (w *where) hasPrefix(column, text string) {
+	first := text[:min(len(text), indexedPrefix)]
+	w.and("substr("+column+", 1, {indexed}) >= ?", blob(first))
+	after := blob(first)
 	for len(after) > 0 && after[len(after)-1] == 0xff {
 		after = after[:len(after)-1]
 	}
@@ -65,40 +65,40 @@ func (w *where) begins(column, text string) {
 		after[len(after)-1]++
 		w.and("substr("+column+", 1, {indexed}) < ?", after)
 	}
-	if len(text) > indexed {
-		w.and("substr("+column+", 1, ?) = ?", len(text), raw(text))
+	if len(text) > indexedPrefix {
+		w.and("substr("+column+", 1, ?) = ?", len(text), blob(text))
 	}
 }
 
-// named adds what a query says of the object, whose columns belong to a table.
-func (w *where) named(q *Query, table string) {
+// matchObject adds the query's conditions on the object, whose columns are in the given table.
+func (w *where) matchObject(q *Query, table string) {
 	if q.Name != "" {
-		w.is(table+".name", q.Name)
+		w.equals(table+".name", q.Name)
 	}
 	if q.Prefix != "" {
-		w.begins(table+".name", q.Prefix)
+		w.hasPrefix(table+".name", q.Prefix)
 	}
 	if q.Backend != "" {
-		w.and(table+".backend IN ("+sameBackends+")", raw(q.Backend))
+		w.and(table+".backend IN ("+backendAliases+")", blob(q.Backend))
 	}
 	if len(q.Kinds) > 0 {
-		w.ofKind(q.Kinds, table+".kind")
+		w.matchKinds(q.Kinds, table+".kind")
 	}
 }
 
-// ofKind selects kinds, of which KindLock stands for all that are not known to be others.
-func (w *where) ofKind(kinds []recipes.Kind, column string) {
+// matchKinds requires one of the kinds. KindLock matches every kind that is not known to belong to another family.
+func (w *where) matchKinds(kinds []recipes.Kind, column string) {
 	var either []string
 	var args []any
 	for _, kind := range kinds {
 		if kind != recipes.KindLock {
-			either, args = append(either, column+" = ?"), append(args, raw(string(kind)))
+			either, args = append(either, column+" = ?"), append(args, blob(string(kind)))
 			continue
 		}
 		var others []string
 		for _, other := range recipes.Kinds() {
 			if other.Family() != recipes.KindLock {
-				others, args = append(others, "?"), append(args, raw(string(other)))
+				others, args = append(others, "?"), append(args, blob(string(other)))
 			}
 		}
 		either = append(either, column+" NOT IN ("+strings.Join(others, ", ")+")")
@@ -112,53 +112,53 @@ FROM lockctl_acts AS a JOIN lockctl_backends AS n ON n.id = a.backend JOIN lockc
 // Acts returns the matching audit entries, newest first. It implements [Source].
 func (r *Record) Acts(ctx context.Context, q Query) iter.Seq2[Act, error] {
 	var w where
-	w.named(&q, "a")
+	w.matchObject(&q, "a")
 	if q.User != "" {
-		w.is("a.login", q.User)
+		w.equals("a.login", q.User)
 	}
 	if !q.Since.IsZero() {
 		w.and("a.at >= ?", micros(q.Since))
 	}
-	return read(ctx, r, reading[Act]{selectActs, &w, "a.at, a.id", q.latest(), q.limit(), page, scanAct})
+	return readAll(ctx, r, cursor[Act]{selectActs, &w, "a.at, a.id", q.upperBound(), q.limit(), pageSize, scanAct})
 }
 
-// latest is the first key that can't be in the time of a query any more.
-func (q *Query) latest() key {
+// upperBound returns the exclusive upper bound of the keys in the query's time range.
+func (q *Query) upperBound() key {
 	if q.Until.IsZero() {
 		return key{math.MaxInt64, 0}
 	}
 	return key{micros(q.Until) + 1, math.MinInt64}
 }
 
-// A reading is what a statement selects, the latest first.
-type reading[T any] struct {
-	statement string // with {where} and {limit}
+// A cursor pages through a statement's results, newest first.
+type cursor[T any] struct {
+	statement string // contains {where} and {limit}
 	where     *where
-	key       string // its columns
-	before    key    // what is read comes before it
-	limit     int    // negative for all
-	page      int    // how many rows are read at once
+	key       string // the key columns
+	before    key    // exclusive upper bound of the next page
+	limit     int    // negative for no limit
+	pageSize  int    // rows per page
 	scan      func(*sql.Rows) (T, key, error)
 }
 
-// read does a reading page by page.
-func read[T any](ctx context.Context, r *Record, all reading[T]) iter.Seq2[T, error] {
+// readAll returns an iterator over all pages of a cursor.
+func readAll[T any](ctx context.Context, r *Record, start cursor[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		from := all // each loop over the sequence begins anew
-		for left := from.limit; left != 0; {
-			size := from.page
+		c := start // copy the cursor, so that the iterator can be reused
+		for left := c.limit; left != 0; {
+			size := c.pageSize
 			if left > 0 {
 				size = min(size, left)
 				left -= size
 			}
-			found, err := from.next(ctx, r, size)
+			found, err := c.next(ctx, r, size)
 			if err != nil {
 				var none T
 				yield(none, readError(err))
 				return
 			}
-			for _, one := range found {
-				if !yield(one, nil) {
+			for _, row := range found {
+				if !yield(row, nil) {
 					return
 				}
 			}
@@ -172,36 +172,36 @@ func read[T any](ctx context.Context, r *Record, all reading[T]) iter.Seq2[T, er
 func readError(err error) error { return fmt.Errorf("read the history: %w", oneline.Error(err)) }
 
 // next reads a page.
-func (from *reading[T]) next(ctx context.Context, r *Record, size int) ([]T, error) {
-	w := from.where.with("("+from.key+") < (?, ?)", from.before.time, from.before.id)
-	text := strings.NewReplacer("{where}", w.String(), "{limit}", strconv.Itoa(size)).Replace(from.statement)
+func (c *cursor[T]) next(ctx context.Context, r *Record, size int) ([]T, error) {
+	w := c.where.with("("+c.key+") < (?, ?)", c.before.time, c.before.id)
+	text := strings.NewReplacer("{where}", w.String(), "{limit}", strconv.Itoa(size)).Replace(c.statement)
 	var found []T
-	err := r.look(ctx, text, w.args, func(rows *sql.Rows) (err error) {
-		var one T
-		one, from.before, err = from.scan(rows)
-		found = append(found, one)
+	err := r.queryRows(ctx, text, w.args, func(rows *sql.Rows) (err error) {
+		var row T
+		row, c.before, err = c.scan(rows)
+		found = append(found, row)
 		return err
 	})
 	return found, err
 }
 
-// look hands on the rows that a statement finds.
-func (r *Record) look(ctx context.Context, text string, args []any, scan func(*sql.Rows) error) error {
+// queryRows runs a read-only query and calls scan for each row.
+func (r *Record) queryRows(ctx context.Context, text string, args []any, scan func(*sql.Rows) error) error {
 	query := r.db.QueryContext
 	if r.dialect == PostgreSQL {
 		tx, err := r.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 		if err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback() }() // there is nothing to commit
-		// It goes by averages: where a few owners have most holds, it would read all to find those of another, and take its time
-		// to compile for that.
+		defer func() { _ = tx.Rollback() }() // nothing to commit
+		// The planner estimates from averages. If a few owners have most of the holds, it would scan the whole table to
+		// find those of any other owner, and spend time JIT-compiling that plan.
 		if _, err := tx.ExecContext(ctx, "SELECT set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)"); err != nil {
 			return err
 		}
 		query = tx.QueryContext
 	}
-	rows, err := query(ctx, r.dialect.numbered(text), args...)
+	rows, err := query(ctx, r.dialect.rebind(text), args...)
 	if err != nil {
 		return err
 	}
@@ -214,9 +214,9 @@ func (r *Record) look(ctx context.Context, text string, args []any, scan func(*s
 	return rows.Err()
 }
 
-// numbered is a statement in which ? stands for each parameter, as the dialect has it.
-func (d Dialect) numbered(text string) string {
-	text = d.sql(text)
+// rebind expands a statement and converts its ? placeholders to the dialect's syntax.
+func (d Dialect) rebind(text string) string {
+	text = d.expand(text)
 	if d == SQLite {
 		return text
 	}
@@ -241,17 +241,17 @@ func scanAct(rows *sql.Rows) (a Act, k key, err error) {
 	a.Backend = string(backend)
 	a.Act = recipes.Act{
 		Do: recipes.Action(do), Kind: recipes.Kind(kind), Name: string(name), Part: string(part), Before: string(before), After: string(after),
-		Reason: string(reason), By: by.read(), At: timeOf(k.time),
+		Reason: string(reason), By: by.decode(), At: timeOf(k.time),
 	}
 	return a, k, nil
 }
 
-// A storedOwner is an owner as the database has it.
+// A storedOwner holds the columns of an owner.
 type storedOwner struct {
 	program, host, user, label []byte
 	pid                        int64
 }
 
-func (o *storedOwner) read() recipes.Owner {
+func (o *storedOwner) decode() recipes.Owner {
 	return recipes.Owner{Program: string(o.program), Host: string(o.host), PID: int(o.pid), User: string(o.user), Label: string(o.label)}
 }

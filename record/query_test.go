@@ -15,19 +15,18 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// selects says what a query is to find.
-func selects(q record.Query, h record.Hold) bool {
-	of := func(k recipes.Kind) bool {
+// matches is the reference implementation of a query's conditions.
+func matches(q record.Query, h record.Hold) bool {
+	matchesKind := func(k recipes.Kind) bool {
 		return k == h.Kind || k == recipes.KindLock && h.Kind.Family() == recipes.KindLock
 	}
 	return (q.Name == "" || h.Name == q.Name) && strings.HasPrefix(h.Name, q.Prefix) && (q.Backend == "" || h.Backend == q.Backend) &&
-		(q.User == "" || h.Owner.User == q.User) && (len(q.Kinds) == 0 || slices.ContainsFunc(q.Kinds, of)) &&
+		(q.User == "" || h.Owner.User == q.User) && (len(q.Kinds) == 0 || slices.ContainsFunc(q.Kinds, matchesKind)) &&
 		(q.Until.IsZero() || !h.Since.After(q.Until)) && (q.Since.IsZero() || h.Ended.IsZero() || !h.Ended.At.Before(q.Since))
 }
 
-// testQueries compares what random queries find with what they are to find, where few holds are sorted and where many are
-// looked through.
-func testQueries(t *testing.T, d database) {
+// testRandomQueries compares the results of random queries with matches, for both the sorting and the scanning plans.
+func testRandomQueries(t *testing.T, d database) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -54,7 +53,7 @@ func testQueries(t *testing.T, d database) {
 			if i%3 > 0 {
 				h.Granted.At = h.Since.Add(time.Duration(random.IntN(10_000)) * time.Microsecond)
 			}
-			events = append(events, held(h))
+			events = append(events, holdEvent(h))
 			all = append(all, record.Hold{Backend: backend, HoldRecord: h})
 		}
 		require.NoError(t, r.Follow(t.Context(), backend, script(slices.Values(events))))
@@ -74,11 +73,11 @@ func testQueries(t *testing.T, d database) {
 				set()
 			}
 		}
-		r.SetFew([]int{-1, 100, 10_000}[i%3])
+		r.SetSortLimit([]int{-1, 100, 10_000}[i%3])
 		q.Limit = -1
 		var want []record.Hold
 		for _, h := range all {
-			if selects(q, h) {
+			if matches(q, h) {
 				want = append(want, h)
 			}
 		}
@@ -89,7 +88,7 @@ func testQueries(t *testing.T, d database) {
 		stats, err := r.Stats(t.Context(), q)
 		require.NoError(t, err)
 		sum := record.Sum(want)
-		stats.Names, sum.Names = nil, nil // of which many have as many holds
+		stats.Names, sum.Names = nil, nil // ties make the top names ambiguous
 		require.Equal(t, sum, stats)
 		q.Limit = 1 + random.IntN(20)
 		require.Len(t, holds(t, r, q), min(q.Limit, len(want)))

@@ -24,20 +24,38 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A database makes empty ones of a kind.
+// A database creates empty databases of one dialect.
 type database struct {
 	dialect record.Dialect
 	open    func(t testing.TB) *sql.DB
 }
 
-// suite runs with each kind of database.
+// suite lists the tests that run with every dialect.
 var suite = map[string]func(t *testing.T, d database){
-	"Stored": testStored, "Stats": testStats, "GoesOn": testGoesOn, "WrittenMeanwhile": testWrittenMeanwhile, "Writers": testWriters, "Rubbish": testRubbish,
-	"Limits": testLimits, "Away": testAway, "Names": testNames, "Queries": testQueries,
-	"Services": testServices, "Later": testLater, "Failover": testFailover,
-	"SmallerSize": testSmallerSize, "DeadSpace": testDeadSpace, "TinySize": testTinySize, "ConcurrentTrim": testConcurrentTrim,
-	"CachedOwner": testCachedOwner, "ClockJump": testClockJump, "LogRate": testLogRate, "MeasurementSchedule": testMeasurementSchedule,
-	"SizeByEnd": testSizeByEnd, "LogFirst": testLogFirst, "Acknowledgements": testAcknowledgements,
+	"Acknowledgements":       testAcknowledgements,
+	"Aliases":                testAliases,
+	"CachedOwner":            testCachedOwner,
+	"ClockJump":              testClockJump,
+	"ConcurrentTrim":         testConcurrentTrim,
+	"ConcurrentWriters":      testConcurrentWriters,
+	"DeadSpace":              testDeadSpace,
+	"Failover":               testFailover,
+	"FlushesWhileFollowing":  testFlushesWhileFollowing,
+	"HoldLifecycle":          testHoldLifecycle,
+	"Limits":                 testLimits,
+	"LogFirst":               testLogFirst,
+	"LogRate":                testLogRate,
+	"MalformedData":          testMalformedData,
+	"MeasurementSchedule":    testMeasurementSchedule,
+	"NewerFormatIsRejected":  testNewerFormatIsRejected,
+	"RandomQueries":          testRandomQueries,
+	"ResumesFromPosition":    testResumesFromPosition,
+	"SizeByEnd":              testSizeByEnd,
+	"SmallerSize":            testSmallerSize,
+	"Stats":                  testStats,
+	"SurvivesWriteErrors":    testSurvivesWriteErrors,
+	"TinySize":               testTinySize,
+	"TwoServicesWithOneName": testTwoServicesWithOneName,
 }
 
 func (d database) run(t *testing.T) {
@@ -55,9 +73,9 @@ func TestSQLite(t *testing.T) { database{record.SQLite, openSQLite}.run(t) }
 func TestPostgreSQL(t *testing.T) {
 	server := pgserver.Start(t)
 	database{record.PostgreSQL, func(t testing.TB) *sql.DB { return openDB(t, "pgx", server.Database(t)) }}.run(t)
-	t.Run("Rights", func(t *testing.T) {
+	t.Run("Privileges", func(t *testing.T) {
 		t.Parallel()
-		testRights(t, server.Database(t))
+		testPrivileges(t, server.Database(t))
 	})
 	t.Run("Schemas", func(t *testing.T) {
 		t.Parallel()
@@ -65,24 +83,20 @@ func TestPostgreSQL(t *testing.T) {
 	})
 }
 
-// testRights has users who may read, and write, and no more.
-func testRights(t *testing.T, url string) {
+// testPrivileges checks that the documented privileges are sufficient for a writer and a reader.
+func testPrivileges(t *testing.T, url string) {
 	owner := openDB(t, "pgx", url)
 	d := database{dialect: record.PostgreSQL}
 	d.record(t, owner, nil)
-	as := func(user, rights string) *record.Record {
-		for _, statement := range []string{
-			"CREATE ROLE " + user + " LOGIN",
-			"GRANT " + rights + " ON lockctl_record, lockctl_backends, lockctl_objects, lockctl_owners, lockctl_holds, lockctl_acts TO " + user,
-		} {
-			_, err := owner.Exec(statement)
-			require.NoError(t, err)
-		}
+	openAs := func(user, rights string) *record.Record {
+		exec(t, owner,
+			"CREATE ROLE "+user+" LOGIN",
+			"GRANT "+rights+" ON lockctl_record, lockctl_backends, lockctl_objects, lockctl_owners, lockctl_holds, lockctl_acts TO "+user)
 		return d.record(t, openDB(t, "pgx", strings.Replace(url, "://postgres@", "://"+user+"@", 1)), nil)
 	}
-	writer, reader := as("record_writer", "SELECT, INSERT, UPDATE, DELETE"), as("record_reader", "SELECT")
-	h := held(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a", Since: time.Now(), End: recipes.EndReleased, Ended: recipes.Moment{At: time.Now()}})
-	tell(t, writer, begun, h, synced)
+	writer, reader := openAs("record_writer", "SELECT, INSERT, UPDATE, DELETE"), openAs("record_reader", "SELECT")
+	h := holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a", Since: time.Now(), End: recipes.EndReleased, Ended: recipes.Moment{At: time.Now()}})
+	recordEvents(t, writer, begun, h, synced)
 	require.Len(t, holds(t, reader, record.Query{Name: "a"}), 1)
 	require.NoError(t, writer.Trim(t.Context(), time.Now().AddDate(1, 0, 0)))
 	require.Empty(t, holds(t, reader, record.Query{Name: "a"}))
@@ -103,6 +117,14 @@ func openDB(t testing.TB, driver, name string) *sql.DB {
 	return db
 }
 
+func exec(t testing.TB, db *sql.DB, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		_, err := db.Exec(statement)
+		require.NoError(t, err)
+	}
+}
+
 func (d database) record(t testing.TB, db *sql.DB, o *record.Options) *record.Record {
 	t.Helper()
 	r, err := record.Open(t.Context(), db, d.dialect, o)
@@ -110,10 +132,10 @@ func (d database) record(t testing.TB, db *sql.DB, o *record.Options) *record.Re
 	return r
 }
 
-// A feed is a Follower that tells what a test sends, and ends when the test closes it.
+// A feed is a Follower that yields the events that a test sends, until the test closes the channel.
 type feed struct {
 	events chan recipes.Event
-	from   chan recipes.Position // from where it was asked to begin
+	from   chan recipes.Position // receives the position that was passed to Follow
 }
 
 func newFeed() *feed { return &feed{make(chan recipes.Event), make(chan recipes.Position, 1)} }
@@ -137,8 +159,8 @@ func (f *feed) Follow(ctx context.Context, from recipes.Position) iter.Seq2[reci
 	}
 }
 
-// tell has a record follow events until all are stored, and returns from where it has begun.
-func tell(t testing.TB, r *record.Record, events ...recipes.Event) recipes.Position {
+// recordEvents records events and returns the position from which Follow resumed.
+func recordEvents(t testing.TB, r *record.Record, events ...recipes.Event) recipes.Position {
 	t.Helper()
 	f, done := newFeed(), make(chan error, 1)
 	go func() { done <- r.Follow(t.Context(), "prod", f) }()
@@ -150,9 +172,11 @@ func tell(t testing.TB, r *record.Record, events ...recipes.Event) recipes.Posit
 	return <-f.from
 }
 
-func held(h recipes.HoldRecord) recipes.Event { return recipes.Event{Type: recipes.EventHold, Hold: h} }
+func holdEvent(h recipes.HoldRecord) recipes.Event {
+	return recipes.Event{Type: recipes.EventHold, Hold: h}
+}
 
-func reached(p recipes.Position) recipes.Event {
+func reachedEvent(p recipes.Position) recipes.Event {
 	return recipes.Event{Type: recipes.EventReached, Position: p}
 }
 
@@ -188,8 +212,9 @@ func acts(t testing.TB, s record.Source, q record.Query) []record.Act {
 
 var ann = recipes.Owner{Program: "deploy", Host: "web-1", PID: 4711, User: "ann", Label: "release 7"}
 
-// testStored has a hold go through its life, and stores all that is known of it, and of an act.
-func testStored(t *testing.T, d database) {
+// testHoldLifecycle checks that each stage of a hold, and an audit entry, are stored completely, and that a stale
+// report changes nothing.
+func testHoldLifecycle(t *testing.T, d database) {
 	db := d.open(t)
 	r := d.record(t, db, nil)
 	h := recipes.HoldRecord{
@@ -199,18 +224,18 @@ func testStored(t *testing.T, d database) {
 	}
 	holding := h
 	holding.Ended, holding.End, holding.By, holding.Reason = recipes.Moment{}, "", recipes.Owner{}, ""
-	waits := holding
-	waits.Granted = recipes.Moment{}
+	waiting := holding
+	waiting.Granted = recipes.Moment{}
 	act := recipes.Act{
 		Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: "pool", Part: "x", Before: "5", After: "8", Reason: "more", By: ann, At: at(5),
 	}
-	for _, step := range []struct{ told, known recipes.HoldRecord }{{waits, waits}, {holding, holding}, {waits, holding}, {h, h}, {waits, h}} {
-		tell(t, r, begun, held(step.told), recipes.Event{Type: recipes.EventAct, Act: act}, synced)
-		require.Equal(t, []record.Hold{{Backend: "prod", HoldRecord: step.known}}, holds(t, r, record.Query{}))
+	for _, step := range []struct{ reported, want recipes.HoldRecord }{{waiting, waiting}, {holding, holding}, {waiting, holding}, {h, h}, {waiting, h}} {
+		recordEvents(t, r, begun, holdEvent(step.reported), recipes.Event{Type: recipes.EventAct, Act: act}, synced)
+		require.Equal(t, []record.Hold{{Backend: "prod", HoldRecord: step.want}}, holds(t, r, record.Query{}))
 		require.Equal(t, []record.Act{{Backend: "prod", Act: act}}, acts(t, r, record.Query{}))
 	}
 	all := r.Acts(t.Context(), record.Query{})
-	for range 2 { // a sequence can be read again
+	for range 2 { // the iterator can be reused
 		n := 0
 		for _, err := range all {
 			require.NoError(t, err)
@@ -222,18 +247,19 @@ func testStored(t *testing.T, d database) {
 	require.Len(t, holds(t, again, record.Query{}), 1)
 }
 
-// testStats sums up waits and holds that have ended in the same ways, and a hold of which nobody knows the hour.
+// testStats checks that Stats distinguishes waits from holds with the same ending, and handles a hold whose hour is
+// unknown.
 func testStats(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	events := []recipes.Event{begun}
 	for i, granted := range []recipes.Moment{{}, exactly(1), {At: at(9000), After: at(1)}} {
 		for j, end := range []recipes.Ending{recipes.EndSession, recipes.EndBroken} {
-			events = append(events, held(recipes.HoldRecord{
+			events = append(events, holdEvent(recipes.HoldRecord{
 				Kind: recipes.KindMutex, Name: "a", Token: uint64(10*i + j), Since: at(0), Granted: granted, Ended: exactly(9001), End: end,
 			}))
 		}
 	}
-	tell(t, r, append(events, synced)...)
+	recordEvents(t, r, append(events, synced)...)
 	s, err := r.Stats(t.Context(), record.Query{})
 	require.NoError(t, err)
 	require.Equal(t, []int64{4, 2, 2, 2}, []int64{s.Holds, s.GaveUp, s.Expired, s.Broken})
@@ -241,50 +267,50 @@ func testStats(t *testing.T, d database) {
 	list := recordlist.List{AllHolds: holds(t, r, record.Query{})}
 	same, err := list.Stats(t.Context(), record.Query{})
 	require.NoError(t, err)
-	require.Equal(t, s, same, "without a record")
+	require.Equal(t, s, same, "in-memory statistics")
 }
 
-// testGoesOn stops a recorder and has it go on from the position that was stored, when some holds are over.
-func testGoesOn(t *testing.T, d database) {
+// testResumesFromPosition restarts a writer from the saved position after one of its holds has ended.
+func testResumesFromPosition(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	stays := recipes.HoldRecord{Name: "stays", Kind: recipes.KindMutex, ID: "1", Token: 1, Since: at(0), Granted: exactly(0)}
 	ends, late := stays, stays
 	ends.Name, ends.Token = "ends", 2
 	late.Name, late.Token = "late", 3
-	there := recipes.Position{At: time.Now().UTC().Truncate(time.Microsecond)}
-	there.Service, there.Epoch, there.Revision = "c1", 7, 1000
-	begunAt := recipes.Event{Type: recipes.EventBegun, Position: there}
-	require.Zero(t, tell(t, r, begunAt, held(stays), held(ends), synced, reached(there), held(late)))
-	// The position is from before late was told: it follows after what there was then.
-	now := there
+	saved := recipes.Position{At: time.Now().UTC().Truncate(time.Microsecond)}
+	saved.Service, saved.Epoch, saved.Revision = "c1", 7, 1000
+	begunAt := recipes.Event{Type: recipes.EventBegun, Position: saved}
+	require.Zero(t, recordEvents(t, r, begunAt, holdEvent(stays), holdEvent(ends), synced, reachedEvent(saved), holdEvent(late)))
+	// The saved position precedes the report of late, so the feed replays that hold after the snapshot.
+	now := saved
 	now.Revision, now.At = 2000, time.Now().Add(time.Hour).UTC().Truncate(time.Microsecond)
-	require.Equal(t, there, tell(t, r, begunAt, held(stays), synced))
+	require.Equal(t, saved, recordEvents(t, r, begunAt, holdEvent(stays), synced))
 	for _, h := range holds(t, r, record.Query{}) {
 		require.Zero(t, h.Ended, h.Name)
 	}
-	require.Equal(t, there, tell(t, r, begunAt, held(stays), synced, held(late), reached(now)))
+	require.Equal(t, saved, recordEvents(t, r, begunAt, holdEvent(stays), synced, holdEvent(late), reachedEvent(now)))
 	for _, h := range holds(t, r, record.Query{}) {
 		if h.Name != "ends" {
 			require.Zero(t, h.Ended, h.Name)
 			continue
 		}
 		require.Equal(t, recipes.EndUnknown, h.End)
-		require.Equal(t, recipes.Moment{At: now.At, After: there.At}, h.Ended)
+		require.Equal(t, recipes.Moment{At: now.At, After: saved.At}, h.Ended)
 	}
-	require.Equal(t, now, tell(t, r))
+	require.Equal(t, now, recordEvents(t, r))
 }
 
-// testWrittenMeanwhile looks at the record while a recorder goes on.
-func testWrittenMeanwhile(t *testing.T, d database) {
+// testFlushesWhileFollowing checks that events are written both while Follow runs and when it is canceled.
+func testFlushesWhileFollowing(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	f, done := newFeed(), make(chan error, 1)
 	go func() { done <- r.Follow(ctx, "prod", f) }()
 	f.events <- begun
-	f.events <- held(recipes.HoldRecord{Name: "a", Kind: recipes.KindMutex, Since: at(0)})
+	f.events <- holdEvent(recipes.HoldRecord{Name: "a", Kind: recipes.KindMutex, Since: at(0)})
 	testwait.Eventually(t, "the hold to be stored", func() bool { return len(holds(t, r, record.Query{})) == 1 })
-	f.events <- held(recipes.HoldRecord{Name: "b", Kind: recipes.KindMutex, Since: at(1)})
+	f.events <- holdEvent(recipes.HoldRecord{Name: "b", Kind: recipes.KindMutex, Since: at(1)})
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)
-	require.Len(t, holds(t, r, record.Query{}), 2, "what was heard last")
+	require.Len(t, holds(t, r, record.Query{}), 2, "the last event is flushed")
 }

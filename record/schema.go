@@ -18,11 +18,11 @@ const (
 	PostgreSQL                    // 12 and later
 )
 
-// version is that of the format. One that is larger is of a later release. Who writes reads it in each transaction, so whoever
-// changes it locks lockctl_record first: others have then written all, and write no more.
+// version is the format version. A larger stored version belongs to a later release. Writers read it in every
+// transaction, so a migration must lock lockctl_record first. That waits for current writers and stops later ones.
 const version = 1
 
-// schema makes the tables.
+// schema lists the statements that create the tables.
 var schema = []string{
 	`CREATE TABLE IF NOT EXISTS lockctl_backends (
 	id       {serial},
@@ -101,59 +101,59 @@ var schema = []string{
 }
 
 const (
-	// indexed is how many bytes of a name an index has: PostgreSQL's have no long ones.
-	indexed = 64
-	// long is after how many microseconds a hold is one of the few that are found by themselves where a Query
-	// asks for what was going on.
-	long = 3_600_000_000
+	// indexedPrefix is how many bytes of a name are indexed. PostgreSQL limits the size of index entries.
+	indexedPrefix = 64
+	// longHoldMicros is the duration above which a hold is in the index of long holds. A time-range query uses that
+	// index to find the few holds that started long before the range.
+	longHoldMicros = 3_600_000_000
 )
 
-// lasting are the long ones, and those that have not ended. Statements say it in these words to have the index used.
-var lasting = fmt.Sprintf("(ended IS NULL OR ended > %d)", long)
+// longOrOpen is the condition of the index of long holds. A statement must repeat it verbatim to use that index.
+var longOrOpen = fmt.Sprintf("(ended IS NULL OR ended > %d)", longHoldMicros)
 
-// words are what the dialects write in other ways. SQLite keeps the order of tables in a CROSS JOIN.
-var words = map[Dialect]*strings.Replacer{
+// macros expands the placeholders for dialect-specific SQL. SQLite does not reorder the tables in a CROSS JOIN.
+var macros = map[Dialect]*strings.Replacer{
 	SQLite: strings.NewReplacer("{serial}", "INTEGER PRIMARY KEY", "{bytes}", "BLOB", "{table}", " WITHOUT ROWID",
-		"{greatest}", "max", "{join}", "CROSS JOIN", "$", "?", // before the number of a parameter
+		"{greatest}", "max", "{join}", "CROSS JOIN", "$", "?", // $1 becomes ?1
 		"{hour}", "CAST(strftime('%s', 'now') AS INTEGER) / 3600",
-		"{indexed}", fmt.Sprint(indexed), "{lasting}", lasting, "{version}", fmt.Sprint(version)),
+		"{indexed}", fmt.Sprint(indexedPrefix), "{lasting}", longOrOpen, "{version}", fmt.Sprint(version)),
 	PostgreSQL: strings.NewReplacer("{serial}", "bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "{bytes}", "bytea",
 		"{table}", " WITH (autovacuum_vacuum_scale_factor = 0.02)", "{greatest}", "greatest", "{join}", "JOIN",
 		"{hour}", "CAST(extract(epoch FROM now()) AS bigint) / 3600",
-		"{indexed}", fmt.Sprint(indexed), "{lasting}", lasting, "{version}", fmt.Sprint(version)),
+		"{indexed}", fmt.Sprint(indexedPrefix), "{lasting}", longOrOpen, "{version}", fmt.Sprint(version)),
 }
 
-// sql is a statement as the dialect has it.
-func (d Dialect) sql(text string) string { return words[d].Replace(text) }
+// expand returns a statement with its macros expanded for the dialect.
+func (d Dialect) expand(text string) string { return macros[d].Replace(text) }
 
-// migrationLock is the key of an advisory lock of PostgreSQL, which can't make tables at the same time.
+// migrationLock is the key of the advisory lock that serializes migrations on PostgreSQL, where concurrent CREATE TABLE
+// statements can fail.
 const migrationLock = "7809644664398701361"
 
-// migrate makes the tables that are missing.
+// migrate creates any missing tables.
 func migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // which does nothing after a commit
+	defer func() { _ = tx.Rollback() }() // no-op after Commit
 	if d == PostgreSQL {
 		if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock("+migrationLock+")"); err != nil {
 			return err
 		}
 	}
 	for _, statement := range schema {
-		if _, err := tx.ExecContext(ctx, d.sql(statement)); err != nil {
+		if _, err := tx.ExecContext(ctx, d.expand(statement)); err != nil {
 			return err
 		}
 	}
 	return tx.Commit()
 }
 
-// errNone says that there is no record.
-var errNone = fmt.Errorf("%w: the database has no history tables", recipes.ErrNoStore)
+var errNoTables = fmt.Errorf("%w: the database has no history tables", recipes.ErrNoStore)
 
-// check returns errNone if there is no record, and ErrInvalid if it is of a later release.
-func check(ctx context.Context, db *sql.DB, d Dialect) error {
+// checkSchema returns errNoTables if the database has no history, and ErrInvalid if its format is too new.
+func checkSchema(ctx context.Context, db *sql.DB, d Dialect) error {
 	find := "SELECT count(*) FROM sqlite_master WHERE name = 'lockctl_record'"
 	if d == PostgreSQL {
 		find = "SELECT count(to_regclass('lockctl_record'))"
@@ -163,17 +163,17 @@ func check(ctx context.Context, db *sql.DB, d Dialect) error {
 		return err
 	}
 	if tables == 0 {
-		return errNone
+		return errNoTables
 	}
 	return checkVersion(ctx, db)
 }
 
-// checkVersion returns ErrInvalid if the record is of a later release.
-func checkVersion(ctx context.Context, in interface {
+// checkVersion returns ErrInvalid if the history has the format of a later release.
+func checkVersion(ctx context.Context, db interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }) error {
 	var found int
-	if err := in.QueryRowContext(ctx, "SELECT COALESCE(max(version), 0) FROM lockctl_record").Scan(&found); err != nil {
+	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version), 0) FROM lockctl_record").Scan(&found); err != nil {
 		return err
 	}
 	if found > version {

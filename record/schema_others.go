@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// findOthers returns the schema of the history that the search path resolves to, and the other schemas that contain one.
-// Every login can read the catalog, even for schemas that it cannot use. A search path that the connection sets explicitly
-// selects a history on purpose, so the statement then reports no others.
+// findOthers selects the schema of the history that the search path resolves to, and the other schemas that contain
+// one. Every login can read the catalog, even for schemas that it cannot use. A search path that the connection sets
+// explicitly selects a history on purpose, so the statement then reports no others.
 const findOthers = `SELECT
 	COALESCE(max(quote_ident(n.nspname)) FILTER (WHERE c.oid = to_regclass('lockctl_record')), ''),
 	COALESCE(string_agg(quote_ident(n.nspname), ', ' ORDER BY n.nspname) FILTER (WHERE c.oid IS DISTINCT FROM to_regclass('lockctl_record')), '')
@@ -16,8 +16,9 @@ FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.rel
 WHERE c.relname = 'lockctl_record' AND c.relkind = 'r' AND c.relpersistence <> 't'
 	AND (SELECT source FROM pg_catalog.pg_settings WHERE name = 'search_path') NOT IN ('client', 'session')`
 
-// describeOthers returns a warning if a PostgreSQL database has a history in a schema that this connection does not use,
-// or "". By default each login searches its own schema first, so two logins can split one history without intending to.
+// describeOthers returns a warning if a PostgreSQL database has a history in a schema that this connection does not
+// use, or "". By default each login searches its own schema first, so two logins can split one history without
+// intending to.
 func describeOthers(ctx context.Context, db *sql.DB, d Dialect) (string, error) {
 	if d != PostgreSQL {
 		return "", nil

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// maxNames is how many names Stats have.
+	// maxNames is the maximum length of Stats.Names.
 	maxNames = 10
-	// statsPage is how many rows are summed up at once.
-	statsPage = 20_000
+	// statsPageSize is how many rows Stats reads at once.
+	statsPageSize = 20_000
 )
 
 const intervalColumns = "h.since, h.id, h.object, h.ending, h.granted, h.granted_gap, h.ended, h.ended_gap"
 
-// An interval is when a hold was.
+// An interval holds the fields of a hold that Stats needs.
 type interval struct {
 	object         int64
 	since          time.Time
@@ -32,27 +32,27 @@ func scanInterval(rows *sql.Rows) (s interval, k key, err error) {
 	var granted, grantedGap, ended, endedGap *int64
 	var ending int
 	err = rows.Scan(&k.time, &k.id, &s.object, &ending, &granted, &grantedGap, &ended, &endedGap)
-	s.since, s.granted, s.ended = timeOf(k.time), momentOf(granted, grantedGap, k.time), momentOf(ended, endedGap, k.time)
-	s.end = endingOf(ending, s.ended)
+	s.since, s.granted, s.ended = timeOf(k.time), decodeMoment(granted, grantedGap, k.time), decodeMoment(ended, endedGap, k.time)
+	s.end = decodeEnding(ending, s.ended)
 	return s, k, err
 }
 
 // Stats returns statistics for all matching holds, ignoring [Query.Limit]. It implements [Source].
 func (r *Record) Stats(ctx context.Context, q Query) (Stats, error) {
-	choices, err := r.choose(ctx, &q)
+	plans, err := r.planQuery(ctx, &q)
 	if err != nil {
 		return Stats{}, err
 	}
 	t := newTally()
-	for _, c := range choices {
-		for s, err := range read(ctx, r, choosing(c, intervalColumns, "", -1, statsPage, scanInterval)) {
+	for _, p := range plans {
+		for s, err := range readAll(ctx, r, newCursor(p, intervalColumns, "", -1, statsPageSize, scanInterval)) {
 			if err != nil {
 				return Stats{}, err
 			}
 			t.add(&s)
 		}
 	}
-	names, err := r.names(ctx, t.objects)
+	names, err := r.topNames(ctx, t.objects)
 	if err != nil {
 		return Stats{}, readError(err)
 	}
@@ -81,19 +81,19 @@ func Sum(holds []Hold) Stats {
 	return t.sum(names)
 }
 
-// A tally is Stats under way.
+// A tally accumulates Stats.
 type tally struct {
 	stats       Stats
-	waits, held durations
-	hours       map[time.Time]int64 // holds, by the hour's beginning
-	objects     map[int64]int64     // holds, by object
+	waits, held histogram
+	hours       map[time.Time]int64 // number of holds, by the start of the hour
+	objects     map[int64]int64     // number of holds, by object ID
 }
 
 func newTally() *tally { return &tally{hours: map[time.Time]int64{}, objects: map[int64]int64{}} }
 
 func (t *tally) add(s *interval) {
 	if s.granted.IsZero() {
-		if !s.ended.IsZero() && s.end != recipes.EndUnknown { // it may have held for a moment
+		if !s.ended.IsZero() && s.end != recipes.EndUnknown { // otherwise the waiter may have held briefly
 			t.stats.GaveUp++
 		}
 		return
@@ -106,13 +106,14 @@ func (t *tally) add(s *interval) {
 	case recipes.EndSession:
 		t.stats.Expired++
 	}
-	if start := s.granted.At.UTC().Truncate(time.Hour); s.granted.Exact() || !s.granted.After.Before(start) { // or nobody knows in which
+	start := s.granted.At.UTC().Truncate(time.Hour)
+	if s.granted.Exact() || !s.granted.After.Before(start) { // otherwise the hour is unknown
 		t.hours[start]++
 	}
 	if !s.granted.Exact() {
 		return
 	}
-	if !s.since.IsZero() { // or it is not known when the owner asked
+	if !s.since.IsZero() { // otherwise the start of the wait is unknown
 		t.waits.add(s.granted.At.Sub(s.since).Microseconds())
 	}
 	if !s.ended.IsZero() && s.ended.Exact() {
@@ -120,7 +121,7 @@ func (t *tally) add(s *interval) {
 	}
 }
 
-// sum returns the Stats, with those of the names that have the most holds.
+// sum returns the Stats. It keeps the maxNames entries of names that have the most holds.
 func (t *tally) sum(names map[Name]int64) Stats {
 	s := t.stats
 	s.Waits, s.Held = t.waits.times(), t.held.times()
@@ -139,21 +140,21 @@ func (t *tally) sum(names map[Name]int64) Stats {
 	return s
 }
 
-// names returns the holds of the objects that have the most.
-func (r *Record) names(ctx context.Context, holds map[int64]int64) (map[Name]int64, error) {
+// topNames resolves the IDs of the objects with the most holds, and returns their counts by name.
+func (r *Record) topNames(ctx context.Context, holds map[int64]int64) (map[Name]int64, error) {
 	objects := make([]int64, 0, len(holds))
 	for object := range holds {
 		objects = append(objects, object)
 	}
 	slices.SortFunc(objects, func(a, b int64) int { return cmp.Or(cmp.Compare(holds[b], holds[a]), cmp.Compare(a, b)) })
-	const named = `SELECT b.name, o.kind, o.name FROM lockctl_objects AS o JOIN lockctl_backends AS n ON n.id = o.backend
+	const selectName = `SELECT b.name, o.kind, o.name FROM lockctl_objects AS o JOIN lockctl_backends AS n ON n.id = o.backend
 JOIN lockctl_backends AS b ON b.id = COALESCE(n.same, n.id) WHERE o.id = $1`
-	found := map[Name]int64{} // a backend of two names can have an object twice
+	found := map[Name]int64{} // with aliases, one object can have several IDs
 	for _, object := range objects[:min(len(objects), 2*maxNames)] {
 		var backend, kind, name []byte
-		err := r.db.QueryRowContext(ctx, r.dialect.sql(named), object).Scan(&backend, &kind, &name)
+		err := r.db.QueryRowContext(ctx, r.dialect.expand(selectName), object).Scan(&backend, &kind, &name)
 		if errors.Is(err, sql.ErrNoRows) {
-			continue // it was removed meanwhile
+			continue // deleted in the meantime
 		}
 		if err != nil {
 			return nil, err

@@ -8,41 +8,41 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A batch is what one transaction writes.
+// A batch holds the changes for one transaction.
 type batch struct {
-	holds map[key]recipes.HoldRecord
-	acts  map[key]recipes.Act
-	over  map[key]recipes.Moment // the ends of holds that nobody saw
-	texts int                    // about how many bytes they have
-	// position is up to where all is told, with this batch and those before it; zero if that is not known.
+	holds          map[key]recipes.HoldRecord
+	acts           map[key]recipes.Act
+	unobservedEnds map[key]recipes.Moment // ends that were inferred rather than observed
+	bytes          int                    // approximate size of the holds' strings
+	// position is the point up to which the feed is complete once this batch is written, or zero if unknown.
 	position recipes.Position
 	service  string
 }
 
 func newBatch() *batch {
-	return &batch{holds: map[key]recipes.HoldRecord{}, acts: map[key]recipes.Act{}, over: map[key]recipes.Moment{}}
+	return &batch{holds: map[key]recipes.HoldRecord{}, acts: map[key]recipes.Act{}, unobservedEnds: map[key]recipes.Moment{}}
 }
 
-func (b *batch) len() int { return len(b.holds) + len(b.acts) + len(b.over) }
+func (b *batch) len() int { return len(b.holds) + len(b.acts) + len(b.unobservedEnds) }
 
 const upsertActs = `INSERT INTO lockctl_acts (at, id, backend, action, kind, name, part, before, after, reason,
 	program, host, pid, login, label) VALUES {rows} ON CONFLICT (at, id) DO NOTHING`
 
 const (
-	// unseenEnd is the end of a hold at $1 that nobody saw, after $2 or what else is known of it.
-	unseenEnd = `ended = $1 - since, ended_gap = {greatest}(1, $1 - {greatest}($2, since + COALESCE(granted, 0)))`
-	endHold   = `UPDATE lockctl_holds SET ` + unseenEnd + ` WHERE since = $3 AND id = $4 AND ended IS NULL`
+	// setUnobservedEnd ends a hold at $1. Its gap starts at $2 or at the hold's last known event, whichever is later.
+	setUnobservedEnd = `ended = $1 - since, ended_gap = {greatest}(1, $1 - {greatest}($2, since + COALESCE(granted, 0)))`
+	endHold          = `UPDATE lockctl_holds SET ` + setUnobservedEnd + ` WHERE since = $3 AND id = $4 AND ended IS NULL`
 )
 
-// What a writer that lags has reached does not replace what another has.
-const reach = `UPDATE lockctl_backends SET epoch = $1, revision = $2, at = $3 WHERE id = $4 AND NOT (epoch = $1 AND revision > $2)`
+// savePosition updates a backend's position, unless another writer is already further ahead.
+const savePosition = `UPDATE lockctl_backends SET epoch = $1, revision = $2, at = $3 WHERE id = $4 AND NOT (epoch = $1 AND revision > $2)`
 
-// write stores a batch. It can be repeated.
+// write stores a batch. It is idempotent.
 func (r *Record) write(ctx context.Context, backend string, b *batch) error {
 	err := r.tryWrite(ctx, backend, b)
-	if err != nil { // another server can take over that does not have the latest rows
-		r.objects.forget()
-		r.owners.forget()
+	if err != nil { // after a failover, the new server may lack the cached rows
+		r.objects.reset()
+		r.owners.reset()
 	}
 	return err
 }
@@ -52,30 +52,30 @@ func (r *Record) tryWrite(ctx context.Context, backend string, b *batch) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // which does nothing after a commit
+	defer func() { _ = tx.Rollback() }() // no-op after Commit
 	if err := checkVersion(ctx, tx); err != nil {
 		return err
 	}
-	id, known, err := r.backendID(ctx, tx, backend, b.service)
+	id, canonical, err := r.backendID(ctx, tx, backend, b.service)
 	if err != nil {
 		return err
 	}
 	objects := newDictionary(&r.objects, "lockctl_objects", "backend", "kind", "name")
 	owners := newDictionary(&r.owners, "lockctl_owners", "session", "program", "host", "pid", "login", "label")
-	if err := r.writeHolds(ctx, tx, known, b, objects, owners); err != nil {
+	if err := r.writeHolds(ctx, tx, canonical, b, objects, owners); err != nil {
 		return err
 	}
-	if err := r.writeActs(ctx, tx, known, b); err != nil {
+	if err := r.writeActs(ctx, tx, canonical, b); err != nil {
 		return err
 	}
-	for _, k := range sorted(b.over) {
-		end := b.over[k]
-		if _, err := tx.ExecContext(ctx, r.dialect.sql(endHold), micros(end.At), micros(end.After), k.time, k.id); err != nil {
+	for _, k := range sortedKeys(b.unobservedEnds) {
+		end := b.unobservedEnds[k]
+		if _, err := tx.ExecContext(ctx, r.dialect.expand(endHold), micros(end.At), micros(end.After), k.time, k.id); err != nil {
 			return err
 		}
 	}
 	if p := b.position; p != (recipes.Position{}) {
-		if _, err := tx.ExecContext(ctx, r.dialect.sql(reach), int64(p.Epoch), int64(p.Revision), micros(p.At), id); err != nil {
+		if _, err := tx.ExecContext(ctx, r.dialect.expand(savePosition), int64(p.Epoch), int64(p.Revision), micros(p.At), id); err != nil {
 			return err
 		}
 	}
@@ -87,10 +87,10 @@ func (r *Record) tryWrite(ctx context.Context, backend string, b *batch) error {
 	return nil
 }
 
-// sorted returns keys in one order for all writers, which then don't wait for each other in a circle.
-func sorted[V any](of map[key]V) []key {
-	keys := make([]key, 0, len(of))
-	for k := range of {
+// sortedKeys returns a map's keys in order. Writers lock rows in this order to avoid deadlocks.
+func sortedKeys[V any](m map[key]V) []key {
+	keys := make([]key, 0, len(m))
+	for k := range m {
 		keys = append(keys, k)
 	}
 	slices.SortFunc(keys, key.compare)
@@ -98,11 +98,11 @@ func sorted[V any](of map[key]V) []key {
 }
 
 func (r *Record) writeHolds(ctx context.Context, tx *sql.Tx, backend int64, b *batch, objects, owners *dictionary) error {
-	keys := sorted(b.holds)
+	keys := sortedKeys(b.holds)
 	refs := make([]struct{ object, owner, breaker int64 }, len(keys))
 	for i, k := range keys {
 		h := b.holds[k]
-		session, _ := identOf(&h)
+		session, _ := encodeIdent(&h)
 		refs[i].object = objects.object(backend, h.Kind, h.Name)
 		refs[i].owner = owners.owner(session, h.Owner)
 		if h.By != (recipes.Owner{}) {
@@ -118,16 +118,16 @@ func (r *Record) writeHolds(ctx context.Context, tx *sql.Tx, backend int64, b *b
 	rows := make([][]any, len(keys))
 	for i, k := range keys {
 		h := b.holds[k]
-		granted, grantedGap := moment(h.Granted, k.time)
-		ended, endedGap := moment(h.Ended, k.time)
+		granted, grantedGap := encodeMoment(h.Granted, k.time)
+		ended, endedGap := encodeMoment(h.Ended, k.time)
 		var breaker any
 		if h.By != (recipes.Owner{}) {
 			breaker = owners.ids[refs[i].breaker]
 		}
-		_, ident := identOf(&h)
+		_, ident := encodeIdent(&h)
 		rows[i] = []any{
 			k.time, k.id, int64(h.Token), objects.ids[refs[i].object], owners.ids[refs[i].owner], granted, ended,
-			modeOf(&h), endingCode(&h), ident, grantedGap, endedGap, permitsOf(&h), breaker, orNull(h.Part), orNull(h.Reason),
+			encodeMode(&h), encodeEnding(&h), ident, grantedGap, endedGap, encodePermits(&h), breaker, blobOrNull(h.Part), blobOrNull(h.Reason),
 		}
 	}
 	return r.dialect.insert(ctx, tx, upsertHolds, rows, nil)
@@ -135,11 +135,11 @@ func (r *Record) writeHolds(ctx context.Context, tx *sql.Tx, backend int64, b *b
 
 func (r *Record) writeActs(ctx context.Context, tx *sql.Tx, backend int64, b *batch) error {
 	var rows [][]any
-	for _, k := range sorted(b.acts) {
+	for _, k := range sortedKeys(b.acts) {
 		a := b.acts[k]
 		rows = append(rows, []any{
-			k.time, k.id, backend, raw(string(a.Do)), raw(string(a.Kind)), raw(a.Name), raw(a.Part), raw(a.Before), raw(a.After), raw(a.Reason),
-			raw(a.By.Program), raw(a.By.Host), int64(a.By.PID), raw(a.By.User), raw(a.By.Label),
+			k.time, k.id, backend, blob(string(a.Do)), blob(string(a.Kind)), blob(a.Name), blob(a.Part), blob(a.Before), blob(a.After), blob(a.Reason),
+			blob(a.By.Program), blob(a.By.Host), int64(a.By.PID), blob(a.By.User), blob(a.By.Label),
 		})
 	}
 	return r.dialect.insert(ctx, tx, upsertActs, rows, nil)

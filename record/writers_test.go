@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// told are events that tell of n holds: all that there is to know, and in between what some have seen of it.
-func told(random *rand.Rand, n int) []recipes.Event {
+// randomReports returns events for n holds. Each hold has one complete report and several partial ones.
+func randomReports(random *rand.Rand, n int) []recipes.Event {
 	var all []recipes.Event
 	gap := func(m recipes.Moment) recipes.Moment {
 		if random.IntN(2) == 0 {
@@ -35,7 +35,7 @@ func told(random *rand.Rand, n int) []recipes.Event {
 		if i%5 == 0 {
 			whole.End, whole.By, whole.Reason = recipes.EndBroken, ann, "stuck"
 		}
-		all = append(all, held(h), held(whole))
+		all = append(all, holdEvent(h), holdEvent(whole))
 		for range random.IntN(4) {
 			part := whole
 			part.Granted, part.Ended = gap(part.Granted), gap(part.Ended)
@@ -47,7 +47,7 @@ func told(random *rand.Rand, n int) []recipes.Event {
 			case 2:
 				part.End, part.By, part.Reason = recipes.EndUnknown, recipes.Owner{}, ""
 			}
-			all = append(all, held(part))
+			all = append(all, holdEvent(part))
 		}
 		if i%10 == 0 {
 			all = append(all, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, Name: h.Name, By: ann, At: at(float64(i))}})
@@ -56,14 +56,14 @@ func told(random *rand.Rand, n int) []recipes.Event {
 	return all
 }
 
-// testWriters has two writers tell the same in different orders at the same time, repeatedly and with interruptions. In the
-// end there is what one has recorded that was told all in order.
-func testWriters(t *testing.T, d database) {
+// testConcurrentWriters checks that two writers, which get the same events shuffled, duplicated and with restarts,
+// produce the same history as one writer that gets them in order.
+func testConcurrentWriters(t *testing.T, d database) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	events := told(rand.New(rand.NewPCG(seed, 0)), 300)
+	events := randomReports(rand.New(rand.NewPCG(seed, 0)), 300)
 	one, two := d.record(t, d.open(t), nil), d.open(t)
-	tell(t, one, events...)
+	recordEvents(t, one, events...)
 	var writing sync.WaitGroup
 	for writer := range uint64(2) {
 		r, random := d.record(t, two, nil), rand.New(rand.NewPCG(seed, writer+1))
@@ -87,8 +87,8 @@ func testWriters(t *testing.T, d database) {
 	require.Len(t, acts(t, both, record.Query{}), 30)
 }
 
-// testRubbish stores texts and numbers that others can have written, and finds each by itself.
-func testRubbish(t *testing.T, d database) {
+// testMalformedData stores extreme strings and numbers, as other programs might write, and queries each one.
+func testMalformedData(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	texts := []string{
 		"a", "A", "a\x00", "a\x00b", "\x00", "\xff\xfe", "\xff", "a%", "a_", "ab", "a'; DROP TABLE lockctl_holds; --", "ä", "a\u0308", `a\x00`, "$1 ? {where}",
@@ -108,31 +108,31 @@ func testRubbish(t *testing.T, d database) {
 		}
 		want[text] = h
 		a := recipes.Act{Do: recipes.Action(text), Kind: recipes.Kind(text), Name: text, Part: text, Before: text, After: text, Reason: text, By: o}
-		events = append(events, held(h), recipes.Event{Type: recipes.EventAct, Act: a})
+		events = append(events, holdEvent(h), recipes.Event{Type: recipes.EventAct, Act: a})
 	}
-	tell(t, r, events...)
+	recordEvents(t, r, events...)
 	require.Len(t, holds(t, r, record.Query{}), len(texts))
 	for _, text := range texts {
 		w := want[text]
-		w.Ended.After = w.Ended.At.Add(-time.Microsecond) // it can't be later
+		w.Ended.After = w.Ended.At.Add(-time.Microsecond) // After is clamped to precede At
 		for _, q := range []record.Query{{Name: text}, {User: text}} {
 			require.Equal(t, []record.Hold{{Backend: "prod", HoldRecord: w}}, holds(t, r, q))
 			got := acts(t, r, q)
 			require.Len(t, got, 1)
 			require.Equal(t, text, got[0].After)
 		}
-		begin := 0
+		withPrefix := 0
 		for _, other := range texts {
 			if strings.HasPrefix(other, text) {
-				begin++
+				withPrefix++
 			}
 		}
-		require.Len(t, holds(t, r, record.Query{Prefix: text}), begin, "%.20q", text)
-		require.Len(t, acts(t, r, record.Query{Prefix: text}), begin, "%.20q", text)
+		require.Len(t, holds(t, r, record.Query{Prefix: text}), withPrefix, "%.20q", text)
+		require.Len(t, acts(t, r, record.Query{Prefix: text}), withPrefix, "%.20q", text)
 	}
 }
 
-// testLimits records more than there is room for, and what is too old.
+// testLimits checks that Trim enforces both Keep and Size.
 func testLimits(t *testing.T, d database) {
 	db := d.open(t)
 	const size = 1 << 20
@@ -145,7 +145,7 @@ func testLimits(t *testing.T, d database) {
 	long.Name, long.Ended = "long", exactly(-10)
 	before := recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: at(-86400)}}
 	after := recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: at(-86400 / 3)}}
-	tell(t, r, held(open), held(old), held(ahead), held(long), before, after)
+	recordEvents(t, r, holdEvent(open), holdEvent(old), holdEvent(ahead), holdEvent(long), before, after)
 	require.NoError(t, r.Trim(t.Context(), now))
 	var names []string
 	for _, h := range holds(t, r, record.Query{}) {
@@ -154,12 +154,11 @@ func testLimits(t *testing.T, d database) {
 	require.ElementsMatch(t, []string{"open", "long"}, names)
 	require.Len(t, acts(t, r, record.Query{}), 1)
 
-	_, err := db.Exec("UPDATE lockctl_objects SET used = 0")
-	require.NoError(t, err)
+	exec(t, db, "UPDATE lockctl_objects SET used = 0")
 	require.NoError(t, r.Trim(t.Context(), now))
 	var objects int
 	require.NoError(t, db.QueryRow("SELECT count(*) FROM lockctl_objects").Scan(&objects))
-	require.Equal(t, 2, objects, "those of holds that are left")
+	require.Equal(t, 2, objects, "the objects of the remaining holds")
 
 	const many = 12_000
 	require.NoError(t, r.Follow(t.Context(), "busy", traffic(many)))
@@ -170,7 +169,7 @@ func testLimits(t *testing.T, d database) {
 	require.Equal(t, "open", left[len(left)-1].Name)
 	latest := holds(t, r, record.Query{Limit: 1})
 	require.Equal(t, left[0], latest[0])
-	require.True(t, left[0].Since.After(at(23)), "the latest stay")
+	require.True(t, left[0].Since.After(at(23)), "the newest holds remain")
 	if d.dialect == record.SQLite {
 		var bytes int64
 		require.NoError(t, db.QueryRow("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size").Scan(&bytes))
@@ -178,8 +177,8 @@ func testLimits(t *testing.T, d database) {
 	}
 }
 
-// testAway has the database refuse all writes for a while. What is heard meanwhile is written later.
-func testAway(t *testing.T, d database) {
+// testSurvivesWriteErrors checks that events that arrive while writes fail are written after the database recovers.
+func testSurvivesWriteErrors(t *testing.T, d database) {
 	db := d.open(t)
 	trouble := make(chan error, 10)
 	r := d.record(t, db, &record.Options{Trouble: func(err error) { trouble <- err }})
@@ -187,24 +186,22 @@ func testAway(t *testing.T, d database) {
 	f, done := newFeed(), make(chan error, 1)
 	go func() { done <- r.Follow(ctx, "prod", f) }()
 	f.events <- begun
-	_, err := db.Exec("ALTER TABLE lockctl_owners RENAME TO away")
-	require.NoError(t, err)
-	f.events <- held(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a"})
+	exec(t, db, "ALTER TABLE lockctl_owners RENAME TO away")
+	f.events <- holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a"})
 	require.Error(t, <-trouble)
-	f.events <- held(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "b"})
-	_, err = db.Exec("ALTER TABLE away RENAME TO lockctl_owners")
-	require.NoError(t, err)
+	f.events <- holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "b"})
+	exec(t, db, "ALTER TABLE away RENAME TO lockctl_owners")
 	require.NoError(t, <-trouble)
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)
 	require.Len(t, holds(t, r, record.Query{}), 2)
 }
 
-// testNames has consoles call one service by different names.
-func testNames(t *testing.T, d database) {
+// testAliases checks that different names for one service share a history.
+func testAliases(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	hold := func(name string) recipes.Event {
-		return held(recipes.HoldRecord{Kind: recipes.KindMutex, Name: name, Since: time.Now().Add(time.Minute).UTC().Truncate(time.Microsecond)})
+		return holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: name, Since: time.Now().Add(time.Minute).UTC().Truncate(time.Microsecond)})
 	}
 	follow := func(backend string, events ...recipes.Event) {
 		require.NoError(t, r.Follow(t.Context(), backend, script(slices.Values(events))))
@@ -212,7 +209,7 @@ func testNames(t *testing.T, d database) {
 	first, second, third := hold("first"), hold("second"), hold("third")
 	follow("prod", first)
 	follow("production", second)
-	follow("main", third, second) // which has two names now that are not known to be prod's
+	follow("main", third, second) // links main to production, but not yet to prod
 	follow("production", first)
 	follow("staging", hold("other"))
 	for _, name := range []string{"prod", "production", "main"} {
@@ -225,27 +222,27 @@ func testNames(t *testing.T, d database) {
 	require.Len(t, holds(t, r, record.Query{Backend: "staging"}), 1)
 }
 
-// testServices has two consoles call two services by one name.
-func testServices(t *testing.T, d database) {
+// testTwoServicesWithOneName checks that services with the same name keep separate positions and open holds.
+func testTwoServicesWithOneName(t *testing.T, d database) {
 	db := d.open(t)
 	r := d.record(t, db, nil)
 	one, two := recipes.Position{At: time.Now().UTC().Truncate(time.Microsecond)}, recipes.Position{At: time.Now().Add(time.Minute)}
 	one.Service, one.Revision, two.Service, two.Revision = "c1", 10, "c2", 20
 	begunOne, begunTwo := recipes.Event{Type: recipes.EventBegun, Position: one}, recipes.Event{Type: recipes.EventBegun, Position: two}
-	left := held(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "left", Since: at(0)})
+	left := holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "left", Since: at(0)})
 	follow := func(events ...recipes.Event) {
 		require.NoError(t, r.Follow(t.Context(), "prod", script(slices.Values(events))))
 	}
 	ended := func() recipes.Moment { return holds(t, r, record.Query{Name: "left"})[0].Ended }
 
 	follow(begunOne, left)
-	follow(begunTwo, synced, reached(two))
-	require.Zero(t, ended(), "another has just begun to follow the other service")
-	follow(begunOne, left, reached(one))
-	follow(begunTwo, synced, reached(two))
-	require.Zero(t, ended(), "another may follow the other service")
+	follow(begunTwo, synced, reachedEvent(two))
+	require.Zero(t, ended(), "a writer has just started to follow the first service")
+	follow(begunOne, left, reachedEvent(one))
+	follow(begunTwo, synced, reachedEvent(two))
+	require.Zero(t, ended(), "a writer may still be following the first service")
 
-	// Who follows the first goes on from where that was, though the second was recorded later.
+	// A writer for the first service resumes from that service's position, although the second was recorded later.
 	f, done := newFeed(), make(chan error, 1)
 	go func() { done <- r.Follow(t.Context(), "prod", f) }()
 	require.Equal(t, "c2", (<-f.from).Service)
@@ -255,24 +252,22 @@ func testServices(t *testing.T, d database) {
 	close(f.events)
 	require.NoError(t, <-done)
 
-	_, err := db.Exec("UPDATE lockctl_backends SET at = 1 WHERE revision = 10")
-	require.NoError(t, err)
-	follow(begunTwo, synced, reached(two))
-	require.False(t, ended().Exact(), "nobody has followed it for long")
+	exec(t, db, "UPDATE lockctl_backends SET at = 1 WHERE revision = 10")
+	follow(begunTwo, synced, reachedEvent(two))
+	require.False(t, ended().Exact(), "the first service was abandoned")
 }
 
-// testLater has a later release change the format under a writer.
-func testLater(t *testing.T, d database) {
+// testNewerFormatIsRejected simulates a later release that changes the format while a writer is running.
+func testNewerFormatIsRejected(t *testing.T, d database) {
 	db := d.open(t)
 	r := d.record(t, db, nil)
-	_, err := db.Exec("UPDATE lockctl_record SET version = version + 1")
-	require.NoError(t, err)
+	exec(t, db, "UPDATE lockctl_record SET version = version + 1")
 	require.ErrorIs(t, r.Note(t.Context(), "prod", recipes.Act{}), recipes.ErrInvalid)
-	_, err = record.Open(t.Context(), db, d.dialect, nil)
+	_, err := record.Open(t.Context(), db, d.dialect, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testFailover has another server take over that lacks what was written last.
+// testFailover simulates a failover to a server that lacks the latest rows.
 func testFailover(t *testing.T, d database) {
 	db := d.open(t)
 	r := d.record(t, db, nil)
@@ -280,15 +275,10 @@ func testFailover(t *testing.T, d database) {
 		return r.Note(t.Context(), "prod", recipes.Act{At: at(1)}, recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a", Owner: ann, Since: at(0)})
 	}
 	require.NoError(t, note())
-	for _, statement := range []string{
-		"DELETE FROM lockctl_holds", "DELETE FROM lockctl_objects", "DELETE FROM lockctl_owners", "ALTER TABLE lockctl_holds RENAME TO away",
-	} {
-		_, err := db.Exec(statement)
-		require.NoError(t, err)
-	}
+	exec(t, db,
+		"DELETE FROM lockctl_holds", "DELETE FROM lockctl_objects", "DELETE FROM lockctl_owners", "ALTER TABLE lockctl_holds RENAME TO away")
 	require.Error(t, note())
-	_, err := db.Exec("ALTER TABLE away RENAME TO lockctl_holds")
-	require.NoError(t, err)
+	exec(t, db, "ALTER TABLE away RENAME TO lockctl_holds")
 	require.NoError(t, note())
 	require.Len(t, holds(t, r, record.Query{}), 1)
 }

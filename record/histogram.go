@@ -1,0 +1,84 @@
+package record
+
+import (
+	"math"
+	"math/bits"
+	"slices"
+	"time"
+)
+
+const (
+	// maxSamples is the number of durations at which a histogram switches from exact samples to buckets.
+	maxSamples = 100_000
+	// precisionBits determines the width of the buckets. Seven bits keep the error below 1%.
+	precisionBits = 7
+)
+
+// A histogram summarizes durations, in microseconds, in bounded space.
+type histogram struct {
+	count, longest int64
+	total          float64
+	samples        []int64
+	buckets        []int64 // counts by bucket; nil while samples has every value
+}
+
+func (h *histogram) add(micros int64) {
+	micros = max(micros, 0) // clock skew can make a duration negative
+	h.count++
+	h.total += float64(micros)
+	h.longest = max(h.longest, micros)
+	if h.buckets != nil {
+		h.buckets[bucketOf(micros)]++
+		return
+	}
+	if h.samples = append(h.samples, micros); len(h.samples) < maxSamples {
+		return
+	}
+	h.buckets = make([]int64, bucketOf(math.MaxInt64)+1)
+	for _, sample := range h.samples {
+		h.buckets[bucketOf(sample)]++
+	}
+	h.samples = nil
+}
+
+// bucketOf returns the bucket for n. Small numbers have their own buckets, and larger ones are grouped by their leading
+// bits.
+func bucketOf(n int64) int {
+	shift := max(bits.Len64(uint64(n))-precisionBits-1, 0)
+	return shift<<precisionBits + int(n>>shift)
+}
+
+// bucketMidpoint returns the value in the middle of a bucket.
+func bucketMidpoint(bucket int) int64 {
+	shift := max(bucket>>precisionBits-1, 0)
+	return int64(bucket-shift<<precisionBits)<<shift + int64(1)<<shift/2
+}
+
+// times returns the summary.
+func (h *histogram) times() Times {
+	if h.count == 0 {
+		return Times{}
+	}
+	slices.Sort(h.samples)
+	return Times{
+		Count: h.count, Mean: duration(int64(h.total / float64(h.count))),
+		P50: duration(h.percentile(50)), P99: duration(h.percentile(99)), Most: duration(h.longest),
+	}
+}
+
+func (h *histogram) percentile(p int64) int64 {
+	rank := (h.count*p+99)/100 - 1 // nearest rank, counted from zero
+	if h.buckets == nil {
+		return h.samples[rank]
+	}
+	for bucket, number := range h.buckets {
+		if rank -= number; rank < 0 {
+			return min(bucketMidpoint(bucket), h.longest)
+		}
+	}
+	return h.longest
+}
+
+func duration(micros int64) time.Duration {
+	return time.Duration(min(micros, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond
+}
