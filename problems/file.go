@@ -41,7 +41,7 @@ func (w Webhook) Wants(p Problem) bool {
 }
 
 const (
-	maxRules    = 100 // metrics have a series for each
+	maxRules    = 100 // each rule has its own metric series
 	maxWebhooks = 100
 )
 
@@ -67,7 +67,7 @@ type reader struct {
 
 func (r *reader) rules(node *yaml.Node) error {
 	return r.Each(node, func(key, value *yaml.Node) error {
-		if !isWord(key.Value) {
+		if !isValidID(key.Value) {
 			return r.Errorf(key, `invalid rule name %q: use up to 63 lowercase letters, digits and "-", starting with a letter or digit`, key.Value)
 		}
 		i := slices.IndexFunc(r.Rules, func(rule Rule) bool { return rule.ID == key.Value })
@@ -90,34 +90,34 @@ func (r *reader) rules(node *yaml.Node) error {
 	})
 }
 
-// isWord reports whether a text can name a rule.
-func isWord(text string) bool {
+// isValidID reports whether text is a valid rule ID.
+func isValidID(text string) bool {
 	return text != "" && len(text) <= 63 && text[0] != '-' && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
-// rule reads a rule, of which some may be known.
+// rule reads a rule's fields into rule, which may already hold a default rule.
 func (r *reader) rule(key, node *yaml.Node, rule *Rule) error {
-	known := rule.When
-	common := r.adjustable(&rule.LongerThan, &rule.AtLeast, &rule.Severity, &rule.Off, &rule.Names)
+	original := rule.When
+	common := r.commonFields(&rule.LongerThan, &rule.AtLeast, &rule.Severity, &rule.Off, &rule.Names)
 	common["when"] = func(n *yaml.Node) error { return r.Choice(n, (*string)(&rule.When), conditions()) }
 	common["kinds"] = func(n *yaml.Node) error { return r.kinds(n, &rule.Kinds) }
-	var except *yaml.Node // what it can have depends on the condition
+	var except *yaml.Node // read last, because its valid fields depend on the condition
 	common["except"] = func(n *yaml.Node) error { except = n; return nil }
 	if err := r.Fields(node, common); err != nil {
 		return err
 	}
-	usual := usualOf(rule.When)
-	rule.LongerThan, rule.AtLeast = cmp.Or(rule.LongerThan, usual.LongerThan), cmp.Or(rule.AtLeast, usual.AtLeast)
+	defaults := defaultRule(rule.When)
+	rule.LongerThan, rule.AtLeast = cmp.Or(rule.LongerThan, defaults.LongerThan), cmp.Or(rule.AtLeast, defaults.AtLeast)
 	if len(rule.Kinds) == 0 {
-		rule.Kinds = usual.Kinds
+		rule.Kinds = defaults.Kinds
 	}
-	problem := rule.When.misfit(rule.LongerThan, rule.AtLeast)
+	problem := rule.When.thresholdProblem(rule.LongerThan, rule.AtLeast)
 	switch {
 	case rule.When == "":
 		return r.Errorf(key, `not a default rule, so the "when" field is required`)
-	case known != "" && known != rule.When:
-		return r.Errorf(key, "cannot change this rule's condition, which is %q; add a rule with a different name", known)
-	case len(rule.Kinds) > 0 && !rule.When.ofLocks():
+	case original != "" && original != rule.When:
+		return r.Errorf(key, "cannot change this rule's condition, which is %q; add a rule with a different name", original)
+	case len(rule.Kinds) > 0 && !rule.When.appliesToLocks():
 		return r.Errorf(key, `"kinds" applies only to the conditions held, waiting and lost`)
 	case problem != "":
 		return r.Errorf(key, "%s", problem)
@@ -127,8 +127,8 @@ func (r *reader) rule(key, node *yaml.Node, rule *Rule) error {
 	return nil
 }
 
-// usualOf is the default rule for a condition.
-func usualOf(when Condition) Rule {
+// defaultRule returns the default rule for a condition.
+func defaultRule(when Condition) Rule {
 	for _, rule := range Defaults() {
 		if rule.When == when {
 			return rule
@@ -144,8 +144,8 @@ func conditions() (all []string) {
 	return all
 }
 
-// misfit says which threshold a condition does not have, or "".
-func (c Condition) misfit(longer time.Duration, least int) string {
+// thresholdProblem describes a threshold that is set but does not apply to the condition, or returns "".
+func (c Condition) thresholdProblem(longer time.Duration, least int) string {
 	switch {
 	case longer != 0 && !c.timed():
 		return fmt.Sprintf(`"longer-than" does not apply to the condition %q`, c)
@@ -155,8 +155,8 @@ func (c Condition) misfit(longer time.Duration, least int) string {
 	return ""
 }
 
-// adjustable reads what both rules and exceptions have.
-func (r *reader) adjustable(longer *time.Duration, least *int, severity *Severity, off *bool, names *[]string) yamlfile.Fields {
+// commonFields returns the readers for the fields that rules and exceptions share.
+func (r *reader) commonFields(longer *time.Duration, least *int, severity *Severity, off *bool, names *[]string) yamlfile.Fields {
 	return yamlfile.Fields{
 		"longer-than": func(n *yaml.Node) error { return r.duration(n, longer) },
 		"at-least": func(n *yaml.Node) error {
@@ -182,13 +182,13 @@ func (r *reader) exceptions(node *yaml.Node, rule *Rule) error {
 	rule.Except = nil
 	return r.List(node, "each exception", func(item *yaml.Node) error {
 		e := Exception{}
-		if err := r.Fields(item, r.adjustable(&e.LongerThan, &e.AtLeast, &e.Severity, &e.Off, &e.Names)); err != nil {
+		if err := r.Fields(item, r.commonFields(&e.LongerThan, &e.AtLeast, &e.Severity, &e.Off, &e.Names)); err != nil {
 			return err
 		}
 		if len(e.Names) == 0 {
 			return r.Errorf(item, `each exception requires "names"`)
 		}
-		if problem := rule.When.misfit(e.LongerThan, e.AtLeast); problem != "" {
+		if problem := rule.When.thresholdProblem(e.LongerThan, e.AtLeast); problem != "" {
 			return r.Errorf(item, "%s", problem)
 		}
 		rule.Except = append(rule.Except, e)
@@ -252,7 +252,7 @@ func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 	return nil
 }
 
-// duration reads one such as 30m, 4h or 2d.
+// duration reads a duration such as 30m, 4h or 2d.
 func (r *reader) duration(node *yaml.Node, to *time.Duration) error {
 	d, ok := when.Duration(node.Value)
 	if !ok {

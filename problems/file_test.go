@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const changed = `# what is different here
+const sampleRules = `# what is different here
 rules:
   lock-held:
     longer-than: 2d
@@ -31,9 +31,9 @@ webhooks:
 console: https://locks.example.com/
 `
 
-func TestRead(t *testing.T) {
+func TestReadOverridesDefaults(t *testing.T) {
 	t.Parallel()
-	c, err := Read("rules.yml", []byte(changed))
+	c, err := Read("rules.yml", []byte(sampleRules))
 	require.NoError(t, err)
 	require.Equal(t, "https://locks.example.com/", c.Console)
 	require.Equal(t, []Webhook{{URLFile: "slack", Severity: Critical}}, c.Webhooks)
@@ -51,16 +51,16 @@ func TestRead(t *testing.T) {
 
 	again, err := Read("printed.yml", []byte(Format(c.Rules)))
 	require.NoError(t, err)
-	require.Equal(t, c.Rules, again.Rules, "what is printed can be read")
+	require.Equal(t, c.Rules, again.Rules, "Read accepts the output of Format")
 }
 
-// TestReadSaved reads what editors make of a file.
-func TestReadSaved(t *testing.T) {
+// TestReadAcceptsEditorEncodings checks byte order marks, CRLF, UTF-16 and empty files.
+func TestReadAcceptsEditorEncodings(t *testing.T) {
 	t.Parallel()
-	want, err := Read("", []byte(changed))
+	want, err := Read("", []byte(sampleRules))
 	require.NoError(t, err)
 	windows := ""
-	for _, r := range changed {
+	for _, r := range sampleRules {
 		if r == '\n' {
 			windows += "\r"
 		}
@@ -70,7 +70,7 @@ func TestReadSaved(t *testing.T) {
 	for _, unit := range utf16.Encode([]rune(windows)) {
 		wide = append(wide, byte(unit), byte(unit>>8))
 	}
-	for _, data := range [][]byte{[]byte("\uFEFF" + changed), []byte("\uFEFF" + windows), wide, []byte("---\n" + changed)} {
+	for _, data := range [][]byte{[]byte("\uFEFF" + sampleRules), []byte("\uFEFF" + windows), wide, []byte("---\n" + sampleRules)} {
 		c, err := Read("", data)
 		require.NoError(t, err)
 		require.Equal(t, want, c)
@@ -133,7 +133,7 @@ func TestValidate(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(changed)
+	f.Add(sampleRules)
 	f.Add("a: &a [*a]\nrules: *a")
 	f.Add("rules: &a\n  lock-held: *a")
 	f.Fuzz(func(t *testing.T, text string) {

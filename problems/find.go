@@ -12,21 +12,21 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A finding is that something meets the condition of a rule, at last from a moment on if it does not change.
+// A finding is a match of a rule's condition. It is a problem between from and until, unless the object changes first.
 type finding struct {
-	rule  Rule // as it is for the name
+	rule  Rule // with the exception for this name applied
 	kind  recipes.Kind
 	name  string
-	since time.Time // that which lasts; zero if that is not known
-	from  time.Time // when it becomes a problem; may be to come
-	until time.Time // when it is none any more; zero if that depends on changes
+	since time.Time // when the condition started; zero if unknown
+	from  time.Time // when the finding becomes a problem; may be in the future
+	until time.Time // when the problem expires; zero if only a change can resolve it
 	text  func() string
 }
 
-// problem is what was found.
+// problem converts the finding to a Problem.
 func (f finding) problem(source Source, now time.Time) Problem {
 	p := Problem{
-		ID: id(f.rule.ID, source.Name, f.kind, f.name), Rule: f.rule.ID, Severity: f.rule.Severity,
+		ID: problemID(f.rule.ID, source.Name, f.kind, f.name), Rule: f.rule.ID, Severity: f.rule.Severity,
 		Backend: source.Name, Engine: source.Engine, Kind: string(f.kind), Name: f.name,
 		Since: f.since.UTC(), Begun: f.from.UTC(), Text: f.text(),
 	}
@@ -51,14 +51,14 @@ func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Ti
 	return all
 }
 
-// lasting is the finding of what becomes a problem when it has lasted as long as the rule says.
-func (r Rule) lasting(since time.Time, text func() string) (finding, bool) {
+// afterThreshold returns a finding that becomes a problem r.LongerThan after since. It returns false if since is zero.
+func (r Rule) afterThreshold(since time.Time, text func() string) (finding, bool) {
 	return finding{since: since, from: since.Add(r.LongerThan), text: text}, !since.IsZero()
 }
 
-// find looks at an object without having seen it before.
+// find evaluates the conditions that depend only on an object's current state.
 func (r Rule) find(o recipes.Object) (f finding, ok bool) {
-	if !r.forKind(o.Kind) {
+	if !r.appliesToKind(o.Kind) {
 		return finding{}, false
 	}
 	r, ok = r.forName(o.Name)
@@ -68,23 +68,23 @@ func (r Rule) find(o recipes.Object) (f finding, ok bool) {
 	ok = false
 	switch r.When {
 	case Held:
-		f, ok = r.held(o)
+		f, ok = r.findHeld(o)
 	case Waiting:
-		f, ok = r.waiting(o)
+		f, ok = r.findWaiting(o)
 	case ItemWaiting, DeadLetters:
-		if s, is := o.State.(recipes.QueueState); is {
-			f, ok = r.queue(s)
+		if s, isQueue := o.State.(recipes.QueueState); isQueue {
+			f, ok = r.findQueue(s)
 		}
 	case JobFailed, JobLate:
-		if s, err := job.StateOf(o); err == nil { // else what is stored is not a job's
-			f, ok = r.job(s, o.HeldSince)
+		if s, err := job.StateOf(o); err == nil { // on error, the stored state is not a job's
+			f, ok = r.findJob(s, o.HeldSince)
 		}
 	}
 	f.rule, f.kind, f.name = r, o.Kind, o.Name
 	return f, ok
 }
 
-func (r Rule) held(o recipes.Object) (finding, bool) {
+func (r Rule) findHeld(o recipes.Object) (finding, bool) {
 	if o.Holding == 0 || len(o.HoldingSince) < o.Holding {
 		return finding{}, false
 	}
@@ -94,34 +94,34 @@ func (r Rule) held(o recipes.Object) (finding, bool) {
 			first = i
 		}
 	}
-	return r.lasting(o.HoldingSince[first], func() string {
-		return fmt.Sprintf("held for more than %s by %s", when.Text(r.LongerThan), who(o.Entries[first]))
+	return r.afterThreshold(o.HoldingSince[first], func() string {
+		return fmt.Sprintf("held for more than %s by %s", when.Text(r.LongerThan), ownerText(o.Entries[first]))
 	})
 }
 
-func (r Rule) waiting(o recipes.Object) (finding, bool) {
+func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
 	waiters := o.Waiters()
 	if len(waiters) == 0 {
 		return finding{}, false
 	}
 	first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) })
-	return r.lasting(first.Since, func() string {
-		text := fmt.Sprintf("%s has been waiting for more than %s", who(first), when.Text(r.LongerThan))
+	return r.afterThreshold(first.Since, func() string {
+		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), when.Text(r.LongerThan))
 		if o.Holding > 0 {
-			text += "; held by " + who(o.Entries[0])
+			text += "; held by " + ownerText(o.Entries[0])
 		}
 		return text
 	})
 }
 
-func (r Rule) queue(s recipes.QueueState) (finding, bool) {
+func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 	if r.When == DeadLetters {
 		dead := 0
-		for i := len(s.Items) - 1; i >= 0 && s.Items[i].Dead != ""; i-- { // they are the last
+		for i := len(s.Items) - 1; i >= 0 && s.Items[i].Dead != ""; i-- { // dead letters sort last
 			dead++
 		}
 		return finding{text: func() string {
-			return fmt.Sprintf("%s; latest reason: %s", count(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
+			return fmt.Sprintf("%s; latest reason: %s", pluralize(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
 		}}, dead > 0 && dead >= r.AtLeast
 	}
 	var oldest time.Time
@@ -134,7 +134,7 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 			oldest = since
 		}
 	}
-	return r.lasting(oldest, func() string {
+	return r.afterThreshold(oldest, func() string {
 		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", when.Text(r.LongerThan))
 		if s.Pause != nil {
 			text += "; the queue is " + clip(s.Pause.String())
@@ -143,14 +143,15 @@ func (r Rule) queue(s recipes.QueueState) (finding, bool) {
 	})
 }
 
-// job looks at a job. free is since when nobody holds it, if that was seen.
-func (r Rule) job(s job.State, free time.Time) (finding, bool) {
+// findJob evaluates JobLate or JobFailed. unheldSince is when the job lost its holder, or zero if that was not
+// observed.
+func (r Rule) findJob(s job.State, unheldSince time.Time) (finding, bool) {
 	if r.When == JobLate {
-		return r.lasting(s.Next, func() string {
-			text := "the run scheduled for " + moment(s.Next) + " has not started"
+		return r.afterThreshold(s.Next, func() string {
+			text := "the run scheduled for " + formatTime(s.Next) + " has not started"
 			switch {
 			case s.Running:
-				text += fmt.Sprintf(": the run scheduled for %s is still in progress", moment(s.Current.Tick))
+				text += fmt.Sprintf(": the run scheduled for %s is still in progress", formatTime(s.Current.Tick))
 			case s.Holder == nil:
 				text += ": no process is running the job"
 			}
@@ -158,12 +159,12 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 		})
 	}
 	if c := s.Current; c != nil && c.Outcome == job.Running && s.Holder == nil {
-		since := free
+		since := unheldSince
 		if since.IsZero() {
 			since = c.Started
 		}
-		return r.lasting(since, func() string {
-			return fmt.Sprintf("the process died during the run scheduled for %s, and no other process is running the job", moment(c.Tick))
+		return r.afterThreshold(since, func() string {
+			return fmt.Sprintf("the process died during the run scheduled for %s, and no other process is running the job", formatTime(c.Tick))
 		})
 	}
 	last := s.Last
@@ -171,7 +172,7 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 		return finding{}, false
 	}
 	text := func() string {
-		text := fmt.Sprintf("last run (scheduled for %s) %s", moment(last.Tick), last.Outcome)
+		text := fmt.Sprintf("last run (scheduled for %s) %s", formatTime(last.Tick), last.Outcome)
 		if last.Error != "" {
 			text += ": " + clip(last.Error)
 		}
@@ -180,36 +181,36 @@ func (r Rule) job(s job.State, free time.Time) (finding, bool) {
 	retried := s.Current != nil && s.Current.Tick.Equal(last.Tick)
 	switch {
 	case s.Completed.IsZero() && !retried:
-		return finding{since: last.Ended, from: last.Ended, text: text}, true // it has never worked
+		return finding{since: last.Ended, from: last.Ended, text: text}, true // the job has never succeeded
 	case !s.Completed.IsZero() && s.Owed.Before(last.Tick):
-		return r.lasting(s.Owed, text) // an earlier one has not been completed either
+		return r.afterThreshold(s.Owed, text) // an earlier tick did not complete either
 	}
-	return r.lasting(last.Ended, text)
+	return r.afterThreshold(last.Ended, text)
 }
 
-// vacant looks at an election that nobody has led since then.
-func (r Rule) vacant(o recipes.Object, since time.Time) (finding, bool) {
+// findLeaderless evaluates an election that has had no leader since the given time.
+func (r Rule) findLeaderless(o recipes.Object, since time.Time) (finding, bool) {
 	r, ok := r.forName(o.Name)
-	if !ok || !r.forKind(o.Kind) {
+	if !ok || !r.appliesToKind(o.Kind) {
 		return finding{}, false
 	}
-	f, ok := r.lasting(since, func() string {
+	f, ok := r.afterThreshold(since, func() string {
 		if len(o.Entries) == 0 {
 			return "no leader and no candidates"
 		}
-		return fmt.Sprintf("no leader: %s is the first of %s but has not taken over", who(o.Entries[0]), count(len(o.Entries), "candidate"))
+		return fmt.Sprintf("no leader: %s is the first of %s but has not taken over", ownerText(o.Entries[0]), pluralize(len(o.Entries), "candidate"))
 	})
 	f.rule, f.kind, f.name = r, o.Kind, o.Name
 	return f, ok
 }
 
-// missing looks at an election or a job that is to exist, and has not since then.
-func (r Rule) missing(o recipes.Object, since time.Time, seen bool) (finding, bool) {
+// findMissing evaluates an expected election or job that has been missing since the given time.
+func (r Rule) findMissing(o recipes.Object, since time.Time, seen bool) (finding, bool) {
 	r, ok := r.forName(o.Name)
-	if !ok || !r.forKind(o.Kind) {
+	if !ok || !r.appliesToKind(o.Kind) {
 		return finding{}, false
 	}
-	f, ok := r.lasting(since, func() string {
+	f, ok := r.afterThreshold(since, func() string {
 		switch {
 		case !seen:
 			return "expected to exist, but has never been observed"
@@ -222,9 +223,9 @@ func (r Rule) missing(o recipes.Object, since time.Time, seen bool) (finding, bo
 	return f, ok
 }
 
-// lost looks at the latest hold that was lost; nil is none.
-func (r Rule) lost(h *recipes.HoldRecord) (finding, bool) {
-	if h == nil || !r.forKind(h.Kind) {
+// findLost evaluates an object's most recently lost hold, which is nil if there is none.
+func (r Rule) findLost(h *recipes.HoldRecord) (finding, bool) {
+	if h == nil || !r.appliesToKind(h.Kind) {
 		return finding{}, false
 	}
 	at := h.Ended.At
@@ -232,47 +233,47 @@ func (r Rule) lost(h *recipes.HoldRecord) (finding, bool) {
 	return finding{
 		rule: r, kind: h.Kind, name: h.Name, since: at, from: at, until: at.Add(LostFor),
 		text: func() string {
-			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), ended(h.Ended))
+			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), describeEnd(h.Ended))
 		},
 	}, ok
 }
 
-// ended describes the end of a session, with bounds if no process observed it.
-func ended(m recipes.Moment) string {
+// describeEnd describes when a session ended, with bounds if no process observed it.
+func describeEnd(m recipes.Moment) string {
 	switch {
 	case m.Exact():
-		return "ended at " + moment(m.At)
+		return "ended at " + formatTime(m.At)
 	case m.After.Unix() <= 0: // there is no lower bound
-		return "ended before " + moment(m.At)
+		return "ended before " + formatTime(m.At)
 	}
-	return "ended between " + moment(m.After) + " and " + moment(m.At)
+	return "ended between " + formatTime(m.After) + " and " + formatTime(m.At)
 }
 
-// away looks at a backend that can't be reached since then; a zero time is one that can.
-func (r Rule) away(backend string, since time.Time, problem string) (finding, bool) {
+// findUnreachable evaluates a backend that has been unreachable since the given time, which is zero if it is reachable.
+func (r Rule) findUnreachable(backend string, since time.Time, reason string) (finding, bool) {
 	r, ok := r.forName(backend)
 	if !ok || since.IsZero() {
 		return finding{}, false
 	}
-	f, ok := r.lasting(since, func() string { return "unreachable: " + clip(problem) })
+	f, ok := r.afterThreshold(since, func() string { return "unreachable: " + clip(reason) })
 	f.rule = r
 	return f, ok
 }
 
-func led(o recipes.Object) bool {
+func hasLeader(o recipes.Object) bool {
 	_, ok := election.LeaderOf(o)
 	return ok
 }
 
-// who is the owner of an entry.
-func who(e recipes.Entry) string {
+// ownerText describes the owner of an entry.
+func ownerText(e recipes.Entry) string {
 	if e.Kind == "" {
 		return "another program"
 	}
 	return clip(e.Owner.String())
 }
 
-const maxText = 200 // characters of a text that another process wrote
+const maxText = 200 // maximum characters of text from another process
 
 func clip(text string) string {
 	text = strings.ToValidUTF8(text[:min(len(text), 4*maxText)], "\uFFFD")
@@ -282,9 +283,9 @@ func clip(text string) string {
 	return text
 }
 
-func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func count(n int, noun string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

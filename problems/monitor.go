@@ -8,13 +8,14 @@ import (
 )
 
 const (
-	// settle is for how long a problem must not have been seen until it is over, so that what comes and goes is one.
-	settle = time.Minute
-	// desertedFor is how long an election without any candidate counts: one that somebody has ended for good can look
-	// the same.
-	desertedFor = 24 * time.Hour
-	// maxDeserted bounds how many of these are remembered.
-	maxDeserted = 1000
+	// resolveDelay is how long a condition must stay clear before its problem is resolved, so that a flapping condition
+	// counts as one problem.
+	resolveDelay = time.Minute
+	// abandonedFor is how long an election without candidates is reported. The limit exists because such an election
+	// cannot be distinguished from one that was retired on purpose.
+	abandonedFor = 24 * time.Hour
+	// maxAbandoned limits the number of abandoned elections that a monitor remembers.
+	maxAbandoned = 1000
 )
 
 // A Source identifies the backend on which a problem occurs.
@@ -36,97 +37,97 @@ type Change struct {
 // small amount of state for each existing object. It uses wall-clock time, because it compares timestamps
 // that other processes have written. A Monitor is not safe for concurrent use.
 type Monitor struct {
-	rules    []Rule
-	places   map[string]*place
-	due      dueHeap
-	news     []Change
-	found    map[*problem]bool // all that go on, or were seen lately
-	revision uint64            // of Problems
-	round    int               // of Resync
-	deserted int               // elections, see place.deserted
-	expected map[string]*place // what is to exist, by the keys of the objects: see Expect
-	away     map[string]bool   // the names of the backends that can't be reached
+	rules       []Rule
+	states      map[string]*objectState
+	due         dueHeap
+	changes     []Change
+	tracked     map[*trackedProblem]bool // all active and resolving problems
+	revision    uint64                   // see Revision
+	round       int                      // number of calls to Resync
+	abandoned   int                      // number of abandoned elections; see objectState.abandoned
+	expected    map[string]*objectState  // objects that must exist, by object key; see Expect
+	unreachable map[string]bool          // names of the unreachable backends
 
-	unobserved map[*place]recipes.Moment // vacancies that began while the monitor was not watching, see Undecided
+	unobserved map[*objectState]recipes.Moment // vacancies whose start was not observed; see Undecided
 }
 
-// A place is what is known of one object, or of a backend.
-type place struct {
+// An objectState is the monitor's state for one object, or for a backend.
+type objectState struct {
 	key    string
 	source Source
 	object recipes.Object
-	round  int // in which it was told of last
-	open   map[string]*problem
+	round  int                        // the Resync round in which the object was last reported
+	open   map[string]*trackedProblem // by rule ID
 
-	stale    bool                // it may have changed since, and is judged again when that is known
-	led      bool                // somebody has led it while the monitor looked
-	resigned bool                // who has done so last has given up by itself
-	token    uint64              // of that one
-	vacant   time.Time           // since when nobody leads, or of others, since when there is nothing; zero while there is
-	lost     *recipes.HoldRecord // the latest within LostFor
-	outage   *outage             // nil if the backend is there, or this is none
-	expected recipes.Kind        // which a rule says that is to exist here; "" for nothing
-	seen     bool                // it was there
+	stale       bool                // object may be out of date, so evaluation is suspended
+	hadLeader   bool                // the election is known to have had a leader
+	resigned    bool                // the last leader's term was ended deliberately
+	token       uint64              // the last leader's fencing token
+	vacantSince time.Time           // when the election lost its leader, or another object disappeared; else zero
+	lost        *recipes.HoldRecord // the most recent hold that was lost within LostFor
+	outage      *outage             // nil unless this is an unreachable backend
+	expected    recipes.Kind        // the kind of object that a rule expects here, or ""
+	seen        bool                // the object has existed
 
-	next  time.Time // when it is to be looked at again
-	index int       // in the heap, or -1
+	next  time.Time // when the next evaluation is due
+	index int       // position in Monitor.due, or -1
 }
 
-// An outage is that a backend can't be reached.
+// An outage is a period in which a backend is unreachable.
 type outage struct {
-	since   time.Time
-	problem string // why
+	since  time.Time
+	reason string
 }
 
-// A problem goes on, or was seen lately.
-type problem struct {
+// A trackedProblem is a problem that is active, or has cleared less than resolveDelay ago.
+type trackedProblem struct {
 	Problem
-	unseen time.Time // since when it is not seen; zero while it is
+	clearedAt time.Time // when the condition cleared; zero while it is active
 }
 
 // NewMonitor returns a Monitor that applies the given rules.
 func NewMonitor(rules []Rule) *Monitor {
 	return &Monitor{
-		rules: rules, places: map[string]*place{}, found: map[*problem]bool{}, expected: map[string]*place{}, away: map[string]bool{},
-		unobserved: map[*place]recipes.Moment{},
+		rules: rules, states: map[string]*objectState{}, tracked: map[*trackedProblem]bool{},
+		expected: map[string]*objectState{}, unreachable: map[string]bool{}, unobserved: map[*objectState]recipes.Moment{},
 	}
 }
 
-func (m *Monitor) place(source Source, key string) *place {
+func (m *Monitor) stateFor(source Source, key string) *objectState {
 	key = source.Name + "\x00" + key
-	p := m.places[key]
-	if p == nil {
-		p = &place{key: key, source: source, index: -1}
-		m.places[key] = p
+	s := m.states[key]
+	if s == nil {
+		s = &objectState{key: key, source: source, index: -1}
+		m.states[key] = s
 	}
-	return p
+	return s
 }
 
 // Object informs the monitor of an object's current state, or that the object is gone. If stale is true, the
 // state may be out of date, and the object's problems neither start nor resolve until it is reported again.
 func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.Time) {
-	p := m.place(source, o.Key())
-	m.note(p, func() {
-		unknown := p.stale
-		p.object, p.stale, p.round, p.seen = o, stale, m.round, p.seen || !o.Gone()
+	s := m.stateFor(source, o.Key())
+	m.update(s, func() {
+		wasStale := s.stale
+		s.object, s.stale, s.round, s.seen = o, stale, m.round, s.seen || !o.Gone()
 		switch {
 		case stale:
 		case o.Kind != recipes.KindElection && !o.Gone():
-			p.vacant = time.Time{}
-		case led(o):
-			if leader := o.Entries[0]; !p.led || leader.Token > p.token { // its end may have been told before
-				p.led, p.token, p.resigned = true, leader.Token, false
+			s.vacantSince = time.Time{}
+		case hasLeader(o):
+			if leader := o.Entries[0]; !s.hadLeader || leader.Token > s.token { // Ended may have come first
+				s.hadLeader, s.token, s.resigned = true, leader.Token, false
 			}
-			p.vacant = time.Time{}
-		case p.vacant.IsZero() || unknown && len(p.open) == 0: // somebody may have led in between
-			p.vacant = now
+			s.vacantSince = time.Time{}
+		case s.vacantSince.IsZero() || wasStale && len(s.open) == 0: // a leader may have come and gone
+			s.vacantSince = now
 		}
 	})
-	if e := m.expected[o.Key()]; e != nil && e != p && e.object.Gone() && !o.Gone() { // it is to exist on one backend
-		m.expected[o.Key()], p.expected, e.expected = p, e.expected, ""
-		m.judge(e, now)
+	if e := m.expected[o.Key()]; e != nil && e != s && e.object.Gone() && !o.Gone() { // one backend is enough
+		m.expected[o.Key()], s.expected, e.expected = s, e.expected, ""
+		m.evaluate(e, now)
 	}
-	m.judge(p, now)
+	m.evaluate(s, now)
 }
 
 // Expect makes the monitor report a missing election or job whose exact name appears in a rule, even if the
@@ -142,23 +143,23 @@ func (m *Monitor) Expect(home Source, now time.Time) {
 			if rule.When == JobLate {
 				o.Kind = recipes.KindJob
 			}
-			p := m.anywhere(o.Key())
-			if p == nil {
-				p = m.place(home, o.Key())
-				p.object, p.vacant = o, now
-				m.unobserved[p] = recipes.Moment{At: now}
+			s := m.findOnAnyBackend(o.Key())
+			if s == nil {
+				s = m.stateFor(home, o.Key())
+				s.object, s.vacantSince = o, now
+				m.unobserved[s] = recipes.Moment{At: now}
 			}
-			p.expected, m.expected[o.Key()] = o.Kind, p
-			m.judge(p, now)
+			s.expected, m.expected[o.Key()] = o.Kind, s
+			m.evaluate(s, now)
 		}
 	}
 }
 
-// anywhere returns the place of an object on the backend that has it, or had it lately; nil if none has.
-func (m *Monitor) anywhere(key string) (found *place) {
-	for _, p := range m.places {
-		if p.object.Name != "" && p.object.Key() == key && (found == nil || !p.object.Gone()) {
-			found = p
+// findOnAnyBackend returns an object's state on a backend where it exists or recently existed, or nil if there is none.
+func (m *Monitor) findOnAnyBackend(key string) (found *objectState) {
+	for _, s := range m.states {
+		if s.object.Name != "" && s.object.Key() == key && (found == nil || !s.object.Gone()) {
+			found = s
 		}
 	}
 	return found
@@ -168,24 +169,24 @@ func (m *Monitor) anywhere(key string) (found *place) {
 // from the history. Call it after reporting the existing objects.
 func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 	o := recipes.Object{Kind: h.Kind, Name: h.Name}
-	if known := m.places[source.Name+"\x00"+o.Key()]; h.Kind != recipes.KindElection || known != nil && (known.led || !known.object.Gone()) {
+	if known := m.states[source.Name+"\x00"+o.Key()]; h.Kind != recipes.KindElection || known != nil && (known.hadLeader || !known.object.Gone()) {
 		return
 	}
-	p := m.place(source, o.Key())
-	m.note(p, func() {
-		p.object, p.led, p.seen, p.token, p.vacant = o, true, true, h.Token, now
-		p.resigned = h.End == recipes.EndReleased || h.End == recipes.EndBroken
+	s := m.stateFor(source, o.Key())
+	m.update(s, func() {
+		s.object, s.hadLeader, s.seen, s.token, s.vacantSince = o, true, true, h.Token, now
+		s.resigned = h.End == recipes.EndReleased || h.End == recipes.EndBroken
 		if at := h.Ended.At; !at.IsZero() && at.Before(now) {
-			p.vacant = at
+			s.vacantSince = at
 		}
 	})
-	switch delete(m.unobserved, p); {
+	switch delete(m.unobserved, s); {
 	case h.Ended.IsZero():
-		m.unobserved[p] = recipes.Moment{At: p.vacant, After: h.Granted.At}
+		m.unobserved[s] = recipes.Moment{At: s.vacantSince, After: h.Granted.At}
 	case !h.Ended.Exact():
-		m.unobserved[p] = recipes.Moment{At: p.vacant, After: h.Ended.After}
+		m.unobserved[s] = recipes.Moment{At: s.vacantSince, After: h.Ended.After}
 	}
-	m.judge(p, now)
+	m.evaluate(s, now)
 }
 
 // RememberLoss informs the monitor of a hold that ended before the monitor was watching. It ignores the hold
@@ -194,17 +195,17 @@ func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Tim
 	if !Relevant(h) || h.End != recipes.EndSession {
 		return
 	}
-	p := m.place(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
-	if p.lost == nil || p.lost.ID != h.ID && h.Ended.At.After(p.lost.Ended.At) {
-		p.lost = &h
+	s := m.stateFor(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
+	if s.lost == nil || s.lost.ID != h.ID && h.Ended.At.After(s.lost.Ended.At) {
+		s.lost = &h
 	}
-	m.judge(p, now)
+	m.evaluate(s, now)
 }
 
 // Subject returns the object that a problem is about, as it was last reported to the monitor. It returns the
 // zero Object if the monitor does not know the object.
 func (m *Monitor) Subject(p Problem) recipes.Object {
-	if known := m.places[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]; known != nil {
+	if known := m.states[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]; known != nil {
 		return known.object
 	}
 	return recipes.Object{}
@@ -215,53 +216,55 @@ func (m *Monitor) Subject(p Problem) recipes.Object {
 func (m *Monitor) Resync(now time.Time, report func()) {
 	m.round++
 	report()
-	for _, p := range m.places {
-		if p.round != m.round && !p.object.Gone() {
-			m.Object(p.source, recipes.Object{Kind: p.object.Kind, Name: p.object.Name}, false, now)
+	for _, s := range m.states {
+		if s.round != m.round && !s.object.Gone() {
+			m.Object(s.source, recipes.Object{Kind: s.object.Kind, Name: s.object.Name}, false, now)
 		}
 	}
 }
 
-// note changes what is known of a place, within the bounds of what is remembered of elections.
-func (m *Monitor) note(p *place, change func()) {
-	before := p.deserted()
+// update calls change to modify s, and maintains the count of abandoned elections. At maxAbandoned, it forgets that a
+// newly abandoned election had a leader.
+func (m *Monitor) update(s *objectState, change func()) {
+	before := s.abandoned()
 	change()
-	switch after := p.deserted(); {
+	switch after := s.abandoned(); {
 	case before && !after:
-		m.deserted--
-	case after && !before && m.deserted == maxDeserted:
-		p.led = false
+		m.abandoned--
+	case after && !before && m.abandoned == maxAbandoned:
+		s.hadLeader = false
 	case after && !before:
-		m.deserted++
+		m.abandoned++
 	}
 }
 
-// deserted reports whether it is an election that had a leader, and has nobody any more for a reason that is not known.
-func (p *place) deserted() bool { return p.led && !p.resigned && p.object.Gone() }
+// abandoned reports whether s is an election that had a leader and has no candidates left, although the leader is not
+// known to have resigned.
+func (s *objectState) abandoned() bool { return s.hadLeader && !s.resigned && s.object.Gone() }
 
 // Backend informs the monitor whether a backend is reachable. For an unreachable backend, away is the start of
 // the outage and problem is the reason. For a reachable backend, away is the zero time.
 func (m *Monitor) Backend(source Source, away time.Time, problem string, now time.Time) {
-	p := m.place(source, "")
-	p.outage = nil
+	s := m.stateFor(source, "")
+	s.outage = nil
 	if !away.IsZero() {
-		p.outage = &outage{away, problem}
+		s.outage = &outage{away, problem}
 	}
-	m.judge(p, now)
-	if m.away[source.Name] == !away.IsZero() {
+	m.evaluate(s, now)
+	if m.unreachable[source.Name] == !away.IsZero() {
 		return
 	}
-	if delete(m.away, source.Name); !away.IsZero() {
-		m.away[source.Name] = true
+	if delete(m.unreachable, source.Name); !away.IsZero() {
+		m.unreachable[source.Name] = true
 	}
 	for _, e := range m.expected {
 		if !e.object.Gone() {
 			continue
 		}
-		if e.stale = len(m.away) > 0; !e.stale && len(e.open) == 0 { // it may have been there in between
-			e.vacant = now
+		if e.stale = len(m.unreachable) > 0; !e.stale && len(e.open) == 0 { // may have existed during the outage
+			e.vacantSince = now
 		}
-		m.judge(e, now)
+		m.evaluate(e, now)
 	}
 }
 
@@ -278,19 +281,19 @@ func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 	if !Relevant(h) {
 		return
 	}
-	p := m.place(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
+	s := m.stateFor(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
 	if h.End == recipes.EndSession {
-		p.lost = &h
+		s.lost = &h
 	}
-	if h.Kind == recipes.KindElection && h.Token >= p.token {
-		m.note(p, func() {
-			p.led, p.token, p.resigned = true, h.Token, h.End != recipes.EndSession
-			if p.object.Name == "" { // it was quick
-				p.object, p.vacant = recipes.Object{Kind: h.Kind, Name: h.Name}, now
+	if h.Kind == recipes.KindElection && h.Token >= s.token {
+		m.update(s, func() {
+			s.hadLeader, s.token, s.resigned = true, h.Token, h.End != recipes.EndSession
+			if s.object.Name == "" { // the term ended before the election was observed
+				s.object, s.vacantSince = recipes.Object{Kind: h.Kind, Name: h.Name}, now
 			}
 		})
 	}
-	m.judge(p, now)
+	m.evaluate(s, now)
 }
 
 // Next returns the time at which [Monitor.Advance] should next be called, assuming that nothing changes
@@ -306,18 +309,18 @@ func (m *Monitor) Next() (at time.Time, ok bool) {
 // since the previous call.
 func (m *Monitor) Advance(now time.Time) []Change {
 	for len(m.due) > 0 && !m.due[0].next.After(now) {
-		m.judge(m.due[0], now)
+		m.evaluate(m.due[0], now)
 	}
-	news := m.news
-	m.news = nil
-	return news
+	changes := m.changes
+	m.changes = nil
+	return changes
 }
 
 // Problems returns the current problems, ordered as by [Sort].
 func (m *Monitor) Problems() []Problem {
 	all := []Problem{}
-	for open := range m.found {
-		if open.unseen.IsZero() {
+	for open := range m.tracked {
+		if open.clearedAt.IsZero() {
 			all = append(all, open.Problem)
 		}
 	}
@@ -330,11 +333,11 @@ func (m *Monitor) Problems() []Problem {
 // rule's threshold, but the monitor has not observed it for that long.
 func (m *Monitor) Undecided(now time.Time) []Problem {
 	var all []Problem
-	for p, began := range m.unobserved {
+	for s, began := range m.unobserved {
 		for _, rule := range m.rules {
-			f, ok := p.find(rule)
-			if ok && f.since.Equal(began.At) && p.open[rule.ID] == nil && !began.After.Add(f.rule.LongerThan).After(now) {
-				all = append(all, f.problem(p.source, now))
+			f, ok := s.find(rule)
+			if ok && f.since.Equal(began.At) && s.open[rule.ID] == nil && !began.After.Add(f.rule.LongerThan).After(now) {
+				all = append(all, f.problem(s.source, now))
 			}
 		}
 	}
@@ -345,47 +348,48 @@ func (m *Monitor) Undecided(now time.Time) []Problem {
 // Revision returns a number that changes whenever the result of [Monitor.Problems] changes.
 func (m *Monitor) Revision() uint64 { return m.revision }
 
-// judge holds a place against all rules, and notes when to do so again.
-func (m *Monitor) judge(p *place, now time.Time) {
-	now = now.Round(0) // the wall clock alone
-	p.next = time.Time{}
-	again := func(at time.Time) {
-		if at.After(now) && (p.next.IsZero() || at.Before(p.next)) {
-			p.next = at
+// evaluate applies all rules to s and schedules its next evaluation.
+func (m *Monitor) evaluate(s *objectState, now time.Time) {
+	now = now.Round(0) // strip the monotonic reading
+	s.next = time.Time{}
+	recheckAt := func(at time.Time) {
+		if at.After(now) && (s.next.IsZero() || at.Before(s.next)) {
+			s.next = at
 		}
 	}
 	for _, rule := range m.rules {
-		if p.stale {
+		if s.stale {
 			break
 		}
-		f, met := p.find(rule)
+		f, met := s.find(rule)
 		if met {
-			again(f.from)
-			again(f.until)
+			recheckAt(f.from)
+			recheckAt(f.until)
 			met = !f.from.After(now) && (f.until.IsZero() || f.until.After(now))
 		}
-		open := p.open[rule.ID]
+		open := s.open[rule.ID]
 		switch {
 		case met:
-			m.see(p, f, now)
+			m.raise(s, f, now)
 		case open == nil:
-		case open.unseen.IsZero():
-			open.unseen = now
+		case open.clearedAt.IsZero():
+			open.clearedAt = now
 			m.revision++
-			again(now.Add(settle))
-		case open.unseen.Add(settle).After(now):
-			again(open.unseen.Add(settle))
+			recheckAt(now.Add(resolveDelay))
+		case open.clearedAt.Add(resolveDelay).After(now):
+			recheckAt(open.clearedAt.Add(resolveDelay))
 		default:
-			delete(p.open, rule.ID)
-			delete(m.found, open)
-			m.news = append(m.news, Change{open.Problem, open.unseen})
+			delete(s.open, rule.ID)
+			delete(m.tracked, open)
+			m.changes = append(m.changes, Change{open.Problem, open.clearedAt})
 		}
 	}
-	m.schedule(p, now)
+	m.schedule(s, now)
 }
 
-// find is whether a place meets a rule, at last from a moment on. What others have stored can't end the monitor.
-func (p *place) find(rule Rule) (f finding, ok bool) {
+// find evaluates one rule. It recovers from panics, so that malformed data from another program cannot crash the
+// monitor.
+func (s *objectState) find(rule Rule) (f finding, ok bool) {
 	defer func() {
 		if recover() != nil {
 			f, ok = finding{}, false
@@ -393,83 +397,83 @@ func (p *place) find(rule Rule) (f finding, ok bool) {
 	}()
 	switch {
 	case rule.When == BackendAway:
-		if p.outage == nil {
+		if s.outage == nil {
 			return finding{}, false
 		}
-		return rule.away(p.source.Name, p.outage.since, p.outage.problem)
+		return rule.findUnreachable(s.source.Name, s.outage.since, s.outage.reason)
 	case rule.When == Lost:
-		return rule.lost(p.lost)
-	case p.object.Name == "":
+		return rule.findLost(s.lost)
+	case s.object.Name == "":
 		return finding{}, false
-	case p.expected != "" && p.object.Gone() && rule.expects(p.object.Name):
-		return rule.missing(recipes.Object{Kind: p.expected, Name: p.object.Name}, p.vacant, p.seen)
+	case s.expected != "" && s.object.Gone() && rule.expects(s.object.Name):
+		return rule.findMissing(recipes.Object{Kind: s.expected, Name: s.object.Name}, s.vacantSince, s.seen)
 	case rule.When != Leaderless:
-		return rule.find(p.object)
-	case p.vacant.IsZero() || p.object.Gone() && !p.deserted():
+		return rule.find(s.object)
+	case s.vacantSince.IsZero() || s.object.Gone() && !s.abandoned():
 		return finding{}, false
 	}
-	f, ok = rule.vacant(p.object, p.vacant)
-	if p.object.Gone() {
-		f.until = p.vacant.Add(desertedFor)
+	f, ok = rule.findLeaderless(s.object, s.vacantSince)
+	if s.object.Gone() {
+		f.until = s.vacantSince.Add(abandonedFor)
 	}
 	return f, ok
 }
 
-// see notes that a problem is there.
-func (m *Monitor) see(p *place, f finding, now time.Time) {
-	found := f.problem(p.source, now)
-	if open := p.open[found.Rule]; open != nil {
-		if !open.unseen.IsZero() || !open.Since.Equal(found.Since) || open.Text != found.Text {
+// raise starts a problem for a finding, or updates the existing one.
+func (m *Monitor) raise(s *objectState, f finding, now time.Time) {
+	found := f.problem(s.source, now)
+	if open := s.open[found.Rule]; open != nil {
+		if !open.clearedAt.IsZero() || !open.Since.Equal(found.Since) || open.Text != found.Text {
 			m.revision++
 		}
-		open.unseen, open.Since, open.Text = time.Time{}, found.Since, found.Text // it can have another holder or waiter now
+		open.clearedAt, open.Since, open.Text = time.Time{}, found.Since, found.Text // may be a new holder or waiter
 		return
 	}
 	m.revision++
-	if p.open == nil {
-		p.open = map[string]*problem{}
+	if s.open == nil {
+		s.open = map[string]*trackedProblem{}
 	}
-	open := &problem{Problem: found}
-	p.open[found.Rule], m.found[open] = open, true
-	m.news = append(m.news, Change{Problem: found})
+	open := &trackedProblem{Problem: found}
+	s.open[found.Rule], m.tracked[open] = open, true
+	m.changes = append(m.changes, Change{Problem: found})
 }
 
-// schedule has Advance look at a place again in time, and forgets one of which there is nothing to know.
-func (m *Monitor) schedule(p *place, now time.Time) {
-	if p.led && p.object.Gone() {
-		until := p.vacant.Add(desertedFor)
-		if p.resigned { // a picture from before can still come
-			until = p.vacant.Add(settle)
+// schedule updates the position of s in the due heap. It drops expired state, and forgets s if nothing is left.
+func (m *Monitor) schedule(s *objectState, now time.Time) {
+	if s.hadLeader && s.object.Gone() {
+		until := s.vacantSince.Add(abandonedFor)
+		if s.resigned { // wait only for an older snapshot that may still arrive
+			until = s.vacantSince.Add(resolveDelay)
 		}
 		if !until.After(now) {
-			m.note(p, func() { p.led = false })
-		} else if p.next.IsZero() { // no rule looks at it
-			p.next = until
+			m.update(s, func() { s.hadLeader = false })
+		} else if s.next.IsZero() { // no rule has scheduled an evaluation
+			s.next = until
 		}
 	}
-	if began, ok := m.unobserved[p]; ok && (!began.At.Equal(p.vacant) || !p.object.Gone() || !p.deserted() && p.expected == "") {
-		delete(m.unobserved, p)
+	if began, ok := m.unobserved[s]; ok && (!began.At.Equal(s.vacantSince) || !s.object.Gone() || !s.abandoned() && s.expected == "") {
+		delete(m.unobserved, s)
 	}
-	if p.lost != nil && !p.lost.Ended.At.Add(LostFor).After(now) {
-		p.lost = nil
+	if s.lost != nil && !s.lost.Ended.At.Add(LostFor).After(now) {
+		s.lost = nil
 	}
-	p.next = p.next.Round(0) // so that all in the heap compare
+	s.next = s.next.Round(0) // all times in the heap must use the wall clock
 	switch {
-	case p.next.IsZero() && p.index >= 0:
-		heap.Remove(&m.due, p.index)
-	case p.next.IsZero():
-	case p.index >= 0:
-		heap.Fix(&m.due, p.index)
+	case s.next.IsZero() && s.index >= 0:
+		heap.Remove(&m.due, s.index)
+	case s.next.IsZero():
+	case s.index >= 0:
+		heap.Fix(&m.due, s.index)
 	default:
-		heap.Push(&m.due, p)
+		heap.Push(&m.due, s)
 	}
-	if p.index < 0 && len(p.open) == 0 && p.object.Gone() && p.outage == nil && p.expected == "" {
-		delete(m.places, p.key)
+	if s.index < 0 && len(s.open) == 0 && s.object.Gone() && s.outage == nil && s.expected == "" {
+		delete(m.states, s.key)
 	}
 }
 
-// dueHeap has the place in front that is to be looked at first.
-type dueHeap []*place
+// A dueHeap is a min-heap of object states, ordered by the time of their next evaluation.
+type dueHeap []*objectState
 
 func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].next.Before(h[j].next) }
@@ -480,17 +484,17 @@ func (h dueHeap) Swap(i, j int) {
 
 // Push implements heap.Interface.
 func (h *dueHeap) Push(x any) {
-	p := x.(*place)
-	p.index = len(*h)
-	*h = append(*h, p)
+	s := x.(*objectState)
+	s.index = len(*h)
+	*h = append(*h, s)
 }
 
 // Pop implements heap.Interface.
 func (h *dueHeap) Pop() any {
 	last := len(*h) - 1
-	p := (*h)[last]
+	s := (*h)[last]
 	(*h)[last] = nil
 	*h = (*h)[:last]
-	p.index = -1
-	return p
+	s.index = -1
+	return s
 }

@@ -22,7 +22,7 @@ func entry(id string, by recipes.Owner, since time.Time) recipes.Entry {
 	return recipes.Entry{ID: id, Session: "s" + id, Kind: recipes.KindMutex, Owner: by, Since: since}
 }
 
-// lock is one that the first of the entries holds since it came.
+// lock returns a lock whose first entry has held it since joining the queue.
 func lock(kind recipes.Kind, name string, entries ...recipes.Entry) recipes.Object {
 	o := recipes.Object{Kind: kind, Name: name, Entries: entries, Holding: min(1, len(entries))}
 	if len(entries) > 0 {
@@ -31,80 +31,81 @@ func lock(kind recipes.Kind, name string, entries ...recipes.Entry) recipes.Obje
 	return o
 }
 
-func leads(e recipes.Entry) recipes.Entry {
+func asLeader(e recipes.Entry) recipes.Entry {
 	e.Kind = recipes.KindElection
 	e.Published = json.RawMessage(`{"lead":{"term":"1","value":"x","since":"2026-03-01T03:00:00Z"}}`)
 	return e
 }
 
 func texts(all []Problem) []string {
-	said := []string{}
+	lines := []string{}
 	for _, p := range all {
-		said = append(said, fmt.Sprintf("%s %s: %s", p.Rule, p.Name, p.Text))
+		lines = append(lines, fmt.Sprintf("%s %s: %s", p.Rule, p.Name, p.Text))
 	}
-	return said
+	return lines
 }
 
-// A clock moves a monitor through time.
-type clock struct {
+// A simulation runs a monitor with a fake clock.
+type simulation struct {
 	*Monitor
 	now time.Time
 }
 
-func newClock(rules []Rule) *clock { return &clock{NewMonitor(rules), start} }
+func newSimulation(rules []Rule) *simulation { return &simulation{NewMonitor(rules), start} }
 
-func (c *clock) object(o recipes.Object) { c.Object(etcd, o, false, c.now) }
+func (c *simulation) object(o recipes.Object) { c.Object(etcd, o, false, c.now) }
 
-// until says what begins and ends up to a moment, and when.
-func (c *clock) until(after time.Duration) (said []string) {
-	said = []string{}
-	tell := func(changes []Change) {
+// runUntil advances the clock to the given offset from start. It returns the problems that began or ended, with their
+// times.
+func (c *simulation) runUntil(after time.Duration) (events []string) {
+	events = []string{}
+	collect := func(changes []Change) {
 		for _, change := range changes {
 			word := "begins"
 			if !change.Over.IsZero() {
 				word = "is over"
 			}
-			said = append(said, fmt.Sprintf("%s %s %s at %v", change.Problem.Rule, change.Problem.Name, word, c.now.Sub(start)))
+			events = append(events, fmt.Sprintf("%s %s %s at %v", change.Problem.Rule, change.Problem.Name, word, c.now.Sub(start)))
 		}
 	}
-	tell(c.Advance(c.now))
+	collect(c.Advance(c.now))
 	for at, ok := c.Next(); ok && !at.After(start.Add(after)); at, ok = c.Next() {
 		c.now = at
-		tell(c.Advance(c.now))
+		collect(c.Advance(c.now))
 	}
 	c.now = start.Add(after)
-	return said
+	return events
 }
 
-func TestMonitorTellsOnce(t *testing.T) {
+func TestMonitorReportsFlappingProblemOnce(t *testing.T) {
 	t.Parallel()
-	c := newClock(Defaults())
+	c := newSimulation(Defaults())
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start), entry("2", bob, start.Add(time.Minute))))
-	require.Empty(t, c.until(30*time.Minute))
-	require.Equal(t, []string{"lock-wait a begins at 31m0s"}, c.until(time.Hour))
+	require.Empty(t, c.runUntil(30*time.Minute))
+	require.Equal(t, []string{"lock-wait a begins at 31m0s"}, c.runUntil(time.Hour))
 	require.Equal(t, []string{"lock-wait a: bob@b has been waiting for more than 30m; held by ann@a"}, texts(c.Problems()))
 
-	// Bob gives up, and is back before it is over.
+	// Bob stops waiting, but returns before the problem is resolved.
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start)))
 	require.Empty(t, c.Problems())
-	require.Empty(t, c.until(time.Hour+30*time.Second))
+	require.Empty(t, c.runUntil(time.Hour+30*time.Second))
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start), entry("2", bob, start.Add(2*time.Minute))))
-	require.Empty(t, c.until(2*time.Hour))
+	require.Empty(t, c.runUntil(2*time.Hour))
 	c.object(lock(recipes.KindMutex, "a", entry("1", ann, start)))
-	require.Equal(t, []string{"lock-wait a is over at 2h1m0s", "lock-held a begins at 4h0m0s"}, c.until(5*time.Hour))
+	require.Equal(t, []string{"lock-wait a is over at 2h1m0s", "lock-held a begins at 4h0m0s"}, c.runUntil(5*time.Hour))
 
-	// What is not known neither ends nor begins.
+	// Stale state neither starts nor resolves a problem.
 	c.Object(etcd, lock(recipes.KindMutex, "a"), true, c.now)
-	require.Empty(t, c.until(6*time.Hour))
+	require.Empty(t, c.runUntil(6*time.Hour))
 	require.Len(t, c.Problems(), 1)
 	c.object(lock(recipes.KindMutex, "a"))
-	require.Equal(t, []string{"lock-held a is over at 6h1m0s"}, c.until(7*time.Hour))
-	require.Empty(t, c.places, "nothing is kept of what is gone")
+	require.Equal(t, []string{"lock-held a is over at 6h1m0s"}, c.runUntil(7*time.Hour))
+	require.Empty(t, c.states, "the monitor forgets removed objects")
 }
 
-func TestMonitorElection(t *testing.T) {
+func TestMonitorLeaderlessElections(t *testing.T) {
 	t.Parallel()
-	led := lock(recipes.KindElection, "e", leads(entry("1", ann, start)))
+	led := lock(recipes.KindElection, "e", asLeader(entry("1", ann, start)))
 	gone := recipes.Object{Kind: recipes.KindElection, Name: "e"}
 	ended := func(how recipes.Ending) recipes.HoldRecord {
 		return recipes.HoldRecord{
@@ -112,24 +113,24 @@ func TestMonitorElection(t *testing.T) {
 			Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start.Add(time.Hour)},
 		}
 	}
-	t.Run("held for ever", func(t *testing.T) {
-		c := newClock(Defaults())
-		c.object(lock(recipes.KindElection, "e", leads(entry("1", ann, start)), entry("2", bob, start)))
-		require.Empty(t, c.until(1000*time.Hour))
+	t.Run("held forever", func(t *testing.T) {
+		c := newSimulation(Defaults())
+		c.object(lock(recipes.KindElection, "e", asLeader(entry("1", ann, start)), entry("2", bob, start)))
+		require.Empty(t, c.runUntil(1000*time.Hour))
 	})
-	t.Run("deserted", func(t *testing.T) {
-		c := newClock(Defaults())
+	t.Run("abandoned", func(t *testing.T) {
+		c := newSimulation(Defaults())
 		c.object(led)
-		require.Empty(t, c.until(time.Hour))
+		require.Empty(t, c.runUntil(time.Hour))
 		c.object(gone)
 		c.Ended(etcd, ended(recipes.EndSession), c.now)
-		require.Equal(t, []string{"no-leader e begins at 1h1m0s", "no-leader e is over at 25h1m0s"}, c.until(100*time.Hour))
-		require.Empty(t, c.places)
-		require.Zero(t, c.deserted)
+		require.Equal(t, []string{"no-leader e begins at 1h1m0s", "no-leader e is over at 25h1m0s"}, c.runUntil(100*time.Hour))
+		require.Empty(t, c.states)
+		require.Zero(t, c.abandoned)
 	})
 	t.Run("ended on purpose", func(t *testing.T) {
 		for _, first := range []bool{true, false} {
-			c := newClock(Defaults())
+			c := newSimulation(Defaults())
 			c.object(led)
 			if first {
 				c.Ended(etcd, ended(recipes.EndReleased), c.now)
@@ -138,58 +139,58 @@ func TestMonitorElection(t *testing.T) {
 			if !first {
 				c.Ended(etcd, ended(recipes.EndReleased), c.now)
 			}
-			require.Empty(t, c.until(100*time.Hour))
-			require.Empty(t, c.places)
-			require.Zero(t, c.deserted)
+			require.Empty(t, c.runUntil(100*time.Hour))
+			require.Empty(t, c.states)
+			require.Zero(t, c.abandoned)
 		}
 	})
-	t.Run("led and gone before one could look", func(t *testing.T) {
-		c := newClock(Defaults())
+	t.Run("leader lost before it was observed", func(t *testing.T) {
+		c := newSimulation(Defaults())
 		c.Ended(etcd, ended(recipes.EndSession), c.now)
-		require.Equal(t, []string{"no-leader e begins at 1m0s"}, c.until(time.Hour))
+		require.Equal(t, []string{"no-leader e begins at 1m0s"}, c.runUntil(time.Hour))
 	})
-	t.Run("ended on purpose before one could look", func(t *testing.T) {
-		c := newClock(Defaults())
+	t.Run("ended on purpose before it was observed", func(t *testing.T) {
+		c := newSimulation(Defaults())
 		c.Ended(etcd, ended(recipes.EndReleased), c.now)
-		c.object(led) // as it was before
+		c.object(led) // an older snapshot arrives late
 		c.object(gone)
-		require.Empty(t, c.until(100*time.Hour))
-		require.Empty(t, c.places)
+		require.Empty(t, c.runUntil(100*time.Hour))
+		require.Empty(t, c.states)
 	})
 	t.Run("never led, and gone", func(t *testing.T) {
-		c := newClock(Defaults())
+		c := newSimulation(Defaults())
 		c.object(gone)
-		require.Empty(t, c.until(100*time.Hour))
+		require.Empty(t, c.runUntil(100*time.Hour))
 	})
 	t.Run("candidates only", func(t *testing.T) {
-		c := newClock(Defaults())
+		c := newSimulation(Defaults())
 		c.object(lock(recipes.KindElection, "e", entry("1", ann, start), entry("2", bob, start)))
-		require.Equal(t, []string{"no-leader e begins at 1m0s"}, c.until(time.Hour))
+		require.Equal(t, []string{"no-leader e begins at 1m0s"}, c.runUntil(time.Hour))
 		require.Equal(t, []string{"no-leader e: no leader: ann@a is the first of 2 candidates but has not taken over"}, texts(c.Problems()))
 		c.object(led)
-		require.Equal(t, []string{"no-leader e is over at 1h1m0s"}, c.until(2*time.Hour))
+		require.Equal(t, []string{"no-leader e is over at 1h1m0s"}, c.runUntil(2*time.Hour))
 	})
 }
 
-// TestMonitorOutage has a backend away before an election was without a leader for long enough.
-func TestMonitorOutage(t *testing.T) {
+// TestMonitorRestartsThresholdAfterOutage makes the backend unreachable before an election has been leaderless for long
+// enough.
+func TestMonitorRestartsThresholdAfterOutage(t *testing.T) {
 	t.Parallel()
 	candidates := lock(recipes.KindElection, "e", entry("1", ann, start))
-	c := newClock(Defaults())
+	c := newSimulation(Defaults())
 	c.object(candidates)
-	require.Empty(t, c.until(30*time.Second))
+	require.Empty(t, c.runUntil(30*time.Second))
 	c.Object(etcd, candidates, true, c.now)
-	require.Empty(t, c.until(time.Hour))
+	require.Empty(t, c.runUntil(time.Hour))
 	c.object(candidates)
-	require.Equal(t, []string{"no-leader e begins at 1h1m0s"}, c.until(2*time.Hour))
+	require.Equal(t, []string{"no-leader e begins at 1h1m0s"}, c.runUntil(2*time.Hour))
 	c.Object(etcd, candidates, true, c.now)
-	require.Empty(t, c.until(3*time.Hour))
+	require.Empty(t, c.runUntil(3*time.Hour))
 	c.object(candidates)
-	require.Empty(t, c.until(4*time.Hour), "it goes on")
+	require.Empty(t, c.runUntil(4*time.Hour), "an active problem continues through an outage")
 }
 
-// TestMonitorClocks has times that the process has read itself, and others.
-func TestMonitorClocks(t *testing.T) {
+func TestMonitorUsesWallClock(t *testing.T) {
 	t.Parallel()
 	m, now := NewMonitor([]Rule{{ID: "mine", When: Held, LongerThan: 4 * time.Hour, Severity: Warning}}), time.Now()
 	m.Object(etcd, lock(recipes.KindMutex, "a", entry("1", ann, now)), false, now)
@@ -198,8 +199,7 @@ func TestMonitorClocks(t *testing.T) {
 	require.Equal(t, now.Round(0).Add(4*time.Hour), at, "the monotonic clock stands still while the machine sleeps")
 }
 
-// TestMonitorRubbish has an object that is not as any recipe makes it.
-func TestMonitorRubbish(t *testing.T) {
+func TestMonitorSurvivesMalformedObject(t *testing.T) {
 	t.Parallel()
 	m := NewMonitor(Defaults())
 	m.Object(etcd, recipes.Object{Kind: recipes.KindMutex, Name: "a", Holding: 2, Entries: make([]recipes.Entry, 1)}, false, start)
@@ -207,26 +207,26 @@ func TestMonitorRubbish(t *testing.T) {
 	require.Len(t, m.Advance(start.Add(5*time.Hour)), 1)
 }
 
-func TestMonitorLostAndAway(t *testing.T) {
+func TestMonitorReportsLostLockAndOutage(t *testing.T) {
 	t.Parallel()
-	c := newClock(Defaults())
+	c := newSimulation(Defaults())
 	c.Ended(etcd, recipes.HoldRecord{
 		Kind: recipes.KindMutex, Name: "a", ID: "1", Owner: ann, End: recipes.EndSession,
 		Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start},
 	}, c.now)
-	require.Equal(t, []string{"lock-lost a begins at 0s"}, c.until(0))
+	require.Equal(t, []string{"lock-lost a begins at 0s"}, c.runUntil(0))
 	require.Equal(t, []string{"lock-lost a: lost by ann@a: its session ended at 2026-03-01T03:00:00Z"}, texts(c.Problems()))
-	require.Equal(t, []string{"lock-lost a is over at 16m0s"}, c.until(time.Hour))
+	require.Equal(t, []string{"lock-lost a is over at 16m0s"}, c.runUntil(time.Hour))
 
 	c.Backend(etcd, c.now, "refused", c.now)
-	require.Equal(t, []string{"backend-away  begins at 1h2m0s"}, c.until(2*time.Hour))
+	require.Equal(t, []string{"backend-away  begins at 1h2m0s"}, c.runUntil(2*time.Hour))
 	require.Equal(t, []string{"backend-away : unreachable: refused"}, texts(c.Problems()))
 	c.Backend(etcd, time.Time{}, "", c.now)
-	require.Equal(t, []string{"backend-away  is over at 2h1m0s"}, c.until(3*time.Hour))
-	require.Empty(t, c.places)
+	require.Equal(t, []string{"backend-away  is over at 2h1m0s"}, c.runUntil(3*time.Hour))
+	require.Empty(t, c.states)
 }
 
-// TestLook has one object of each kind that can be wrong, and some that only look so.
+// TestEvaluate uses one object for each kind of problem, and some similar objects that have none.
 func TestEvaluate(t *testing.T) {
 	t.Parallel()
 	now := start.Add(5 * time.Hour)
@@ -258,7 +258,7 @@ func TestEvaluate(t *testing.T) {
 		job("new", `{"schedule":"@every 1m0s","settled":"2026-03-01T07:59:00Z","last":`+attempt("07:59:00", "07:59:30", "failed")+`}`, runner),
 		job("late", `{"schedule":"@every 1h0m0s","settled":"2026-03-01T04:00:00Z","completed":"2026-03-01T04:00:00Z","last":`+attempt("04:00:00", "04:00:01", "completed")+`}`),
 		job("dead", `{"schedule":"@every 24h0m0s","settled":"2026-02-28T00:00:00Z","current":`+attempt("00:00:00", "00:00:00", "")+`}`),
-		job("rubbish", `[1]`),
+		job("malformed", `[1]`),
 	}
 	config, err := Read("", []byte(`rules: {lock-held: {except: [{names: daemons/, enabled: false}, {names: deploy/, longer-than: 2h, severity: critical}]}}`))
 	require.NoError(t, err)
@@ -278,7 +278,7 @@ func TestMatch(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		pattern, name string
-		fits          bool
+		want          bool
 	}{
 		{"a", "a", true},
 		{"a", "ab", false},
@@ -293,12 +293,12 @@ func TestMatch(t *testing.T) {
 		{"*-standby", "db-standby", true},
 		{"*-standby", "db-standby-2", false},
 	} {
-		require.Equal(t, c.fits, match(c.pattern, c.name), "%s %s", c.pattern, c.name)
+		require.Equal(t, c.want, match(c.pattern, c.name), "%s %s", c.pattern, c.name)
 	}
 }
 
-// TestMonitorMany has as many locks as a large fleet: time passes for those alone that are due.
-func TestMonitorMany(t *testing.T) {
+// TestMonitorWithManyLocks checks that, in a large fleet, Advance reports only the locks that are due.
+func TestMonitorWithManyLocks(t *testing.T) {
 	t.Parallel()
 	const many = 50_000
 	m := NewMonitor(Defaults())
@@ -317,8 +317,8 @@ func TestMonitorMany(t *testing.T) {
 	m.Resync(now, func() { m.Object(etcd, held(3), false, now) })
 	require.Equal(t, []string{"lock-held 3: held for more than 4h by ann@a"}, texts(m.Problems()))
 	require.Len(t, m.Advance(now.Add(time.Hour)), 9)
-	require.Len(t, m.places, 1)
-	require.Len(t, m.found, 1)
+	require.Len(t, m.states, 1)
+	require.Len(t, m.tracked, 1)
 }
 
 func BenchmarkMonitorChange(b *testing.B) {

@@ -8,8 +8,8 @@ import (
 	"github.com/lockctl/lockctl/internal/when"
 )
 
-// about says what each condition looks for, in the words of the manual.
-var about = map[Condition]string{
+// descriptions holds the text for each condition, which the docs also show.
+var descriptions = map[Condition]string{
 	Held:        "A lock has been held for longer than the threshold.",
 	Waiting:     "A waiter has been waiting for a lock for longer than the threshold.",
 	Lost:        "A lock was lost in the last 15 minutes because its holder's session ended.",
@@ -22,7 +22,7 @@ var about = map[Condition]string{
 }
 
 // About returns a human-readable description of the condition.
-func (c Condition) About() string { return about[c] }
+func (c Condition) About() string { return descriptions[c] }
 
 // Format returns the rules as a YAML file that [Read] accepts.
 func Format(rules []Rule) string {
@@ -32,13 +32,13 @@ func Format(rules []Rule) string {
 		if i > 0 {
 			b.WriteString("\n")
 		}
-		fmt.Fprintf(&b, "  # %s\n  %s:\n    when: %s\n", about[r.When], r.ID, string(r.When))
+		fmt.Fprintf(&b, "  # %s\n  %s:\n    when: %s\n", descriptions[r.When], r.ID, string(r.When))
 		e := Exception{r.Names, r.Off, r.LongerThan, r.AtLeast, r.Severity}
 		for _, line := range e.lines() {
 			b.WriteString("    " + line + "\n")
 		}
-		if r.When.ofLocks() {
-			b.WriteString("    kinds: " + list(r.Kinds) + "\n")
+		if r.When.appliesToLocks() {
+			b.WriteString("    kinds: " + yamlList(r.Kinds) + "\n")
 		}
 		if len(r.Except) > 0 {
 			b.WriteString("    except:\n")
@@ -50,14 +50,14 @@ func Format(rules []Rule) string {
 	return b.String()
 }
 
-// lines are the fields that rules and exceptions share, without those that are not set.
+// lines returns the YAML lines for the fields that rules and exceptions share, omitting those that are not set.
 func (e Exception) lines() (lines []string) {
 	add := func(set bool, name, value string) {
 		if set {
 			lines = append(lines, name+": "+value)
 		}
 	}
-	add(len(e.Names) > 0, "names", list(e.Names))
+	add(len(e.Names) > 0, "names", yamlList(e.Names))
 	add(e.Off, "enabled", "false")
 	add(e.LongerThan != 0, "longer-than", when.Text(e.LongerThan))
 	add(e.AtLeast != 0, "at-least", fmt.Sprint(e.AtLeast))
@@ -65,17 +65,17 @@ func (e Exception) lines() (lines []string) {
 	return lines
 }
 
-// list is a list of texts in YAML. What JSON writes can be read as that.
-func list[T ~string](texts []T) string {
+// yamlList formats strings as a YAML list. It quotes them as JSON, which is valid YAML.
+func yamlList[T ~string](texts []T) string {
 	var quoted []string
 	for _, text := range texts {
-		if isWord(string(text)) {
+		if isValidID(string(text)) {
 			quoted = append(quoted, string(text))
 			continue
 		}
 		data, err := json.Marshal(text)
 		if err != nil {
-			panic(err) // a text can always be written
+			panic(err) // marshaling a string cannot fail
 		}
 		quoted = append(quoted, string(data))
 	}

@@ -42,8 +42,8 @@ type Acknowledgement struct {
 	Until  time.Time     `json:"until"`
 }
 
-// id names a problem by what does not change while it lasts.
-func id(rule, backend string, kind recipes.Kind, name string) string {
+// problemID derives a problem's ID from the attributes that never change while it is active.
+func problemID(rule, backend string, kind recipes.Kind, name string) string {
 	family := ""
 	if kind != "" {
 		family = string(kind.Family())

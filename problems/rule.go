@@ -90,11 +90,11 @@ func Validate(rules []Rule) error {
 	for _, r := range rules {
 		problem := ""
 		switch {
-		case !isWord(r.ID):
+		case !isValidID(r.ID):
 			problem = `has an invalid ID; use up to 63 lowercase letters, digits and "-", starting with a letter or digit`
 		case seen[r.ID]:
 			problem = "is defined twice"
-		case about[r.When] == "":
+		case descriptions[r.When] == "":
 			problem = "has an unknown condition"
 		case r.Severity != Warning && r.Severity != Critical:
 			problem = "has an unknown severity"
@@ -109,13 +109,13 @@ func Validate(rules []Rule) error {
 	return nil
 }
 
-// ofLocks reports whether the condition is one of locks, whose kinds can be chosen.
-func (c Condition) ofLocks() bool { return c == Held || c == Waiting || c == Lost }
+// appliesToLocks reports whether the condition is about locks, and therefore supports Rule.Kinds.
+func (c Condition) appliesToLocks() bool { return c == Held || c == Waiting || c == Lost }
 
-// timed reports whether the condition has to last for a time.
+// timed reports whether the condition uses Rule.LongerThan.
 func (c Condition) timed() bool { return c != DeadLetters && c != Lost }
 
-// forName is the rule as it is for a name, and whether it is for that at all.
+// forName returns the rule with the first matching exception applied, and reports whether it applies to name.
 func (r Rule) forName(name string) (Rule, bool) {
 	if r.Off || len(r.Names) > 0 && !matches(r.Names, name) {
 		return r, false
@@ -138,7 +138,7 @@ func (r Rule) forName(name string) (Rule, bool) {
 	return r, true
 }
 
-// expects reports whether the rule names an election or a job exactly: then it is to exist.
+// expects reports whether the rule lists the exact name of an election or job, which must then exist.
 func (r Rule) expects(name string) bool {
 	if r.When != Leaderless && r.When != JobLate || !slices.Contains(r.Names, name) || strings.HasSuffix(name, "/") || strings.Contains(name, "*") {
 		return false
@@ -147,8 +147,8 @@ func (r Rule) expects(name string) bool {
 	return ok
 }
 
-// forKind reports whether the rule is for objects of the kind.
-func (r Rule) forKind(kind recipes.Kind) bool {
+// appliesToKind reports whether the rule applies to objects of the given kind.
+func (r Rule) appliesToKind(kind recipes.Kind) bool {
 	switch r.When {
 	case Leaderless:
 		return kind == recipes.KindElection
@@ -159,15 +159,15 @@ func (r Rule) forKind(kind recipes.Kind) bool {
 	case BackendAway:
 		return false
 	}
-	usual := kind.Family() == recipes.KindLock && kind != recipes.KindElection && kind != recipes.KindJob
-	return slices.Contains(r.Kinds, kind) || usual && (len(r.Kinds) == 0 || slices.Contains(r.Kinds, recipes.KindLock))
+	plainLock := kind.Family() == recipes.KindLock && kind != recipes.KindElection && kind != recipes.KindJob
+	return slices.Contains(r.Kinds, kind) || plainLock && (len(r.Kinds) == 0 || slices.Contains(r.Kinds, recipes.KindLock))
 }
 
 func matches(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return match(p, name) })
 }
 
-// match reports whether a pattern fits a name.
+// match reports whether name matches pattern.
 func match(pattern, name string) bool {
 	if strings.HasSuffix(pattern, "/") {
 		pattern += "*"

@@ -8,57 +8,57 @@ import (
 	"github.com/lockctl/lockctl/problems"
 )
 
-// maxPending bounds the problems that one receiver still has to be told of, and those that go on and are repeated.
+// maxPending limits both a receiver's queued notifications and the active problems that are resent to it.
 const maxPending = 10_000
 
-// A queue has what a receiver is to be told, the latest of each problem.
+// A queue holds a receiver's undelivered notifications. It keeps only the latest one for each problem.
 type queue struct {
-	wake chan struct{} // has a value when there is something new
+	wake chan struct{} // signaled when a notification is added
 
 	mu      sync.Mutex
 	order   *list.List // of *pending
-	places  map[string]*list.Element
-	dropped int // since the last batch
-	// going has those that are to be repeated until they are over; nil for a receiver that needs no repetition.
-	going map[string]problems.Change
+	byID    map[string]*list.Element
+	dropped int // notifications dropped since the last peek
+	// active holds the problems to resend until they are resolved. It is nil if the receiver needs no resending.
+	active map[string]problems.Change
 }
 
-// pending is what is to be told of a problem.
+// A pending is a queued notification.
 type pending struct {
 	problems.Change
-	after time.Time     // not before, as it was refused alone
-	wait  time.Duration // the last time
+	notBefore time.Time     // set if the receiver rejected this notification on its own
+	backoff   time.Duration // the most recent delay after a rejection
 }
 
 const (
-	firstRefused = time.Minute
-	lastRefused  = time.Hour
+	minRejectedBackoff = time.Minute
+	maxRejectedBackoff = time.Hour
 )
 
-func newQueue(repeats bool) *queue {
-	q := &queue{wake: make(chan struct{}, 1), order: list.New(), places: map[string]*list.Element{}}
-	if repeats {
-		q.going = map[string]problems.Change{}
+func newQueue(resend bool) *queue {
+	q := &queue{wake: make(chan struct{}, 1), order: list.New(), byID: map[string]*list.Element{}}
+	if resend {
+		q.active = map[string]problems.Change{}
 	}
 	return q
 }
 
-// add puts changes into the queue, and drops the oldest if they are too many.
+// add queues changes, dropping the oldest notifications if the queue is full.
 func (q *queue) add(changes []problems.Change) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, c := range changes {
-		if c.Over.IsZero() && c.Problem.Acknowledged != nil { // somebody knows
-			delete(q.going, c.Problem.ID)
+		if c.Over.IsZero() && c.Problem.Acknowledged != nil { // an acknowledged problem needs no notification
+			delete(q.active, c.Problem.ID)
 			continue
 		}
 		q.put(c)
 		switch {
-		case q.going == nil:
+		case q.active == nil:
 		case !c.Over.IsZero():
-			delete(q.going, c.Problem.ID)
-		case len(q.going) < maxPending:
-			q.going[c.Problem.ID] = c
+			delete(q.active, c.Problem.ID)
+		case len(q.active) < maxPending:
+			q.active[c.Problem.ID] = c
 		}
 	}
 	select {
@@ -69,11 +69,11 @@ func (q *queue) add(changes []problems.Change) {
 
 func (q *queue) put(c problems.Change) {
 	p := &pending{Change: c}
-	if e := q.places[c.Problem.ID]; e != nil {
+	if e := q.byID[c.Problem.ID]; e != nil {
 		e.Value = p
 		return
 	}
-	q.places[c.Problem.ID] = q.order.PushBack(p)
+	q.byID[c.Problem.ID] = q.order.PushBack(p)
 	if q.order.Len() > maxPending {
 		q.remove(q.order.Front())
 		q.dropped++
@@ -81,28 +81,28 @@ func (q *queue) put(c problems.Change) {
 }
 
 func (q *queue) remove(e *list.Element) {
-	delete(q.places, e.Value.(*pending).Problem.ID)
+	delete(q.byID, e.Value.(*pending).Problem.ID)
 	q.order.Remove(e)
 }
 
-// repeat puts in again what goes on.
-func (q *queue) repeat() {
+// requeueActive queues every active problem again.
+func (q *queue) requeueActive() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for id, c := range q.going {
-		if q.places[id] == nil {
+	for id, c := range q.active {
+		if q.byID[id] == nil {
 			q.put(c)
 		}
 	}
 }
 
-// first returns up to so many changes, and how many were dropped since it was called last.
-func (q *queue) first(most int) (batch []*pending, dropped int) {
+// peek returns up to limit notifications that are due, and the number dropped since the previous call.
+func (q *queue) peek(limit int) (batch []*pending, dropped int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	for e := q.order.Front(); e != nil && len(batch) < most; e = e.Next() {
-		if p := e.Value.(*pending); !p.after.After(now) {
+	for e := q.order.Front(); e != nil && len(batch) < limit; e = e.Next() {
+		if p := e.Value.(*pending); !p.notBefore.After(now) {
 			batch = append(batch, p)
 		}
 	}
@@ -110,26 +110,26 @@ func (q *queue) first(most int) (batch []*pending, dropped int) {
 	return batch, dropped
 }
 
-// taken removes what was told, unless there is something newer to tell of it.
-func (q *queue) taken(batch []*pending) {
+// ack removes delivered notifications, except those that a newer one has replaced.
+func (q *queue) ack(batch []*pending) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, p := range batch {
-		if e := q.places[p.Problem.ID]; e != nil && e.Value == p {
+		if e := q.byID[p.Problem.ID]; e != nil && e.Value == p {
 			q.remove(e)
 		}
 	}
 }
 
-// refused has a change wait that the receiver does not want as it is, so that it keeps no other back.
-func (q *queue) refused(p *pending) {
+// postpone delays a notification that the receiver rejected, so that it does not block the others.
+func (q *queue) postpone(p *pending) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p.wait = min(max(2*p.wait, firstRefused), lastRefused)
-	p.after = time.Now().Add(p.wait)
+	p.backoff = min(max(2*p.backoff, minRejectedBackoff), maxRejectedBackoff)
+	p.notBefore = time.Now().Add(p.backoff)
 }
 
-// await waits until there is something new, or for a time.
+// await blocks until a notification is added, the timeout elapses or done is closed.
 func (q *queue) await(done <-chan struct{}, timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -45,7 +45,7 @@ func signature(secret, timestamp string, body []byte) string {
 	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// sign adds the headers to a request.
+// sign adds the timestamp and signature headers to a request.
 func sign(header http.Header, body []byte, secret string) {
 	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
 	header.Set(TimestampHeader, timestamp)

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	timeout   = 10 * time.Second // of a request
-	maxBatch  = 100              // problems in a request
-	firstWait = time.Second      // after the first that was not taken
-	lastWait  = time.Minute      // an Alertmanager that was away is told before it takes all for over
-	askedWait = 5 * time.Minute  // the longest that a receiver can ask for
+	requestTimeout = 10 * time.Second
+	maxBatch       = 100             // problems per request
+	minBackoff     = time.Second     // after the first failed request
+	maxBackoff     = time.Minute     // below alertTTL, so a recovered Alertmanager is updated before alerts expire
+	maxRetryAfter  = 5 * time.Minute // upper limit for a receiver's Retry-After header
 )
 
 // Options configure a [Sender].
@@ -82,27 +82,27 @@ func (s *Sender) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// A receiver is one of those who are told.
+// A receiver delivers notifications to one webhook.
 type receiver struct {
-	hook    problems.Webhook
-	url     *reload.Password
-	secret  *reload.Password
-	console string
-	warn    func(string)
-	client  *http.Client
-	queue   *queue
-	backoff retry.Backoff
-	said    string // the cause that Warn was told last, "" when it works
+	hook      problems.Webhook
+	url       *reload.Password
+	secret    *reload.Password
+	console   string
+	warn      func(string)
+	client    *http.Client
+	queue     *queue
+	backoff   retry.Backoff
+	lastCause string // the cause of the failure last passed to warn; "" after a success
 }
 
 func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 	r := &receiver{
-		hook: w, console: o.Console, warn: o.Warn, backoff: retry.Backoff{First: firstWait, Last: lastWait},
+		hook: w, console: o.Console, warn: o.Warn, backoff: retry.Backoff{First: minBackoff, Last: maxBackoff},
 		client: &http.Client{
-			Timeout: timeout,
-			// Requests are rare: by the next one somebody between can have dropped the connection.
+			Timeout: requestTimeout,
+			// Requests are rare, so a firewall or proxy may drop an idle connection before the next one.
 			Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
-			// Who is redirected to has not been chosen, and is not sent anything.
+			// Never send notifications to a URL that the operator did not configure.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
@@ -124,13 +124,13 @@ func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 		return nil, err
 	}
 	if r.hook.Form == "" {
-		r.hook.Form = formOf(u)
+		r.hook.Form = inferFormat(u)
 	}
-	r.queue = newQueue(r.hook.Form == formAlertmanager)
+	r.queue = newQueue(r.hook.Form == formatAlertmanager)
 	return r, nil
 }
 
-// address is where to send to. Its error does not repeat it, as it can be a secret.
+// address returns the receiver's current URL. The error omits the URL, which may be a secret.
 func (r *receiver) address() (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSpace(r.url.Now()))
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -139,54 +139,54 @@ func (r *receiver) address() (*url.URL, error) {
 	return u, nil
 }
 
-// run sends what is in the queue until the context ends.
+// run delivers queued notifications until ctx is done.
 func (r *receiver) run(ctx context.Context) {
-	size, repeated := maxBatch, time.Now()
+	size, lastResend := maxBatch, time.Now()
 	for ctx.Err() == nil {
-		if time.Since(repeated) >= repeat {
-			r.queue.repeat()
-			repeated = time.Now()
+		if time.Since(lastResend) >= resendInterval {
+			r.queue.requeueActive()
+			lastResend = time.Now()
 		}
-		batch, dropped := r.queue.first(size)
+		batch, dropped := r.queue.peek(size)
 		if dropped > 0 {
 			r.warn(fmt.Sprintf("webhook %s: dropped %d notifications because the queue is full", r.name(), dropped))
 		}
 		if len(batch) == 0 {
-			r.queue.await(ctx.Done(), time.Until(repeated.Add(repeat)))
+			r.queue.await(ctx.Done(), time.Until(lastResend.Add(resendInterval)))
 			continue
 		}
 		err := r.send(ctx, batch)
 		if err == nil {
-			r.queue.taken(batch)
+			r.queue.ack(batch)
 			r.backoff.Reset()
-			r.said, size = "", min(2*size, maxBatch)
+			r.lastCause, size = "", min(2*size, maxBatch)
 			continue
 		}
-		pause := r.failed(ctx, err)
-		if unwanted(err) { // one of them may be
+		pause := r.handleFailure(ctx, err)
+		if isPayloadRejected(err) { // one notification may be the cause, so send them one at a time
 			if pause = r.backoff.First; len(batch) == 1 {
-				r.queue.refused(batch[0])
+				r.queue.postpone(batch[0])
 			}
 			size = 1
 		}
-		_ = retry.Sleep(ctx, pause) // the loop asks the context
+		_ = retry.Sleep(ctx, pause) // the loop condition checks ctx
 	}
 }
 
-// failed tells of an error that is new, and says how long to wait.
-func (r *receiver) failed(ctx context.Context, err error) time.Duration {
-	if cause := causeOf(err); cause != r.said && ctx.Err() == nil {
-		r.said = cause
+// handleFailure warns about an error unless its cause is unchanged, and returns the delay before the next attempt.
+func (r *receiver) handleFailure(ctx context.Context, err error) time.Duration {
+	if cause := causeOf(err); cause != r.lastCause && ctx.Err() == nil {
+		r.lastCause = cause
 		r.warn(fmt.Sprintf("webhook %s: %s; retrying", r.name(), err))
 	}
 	pause := r.backoff.Next()
-	if a := (*answer)(nil); errors.As(err, &a) {
-		pause = max(pause, a.wait)
+	if statusErr := (*statusError)(nil); errors.As(err, &statusErr) {
+		pause = max(pause, statusErr.retryAfter)
 	}
 	return pause
 }
 
-// causeOf is the innermost text of an error. Those around it can have the number of a port, another one each time.
+// causeOf returns the text of the innermost error. The outer errors can include a port number that differs each time.
 func causeOf(err error) string {
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
 		err = inner
@@ -194,28 +194,28 @@ func causeOf(err error) string {
 	return err.Error()
 }
 
-// An answer is the error of one that says no.
-type answer struct {
-	status int
-	wait   time.Duration // which the receiver asks for
+// A statusError is a response with a status other than 2xx.
+type statusError struct {
+	status     int
+	retryAfter time.Duration // from the Retry-After header
 }
 
-func (a *answer) Error() string {
-	text := strings.TrimSpace(fmt.Sprintf("the receiver returned %d %s", a.status, http.StatusText(a.status)))
-	if a.status/100 == 3 {
+func (e *statusError) Error() string {
+	text := strings.TrimSpace(fmt.Sprintf("the receiver returned %d %s", e.status, http.StatusText(e.status)))
+	if e.status/100 == 3 {
 		text += " (redirects are not followed)"
 	}
 	return text
 }
 
-// unwanted reports whether the receiver does not want this request, and may want another one.
-func unwanted(err error) bool {
-	var a *answer
-	return errors.As(err, &a) &&
-		(a.status == http.StatusBadRequest || a.status == http.StatusRequestEntityTooLarge || a.status == http.StatusUnprocessableEntity)
+// isPayloadRejected reports whether the receiver rejected the request's body, and so might accept a different one.
+func isPayloadRejected(err error) bool {
+	var e *statusError
+	return errors.As(err, &e) &&
+		(e.status == http.StatusBadRequest || e.status == http.StatusRequestEntityTooLarge || e.status == http.StatusUnprocessableEntity)
 }
 
-// name is the receiver without what can be secret in its address.
+// name identifies the receiver without the parts of its URL that may be secret.
 func (r *receiver) name() string {
 	u, err := r.address()
 	if err != nil {
@@ -224,9 +224,9 @@ func (r *receiver) name() string {
 	return u.Scheme + "://" + u.Host
 }
 
-// send makes one request, which was taken if there is no error.
+// send delivers a batch in one request.
 func (r *receiver) send(ctx context.Context, batch []*pending) error {
-	switch { // removing a file revokes the receiver; a file that is only being rewritten is back for the retry
+	switch { // removing a file revokes the receiver; if the file is only being rewritten, the retry succeeds
 	case r.url.Withdrawn():
 		return errors.New("the url-file is missing or empty")
 	case r.secret.Withdrawn():
@@ -255,18 +255,18 @@ func (r *receiver) send(ctx context.Context, batch []*pending) error {
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		if failed := (*url.Error)(nil); errors.As(err, &failed) {
-			err = failed.Err // without the address
-			if failed.Timeout() {
-				err = fmt.Errorf("no response within %v", timeout)
+		if urlErr := (*url.Error)(nil); errors.As(err, &urlErr) {
+			err = urlErr.Err // omit the URL
+			if urlErr.Timeout() {
+				err = fmt.Errorf("no response within %v", requestTimeout)
 			}
 		}
 		return err
 	}
-	_ = response.Body.Close() // it says no more than the status
+	_ = response.Body.Close() // only the status matters
 	if response.StatusCode/100 == 2 {
 		return nil
 	}
-	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date is not waited for
-	return &answer{response.StatusCode, time.Duration(min(max(seconds, 0), int(askedWait/time.Second))) * time.Second}
+	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // the HTTP-date form is ignored
+	return &statusError{response.StatusCode, time.Duration(min(max(seconds, 0), int(maxRetryAfter/time.Second))) * time.Second}
 }

@@ -34,21 +34,21 @@ func problem(name string) problems.Problem {
 	}
 }
 
-func begins(names ...string) (changes []problems.Change) {
+func started(names ...string) (changes []problems.Change) {
 	for _, name := range names {
 		changes = append(changes, problems.Change{Problem: problem(name)})
 	}
 	return changes
 }
 
-// A request is what a receiver was sent.
+// A request is a request that a test receiver got.
 type request struct {
 	header http.Header
 	body   string
 }
 
-// receive serves a receiver that answers as the test says, and passes on what it is sent.
-func receive(t *testing.T, answer func(r request) int) (address string, got chan request) {
+// startReceiver starts a server that responds with the status from respond, and sends each request to got.
+func startReceiver(t *testing.T, respond func(r request) int) (address string, got chan request) {
 	got = make(chan request, 1000)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -56,17 +56,17 @@ func receive(t *testing.T, answer func(r request) int) (address string, got chan
 			return
 		}
 		sent := request{r.Header, string(body)}
-		w.WriteHeader(answer(sent))
+		w.WriteHeader(respond(sent))
 		got <- sent
 	}))
 	t.Cleanup(server.Close)
 	return server.URL, got
 }
 
-func takes(request) int { return http.StatusNoContent }
+func accept(request) int { return http.StatusNoContent }
 
-// start runs a sender that repeats soon.
-func start(t *testing.T, o Options) *Sender {
+// startSender runs a sender with a short retry delay.
+func startSender(t *testing.T, o Options) *Sender {
 	t.Helper()
 	s, err := New(o)
 	require.NoError(t, err)
@@ -80,7 +80,7 @@ func start(t *testing.T, o Options) *Sender {
 	return s
 }
 
-func next(t *testing.T, got chan request) request {
+func nextRequest(t *testing.T, got chan request) request {
 	t.Helper()
 	select {
 	case r := <-got:
@@ -91,11 +91,12 @@ func next(t *testing.T, got chan request) request {
 	}
 }
 
-// TestSender tells of a problem and its end to a receiver that does not take everything at once.
-func TestSender(t *testing.T) {
+// TestSenderRetriesUntilAccepted sends a problem and its resolution to a receiver that accepts only every third
+// request.
+func TestSenderRetriesUntilAccepted(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
-	address, got := receive(t, func(request) int {
+	address, got := startReceiver(t, func(request) int {
 		if requests.Add(1)%3 != 0 {
 			return http.StatusServiceUnavailable
 		}
@@ -103,10 +104,10 @@ func TestSender(t *testing.T) {
 	})
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte("s3cret\r\n"), 0o600))
-	s := start(t, Options{Webhooks: []problems.Webhook{{URL: address, SecretFile: secret}}, Console: "https://c.example/locks"})
+	s := startSender(t, Options{Webhooks: []problems.Webhook{{URL: address, SecretFile: secret}}, Console: "https://c.example/locks"})
 
-	s.Tell(begins("jobs/a"))
-	first := next(t, got)
+	s.Tell(started("jobs/a"))
+	first := nextRequest(t, got)
 	require.NoError(t, Verify(first.header, []byte(first.body), "s3cret"))
 	require.ErrorIs(t, Verify(first.header, []byte(first.body+" "), "s3cret"), ErrSignature)
 	require.ErrorIs(t, Verify(first.header, []byte(first.body), "other"), ErrSignature)
@@ -116,37 +117,37 @@ func TestSender(t *testing.T) {
 		Status: StatusBegun, Problem: problem("jobs/a"), Link: "https://c.example/locks/object?backend=etcd&kind=mutex&name=jobs%2Fa",
 	}}, m.Problems)
 	for range 2 {
-		require.Equal(t, first.body, next(t, got).body, "it is sent until it is taken")
+		require.Equal(t, first.body, nextRequest(t, got).body, "the request is retried until it is accepted")
 	}
 	s.Tell([]problems.Change{{Problem: problem("jobs/a"), Over: begun.Add(time.Hour)}})
 	for range 3 {
 		m = Message{}
-		require.NoError(t, json.Unmarshal([]byte(next(t, got).body), &m))
+		require.NoError(t, json.Unmarshal([]byte(nextRequest(t, got).body), &m))
 		require.Equal(t, StatusOver, m.Problems[0].Status)
 		require.Equal(t, begun.Add(time.Hour), m.Problems[0].Over)
 	}
-	s.Tell(begins("last"))
-	require.Contains(t, next(t, got).body, "last", "what was taken is not sent again")
+	s.Tell(started("last"))
+	require.Contains(t, nextRequest(t, got).body, "last", "accepted notifications are not resent")
 }
 
-// TestWithdrawnFiles checks that a receiver gets nothing while its url-file or secret-file is missing or empty, and gets
-// what it has missed when the file is back.
+// TestWithdrawnFiles checks that a receiver gets nothing while its url-file or secret-file is missing or empty, and
+// gets the missed notifications once the file is restored.
 func TestWithdrawnFiles(t *testing.T) {
 	t.Parallel()
 	for _, field := range []string{"url-file", "secret-file"} {
 		for _, withdraw := range []func(string) error{os.Remove, func(name string) error { return os.Truncate(name, 0) }} {
-			address, got := receive(t, takes)
+			address, got := startReceiver(t, accept)
 			dir, warned := t.TempDir(), make(chan string, 100)
 			write := func(name string) string {
 				require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(address), 0o600))
 				return filepath.Join(dir, name)
 			}
-			s := start(t, Options{
+			s := startSender(t, Options{
 				Webhooks: []problems.Webhook{{URLFile: write("url-file"), SecretFile: write("secret-file")}},
 				Warn:     func(problem string) { warned <- problem },
 			})
 			require.NoError(t, withdraw(filepath.Join(dir, field)))
-			s.Tell(begins("jobs/a"))
+			s.Tell(started("jobs/a"))
 			select {
 			case warning := <-warned:
 				require.Contains(t, warning, field+" is missing or empty")
@@ -154,13 +155,13 @@ func TestWithdrawnFiles(t *testing.T) {
 				t.Fatalf("a request was sent without the %s", field)
 			}
 			write(field)
-			require.Contains(t, next(t, got).body, "jobs/a")
+			require.Contains(t, nextRequest(t, got).body, "jobs/a")
 		}
 	}
 }
 
-// TestReceiversAlone has one that never answers, one that sends elsewhere and one that works.
-func TestReceiversAlone(t *testing.T) {
+// TestReceiversAreIndependent uses one receiver that hangs, one that redirects and one that works.
+func TestReceiversAreIndependent(t *testing.T) {
 	t.Parallel()
 	hanging, release := make(chan struct{}), make(chan struct{})
 	var once atomic.Bool
@@ -172,50 +173,49 @@ func TestReceiversAlone(t *testing.T) {
 	}))
 	t.Cleanup(slow.Close)
 	t.Cleanup(func() { close(release) })
-	elsewhere, wrong := receive(t, takes)
+	elsewhere, wrong := startReceiver(t, accept)
 	moved := httptest.NewServer(http.RedirectHandler(elsewhere, http.StatusTemporaryRedirect))
 	t.Cleanup(moved.Close)
-	works, got := receive(t, takes)
-	said := make(chan string, 1000)
-	s := start(t, Options{
+	works, got := startReceiver(t, accept)
+	warnings := make(chan string, 1000)
+	s := startSender(t, Options{
 		Webhooks: []problems.Webhook{{URL: slow.URL + "/secret"}, {URL: moved.URL + "/secret?key=secret"}, {URL: works, Names: []string{"b"}}},
-		Warn:     func(problem string) { said <- problem },
+		Warn:     func(problem string) { warnings <- problem },
 	})
-	s.Tell(begins("a"))
-	testwait.Await(t, hanging, "the slow one")
-	s.Tell(begins("b"))
-	require.NotContains(t, next(t, got).body, `"a"`, "it wants b alone")
-	require.Equal(t, "webhook "+moved.URL+": the receiver returned 307 Temporary Redirect (redirects are not followed); retrying", <-said)
+	s.Tell(started("a"))
+	testwait.Await(t, hanging, "a request to the slow receiver")
+	s.Tell(started("b"))
+	require.NotContains(t, nextRequest(t, got).body, `"a"`, "the webhook matches only b")
+	require.Equal(t, "webhook "+moved.URL+": the receiver returned 307 Temporary Redirect (redirects are not followed); retrying", <-warnings)
 	require.Empty(t, wrong)
 }
 
-func TestCauseOf(t *testing.T) {
+func TestCauseOfIgnoresPorts(t *testing.T) {
 	t.Parallel()
 	reset := func(port int) error {
 		return &net.OpError{Op: "read", Net: "tcp", Source: &net.TCPAddr{Port: port}, Err: os.NewSyscallError("read", syscall.ECONNRESET)}
 	}
 	require.NotEqual(t, reset(1).Error(), reset(2).Error())
 	require.Equal(t, causeOf(reset(1)), causeOf(reset(2)))
-	require.NotEqual(t, causeOf(&answer{status: 401}), causeOf(&answer{status: 503}))
+	require.NotEqual(t, causeOf(&statusError{status: 401}), causeOf(&statusError{status: 503}))
 }
 
-// TestUnwanted has a receiver that refuses one problem for ever.
-func TestUnwanted(t *testing.T) {
+func TestRejectedProblemDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	address, got := receive(t, func(r request) int {
+	address, got := startReceiver(t, func(r request) int {
 		if strings.Contains(r.body, "poison") {
 			return http.StatusBadRequest
 		}
 		return http.StatusOK
 	})
-	s := start(t, Options{Webhooks: []problems.Webhook{{URL: address}}})
-	s.Tell(begins("a", "poison", "b"))
+	s := startSender(t, Options{Webhooks: []problems.Webhook{{URL: address}}})
+	s.Tell(started("a", "poison", "b"))
 	for _, name := range []string{"a", "b"} {
-		for !strings.Contains(next(t, got).body, `"name":"`+name+`"`) {
+		for !strings.Contains(nextRequest(t, got).body, `"name":"`+name+`"`) {
 		}
 	}
-	s.Tell(begins("c"))
-	for !strings.Contains(next(t, got).body, `"name":"c"`) {
+	s.Tell(started("c"))
+	for !strings.Contains(nextRequest(t, got).body, `"name":"c"`) {
 	}
 }
 
@@ -223,52 +223,52 @@ func TestQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	q := newQueue(true)
 	for i := range 2 * maxPending {
-		q.add(begins(fmt.Sprint(i)))
+		q.add(started(fmt.Sprint(i)))
 	}
-	batch, dropped := q.first(10)
+	batch, dropped := q.peek(10)
 	require.Len(t, batch, 10)
 	require.Equal(t, maxPending, dropped)
-	require.Len(t, q.places, maxPending)
-	require.Len(t, q.going, maxPending)
+	require.Len(t, q.byID, maxPending)
+	require.Len(t, q.active, maxPending)
 	q.add([]problems.Change{{Problem: problem("0"), Over: begun}})
-	require.Len(t, q.going, maxPending-1)
+	require.Len(t, q.active, maxPending-1)
 }
 
-func TestRepeat(t *testing.T) {
+func TestQueueResendsOnlyActiveProblems(t *testing.T) {
 	t.Parallel()
-	for _, repeats := range []bool{true, false} {
-		q := newQueue(repeats)
-		q.add(begins("a", "b"))
-		batch, _ := q.first(10)
-		q.add([]problems.Change{{Problem: problem("b"), Over: begun}}) // meanwhile
-		q.taken(batch)
-		batch, _ = q.first(10)
+	for _, resend := range []bool{true, false} {
+		q := newQueue(resend)
+		q.add(started("a", "b"))
+		batch, _ := q.peek(10)
+		q.add([]problems.Change{{Problem: problem("b"), Over: begun}}) // while the batch is in flight
+		q.ack(batch)
+		batch, _ = q.peek(10)
 		require.Len(t, batch, 1)
 		require.Equal(t, "b", batch[0].Problem.Name)
-		q.taken(batch)
-		q.repeat()
-		batch, _ = q.first(10)
-		if repeats {
+		q.ack(batch)
+		q.requeueActive()
+		batch, _ = q.peek(10)
+		if resend {
 			require.Len(t, batch, 1)
 			require.Equal(t, "a", batch[0].Problem.Name)
 		} else {
 			require.Empty(t, batch)
 		}
-		q.taken(batch)
+		q.ack(batch)
 
-		known := problem("a")
-		known.Acknowledged = &problems.Acknowledgement{Reason: "why"}
-		q.add([]problems.Change{{Problem: known}})
-		q.repeat()
-		batch, _ = q.first(10)
-		require.Empty(t, batch, "somebody knows")
+		acknowledged := problem("a")
+		acknowledged.Acknowledged = &problems.Acknowledgement{Reason: "why"}
+		q.add([]problems.Change{{Problem: acknowledged}})
+		q.requeueActive()
+		batch, _ = q.peek(10)
+		require.Empty(t, batch, "an acknowledged problem is not resent")
 	}
 }
 
-func TestSlack(t *testing.T) {
+func TestSlackMessageIsEscapedAndBounded(t *testing.T) {
 	t.Parallel()
-	notices := []Notice{newNotice(begins("a&<b>|c")[0], "https://c.example/")}
-	body, err := encode(formSlack, notices, begun)
+	notices := []Notice{newNotice(started("a&<b>|c")[0], "https://c.example/")}
+	body, err := encode(formatSlack, notices, begun)
 	require.NoError(t, err)
 	var m slackMessage
 	require.NoError(t, json.Unmarshal(body, &m))
@@ -280,22 +280,22 @@ func TestSlack(t *testing.T) {
 	}, m)
 	many := make([]Notice, 100)
 	for i := range many {
-		many[i] = newNotice(begins(strings.Repeat("<", 300+i))[0], "https://c.example/")
+		many[i] = newNotice(started(strings.Repeat("<", 300+i))[0], "https://c.example/")
 		many[i].Text = strings.Repeat("&", 800)
 	}
 	m = newSlackMessage(many)
-	require.Len(t, m.Blocks, maxSlack+1)
-	require.Equal(t, "and 90 more", m.Blocks[maxSlack].Text.Text)
+	require.Len(t, m.Blocks, maxSlackProblems+1)
+	require.Equal(t, "and 90 more", m.Blocks[maxSlackProblems].Text.Text)
 	require.Less(t, len(m.Blocks[0].Text.Text), 3000)
 }
 
-func TestAlertmanager(t *testing.T) {
+func TestAlertKeepsLabelsWhenResolved(t *testing.T) {
 	t.Parallel()
 	now := begun.Add(time.Hour)
-	c := begins("jobs/a")[0]
+	c := started("jobs/a")[0]
 	a := newAlert(newNotice(c, ""), now)
 	require.Equal(t, begun, a.StartsAt)
-	require.Equal(t, now.Add(expiry), a.EndsAt)
+	require.Equal(t, now.Add(alertTTL), a.EndsAt)
 	c.Over = begun.Add(time.Minute)
 	over := newAlert(newNotice(c, ""), now)
 	require.Equal(t, c.Over, over.EndsAt)

@@ -11,13 +11,13 @@ import (
 	"github.com/lockctl/lockctl/internal/when"
 )
 
-const manual = "../docs/reference/problems.md"
+const docsPage = "../docs/reference/problems.md"
 
-// TestManual holds the manual's table to the rules. UPDATE=1 writes it anew.
-func TestManual(t *testing.T) {
+// TestDocsTable checks the documented table against the default rules. With UPDATE=1, it rewrites the table.
+func TestDocsTable(t *testing.T) {
 	t.Parallel()
 	const head, end = "|---|---|---|---|---|\n", "<!-- end of the table -->"
-	data, err := os.ReadFile(manual)
+	data, err := os.ReadFile(docsPage)
 	require.NoError(t, err)
 	before, rest, found := strings.Cut(string(data), head)
 	require.True(t, found)
@@ -35,16 +35,15 @@ func TestManual(t *testing.T) {
 		want += fmt.Sprintf("| `%s` | `%s` | %s | %s | %s |\n", r.ID, string(r.When), r.When.About(), threshold, r.Severity)
 	}
 	if os.Getenv("UPDATE") != "" {
-		require.NoError(t, os.WriteFile(manual, []byte(before+head+want+end+after), 0o644))
+		require.NoError(t, os.WriteFile(docsPage, []byte(before+head+want+end+after), 0o644))
 		return
 	}
-	require.Equal(t, want, table, "run: UPDATE=1 go test ./problems -run TestManual")
+	require.Equal(t, want, table, "run: UPDATE=1 go test ./problems -run TestDocsTable")
 }
 
-// TestManualExample reads the file that the manual shows.
-func TestManualExample(t *testing.T) {
+func TestDocsExamplesParse(t *testing.T) {
 	t.Parallel()
-	data, err := os.ReadFile(manual)
+	data, err := os.ReadFile(docsPage)
 	require.NoError(t, err)
 	blocks := strings.Split(string(data), "```yaml\n")
 	require.Greater(t, len(blocks), 1)

@@ -11,22 +11,22 @@ import (
 	"github.com/lockctl/lockctl/problems"
 )
 
-// The forms of what is sent.
+// Payload formats.
 const (
-	formJSON         = "json"
-	formSlack        = "slack"
-	formAlertmanager = "alertmanager"
+	formatJSON         = "json"
+	formatSlack        = "slack"
+	formatAlertmanager = "alertmanager"
 )
 
-// formOf is the form that a receiver takes, by its address.
-func formOf(u *url.URL) string {
+// inferFormat infers a receiver's payload format from its URL.
+func inferFormat(u *url.URL) string {
 	switch {
 	case u.Hostname() == "hooks.slack.com":
-		return formSlack
+		return formatSlack
 	case strings.HasSuffix(u.Path, "/api/v2/alerts"):
-		return formAlertmanager
+		return formatAlertmanager
 	}
-	return formJSON
+	return formatJSON
 }
 
 // A Message is the request body in the "json" format. Fields may be added, but are never renamed and never
@@ -64,12 +64,12 @@ func newNotice(c problems.Change, console string) Notice {
 	return n
 }
 
-// encode is the body of a request.
-func encode(form string, notices []Notice, now time.Time) ([]byte, error) {
-	switch form {
-	case formSlack:
+// encode returns the request body for the notices.
+func encode(format string, notices []Notice, now time.Time) ([]byte, error) {
+	switch format {
+	case formatSlack:
 		return json.Marshal(newSlackMessage(notices))
-	case formAlertmanager:
+	case formatAlertmanager:
 		alerts := make([]alert, 0, len(notices))
 		for _, n := range notices {
 			alerts = append(alerts, newAlert(n, now))
@@ -79,7 +79,8 @@ func encode(form string, notices []Notice, now time.Time) ([]byte, error) {
 	return json.Marshal(Message{notices})
 }
 
-// An alert is one as Alertmanager takes it. Its labels name it, so they stay the same while it lasts.
+// An alert is a problem in Alertmanager's format. The labels identify the alert, so they must not change while it is
+// active.
 type alert struct {
 	Labels       map[string]string `json:"labels"`
 	Annotations  map[string]string `json:"annotations"`
@@ -88,11 +89,11 @@ type alert struct {
 	GeneratorURL string            `json:"generatorURL,omitempty"`
 }
 
-// repeat is how often Alertmanager is told of what goes on, and expiry after what time it takes that for over when it
-// is not told any more.
+// Active problems are resent to Alertmanager every resendInterval. Alertmanager resolves an alert that has not been
+// resent for alertTTL.
 const (
-	repeat = time.Minute
-	expiry = 5 * time.Minute
+	resendInterval = time.Minute
+	alertTTL       = 5 * time.Minute
 )
 
 func newAlert(n Notice, now time.Time) alert {
@@ -101,7 +102,7 @@ func newAlert(n Notice, now time.Time) alert {
 			"alertname": "LockctlProblem", "rule": n.Rule, "severity": string(n.Severity), "backend": n.Backend, "problem": n.ID,
 		},
 		Annotations: map[string]string{"summary": cmp.Or(n.Name, n.Backend) + ": " + n.Text},
-		StartsAt:    n.Begun, EndsAt: now.Add(expiry), GeneratorURL: n.Link,
+		StartsAt:    n.Begun, EndsAt: now.Add(alertTTL), GeneratorURL: n.Link,
 	}
 	if n.Name != "" {
 		a.Labels["kind"], a.Labels["name"] = n.Kind, n.Name
@@ -109,17 +110,17 @@ func newAlert(n Notice, now time.Time) alert {
 	if n.Status == StatusOver {
 		a.EndsAt = n.Over
 	}
-	if a.StartsAt.After(a.EndsAt) { // which would be refused
+	if a.StartsAt.After(a.EndsAt) { // Alertmanager would reject the alert
 		a.StartsAt = a.EndsAt
 	}
 	return a
 }
 
-// maxSlack is how many problems a message for Slack has. It counts the others.
-const maxSlack = 10
+// maxSlackProblems is the number of problems that a Slack message lists. It only counts the rest.
+const maxSlackProblems = 10
 
 type slackMessage struct {
-	Text   string       `json:"text"` // of notifications
+	Text   string       `json:"text"` // the text for push notifications
 	Blocks []slackBlock `json:"blocks"`
 }
 
@@ -131,10 +132,10 @@ type slackBlock struct {
 type slackText struct {
 	Type     string `json:"type"`
 	Text     string `json:"text"`
-	Verbatim bool   `json:"verbatim"` // no names become links or mentions
+	Verbatim bool   `json:"verbatim"` // keeps Slack from turning names into links or mentions
 }
 
-// A block has up to 3,000 characters. These parts of it together have less.
+// Slack limits a block to 3,000 characters. These limits for its parts add up to less.
 const (
 	maxSlackName = 600
 	maxSlackLink = 1000
@@ -143,12 +144,12 @@ const (
 
 var slackEscapes = map[rune]string{'&': "&amp;", '<': "&lt;", '>': "&gt;"}
 
-// slackEscaped is a text that Slack takes for nothing else, as far as there is room.
-func slackEscaped(text string, room int) string {
+// escapeSlack escapes Slack's control characters in text, and truncates the result after limit bytes.
+func escapeSlack(text string, limit int) string {
 	var b strings.Builder
 	for _, r := range text {
 		piece := cmp.Or(slackEscapes[r], string(r))
-		if b.Len()+len(piece) > room {
+		if b.Len()+len(piece) > limit {
 			return b.String() + "…"
 		}
 		b.WriteString(piece)
@@ -161,28 +162,28 @@ func newSlackMessage(notices []Notice) slackMessage {
 	add := func(text string) {
 		m.Blocks = append(m.Blocks, slackBlock{"section", slackText{"mrkdwn", text, true}})
 	}
-	for _, n := range notices[:min(len(notices), maxSlack)] {
-		sign := map[problems.Severity]string{problems.Critical: ":red_circle:", problems.Warning: ":warning:"}[n.Severity]
-		word := string(n.Severity)
+	for _, n := range notices[:min(len(notices), maxSlackProblems)] {
+		icon := map[problems.Severity]string{problems.Critical: ":red_circle:", problems.Warning: ":warning:"}[n.Severity]
+		status := string(n.Severity)
 		if n.Status == StatusOver {
-			sign, word = ":white_check_mark:", "resolved"
+			icon, status = ":white_check_mark:", "resolved"
 		}
-		name := slackEscaped(cmp.Or(n.Name, n.Backend), maxSlackName)
-		if link := slackEscaped(n.Link, maxSlackLink); link != "" && !strings.HasSuffix(link, "…") {
+		name := escapeSlack(cmp.Or(n.Name, n.Backend), maxSlackName)
+		if link := escapeSlack(n.Link, maxSlackLink); link != "" && !strings.HasSuffix(link, "…") {
 			name = "<" + link + "|" + strings.ReplaceAll(name, "|", "/") + ">"
 		}
-		about := n.Text
+		details := n.Text
 		if n.Name != "" {
-			about += "\n" + n.Kind + " on " + n.Backend
+			details += "\n" + n.Kind + " on " + n.Backend
 		}
-		add(fmt.Sprintf("%s *%s* %s: %s\n%s", sign, word, n.Rule, name, slackEscaped(about, maxSlackText)))
+		add(fmt.Sprintf("%s *%s* %s: %s\n%s", icon, status, n.Rule, name, escapeSlack(details, maxSlackText)))
 	}
 	first := notices[0]
-	m.Text = first.Rule + ": " + slackEscaped(cmp.Or(first.Name, first.Backend)+": "+first.Text, maxSlackText)
+	m.Text = first.Rule + ": " + escapeSlack(cmp.Or(first.Name, first.Backend)+": "+first.Text, maxSlackText)
 	if first.Status == StatusOver {
 		m.Text = "resolved: " + m.Text
 	}
-	if more := len(notices) - maxSlack; more > 0 {
+	if more := len(notices) - maxSlackProblems; more > 0 {
 		add(fmt.Sprintf("and %d more", more))
 	}
 	if more := len(notices) - 1; more > 0 {
