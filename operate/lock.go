@@ -16,7 +16,7 @@ import (
 // [recipes.Client.Break]. On a lease store, the holder does not receive the reason.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
 	if c.Recipes != nil {
-		return c.Recipes.Break(ctx, name, entry, reason) // which notes it
+		return c.Recipes.Break(ctx, name, entry, reason) // writes its own audit entry
 	}
 	s, ok := c.Service.(interface {
 		Break(context.Context, string, recipes.Entry) error
@@ -30,7 +30,7 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 	act := recipes.Act{
 		Do: recipes.ActBreak, Kind: recipes.KindLock, Name: name, Part: entry.ID, Reason: reason, By: c.Owner(), At: time.Now(),
 	}
-	c.note(ctx, func(ctx context.Context) error {
+	c.audit(ctx, func(ctx context.Context) error {
 		return c.Keep(ctx, act, recipes.HoldRecord{
 			Kind: entry.Kind, Name: name, ID: entry.ID, Session: entry.Session, Owner: entry.Owner, Token: entry.Token, Since: entry.Since,
 		})
@@ -38,8 +38,8 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 	return nil
 }
 
-// askPause is the time before a request that was lost is made again, about.
-const askPause = time.Second
+// askRetryDelay is the approximate delay before a lost release request is resent.
+const askRetryDelay = time.Second
 
 // Ask sends a release request to the holders of a lock and waits until they have released it; see
 // [recipes.Client.Ask]. The seen argument is the lock as the caller last observed it.
@@ -47,27 +47,27 @@ const askPause = time.Second
 // If the request is lost because the backend was unreachable, Ask resends it as long as one of the holders in
 // seen still holds the lock. If lost is not nil, it is called for each lost request.
 func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lost func(*recipes.LostError)) error {
-	if err := c.needRecipes("release requests"); err != nil {
+	if err := c.requireRecipes("release requests"); err != nil {
 		return err
 	}
-	holds := func(e recipes.Entry) bool {
+	wasAsked := func(e recipes.Entry) bool {
 		return slices.ContainsFunc(seen.Holders(), func(asked recipes.Entry) bool { return asked.ID == e.ID })
 	}
-	for again := false; ; retry.Sleep(ctx, retry.Jitter(askPause)) {
-		if again {
-			now, err := c.Inspect(ctx, seen.Name)
-			if err == nil && !slices.ContainsFunc(now.Holders(), holds) {
+	for resending := false; ; retry.Sleep(ctx, retry.Jitter(askRetryDelay)) {
+		if resending {
+			current, err := c.Inspect(ctx, seen.Name)
+			if err == nil && !slices.ContainsFunc(current.Holders(), wasAsked) {
 				return nil
 			}
 		}
-		err := c.Recipes.Ask(ctx, seen.Name, reason) // which notes it
-		request := (*recipes.LostError)(nil)
-		again = errors.As(err, &request) || again
-		if !again || ctx.Err() != nil || !Retryable(err) {
+		err := c.Recipes.Ask(ctx, seen.Name, reason) // writes its own audit entry
+		lostErr := (*recipes.LostError)(nil)
+		resending = errors.As(err, &lostErr) || resending
+		if !resending || ctx.Err() != nil || !Retryable(err) {
 			return err
 		}
-		if request != nil && lost != nil {
-			lost(request)
+		if lostErr != nil && lost != nil {
+			lost(lostErr)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func Retryable(err error) bool {
 
 // SetPermits changes the number of permits of a semaphore; see [recipes.Semaphore.SetLimit].
 func (c *Client) SetPermits(ctx context.Context, name string, limit int, reason string) error {
-	if err := c.needRecipes("semaphores"); err != nil {
+	if err := c.requireRecipes("semaphores"); err != nil {
 		return err
 	}
 	s, err := c.Recipes.Semaphore(name, 0, nil)
@@ -93,7 +93,7 @@ func (c *Client) SetPermits(ctx context.Context, name string, limit int, reason 
 		return err
 	}
 	act := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: name, After: strconv.Itoa(limit), Reason: reason}
-	if before, err := s.Limit(ctx); err == nil { // otherwise there was none, or SetLimit fails too
+	if before, err := s.Limit(ctx); err == nil { // on error, there is no limit yet or SetLimit fails too
 		act.Before = strconv.Itoa(before)
 	}
 	if err := s.SetLimit(ctx, limit); err != nil {

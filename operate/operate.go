@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// noteTimeout bounds the time in which an act is noted.
-const noteTimeout = 5 * time.Second
+// auditTimeout limits the time to write an audit entry.
+const auditTimeout = 5 * time.Second
 
 // A Service is a client for any kind of backend. [*recipes.Client] implements it, as do [*recipes.LeaseClient]
 // and [*recipes.UnfencedClient], which support only locks.
@@ -52,8 +52,8 @@ func New(s Service) *Client {
 	return c
 }
 
-// needRecipes returns recipes.ErrInvalid if the backend has locks only.
-func (c *Client) needRecipes(feature string) error {
+// requireRecipes returns recipes.ErrInvalid if the backend is a lease store.
+func (c *Client) requireRecipes(feature string) error {
 	if c.Recipes != nil {
 		return nil
 	}
@@ -64,19 +64,19 @@ func (c *Client) needRecipes(feature string) error {
 
 // Note adds an entry to the audit log, even if ctx is canceled. It reports a failure to [Client.Unnoted].
 func (c *Client) Note(ctx context.Context, act recipes.Act) {
-	c.note(ctx, func(ctx context.Context) error {
-		if err := c.needRecipes("an audit log"); err != nil {
+	c.audit(ctx, func(ctx context.Context) error {
+		if err := c.requireRecipes("an audit log"); err != nil {
 			return err
 		}
 		return c.Recipes.NoteAct(ctx, act)
 	})
 }
 
-func (c *Client) note(ctx context.Context, write func(context.Context) error) {
+func (c *Client) audit(ctx context.Context, write func(context.Context) error) {
 	if c.Silent {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
 	defer cancel()
 	if err := write(ctx); err != nil && c.Unnoted != nil {
 		c.Unnoted(err)

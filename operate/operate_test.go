@@ -18,8 +18,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// operator is a client of a service of its own.
-func operator(t *testing.T) *operate.Client {
+// newOperator returns a client with its own in-memory backend.
+func newOperator(t *testing.T) *operate.Client {
 	client, err := memory.Open(memory.NewServer(), &memory.Options{Client: recipes.ClientOptions{Owner: recipes.Owner{Program: "test", User: "ann"}}})
 	require.NoError(t, err)
 	t.Cleanup(func() { client.Close() })
@@ -28,8 +28,8 @@ func operator(t *testing.T) *operate.Client {
 	return c
 }
 
-// noted are the acts that were noted, the latest last.
-func noted(t *testing.T, c *operate.Client) []string {
+// auditLog returns the audit entries as strings, oldest first.
+func auditLog(t *testing.T, c *operate.Client) []string {
 	acts, err := c.Recipes.Acts(context.Background())
 	require.NoError(t, err)
 	var all []string
@@ -40,13 +40,13 @@ func noted(t *testing.T, c *operate.Client) []string {
 	return all
 }
 
-func TestActsAreNoted(t *testing.T) {
+func TestActionsAreAudited(t *testing.T) {
 	t.Parallel()
-	ctx, c := context.Background(), operator(t)
+	ctx, c := context.Background(), newOperator(t)
 	require.NoError(t, c.SetPermits(ctx, "gpus", 4, "more"))
 	require.NoError(t, c.SetPermits(ctx, "gpus", 8, ""))
 	require.NoError(t, c.SetBarrier(ctx, "gate", true, "upkeep"))
-	require.NoError(t, c.SetBarrier(ctx, "gate", true, "again"), "it is set already, which is no act")
+	require.NoError(t, c.SetBarrier(ctx, "gate", true, "again"), "a no-op writes no audit entry")
 	require.NoError(t, c.SetBarrier(ctx, "gate", false, ""))
 	require.NoError(t, c.Pause(ctx, "mails", recipes.PauseOptions{For: time.Hour, Reason: "quiet"}))
 	pause, err := c.Resume(ctx, "mails", "on")
@@ -69,7 +69,7 @@ func TestActsAreNoted(t *testing.T) {
 	_, err = c.SetValue(ctx, "config", json.RawMessage(`2`), nil, "")
 	require.NoError(t, err)
 
-	all := noted(t, c)
+	all := auditLog(t, c)
 	require.Len(t, all, 9)
 	require.Contains(t, all[4], "|for 1h|quiet")
 	all = append(all[:4:4], all[6:]...)
@@ -79,9 +79,9 @@ func TestActsAreNoted(t *testing.T) {
 	}, all[:6])
 }
 
-func TestItems(t *testing.T) {
+func TestItemsStopsAtConflictButSweepSkips(t *testing.T) {
 	t.Parallel()
-	ctx, c := context.Background(), operator(t)
+	ctx, c := context.Background(), newOperator(t)
 	q, err := recipes.NewQueue[int](c.Recipes, "work", nil)
 	require.NoError(t, err)
 	var ids []string
@@ -93,22 +93,22 @@ func TestItems(t *testing.T) {
 	done, err := c.Items(ctx, "work", recipes.ActRemove, []string{ids[0], ids[1], "none", ids[2]}, "")
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	require.Equal(t, 2, done)
-	done, passed, err := c.Sweep(ctx, "work", recipes.ActRemove, ids, "full")
+	done, skipped, err := c.Sweep(ctx, "work", recipes.ActRemove, ids, "full")
 	require.NoError(t, err)
-	require.Equal(t, [2]int{98, 2}, [2]int{done, passed})
+	require.Equal(t, [2]int{98, 2}, [2]int{done, skipped})
 
-	ended, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	done, _, err = c.Sweep(ended, "work", recipes.ActRemove, ids, "")
+	done, _, err = c.Sweep(canceled, "work", recipes.ActRemove, ids, "")
 	require.ErrorIs(t, err, context.Canceled)
 	require.Zero(t, done)
-	all := noted(t, c)
+	all := auditLog(t, c)
 	require.Len(t, all, 2)
 	require.Contains(t, all[1], "and 93 more|||full")
 }
 
-// TestLocksOnly calls every method on a lease store. All but Break must fail with ErrInvalid instead of panicking.
-func TestLocksOnly(t *testing.T) {
+// TestLeaseStoreSupportsOnlyBreak checks that every other method returns ErrInvalid instead of panicking.
+func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	client, err := sqlite.Dial(ctx, "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)

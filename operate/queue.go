@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	itemTimeout = 5 * time.Second // for one item
-	together    = 32              // items that Sweep is at, at one time
+	itemTimeout      = 5 * time.Second // per item
+	sweepConcurrency = 32              // items that Sweep processes at once
 )
 
 type queue = recipes.Queue[json.RawMessage]
 
 func (c *Client) queue(name string) (*queue, error) {
-	if err := c.needRecipes("work queues"); err != nil {
+	if err := c.requireRecipes("work queues"); err != nil {
 		return nil, err
 	}
 	return recipes.NewQueue[json.RawMessage](c.Recipes, name, nil)
 }
 
-// settle is what is done with an item: handed out again for ActRequeue, else removed.
-func settle(q *queue, do recipes.Action) func(ctx context.Context, id string) error {
+// itemAction returns the function that requeues an item for ActRequeue, or removes it for any other action.
+func itemAction(q *queue, do recipes.Action) func(ctx context.Context, id string) error {
 	if do == recipes.ActRequeue {
 		return q.Revive
 	}
@@ -43,10 +43,10 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 	if err != nil {
 		return 0, err
 	}
-	defer func() { c.noteItems(ctx, name, do, ids[:done], reason) }()
+	defer func() { c.auditItems(ctx, name, do, ids[:done], reason) }()
 	for ; done < len(ids) && err == nil; done++ {
-		asking, cancel := context.WithTimeout(ctx, itemTimeout)
-		err = settle(q, do)(asking, ids[done])
+		itemCtx, cancel := context.WithTimeout(ctx, itemTimeout)
+		err = itemAction(q, do)(itemCtx, ids[done])
 		cancel()
 		if err != nil {
 			return done, err
@@ -58,7 +58,7 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 // Sweep is like [Client.Items], but processes many items concurrently and skips those whose state has
 // changed, for example because another process is handling them. It stops when ctx is done or at the first
 // error other than such a conflict. It returns the numbers of items changed and skipped.
-func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done, passed int, err error) {
+func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done, skipped int, err error) {
 	q, err := c.queue(name)
 	if err != nil {
 		return 0, 0, err
@@ -66,7 +66,7 @@ func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var mu sync.Mutex
-	var settled []string
+	var changed []string
 	next := 0
 	take := func() (id string, ok bool) {
 		mu.Lock()
@@ -77,43 +77,43 @@ func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids 
 		next++
 		return ids[next-1], true
 	}
-	tell := func(id string, result error) {
+	finish := func(id string, result error) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
 		case result == nil:
-			settled = append(settled, id)
+			changed = append(changed, id)
 		case errors.Is(result, recipes.ErrConflict):
-			passed++
+			skipped++
 		case err == nil:
 			err = result
 			cancel()
 		}
 	}
-	var working sync.WaitGroup
-	for range min(together, len(ids)) {
-		working.Go(func() {
+	var workers sync.WaitGroup
+	for range min(sweepConcurrency, len(ids)) {
+		workers.Go(func() {
 			for id, ok := take(); ok; id, ok = take() {
-				tell(id, settle(q, do)(ctx, id))
+				finish(id, itemAction(q, do)(ctx, id))
 			}
 		})
 	}
-	working.Wait()
+	workers.Wait()
 	if err == nil && next < len(ids) {
 		err = ctx.Err()
 	}
-	c.noteItems(ctx, name, do, settled, reason)
-	return len(settled), passed, err
+	c.auditItems(ctx, name, do, changed, reason)
+	return len(changed), skipped, err
 }
 
-func (c *Client) noteItems(ctx context.Context, name string, do recipes.Action, ids []string, reason string) {
+func (c *Client) auditItems(ctx context.Context, name string, do recipes.Action, ids []string, reason string) {
 	if len(ids) > 0 {
-		c.Note(ctx, recipes.Act{Do: do, Kind: recipes.KindQueue, Name: name, Part: someOf(ids), Reason: reason})
+		c.Note(ctx, recipes.Act{Do: do, Kind: recipes.KindQueue, Name: name, Part: summarizeIDs(ids), Reason: reason})
 	}
 }
 
-// someOf names what there can be a lot of.
-func someOf(ids []string) string {
+// summarizeIDs lists the first few IDs and counts the rest.
+func summarizeIDs(ids []string) string {
 	const shown = 5
 	if len(ids) <= shown {
 		return strings.Join(ids, ", ")

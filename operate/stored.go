@@ -15,7 +15,7 @@ import (
 // Remove deletes an object's stored state; see [recipes.Client.Remove]. The seen argument is the object as the
 // caller last observed it.
 func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string) error {
-	if err := c.needRecipes("stored objects"); err != nil {
+	if err := c.requireRecipes("stored objects"); err != nil {
 		return err
 	}
 	if err := c.Recipes.Remove(ctx, seen.Kind.Family(), seen.Name); err != nil {
@@ -29,10 +29,10 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 
 // RemoveLatch removes a latch if it is open; see [recipes.Latch.Remove].
 func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
-	if err := c.needRecipes("latches"); err != nil {
+	if err := c.requireRecipes("latches"); err != nil {
 		return err
 	}
-	latch, err := c.Recipes.Latch(name, 1) // the count does not matter for that
+	latch, err := c.Recipes.Latch(name, 1) // Remove ignores the count
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (c *Client) RemoveLatch(ctx context.Context, name, reason string) error {
 // SetBarrier sets a barrier if set is true, and lifts it otherwise. It does nothing if the barrier is already
 // in that state.
 func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason string) error {
-	if err := c.needRecipes("barriers"); err != nil {
+	if err := c.requireRecipes("barriers"); err != nil {
 		return err
 	}
 	barrier, err := c.Recipes.Barrier(name)
@@ -73,7 +73,7 @@ func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason s
 func (c *Client) SetLimit(
 	ctx context.Context, name string, next func(ratelimit.State) (ratelimit.Config, error), reason string,
 ) (before, after ratelimit.State, err error) {
-	if err := c.needRecipes("rate limits"); err != nil {
+	if err := c.requireRecipes("rate limits"); err != nil {
 		return before, after, err
 	}
 	if before, err = ratelimit.Inspect(ctx, c.Recipes, name); err != nil {
@@ -112,7 +112,7 @@ func Allows(c ratelimit.Config) string {
 func (c *Client) SetValue(
 	ctx context.Context, name string, value json.RawMessage, version *uint64, reason string,
 ) (written recipes.Versioned[json.RawMessage], err error) {
-	if err := c.needRecipes("registers"); err != nil {
+	if err := c.requireRecipes("registers"); err != nil {
 		return written, err
 	}
 	r, err := recipes.NewRegister[json.RawMessage](c.Recipes, name)

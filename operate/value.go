@@ -27,8 +27,8 @@ func ParseValue(data []byte, text bool) (json.RawMessage, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
 }
 
-// isPlainNumber reports whether others take a number of JSON for the same. One with an exponent is more
-// often something else, such as the commit 7401e52, and many digits more than any float64 can be.
+// isPlainNumber reports whether a JSON number is safe to store as a number. Input with an exponent is usually something
+// else, such as the commit hash 7401e52, and other programs cannot parse a number that overflows a float64.
 func isPlainNumber(number []byte) bool {
 	_, err := strconv.ParseFloat(string(number), 64)
 	return err == nil && !bytes.ContainsAny(number, "eE")

@@ -43,13 +43,13 @@ type Person struct {
 	Groups []string
 }
 
-func (r Rule) isFor(p Person) bool {
+func (r Rule) appliesTo(p Person) bool {
 	return slices.Contains(r.Users, p.Name) || slices.ContainsFunc(r.Groups, func(group string) bool { return slices.Contains(p.Groups, group) })
 }
 
-// allows reports whether the rule lets people do that to all objects of a cluster whose names begin so, or to
-// one of that name. A cluster "" stands for all of them.
-func (r Rule) allows(do Verb, cluster, name string, all bool) bool {
+// allows reports whether the rule grants a permission on the named object or, if isPrefix is true, on all objects whose
+// names start with name. An empty cluster means all backends.
+func (r Rule) allows(do Verb, cluster, name string, isPrefix bool) bool {
 	if !slices.Contains(r.May, do) && (do != See || len(r.May) == 0) {
 		return false
 	}
@@ -57,17 +57,17 @@ func (r Rule) allows(do Verb, cluster, name string, all bool) bool {
 		return false
 	}
 	return len(r.Names) == 0 || slices.ContainsFunc(r.Names, func(pattern string) bool {
-		if begin, ok := beginning(pattern); ok {
-			return strings.HasPrefix(name, begin)
+		if prefix, ok := patternPrefix(pattern); ok {
+			return strings.HasPrefix(name, prefix)
 		}
-		return name == pattern && !all
+		return name == pattern && !isPrefix
 	})
 }
 
-// beginning is how names begin that a pattern stands for, and false if it is one name.
-func beginning(pattern string) (string, bool) {
-	if begin, ok := strings.CutSuffix(pattern, "*"); ok {
-		return begin, true
+// patternPrefix returns the name prefix that a pattern matches. It returns false if the pattern is an exact name.
+func patternPrefix(pattern string) (string, bool) {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+		return prefix, true
 	}
 	return pattern, strings.HasSuffix(pattern, "/")
 }
@@ -79,7 +79,7 @@ type Rights struct{ rules []Rule }
 func (p *Policy) Rights(who Person) Rights {
 	var r Rights
 	for _, rule := range p.Rules {
-		if rule.isFor(who) {
+		if rule.appliesTo(who) {
 			r.rules = append(r.rules, rule)
 		}
 	}
@@ -112,13 +112,13 @@ func (r Rights) Scope() string {
 	for _, rule := range r.rules {
 		if len(rule.May) > 0 {
 			clusters, names := slices.Sorted(slices.Values(rule.Clusters)), slices.Sorted(slices.Values(rule.Names))
-			shown := ""
+			verbs := ""
 			for _, verb := range []Verb{SeeValues, Ask} {
 				if slices.Contains(rule.May, verb) {
-					shown += string(verb)
+					verbs += string(verb)
 				}
 			}
-			all = append(all, strings.Join([]string{shown, strings.Join(clusters, "\x01"), strings.Join(names, "\x01")}, "\x02"))
+			all = append(all, strings.Join([]string{verbs, strings.Join(clusters, "\x01"), strings.Join(names, "\x01")}, "\x02"))
 		}
 	}
 	slices.Sort(all)

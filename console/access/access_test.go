@@ -15,7 +15,7 @@ import (
 	"github.com/lockctl/lockctl/console/access"
 )
 
-const file = `
+const policyYAML = `
 rules:
   - groups: sre
     may: all
@@ -31,22 +31,22 @@ tokens:
     sha256: %
 `
 
-func read(t *testing.T, text string) *access.Policy {
+func mustRead(t *testing.T, text string) *access.Policy {
 	t.Helper()
 	p, err := access.Read("access.yml", []byte(text))
 	require.NoError(t, err)
 	return p
 }
 
-func policy(t *testing.T) *access.Policy {
+func testPolicy(t *testing.T) *access.Policy {
 	t.Helper()
 	hash := sha256.Sum256([]byte("s3cret"))
-	return read(t, string(append([]byte(file[:len(file)-2]), hex.EncodeToString(hash[:])...)))
+	return mustRead(t, string(append([]byte(policyYAML[:len(policyYAML)-2]), hex.EncodeToString(hash[:])...)))
 }
 
-func TestMay(t *testing.T) {
+func TestRightsFollowRules(t *testing.T) {
 	t.Parallel()
-	p := policy(t)
+	p := testPolicy(t)
 	clerk := p.Rights(access.Person{Name: "ann", Groups: []string{"x", "billing"}})
 	for _, c := range []struct {
 		do            access.Verb
@@ -54,7 +54,7 @@ func TestMay(t *testing.T) {
 		want          bool
 	}{
 		{access.Ask, "prod", "payments/1", true},
-		{access.See, "prod", "payments/1", true}, // whoever may do anything may see
+		{access.See, "prod", "payments/1", true}, // any permission implies See
 		{access.SeeValues, "prod", "payroll", true},
 		{access.Break, "prod", "payments/1", false},
 		{access.See, "staging", "payments/1", false},
@@ -65,8 +65,8 @@ func TestMay(t *testing.T) {
 		require.Equal(t, c.want, clerk.May(c.do, c.cluster, c.name), c)
 	}
 	require.True(t, clerk.MayAll(access.See, "prod", "payments/2026/"))
-	require.False(t, clerk.MayAll(access.See, "prod", "refunds"), "names that begin so are more than that one")
-	require.False(t, clerk.MayAll(access.See, "", "payments/"), "there are other clusters")
+	require.False(t, clerk.MayAll(access.See, "prod", "refunds"), "an exact name does not cover a prefix")
+	require.False(t, clerk.MayAll(access.See, "", "payments/"), "the rule covers only one backend")
 	require.True(t, clerk.MayIn(access.Ask, "prod"))
 	require.False(t, clerk.MayIn(access.See, "staging"))
 
@@ -74,8 +74,8 @@ func TestMay(t *testing.T) {
 	require.True(t, sre.MayAll(access.Break, "", ""))
 	require.True(t, bob.MayAll(access.See, "", ""))
 	require.False(t, bob.May(access.SeeValues, "prod", "a"))
-	nobody := p.Rights(access.Person{Name: "Bob@example.com", Groups: []string{"SRE"}})
-	require.False(t, nobody.MayIn(access.See, "prod"), "names are compared exactly")
+	stranger := p.Rights(access.Person{Name: "Bob@example.com", Groups: []string{"SRE"}})
+	require.False(t, stranger.MayIn(access.See, "prod"), "names are compared exactly")
 
 	require.Equal(t, clerk.Scope(), p.Rights(access.Person{Groups: []string{"payments", "billing"}}).Scope())
 	require.NotEqual(t, sre.Scope(), bob.Scope())
@@ -83,9 +83,9 @@ func TestMay(t *testing.T) {
 	require.Equal(t, []string{"sre"}, p.Who(access.Break, "prod", "payments/1"))
 }
 
-func TestIdentify(t *testing.T) {
+func TestIdentifyByProxyHeadersOrToken(t *testing.T) {
 	t.Parallel()
-	p := policy(t)
+	p := testPolicy(t)
 	request := func(headers ...string) *http.Request {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		for i := 0; i < len(headers); i += 2 {
@@ -98,7 +98,7 @@ func TestIdentify(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, access.Person{Name: "ann", Groups: []string{"sre", "payments", "x"}}, who)
 	_, err = p.Identify(ann, false)
-	require.ErrorIs(t, err, access.ErrUnknown, "anybody can send these headers")
+	require.ErrorIs(t, err, access.ErrUnknown, "headers count only from a trusted proxy")
 	_, err = p.Identify(request("X-Forwarded-User", "ann", "X-Forwarded-User", "root"), true)
 	require.ErrorContains(t, err, "more than one user header")
 
@@ -113,8 +113,7 @@ func TestIdentify(t *testing.T) {
 	require.ErrorIs(t, err, access.ErrUnknown)
 }
 
-// TestTokenFile has a token that is replaced, and then revoked, while the console runs.
-func TestTokenFile(t *testing.T) {
+func TestTokenFileRotationAndRevocation(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "token")
@@ -136,10 +135,10 @@ func TestTokenFile(t *testing.T) {
 	require.Equal(t, access.Person{Name: "ann", Groups: []string{"a", "b, c"}}, who)
 
 	require.NoError(t, os.Remove(secret))
-	for _, said := range []string{"Bearer new", "Bearer", "Bearer  "} {
-		r.Header.Set("Authorization", said)
+	for _, header := range []string{"Bearer new", "Bearer", "Bearer  "} {
+		r.Header.Set("Authorization", header)
 		_, err = p.Identify(r, false)
-		require.Error(t, err, said)
+		require.Error(t, err, header)
 	}
 }
 
@@ -150,7 +149,7 @@ func TestRemovingTheLastEntry(t *testing.T) {
 	const rule = "rules:\n  - may: see\n    groups: sre\n"
 	token := "tokens:\n  - name: bot\n    sha256: " + hex.EncodeToString(hash[:]) + "\n    groups:"
 	admitted := func(text string) bool {
-		p, r := read(t, text), httptest.NewRequest(http.MethodGet, "/", nil)
+		p, r := mustRead(t, text), httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header.Set("Authorization", "Bearer s3cret")
 		who, err := p.Identify(r, false)
 		return err == nil && p.Rights(who).MayIn(access.See, "prod")
@@ -197,15 +196,15 @@ func TestReadErrors(t *testing.T) {
 	}
 }
 
-// TestManual reads the rules that the manual shows, and looks for all verbs in it.
-func TestManual(t *testing.T) {
+// TestDocsMatchPolicy checks that the documented example parses and that every permission is documented.
+func TestDocsMatchPolicy(t *testing.T) {
 	t.Parallel()
 	data, err := os.ReadFile("../../docs/reference/access-control.md")
 	require.NoError(t, err)
 	_, rest, found := strings.Cut(string(data), "```yaml\nrules:")
 	require.True(t, found)
 	example, _, _ := strings.Cut(rest, "```")
-	require.Len(t, read(t, "rules:"+example).Rules, 3)
+	require.Len(t, mustRead(t, "rules:"+example).Rules, 3)
 	for _, verb := range access.Verbs() {
 		require.Contains(t, string(data), "| `"+string(verb)+"` |")
 	}
@@ -229,7 +228,7 @@ func TestWarnings(t *testing.T) {
 		tokens + "  - {name: a, sha256: " + strings.Repeat("0", 64) + "}":    "", // a rotation
 		rule + "    groups: 'cn=sre,dc=example'\n    clusters: [prod, test]": "",
 	} {
-		warnings := read(t, text).Warnings([]string{"prod", "test"})
+		warnings := mustRead(t, text).Warnings([]string{"prod", "test"})
 		if want == "" {
 			require.Empty(t, warnings, text)
 		} else {

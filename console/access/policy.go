@@ -33,8 +33,8 @@ type Policy struct {
 	// GroupsSeparator separates the group names in GroupsHeader. Defaults to a comma.
 	GroupsSeparator string
 
-	warnings []string      // see Warnings
-	clusters []clusterName // that the file's rules name
+	warnings    []string     // see Warnings
+	backendRefs []backendRef // the backends that the file's rules name
 }
 
 // A Token is an API token. A program authenticates by sending it in an "Authorization: Bearer" header.
@@ -48,9 +48,9 @@ type Token struct {
 	Hash []byte
 }
 
-// secret is the token that the file has now, "" if it has none.
+// secret returns the current contents of the token's file, or "" if the file is unusable.
 func (t Token) secret() string {
-	if info, err := os.Stat(t.File); err != nil || !info.Mode().IsRegular() { // a pipe can't be read again
+	if info, err := os.Stat(t.File); err != nil || !info.Mode().IsRegular() { // a pipe cannot be reread
 		return ""
 	}
 	data, err := os.ReadFile(t.File)
@@ -60,7 +60,7 @@ func (t Token) secret() string {
 	return strings.TrimSpace(strings.TrimPrefix(string(data), "\uFEFF"))
 }
 
-// hash returns the SHA-256 of the token as it is now.
+// hash returns the SHA-256 hash of the current token.
 func (t Token) hash() []byte {
 	if t.File == "" {
 		return t.Hash
@@ -69,8 +69,9 @@ func (t Token) hash() []byte {
 	return sum[:]
 }
 
-// is reports whether a text is the token. An empty one never is, also if somebody has hashed a variable that was not set.
-func (t Token) is(text string) bool {
+// matches reports whether text is the token. The empty string never matches, even if an operator accidentally hashed an
+// unset variable.
+func (t Token) matches(text string) bool {
 	sum := sha256.Sum256([]byte(text))
 	return text != "" && subtle.ConstantTimeCompare(sum[:], t.hash()) == 1
 }
@@ -84,7 +85,7 @@ var ErrUnknown = errors.New("authentication required")
 func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 	if fromProxy {
 		users := r.Header.Values(cmp.Or(p.UserHeader, DefaultUserHeader))
-		if len(users) > 1 { // the proxy has left what the browser has sent
+		if len(users) > 1 { // the proxy did not strip the client's own header
 			return Person{}, errors.New("the request has more than one user header; configure the proxy to strip that header from incoming requests")
 		}
 		if len(users) == 1 && strings.TrimSpace(users[0]) != "" {
@@ -103,7 +104,7 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 	}
 	secret = strings.TrimSpace(secret)
 	for _, t := range p.Tokens {
-		if t.is(secret) {
+		if t.matches(secret) {
 			return Person{Name: t.Name, Groups: t.Groups}, nil
 		}
 	}
@@ -112,9 +113,9 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 
 // Read parses a policy from YAML data. Its errors include the file name and line number.
 //
-// An empty list of rules, tokens, groups, users or permissions is valid and grants nothing, so removing the last entry of
-// a list revokes that entry. A file without a "rules" field is an error. Callers should show [Policy.Warnings] to the
-// operator.
+// An empty list of rules, tokens, groups, users or permissions is valid and grants nothing, so removing the last entry
+// of a list revokes that entry. A file without a "rules" field is an error. Callers should show [Policy.Warnings] to
+// the operator.
 func Read(file string, data []byte) (*Policy, error) {
 	p := reader{Reader: yamlfile.Reader{File: file}, secrets: map[[sha256.Size]byte]tokenUse{}}
 	err := p.Read(data, yamlfile.Fields{
@@ -145,10 +146,10 @@ func (r *reader) rules(node *yaml.Node) error {
 	r.hasRules = true
 	return r.List(node, "each rule", func(item *yaml.Node) error {
 		var rule Rule
-		var hasWho, hasMay bool // the rule has the field, which may be empty
+		var hasSubjects, hasMay bool // the rule has the field, which may be empty
 		err := r.Fields(item, yamlfile.Fields{
-			"groups":   func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Groups) },
-			"users":    func(n *yaml.Node) error { hasWho = true; return r.grants(n, &rule.Users) },
+			"groups":   func(n *yaml.Node) error { hasSubjects = true; return r.grants(n, &rule.Groups) },
+			"users":    func(n *yaml.Node) error { hasSubjects = true; return r.grants(n, &rule.Users) },
 			"clusters": func(n *yaml.Node) error { return r.backends(n, &rule.Clusters) },
 			"names":    func(n *yaml.Node) error { return r.names(n, &rule.Names) },
 			"may":      func(n *yaml.Node) error { hasMay = true; return r.verbs(n, &rule.May) },
@@ -156,7 +157,7 @@ func (r *reader) rules(node *yaml.Node) error {
 		switch {
 		case err != nil:
 			return err
-		case !hasWho:
+		case !hasSubjects:
 			return r.Errorf(item, `the rule applies to no one: add "groups" or "users"`)
 		case !hasMay:
 			return r.Errorf(item, `the rule grants no permissions: add "may: [see, ask]" or "may: all", for example`)
@@ -174,8 +175,9 @@ func (r *reader) grants(node *yaml.Node, to *[]string) error {
 	return r.Texts(node, to)
 }
 
-// some reads a list that narrows a rule. A Rule takes an empty one for all, which nobody means who removes its last item.
-func (r *reader) some(node *yaml.Node, to *[]string) error {
+// restrictions reads a list that narrows a rule. It rejects an empty list, which would match everything, so that
+// removing the last item cannot widen the rule.
+func (r *reader) restrictions(node *yaml.Node, to *[]string) error {
 	if err := r.grants(node, to); err != nil {
 		return err
 	}
@@ -186,17 +188,17 @@ func (r *reader) some(node *yaml.Node, to *[]string) error {
 }
 
 func (r *reader) backends(node *yaml.Node, to *[]string) error {
-	if err := r.some(node, to); err != nil {
+	if err := r.restrictions(node, to); err != nil {
 		return err
 	}
 	for _, name := range *to {
-		r.clusters = append(r.clusters, clusterName{name, fmt.Sprintf("%s:%d", r.File, node.Line)})
+		r.backendRefs = append(r.backendRefs, backendRef{name, fmt.Sprintf("%s:%d", r.File, node.Line)})
 	}
 	return nil
 }
 
 func (r *reader) names(node *yaml.Node, to *[]string) error {
-	if err := r.some(node, to); err != nil {
+	if err := r.restrictions(node, to); err != nil {
 		return err
 	}
 	for _, name := range *to {

@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A clusterName is a backend that a rule names, and where in the file it does.
-type clusterName struct{ name, at string }
+// A backendRef is a backend name in a rule, with its position in the file.
+type backendRef struct{ name, position string }
 
 // Warnings returns likely mistakes in a file that [Read] accepted, each with a line number and a suggested fix. The
 // backends argument lists the names of the console's backends. A Policy that was not read from a file has no warnings.
@@ -21,15 +21,15 @@ func (p *Policy) Warnings(backends []string) []string {
 	for i, name := range backends {
 		quoted[i] = strconv.Quote(name)
 	}
-	for _, c := range p.clusters {
+	for _, c := range p.backendRefs {
 		if !slices.Contains(backends, c.name) {
-			all = append(all, fmt.Sprintf("%s: clusters: no backend is named %q: use one of %s", c.at, c.name, strings.Join(quoted, ", ")))
+			all = append(all, fmt.Sprintf("%s: clusters: no backend is named %q: use one of %s", c.position, c.name, strings.Join(quoted, ", ")))
 		}
 	}
 	return all
 }
 
-// A tokenUse is the first entry that has a secret.
+// A tokenUse identifies the first token entry with a given secret.
 type tokenUse struct {
 	name string
 	line int

@@ -44,7 +44,7 @@ func newInstruments(meter metric.Meter) instruments {
 	}
 }
 
-// report hands on what a provider has against an instrument. The instrument can be used all the same.
+// report passes an error from creating an instrument to OpenTelemetry's handler. The instrument is still safe to use.
 func report(err error) {
 	if err != nil {
 		otel.Handle(err)

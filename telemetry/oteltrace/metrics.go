@@ -11,33 +11,33 @@ import (
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
 
-// workFailed is the error.type of a tick: its error is the program's.
+// workFailed is the error.type of every failed run, because the error comes from the application.
 const workFailed = "failed"
 
-// metrics measure. To make a set of attributes costs more than to measure, so the cache keeps those that there were.
+// metrics records measurements. It caches attribute sets, because building one costs more than the measurement.
 type metrics struct {
 	instruments
 	groups namegroup.Groups
-	sets   terms.Cache[labels, set]
+	sets   terms.Cache[labels, attrOptions]
 }
 
-// labels are the attributes of a measurement. What is empty is none.
+// labels holds the attributes of a measurement. Empty values are omitted.
 type labels struct {
 	engine, kind, group, op, outcome, reason, failure string
 	degraded                                          bool
 }
 
-// A set is the attributes as the instruments take them.
-type set struct {
+// An attrOptions holds an attribute set as options for both kinds of instrument.
+type attrOptions struct {
 	add    []metric.AddOption
 	record []metric.RecordOption
 }
 
-func (m *metrics) set(l labels) set {
-	return m.sets.Get(l, func(l labels) set {
+func (m *metrics) options(l labels) attrOptions {
+	return m.sets.Get(l, func(l labels) attrOptions {
 		var all []attribute.KeyValue
 		for _, a := range []attribute.KeyValue{
-			text(engineKey, l.engine), kindKey.String(l.kind), groupKey.String(l.group), text(opKey, l.op),
+			stringAttr(engineKey, l.engine), kindKey.String(l.kind), groupKey.String(l.group), stringAttr(opKey, l.op),
 			outcomeKey.String(l.outcome), reasonKey.String(l.reason), errorKey.String(l.failure),
 		} {
 			if a.Value.AsString() != "" {
@@ -48,7 +48,7 @@ func (m *metrics) set(l labels) set {
 			all = append(all, degradedKey.Bool(true))
 		}
 		option := metric.WithAttributeSet(attribute.NewSet(all...))
-		return set{[]metric.AddOption{option}, []metric.RecordOption{option}}
+		return attrOptions{[]metric.AddOption{option}, []metric.RecordOption{option}}
 	})
 }
 
@@ -57,11 +57,11 @@ func (m *metrics) labels(h recipes.HoldInfo) labels {
 }
 
 func (m *metrics) waiting(ctx context.Context, h recipes.HoldInfo) {
-	m.waiters.Add(ctx, 1, m.set(m.labels(h)).add...)
+	m.waiters.Add(ctx, 1, m.options(m.labels(h)).add...)
 }
 
 func (m *metrics) granted(ctx context.Context, h recipes.HoldInfo) context.Context {
-	s := m.set(m.labels(h))
+	s := m.options(m.labels(h))
 	m.waiters.Add(ctx, -1, s.add...)
 	m.held.Add(ctx, 1, s.add...)
 	m.waits.Record(ctx, h.Waited.Seconds(), s.record...)
@@ -70,13 +70,13 @@ func (m *metrics) granted(ctx context.Context, h recipes.HoldInfo) context.Conte
 
 func (m *metrics) gaveUp(ctx context.Context, h recipes.HoldInfo) {
 	l := m.labels(h)
-	m.waiters.Add(ctx, -1, m.set(l).add...)
+	m.waiters.Add(ctx, -1, m.options(l).add...)
 	l.failure = terms.Failure(h.Err)
-	m.waits.Record(ctx, h.Waited.Seconds(), m.set(l).record...)
+	m.waits.Record(ctx, h.Waited.Seconds(), m.options(l).record...)
 }
 
 func (m *metrics) released(ctx context.Context, h recipes.HoldInfo) {
-	s := m.set(m.labels(h))
+	s := m.options(m.labels(h))
 	m.held.Add(ctx, -1, s.add...)
 	m.holds.Record(ctx, h.Held.Seconds(), s.record...)
 }
@@ -85,7 +85,7 @@ func (m *metrics) lost(ctx context.Context, h recipes.HoldInfo) {
 	m.released(ctx, h)
 	l := m.labels(h)
 	l.reason = terms.Reason(h.Err)
-	m.losses.Add(ctx, 1, m.set(l).add...)
+	m.losses.Add(ctx, 1, m.options(l).add...)
 }
 
 func (m *metrics) tickEnded(ctx context.Context, t recipes.TickInfo) {
@@ -93,11 +93,11 @@ func (m *metrics) tickEnded(ctx context.Context, t recipes.TickInfo) {
 	if t.Err != nil {
 		l.failure = workFailed
 	}
-	m.ticks.Record(ctx, t.Took.Seconds(), m.set(l).record...)
+	m.ticks.Record(ctx, t.Took.Seconds(), m.options(l).record...)
 }
 
 func (m *metrics) decided(ctx context.Context, d recipes.DecisionInfo) {
-	if !m.decisions.Enabled(ctx) { // there are many, and quick ones
+	if !m.decisions.Enabled(ctx) { // decisions are frequent and cheap, so skip the lookup
 		return
 	}
 	l := labels{engine: d.Engine, group: m.groups.Of(d.Name), outcome: "refused", degraded: d.Degraded}
@@ -107,11 +107,11 @@ func (m *metrics) decided(ctx context.Context, d recipes.DecisionInfo) {
 	case d.OK:
 		l.outcome = "admitted"
 	}
-	m.decisions.Add(ctx, 1, m.set(l).add...)
+	m.decisions.Add(ctx, 1, m.options(l).add...)
 }
 
 func (m *metrics) sessionOpened(s recipes.SessionInfo) {
-	m.sessions.Add(context.Background(), 1, m.set(labels{engine: s.Engine}).add...)
+	m.sessions.Add(context.Background(), 1, m.options(labels{engine: s.Engine}).add...)
 }
 
 func (m *metrics) sessionRenewed(s recipes.SessionInfo) {
@@ -119,13 +119,13 @@ func (m *metrics) sessionRenewed(s recipes.SessionInfo) {
 	if s.Err != nil {
 		l.failure = terms.Failure(s.Err)
 	}
-	m.renewals.Add(context.Background(), 1, m.set(l).add...)
+	m.renewals.Add(context.Background(), 1, m.options(l).add...)
 }
 
 func (m *metrics) sessionEnded(s recipes.SessionInfo) {
-	m.sessions.Add(context.Background(), -1, m.set(labels{engine: s.Engine}).add...)
+	m.sessions.Add(context.Background(), -1, m.options(labels{engine: s.Engine}).add...)
 	if s.Err != nil {
-		m.sessionLosses.Add(context.Background(), 1, m.set(labels{engine: s.Engine, reason: terms.Reason(s.Err)}).add...)
+		m.sessionLosses.Add(context.Background(), 1, m.options(labels{engine: s.Engine, reason: terms.Reason(s.Err)}).add...)
 	}
 }
 
@@ -134,5 +134,5 @@ func (m *metrics) requested(ctx context.Context, r recipes.RequestInfo) {
 	if r.Err != nil {
 		l.failure = terms.Failure(r.Err)
 	}
-	m.requests.Record(ctx, r.Took.Seconds(), m.set(l).record...)
+	m.requests.Record(ctx, r.Took.Seconds(), m.options(l).record...)
 }

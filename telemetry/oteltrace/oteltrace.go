@@ -76,7 +76,7 @@ func New(opts *Options) *recipes.Trace {
 	}
 	s := &spans{tracer: o.TracerProvider.Tracer(scope)}
 	m := &metrics{groups: namegroup.Groups{By: o.Group}, instruments: newInstruments(o.MeterProvider.Meter(scope))}
-	// The metrics come first: the end of a span is then the end of all.
+	// The metrics come first, so that they are already recorded when a span ends.
 	return recipes.JoinTraces(
 		&recipes.Trace{
 			Waiting: m.waiting, Granted: m.granted, GaveUp: m.gaveUp, Released: m.released, Lost: m.lost,

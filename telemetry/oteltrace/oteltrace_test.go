@@ -31,14 +31,14 @@ var (
 	}
 )
 
-func with(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
+func holdWith(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
 	h := hold
 	change(&h)
 	return h
 }
 
-// recorded makes a trace and a function that returns the spans that have ended, by name.
-func recorded() (*recipes.Trace, *sdktrace.TracerProvider, func() map[string]tracetest.SpanStub) {
+// newSpanRecorder returns a trace, its provider and a function that returns the finished spans by name.
+func newSpanRecorder() (*recipes.Trace, *sdktrace.TracerProvider, func() map[string]tracetest.SpanStub) {
 	exporter := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter))
 	return New(&Options{TracerProvider: provider, MeterProvider: noop.NewMeterProvider()}), provider, func() map[string]tracetest.SpanStub {
@@ -60,17 +60,17 @@ func attributes(all []attribute.KeyValue) map[string]string {
 
 func TestHoldSpans(t *testing.T) {
 	t.Parallel()
-	trace, provider, spans := recorded()
+	trace, provider, spans := newSpanRecorder()
 	tracer := provider.Tracer("test")
 	caller, callerSpan := tracer.Start(background, "caller")
 	trace.Waiting(caller, hold)
 	held := trace.Granted(caller, hold)
 	_, work := tracer.Start(held, "work")
 	work.End()
-	// A second trace that has begun a span since, and a lock in a lock, don't confuse it.
+	// Neither an intermediate span nor a nested hold may change which span ends.
 	between, other := tracer.Start(held, "between")
-	inner := trace.Granted(between, with(func(h *recipes.HoldInfo) { h.Kind, h.Item = recipes.KindQueue, "7" }))
-	trace.Lost(inner, with(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Name: "x", Reason: recipes.LostExpired} }))
+	inner := trace.Granted(between, holdWith(func(h *recipes.HoldInfo) { h.Kind, h.Item = recipes.KindQueue, "7" }))
+	trace.Lost(inner, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Name: "x", Reason: recipes.LostExpired} }))
 	trace.Released(between, hold)
 	other.End()
 	callerSpan.End()
@@ -105,28 +105,28 @@ func TestHoldSpans(t *testing.T) {
 
 func TestGaveUpSpans(t *testing.T) {
 	t.Parallel()
-	for word, test := range map[string]struct {
+	for errorType, test := range map[string]struct {
 		err  error
 		code codes.Code
 	}{
 		"held":        {&recipes.HeldError{}, codes.Unset},
 		"unavailable": {recipes.ErrUnavailable, codes.Error},
 	} {
-		trace, _, spans := recorded()
-		trace.GaveUp(background, with(func(h *recipes.HoldInfo) { h.Kind, h.Err = "my-own", test.err }))
+		trace, _, spans := newSpanRecorder()
+		trace.GaveUp(background, holdWith(func(h *recipes.HoldInfo) { h.Kind, h.Err = "my-own", test.err }))
 		span := spans()["wait lock"]
-		require.Equal(t, word, attributes(span.Attributes)["error.type"])
+		require.Equal(t, errorType, attributes(span.Attributes)["error.type"])
 		require.Equal(t, "my-own", attributes(span.Attributes)["lockctl.kind"])
 		require.Equal(t, test.code, span.Status.Code)
 	}
 }
 
-// TestLongSpans checks that work under a hold that can last for weeks begins traces of its own.
-func TestLongSpans(t *testing.T) {
+// TestLongLivedHoldStartsNewTraces checks work under a hold that can last for weeks.
+func TestLongLivedHoldStartsNewTraces(t *testing.T) {
 	t.Parallel()
-	trace, provider, spans := recorded()
+	trace, provider, spans := newSpanRecorder()
 	caller, _ := provider.Tracer("test").Start(background, "caller")
-	job := with(func(h *recipes.HoldInfo) { h.Kind = recipes.KindJob })
+	job := holdWith(func(h *recipes.HoldInfo) { h.Kind = recipes.KindJob })
 	held := trace.Granted(caller, job)
 	tick := recipes.TickInfo{Engine: "etcd", Name: "reports", Tick: time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC), Attempt: 2, Token: 8192}
 	ticking := trace.TickStarted(held, tick)
@@ -150,8 +150,8 @@ func TestLongSpans(t *testing.T) {
 	}, attributes(run.Attributes))
 }
 
-// measured makes a trace and a function that returns what was measured, without what is 0.
-func measured(t *testing.T, opts Options) (*recipes.Trace, func() map[string]string) {
+// newMetricRecorder returns a trace and a function that returns its nonzero measurements.
+func newMetricRecorder(t *testing.T, opts Options) (*recipes.Trace, func() map[string]string) {
 	reader := sdkmetric.NewManualReader()
 	opts.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	return New(&opts), func() map[string]string {
@@ -188,16 +188,16 @@ func measured(t *testing.T, opts Options) (*recipes.Trace, func() map[string]str
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	trace, read := measured(t, Options{})
+	trace, read := newMetricRecorder(t, Options{})
 	for range 5 {
 		trace.Waiting(background, hold)
 	}
 	for range 3 {
 		trace.Granted(background, hold)
 	}
-	trace.GaveUp(background, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{} }))
+	trace.GaveUp(background, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{} }))
 	trace.Released(background, hold)
-	trace.Lost(background, with(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Reason: recipes.LostExpired} }))
+	trace.Lost(background, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Reason: recipes.LostExpired} }))
 	trace.TickEnded(background, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Minute})
 	trace.TickEnded(background, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Second, Err: errors.New("no space")})
 	for _, d := range []recipes.DecisionInfo{{OK: true}, {OK: true, Degraded: true}, {}, {Err: recipes.ErrDenied}} {
@@ -235,8 +235,8 @@ func TestMetrics(t *testing.T) {
 	}, read())
 }
 
-// TestDocs holds the manual and the package's comment to the instruments that there are.
-func TestDocs(t *testing.T) {
+// TestDocsListAllInstruments checks the reference page and the package comment.
+func TestDocsListAllInstruments(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../../docs/reference/telemetry.md")
 	require.NoError(t, err)
@@ -252,12 +252,12 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-func TestBound(t *testing.T) {
+func TestCardinalityIsBounded(t *testing.T) {
 	t.Parallel()
 	for _, group := range []func(string) string{nil, func(name string) string { return name }} {
-		trace, read := measured(t, Options{Group: group})
+		trace, read := newMetricRecorder(t, Options{Group: group})
 		for i := range 500 {
-			trace.Granted(background, with(func(h *recipes.HoldInfo) {
+			trace.Granted(background, holdWith(func(h *recipes.HoldInfo) {
 				h.Name, h.Kind = fmt.Sprintf("\xff%d/x", i), recipes.Kind(fmt.Sprint("kind", i))
 			}))
 		}

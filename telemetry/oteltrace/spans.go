@@ -30,7 +30,7 @@ const (
 	outcomeKey  = attribute.Key("lockctl.outcome")
 	degradedKey = attribute.Key("lockctl.degraded")
 	opKey       = attribute.Key("lockctl.op")
-	errorKey    = attribute.Key("error.type") // of the semantic conventions
+	errorKey    = attribute.Key("error.type") // from the semantic conventions
 )
 
 type spans struct {
@@ -38,7 +38,8 @@ type spans struct {
 	owners terms.Owners
 }
 
-// The keys of contexts for the spans begun here: others may begin some between.
+// Context keys for the spans started here. The context's current span is not enough, because other code may have
+// started a child span.
 type (
 	holdSpanKey struct{ *spans }
 	tickSpanKey struct{ *spans }
@@ -46,16 +47,16 @@ type (
 
 func (s *spans) granted(ctx context.Context, h recipes.HoldInfo) context.Context {
 	attributes := s.attributes(h)
-	s.waited(ctx, h, attributes).End()
+	s.startWaitSpan(ctx, h, attributes).End()
 	ctx, span := s.tracer.Start(ctx, "hold "+string(namegroup.Kind(h.Kind)), attributes)
 	if terms.LongLived(h.Kind) {
-		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{}) // so that others are no children of it
+		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{}) // later spans start new traces
 	}
 	return context.WithValue(ctx, holdSpanKey{s}, span)
 }
 
 func (s *spans) gaveUp(ctx context.Context, h recipes.HoldInfo) {
-	span := s.waited(ctx, h, s.attributes(h))
+	span := s.startWaitSpan(ctx, h, s.attributes(h))
 	defer span.End()
 	failure := terms.Failure(h.Err)
 	span.SetAttributes(errorKey.String(failure))
@@ -64,29 +65,33 @@ func (s *spans) gaveUp(ctx context.Context, h recipes.HoldInfo) {
 	}
 }
 
-// waited is a span that began with the wait: Waiting can't hand on a context with one.
-func (s *spans) waited(ctx context.Context, h recipes.HoldInfo, attributes trace.SpanStartOption) trace.Span {
+// startWaitSpan starts a span that is backdated to the start of the wait, because Trace.Waiting cannot return a
+// context.
+func (s *spans) startWaitSpan(ctx context.Context, h recipes.HoldInfo, attributes trace.SpanStartOption) trace.Span {
 	_, span := s.tracer.Start(ctx, "wait "+string(namegroup.Kind(h.Kind)), attributes, trace.WithTimestamp(time.Now().Add(-h.Waited)))
 	return span
 }
 
 func (s *spans) attributes(h recipes.HoldInfo) trace.SpanStartOption {
 	all := make([]attribute.KeyValue, 0, 6)
-	all = append(all, text(engineKey, h.Engine), text(kindKey, string(h.Kind)), text(nameKey, h.Name), text(ownerKey, s.owners.Text(h.Owner)))
+	all = append(all, stringAttr(engineKey, h.Engine), stringAttr(kindKey, string(h.Kind)), stringAttr(nameKey, h.Name), stringAttr(ownerKey, s.owners.Text(h.Owner)))
 	if h.Item != "" {
-		all = append(all, text(itemKey, h.Item))
+		all = append(all, stringAttr(itemKey, h.Item))
 	}
 	return trace.WithAttributes(withToken(all, h.Token)...)
 }
 
-// text is an attribute that can be sent: exporters drop all spans of a batch for one byte that is not UTF-8.
-func text(key attribute.Key, text string) attribute.KeyValue { return key.String(valid(text)) }
+// stringAttr returns an attribute with valid UTF-8. Exporters drop a whole batch of spans if one string is invalid.
+func stringAttr(key attribute.Key, text string) attribute.KeyValue {
+	return key.String(validUTF8(text))
+}
 
-func valid(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
+func validUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-func fail(span trace.Span, err error) { span.SetStatus(codes.Error, valid(err.Error())) }
+func fail(span trace.Span, err error) { span.SetStatus(codes.Error, validUTF8(err.Error())) }
 
-// withToken adds a fencing token as a text, as the JSON of lockctl has it: many readers of JSON round such numbers.
+// withToken adds a nonzero fencing token. As in lockctl's JSON, it is a string, because many parsers round large
+// numbers.
 func withToken(all []attribute.KeyValue, token uint64) []attribute.KeyValue {
 	if token == 0 {
 		return all
@@ -112,7 +117,7 @@ func (s *spans) tickStarted(ctx context.Context, t recipes.TickInfo) context.Con
 	options := []trace.SpanStartOption{
 		trace.WithNewRoot(),
 		trace.WithAttributes(withToken([]attribute.KeyValue{
-			text(engineKey, t.Engine), text(kindKey, string(recipes.KindJob)), text(nameKey, t.Name), text(ownerKey, s.owners.Text(t.Owner)),
+			stringAttr(engineKey, t.Engine), stringAttr(kindKey, string(recipes.KindJob)), stringAttr(nameKey, t.Name), stringAttr(ownerKey, s.owners.Text(t.Owner)),
 			tickKey.String(t.Tick.Format(time.RFC3339Nano)), attemptKey.Int(t.Attempt),
 		}, t.Token)...),
 	}

@@ -13,9 +13,8 @@ import (
 	"github.com/lockctl/lockctl/telemetry/promtrace"
 )
 
-// TestClient checks that what a client began to wait for, to hold and to keep open is over at its end, however
-// that came.
-func TestClient(t *testing.T) {
+// TestGaugesReturnToZero checks the gauges for waits, holds and sessions, regardless of how each one ended.
+func TestGaugesReturnToZero(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
 	trace, err := promtrace.New(reg, nil)
@@ -34,7 +33,7 @@ func TestClient(t *testing.T) {
 	_, err = mutex.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.NoError(t, hold.Unlock(ctx))
-	_, err = mutex.Lock(ctx) // which the end of the client takes away
+	_, err = mutex.Lock(ctx) // held until the client is closed
 	require.NoError(t, err)
 
 	queue, err := recipes.NewQueue[string](client, "a/queue", nil)
@@ -54,17 +53,17 @@ func TestClient(t *testing.T) {
 	require.NoError(t, err)
 	_, err = candidate.Campaign(ctx, "")
 	require.NoError(t, err)
-	require.Equal(t, map[string]float64{"mutex": 1, "election": 1, "queue": 0}, gauge(t, reg, "lockctl_holds"))
-	require.Equal(t, map[string]float64{"": 1}, gauge(t, reg, "lockctl_sessions"))
+	require.Equal(t, map[string]float64{"mutex": 1, "election": 1, "queue": 0}, gaugeByKind(t, reg, "lockctl_holds"))
+	require.Equal(t, map[string]float64{"": 1}, gaugeByKind(t, reg, "lockctl_sessions"))
 
 	require.NoError(t, client.Close())
-	require.Equal(t, map[string]float64{"mutex": 0, "election": 0, "queue": 0}, gauge(t, reg, "lockctl_holds"))
-	require.Equal(t, map[string]float64{"mutex": 0, "election": 0, "queue": 0}, gauge(t, reg, "lockctl_waiters"))
-	require.Equal(t, map[string]float64{"": 0}, gauge(t, reg, "lockctl_sessions"))
+	require.Equal(t, map[string]float64{"mutex": 0, "election": 0, "queue": 0}, gaugeByKind(t, reg, "lockctl_holds"))
+	require.Equal(t, map[string]float64{"mutex": 0, "election": 0, "queue": 0}, gaugeByKind(t, reg, "lockctl_waiters"))
+	require.Equal(t, map[string]float64{"": 0}, gaugeByKind(t, reg, "lockctl_sessions"))
 }
 
-// gauge has the values of a gauge by kind.
-func gauge(t *testing.T, reg prometheus.Gatherer, name string) map[string]float64 {
+// gaugeByKind returns a gauge's values by their kind label.
+func gaugeByKind(t *testing.T, reg prometheus.Gatherer, name string) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
 	require.NoError(t, err)

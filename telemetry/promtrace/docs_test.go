@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocs holds the manual and the package's comment to the metrics and labels that there are.
-func TestDocs(t *testing.T) {
+// TestDocsListAllMetrics checks the metrics and labels on the reference page and in the package comment.
+func TestDocsListAllMetrics(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../../docs/reference/telemetry.md")
 	require.NoError(t, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
 
-// A tracer counts what one client, or several, tell.
+// A tracer updates the metrics from the events of one or more clients.
 type tracer struct {
 	*metrics
 	group func(name string) string
@@ -33,7 +33,7 @@ func (t *tracer) granted(ctx context.Context, h recipes.HoldInfo) context.Contex
 func (t *tracer) gaveUp(_ context.Context, h recipes.HoldInfo) {
 	key := t.key(h)
 	t.lock(key).waiters.Dec()
-	t.waits.WithLabelValues(valid(key.engine), key.kind, key.group, terms.Failure(h.Err)).Observe(h.Waited.Seconds())
+	t.waits.WithLabelValues(validUTF8(key.engine), key.kind, key.group, terms.Failure(h.Err)).Observe(h.Waited.Seconds())
 }
 
 func (t *tracer) released(_ context.Context, h recipes.HoldInfo) {
@@ -52,7 +52,7 @@ func (t *tracer) tickEnded(_ context.Context, i recipes.TickInfo) {
 	if i.Err != nil {
 		outcome = "failed"
 	}
-	t.ticks.WithLabelValues(valid(i.Engine), t.groups.Of(t.group(i.Name)), outcome).Observe(i.Took.Seconds())
+	t.ticks.WithLabelValues(validUTF8(i.Engine), t.groups.Of(t.group(i.Name)), outcome).Observe(i.Took.Seconds())
 }
 
 func (t *tracer) decided(_ context.Context, d recipes.DecisionInfo) {
@@ -71,9 +71,9 @@ func (t *tracer) decided(_ context.Context, d recipes.DecisionInfo) {
 }
 
 func (t *tracer) sessionOpened(s recipes.SessionInfo) {
-	engine := valid(s.Engine)
+	engine := validUTF8(s.Engine)
 	t.sessions.WithLabelValues(engine).Inc()
-	for _, reason := range terms.Reasons { // see lock
+	for _, reason := range terms.Reasons { // initialize to zero; see metrics.lock
 		t.sessionLosses.WithLabelValues(engine, reason)
 	}
 }
@@ -83,11 +83,11 @@ func (t *tracer) sessionRenewed(s recipes.SessionInfo) {
 	if s.Err != nil {
 		outcome = "failed"
 	}
-	t.renewals.WithLabelValues(valid(s.Engine), outcome).Inc()
+	t.renewals.WithLabelValues(validUTF8(s.Engine), outcome).Inc()
 }
 
 func (t *tracer) sessionEnded(s recipes.SessionInfo) {
-	engine := valid(s.Engine)
+	engine := validUTF8(s.Engine)
 	t.sessions.WithLabelValues(engine).Dec()
 	if s.Err != nil {
 		t.sessionLosses.WithLabelValues(engine, terms.Reason(s.Err)).Inc()
@@ -99,5 +99,5 @@ func (t *tracer) requested(_ context.Context, r recipes.RequestInfo) {
 	if r.Err != nil {
 		outcome = terms.Failure(r.Err)
 	}
-	t.answer(answerKey{r.Engine, r.Op, outcome}).Observe(r.Took.Seconds())
+	t.request(requestKey{r.Engine, r.Op, outcome}).Observe(r.Took.Seconds())
 }

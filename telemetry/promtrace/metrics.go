@@ -9,10 +9,10 @@ import (
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
 
-// metrics are those of one registry. Looking up a metric by its labels costs more than counting in it, so the
-// caches keep those that belong together.
+// metrics holds the collectors of one registry. It caches related series together, because looking up a series by its
+// labels costs more than updating it.
 type metrics struct {
-	groups namegroup.Groups // bounds what the traces' functions say
+	groups namegroup.Groups // limits the number of groups across all traces
 
 	waits, holds, ticks, requests *prometheus.HistogramVec
 	waiters, held, sessions       *prometheus.GaugeVec
@@ -20,7 +20,7 @@ type metrics struct {
 	sessionLosses, renewals       *prometheus.CounterVec
 	locks                         terms.Cache[lockKey, *lockMetrics]
 	limiters                      terms.Cache[limiterKey, *limiterMetrics]
-	answers                       terms.Cache[answerKey, prometheus.Observer]
+	requestSeries                 terms.Cache[requestKey, prometheus.Observer]
 }
 
 func newMetrics() *metrics {
@@ -84,17 +84,18 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 
 type lockKey struct{ engine, kind, group string }
 
-// lockMetrics are those of a group of locks, elections or queues.
+// lockMetrics holds the series for a group of locks, elections or queues.
 type lockMetrics struct {
 	waiters, held  prometheus.Gauge
 	granted, holds prometheus.Observer
 	lost           map[string]prometheus.Counter // by reason
 }
 
-// lock makes all losses there can be: Prometheus sees no increase in a counter that begins with 1.
+// lock returns the series for key. It initializes the loss counter for every reason, because Prometheus sees no
+// increase in a counter that first appears with the value 1.
 func (m *metrics) lock(key lockKey) *lockMetrics {
 	return m.locks.Get(key, func(key lockKey) *lockMetrics {
-		engine := valid(key.engine)
+		engine := validUTF8(key.engine)
 		l := &lockMetrics{
 			waiters: m.waiters.WithLabelValues(engine, key.kind, key.group),
 			held:    m.held.WithLabelValues(engine, key.kind, key.group),
@@ -111,12 +112,12 @@ func (m *metrics) lock(key lockKey) *lockMetrics {
 
 type limiterKey struct{ engine, group string }
 
-// limiterMetrics are those of a group of limiters.
+// limiterMetrics holds the series for a group of rate limiters.
 type limiterMetrics struct{ admitted, refused, failed, degraded prometheus.Counter }
 
 func (m *metrics) limiter(key limiterKey) *limiterMetrics {
 	return m.limiters.Get(key, func(key limiterKey) *limiterMetrics {
-		engine := valid(key.engine)
+		engine := validUTF8(key.engine)
 		return &limiterMetrics{
 			admitted: m.decisions.WithLabelValues(engine, key.group, "admitted"),
 			refused:  m.decisions.WithLabelValues(engine, key.group, "refused"),
@@ -126,13 +127,13 @@ func (m *metrics) limiter(key limiterKey) *limiterMetrics {
 	})
 }
 
-type answerKey struct{ engine, op, outcome string }
+type requestKey struct{ engine, op, outcome string }
 
-func (m *metrics) answer(key answerKey) prometheus.Observer {
-	return m.answers.Get(key, func(key answerKey) prometheus.Observer {
-		return m.requests.WithLabelValues(valid(key.engine), valid(key.op), key.outcome)
+func (m *metrics) request(key requestKey) prometheus.Observer {
+	return m.requestSeries.Get(key, func(key requestKey) prometheus.Observer {
+		return m.requests.WithLabelValues(validUTF8(key.engine), validUTF8(key.op), key.outcome)
 	})
 }
 
-// valid is a label as Prometheus takes it. Engines of other modules can have any name.
-func valid(label string) string { return strings.ToValidUTF8(label, "\uFFFD") }
+// validUTF8 returns a label value that Prometheus accepts. Third-party drivers can have any name.
+func validUTF8(label string) string { return strings.ToValidUTF8(label, "\uFFFD") }

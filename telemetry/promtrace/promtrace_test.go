@@ -20,7 +20,7 @@ var (
 	hold = recipes.HoldInfo{Engine: "etcd", Kind: recipes.KindMutex, Name: "jobs/daily", Waited: 2 * time.Second, Held: 20 * time.Second}
 )
 
-func with(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
+func holdWith(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
 	h := hold
 	change(&h)
 	return h
@@ -33,8 +33,8 @@ func newTrace(t *testing.T, reg prometheus.Registerer, opts *Options) *recipes.T
 	return trace
 }
 
-// lines are the samples that a registry shows, without buckets and what is 0.
-func lines(t *testing.T, reg prometheus.Gatherer) []string {
+// samples returns a registry's nonzero samples, without histogram buckets.
+func samples(t *testing.T, reg prometheus.Gatherer) []string {
 	t.Helper()
 	problems, err := testutil.GatherAndLint(reg)
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func lines(t *testing.T, reg prometheus.Gatherer) []string {
 	return all
 }
 
-func TestHolds(t *testing.T) {
+func TestHoldMetrics(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
 	trace := newTrace(t, reg, nil)
@@ -70,9 +70,9 @@ func TestHolds(t *testing.T) {
 	require.Equal(t, ctx, trace.Granted(ctx, hold))
 	trace.Granted(ctx, hold)
 	trace.Granted(ctx, hold)
-	trace.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{} }))
+	trace.GaveUp(ctx, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{} }))
 	trace.Released(ctx, hold)
-	trace.Lost(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Reason: recipes.LostExpired} }))
+	trace.Lost(ctx, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Reason: recipes.LostExpired} }))
 	require.Equal(t, []string{
 		"hold_duration_seconds{engine=etcd,group=jobs/,kind=mutex} 2/40s",
 		"holds{engine=etcd,group=jobs/,kind=mutex} 1",
@@ -80,7 +80,7 @@ func TestHolds(t *testing.T) {
 		"wait_duration_seconds{engine=etcd,group=jobs/,kind=mutex,outcome=granted} 3/6s",
 		"wait_duration_seconds{engine=etcd,group=jobs/,kind=mutex,outcome=held} 1/2s",
 		"waiters{engine=etcd,group=jobs/,kind=mutex} 1",
-	}, lines(t, reg))
+	}, samples(t, reg))
 	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(`
 # HELP lockctl_holds_lost_total Number of holds that were lost instead of released.
 # TYPE lockctl_holds_lost_total counter
@@ -93,7 +93,7 @@ lockctl_holds_lost_total{engine="etcd",group="jobs/",kind="mutex",reason="sessio
 `), "lockctl_holds_lost_total"))
 }
 
-func TestOthers(t *testing.T) {
+func TestJobLimiterSessionAndRequestMetrics(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
 	trace := newTrace(t, reg, nil)
@@ -125,11 +125,11 @@ func TestOthers(t *testing.T) {
 		"session_renewals_total{engine=etcd,outcome=renewed} 1",
 		"sessions{engine=etcd} 1",
 		"sessions_lost_total{engine=etcd,reason=session} 1",
-	}, lines(t, reg))
+	}, samples(t, reg))
 }
 
-// TestTwice has two clients count in one registry, and in one under labels of their own.
-func TestTwice(t *testing.T) {
+// TestTracesShareRegistry checks that traces share a registry's metrics, unless a wrapper gives them distinct labels.
+func TestTracesShareRegistry(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewPedanticRegistry()
 	own := func(client string) prometheus.Registerer {
@@ -140,7 +140,7 @@ func TestTwice(t *testing.T) {
 	}
 	require.Equal(t, []string{
 		"sessions{engine=etcd} 2", "my_lockctl_sessions{client=a,engine=etcd} 2", "my_lockctl_sessions{client=b,engine=etcd} 1",
-	}, lines(t, reg))
+	}, samples(t, reg))
 
 	reg = prometheus.NewPedanticRegistry()
 	require.NoError(t, reg.Register(prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockctl_holds", Help: "Not ours."})))
@@ -148,14 +148,15 @@ func TestTwice(t *testing.T) {
 	require.ErrorContains(t, err, "lockctl_holds")
 }
 
-// TestBound checks that names, kinds and users' groups make no series without end, and break nothing.
-func TestBound(t *testing.T) {
+// TestCardinalityIsBounded checks that arbitrary names, kinds and custom groups create a bounded number of valid
+// series.
+func TestCardinalityIsBounded(t *testing.T) {
 	t.Parallel()
 	for _, opts := range []*Options{nil, {Group: func(name string) string { return name }}} {
 		reg := prometheus.NewPedanticRegistry()
 		trace := newTrace(t, reg, opts)
 		for i := range 500 {
-			h := with(func(h *recipes.HoldInfo) {
+			h := holdWith(func(h *recipes.HoldInfo) {
 				h.Name, h.Kind = fmt.Sprintf("a\"}\n\xff%d/x", i), recipes.Kind(fmt.Sprint("kind", i))
 			})
 			trace.Waiting(ctx, h)
@@ -173,12 +174,12 @@ func TestBound(t *testing.T) {
 	}
 }
 
-func TestCost(t *testing.T) {
+func TestHotPathDoesNotAllocate(t *testing.T) {
 	trace := newTrace(t, prometheus.NewRegistry(), nil)
-	require.Zero(t, testing.AllocsPerRun(100, func() { all(trace) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { emitHotPath(trace) }))
 }
 
-func all(trace *recipes.Trace) {
+func emitHotPath(trace *recipes.Trace) {
 	trace.Waiting(ctx, hold)
 	trace.Granted(ctx, hold)
 	trace.Released(ctx, hold)
@@ -194,7 +195,7 @@ func BenchmarkTrace(b *testing.B) {
 	b.Run("lock", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			all(trace)
+			emitHotPath(trace)
 		}
 	})
 	b.Run("decision", func(b *testing.B) {

@@ -11,55 +11,55 @@ import (
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
 
-// messages are what is said of a kind of hold.
+// messages holds the log messages for one kind of hold.
 type messages struct{ waiting, granted, gaveUp, released, lost string }
 
 var (
-	ofLocks     = messages{"waiting for lock", "lock granted", "lock not granted", "lock released", "lock lost"}
-	ofElections = messages{"waiting for leadership", "elected leader", "not elected", "leadership released", "leadership lost"}
-	ofQueues    = messages{"waiting for item", "item claimed", "no item claimed", "item done", "item lost"}
+	lockMessages     = messages{"waiting for lock", "lock granted", "lock not granted", "lock released", "lock lost"}
+	electionMessages = messages{"waiting for leadership", "elected leader", "not elected", "leadership released", "leadership lost"}
+	queueMessages    = messages{"waiting for item", "item claimed", "no item claimed", "item done", "item lost"}
 )
 
 func messagesOf(kind recipes.Kind) *messages {
 	switch kind {
 	case recipes.KindElection:
-		return &ofElections
+		return &electionMessages
 	case recipes.KindQueue:
-		return &ofQueues
+		return &queueMessages
 	}
-	return &ofLocks
+	return &lockMessages
 }
 
-func (l *log) waiting(ctx context.Context, h recipes.HoldInfo) {
-	l.hold(ctx, slog.LevelDebug, messagesOf(h.Kind).waiting, h)
+func (tr *tracer) waiting(ctx context.Context, h recipes.HoldInfo) {
+	tr.hold(ctx, slog.LevelDebug, messagesOf(h.Kind).waiting, h)
 }
 
-func (l *log) granted(ctx context.Context, h recipes.HoldInfo) context.Context {
+func (tr *tracer) granted(ctx context.Context, h recipes.HoldInfo) context.Context {
 	level := slog.LevelDebug
-	if terms.LongLived(h.Kind) || l.long(h) {
+	if terms.LongLived(h.Kind) || tr.isSlowWait(h) {
 		level = slog.LevelInfo
 	}
-	l.hold(ctx, level, messagesOf(h.Kind).granted, h)
+	tr.hold(ctx, level, messagesOf(h.Kind).granted, h)
 	return ctx
 }
 
-// long reports whether a wait was: that for an item of a queue means only that there was none.
-func (l *log) long(h recipes.HoldInfo) bool {
-	return h.Waited >= l.opts.Slow && h.Kind != recipes.KindQueue
+// isSlowWait reports whether a wait was slow. A long wait for a queue item means only that the queue was empty.
+func (tr *tracer) isSlowWait(h recipes.HoldInfo) bool {
+	return h.Waited >= tr.opts.Slow && h.Kind != recipes.KindQueue
 }
 
-func (l *log) gaveUp(ctx context.Context, h recipes.HoldInfo) {
+func (tr *tracer) gaveUp(ctx context.Context, h recipes.HoldInfo) {
 	level := slog.LevelDebug
 	switch {
 	case !terms.Usual(terms.Failure(h.Err)):
 		level = slog.LevelWarn
-	case l.long(h):
+	case tr.isSlowWait(h):
 		level = slog.LevelInfo
 	}
-	l.hold(ctx, level, messagesOf(h.Kind).gaveUp, h)
+	tr.hold(ctx, level, messagesOf(h.Kind).gaveUp, h)
 }
 
-func (l *log) released(ctx context.Context, h recipes.HoldInfo) {
+func (tr *tracer) released(ctx context.Context, h recipes.HoldInfo) {
 	level, message := slog.LevelDebug, messagesOf(h.Kind).released
 	if terms.LongLived(h.Kind) {
 		level = slog.LevelInfo
@@ -67,19 +67,19 @@ func (l *log) released(ctx context.Context, h recipes.HoldInfo) {
 	if h.Returned {
 		message = "item returned to queue"
 	}
-	l.hold(ctx, level, message, h)
+	tr.hold(ctx, level, message, h)
 }
 
-func (l *log) lost(ctx context.Context, h recipes.HoldInfo) {
+func (tr *tracer) lost(ctx context.Context, h recipes.HoldInfo) {
 	level := slog.LevelWarn
-	if errors.Is(h.Err, recipes.ErrClosed) { // the program did that itself
+	if errors.Is(h.Err, recipes.ErrClosed) { // the application closed the client itself
 		level = slog.LevelInfo
 	}
-	l.hold(ctx, level, messagesOf(h.Kind).lost, h)
+	tr.hold(ctx, level, messagesOf(h.Kind).lost, h)
 }
 
-func (l *log) hold(ctx context.Context, level slog.Level, message string, h recipes.HoldInfo) {
-	if !l.to.Enabled(ctx, level) {
+func (tr *tracer) hold(ctx context.Context, level slog.Level, message string, h recipes.HoldInfo) {
+	if !tr.logger.Enabled(ctx, level) {
 		return
 	}
 	var a attributes
@@ -87,7 +87,7 @@ func (l *log) hold(ctx context.Context, level slog.Level, message string, h reci
 	a.text("kind", string(h.Kind))
 	a.text("name", h.Name)
 	a.text("item", h.Item)
-	a.text("owner", l.owners.Text(h.Owner))
+	a.text("owner", tr.owners.Text(h.Owner))
 	a.token(h.Token)
 	a.duration("waited", h.Waited)
 	a.duration("held", h.Held)
@@ -95,24 +95,24 @@ func (l *log) hold(ctx context.Context, level slog.Level, message string, h reci
 		a.text("reason", terms.Reason(h.Err))
 	}
 	a.error(h.Err)
-	l.to.LogAttrs(ctx, level, message, a.list()...)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
-func (l *log) tickStarted(ctx context.Context, t recipes.TickInfo) context.Context {
-	l.tick(ctx, slog.LevelDebug, "tick started", t)
+func (tr *tracer) tickStarted(ctx context.Context, t recipes.TickInfo) context.Context {
+	tr.tick(ctx, slog.LevelDebug, "tick started", t)
 	return ctx
 }
 
-func (l *log) tickEnded(ctx context.Context, t recipes.TickInfo) {
+func (tr *tracer) tickEnded(ctx context.Context, t recipes.TickInfo) {
 	if t.Err != nil {
-		l.tick(ctx, slog.LevelWarn, "tick failed", t)
+		tr.tick(ctx, slog.LevelWarn, "tick failed", t)
 		return
 	}
-	l.tick(ctx, slog.LevelInfo, "tick completed", t)
+	tr.tick(ctx, slog.LevelInfo, "tick completed", t)
 }
 
-func (l *log) tick(ctx context.Context, level slog.Level, message string, t recipes.TickInfo) {
-	if !l.to.Enabled(ctx, level) {
+func (tr *tracer) tick(ctx context.Context, level slog.Level, message string, t recipes.TickInfo) {
+	if !tr.logger.Enabled(ctx, level) {
 		return
 	}
 	var a attributes
@@ -120,14 +120,14 @@ func (l *log) tick(ctx context.Context, level slog.Level, message string, t reci
 	a.text("name", t.Name)
 	a.add(slog.Time("tick", t.Tick))
 	a.add(slog.Int("attempt", t.Attempt))
-	a.text("owner", l.owners.Text(t.Owner))
+	a.text("owner", tr.owners.Text(t.Owner))
 	a.token(t.Token)
 	a.duration("took", t.Took)
 	a.error(t.Err)
-	l.to.LogAttrs(ctx, level, message, a.list()...)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
-// attributes are those of one record. What is empty is left out.
+// attributes collects the attributes of one log record. It omits empty values.
 type attributes struct {
 	all [10]slog.Attr
 	n   int
@@ -146,7 +146,7 @@ func (a *attributes) text(key, text string) {
 	}
 }
 
-// token adds a fencing token as a text, as the JSON of lockctl has it: many readers of JSON round such numbers.
+// token adds a nonzero fencing token. As in lockctl's JSON, it is a string, because many parsers round large numbers.
 func (a *attributes) token(token uint64) {
 	if token != 0 {
 		a.add(slog.String("token", strconv.FormatUint(token, 10)))
@@ -155,7 +155,7 @@ func (a *attributes) token(token uint64) {
 
 func (a *attributes) duration(key string, d time.Duration) {
 	if d > 0 {
-		a.add(slog.String(key, short(d)))
+		a.add(slog.String(key, shortDuration(d)))
 	}
 }
 
@@ -165,8 +165,8 @@ func (a *attributes) error(err error) {
 	}
 }
 
-// short is a duration with three digits or so: nobody reads more.
-func short(d time.Duration) string {
+// shortDuration formats a duration with about three significant digits.
+func shortDuration(d time.Duration) string {
 	unit := time.Duration(1)
 	for d/unit >= 1000 && unit < time.Second {
 		unit *= 10

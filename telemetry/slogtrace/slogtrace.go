@@ -30,9 +30,9 @@ import (
 
 const (
 	defaultSlow = time.Second
-	// degradedPause is the least time between two records of limiters that decide without the service: they may
-	// do so thousands of times a second.
-	degradedPause = 10 * time.Second
+	// degradedLogInterval is the minimum time between warnings that a rate limiter is deciding without its backend,
+	// which can happen thousands of times per second.
+	degradedLogInterval = 10 * time.Second
 )
 
 // Options configure what is logged. A nil *Options selects all defaults.
@@ -51,42 +51,42 @@ func New(logger *slog.Logger, opts *Options) *recipes.Trace {
 	if logger == nil {
 		logger = slog.Default()
 	}
-	l := &log{to: logger, start: time.Now()}
+	tr := &tracer{logger: logger, start: time.Now()}
 	if opts != nil {
-		l.opts = *opts
+		tr.opts = *opts
 	}
-	if l.opts.Slow <= 0 {
-		l.opts.Slow = defaultSlow
+	if tr.opts.Slow <= 0 {
+		tr.opts.Slow = defaultSlow
 	}
 	return &recipes.Trace{
-		Waiting: l.waiting, Granted: l.granted, GaveUp: l.gaveUp, Released: l.released, Lost: l.lost,
-		TickStarted: l.tickStarted, TickEnded: l.tickEnded, Decided: l.decided,
-		SessionOpened: l.sessionOpened, SessionRenewed: l.sessionRenewed, SessionEnded: l.sessionEnded,
-		Requested: l.requested,
+		Waiting: tr.waiting, Granted: tr.granted, GaveUp: tr.gaveUp, Released: tr.released, Lost: tr.lost,
+		TickStarted: tr.tickStarted, TickEnded: tr.tickEnded, Decided: tr.decided,
+		SessionOpened: tr.sessionOpened, SessionRenewed: tr.sessionRenewed, SessionEnded: tr.sessionEnded,
+		Requested: tr.requested,
 	}
 }
 
-type log struct {
-	to     *slog.Logger
+type tracer struct {
+	logger *slog.Logger
 	opts   Options
 	owners terms.Owners
 
-	start    time.Time
-	degraded atomic.Int64 // when a limiter's decision may be logged again, counted from start
+	start               time.Time
+	nextDegradedWarning atomic.Int64 // earliest time of the next degraded warning, in nanoseconds since start
 }
 
-func (l *log) requested(ctx context.Context, r recipes.RequestInfo) {
+func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {
 	level, message := slog.LevelDebug, "request failed"
 	switch {
 	case r.Err != nil:
-	case r.Took >= l.opts.Slow:
+	case r.Took >= tr.opts.Slow:
 		level, message = slog.LevelWarn, "slow request"
-	case l.opts.All:
+	case tr.opts.All:
 		message = "request"
 	default:
 		return
 	}
-	if !l.to.Enabled(ctx, level) {
+	if !tr.logger.Enabled(ctx, level) {
 		return
 	}
 	var a attributes
@@ -95,18 +95,18 @@ func (l *log) requested(ctx context.Context, r recipes.RequestInfo) {
 	a.text("name", r.Name)
 	a.duration("took", r.Took)
 	a.error(r.Err)
-	l.to.LogAttrs(ctx, level, message, a.list()...)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
-func (l *log) decided(ctx context.Context, d recipes.DecisionInfo) {
+func (tr *tracer) decided(ctx context.Context, d recipes.DecisionInfo) {
 	level, message := slog.LevelDebug, "rate limit decision"
 	switch {
-	case d.Degraded && l.mayWarn():
+	case d.Degraded && tr.mayWarn():
 		level, message = slog.LevelWarn, "backend unreachable, rate limiter deciding locally"
-	case !l.opts.All:
+	case !tr.opts.All:
 		return
 	}
-	if !l.to.Enabled(ctx, level) {
+	if !tr.logger.Enabled(ctx, level) {
 		return
 	}
 	var a attributes
@@ -117,39 +117,39 @@ func (l *log) decided(ctx context.Context, d recipes.DecisionInfo) {
 	a.add(slog.Bool("ok", d.OK))
 	a.duration("waited", d.Waited)
 	a.error(d.Err)
-	l.to.LogAttrs(ctx, level, message, a.list()...)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
-// mayWarn reports whether it is time for another record of a limiter without the service.
-func (l *log) mayWarn() bool {
-	now, next := int64(time.Since(l.start)), l.degraded.Load()
-	return now >= next && l.degraded.CompareAndSwap(next, now+int64(degradedPause))
+// mayWarn reports whether another warning about a degraded rate limiter is due.
+func (tr *tracer) mayWarn() bool {
+	now, next := int64(time.Since(tr.start)), tr.nextDegradedWarning.Load()
+	return now >= next && tr.nextDegradedWarning.CompareAndSwap(next, now+int64(degradedLogInterval))
 }
 
-func (l *log) sessionOpened(s recipes.SessionInfo) {
-	l.session(slog.LevelInfo, "session opened", s)
+func (tr *tracer) sessionOpened(s recipes.SessionInfo) {
+	tr.session(slog.LevelInfo, "session opened", s)
 }
 
-func (l *log) sessionRenewed(s recipes.SessionInfo) {
+func (tr *tracer) sessionRenewed(s recipes.SessionInfo) {
 	switch {
 	case s.Err != nil:
-		l.session(slog.LevelWarn, "session renewal failed", s)
-	case l.opts.All:
-		l.session(slog.LevelDebug, "session renewed", s)
+		tr.session(slog.LevelWarn, "session renewal failed", s)
+	case tr.opts.All:
+		tr.session(slog.LevelDebug, "session renewed", s)
 	}
 }
 
-func (l *log) sessionEnded(s recipes.SessionInfo) {
+func (tr *tracer) sessionEnded(s recipes.SessionInfo) {
 	if s.Err != nil {
-		l.session(slog.LevelWarn, "session lost", s)
+		tr.session(slog.LevelWarn, "session lost", s)
 		return
 	}
-	l.session(slog.LevelInfo, "session closed", s)
+	tr.session(slog.LevelInfo, "session closed", s)
 }
 
-func (l *log) session(level slog.Level, message string, s recipes.SessionInfo) {
+func (tr *tracer) session(level slog.Level, message string, s recipes.SessionInfo) {
 	ctx := context.Background()
-	if !l.to.Enabled(ctx, level) {
+	if !tr.logger.Enabled(ctx, level) {
 		return
 	}
 	var a attributes
@@ -159,5 +159,5 @@ func (l *log) session(level slog.Level, message string, s recipes.SessionInfo) {
 	a.duration("ttl", s.TTL)
 	a.duration("took", s.Took)
 	a.error(s.Err)
-	l.to.LogAttrs(ctx, level, message, a.list()...)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// to writes records without their time.
-func to(w io.Writer, level slog.Level) *slog.Logger {
+// newLogger returns a text logger that omits timestamps.
+func newLogger(w io.Writer, level slog.Level) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
@@ -31,63 +31,63 @@ var (
 	hold = recipes.HoldInfo{Engine: "etcd", Kind: recipes.KindMutex, Name: "jobs/daily", Owner: recipes.Owner{Program: "app", Host: "db-1", PID: 7}}
 )
 
-func with(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
+func holdWith(change func(h *recipes.HoldInfo)) recipes.HoldInfo {
 	h := hold
 	change(&h)
 	return h
 }
 
-func TestHolds(t *testing.T) {
+func TestLogsHolds(t *testing.T) {
 	t.Parallel()
 	const common = ` name=jobs/daily owner=app@db-1:7`
 	for want, event := range map[string]func(t *recipes.Trace){
 		`level=DEBUG msg="waiting for lock" engine=etcd kind=mutex` + common: func(t *recipes.Trace) { t.Waiting(ctx, hold) },
 		`level=DEBUG msg="lock granted" engine=etcd kind=mutex` + common + ` token=4096 waited=1.23ms`: func(t *recipes.Trace) {
-			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Token, h.Waited = 4096, 1234567 }))
+			t.Granted(ctx, holdWith(func(h *recipes.HoldInfo) { h.Token, h.Waited = 4096, 1234567 }))
 		},
 		`level=INFO msg="lock granted" engine=etcd kind=mutex` + common + ` waited=12.3s`: func(t *recipes.Trace) {
-			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Waited = 12345 * time.Millisecond }))
+			t.Granted(ctx, holdWith(func(h *recipes.HoldInfo) { h.Waited = 12345 * time.Millisecond }))
 		},
 		`level=INFO msg="elected leader" engine=etcd kind=election` + common: func(t *recipes.Trace) {
-			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind = recipes.KindElection }))
+			t.Granted(ctx, holdWith(func(h *recipes.HoldInfo) { h.Kind = recipes.KindElection }))
 		},
 		`level=DEBUG msg="item claimed" engine=etcd kind=queue name=jobs/daily item=7 owner=app@db-1:7 waited=1h30m0s`: func(t *recipes.Trace) {
-			t.Granted(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Item, h.Waited = recipes.KindQueue, "7", 90*time.Minute }))
+			t.Granted(ctx, holdWith(func(h *recipes.HoldInfo) { h.Kind, h.Item, h.Waited = recipes.KindQueue, "7", 90*time.Minute }))
 		},
 		`level=DEBUG msg="lock not granted" engine=etcd kind=mutex` + common + ` error="lock \"x\" is held by another owner"`: func(t *recipes.Trace) {
-			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{Name: "x"} }))
+			t.GaveUp(ctx, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.HeldError{Name: "x"} }))
 		},
 		`level=INFO msg="lock not granted" engine=etcd kind=mutex` + common + ` waited=5s error="context deadline exceeded"`: func(t *recipes.Trace) {
-			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Waited, h.Err = 5*time.Second, context.DeadlineExceeded }))
+			t.GaveUp(ctx, holdWith(func(h *recipes.HoldInfo) { h.Waited, h.Err = 5*time.Second, context.DeadlineExceeded }))
 		},
 		`level=WARN msg="lock not granted" engine=etcd kind=mutex` + common + ` error="access denied"`: func(t *recipes.Trace) {
-			t.GaveUp(ctx, with(func(h *recipes.HoldInfo) { h.Err = recipes.ErrDenied }))
+			t.GaveUp(ctx, holdWith(func(h *recipes.HoldInfo) { h.Err = recipes.ErrDenied }))
 		},
 		`level=DEBUG msg="lock released" engine=etcd kind=mutex` + common + ` held=2s`: func(t *recipes.Trace) {
-			t.Released(ctx, with(func(h *recipes.HoldInfo) { h.Held = 2 * time.Second }))
+			t.Released(ctx, holdWith(func(h *recipes.HoldInfo) { h.Held = 2 * time.Second }))
 		},
 		`level=DEBUG msg="item returned to queue" engine=etcd kind=queue` + common: func(t *recipes.Trace) {
-			t.Released(ctx, with(func(h *recipes.HoldInfo) { h.Kind, h.Returned = recipes.KindQueue, true }))
+			t.Released(ctx, holdWith(func(h *recipes.HoldInfo) { h.Kind, h.Returned = recipes.KindQueue, true }))
 		},
 		`level=WARN msg="lock lost" engine=etcd kind=mutex` + common + ` held=2s reason=broken error="lock \"x\" lost: broken by unknown: said\nso"`: func(t *recipes.Trace) {
-			t.Lost(ctx, with(func(h *recipes.HoldInfo) {
+			t.Lost(ctx, holdWith(func(h *recipes.HoldInfo) {
 				h.Held, h.Err = 2*time.Second, &recipes.LostError{Name: "x", Reason: recipes.LostBroken, Why: "said\nso"}
 			}))
 		},
 		`level=INFO msg="lock lost" engine=etcd kind=mutex` + common + ` reason=closed error="lock \"x\" lost: the client was closed"`: func(t *recipes.Trace) {
-			t.Lost(ctx, with(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Name: "x", Reason: recipes.LostClosed} }))
+			t.Lost(ctx, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Name: "x", Reason: recipes.LostClosed} }))
 		},
 	} {
 		var out bytes.Buffer
-		event(New(to(&out, slog.LevelDebug), nil))
+		event(New(newLogger(&out, slog.LevelDebug), nil))
 		require.Equal(t, want+"\n", out.String())
 	}
 }
 
-func TestTicks(t *testing.T) {
+func TestLogsTicks(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	trace := New(to(&out, slog.LevelDebug), nil)
+	trace := New(newLogger(&out, slog.LevelDebug), nil)
 	tick := recipes.TickInfo{Engine: "etcd", Name: "reports", Tick: time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC), Attempt: 2, Token: 8192}
 	require.Equal(t, ctx, trace.TickStarted(ctx, tick))
 	tick.Took = time.Minute
@@ -101,10 +101,10 @@ level=WARN msg="tick failed"`+common+` took=1m0s error="no space"
 `, out.String())
 }
 
-func TestSessions(t *testing.T) {
+func TestLogsSessions(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	trace := New(to(&out, slog.LevelDebug), nil)
+	trace := New(newLogger(&out, slog.LevelDebug), nil)
 	session := recipes.SessionInfo{Engine: "etcd", ID: "7a", TTL: 10 * time.Second}
 	trace.SessionOpened(session)
 	trace.SessionRenewed(session)
@@ -120,12 +120,11 @@ level=WARN msg="session lost" engine=etcd session=7a ttl=10s error="session lost
 `, out.String())
 }
 
-// TestMany checks that what happens all the time leaves nothing unless it is asked for.
-func TestMany(t *testing.T) {
+func TestFrequentEventsAreLoggedOnlyWithAll(t *testing.T) {
 	t.Parallel()
 	run := func(opts *Options) []string {
 		var out bytes.Buffer
-		trace := New(to(&out, slog.LevelDebug), opts)
+		trace := New(newLogger(&out, slog.LevelDebug), opts)
 		for range 3 {
 			trace.Requested(ctx, recipes.RequestInfo{Engine: "zookeeper", Op: "enter", Took: 3 * time.Millisecond})
 			trace.Decided(ctx, recipes.DecisionInfo{Engine: "zookeeper", Name: "api", Tokens: 1, OK: true})
@@ -144,13 +143,12 @@ func TestMany(t *testing.T) {
 	require.Len(t, run(&Options{All: true}), 11)
 }
 
-// TestText checks that no text of a user can end its attribute.
-func TestText(t *testing.T) {
+func TestUserTextCannotEscapeItsAttribute(t *testing.T) {
 	t.Parallel()
 	const name = "a\" level=ERROR\nmsg=\x1b[31m\xff"
 	var out bytes.Buffer
-	h := with(func(h *recipes.HoldInfo) { h.Name, h.Err = name, errors.New(name) })
-	New(to(&out, slog.LevelDebug), nil).GaveUp(ctx, h)
+	h := holdWith(func(h *recipes.HoldInfo) { h.Name, h.Err = name, errors.New(name) })
+	New(newLogger(&out, slog.LevelDebug), nil).GaveUp(ctx, h)
 	require.Equal(t, 1, strings.Count(out.String(), "\n"))
 	out.Reset()
 	New(slog.New(slog.NewJSONHandler(&out, nil)), nil).GaveUp(ctx, h)
@@ -161,12 +159,12 @@ func TestText(t *testing.T) {
 	require.Equal(t, strings.ToValidUTF8(name, "\uFFFD"), record.Name)
 }
 
-func TestCost(t *testing.T) {
-	trace := New(to(io.Discard, slog.LevelInfo), nil)
-	require.Zero(t, testing.AllocsPerRun(100, func() { all(trace) }))
+func TestHotPathDoesNotAllocate(t *testing.T) {
+	trace := New(newLogger(io.Discard, slog.LevelInfo), nil)
+	require.Zero(t, testing.AllocsPerRun(100, func() { emitHotPath(trace) }))
 }
 
-func all(trace *recipes.Trace) {
+func emitHotPath(trace *recipes.Trace) {
 	trace.Waiting(ctx, hold)
 	trace.Granted(ctx, hold)
 	trace.Released(ctx, hold)
@@ -177,10 +175,10 @@ func all(trace *recipes.Trace) {
 func BenchmarkTrace(b *testing.B) {
 	for name, level := range map[string]slog.Level{"info": slog.LevelInfo, "debug": slog.LevelDebug} {
 		b.Run(name, func(b *testing.B) {
-			trace := New(to(io.Discard, level), nil)
+			trace := New(newLogger(io.Discard, level), nil)
 			b.ReportAllocs()
 			for b.Loop() {
-				all(trace)
+				emitHotPath(trace)
 			}
 		})
 	}

@@ -8,36 +8,35 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Cache keeps what was made for each key, of which there are few. Reading takes no lock. The zero value is
-// ready.
+// A Cache memoizes values for a small set of keys. Reads are lock-free. The zero value is ready to use.
 type Cache[K comparable, V any] struct {
-	made atomic.Pointer[map[K]V] // a map is not changed once it is here
-	mu   sync.Mutex              // held to replace it
+	values atomic.Pointer[map[K]V] // copied on write
+	mu     sync.Mutex              // serializes writers
 }
 
-// Get returns what was made for the key, and has it made by the first who asks.
+// Get returns the value for key, calling create if it is not cached yet.
 func (c *Cache[K, V]) Get(key K, create func(K) V) V {
-	if made := c.made.Load(); made != nil {
-		if v, ok := (*made)[key]; ok {
+	if values := c.values.Load(); values != nil {
+		if v, ok := (*values)[key]; ok {
 			return v
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	made := map[K]V{}
-	if old := c.made.Load(); old != nil {
+	values := map[K]V{}
+	if old := c.values.Load(); old != nil {
 		if v, ok := (*old)[key]; ok {
 			return v
 		}
-		made = maps.Clone(*old)
+		values = maps.Clone(*old)
 	}
 	v := create(key)
-	made[key] = v
-	c.made.Store(&made)
+	values[key] = v
+	c.values.Store(&values)
 	return v
 }
 
-// Owners has the text of the owner that was asked for last: a client has one, or few.
+// Owners caches the text of the most recently formatted owner. A client has only one owner, or a few.
 type Owners struct{ last atomic.Pointer[ownerText] }
 
 type ownerText struct {
@@ -45,12 +44,12 @@ type ownerText struct {
 	text  string
 }
 
-// Text is owner.String().
+// Text returns owner.String().
 func (o *Owners) Text(owner recipes.Owner) string {
 	if last := o.last.Load(); last != nil && last.owner == owner {
 		return last.text
 	}
-	now := &ownerText{owner, owner.String()}
-	o.last.Store(now)
-	return now.text
+	entry := &ownerText{owner, owner.String()}
+	o.last.Store(entry)
+	return entry.text
 }

@@ -1,4 +1,4 @@
-// Package terms has the words and the scales that all packages under telemetry share.
+// Package terms defines the label values and histogram buckets that the telemetry packages share.
 package terms
 
 import (
@@ -8,7 +8,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Reasons are all words for a recipes.Reason, by that.
+// Reasons holds the label for each recipes.Reason.
 var Reasons = [...]string{
 	recipes.LostUnknown: "gone",
 	recipes.LostExpired: "expired",
@@ -18,7 +18,7 @@ var Reasons = [...]string{
 	recipes.LostMaxHold: "max-hold",
 }
 
-// Reason says in a word why something was lost. It is one of Reasons.
+// Reason returns the label from Reasons that explains why a hold or session was lost.
 func Reason(err error) string {
 	var lost *recipes.LostError
 	if errors.As(err, &lost) && lost.Reason >= 0 && int(lost.Reason) < len(Reasons) {
@@ -27,7 +27,7 @@ func Reason(err error) string {
 	return Reasons[recipes.LostUnknown]
 }
 
-// The words for an error of this module.
+// Labels for the errors of this module.
 const (
 	Held        = "held"
 	Closed      = "closed"
@@ -42,10 +42,10 @@ const (
 	Other       = "other"
 )
 
-// An error can match several: the first says the most.
+// failures is ordered from most to least specific, because an error can match several entries.
 var failures = []struct {
-	err  error
-	word string
+	err   error
+	label string
 }{
 	{recipes.ErrHeld, Held},
 	{recipes.ErrClosed, Closed},
@@ -59,17 +59,17 @@ var failures = []struct {
 	{context.DeadlineExceeded, Timeout},
 }
 
-// Failure says in a word what an error is.
+// Failure returns the label for an error.
 func Failure(err error) string {
 	for _, f := range failures {
 		if errors.Is(err, f.err) {
-			return f.word
+			return f.label
 		}
 	}
 	return Other
 }
 
-// Usual reports whether a call that waited can end with this error while all is well.
+// Usual reports whether a Failure label is a normal outcome of a wait rather than a sign of trouble.
 func Usual(failure string) bool {
 	switch failure {
 	case Held, Closed, Canceled, Timeout:
@@ -78,16 +78,16 @@ func Usual(failure string) bool {
 	return false
 }
 
-// LongLived reports whether holds of the kind last for as long as a process leads, and not as long as one
-// piece of work.
+// LongLived reports whether holds of this kind last as long as a process is the leader, rather than for one unit of
+// work.
 func LongLived(kind recipes.Kind) bool {
 	return kind == recipes.KindElection || kind == recipes.KindJob
 }
 
-// Bounds of histograms, in seconds.
+// Histogram bucket boundaries, in seconds.
 var (
 	// WorkBounds are for waits, holds and ticks, which take from a millisecond to a day.
 	WorkBounds = []float64{.001, .005, .01, .05, .1, .5, 1, 5, 15, 60, 300, 900, 3600, 14400, 86400}
-	// RequestBounds are for one answer of the service.
+	// RequestBounds are for a single backend request.
 	RequestBounds = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func TestFailure(t *testing.T) {
+func TestFailurePicksMostSpecificLabel(t *testing.T) {
 	t.Parallel()
 	for want, err := range map[string]error{
 		Held:        &recipes.HeldError{Err: context.Canceled},
@@ -34,37 +34,37 @@ func TestFailure(t *testing.T) {
 	require.False(t, Usual(Unavailable))
 }
 
-func TestReason(t *testing.T) {
+func TestEveryReasonHasLabel(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "expired", Reason(fmt.Errorf("work: %w", &recipes.LostError{Reason: recipes.LostExpired})))
 	require.Equal(t, "gone", Reason(&recipes.LostError{Reason: 99}))
 	require.Equal(t, "gone", Reason(nil))
-	for reason, word := range Reasons {
+	for reason, label := range Reasons {
 		if recipes.Reason(reason) != recipes.LostUnknown {
 			require.NotEqual(t, recipes.LostUnknown.String(), recipes.Reason(reason).String())
 		}
-		require.NotEmpty(t, word)
+		require.NotEmpty(t, label)
 	}
-	require.Equal(t, recipes.LostUnknown.String(), recipes.Reason(len(Reasons)).String(), "a new reason needs a word")
+	require.Equal(t, recipes.LostUnknown.String(), recipes.Reason(len(Reasons)).String(), "a new reason needs a label")
 }
 
-func TestCache(t *testing.T) {
+func TestCacheCreatesEachValueOnce(t *testing.T) {
 	t.Parallel()
 	var c Cache[int, *int]
-	var made atomic.Int32
+	var created atomic.Int32
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for key := range 50 {
-				require.Equal(t, key, *c.Get(key, func(key int) *int { made.Add(1); return &key }))
+				require.Equal(t, key, *c.Get(key, func(key int) *int { created.Add(1); return &key }))
 			}
 		})
 	}
 	wg.Wait()
-	require.EqualValues(t, 50, made.Load())
+	require.EqualValues(t, 50, created.Load())
 }
 
-func TestOwners(t *testing.T) {
+func TestOwnersTextMatchesString(t *testing.T) {
 	t.Parallel()
 	var o Owners
 	for _, owner := range []recipes.Owner{{Program: "a"}, {Program: "a"}, {Program: "b", PID: 7}, {}} {
