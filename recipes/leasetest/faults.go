@@ -13,18 +13,18 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testRenewalKeeps holds a lock for longer than its TTL.
-func testRenewalKeeps(t *testing.T, w *world) {
+// testRenewalKeeps checks that renewals keep a lock held for longer than its TTL.
+func testRenewalKeeps(t *testing.T, env *testEnv) {
 	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
-		h := lock(t, w.mutex(t, w.client(t, Options{TTL: ttl}), "kept"))
-		waiter := lockAside(testwait.Within(t), w.mutex(t, w.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
+		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl}), "kept"))
+		waiter := lockAsync(testwait.Within(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
 		kept := false
 		select {
 		case <-h.Context().Done():
 		case <-waiter.Done():
 			require.Error(t, h.Context().Err(), "two holders")
 		case <-time.After(5 * ttl / 4):
-			kept = unlocked(t, h)
+			kept = unlockUnlessLost(t, h)
 		}
 		require.NoError(t, waiter.Wait(t).Err)
 		unlock(t, waiter.Hold)
@@ -32,184 +32,182 @@ func testRenewalKeeps(t *testing.T, w *world) {
 	})
 }
 
-// testBroken breaks a hold, and has another take the lock: the renewal is refused.
-func testBroken(t *testing.T, w *world) {
+// testBroken checks that a broken lease is not renewed after another client has acquired the lock.
+func testBroken(t *testing.T, env *testEnv) {
 	testwait.Keep(t, shortTTL, func(ttl time.Duration) (refused bool) {
-		c, other := w.client(t, Options{TTL: ttl}), w.client(t, Options{})
-		h := lock(t, w.mutex(t, c, "broken"))
-		entry := w.object(t, other, "broken").Entries[0]
-		require.NoError(t, other.Break(testwait.Within(t), w.prefix+"broken", entry))
-		next := lock(t, w.mutex(t, other, "broken"))
-		testwait.Await(t, h.Context().Done(), "the former holder to hear of it")
+		c, other := env.client(t, Options{TTL: ttl}), env.client(t, Options{})
+		h := lock(t, env.mutex(t, c, "broken"))
+		entry := env.object(t, other, "broken").Entries[0]
+		require.NoError(t, other.Break(testwait.Within(t), env.prefix+"broken", entry))
+		next := lock(t, env.mutex(t, other, "broken"))
+		testwait.Await(t, h.Context().Done(), "the former holder to detect the loss")
 		var lost *recipes.LostError
 		require.ErrorAs(t, context.Cause(h.Context()), &lost)
 		require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
 		require.NoError(t, next.Context().Err())
-		require.Equal(t, next.SessionID(), w.object(t, other, "broken").Entries[0].ID)
+		require.Equal(t, next.SessionID(), env.object(t, other, "broken").Entries[0].ID)
 		unlock(t, next)
-		return lost.Reason == recipes.LostUnknown // or else it has expired before it was renewed
+		return lost.Reason == recipes.LostUnknown // otherwise the lease expired before the renewal
 	})
 }
 
-// testBreakTouchesNoOther breaks a lock as it was seen a holder ago.
-func testBreakTouchesNoOther(t *testing.T, w *world) {
-	c := w.client(t, Options{})
-	m := w.mutex(t, c, "stale")
+// testBreakTouchesNoOther checks that Break with a stale entry does not affect a later hold.
+func testBreakTouchesNoOther(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
+	m := env.mutex(t, c, "stale")
 	h := lock(t, m)
-	entry := w.object(t, c, "stale").Entries[0]
+	entry := env.object(t, c, "stale").Entries[0]
 	unlock(t, h)
 	testwait.Eventually(t, "the release to reach all nodes of a Redlock", func() bool {
-		return errors.Is(c.Break(testwait.Within(t), w.prefix+"stale", entry), recipes.ErrConflict)
+		return errors.Is(c.Break(testwait.Within(t), env.prefix+"stale", entry), recipes.ErrConflict)
 	})
 	h = lock(t, m)
-	require.ErrorIs(t, c.Break(testwait.Within(t), w.prefix+"stale", entry), recipes.ErrConflict)
-	require.Len(t, w.object(t, c, "stale").Entries, 1)
+	require.ErrorIs(t, c.Break(testwait.Within(t), env.prefix+"stale", entry), recipes.ErrConflict)
+	require.Len(t, env.object(t, c, "stale").Entries, 1)
 	unlock(t, h)
 }
 
-// testLossComesFirst cuts a holder off: it knows that it lost the lock before another
-// gets it.
-func testLossComesFirst(t *testing.T, w *world) {
+// testLossComesFirst checks that a stalled holder's context is canceled before another client acquires the lock.
+func testLossComesFirst(t *testing.T, env *testEnv) {
 	for name, stall := range map[string]func(Link){
 		"requests": Link.StallRequests, "replies": Link.StallReplies, "both": Link.StallBoth,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			link := w.link(t)
-			h := lock(t, w.mutex(t, w.client(t, Options{TTL: shortTTL, Link: link}), name))
-			other := w.client(t, Options{Poll: 20 * time.Millisecond})
-			m, ctx := w.mutex(t, other, name), testwait.Within(t)
-			waiter := lockAside(ctx, m)
+			link := env.link(t)
+			h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), name))
+			other := env.client(t, Options{Poll: 20 * time.Millisecond})
+			m, ctx := env.mutex(t, other, name), testwait.Within(t)
+			waiter := lockAsync(ctx, m)
 			stall(link)
 			lost := testwait.Lost(h.Context(), h.Deadline)
 			require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost)
 			require.NoError(t, waiter.Wait(t).Err)
-			require.True(t, waiter.At.After(lost), "another had the lock before")
+			require.True(t, waiter.At.After(lost), "the waiter acquired the lock before the holder lost it")
 			unlock(t, waiter.Hold)
 			link.Resume()
 		})
 	}
 }
 
-// testTryLockAfterDeath has clients try once each, as those that cron starts do: one gets the lock of a
-// holder that is not heard of any more.
-func testTryLockAfterDeath(t *testing.T, w *world) {
-	link := w.link(t)
-	dead := lock(t, w.mutex(t, w.client(t, Options{TTL: shortTTL, Link: link}), "dead"))
+// testTryLockAfterDeath checks that a dead holder's lock can be taken over by clients that each try only once, as
+// cron jobs do.
+func testTryLockAfterDeath(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	dead := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), "dead"))
 	link.StallBoth()
 	testwait.Await(t, dead.Context().Done(), "the loss")
 	testwait.Eventually(t, "a new client to get the lock", func() bool {
-		c := w.server.Open(t, Options{TTL: calmTTL})
+		c := env.server.Open(t, Options{TTL: longTTL})
 		defer func() { require.NoError(t, c.Close()) }()
-		_, err := tryLock(t, w.mutex(t, c, "dead"))
+		_, err := tryLock(t, env.mutex(t, c, "dead"))
 		return err == nil
 	})
 }
 
-// testShortStall stalls a holder for less than its TTL, and a renewal with it.
-func testShortStall(t *testing.T, w *world) {
+// testShortStall checks that a hold survives a stall that delays a renewal but is shorter than the TTL.
+func testShortStall(t *testing.T, env *testEnv) {
 	testwait.Keep(t, 2*shortTTL, func(ttl time.Duration) bool {
-		link := w.link(t)
-		h := lock(t, w.mutex(t, w.client(t, Options{TTL: ttl, Link: link}), "stalled"))
+		link := env.link(t)
+		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "stalled"))
 		before := h.Deadline()
 		link.StallBoth()
 		select {
 		case <-h.Context().Done():
-		case <-time.After(3 * ttl / 8): // a renewal was due after a quarter
+		case <-time.After(3 * ttl / 8): // a renewal is due after a quarter of the TTL
 		}
 		link.Resume()
-		return renewed(t, h, before) && unlocked(t, h)
+		return waitForRenewal(t, h, before) && unlockUnlessLost(t, h)
 	})
 }
 
-// testLostReplyToLock loses the reply to the request that takes the lock.
-func testLostReplyToLock(t *testing.T, w *world) {
-	link := w.link(t)
-	c := w.client(t, Options{Link: link})
-	m := w.mutex(t, c, "lost")
+// testLostReplyToLock checks that Lock succeeds if the reply to its acquire request is lost.
+func testLostReplyToLock(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	c := env.client(t, Options{Link: link})
+	m := env.mutex(t, c, "lost")
 	unlock(t, lock(t, m)) // connects
 	link.LoseReply()
 	h := lock(t, m)
-	require.Len(t, w.object(t, w.client(t, Options{}), "lost").Entries, 1)
+	require.Len(t, env.object(t, env.client(t, Options{}), "lost").Entries, 1)
 	unlock(t, h)
-	w.free(t, w.client(t, Options{}), "lost")
+	env.waitUntilFree(t, env.client(t, Options{}), "lost")
 }
 
-// testLostReplyThenCancel gives up while the reply to the request that takes the lock
-// does not come: the lock does not stay taken.
-func testLostReplyThenCancel(t *testing.T, w *world) {
-	link := w.link(t)
-	m := w.mutex(t, w.client(t, Options{Link: link}), "ghost")
+// testLostReplyThenCancel cancels Lock while the reply to a successful acquire request is stalled. The client must
+// release the lease.
+func testLostReplyThenCancel(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	m := env.mutex(t, env.client(t, Options{Link: link}), "ghost")
 	unlock(t, lock(t, m))
 	link.StallReplies()
 	ctx, cancel := context.WithCancel(context.Background())
-	waiter := lockAside(ctx, m)
-	other := w.client(t, Options{})
-	testwait.Eventually(t, "the request to be carried out", func() bool { return !w.object(t, other, "ghost").Gone() })
+	waiter := lockAsync(ctx, m)
+	other := env.client(t, Options{})
+	testwait.Eventually(t, "the store to apply the request", func() bool { return !env.object(t, other, "ghost").Gone() })
 	cancel()
 	require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 	link.Resume()
-	w.free(t, other, "ghost")
+	env.waitUntilFree(t, other, "ghost")
 }
 
-// testLostReplyThenClose closes the client while the reply to the request that takes the lock
-// does not come, after the wait for it was given up, and while it goes on: the lock does
-// not stay taken.
-func testLostReplyThenClose(t *testing.T, w *world) {
-	for name, givesUp := range map[string]bool{"given up": true, "waiting": false} {
-		link := w.link(t)
-		c := w.client(t, Options{TTL: time.Hour, Link: link})
-		m := w.mutex(t, c, name)
+// testLostReplyThenClose closes the client while the reply to a successful acquire request is stalled. The client
+// must release the lease, whether or not Lock was canceled first.
+func testLostReplyThenClose(t *testing.T, env *testEnv) {
+	for name, cancelFirst := range map[string]bool{"given up": true, "waiting": false} {
+		link := env.link(t)
+		c := env.client(t, Options{TTL: time.Hour, Link: link})
+		m := env.mutex(t, c, name)
 		unlock(t, lock(t, m))
 		link.StallReplies()
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		waiter := lockAside(ctx, m)
-		other := w.client(t, Options{})
-		testwait.Eventually(t, "the request to be carried out", func() bool { return !w.object(t, other, name).Gone() })
-		next := lockAside(context.Background(), m)
-		if givesUp {
+		waiter := lockAsync(ctx, m)
+		other := env.client(t, Options{})
+		testwait.Eventually(t, "the store to apply the request", func() bool { return !env.object(t, other, name).Gone() })
+		next := lockAsync(context.Background(), m)
+		if cancelFirst {
 			cancel()
 			require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 		}
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)
-			_ = c.Close() // what the store did not confirm
+			_ = c.Close() // may report an unconfirmed release
 		}()
 		require.ErrorIs(t, next.Wait(t).Err, recipes.ErrClosed)
 		link.Resume()
 		testwait.Await(t, closed, "Close to return")
-		w.free(t, other, name)
+		env.waitUntilFree(t, other, name)
 	}
 }
 
-// testInLineWhileAway has several goroutines want a lock while the store does not answer:
-// none of them is told that another holds it. If another does, all are told.
-func testInLineWhileAway(t *testing.T, w *world) {
-	link := w.link(t)
-	m := w.mutex(t, w.client(t, Options{Link: link}), "line")
+// testInLineWhileAway checks the errors of goroutines that time out in the local queue of a mutex. All must get
+// ErrUnavailable while the store is unreachable, and a HeldError while another client holds the lock.
+func testInLineWhileAway(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	m := env.mutex(t, env.client(t, Options{Link: link}), "line")
 	unlock(t, lock(t, m))
 	link.StallBoth()
 	wait := 300 * time.Millisecond
-	all := func(m Mutex) (errs []error) {
+	lockTwice := func(m Mutex) (errs []error) {
 		ctx, cancel := context.WithTimeout(context.Background(), wait)
 		defer cancel()
-		earlier, end := context.WithTimeout(ctx, wait/2)
-		defer end()
-		first, second := lockAside(ctx, m), lockAside(earlier, m)
+		earlier, cancelEarlier := context.WithTimeout(ctx, wait/2)
+		defer cancelEarlier()
+		first, second := lockAsync(ctx, m), lockAsync(earlier, m)
 		return []error{first.Wait(t).Err, second.Wait(t).Err}
 	}
-	for _, err := range all(m) {
+	for _, err := range lockTwice(m) {
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.NotErrorIs(t, err, recipes.ErrHeld)
 	}
 	link.Resume()
-	h := lock(t, w.mutex(t, w.client(t, Options{Label: "the other"}), "line"))
-	waiting := w.mutex(t, w.client(t, Options{}), "line")
-	testwait.Eventually(t, "both to be told who holds it, once what was under way is over", func() bool {
-		wait *= 2 // the store may take longer to answer
-		return !slices.ContainsFunc(all(waiting), func(err error) bool {
+	h := lock(t, env.mutex(t, env.client(t, Options{Label: "the other"}), "line"))
+	waiting := env.mutex(t, env.client(t, Options{}), "line")
+	testwait.Eventually(t, "both waiters to report the holder", func() bool {
+		wait *= 2 // the store may be slow to reply
+		return !slices.ContainsFunc(lockTwice(waiting), func(err error) bool {
 			var held *recipes.HeldError
 			return !errors.As(err, &held) || held.Holder.Label != "the other"
 		})
@@ -217,42 +215,41 @@ func testInLineWhileAway(t *testing.T, w *world) {
 	unlock(t, h)
 }
 
-// testLostReplyToUnlock loses the reply to the request that releases the lock.
-func testLostReplyToUnlock(t *testing.T, w *world) {
-	link := w.link(t)
-	c := w.client(t, Options{Link: link})
-	h := lock(t, w.mutex(t, c, "release"))
+// testLostReplyToUnlock checks that Unlock succeeds if the reply to its release request is lost.
+func testLostReplyToUnlock(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	c := env.client(t, Options{Link: link})
+	h := lock(t, env.mutex(t, c, "release"))
 	link.LoseReply()
 	unlock(t, h)
-	require.True(t, w.object(t, w.client(t, Options{}), "release").Gone())
+	require.True(t, env.object(t, env.client(t, Options{}), "release").Gone())
 }
 
-// testLostReplyToRenewal loses the reply to a renewal: the next one settles it.
-func testLostReplyToRenewal(t *testing.T, w *world) {
+// testLostReplyToRenewal checks that a hold survives a lost reply to a renewal.
+func testLostReplyToRenewal(t *testing.T, env *testEnv) {
 	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
-		link := w.link(t)
-		h := lock(t, w.mutex(t, w.client(t, Options{TTL: ttl, Link: link}), "renewal"))
+		link := env.link(t)
+		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "renewal"))
 		for range 2 {
 			before := h.Deadline()
 			link.LoseReply()
-			if !renewed(t, h, before) {
+			if !waitForRenewal(t, h, before) {
 				return false
 			}
 		}
-		return unlocked(t, h)
+		return unlockUnlessLost(t, h)
 	})
 }
 
-// renewed waits for a renewal after the one with that deadline. It reports false if the lock
-// is lost.
-func renewed(t *testing.T, h Hold, before time.Time) bool {
+// waitForRenewal waits until the hold's deadline is later than before. It returns false if the lock is lost.
+func waitForRenewal(t *testing.T, h Hold, before time.Time) bool {
 	t.Helper()
 	testwait.Eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
 	return h.Context().Err() == nil
 }
 
-// unlocked releases a hold, and reports whether it was still one.
-func unlocked(t *testing.T, h Hold) bool {
+// unlockUnlessLost releases a hold, and reports whether it was still valid.
+func unlockUnlessLost(t *testing.T, h Hold) bool {
 	t.Helper()
 	err := h.Unlock(testwait.Within(t))
 	if errors.Is(err, recipes.ErrLost) {
@@ -262,35 +259,35 @@ func unlocked(t *testing.T, h Hold) bool {
 	return true
 }
 
-// testUnlockAfterLoss unlocks a hold that has expired, when another has the lock.
-func testUnlockAfterLoss(t *testing.T, w *world) {
-	link := w.link(t)
-	h := lock(t, w.mutex(t, w.client(t, Options{TTL: shortTTL, Link: link}), "late"))
+// testUnlockAfterLoss checks that unlocking an expired hold does not affect the next holder.
+func testUnlockAfterLoss(t *testing.T, env *testEnv) {
+	link := env.link(t)
+	h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), "late"))
 	link.StallRequests()
-	other := w.client(t, Options{Poll: 20 * time.Millisecond})
-	next := lock(t, w.mutex(t, other, "late"))
+	other := env.client(t, Options{Poll: 20 * time.Millisecond})
+	next := lock(t, env.mutex(t, other, "late"))
 	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost)
-	link.Resume() // what has waited of the former holder arrives now
+	link.Resume() // delivers the former holder's stalled requests
 	err := h.Unlock(testwait.Within(t))
 	require.ErrorIs(t, err, recipes.ErrLost)
 	var lost *recipes.LostError
 	require.ErrorAs(t, err, &lost)
 	require.Equal(t, recipes.LostExpired, lost.Reason)
 	require.NoError(t, next.Context().Err())
-	require.Equal(t, next.SessionID(), w.object(t, other, "late").Entries[0].ID)
+	require.Equal(t, next.SessionID(), env.object(t, other, "late").Entries[0].ID)
 	unlock(t, next)
 }
 
-// testRestart restarts the store while one holds and one waits. What they have is in
-// the store or expires.
-func testRestart(t *testing.T, w *world) {
-	c := w.client(t, Options{TTL: shortTTL})
-	h := lock(t, w.mutex(t, c, "restart"))
-	waiter := lockAside(testwait.Within(t), w.mutex(t, w.client(t, Options{}), "restart"))
-	if !w.server.Restart(t) {
+// testRestart restarts the server under a holder and a waiter. The lease either survives or expires, and the waiter
+// must acquire the lock in both cases.
+func testRestart(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{TTL: shortTTL})
+	h := lock(t, env.mutex(t, c, "restart"))
+	waiter := lockAsync(testwait.Within(t), env.mutex(t, env.client(t, Options{}), "restart"))
+	if !env.server.Restart(t) {
 		t.Log("the store has no server")
 	}
-	if err := h.Unlock(testwait.Within(t)); err != nil { // it took longer than the TTL
+	if err := h.Unlock(testwait.Within(t)); err != nil { // the restart outlasted the TTL
 		require.ErrorIs(t, err, recipes.ErrLost)
 	}
 	require.NoError(t, waiter.Wait(t).Err)

@@ -47,7 +47,7 @@ func (o Options) Lease() recipes.LeaseOptions {
 	lease.Client.Owner.Label = o.Label
 	lease.Client.Trace = o.Trace
 	if o.Link == nil {
-		lease.Client.ConnectTimeout, lease.Client.CloseTimeout = patience, patience
+		lease.Client.ConnectTimeout, lease.Client.CloseTimeout = waitTimeout, waitTimeout
 	}
 	return lease
 }
@@ -80,7 +80,7 @@ type Hold interface {
 	Publish(ctx context.Context, value any) error
 }
 
-// token is the hold's fencing token, if it has one.
+// token returns the hold's fencing token, and whether it has one.
 func token(h Hold) (uint64, bool) {
 	fenced, ok := h.(interface{ Token() uint64 })
 	if !ok {
@@ -99,8 +99,8 @@ func Unfenced(c *recipes.UnfencedClient) Client {
 	return client[*recipes.UnfencedHold, *recipes.UnfencedMutex]{c, c.Mutex}
 }
 
-// rest is what both clients have in common.
-type rest interface {
+// commonClient has the methods that fenced and unfenced clients share.
+type commonClient interface {
 	Lock(ctx context.Context, name string) (recipes.Object, error)
 	Objects(ctx context.Context, filter recipes.Filter) ([]recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
@@ -110,14 +110,14 @@ type rest interface {
 	Close() error
 }
 
-// locker is what both mutexes have in common.
+// locker has the methods that fenced and unfenced mutexes share.
 type locker[H Hold] interface {
 	recipes.Locker[H]
 	Do(ctx context.Context, f func(ctx context.Context, hold H) error) error
 }
 
 type client[H Hold, M locker[H]] struct {
-	rest
+	commonClient
 	mutex func(name string, opts *recipes.LeaseMutexOptions) (M, error)
 }
 

@@ -23,7 +23,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// processEnv has the URL of the store in a process that the suite has started.
+// processEnv is the environment variable that passes the backend's URL to a child process.
 const processEnv = "LEASETEST_STORE"
 
 // An OpenFunc returns a client for a URL from Server.URL.
@@ -37,7 +37,7 @@ func Main(m *testing.M, open OpenFunc) {
 		goleak.VerifyTestMain(m)
 		return
 	}
-	p := &process{url: url, open: open}
+	p := &childServer{url: url, open: open}
 	if err := p.serve(os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -45,53 +45,53 @@ func Main(m *testing.M, open OpenFunc) {
 	os.Exit(0)
 }
 
-// An order is what the suite has a process do.
-type order struct {
-	Do    string        // "open", "lock", "unlock" or "count"
-	Shift time.Duration // of open: by how much the process's wall clock is ahead of the machine's
-	TTL   time.Duration // of open
-	Poll  time.Duration // of open
-	Name  string        // of the lock
-	File  string        // of count: where the number is
-	Times int           // of count
+// A request is a command that the suite sends to a child process.
+type request struct {
+	Command string        // "open", "lock", "unlock" or "count"
+	Shift   time.Duration // for open: the offset of the child's wall clock
+	TTL     time.Duration // for open
+	Poll    time.Duration // for open
+	Name    string        // the lock's name
+	File    string        // for count: the counter file
+	Times   int           // for count: the number of increments
 }
 
-// A report is how an order went.
-type report struct {
-	Err   string    // other than a loss
-	Lost  bool      // of unlock: the hold was lost
-	Clock time.Time // the process's wall clock
-	Token uint64    // of lock, 0 if the store has none
+// A response is the result of a request.
+type response struct {
+	Err   string    // any error other than ErrLost
+	Lost  bool      // for unlock: whether the hold was lost
+	Clock time.Time // the child's wall clock
+	Token uint64    // for lock: the fencing token, or 0 if the store has none
 }
 
-// A process is one that the suite has started, from within.
-type process struct {
+// A childServer runs in a child process and executes the suite's requests.
+type childServer struct {
 	url    string
 	open   OpenFunc
 	client Client
-	hold   Hold // the last one
+	hold   Hold // the most recent hold
 }
 
-// serve does as it is told until its input ends.
-func (p *process) serve(in io.Reader, out io.Writer) error {
-	orders, reports := json.NewDecoder(in), json.NewEncoder(out)
+// serve executes requests until EOF.
+func (p *childServer) serve(in io.Reader, out io.Writer) error {
+	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
 	for {
-		var o order
-		if err := orders.Decode(&o); errors.Is(err, io.EOF) {
+		var req request
+		if err := requests.Decode(&req); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return err
 		}
-		r := report{}
-		if err := p.do(o); errors.Is(err, recipes.ErrLost) {
+		r := response{}
+		if err := p.handle(req); errors.Is(err, recipes.ErrLost) {
 			r.Lost = true
 		} else if err != nil {
 			r.Err = err.Error()
-		} else if o.Do == "lock" {
+		} else if req.Command == "lock" {
 			r.Token, _ = token(p.hold)
 		}
 		r.Clock = time.Now()
-		if err := reports.Encode(r); err != nil {
+		if err := responses.Encode(r); err != nil {
 			return err
 		}
 	}
@@ -101,44 +101,44 @@ func (p *process) serve(in io.Reader, out io.Writer) error {
 	return p.client.Close()
 }
 
-func (p *process) do(o order) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+func (p *childServer) handle(req request) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*waitTimeout)
 	defer cancel()
-	if o.Do == "open" {
-		if o.Shift != 0 {
+	if req.Command == "open" {
+		if req.Shift != 0 {
 			clock, err := wallclock.Take()
 			if err != nil {
 				return err
 			}
-			clock.Shift(o.Shift)
+			clock.Shift(req.Shift)
 		}
-		p.client, err = p.open(ctx, p.url, Options{TTL: o.TTL, Poll: o.Poll})
+		p.client, err = p.open(ctx, p.url, Options{TTL: req.TTL, Poll: req.Poll})
 		return err
 	}
-	m, err := p.client.Mutex(o.Name, nil)
+	m, err := p.client.Mutex(req.Name, nil)
 	if err != nil {
 		return err
 	}
-	switch o.Do {
+	switch req.Command {
 	case "lock":
 		p.hold, err = m.Lock(ctx)
 		return err
 	case "unlock":
 		return p.hold.Unlock(ctx)
 	case "count":
-		for range o.Times {
-			if err := m.Do(ctx, func(_ context.Context, h Hold) error { return count(o.File, h) }); err != nil {
+		for range req.Times {
+			if err := m.Do(ctx, func(_ context.Context, h Hold) error { return incrementFile(req.File, h) }); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return fmt.Errorf("unknown order %q", o.Do)
+	return fmt.Errorf("unknown command %q", req.Command)
 }
 
-// count adds one to the number in a file, which nothing but the lock guards, and writes
-// the hold's token beside it.
-func count(file string, h Hold) error {
+// incrementFile increments the counter in a file that only the lock protects. It also stores the hold's fencing
+// token, and returns an error if the token did not increase.
+func incrementFile(file string, h Hold) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -146,93 +146,91 @@ func count(file string, h Hold) error {
 	var n int
 	var last uint64
 	if _, err := fmt.Sscan(string(data), &n, &last); err != nil {
-		return fmt.Errorf("the file has %q: %w", data, err)
+		return fmt.Errorf("malformed counter file %q: %w", data, err)
 	}
-	now, ok := token(h)
-	if ok && now <= last {
-		return fmt.Errorf("token %d after %d", now, last)
+	current, ok := token(h)
+	if ok && current <= last {
+		return fmt.Errorf("token %d after %d", current, last)
 	}
-	return os.WriteFile(file, fmt.Appendln(nil, n+1, now), 0o600)
+	return os.WriteFile(file, fmt.Appendln(nil, n+1, current), 0o600)
 }
 
-// A child is a process that the suite has started.
+// A child is the suite's handle to a child process.
 type child struct {
-	orders  *json.Encoder
-	reports chan report // closed when the process has closed its output
+	requests  *json.Encoder
+	responses chan response // closed when the child closes its stdout
 }
 
-// child starts a process with a client, or skips the test if the store is of this
-// process only. It ends, successfully, with the test.
-func (w *world) child(t testing.TB, open order) *child {
+// startChild starts a child process with its own client, or skips the test if other processes cannot reach the
+// backend. A cleanup stops the child and requires it to exit successfully.
+func (env *testEnv) startChild(t testing.TB, open request) *child {
 	t.Helper()
-	url := w.server.URL()
+	url := env.server.URL()
 	if url == "" {
-		t.Skip("the store is of one process")
+		t.Skip("the backend is not reachable from other processes")
 	}
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), processEnv+"="+url)
-	cmd.Stderr = &said
+	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	c := &child{json.NewEncoder(in), make(chan report, 1)}
+	c := &child{json.NewEncoder(in), make(chan response, 1)}
 	go func() {
-		defer close(c.reports)
-		for all := json.NewDecoder(out); ; {
-			var r report
-			if all.Decode(&r) != nil {
+		defer close(c.responses)
+		for decoder := json.NewDecoder(out); ; {
+			var r response
+			if decoder.Decode(&r) != nil {
 				return
 			}
-			c.reports <- r
+			c.responses <- r
 		}
 	}()
 	t.Cleanup(func() {
-		_ = in.Close() // which ends it
-		late := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
-		defer late.Stop()
-		for range c.reports { // until it has closed its output
+		_ = in.Close() // the child exits on EOF
+		killer := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
+		defer killer.Stop()
+		for range c.responses { // drain until the child closes its stdout
 		}
-		require.NoError(t, cmd.Wait(), "the process said: %s", &said)
+		require.NoError(t, cmd.Wait(), "stderr of the child process: %s", &stderr)
 	})
-	open.Do = "open"
-	r := c.ask(t, open)
-	ahead := time.Until(r.Clock) // which has no monotonic reading
-	require.InDelta(t, open.Shift.Seconds(), ahead.Seconds(), patience.Seconds())
+	open.Command = "open"
+	r := c.call(t, open)
+	ahead := time.Until(r.Clock) // compares wall clocks, because r.Clock has no monotonic reading
+	require.InDelta(t, open.Shift.Seconds(), ahead.Seconds(), waitTimeout.Seconds())
 	return c
 }
 
-// tell gives an order.
-func (c *child) tell(t testing.TB, o order) {
+func (c *child) send(t testing.TB, req request) {
 	t.Helper()
-	require.NoError(t, c.orders.Encode(o))
+	require.NoError(t, c.requests.Encode(req))
 }
 
-// report waits for the outcome of an order.
-func (c *child) report(t testing.TB) report {
+// receive waits for the next response, and fails the test if it reports an error.
+func (c *child) receive(t testing.TB) response {
 	t.Helper()
 	select {
-	case r, ok := <-c.reports:
-		require.True(t, ok, "the process has ended")
+	case r, ok := <-c.responses:
+		require.True(t, ok, "the child process has exited")
 		require.Empty(t, r.Err)
 		return r
-	case <-time.After(4 * patience):
-		t.Fatal("the process does not answer")
-		return report{}
+	case <-time.After(4 * waitTimeout):
+		t.Fatal("the child process does not respond")
+		return response{}
 	}
 }
 
-func (c *child) ask(t testing.TB, o order) report {
+func (c *child) call(t testing.TB, req request) response {
 	t.Helper()
-	c.tell(t, o)
-	return c.report(t)
+	c.send(t, req)
+	return c.receive(t)
 }
 
-// testClocks has processes whose wall clocks are an hour ahead and an hour behind wait for
-// the lock, get it and hold it: it is as with any other clock.
-func testClocks(t *testing.T, w *world) {
+// testClocks checks that waiting, acquiring and renewing work in processes whose wall clocks are off by an hour.
+func testClocks(t *testing.T, env *testEnv) {
 	if !wallclock.Supported() {
 		t.Skip(wallclock.ErrUnsupported)
 	}
@@ -240,79 +238,67 @@ func testClocks(t *testing.T, w *world) {
 	for name, shift := range map[string]time.Duration{"ahead": time.Hour, "behind": -time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for ttl := briefTTL; ; ttl *= 2 {
-				m := w.mutex(t, w.client(t, Options{TTL: ttl, Poll: poll}), name)
-				other := w.child(t, order{Shift: shift, TTL: ttl, Poll: poll})
-				if takeTurns(t, m, other, w.prefix+name, ttl) {
+			for ttl := expiringTTL; ; ttl *= 2 {
+				m := env.mutex(t, env.client(t, Options{TTL: ttl, Poll: poll}), name)
+				other := env.startChild(t, request{Shift: shift, TTL: ttl, Poll: poll})
+				if alternate(t, m, other, env.prefix+name, ttl) {
 					return
 				}
-				require.Less(t, ttl, patience/2, "holds were lost each time")
+				require.Less(t, ttl, waitTimeout/2, "a hold was lost in every attempt")
 			}
 		})
 	}
 }
 
-// takeTurns has a client hold a lock, and then a process, each for longer than the TTL,
-// while the other waits. It returns false if one of them lost it: that is no mistake on a
-// machine that is too busy to renew in time, unless the other got it before.
-func takeTurns(t *testing.T, m Mutex, other *child, name string, ttl time.Duration) bool {
+// alternate lets m and then the child hold the lock for longer than the TTL while the other waits. It returns false
+// if either hold was lost, which can happen on a busy machine. It fails the test only if the holds overlap.
+func alternate(t *testing.T, m Mutex, other *child, name string, ttl time.Duration) bool {
 	t.Helper()
 	h := lock(t, m)
-	other.tell(t, order{Do: "lock", Name: name})
-	time.Sleep(5 * ttl / 4) // what is not renewed expires
-	if len(other.reports) > 0 {
+	other.send(t, request{Command: "lock", Name: name})
+	time.Sleep(5 * ttl / 4) // long enough to need a renewal
+	if len(other.responses) > 0 {
 		require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost, "two holders")
 	}
-	kept := released(t, h)
-	granted := other.report(t)
+	kept := unlockUnlessLost(t, h)
+	granted := other.receive(t)
 	if last, ok := token(h); ok {
 		require.Greater(t, granted.Token, last)
 	}
 
-	next := lockAside(testwait.Within(t), m)
-	time.Sleep(5 * ttl / 4) // the same
+	next := lockAsync(testwait.Within(t), m)
+	time.Sleep(5 * ttl / 4) // long enough to need a renewal
 	early := false
 	select {
 	case <-next.Done():
 		early = true
 	default:
 	}
-	end := other.ask(t, order{Do: "unlock", Name: name})
+	end := other.call(t, request{Command: "unlock", Name: name})
 	if early {
 		require.True(t, end.Lost, "two holders")
 	}
 	require.NoError(t, next.Wait(t).Err)
-	if now, ok := token(next.Hold); ok {
-		require.Greater(t, now, granted.Token)
+	if current, ok := token(next.Hold); ok {
+		require.Greater(t, current, granted.Token)
 	}
-	return released(t, next.Hold) && kept && !end.Lost
+	return unlockUnlessLost(t, next.Hold) && kept && !end.Lost
 }
 
-// released unlocks a hold, and reports whether it had not been lost.
-func released(t *testing.T, h Hold) bool {
-	t.Helper()
-	err := h.Unlock(testwait.Within(t))
-	if err != nil {
-		require.ErrorIs(t, err, recipes.ErrLost)
-	}
-	return err == nil
-}
-
-// testProcesses has several processes add to a number in a file that is guarded by
-// nothing but the lock.
-func testProcesses(t *testing.T, w *world) {
+// testProcesses increments a counter file under the lock from several processes.
+func testProcesses(t *testing.T, env *testEnv) {
 	processes, each := soak.Or(3, 4), soak.Or(15, 60)
 	file := filepath.Join(t.TempDir(), "number")
 	require.NoError(t, os.WriteFile(file, []byte("0 0\n"), 0o600))
 	var children []*child
 	for range processes {
-		children = append(children, w.child(t, order{TTL: patience, Poll: 20 * time.Millisecond}))
+		children = append(children, env.startChild(t, request{TTL: waitTimeout, Poll: 20 * time.Millisecond}))
 	}
 	for _, c := range children {
-		c.tell(t, order{Do: "count", Name: w.prefix + "processes", File: file, Times: each})
+		c.send(t, request{Command: "count", Name: env.prefix + "processes", File: file, Times: each})
 	}
 	for _, c := range children {
-		c.report(t)
+		c.receive(t)
 	}
 	data, err := os.ReadFile(file)
 	require.NoError(t, err)

@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	calmTTL  = suite.CalmTTL
-	shortTTL = 2 * suite.ShortTTL // a lease is renewed by a request of its own, which a busy machine may delay
-	briefTTL = suite.ShortTTL     // for leases that are to expire
-	patience = testwait.Patience
+	longTTL     = suite.CalmTTL
+	shortTTL    = 2 * suite.ShortTTL // leaves room for a busy machine to delay a renewal
+	expiringTTL = suite.ShortTTL     // for leases that should expire quickly
+	waitTimeout = testwait.Patience
 )
 
-type test struct {
+type testCase struct {
 	name string
-	run  func(t *testing.T, w *world)
+	run  func(t *testing.T, env *testEnv)
 }
 
-// alone are the tests that need the server for themselves. They come first.
-var alone = []test{{"RestartWhileWaiting", testRestart}}
+// exclusiveTests need the server to themselves, so they run first.
+var exclusiveTests = []testCase{{"RestartWhileWaiting", testRestart}}
 
-// shared are the tests that can run beside others on one server.
-var shared = []test{
+// sharedTests run in parallel on one server.
+var sharedTests = []testCase{
 	{"Exclusion", testExclusion},
 	{"TryLock", testTryLock},
 	{"Wakes", testWakes},
@@ -76,10 +76,10 @@ func Run(t *testing.T, start func(t testing.TB) Server) {
 // RunOnly runs the named tests, such as "Wakes", or all tests if names is empty. Use it to run only the
 // relevant tests against a second configuration of a store.
 func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
-	alone, shared := choose(t, names)
+	exclusive, shared := selectTests(t, names)
 	server := start(t)
-	for _, tc := range alone {
-		t.Run(tc.name, func(t *testing.T) { tc.run(t, newWorld(server, tc.name)) })
+	for _, tc := range exclusive {
+		t.Run(tc.name, func(t *testing.T) { tc.run(t, newTestEnv(server, tc.name)) })
 	}
 	if len(shared) == 0 {
 		return
@@ -88,7 +88,7 @@ func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 		for _, tc := range shared {
 			t.Run(tc.name, func(t *testing.T) {
 				t.Parallel()
-				tc.run(t, newWorld(server, tc.name))
+				tc.run(t, newTestEnv(server, tc.name))
 			})
 		}
 	})
@@ -97,50 +97,50 @@ func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 // Names returns the names of all tests in the suite.
 func Names() []string {
 	var names []string
-	for _, tc := range slices.Concat(alone, shared) {
+	for _, tc := range slices.Concat(exclusiveTests, sharedTests) {
 		names = append(names, tc.name)
 	}
 	return names
 }
 
-// choose returns those of alone and of shared that have these names, or all if there are none.
-func choose(t testing.TB, names []string) (first, rest []test) {
+// selectTests returns the named exclusive and shared tests, or all of them if names is empty.
+func selectTests(t testing.TB, names []string) (exclusive, shared []testCase) {
 	t.Helper()
 	if len(names) == 0 {
-		return alone, shared
+		return exclusiveTests, sharedTests
 	}
 	for _, name := range names {
-		is := func(tc test) bool { return tc.name == name }
-		if i := slices.IndexFunc(alone, is); i >= 0 {
-			first = append(first, alone[i])
-		} else if i := slices.IndexFunc(shared, is); i >= 0 {
-			rest = append(rest, shared[i])
+		is := func(tc testCase) bool { return tc.name == name }
+		if i := slices.IndexFunc(exclusiveTests, is); i >= 0 {
+			exclusive = append(exclusive, exclusiveTests[i])
+		} else if i := slices.IndexFunc(sharedTests, is); i >= 0 {
+			shared = append(shared, sharedTests[i])
 		} else {
 			t.Fatalf("the suite has no test %q", name)
 		}
 	}
-	return first, rest
+	return exclusive, shared
 }
 
-// A world is what one test works in: a server, and names of its own.
-type world struct {
+// A testEnv is the environment of one test: a server and a name prefix that no other test uses.
+type testEnv struct {
 	server Server
 	prefix string
 }
 
-var worlds atomic.Int64
+var envCount atomic.Int64
 
-func newWorld(s Server, name string) *world {
-	return &world{s, fmt.Sprintf("%s-%d-%x/", name, worlds.Add(1), time.Now().UnixNano())}
+func newTestEnv(s Server, name string) *testEnv {
+	return &testEnv{s, fmt.Sprintf("%s-%d-%x/", name, envCount.Add(1), time.Now().UnixNano())}
 }
 
-// client makes a client that is closed, successfully, when the test ends.
-func (w *world) client(t testing.TB, o Options) Client {
+// client opens a client. A cleanup closes it, and fails the test if Close returns an error.
+func (env *testEnv) client(t testing.TB, o Options) Client {
 	t.Helper()
 	if o.TTL == 0 {
-		o.TTL = calmTTL
+		o.TTL = longTTL
 	}
-	c := w.server.Open(t, o)
+	c := env.server.Open(t, o)
 	t.Cleanup(func() {
 		if o.Link != nil {
 			o.Link.Resume()
@@ -150,19 +150,19 @@ func (w *world) client(t testing.TB, o Options) Client {
 	return c
 }
 
-// link makes a link, or skips the test if the store has no connections.
-func (w *world) link(t testing.TB) Link {
+// link returns a new link, or skips the test if the store has no connections.
+func (env *testEnv) link(t testing.TB) Link {
 	t.Helper()
-	l := w.server.Link(t)
+	l := env.server.Link(t)
 	if l == nil {
 		t.Skip("the store has no connections")
 	}
 	return l
 }
 
-func (w *world) mutex(t testing.TB, c Client, name string) Mutex {
+func (env *testEnv) mutex(t testing.TB, c Client, name string) Mutex {
 	t.Helper()
-	m, err := c.Mutex(w.prefix+name, nil)
+	m, err := c.Mutex(env.prefix+name, nil)
 	require.NoError(t, err)
 	return m
 }
@@ -172,10 +172,10 @@ func lock(t testing.TB, m Mutex) Hold {
 	return locktest.Lock(t, m.Lock)
 }
 
-// tryLock is TryLock once the store has answered: a busy one may be too late.
+// tryLock calls TryLock, and retries on ErrUnavailable because a busy store can be slow to reply.
 func tryLock(t testing.TB, m Mutex) (h Hold, err error) {
 	t.Helper()
-	testwait.Eventually(t, "the store to answer", func() bool {
+	testwait.Eventually(t, "the store to reply", func() bool {
 		h, err = m.TryLock(testwait.Within(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
 	})
@@ -187,21 +187,21 @@ func unlock(t testing.TB, h Hold) {
 	locktest.Unlock(t, h)
 }
 
-// An attempt is a call to Lock that runs while the test goes on.
+// An attempt is a Lock call that runs in the background.
 type attempt = locktest.Attempt[Hold]
 
-func lockAside(ctx context.Context, m Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
+func lockAsync(ctx context.Context, m Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
 
-// object is the lock as the client sees it.
-func (w *world) object(t testing.TB, c Client, name string) recipes.Object {
+// object returns the current state of the named lock.
+func (env *testEnv) object(t testing.TB, c Client, name string) recipes.Object {
 	t.Helper()
-	o, err := c.Lock(testwait.Within(t), w.prefix+name)
+	o, err := c.Lock(testwait.Within(t), env.prefix+name)
 	require.NoError(t, err)
 	return o
 }
 
-// free waits until nobody holds the lock.
-func (w *world) free(t testing.TB, c Client, name string) {
+// waitUntilFree waits until the named lock has no holder.
+func (env *testEnv) waitUntilFree(t testing.TB, c Client, name string) {
 	t.Helper()
-	testwait.Eventually(t, "the lock to be free", func() bool { return w.object(t, c, name).Gone() })
+	testwait.Eventually(t, "the lock to be free", func() bool { return env.object(t, c, name).Gone() })
 }

@@ -11,30 +11,30 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-func testTrace(t *testing.T, w *world) {
-	var heard recipetest.Heard
-	c, other := w.client(t, Options{Trace: heard.Trace(), TTL: shortTTL}), w.client(t, Options{})
+func testTrace(t *testing.T, env *testEnv) {
+	var events recipetest.Heard
+	c, other := env.client(t, Options{Trace: events.Trace(), TTL: shortTTL}), env.client(t, Options{})
 	if p, ok := c.(interface {
 		Ping(ctx context.Context) error
-	}); ok { // not all that others have made
+	}); ok { // third-party implementations of Client may lack Ping
 		require.NoError(t, p.Ping(testwait.Within(t)))
 	}
-	name := w.prefix + "a"
+	name := env.prefix + "a"
 
-	hold := lock(t, w.mutex(t, c, "a"))
-	testwait.Eventually(t, "a renewal", func() bool { return heard.Renewals() > 0 })
+	hold := lock(t, env.mutex(t, c, "a"))
+	testwait.Eventually(t, "a renewal", func() bool { return events.Renewals() > 0 })
 	unlock(t, hold)
-	heard.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "released: mutex "+name+" (span of "+name+")")
-	require.Subset(t, heard.Requests(), []string{"acquire", "list", "release", "renew"})
+	events.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "released: mutex "+name+" (span of "+name+")")
+	require.Subset(t, events.Requests(), []string{"acquire", "list", "release", "renew"})
 
-	taken := lock(t, w.mutex(t, other, "a"))
-	_, err := tryLock(t, w.mutex(t, c, "a"))
+	taken := lock(t, env.mutex(t, other, "a"))
+	_, err := tryLock(t, env.mutex(t, c, "a"))
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	heard.Expect(t, "waiting: mutex "+name, "gave up: mutex "+name+": held")
+	events.Expect(t, "waiting: mutex "+name, "gave up: mutex "+name+": held")
 	unlock(t, taken)
 
-	hold = lock(t, w.mutex(t, c, "a"))
-	require.NoError(t, other.Break(testwait.Within(t), name, w.object(t, other, "a").Entries[0]))
-	heard.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "lost: mutex "+name+": lost (span of "+name+")")
+	hold = lock(t, env.mutex(t, c, "a"))
+	require.NoError(t, other.Break(testwait.Within(t), name, env.object(t, other, "a").Entries[0]))
+	events.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "lost: mutex "+name+": lost (span of "+name+")")
 	require.ErrorIs(t, hold.Unlock(testwait.Within(t)), recipes.ErrLost)
 }

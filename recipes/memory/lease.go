@@ -13,15 +13,15 @@ import (
 // A LeaseServer is an in-memory lease store for testing code that is built on [recipes.LeaseClient]. The zero
 // value is an empty store that is ready to use. A LeaseServer is safe for concurrent use.
 type LeaseServer struct {
-	mu     sync.Mutex
-	leases map[string]*leasedName
-	freed  map[string]map[chan struct{}]struct{} // who waits for releases, by name
+	mu          sync.Mutex
+	leases      map[string]*leaseRecord
+	subscribers map[string]map[chan struct{}]struct{} // subscribers to releases, by lock name
 }
 
-// leasedName is what the server knows of a name.
-type leasedName struct {
-	driver.Lease // its ID is "" when it was released
-	until        time.Time
+// A leaseRecord is the state of one lock. It outlives a release, to keep the last fencing token.
+type leaseRecord struct {
+	driver.Lease // ID is "" after a release
+	expires      time.Time
 }
 
 // LeaseOptions configures a client of a [LeaseServer]. A nil *LeaseOptions selects the defaults.
@@ -57,14 +57,14 @@ type leaser struct {
 func (l *leaser) Engine() string { return "memory" }
 func (l *leaser) Close() error   { return nil }
 
-// ask carries out a request on the server, over the link.
-func (l *leaser) ask(ctx context.Context, request func(s *LeaseServer, now time.Time) error) error {
+// call sends a request over the link, and runs it with the server's mutex held.
+func (l *leaser) call(ctx context.Context, request func(s *LeaseServer, now time.Time) error) error {
 	var err error
 	if linkErr := l.link.call(ctx, func() {
 		l.server.mu.Lock()
 		defer l.server.mu.Unlock()
 		if l.server.leases == nil {
-			l.server.leases = map[string]*leasedName{}
+			l.server.leases = map[string]*leaseRecord{}
 		}
 		err = request(l.server, time.Now())
 	}); linkErr != nil {
@@ -74,57 +74,57 @@ func (l *leaser) ask(ctx context.Context, request func(s *LeaseServer, now time.
 }
 
 func (l *leaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (got driver.Lease, err error) {
-	err = l.ask(ctx, func(s *LeaseServer, now time.Time) error {
-		t := s.leases[want.Name]
-		if t == nil {
-			t = &leasedName{}
-			s.leases[want.Name] = t
+	err = l.call(ctx, func(s *LeaseServer, now time.Time) error {
+		r := s.leases[want.Name]
+		if r == nil {
+			r = &leaseRecord{}
+			s.leases[want.Name] = r
 		}
-		if t.ID != "" && t.ID != want.ID && t.until.After(now) {
-			got = t.Lease
-			got.Left = t.until.Sub(now)
+		if r.ID != "" && r.ID != want.ID && r.expires.After(now) {
+			got = r.Lease
+			got.Left = r.expires.Sub(now)
 			return driver.ErrTaken
 		}
-		if t.ID != want.ID {
-			want.Token, want.Created = t.Token+1, now
-			t.Lease = want
+		if r.ID != want.ID {
+			want.Token, want.Created = r.Token+1, now
+			r.Lease = want
 		}
-		t.until = now.Add(ttl)
-		got = t.Lease
+		r.expires = now.Add(ttl)
+		got = r.Lease
 		return nil
 	})
 	return got, err
 }
 
-// held returns what is known of the lease if its owner has it.
-func (s *LeaseServer) held(lease driver.Lease) (*leasedName, error) {
-	t := s.leases[lease.Name]
-	if t == nil || lease.ID == "" || t.ID != lease.ID {
+// held returns the record of a lease, or driver.ErrGone if it was released or taken over.
+func (s *LeaseServer) held(lease driver.Lease) (*leaseRecord, error) {
+	r := s.leases[lease.Name]
+	if r == nil || lease.ID == "" || r.ID != lease.ID {
 		return nil, driver.ErrGone
 	}
-	return t, nil
+	return r, nil
 }
 
 func (l *leaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) error {
-	return l.ask(ctx, func(s *LeaseServer, now time.Time) error {
-		t, err := s.held(lease)
-		if err != nil || t.Token != lease.Token {
+	return l.call(ctx, func(s *LeaseServer, now time.Time) error {
+		r, err := s.held(lease)
+		if err != nil || r.Token != lease.Token {
 			return driver.ErrGone
 		}
-		t.until = now.Add(ttl)
-		if !driver.Supersedes(t.Value, lease.Value) {
-			t.Value = lease.Value
+		r.expires = now.Add(ttl)
+		if !driver.Supersedes(r.Value, lease.Value) {
+			r.Value = lease.Value
 		}
 		return nil
 	})
 }
 
 func (l *leaser) Release(ctx context.Context, lease driver.Lease) error {
-	return l.ask(ctx, func(s *LeaseServer, _ time.Time) error {
-		t, err := s.held(lease)
+	return l.call(ctx, func(s *LeaseServer, _ time.Time) error {
+		r, err := s.held(lease)
 		if err == nil {
-			t.Lease = driver.Lease{Token: t.Token}
-			for c := range s.freed[lease.Name] {
+			r.Lease = driver.Lease{Token: r.Token}
+			for c := range s.subscribers[lease.Name] {
 				wake(c)
 			}
 		}
@@ -140,14 +140,14 @@ func wake(c chan struct{}) {
 }
 
 func (l *leaser) List(ctx context.Context, scope driver.Scope) (all []driver.Lease, err error) {
-	err = l.ask(ctx, func(s *LeaseServer, now time.Time) error {
-		for name, t := range s.leases {
+	err = l.call(ctx, func(s *LeaseServer, now time.Time) error {
+		for name, r := range s.leases {
 			inScope := name == scope.Name || scope.Prefix && strings.HasPrefix(name, scope.Name)
-			if !inScope || t.ID == "" || !t.until.After(now) {
+			if !inScope || r.ID == "" || !r.expires.After(now) {
 				continue
 			}
-			lease := t.Lease
-			lease.Left = t.until.Sub(now)
+			lease := r.Lease
+			lease.Left = r.expires.Sub(now)
 			all = append(all, lease)
 		}
 		return nil
@@ -157,14 +157,14 @@ func (l *leaser) List(ctx context.Context, scope driver.Scope) (all []driver.Lea
 
 func (l *leaser) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
 	c := make(chan struct{}, 1)
-	err := l.ask(ctx, func(s *LeaseServer, _ time.Time) error {
-		if s.freed == nil {
-			s.freed = map[string]map[chan struct{}]struct{}{}
+	err := l.call(ctx, func(s *LeaseServer, _ time.Time) error {
+		if s.subscribers == nil {
+			s.subscribers = map[string]map[chan struct{}]struct{}{}
 		}
-		if s.freed[name] == nil {
-			s.freed[name] = map[chan struct{}]struct{}{}
+		if s.subscribers[name] == nil {
+			s.subscribers[name] = map[chan struct{}]struct{}{}
 		}
-		s.freed[name][c] = struct{}{}
+		s.subscribers[name][c] = struct{}{}
 		return nil
 	})
 	if err != nil {
@@ -173,10 +173,10 @@ func (l *leaser) Releases(ctx context.Context, name string) (<-chan struct{}, er
 	context.AfterFunc(ctx, func() {
 		l.server.mu.Lock()
 		defer l.server.mu.Unlock()
-		if delete(l.server.freed[name], c); len(l.server.freed[name]) == 0 {
-			delete(l.server.freed, name)
+		if delete(l.server.subscribers[name], c); len(l.server.subscribers[name]) == 0 {
+			delete(l.server.subscribers, name)
 		}
-		close(c) // nobody sends any more
+		close(c) // safe, because Release can no longer find c
 	})
 	return c, nil
 }

@@ -12,28 +12,28 @@ import (
 
 func TestLeases(t *testing.T) {
 	t.Parallel()
-	leasetest.Run(t, func(testing.TB) leasetest.Server { return &leases{} })
+	leasetest.Run(t, func(testing.TB) leasetest.Server { return &leaseHarness{} })
 }
 
-// leases implements leasetest.Server.
-type leases struct{ server memory.LeaseServer }
+// leaseHarness implements leasetest.Server.
+type leaseHarness struct{ server memory.LeaseServer }
 
-func (l *leases) Open(t testing.TB, o leasetest.Options) leasetest.Client {
+func (h *leaseHarness) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	t.Helper()
 	options := &memory.LeaseOptions{Lease: o.Lease()}
 	if o.Link != nil {
 		options.Link = o.Link.(*memory.Link)
 	}
-	c, err := memory.OpenLeases(&l.server, options)
+	c, err := memory.OpenLeases(&h.server, options)
 	require.NoError(t, err)
 	return leasetest.Fenced(c)
 }
 
-func (l *leases) URL() string { return "" }
+func (h *leaseHarness) URL() string { return "" }
 
-func (l *leases) Link(testing.TB) leasetest.Link { return &memory.Link{} }
+func (h *leaseHarness) Link(testing.TB) leasetest.Link { return &memory.Link{} }
 
-func (l *leases) Restart(testing.TB) bool { return false }
+func (h *leaseHarness) Restart(testing.TB) bool { return false }
 
 func TestInvalidLeaseOptions(t *testing.T) {
 	_, err := memory.OpenLeases(nil, nil)

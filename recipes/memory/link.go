@@ -6,37 +6,37 @@ import (
 	"sync"
 )
 
-// errCut is what a request reports whose reply will not come.
+// errCut is returned for a request whose reply was lost.
 var errCut = errors.New("connection to the memory server was cut")
 
-// errStalled is what a watch reports while the link is stalled.
+// errStalled is reported by watches while the link is stalled.
 var errStalled = errors.New("connection to the memory server is stalled")
 
 // A Link is a simulated connection between a client and a [Server], which tests use to inject faults. The
 // zero value is a healthy link. A Link is safe for concurrent use.
 type Link struct {
-	mu       sync.Mutex
-	changed  chan struct{} // closed at each change, then replaced
-	requests bool          // stalled
-	replies  bool          // stalled
-	lose     bool          // the next reply
-	cuts     int
+	mu              sync.Mutex
+	changed         chan struct{} // closed on the next change; created on demand
+	requestsStalled bool
+	repliesStalled  bool
+	loseNextReply   bool
+	cuts            int
 }
 
 // StallRequests blocks requests to the server until Resume is called.
-func (l *Link) StallRequests() { l.set(func() { l.requests = true }) }
+func (l *Link) StallRequests() { l.set(func() { l.requestsStalled = true }) }
 
 // StallReplies blocks replies and notifications to the client until Resume is called.
-func (l *Link) StallReplies() { l.set(func() { l.replies = true }) }
+func (l *Link) StallReplies() { l.set(func() { l.repliesStalled = true }) }
 
 // StallBoth blocks traffic in both directions until Resume is called.
-func (l *Link) StallBoth() { l.set(func() { l.requests, l.replies = true, true }) }
+func (l *Link) StallBoth() { l.set(func() { l.requestsStalled, l.repliesStalled = true, true }) }
 
 // Resume ends all stalls and delivers the blocked traffic.
-func (l *Link) Resume() { l.set(func() { l.requests, l.replies = false, false }) }
+func (l *Link) Resume() { l.set(func() { l.requestsStalled, l.repliesStalled = false, false }) }
 
 // LoseReply lets the next request take effect but drops its reply.
-func (l *Link) LoseReply() { l.set(func() { l.lose = true }) }
+func (l *Link) LoseReply() { l.set(func() { l.loseNextReply = true }) }
 
 // Cut fails all pending requests.
 func (l *Link) Cut() { l.set(func() { l.cuts++ }) }
@@ -51,27 +51,27 @@ func (l *Link) set(change func()) {
 	}
 }
 
-// state says what is stalled now, and returns a channel that is closed at the next change.
+// state reports which directions are stalled, and returns a channel that is closed on the next change.
 func (l *Link) state() (requests, replies bool, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.requests, l.replies, l.next()
+	return l.requestsStalled, l.repliesStalled, l.nextChange()
 }
 
-// next is called with l.mu held.
-func (l *Link) next() <-chan struct{} {
+// nextChange returns a channel that is closed on the next change. The caller must hold l.mu.
+func (l *Link) nextChange() <-chan struct{} {
 	if l.changed == nil {
 		l.changed = make(chan struct{})
 	}
 	return l.changed
 }
 
-// wait returns when the link is not stalled that way.
+// wait blocks while *stalled is true. It returns errCut if the link is cut during the wait.
 func (l *Link) wait(ctx context.Context, stalled *bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for cuts := l.cuts; *stalled; {
-		changed := l.next()
+		changed := l.nextChange()
 		l.mu.Unlock()
 		select {
 		case <-changed:
@@ -88,19 +88,19 @@ func (l *Link) wait(ctx context.Context, stalled *bool) error {
 	return ctx.Err()
 }
 
-// call carries out a request over the link.
+// call runs a request, subject to the link's faults.
 func (l *Link) call(ctx context.Context, request func()) error {
-	if err := l.wait(ctx, &l.requests); err != nil {
+	if err := l.wait(ctx, &l.requestsStalled); err != nil {
 		return err
 	}
 	request()
-	if err := l.wait(ctx, &l.replies); err != nil {
+	if err := l.wait(ctx, &l.repliesStalled); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lose {
-		l.lose = false
+	if l.loseNextReply {
+		l.loseNextReply = false
 		return errCut
 	}
 	return nil

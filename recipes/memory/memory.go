@@ -79,19 +79,19 @@ func (s *store) Engine() string { return "memory" }
 func (s *store) Close() error { return nil }
 
 func (s *store) Connect(ctx context.Context) (driver.Session, error) {
-	var r *record
+	var r *sessionRecord
 	err := s.link.call(ctx, func() { r = s.server.connect(s.ttl) })
 	if err != nil {
-		return nil, err // a session that was made all the same expires
+		return nil, err // if the session was created anyway, it will expire
 	}
 	sess := &session{store: s, record: r, done: make(chan struct{})}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
-	sess.wg.Go(sess.listen)
+	sess.wg.Go(sess.watchExpiry)
 	return sess, nil
 }
 
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
-	for { // reading again does no harm
+	for { // reads are safe to retry
 		var entries []driver.Entry
 		err := s.link.call(ctx, func() { entries = s.server.list(s.root, scope) })
 		if !errors.Is(err, errCut) {
@@ -105,7 +105,7 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 		requests, replies, changed := s.link.state()
 		if !requests && !replies {
 			lost = false
-			s.follow(ctx, scope, sink)
+			s.stream(ctx, scope, sink)
 			continue
 		}
 		if !lost {
@@ -120,8 +120,8 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 	return ctx.Err()
 }
 
-// follow reports what there is, and what changes, until replies are stalled.
-func (s *store) follow(ctx context.Context, scope driver.Scope, sink func(driver.Event)) {
+// stream sends the current entries and then each change to sink, until replies are stalled or ctx is canceled.
+func (s *store) stream(ctx context.Context, scope driver.Scope, sink func(driver.Event)) {
 	w := s.server.subscribe(s.root, scope)
 	defer s.server.unsubscribe(w)
 	for ctx.Err() == nil {
@@ -129,7 +129,7 @@ func (s *store) follow(ctx context.Context, scope driver.Scope, sink func(driver
 		if replies {
 			return
 		}
-		for _, ev := range s.server.take(w) {
+		for _, ev := range s.server.takeEvents(w) {
 			sink(ev)
 		}
 		select {
@@ -143,10 +143,10 @@ func (s *store) follow(ctx context.Context, scope driver.Scope, sink func(driver
 // session implements driver.Session.
 type session struct {
 	store  *store
-	record *record
+	record *sessionRecord
 	done   chan struct{}
 
-	ctx  context.Context // ends with Close
+	ctx  context.Context // canceled by Close
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 }
@@ -155,15 +155,15 @@ func (s *session) ID() string            { return s.record.id }
 func (s *session) TTL() time.Duration    { return s.record.ttl }
 func (s *session) Done() <-chan struct{} { return s.done }
 
-// listen hears of the end of the session, as far as the link lets it.
-func (s *session) listen() {
+// watchExpiry closes s.done when the session has ended on the server and the link delivers the notification.
+func (s *session) watchExpiry() {
 	select {
 	case <-s.ctx.Done():
 		return
-	case <-s.record.over:
+	case <-s.record.ended:
 	}
 	for {
-		switch err := s.store.link.wait(s.ctx, &s.store.link.replies); {
+		switch err := s.store.link.wait(s.ctx, &s.store.link.repliesStalled); {
 		case err == nil:
 			close(s.done)
 			return
@@ -182,15 +182,15 @@ func (s *session) Renew(ctx context.Context) error {
 }
 
 func (s *session) Enter(ctx context.Context, queue driver.Queue, value []byte) (own driver.Entry, ahead *driver.Entry, err error) {
-	at := place{s.store.root, queue}
+	key := queueKey{s.store.root, queue}
 	if queue.Raw != "" {
-		at.root = ""
+		key.root = ""
 	}
 	id := rand.Text()
-	for { // the entry's ID settles a lost reply
+	for { // the entry's ID makes retries idempotent
 		var result error
 		err = s.store.link.call(ctx, func() {
-			own, ahead, result = s.store.server.enter(s.record, at, id, value)
+			own, ahead, result = s.store.server.enter(s.record, key, id, value)
 		})
 		if err == nil {
 			return own, ahead, result
@@ -211,13 +211,13 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (ahead *driver.En
 }
 
 func (s *session) Await(ctx context.Context, other driver.Entry) error {
-	if err := s.store.link.wait(ctx, &s.store.link.requests); err != nil {
+	if err := s.store.link.wait(ctx, &s.store.link.requestsStalled); err != nil {
 		return err
 	}
 	if err := s.store.server.await(ctx, other); err != nil {
 		return err
 	}
-	return s.store.link.wait(ctx, &s.store.link.replies)
+	return s.store.link.wait(ctx, &s.store.link.repliesStalled)
 }
 
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {

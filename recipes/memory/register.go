@@ -9,57 +9,57 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// update gives an entry another value, in its place.
+// update replaces an entry's value without changing its position.
 func (s *Server) update(own driver.Entry, value []byte) (driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := own.Handle.(*entry)
-	if l := s.queues[e.at]; !ok || l == nil || !slices.Contains(l.entries, e) {
+	if q := s.queues[e.key]; !ok || q == nil || !slices.Contains(q.entries, e) {
 		return own, driver.ErrGone
 	}
 	s.version++
-	s.count.Commits++
+	s.counts.Commits++
 	e.Value, e.Version = slices.Clone(value), s.version
 	close(e.done)
 	e.done = make(chan struct{})
-	s.tell(e, driver.Put)
+	s.notify(e, driver.Put)
 	return e.Entry, nil
 }
 
-// swap makes, replaces or removes the one entry of a register.
-func (s *Server) swap(at place, old driver.Entry, value []byte) (driver.Entry, error) {
+// swap creates, replaces or deletes the single entry of a register.
+func (s *Server) swap(key queueKey, old driver.Entry, value []byte) (driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var present *entry
-	if l := s.queues[at]; l != nil {
-		present = l.entries[0]
+	var current *entry
+	if q := s.queues[key]; q != nil {
+		current = q.entries[0]
 	}
 	before, _ := old.Handle.(*entry)
-	if present != before {
-		if present == nil {
-			return driver.Entry{Queue: at.queue}, driver.ErrConflict
+	if current != before {
+		if current == nil {
+			return driver.Entry{Queue: key.queue}, driver.ErrConflict
 		}
-		return present.Entry, driver.ErrConflict
+		return current.Entry, driver.ErrConflict
 	}
 	s.version++
-	s.count.Commits++
-	made := driver.Entry{Queue: at.queue, Revision: s.version, Version: s.version}
-	if value != nil { // first, so that nobody sees the register empty in between
-		made.ID = fmt.Sprintf("value-%d", s.version)
-		made.Value, made.Created = slices.Clone(value), time.Now()
-		e := &entry{at: at, done: make(chan struct{}), Entry: made}
+	s.counts.Commits++
+	created := driver.Entry{Queue: key.queue, Revision: s.version, Version: s.version}
+	if value != nil { // add before deleting, so that watches never see an empty register
+		created.ID = fmt.Sprintf("value-%d", s.version)
+		created.Value, created.Created = slices.Clone(value), time.Now()
+		e := &entry{key: key, done: make(chan struct{}), Entry: created}
 		e.Handle = e
-		made = e.Entry
-		if s.queues[at] == nil {
-			s.queues[at] = &line{}
+		created = e.Entry
+		if s.queues[key] == nil {
+			s.queues[key] = &queue{}
 		}
-		s.queues[at].entries = append(s.queues[at].entries, e)
-		s.tell(e, driver.Put)
+		s.queues[key].entries = append(s.queues[key].entries, e)
+		s.notify(e, driver.Put)
 	}
-	if present != nil {
-		s.drop(present)
+	if current != nil {
+		s.drop(current)
 	}
-	return made, nil
+	return created, nil
 }
 
 // Update implements driver.Line.
@@ -74,12 +74,12 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (u
 
 // Swap implements driver.Store.
 func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
-	at := place{s.root, old.Queue}
+	key := queueKey{s.root, old.Queue}
 	if old.Queue.Raw != "" {
-		at.root = ""
+		key.root = ""
 	}
 	var result error
-	err = s.link.call(ctx, func() { entry, result = s.server.swap(at, old, value) })
+	err = s.link.call(ctx, func() { entry, result = s.server.swap(key, old, value) })
 	if err != nil {
 		return driver.Entry{}, err
 	}

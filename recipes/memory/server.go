@@ -16,37 +16,36 @@ import (
 type Server struct {
 	mu       sync.Mutex
 	version  uint64
-	sessions map[string]*record
-	queues   map[place]*line
+	sessions map[string]*sessionRecord
+	queues   map[queueKey]*queue
 	watches  map[*watch]struct{}
 	restart  chan struct{} // closed by Restart, then replaced
-	count    Counts
+	counts   Counts
 }
 
-// place is where a queue is: under a client's root, or by a raw path.
-type place struct {
+// A queueKey identifies a queue. root is empty for a queue with a raw path.
+type queueKey struct {
 	root  string
 	queue driver.Queue
 }
 
-// line is a queue on the server.
-type line struct {
+type queue struct {
 	entries []*entry // in order of revision
 }
 
 type entry struct {
 	driver.Entry
-	at   place
+	key  queueKey
 	done chan struct{} // closed when the entry is removed or updated, then replaced
 }
 
-// record is what the server knows of a session.
-type record struct {
-	id    string
-	ttl   time.Duration
-	timer *time.Timer
-	over  chan struct{} // closed when the session is over
-	own   map[*entry]struct{}
+// A sessionRecord is the server's state for one session.
+type sessionRecord struct {
+	id      string
+	ttl     time.Duration
+	timer   *time.Timer
+	ended   chan struct{} // closed when the session ends
+	entries map[*entry]struct{}
 }
 
 // watch is a subscription to the changes in a scope.
@@ -69,8 +68,8 @@ type Counts struct {
 // NewServer returns an empty server.
 func NewServer() *Server {
 	return &Server{
-		sessions: map[string]*record{},
-		queues:   map[place]*line{},
+		sessions: map[string]*sessionRecord{},
+		queues:   map[queueKey]*queue{},
 		watches:  map[*watch]struct{}{},
 		restart:  make(chan struct{}),
 	}
@@ -81,7 +80,7 @@ func (s *Server) Expire(sessionID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.sessions[sessionID]; r != nil {
-		s.end(r)
+		s.endLocked(r)
 	}
 }
 
@@ -97,9 +96,9 @@ func (s *Server) Restart() {
 func (s *Server) Remove(root, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l := s.queues[place{root, driver.Queue{Space: driver.SpaceLock, Name: name}}]
-	if l != nil && len(l.entries) > 0 {
-		s.remove(l.entries[0])
+	q := s.queues[queueKey{root, driver.Queue{Space: driver.SpaceLock, Name: name}}]
+	if q != nil && len(q.entries) > 0 {
+		s.remove(q.entries[0])
 	}
 }
 
@@ -107,7 +106,7 @@ func (s *Server) Remove(root, name string) {
 func (s *Server) Counts() Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.count
+	return s.counts
 }
 
 // Left describes the entries that remain under root. If root is "", it describes all entries and all open
@@ -116,10 +115,10 @@ func (s *Server) Left(root string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var left []string
-	for at, l := range s.queues {
-		for _, e := range l.entries {
-			if root == "" || at.root == root {
-				left = append(left, fmt.Sprintf("%s %s %s", at.root, at.queue.Name, e.ID))
+	for key, q := range s.queues {
+		for _, e := range q.entries {
+			if root == "" || key.root == root {
+				left = append(left, fmt.Sprintf("%s %s %s", key.root, key.queue.Name, e.ID))
 			}
 		}
 	}
@@ -130,47 +129,47 @@ func (s *Server) Left(root string) []string {
 	return left
 }
 
-// connect makes a session.
-func (s *Server) connect(ttl time.Duration) *record {
+// connect creates a session.
+func (s *Server) connect(ttl time.Duration) *sessionRecord {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.version++
-	s.count.Commits++
-	r := &record{
-		id: fmt.Sprintf("%x", s.version), ttl: ttl, over: make(chan struct{}),
-		own: map[*entry]struct{}{},
+	s.counts.Commits++
+	r := &sessionRecord{
+		id: fmt.Sprintf("%x", s.version), ttl: ttl, ended: make(chan struct{}),
+		entries: map[*entry]struct{}{},
 	}
 	r.timer = time.AfterFunc(ttl, func() { s.Expire(r.id) })
 	s.sessions[r.id] = r
 	return r
 }
 
-func (s *Server) endSession(r *record) {
+func (s *Server) endSession(r *sessionRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.end(r)
+	s.endLocked(r)
 }
 
-// end removes a session and its entries, as one change.
-func (s *Server) end(r *record) {
+// endLocked removes a session and its entries in one commit. The caller must hold s.mu.
+func (s *Server) endLocked(r *sessionRecord) {
 	if s.sessions[r.id] == nil {
 		return
 	}
 	delete(s.sessions, r.id)
 	r.timer.Stop()
 	s.version++
-	s.count.Commits++
-	for e := range r.own {
+	s.counts.Commits++
+	for e := range r.entries {
 		s.drop(e)
 	}
-	close(r.over)
+	close(r.ended)
 }
 
-// renew gives the session a fresh TTL.
-func (s *Server) renew(r *record) error {
+// renew restarts the session's TTL.
+func (s *Server) renew(r *sessionRecord) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.count.Renewals++
+	s.counts.Renewals++
 	if s.sessions[r.id] == nil {
 		return driver.ErrSessionOver
 	}
@@ -178,62 +177,62 @@ func (s *Server) renew(r *record) error {
 	return nil
 }
 
-// enter adds an entry to the end of a queue, unless the session has it already.
-func (s *Server) enter(r *record, at place, id string, value []byte) (driver.Entry, *driver.Entry, error) {
+// enter appends an entry to a queue, unless an entry with that ID exists. It returns the entry and its predecessor.
+func (s *Server) enter(r *sessionRecord, key queueKey, id string, value []byte) (driver.Entry, *driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sessions[r.id] == nil {
 		return driver.Entry{}, nil, driver.ErrSessionOver
 	}
-	l := s.queues[at]
-	if l == nil {
-		l = &line{}
-		s.queues[at] = l
+	q := s.queues[key]
+	if q == nil {
+		q = &queue{}
+		s.queues[key] = q
 	}
-	i := slices.IndexFunc(l.entries, func(e *entry) bool { return e.ID == id })
+	i := slices.IndexFunc(q.entries, func(e *entry) bool { return e.ID == id })
 	if i < 0 {
 		s.version++
-		s.count.Commits++
-		e := &entry{at: at, done: make(chan struct{}), Entry: driver.Entry{
-			Queue: at.queue, ID: id, Revision: s.version, Version: s.version, Session: r.id,
+		s.counts.Commits++
+		e := &entry{key: key, done: make(chan struct{}), Entry: driver.Entry{
+			Queue: key.queue, ID: id, Revision: s.version, Version: s.version, Session: r.id,
 			Value: slices.Clone(value), Created: time.Now(),
 		}}
 		e.Handle = e
-		i = len(l.entries)
-		l.entries = append(l.entries, e)
-		r.own[e] = struct{}{}
-		s.tell(e, driver.Put)
+		i = len(q.entries)
+		q.entries = append(q.entries, e)
+		r.entries[e] = struct{}{}
+		s.notify(e, driver.Put)
 	}
-	own := l.entries[i].Entry
-	own.Alone = len(l.entries) == 1
+	own := q.entries[i].Entry
+	own.Alone = len(q.entries) == 1
 	if i == 0 {
 		return own, nil, nil
 	}
-	ahead := l.entries[i-1].Entry
+	ahead := q.entries[i-1].Entry
 	return own, &ahead, nil
 }
 
-// ahead returns what is directly ahead of an entry of the session.
-func (s *Server) ahead(r *record, own driver.Entry) (*driver.Entry, error) {
+// ahead returns the predecessor of own, or nil if own is first in its queue.
+func (s *Server) ahead(r *sessionRecord, own driver.Entry) (*driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.count.Reads++
+	s.counts.Reads++
 	if s.sessions[r.id] == nil {
 		return nil, driver.ErrSessionOver
 	}
 	e := own.Handle.(*entry)
-	l := s.queues[e.at]
-	if l == nil {
+	q := s.queues[e.key]
+	if q == nil {
 		return nil, driver.ErrGone
 	}
-	i := slices.Index(l.entries, e)
+	i := slices.Index(q.entries, e)
 	switch {
 	case i < 0:
 		return nil, driver.ErrGone
 	case i == 0:
 		return nil, nil
 	}
-	ahead := l.entries[i-1].Entry
+	ahead := q.entries[i-1].Entry
 	return &ahead, nil
 }
 
@@ -248,34 +247,35 @@ func (s *Server) leave(own driver.Entry) error {
 	return nil
 }
 
-// remove deletes an entry as one change, and reports whether it was there.
+// remove deletes an entry in its own commit, and reports whether it existed. The caller must hold s.mu.
 func (s *Server) remove(e *entry) bool {
 	if !s.drop(e) {
 		return false
 	}
 	s.version++
-	s.count.Commits++
+	s.counts.Commits++
 	return true
 }
 
+// drop is like remove, but does not count a commit.
 func (s *Server) drop(e *entry) bool {
-	l := s.queues[e.at]
-	if l == nil {
+	q := s.queues[e.key]
+	if q == nil {
 		return false
 	}
-	i := slices.Index(l.entries, e)
+	i := slices.Index(q.entries, e)
 	if i < 0 {
 		return false
 	}
-	l.entries = slices.Delete(l.entries, i, i+1)
-	if len(l.entries) == 0 {
-		delete(s.queues, e.at)
+	q.entries = slices.Delete(q.entries, i, i+1)
+	if len(q.entries) == 0 {
+		delete(s.queues, e.key)
 	}
 	if r := s.sessions[e.Session]; r != nil {
-		delete(r.own, e)
+		delete(r.entries, e)
 	}
 	close(e.done)
-	s.tell(e, driver.Delete)
+	s.notify(e, driver.Delete)
 	return true
 }
 
@@ -283,17 +283,17 @@ func (s *Server) drop(e *entry) bool {
 func (s *Server) list(root string, scope driver.Scope) []driver.Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.count.Reads++
+	s.counts.Reads++
 	return s.entries(root, scope)
 }
 
 func (s *Server) entries(root string, scope driver.Scope) []driver.Entry {
 	var entries []driver.Entry
-	for at, l := range s.queues {
-		if (at.queue.Raw == "" && at.root != root) || !scope.Has(at.queue) {
+	for key, q := range s.queues {
+		if (key.queue.Raw == "" && key.root != root) || !scope.Has(key.queue) {
 			continue
 		}
-		for i, e := range l.entries {
+		for i, e := range q.entries {
 			if i > 0 && scope.First {
 				break
 			}
@@ -303,11 +303,11 @@ func (s *Server) entries(root string, scope driver.Scope) []driver.Entry {
 	return entries
 }
 
-// subscribe makes a watch that begins with what there is.
+// subscribe creates a watch whose first events are a snapshot of the scope.
 func (s *Server) subscribe(root string, scope driver.Scope) *watch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.count.Watches++
+	s.counts.Watches++
 	w := &watch{root: root, scope: scope, wake: make(chan struct{}, 1)}
 	w.pending = append(w.pending, driver.Event{Type: driver.Reset})
 	for _, e := range s.entries(root, scope) {
@@ -325,8 +325,8 @@ func (s *Server) unsubscribe(w *watch) {
 	delete(s.watches, w)
 }
 
-// take returns the events that a watch has not seen yet.
-func (s *Server) take(w *watch) []driver.Event {
+// takeEvents returns and clears a watch's pending events.
+func (s *Server) takeEvents(w *watch) []driver.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	events := w.pending
@@ -334,14 +334,14 @@ func (s *Server) take(w *watch) []driver.Event {
 	return events
 }
 
-// tell adds an event to the watches that it concerns.
-func (s *Server) tell(e *entry, what driver.EventType) {
+// notify queues an event for each watch whose scope includes e. The caller must hold s.mu.
+func (s *Server) notify(e *entry, typ driver.EventType) {
 	for w := range s.watches {
-		if (e.at.queue.Raw == "" && e.at.root != w.root) || !w.scope.Has(e.at.queue) {
+		if (e.key.queue.Raw == "" && e.key.root != w.root) || !w.scope.Has(e.key.queue) {
 			continue
 		}
-		s.count.Events++
-		w.pending = append(w.pending, driver.Event{Type: what, Entry: e.Entry})
+		s.counts.Events++
+		w.pending = append(w.pending, driver.Event{Type: typ, Entry: e.Entry})
 		select {
 		case w.wake <- struct{}{}:
 		default:
@@ -349,10 +349,10 @@ func (s *Server) tell(e *entry, what driver.EventType) {
 	}
 }
 
-// await waits until the entry is gone or updated.
+// await waits until the entry is removed or updated.
 func (s *Server) await(ctx context.Context, other driver.Entry) error {
 	s.mu.Lock()
-	s.count.Watches++
+	s.counts.Watches++
 	restart := s.restart
 	e := other.Handle.(*entry)
 	done, same := e.done, e.Version == other.Version
@@ -363,7 +363,7 @@ func (s *Server) await(ctx context.Context, other driver.Entry) error {
 	select {
 	case <-done:
 		s.mu.Lock()
-		s.count.Events++
+		s.counts.Events++
 		s.mu.Unlock()
 		return nil
 	case <-restart:

@@ -13,9 +13,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestWatchTellsOfStalls begins a watch on a stalled link, which is cut, works and is stalled
-// again.
-func TestWatchTellsOfStalls(t *testing.T) {
+// TestWatchReportsStalls checks that a watch reports Lost once per stall, and resyncs when the link recovers.
+func TestWatchReportsStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		store, err := memory.NewStore(memory.NewServer(), &memory.Options{Link: link})

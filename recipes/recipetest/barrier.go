@@ -19,19 +19,19 @@ func latch(t testing.TB, c *recipes.Client, name string, count int) *recipes.Lat
 	return l
 }
 
-// waitAside runs a call that waits while the test goes on.
-func waitAside(wait func() error) *locktest.Attempt[struct{}] {
+// runAsync runs a blocking call in the background.
+func runAsync(wait func() error) *locktest.Attempt[struct{}] {
 	return locktest.Aside(context.Background(), func(context.Context) (struct{}, error) { return struct{}{}, wait() })
 }
 
-func testLatch(t *testing.T, w *world) {
+func testLatch(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := latch(t, w.client(t, Options{}), "latch", 2), latch(t, w.client(t, Options{}), "latch", 2)
-	early := waitAside(func() error { return b.Wait(ctx) })
+	a, b := latch(t, env.client(t, Options{}), "latch", 2), latch(t, env.client(t, Options{}), "latch", 2)
+	early := runAsync(func() error { return b.Wait(ctx) })
 	left, err := a.Left(ctx)
 	require.NoError(t, err)
 	require.Equal(t, 2, left)
-	require.NoError(t, a.Remove(ctx), "there is none yet")
+	require.NoError(t, a.Remove(ctx), "removing a missing latch succeeds")
 	left, err = a.CountDown(ctx)
 	require.NoError(t, err)
 	require.Equal(t, 1, left)
@@ -44,12 +44,12 @@ func testLatch(t *testing.T, w *world) {
 	require.NoError(t, err)
 	require.Zero(t, left)
 	require.NoError(t, early.Wait(t).Err)
-	require.NoError(t, a.Wait(ctx), "it stays open")
+	require.NoError(t, a.Wait(ctx), "the latch stays open")
 	left, err = a.CountDown(ctx)
 	require.NoError(t, err)
-	require.Zero(t, left, "and is not counted any further")
+	require.Zero(t, left, "the count stays at zero")
 
-	other := latch(t, w.client(t, Options{}), "latch", 3)
+	other := latch(t, env.client(t, Options{}), "latch", 3)
 	_, err = other.CountDown(ctx)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	_, err = other.Left(ctx)
@@ -59,27 +59,26 @@ func testLatch(t *testing.T, w *world) {
 	require.NoError(t, b.Remove(ctx))
 	left, err = other.CountDown(ctx)
 	require.NoError(t, err)
-	require.Equal(t, 2, left, "the name is free for another use")
-	_, err = w.client(t, Options{}).Latch("", 1)
+	require.Equal(t, 2, left, "a removed latch can be recreated with another count")
+	_, err = env.client(t, Options{}).Latch("", 1)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	_, err = w.client(t, Options{}).Latch("latch", 0)
+	_, err = env.client(t, Options{}).Latch("latch", 0)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testLatchCount counts down from many sides, some over a link that loses replies:
-// each counts once.
-func testLatchCount(t *testing.T, w *world) {
+// testLatchCount checks that each concurrent CountDown is applied exactly once, even if its reply is lost.
+func testLatchCount(t *testing.T, env *testEnv) {
 	const counters, each = 3, 3
 	ctx := context.Background()
-	link := w.server.Link(t)
-	lossy := latch(t, w.client(t, Options{Link: link}), "count", counters*each+1)
-	waiter := waitAside(func() error { return lossy.Wait(ctx) })
+	link := env.server.Link(t)
+	lossy := latch(t, env.client(t, Options{Link: link}), "count", counters*each+1)
+	waiter := runAsync(func() error { return lossy.Wait(ctx) })
 	link.LoseReply()
 	_, err := lossy.CountDown(ctx)
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	for range counters {
-		l := latch(t, w.client(t, Options{}), "count", counters*each+1)
+		l := latch(t, env.client(t, Options{}), "count", counters*each+1)
 		wg.Go(func() {
 			for range each {
 				if _, err := l.CountDown(ctx); err != nil {
@@ -95,40 +94,40 @@ func testLatchCount(t *testing.T, w *world) {
 	require.NoError(t, waiter.Wait(t).Err)
 }
 
-func testBarrier(t *testing.T, w *world) {
+func testBarrier(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, err := w.client(t, Options{}).Barrier("barrier")
+	a, err := env.client(t, Options{}).Barrier("barrier")
 	require.NoError(t, err)
-	b, err := w.client(t, Options{}).Barrier("barrier")
+	b, err := env.client(t, Options{}).Barrier("barrier")
 	require.NoError(t, err)
-	require.NoError(t, b.Wait(ctx), "it is not set")
+	require.NoError(t, b.Wait(ctx), "Wait returns at once if the barrier is not set")
 	require.NoError(t, a.Lift(ctx))
 	require.NoError(t, a.Set(ctx))
-	require.NoError(t, b.Set(ctx), "it is set already")
+	require.NoError(t, b.Set(ctx), "Set is idempotent")
 	set, err := b.IsSet(ctx)
 	require.NoError(t, err)
 	require.True(t, set)
 	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
-	late := waitAside(func() error { return a.Wait(ctx) })
+	late := runAsync(func() error { return a.Wait(ctx) })
 	require.ErrorIs(t, b.Wait(short), context.DeadlineExceeded)
-	require.True(t, late.Waiting()) // and has seen it set by now, or will see it lifted
+	require.True(t, late.Waiting()) // it has either seen the barrier set, or will see it lifted
 	require.NoError(t, b.Lift(ctx))
 	require.NoError(t, late.Wait(t).Err)
 	set, err = a.IsSet(ctx)
 	require.NoError(t, err)
 	require.False(t, set)
 
-	for range 5 { // those who saw it set pass, however short it is lifted
+	for range 5 { // a waiter passes even if the barrier is lifted only briefly
 		require.NoError(t, a.Set(ctx))
 		seen := make(chan struct{})
-		waiter := waitAside(func() error { close(seen); return b.Wait(ctx) })
+		waiter := runAsync(func() error { close(seen); return b.Wait(ctx) })
 		<-seen
 		require.NoError(t, a.Lift(ctx))
 		require.NoError(t, a.Set(ctx))
 		require.NoError(t, a.Lift(ctx))
 		require.NoError(t, waiter.Wait(t).Err)
 	}
-	_, err = w.client(t, Options{}).Barrier("a\x00")
+	_, err = env.client(t, Options{}).Barrier("a\x00")
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }

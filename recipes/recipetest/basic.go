@@ -17,14 +17,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testExclusion has many clients count without any other synchronisation.
-func testExclusion(t *testing.T, w *world) {
+// testExclusion checks that clients hold a lock one at a time, with increasing fencing tokens.
+func testExclusion(t *testing.T, env *testEnv) {
 	const clients, cycles = 8, 15
 	var inside atomic.Int32
 	var tokens []uint64 // guarded by the lock under test
 	var wg sync.WaitGroup
 	for range clients {
-		m := mutex(t, w.client(t, Options{}), "counter")
+		m := mutex(t, env.client(t, Options{}), "counter")
 		wg.Go(func() {
 			for range cycles {
 				err := m.Do(context.Background(), func(_ context.Context, h *recipes.Hold) error {
@@ -44,14 +44,14 @@ func testExclusion(t *testing.T, w *world) {
 	wg.Wait()
 	require.Len(t, tokens, clients*cycles)
 	for i := 1; i < len(tokens); i++ {
-		require.Greater(t, tokens[i], tokens[i-1], "tokens grow in the order of the holds")
+		require.Greater(t, tokens[i], tokens[i-1], "each hold has a larger fencing token")
 	}
 }
 
-func testFIFO(t *testing.T, w *world) {
+func testFIFO(t *testing.T, env *testEnv) {
 	const waiters = 12
-	first := w.client(t, Options{})
-	clients := []*recipes.Client{first, w.client(t, Options{}), w.client(t, Options{})}
+	first := env.client(t, Options{})
+	clients := []*recipes.Client{first, env.client(t, Options{}), env.client(t, Options{})}
 	hold := lock(t, mutex(t, first, "line"))
 	var order []int // guarded by the lock under test
 	var wg sync.WaitGroup
@@ -66,24 +66,24 @@ func testFIFO(t *testing.T, w *world) {
 				t.Error(err)
 			}
 		})
-		w.queued(t, first, "line", i+2)
+		env.waitForEntries(t, first, "line", i+2)
 	}
 	unlock(t, hold)
 	wg.Wait()
-	require.True(t, slices.IsSorted(order), "served in the order of arrival, not %v", order)
+	require.True(t, slices.IsSorted(order), "waiters were not served in FIFO order: %v", order)
 	require.Len(t, order, waiters)
 }
 
-func testTwoHundredWaiters(t *testing.T, w *world) {
+func testTwoHundredWaiters(t *testing.T, env *testEnv) {
 	const clients, each = 10, 20
-	first := w.client(t, Options{})
+	first := env.client(t, Options{})
 	hold := lock(t, mutex(t, first, "crowd"))
 	var inside, served atomic.Int32
 	var wg sync.WaitGroup
 	for range clients {
-		c := w.client(t, Options{})
+		c := env.client(t, Options{})
 		for range each {
-			m := mutex(t, c, "crowd") // each its own: goroutines that share one line up inside
+			m := mutex(t, c, "crowd") // goroutines that shared a Mutex would share one entry
 			wg.Go(func() {
 				err := m.Do(context.Background(), func(context.Context, *recipes.Hold) error {
 					if n := inside.Add(1); n != 1 {
@@ -99,16 +99,16 @@ func testTwoHundredWaiters(t *testing.T, w *world) {
 			})
 		}
 	}
-	w.queued(t, first, "crowd", clients*each+1)
+	env.waitForEntries(t, first, "crowd", clients*each+1)
 	unlock(t, hold)
 	wg.Wait()
 	require.EqualValues(t, clients*each, served.Load())
-	w.queued(t, first, "crowd", 0)
+	env.waitForEntries(t, first, "crowd", 0)
 }
 
-func testTryLock(t *testing.T, w *world) {
+func testTryLock(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "first"}), w.client(t, Options{})
+	a, b := env.client(t, Options{Label: "first"}), env.client(t, Options{})
 	hold, err := mutex(t, a, "try").TryLock(ctx)
 	require.NoError(t, err)
 
@@ -119,8 +119,8 @@ func testTryLock(t *testing.T, w *world) {
 	require.ErrorAs(t, err, &held)
 	require.Equal(t, "first", held.Holder.Label)
 	require.Equal(t, a.Owner().PID, held.Holder.PID)
-	require.WithinDuration(t, before, held.Since, patience)
-	require.Len(t, w.queue(t, a, "try"), 1, "a TryLock that found the lock held leaves nothing")
+	require.WithinDuration(t, before, held.Since, waitTimeout)
+	require.Len(t, env.entries(t, a, "try"), 1, "a failed TryLock leaves no entry")
 
 	unlock(t, hold)
 	hold, err = mutex(t, b, "try").TryLock(ctx)
@@ -128,13 +128,13 @@ func testTryLock(t *testing.T, w *world) {
 	unlock(t, hold)
 }
 
-func testCancelWhileWaiting(t *testing.T, w *world) {
-	a, b := w.client(t, Options{Label: "holder"}), w.client(t, Options{})
+func testCancelWhileWaiting(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{Label: "holder"}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "cancel"))
 	ctx, cancel := context.WithCancel(context.Background())
-	waiter := lockAside(ctx, mutex(t, b, "cancel"))
-	w.queued(t, a, "cancel", 2)
-	w.entered(t, b)
+	waiter := lockAsync(ctx, mutex(t, b, "cancel"))
+	env.waitForEntries(t, a, "cancel", 2)
+	env.flushRequests(t, b)
 	cancel()
 	waiter.Wait(t)
 	require.ErrorIs(t, waiter.Err, context.Canceled)
@@ -142,38 +142,37 @@ func testCancelWhileWaiting(t *testing.T, w *world) {
 	var held *recipes.HeldError
 	require.ErrorAs(t, waiter.Err, &held)
 	require.Equal(t, "holder", held.Holder.Label)
-	w.queued(t, a, "cancel", 1)
-	require.NoError(t, hold.Context().Err(), "the holder is not concerned")
+	env.waitForEntries(t, a, "cancel", 1)
+	require.NoError(t, hold.Context().Err(), "the holder is unaffected")
 	unlock(t, hold)
 }
 
-func testWaitTimeout(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testWaitTimeout(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "timeout"))
-	last := lockAside(context.Background(), mutex(t, a, "timeout"))
-	w.queued(t, a, "timeout", 2)
-	w.entered(t, b) // it has a session
+	last := lockAsync(context.Background(), mutex(t, a, "timeout"))
+	env.waitForEntries(t, a, "timeout", 2)
+	env.flushRequests(t, b) // opens b's session
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
 	_, err := mutex(t, b, "timeout").Lock(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	w.queued(t, a, "timeout", 2)
+	env.waitForEntries(t, a, "timeout", 2)
 	unlock(t, hold)
 	last.Wait(t)
 	require.NoError(t, last.Err)
 	unlock(t, last.Hold)
 }
 
-// testTryLockAfterGivingUp asks for a lock right after a wait for it was given up, which has
-// left no trace then.
-func testTryLockAfterGivingUp(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+// testTryLockAfterGivingUp checks that a canceled wait leaves no entry that blocks the client's next TryLock.
+func testTryLockAfterGivingUp(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	for range 20 {
 		hold := lock(t, mutex(t, b, "given-up"))
 		ctx, cancel := context.WithCancel(context.Background())
-		waiter := lockAside(ctx, mutex(t, a, "given-up"))
-		w.queued(t, b, "given-up", 2)
+		waiter := lockAsync(ctx, mutex(t, a, "given-up"))
+		env.waitForEntries(t, b, "given-up", 2)
 		cancel()
 		require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 		unlock(t, hold)
@@ -183,127 +182,127 @@ func testTryLockAfterGivingUp(t *testing.T, w *world) {
 	}
 }
 
-func testEndedContext(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testEndedContext(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	hold, err := mutex(t, c, "ended").Lock(ctx)
-	if err == nil { // the grant was as fast as the context
+	if err == nil { // the grant won the race with the cancellation
 		unlock(t, hold)
 	} else {
 		require.ErrorIs(t, err, context.Canceled)
 	}
-	w.queued(t, c, "ended", 0)
+	env.waitForEntries(t, c, "ended", 0)
 }
 
-func testUnlock(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testUnlock(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	hold := lock(t, mutex(t, c, "unlock"))
 	require.NoError(t, hold.Context().Err())
 	require.True(t, time.Now().Before(hold.Deadline()))
 	require.Equal(t, "unlock", hold.Name())
 	require.Equal(t, c.SessionID(), hold.SessionID())
 	var wg sync.WaitGroup
-	for range 5 { // from several goroutines, and repeatedly
+	for range 5 { // Unlock is idempotent and safe for concurrent use
 		wg.Go(func() { assert.NoError(t, hold.Unlock(context.Background())) })
 	}
 	wg.Wait()
 	unlock(t, hold)
 	require.ErrorIs(t, context.Cause(hold.Context()), context.Canceled)
 	require.NotErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
-	require.Empty(t, w.queue(t, c, "unlock"))
+	require.Empty(t, env.entries(t, c, "unlock"))
 }
 
-func testUnlockWithEndedContext(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testUnlockWithEndedContext(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "late"))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := hold.Unlock(ctx); err != nil {
 		require.ErrorIs(t, err, context.Canceled)
 	}
-	unlock(t, lock(t, mutex(t, b, "late"))) // it was released all the same
-	unlock(t, hold)                         // and that is what a second call reports
+	unlock(t, lock(t, mutex(t, b, "late"))) // the release completed in the background
+	unlock(t, hold)                         // a second Unlock reports that success
 }
 
-func testStaleHold(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testStaleHold(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutex(t, a, "stale")
 	old := lock(t, m)
 	unlock(t, old)
-	hold := lock(t, m) // of the same client and session
+	hold := lock(t, m) // in the same session as old
 	unlock(t, old)
-	require.Len(t, w.queue(t, b, "stale"), 1)
+	require.Len(t, env.entries(t, b, "stale"), 1)
 	require.NoError(t, hold.Context().Err())
 	_, err := mutex(t, b, "stale").TryLock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	unlock(t, hold)
 }
 
-func testHoldOutlivesWaitingContext(t *testing.T, w *world) {
-	c := w.client(t, Options{TTL: shortTTL})
+func testHoldOutlivesWaitingContext(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{TTL: shortTTL})
 	type key struct{}
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), key{}, "value"))
 	hold, err := mutex(t, c, "outlive").Lock(ctx)
 	require.NoError(t, err)
 	cancel()
 	first := hold.Deadline()
-	eventually(t, "a renewal after the context has ended", func() bool { return hold.Deadline().After(first) })
+	eventually(t, "a renewal after the context was canceled", func() bool { return hold.Deadline().After(first) })
 	require.NoError(t, hold.Context().Err())
 	require.Equal(t, "value", hold.Context().Value(key{}))
 	unlock(t, hold)
 }
 
-func testDo(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testDo(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	m := mutex(t, c, "do")
 	failure := errors.New("work failed")
 	require.ErrorIs(t, m.Do(context.Background(), func(context.Context, *recipes.Hold) error { return failure }), failure)
-	require.Empty(t, w.queue(t, c, "do"))
+	require.Empty(t, env.entries(t, c, "do"))
 
 	require.PanicsWithValue(t, "oops", func() {
 		_ = m.Do(context.Background(), func(context.Context, *recipes.Hold) error { panic("oops") })
 	})
-	require.Empty(t, w.queue(t, c, "do"), "a panic releases the lock")
+	require.Empty(t, env.entries(t, c, "do"), "a panic releases the lock")
 
 	ctx, cancel := context.WithCancel(context.Background())
 	err := m.Do(ctx, func(work context.Context, hold *recipes.Hold) error {
 		cancel()
-		await(t, work.Done(), "the work's context to end with the caller's")
+		await(t, work.Done(), "the cancellation to reach the work's context")
 		return hold.Context().Err()
 	})
 	require.NoError(t, err, "the hold outlives the caller's context until the work returns")
-	require.Empty(t, w.queue(t, c, "do"))
+	require.Empty(t, env.entries(t, c, "do"))
 }
 
-func testTokens(t *testing.T, w *world) {
+func testTokens(t *testing.T, env *testEnv) {
 	var last uint64
 	for i := range 6 {
-		c := w.server.Open(t, Options{Root: w.root, TTL: calmTTL}) // a session each
+		c := env.server.Open(t, Options{Root: env.root, TTL: longTTL}) // a new session in each iteration
 		for range 3 {
 			hold := lock(t, mutex(t, c, "token"))
 			require.Greater(t, hold.Token(), last)
 			last = hold.Token()
-			require.GreaterOrEqual(t, last, w.queue(t, c, "token")[0].Token, "what others see is not above")
+			require.GreaterOrEqual(t, last, env.entries(t, c, "token")[0].Token, "the listed token is at most the holder's")
 			unlock(t, hold)
 		}
 		if i%2 == 1 {
-			w.server.Reap(t, w.root, "token")
+			env.server.Reap(t, env.root, "token")
 		}
 		require.NoError(t, c.Close())
 	}
 }
 
-func testNames(t *testing.T, w *world) {
+func testNames(t *testing.T, env *testEnv) {
 	names := []string{
 		"a", "a/b", "a/b/c", "/", "//", "a/", "/a", "..", ".", "...", "a%2Fb", "a%", "%", "%%41", " ", "a b", " a ",
 		"größe", "日本語", "🔒", "A", "a.b", "a?b=c", "a#b", "a\\b", "a*", "[a]", "\u202eevil", "lock", "zookeeper", "_c_-lock-0000000001",
 		strings.Repeat("x", 512), strings.Repeat("/", 512), strings.Repeat("ü", 256),
 	}
-	c, other := w.client(t, Options{}), w.client(t, Options{})
+	c, other := env.client(t, Options{}), env.client(t, Options{})
 	holds := map[string]*recipes.Hold{}
 	for _, name := range names {
-		holds[name] = lock(t, mutex(t, c, name)) // none blocks another
+		holds[name] = lock(t, mutex(t, c, name)) // distinct names must not collide
 	}
 	locks, err := other.Objects(context.Background(), recipes.Filter{})
 	require.NoError(t, err)
@@ -320,8 +319,8 @@ func testNames(t *testing.T, w *world) {
 	}
 }
 
-func testInvalidInput(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testInvalidInput(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	for _, name := range []string{"", "a\x00b", "a\nb", "\x7f", "a\u0085b", "\xff", strings.Repeat("x", 513)} {
 		_, err := c.Mutex(name, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%q", name)
@@ -338,19 +337,19 @@ func testInvalidInput(t *testing.T, w *world) {
 	}
 }
 
-func testClose(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testClose(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "close"))
-	waiter := lockAside(context.Background(), mutex(t, a, "close"))
-	next := lockAside(context.Background(), mutex(t, b, "close"))
-	w.queued(t, b, "close", 3)
+	waiter := lockAsync(context.Background(), mutex(t, a, "close"))
+	next := lockAsync(context.Background(), mutex(t, b, "close"))
+	env.waitForEntries(t, b, "close", 3)
 	require.NoError(t, a.Close())
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
 	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrClosed)
-	require.NoError(t, next.Wait(t).Err, "closing gives up what was held and waited for")
+	require.NoError(t, next.Wait(t).Err, "Close removes the client's holds and waits")
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
-	_, err := mutex(t, b, "close").Lock(ended())
+	_, err := mutex(t, b, "close").Lock(canceledContext())
 	require.Error(t, err)
 	for _, call := range []func() error{
 		func() error { _, err := mutex(t, a, "close").Lock(context.Background()); return err },
@@ -359,29 +358,29 @@ func testClose(t *testing.T, w *world) {
 	} {
 		require.ErrorIs(t, call(), recipes.ErrClosed)
 	}
-	require.NoError(t, a.Close(), "a second Close")
+	require.NoError(t, a.Close(), "Close is idempotent")
 	unlock(t, next.Hold)
 }
 
-func ended() context.Context {
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-func testSeveralHolds(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testSeveralHolds(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	var holds []*recipes.Hold
 	for i := range 20 {
 		holds = append(holds, lock(t, mutex(t, c, fmt.Sprintf("several/%02d", i))))
 	}
 	for _, h := range holds {
-		require.Equal(t, c.SessionID(), h.SessionID(), "all in one session")
+		require.Equal(t, c.SessionID(), h.SessionID(), "all holds share one session")
 	}
 	unlock(t, holds[7])
 	for i, h := range holds {
 		if i != 7 {
-			require.NoError(t, h.Context().Err(), "releasing one releases no other")
+			require.NoError(t, h.Context().Err(), "the other holds are unaffected")
 		}
 	}
 	locks, err := c.Objects(context.Background(), recipes.Filter{Prefix: "several/"})
@@ -392,15 +391,15 @@ func testSeveralHolds(t *testing.T, w *world) {
 	}
 }
 
-func testRawPath(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
-	options := &recipes.MutexOptions{Path: w.root + "/elsewhere/lock"}
+func testRawPath(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
+	options := &recipes.MutexOptions{Path: env.root + "/elsewhere/lock"}
 	ma, err := a.Mutex("raw", options)
 	require.NoError(t, err)
 	mb, err := b.Mutex("another name", options)
 	require.NoError(t, err)
 	hold := lock(t, ma)
-	waiter := lockAside(context.Background(), mb)
+	waiter := lockAsync(context.Background(), mb)
 	_, err = mb.TryLock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.True(t, waiter.Waiting())

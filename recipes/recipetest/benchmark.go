@@ -32,12 +32,12 @@ func Benchmark(b *testing.B, open func() (*recipes.Client, error)) {
 				require.NoError(b, err)
 				require.NoError(b, cycle(context.Background(), mutexes[i])) // opens the session
 			}
-			takeTurns(b, mutexes)
+			benchContended(b, mutexes)
 		})
 	}
 }
 
-func takeTurns(b *testing.B, mutexes []*recipes.Mutex) {
+func benchContended(b *testing.B, mutexes []*recipes.Mutex) {
 	var taken atomic.Int64
 	g, ctx := errgroup.WithContext(context.Background())
 	b.ReportAllocs()

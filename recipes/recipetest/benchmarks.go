@@ -19,7 +19,7 @@ import (
 func BenchmarkRecipes(b *testing.B, open func() (*recipes.Client, error)) {
 	for _, bm := range []struct {
 		name string
-		// prepare makes what is measured, of an object called name.
+		// prepare creates the named object and returns the operation to measure.
 		prepare func(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error
 	}{
 		{"RWMutex/Lock+Unlock", benchWriter},
@@ -35,7 +35,7 @@ func BenchmarkRecipes(b *testing.B, open func() (*recipes.Client, error)) {
 		{"Partition/Join+Own+Leave", benchPartition},
 		{"Queue/Put+Take+Ack", benchQueue},
 		{"Once/New", benchOnce},
-		{"Once/Known", benchKnown},
+		{"Once/Known", benchStoredResult},
 		{"Watch/Change+Seen", benchWatch},
 	} {
 		b.Run(bm.name, func(b *testing.B) {
@@ -62,7 +62,7 @@ func Loop(b *testing.B, op func(ctx context.Context) error) {
 	}
 }
 
-// benchClient opens a client, and closes it when the benchmark has ended.
+// benchClient opens a client that is closed when the benchmark ends.
 func benchClient(b *testing.B, open func() (*recipes.Client, error)) *recipes.Client {
 	b.Helper()
 	c, err := open()
@@ -71,7 +71,6 @@ func benchClient(b *testing.B, open func() (*recipes.Client, error)) *recipes.Cl
 	return c
 }
 
-// lockAndUnlock is the operation of a lock.
 func lockAndUnlock(lock recipes.Locker[*recipes.Hold]) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
 		hold, err := lock.Lock(ctx)
@@ -100,7 +99,7 @@ func benchSemaphore(b *testing.B, c *recipes.Client, name string) func(ctx conte
 	return lockAndUnlock(s)
 }
 
-// benchMulti has two locks.
+// benchMulti acquires and releases two locks together.
 func benchMulti(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
 	locks := map[string]recipes.Locker[*recipes.Hold]{}
 	for i := range 2 {
@@ -122,7 +121,7 @@ func benchMulti(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 func benchBarrier(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
 	barrier, err := c.Barrier(name)
 	require.NoError(b, err)
-	return inTurn(barrier.Set, barrier.Lift, barrier.Wait)
+	return sequence(barrier.Set, barrier.Lift, barrier.Wait)
 }
 
 func benchLatch(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
@@ -132,11 +131,11 @@ func benchLatch(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 		_, err := latch.CountDown(ctx)
 		return err
 	}
-	return inTurn(countDown, latch.Wait, latch.Remove)
+	return sequence(countDown, latch.Wait, latch.Remove)
 }
 
-// inTurn does one step after the other.
-func inTurn(steps ...func(ctx context.Context) error) func(ctx context.Context) error {
+// sequence returns an operation that runs the steps in order and stops at the first error.
+func sequence(steps ...func(ctx context.Context) error) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
 		for _, step := range steps {
 			if err := step(ctx); err != nil {
@@ -188,7 +187,7 @@ func benchGroup(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 	}
 }
 
-// benchPartition has one member, which leaves when it owns the one shard.
+// benchPartition joins a partition with one shard, and leaves as soon as it owns the shard.
 func benchPartition(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
 	p, err := c.Partition(name, 1, &recipes.PartitionOptions{Settle: time.Microsecond})
 	require.NoError(b, err)
@@ -234,7 +233,7 @@ func benchOnce(b *testing.B, c *recipes.Client, name string) func(ctx context.Co
 	}
 }
 
-func benchKnown(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
+func benchStoredResult(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
 	once, err := recipes.NewOnce[int](c, name, nil)
 	require.NoError(b, err)
 	return func(ctx context.Context) error {
@@ -243,7 +242,7 @@ func benchKnown(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 	}
 }
 
-// benchWatch locks and unlocks, each until a watch has told of it.
+// benchWatch locks and unlocks, and waits for a watch to report each change.
 func benchWatch(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
 	mutex, err := c.Mutex(name, nil)
 	require.NoError(b, err)
@@ -265,26 +264,26 @@ func benchWatch(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 		cancel()
 		<-ended
 	})
-	require.False(b, <-held, "the watch is up to date, and nobody holds the lock")
+	require.False(b, <-held, "the watch starts with a free lock")
 	return func(ctx context.Context) error {
 		hold, err := mutex.Lock(ctx)
 		if err != nil {
 			return err
 		}
 		if !<-held {
-			return fmt.Errorf("the watch told of no holder")
+			return fmt.Errorf("the watch did not report the holder")
 		}
 		if err := hold.Unlock(ctx); err != nil {
 			return err
 		}
 		if <-held {
-			return fmt.Errorf("the watch told of a holder")
+			return fmt.Errorf("the watch did not report the release")
 		}
 		return nil
 	}
 }
 
-// benchDoubleBarrier is a round of two.
+// benchDoubleBarrier runs one round with two participants.
 func benchDoubleBarrier(b *testing.B, one, other *recipes.Client, name string) func(ctx context.Context) error {
 	var barriers []*recipes.DoubleBarrier
 	for _, c := range []*recipes.Client{one, other} {

@@ -10,16 +10,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// entry returns the i-th entry of the lock's queue.
-func (w *world) entry(t testing.TB, c *recipes.Client, name string, i int) recipes.Entry {
+// entry returns the entry at index i of the named lock's wait queue.
+func (env *testEnv) entry(t testing.TB, c *recipes.Client, name string, i int) recipes.Entry {
 	t.Helper()
-	queue := w.queue(t, c, name)
+	queue := env.entries(t, c, name)
 	require.Greater(t, len(queue), i)
 	return queue[i]
 }
 
-// brokenBy checks that an error says who broke the lock, and why.
-func brokenBy(t testing.TB, err error, name, label, why string) {
+// requireBrokenBy checks that err reports a break of the named lock, with the given owner label and reason.
+func requireBrokenBy(t testing.TB, err error, name, label, why string) {
 	t.Helper()
 	var lost *recipes.LostError
 	require.ErrorAs(t, err, &lost)
@@ -30,45 +30,45 @@ func brokenBy(t testing.TB, err error, name, label, why string) {
 	require.ErrorIs(t, err, recipes.ErrLost)
 }
 
-func testBreak(t *testing.T, w *world) {
-	holder, next := w.client(t, Options{TTL: spareTTL}), w.client(t, Options{})
-	operator := w.client(t, Options{Label: "operator"})
+func testBreak(t *testing.T, env *testEnv) {
+	holder, next := env.client(t, Options{TTL: mediumTTL}), env.client(t, Options{})
+	operator := env.client(t, Options{Label: "operator"})
 	other := lock(t, mutex(t, holder, "break/other"))
 	hold := lock(t, mutex(t, holder, "break"))
-	waiter := lockAside(context.Background(), mutex(t, next, "break"))
-	w.queued(t, operator, "break", 2)
+	waiter := lockAsync(context.Background(), mutex(t, next, "break"))
+	env.waitForEntries(t, operator, "break", 2)
 
 	lost := make(chan time.Time, 1)
 	context.AfterFunc(hold.Context(), func() { lost <- time.Now() })
-	seen := w.entry(t, operator, "break", 0)
+	seen := env.entry(t, operator, "break", 0)
 	require.NoError(t, operator.Break(context.Background(), "break", seen, "it hangs"))
 	require.NoError(t, waiter.Wait(t).Err)
-	require.True(t, (<-lost).Before(waiter.At), "the holder loses the lock before the next gets it")
-	brokenBy(t, context.Cause(hold.Context()), "break", "operator", "it hangs")
-	brokenBy(t, hold.Unlock(context.Background()), "break", "operator", "it hangs")
+	require.True(t, (<-lost).Before(waiter.At), "the holder loses the lock before the waiter acquires it")
+	requireBrokenBy(t, context.Cause(hold.Context()), "break", "operator", "it hangs")
+	requireBrokenBy(t, hold.Unlock(context.Background()), "break", "operator", "it hangs")
 	require.Greater(t, waiter.Hold.Token(), hold.Token())
 
-	require.NoError(t, other.Context().Err(), "another hold of the session goes on")
+	require.NoError(t, other.Context().Err(), "the session's other hold is unaffected")
 	unlock(t, other)
 	unlock(t, waiter.Hold)
 	unlock(t, lock(t, mutex(t, holder, "break")))
-	w.queued(t, operator, "break", 0)
+	env.waitForEntries(t, operator, "break", 0)
 }
 
-func testBreakChangedHands(t *testing.T, w *world) {
+func testBreakChangedHands(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutex(t, a, "break")
 	hold := lock(t, m)
-	seen := w.entry(t, b, "break", 0)
+	seen := env.entry(t, b, "break", 0)
 	unlock(t, hold)
-	require.ErrorIs(t, b.Break(ctx, "break", seen, "too late"), recipes.ErrConflict, "nobody holds it")
+	require.ErrorIs(t, b.Break(ctx, "break", seen, "too late"), recipes.ErrConflict, "the lock is free")
 	hold = lock(t, m)
-	require.ErrorIs(t, b.Break(ctx, "break", seen, "too late"), recipes.ErrConflict, "of the same holder, but another hold")
+	require.ErrorIs(t, b.Break(ctx, "break", seen, "too late"), recipes.ErrConflict, "the same holder has a new hold")
 	require.NoError(t, hold.Context().Err())
-	require.Len(t, w.queue(t, b, "break"), 1)
+	require.Len(t, env.entries(t, b, "break"), 1)
 
-	now := w.entry(t, b, "break", 0)
+	now := env.entry(t, b, "break", 0)
 	require.ErrorIs(t, b.Break(ctx, "another", now, "wrong lock"), recipes.ErrConflict)
 	require.ErrorIs(t, b.Break(ctx, "break", now, ""), recipes.ErrInvalid)
 	require.ErrorIs(t, b.Break(ctx, "break", recipes.Entry{}, "no entry"), recipes.ErrInvalid)
@@ -77,42 +77,42 @@ func testBreakChangedHands(t *testing.T, w *world) {
 	unlock(t, hold)
 }
 
-// testBreakUnreachable breaks a holder that does not hear of it.
-func testBreakUnreachable(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	holder, operator := w.client(t, Options{Link: link}), w.client(t, Options{})
+// testBreakUnreachable checks that Break succeeds even if the holder cannot be notified.
+func testBreakUnreachable(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	holder, operator := env.client(t, Options{Link: link}), env.client(t, Options{})
 	hold := lock(t, mutex(t, holder, "break"))
-	seen := w.entry(t, operator, "break", 0)
+	seen := env.entry(t, operator, "break", 0)
 	link.StallBoth()
 	require.NoError(t, operator.Break(context.Background(), "break", seen, "it is cut off"))
-	require.Empty(t, w.queue(t, operator, "break"))
+	require.Empty(t, env.entries(t, operator, "break"))
 	next := lock(t, mutex(t, operator, "break"))
 	require.Greater(t, next.Token(), hold.Token())
 	link.Resume()
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
-	require.Len(t, w.queue(t, operator, "break"), 1, "the next holder's entry was not touched")
+	require.Len(t, env.entries(t, operator, "break"), 1, "the next holder's entry was not touched")
 	unlock(t, next)
 }
 
-func testBreakWaiter(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
-	operator := w.client(t, Options{Label: "operator"})
+func testBreakWaiter(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
+	operator := env.client(t, Options{Label: "operator"})
 	hold := lock(t, mutex(t, a, "break/waiting"))
-	waiter := lockAside(context.Background(), mutex(t, b, "break/waiting"))
-	w.queued(t, operator, "break/waiting", 2)
-	seen := w.entry(t, operator, "break/waiting", 1)
+	waiter := lockAsync(context.Background(), mutex(t, b, "break/waiting"))
+	env.waitForEntries(t, operator, "break/waiting", 2)
+	seen := env.entry(t, operator, "break/waiting", 1)
 	require.NoError(t, operator.Break(context.Background(), "break/waiting", seen, "not now"))
-	brokenBy(t, waiter.Wait(t).Err, "break/waiting", "operator", "not now")
+	requireBrokenBy(t, waiter.Wait(t).Err, "break/waiting", "operator", "not now")
 	require.NoError(t, hold.Context().Err())
-	w.queued(t, operator, "break/waiting", 1)
+	env.waitForEntries(t, operator, "break/waiting", 1)
 	unlock(t, hold)
 }
 
-func testAsk(t *testing.T, w *world) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func testAsk(t *testing.T, env *testEnv) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	a, b := w.client(t, Options{}), w.client(t, Options{Label: "please"})
-	require.NoError(t, b.Ask(ctx, "ask", "nobody has it"))
+	a, b := env.client(t, Options{}), env.client(t, Options{Label: "please"})
+	require.NoError(t, b.Ask(ctx, "ask", "the lock is free"))
 
 	hold := lock(t, mutex(t, a, "ask"))
 	asked := make(chan error, 1)
@@ -121,20 +121,20 @@ func testAsk(t *testing.T, w *world) {
 	case r := <-hold.Asked():
 		require.Equal(t, "please", r.By.Label)
 		require.Equal(t, "a deployment", r.Why)
-		require.WithinDuration(t, time.Now(), r.At, patience)
+		require.WithinDuration(t, time.Now(), r.At, waitTimeout)
 	case <-ctx.Done():
-		t.Fatal("the holder was not asked")
+		t.Fatal("the holder received no release request")
 	}
-	require.NoError(t, hold.Context().Err(), "asking takes nothing")
-	require.Empty(t, asked, "it waits")
+	require.NoError(t, hold.Context().Err(), "a release request does not end the hold")
+	require.Empty(t, asked, "Ask blocks until the release")
 	unlock(t, hold)
 	require.NoError(t, <-asked)
 	require.ErrorIs(t, b.Ask(ctx, "ask", ""), recipes.ErrInvalid)
 }
 
-// testAskTwice asks holders that share a lock, and that don't listen at first.
-func testAskTwice(t *testing.T, w *world) {
-	a, b := w.client(t, Options{Label: "alpha"}), w.client(t, Options{})
+// testAskTwice sends two release requests to two readers. A reader that missed the first receives only the second.
+func testAskTwice(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{Label: "alpha"}), env.client(t, Options{})
 	m, err := a.RWMutex("ask", nil)
 	require.NoError(t, err)
 	var holds []*recipes.Hold
@@ -147,7 +147,7 @@ func testAskTwice(t *testing.T, w *world) {
 	first := make(chan error, 1)
 	go func() { first <- b.Ask(early, "ask", "first") }()
 	require.Equal(t, "first", (<-holds[1].Asked()).Why)
-	w.entered(t, b)
+	env.flushRequests(t, b)
 	cancel()
 	err = <-first
 	require.ErrorIs(t, err, context.Canceled)
@@ -161,7 +161,7 @@ func testAskTwice(t *testing.T, w *world) {
 	require.Equal(t, "second", (<-holds[1].Asked()).Why)
 	require.Equal(t, "second", (<-holds[0].Asked()).Why, "the latest request is kept")
 	unlock(t, holds[0])
-	require.Empty(t, second, "the other still holds it")
+	require.Empty(t, second, "Ask blocks while one reader remains")
 	unlock(t, holds[1])
 	require.NoError(t, <-second)
 }

@@ -12,43 +12,43 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const rounds = 10 // of a fault that can hit at slightly different moments
+const faultRounds = 10 // repetitions of a fault whose effect depends on timing
 
-func testLostReplyToLock(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c, observer := w.client(t, Options{Link: link}), w.client(t, Options{})
+func testLostReplyToLock(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c, observer := env.client(t, Options{Link: link}), env.client(t, Options{})
 	m := mutex(t, c, "lost-reply")
 	unlock(t, lock(t, m))
 	var last uint64
-	for range rounds {
+	for range faultRounds {
 		link.LoseReply()
 		hold := lock(t, m)
-		require.Len(t, w.queue(t, observer, "lost-reply"), 1, "one entry, however often the request was sent")
+		require.Len(t, env.entries(t, observer, "lost-reply"), 1, "retries create only one entry")
 		require.Greater(t, hold.Token(), last)
 		last = hold.Token()
 		unlock(t, hold)
-		require.Empty(t, w.queue(t, observer, "lost-reply"))
+		require.Empty(t, env.entries(t, observer, "lost-reply"))
 	}
 }
 
-func testLostReplyToUnlock(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c, observer := w.client(t, Options{Link: link}), w.client(t, Options{})
+func testLostReplyToUnlock(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c, observer := env.client(t, Options{Link: link}), env.client(t, Options{})
 	m := mutex(t, c, "lost-reply")
-	for range rounds {
+	for range faultRounds {
 		hold := lock(t, m)
 		link.LoseReply()
 		unlock(t, hold)
-		require.Empty(t, w.queue(t, observer, "lost-reply"))
+		require.Empty(t, env.entries(t, observer, "lost-reply"))
 	}
 }
 
-func testLostReplyThenCancel(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c, observer := w.client(t, Options{Link: link}), w.client(t, Options{})
+func testLostReplyThenCancel(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c, observer := env.client(t, Options{Link: link}), env.client(t, Options{})
 	m := mutex(t, c, "lost-reply")
 	unlock(t, lock(t, m))
-	for i := range rounds {
+	for i := range faultRounds {
 		link.LoseReply()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(i)*10*time.Millisecond)
 		hold, err := m.Lock(ctx)
@@ -58,43 +58,43 @@ func testLostReplyThenCancel(t *testing.T, w *world) {
 		} else {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		w.queued(t, observer, "lost-reply", 0)
+		env.waitForEntries(t, observer, "lost-reply", 0)
 	}
 	unlock(t, lock(t, m))
 }
 
-// testCancelOnStalledLink gives up a wait while nothing gets through: the call
-// returns at once, and its entry goes when the link works again.
-func testCancelOnStalledLink(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{}), w.client(t, Options{Link: link})
+// testCancelOnStalledLink cancels waits while the link is stalled. The calls must return immediately, and their
+// entries must be removed once the link recovers.
+func testCancelOnStalledLink(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{}), env.client(t, Options{Link: link})
 	hold := lock(t, mutex(t, a, "stalled"))
 	unlock(t, lock(t, mutex(t, b, "other"))) // b has a session
 
 	ctx, cancel := context.WithCancel(context.Background())
-	waiter := lockAside(ctx, mutex(t, b, "stalled"))
-	w.queued(t, a, "stalled", 2)
-	w.entered(t, b)
+	waiter := lockAsync(ctx, mutex(t, b, "stalled"))
+	env.waitForEntries(t, a, "stalled", 2)
+	env.flushRequests(t, b)
 	link.StallBoth()
-	early := lockAside(ctx, mutex(t, b, "stalled")) // its request to enter is stuck
+	early := lockAsync(ctx, mutex(t, b, "stalled")) // its Enter request is stalled
 	cancel()
 	require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 	require.ErrorIs(t, early.Wait(t).Err, context.Canceled)
 	require.ErrorIs(t, early.Err, recipes.ErrUnavailable)
 	link.Resume()
-	w.queued(t, a, "stalled", 1)
+	env.waitForEntries(t, a, "stalled", 1)
 	unlock(t, hold)
 	unlock(t, lock(t, mutex(t, b, "stalled")))
-	w.queued(t, a, "stalled", 0)
+	env.waitForEntries(t, a, "stalled", 0)
 }
 
-func testCutWhileWaiting(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{}), w.client(t, Options{Link: link})
+func testCutWhileWaiting(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{}), env.client(t, Options{Link: link})
 	for range 3 {
 		hold := lock(t, mutex(t, a, "cut"))
-		waiter := lockAside(context.Background(), mutex(t, b, "cut"))
-		w.queued(t, a, "cut", 2)
+		waiter := lockAsync(context.Background(), mutex(t, b, "cut"))
+		env.waitForEntries(t, a, "cut", 2)
 		link.Cut()
 		unlock(t, hold)
 		require.NoError(t, waiter.Wait(t).Err)
@@ -102,24 +102,23 @@ func testCutWhileWaiting(t *testing.T, w *world) {
 	}
 }
 
-func testRestartWhileWaiting(t *testing.T, w *world) {
-	a, b := w.client(t, Options{TTL: restartTTL}), w.client(t, Options{TTL: restartTTL})
+func testRestartWhileWaiting(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{TTL: restartTTL}), env.client(t, Options{TTL: restartTTL})
 	hold := lock(t, mutex(t, a, "restart"))
-	waiter := lockAside(context.Background(), mutex(t, b, "restart"))
-	w.queued(t, a, "restart", 2)
-	w.server.Restart(t)
-	require.NoError(t, hold.Context().Err(), "the holder rides out the restart")
-	require.True(t, waiter.Waiting(), "so does the waiter")
+	waiter := lockAsync(context.Background(), mutex(t, b, "restart"))
+	env.waitForEntries(t, a, "restart", 2)
+	env.server.Restart(t)
+	require.NoError(t, hold.Context().Err(), "the hold survives the restart")
+	require.True(t, waiter.Waiting(), "the wait survives the restart")
 	unlock(t, hold)
 	require.NoError(t, waiter.Wait(t).Err)
 	require.Greater(t, waiter.Hold.Token(), hold.Token())
 	unlock(t, waiter.Hold)
 }
 
-// testParentReaped removes what the service keeps for an empty queue, between
-// and during calls.
-func testParentReaped(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+// testParentReaped keeps removing the store's node for an empty wait queue while clients use the lock.
+func testParentReaped(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	stop := make(chan struct{})
 	var reaping sync.WaitGroup
 	reaping.Go(func() {
@@ -128,7 +127,7 @@ func testParentReaped(t *testing.T, w *world) {
 			case <-stop:
 				return
 			default:
-				w.server.Reap(t, w.root, "reaped")
+				env.server.Reap(t, env.root, "reaped")
 			}
 		}
 	})
@@ -153,14 +152,14 @@ func testParentReaped(t *testing.T, w *world) {
 	reaping.Wait()
 }
 
-func testForeignSiblings(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testForeignSiblings(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	unlock(t, lock(t, mutex(t, a, "foreign")))
-	w.server.Foreign(t, w.root, "foreign")
+	env.server.Foreign(t, env.root, "foreign")
 	hold := lock(t, mutex(t, a, "foreign"))
-	waiter := lockAside(context.Background(), mutex(t, b, "foreign"))
-	w.queued(t, a, "foreign", 2)
-	w.server.Foreign(t, w.root, "foreign")
+	waiter := lockAsync(context.Background(), mutex(t, b, "foreign"))
+	env.waitForEntries(t, a, "foreign", 2)
+	env.server.Foreign(t, env.root, "foreign")
 	unlock(t, hold)
 	require.NoError(t, waiter.Wait(t).Err)
 	unlock(t, waiter.Hold)
@@ -169,52 +168,53 @@ func testForeignSiblings(t *testing.T, w *world) {
 	unlock(t, hold)
 }
 
-func testRemovedByHand(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+// testRemovedByHand deletes entries directly in the store, without notifying their owners.
+func testRemovedByHand(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "removed"))
-	next := lockAside(context.Background(), mutex(t, b, "removed"))
-	w.queued(t, a, "removed", 2)
-	w.server.Remove(t, w.root, "removed")
+	next := lockAsync(context.Background(), mutex(t, b, "removed"))
+	env.waitForEntries(t, a, "removed", 2)
+	env.server.Remove(t, env.root, "removed")
 	require.NoError(t, next.Wait(t).Err)
 	err := hold.Unlock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrLost)
 	var lost *recipes.LostError
 	require.ErrorAs(t, err, &lost)
 	require.Equal(t, recipes.LostBroken, lost.Reason)
-	require.Len(t, w.queue(t, b, "removed"), 1)
+	require.Len(t, env.entries(t, b, "removed"), 1)
 
-	waiter := lockAside(context.Background(), mutex(t, a, "removed"))
-	w.queued(t, b, "removed", 2)
-	w.entered(t, a)
-	w.server.Remove(t, w.root, "removed") // b's
-	w.server.Remove(t, w.root, "removed") // a's, which may have the lock by now
+	waiter := lockAsync(context.Background(), mutex(t, a, "removed"))
+	env.waitForEntries(t, b, "removed", 2)
+	env.flushRequests(t, a)
+	env.server.Remove(t, env.root, "removed") // b's entry
+	env.server.Remove(t, env.root, "removed") // a's entry, which may hold the lock by now
 	waiter.Wait(t)
 	if waiter.Err == nil {
 		require.ErrorIs(t, waiter.Hold.Unlock(context.Background()), recipes.ErrLost)
 	} else {
 		require.ErrorIs(t, waiter.Err, recipes.ErrLost)
 	}
-	require.Empty(t, w.queue(t, b, "removed"))
+	require.Empty(t, env.entries(t, b, "removed"))
 	require.ErrorIs(t, next.Hold.Unlock(context.Background()), recipes.ErrLost)
 }
 
-// testNothingLeft looks below the root after clients have gone in every way.
-func testNothingLeft(t *testing.T, w *world) {
-	link := w.server.Link(t)
+// testNothingLeft checks that Close leaves no data under the root after holds, waits and releases.
+func testNothingLeft(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
 	clients := []*recipes.Client{
-		w.server.Open(t, Options{Root: w.root, TTL: calmTTL}),
-		w.server.Open(t, Options{Root: w.root, TTL: calmTTL, Link: link}),
+		env.server.Open(t, Options{Root: env.root, TTL: longTTL}),
+		env.server.Open(t, Options{Root: env.root, TTL: longTTL, Link: link}),
 	}
 	for i, c := range clients {
 		for j := range 5 {
 			lock(t, mutex(t, c, fmt.Sprintf("left/%d/%d", i, j)))
 		}
-		lockAside(context.Background(), mutex(t, c, "left/0/0"))
+		lockAsync(context.Background(), mutex(t, c, "left/0/0"))
 		unlock(t, lock(t, mutex(t, c, "left/released")))
 	}
-	require.NotEmpty(t, w.server.Left(t, w.root))
+	require.NotEmpty(t, env.server.Left(t, env.root))
 	for _, c := range clients {
 		require.NoError(t, c.Close())
 	}
-	eventually(t, "everything to be gone", func() bool { return len(w.server.Left(t, w.root)) == 0 })
+	eventually(t, "everything to be gone", func() bool { return len(env.server.Left(t, env.root)) == 0 })
 }

@@ -18,17 +18,18 @@ import (
 const (
 	partitionName = "jobs"
 	shardCount    = 16
-	// shortSettle makes members of the suite act soon.
+	// shortSettle makes members rebalance quickly.
 	shortSettle = 40 * time.Millisecond
 )
 
-// nobody is the owners of shards that have none, as a letter for each.
-var nobody = strings.Repeat(".", shardCount)
+// noOwners is the owners string of a partition without members. An owners string has one byte per shard: the initial
+// of the member's name, or '.' for none.
+var noOwners = strings.Repeat(".", shardCount)
 
-// divided reports whether the members, a letter for each, own even shares of all shards.
-func divided(owners, members string) bool {
+// balanced reports whether all shards are divided evenly among members, which has one initial per member.
+func balanced(owners, members string) bool {
 	if members == "" {
-		return owners == nobody
+		return owners == noOwners
 	}
 	total := 0
 	for _, member := range members {
@@ -48,54 +49,53 @@ func partition(t testing.TB, c *recipes.Client, opts *recipes.PartitionOptions) 
 	return p
 }
 
-// A fleet watches over the members of a partition: who works on which shard, that no
-// two do, and that tokens grow.
+// A fleet runs the members of a partition and tracks their work. It fails the test if two members work on a shard
+// concurrently, or if a shard's fencing token does not increase.
 type fleet struct {
 	t testing.TB
 
-	mu       sync.Mutex
-	posts    map[int]post          // who works on each shard
-	last     map[int]uint64        // the latest token of each shard
-	starts   int                   // how often work has begun
-	told     map[string]int        // by member: how often work was told to stop
-	lost     map[int]time.Time     // when the last work on each shard heard of a loss
-	replaced map[int]time.Time     // when the work after that began
-	killed   map[string]bool       // members whose sessions the test ends, who may hear of it late
-	gates    map[int]chan struct{} // what keeps work from stopping, by shard; nil lets all stop
+	mu         sync.Mutex
+	workers    map[int]shardWorker   // by shard
+	lastToken  map[int]uint64        // by shard
+	starts     int                   // how many times work has started
+	cancels    map[string]int        // by member, how many times work was canceled
+	lostAt     map[int]time.Time     // by shard, when work last detected a loss
+	startedAt  map[int]time.Time     // by shard, when work last started
+	mayOverlap map[string]bool       // see allowOverlap
+	gates      map[int]chan struct{} // by shard; canceled work returns only after its gate is closed
 }
 
-type post struct {
+type shardWorker struct {
 	member string
 	token  uint64
 }
 
 func newFleet(t testing.TB) *fleet {
 	return &fleet{
-		t: t, posts: map[int]post{}, last: map[int]uint64{}, told: map[string]int{}, killed: map[string]bool{},
-		lost: map[int]time.Time{}, replaced: map[int]time.Time{},
+		t: t, workers: map[int]shardWorker{}, lastToken: map[int]uint64{}, cancels: map[string]int{}, mayOverlap: map[string]bool{},
+		lostAt: map[int]time.Time{}, startedAt: map[int]time.Time{},
 	}
 }
 
-// A hand is a member of a fleet.
-type hand struct {
+type fleetMember struct {
 	client  *recipes.Client
 	cancel  context.CancelCauseFunc
 	done    chan struct{}
-	err     error // of Run
-	errs    int   // that OnError was told of, under the fleet's mutex
+	err     error // returned by Run
+	errs    int   // number of OnError calls; guarded by fleet.mu
 	onError func(error)
 }
 
-// join runs a member until the test ends, or stop.
-func (f *fleet) join(c *recipes.Client, name string) *hand {
+// join runs a member until it is stopped or the test ends.
+func (f *fleet) join(c *recipes.Client, name string) *fleetMember {
 	f.t.Helper()
-	h := &hand{client: c, done: make(chan struct{})}
+	m := &fleetMember{client: c, done: make(chan struct{})}
 	p := partition(f.t, c, &recipes.PartitionOptions{
 		Member: name, Settle: shortSettle,
 		OnError: func(err error) {
 			f.mu.Lock()
-			h.errs++
-			onError := h.onError
+			m.errs++
+			onError := m.onError
 			f.mu.Unlock()
 			if onError != nil {
 				onError(err)
@@ -103,50 +103,50 @@ func (f *fleet) join(c *recipes.Client, name string) *hand {
 		},
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
-	h.cancel = cancel
+	m.cancel = cancel
 	go func() {
-		defer close(h.done)
-		h.err = p.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error { return f.work(ctx, name, shard) })
+		defer close(m.done)
+		m.err = p.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error { return f.work(ctx, name, shard) })
 	}()
 	f.t.Cleanup(func() {
-		f.release()
+		f.unblockStops()
 		cancel(nil)
-		await(f.t, h.done, "a member to end")
+		await(f.t, m.done, "a member to exit")
 	})
-	return h
+	return m
 }
 
 var errStopping = errors.New("stopping")
 
-// stop ends a member, and waits for it.
-func (h *hand) stop(t testing.TB) {
+// stop cancels the member and waits for Run to return.
+func (m *fleetMember) stop(t testing.TB) {
 	t.Helper()
-	h.cancel(errStopping)
-	await(t, h.done, "a member to end")
-	require.ErrorIs(t, h.err, errStopping)
+	m.cancel(errStopping)
+	await(t, m.done, "a member to exit")
+	require.ErrorIs(t, m.err, errStopping)
 }
 
-// work works until it is told to stop and its gate, if it has one, is open.
+// work is the work function of every member. It blocks until ctx is canceled and the shard's gate, if any, is closed.
 func (f *fleet) work(ctx context.Context, name string, shard *recipes.Shard) error {
-	i, own := shard.Index(), post{name, shard.Token()}
+	i, worker := shard.Index(), shardWorker{name, shard.Token()}
 	f.mu.Lock()
-	if other, busy := f.posts[i]; busy && !f.killed[other.member] {
-		f.t.Errorf("shard %d is worked on by %s and by %s", i, other.member, name)
+	if other, busy := f.workers[i]; busy && !f.mayOverlap[other.member] {
+		f.t.Errorf("shard %d has two workers, %s and %s", i, other.member, name)
 	}
-	if own.token <= f.last[i] {
-		f.t.Errorf("shard %d: token %d after %d", i, own.token, f.last[i])
+	if worker.token <= f.lastToken[i] {
+		f.t.Errorf("shard %d: token %d after %d", i, worker.token, f.lastToken[i])
 	}
-	f.posts[i], f.last[i] = own, own.token
+	f.workers[i], f.lastToken[i] = worker, worker.token
 	f.starts++
-	f.replaced[i] = time.Now()
+	f.startedAt[i] = time.Now()
 	f.mu.Unlock()
 
 	<-ctx.Done()
 	at := time.Now()
 	f.mu.Lock()
-	f.told[name]++
+	f.cancels[name]++
 	if errors.Is(context.Cause(ctx), recipes.ErrLost) {
-		f.lost[i] = at
+		f.lostAt[i] = at
 	}
 	gate := f.gates[i]
 	f.mu.Unlock()
@@ -155,14 +155,14 @@ func (f *fleet) work(ctx context.Context, name string, shard *recipes.Shard) err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.posts[i] == own {
-		delete(f.posts, i)
+	if f.workers[i] == worker {
+		delete(f.workers, i)
 	}
 	return ctx.Err()
 }
 
-// linger keeps work from stopping until it is released.
-func (f *fleet) linger() {
+// blockStops keeps canceled work from returning until unblockStops is called.
+func (f *fleet) blockStops() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.gates = map[int]chan struct{}{}
@@ -171,8 +171,8 @@ func (f *fleet) linger() {
 	}
 }
 
-// release lets the work on the given shards stop, or all work.
-func (f *fleet) release(shards ...int) {
+// unblockStops lets canceled work return on the given shard, or on all shards if none is given.
+func (f *fleet) unblockStops(shards ...int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, gate := range f.gates {
@@ -183,63 +183,62 @@ func (f *fleet) release(shards ...int) {
 	}
 }
 
-// kill lets a member's work overlap with its successor's: on a service that is told to
-// end a session, the owner hears of it at the same time as others.
-func (f *fleet) kill(name string) {
+// allowOverlap lets the member's work overlap with its successor's. When a test forces a session to end, its owner is
+// notified no earlier than the other members.
+func (f *fleet) allowOverlap(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.killed[name] = true
+	f.mayOverlap[name] = true
 }
 
-// owners is who works on each shard, a letter for each.
+// owners returns the owners string for the work that is running.
 func (f *fleet) owners() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	owners := []byte(nobody)
-	for i, p := range f.posts {
+	owners := []byte(noOwners)
+	for i, p := range f.workers {
 		owners[i] = p.member[0]
 	}
 	return string(owners)
 }
 
-// shows waits until the given members have even shares, and returns the owners.
-func (f *fleet) shows(members string) string {
+// waitForBalance waits until the shards are divided evenly among members, and returns the owners string.
+func (f *fleet) waitForBalance(members string) string {
 	f.t.Helper()
 	var owners string
 	eventually(f.t, fmt.Sprintf("even shares of %q", members), func() bool {
 		owners = f.owners()
-		return divided(owners, members)
+		return balanced(owners, members)
 	})
 	return owners
 }
 
-func (f *fleet) becomes(owners string) {
+func (f *fleet) waitForOwners(owners string) {
 	f.t.Helper()
 	eventually(f.t, fmt.Sprintf("owners %s", owners), func() bool { return f.owners() == owners })
 }
 
-// count reads one of the fleet's counts.
+// count calls read with f.mu held.
 func (f *fleet) count(read func() int) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return read()
 }
 
-// begun is how often work has begun.
-func (f *fleet) begun() int { return f.count(func() int { return f.starts }) }
+func (f *fleet) startCount() int { return f.count(func() int { return f.starts }) }
 
-// asked waits until a member's work was told to stop so many times.
-func (f *fleet) asked(name string, times int) {
+// waitForCancels waits until the member's work has been canceled the given number of times.
+func (f *fleet) waitForCancels(name string, times int) {
 	f.t.Helper()
-	eventually(f.t, fmt.Sprintf("work of %s to be told %d times", name, times), func() bool {
-		return f.count(func() int { return f.told[name] }) == times
+	eventually(f.t, fmt.Sprintf("%s's work to be canceled %d times", name, times), func() bool {
+		return f.count(func() int { return f.cancels[name] }) == times
 	})
 }
 
-// seen is who owns each shard, and who is next, as an observer sees it.
-func seen(t testing.TB, p *recipes.Partition) (owners, next string) {
+// readOwners returns owners strings for the current and next owners that Partition.Owners reports.
+func readOwners(t testing.TB, p *recipes.Partition) (owners, next string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	list, err := p.Owners(ctx)
 	require.NoError(t, err)
@@ -252,24 +251,24 @@ func seen(t testing.TB, p *recipes.Partition) (owners, next string) {
 	return owners, next
 }
 
-// described waits until the entries of the members say who has which shard.
-func (f *fleet) described(c *recipes.Client) {
+// waitForPublishedShards waits until the shards that the members publish match the work that is running.
+func (f *fleet) waitForPublishedShards(c *recipes.Client) {
 	f.t.Helper()
-	eventually(f.t, "members to say what they have", func() bool {
+	eventually(f.t, "the members to publish their shards", func() bool {
 		objects, err := c.Objects(context.Background(), recipes.Filter{Prefix: partitionName})
 		require.NoError(f.t, err)
-		said := []byte(nobody)
+		published := []byte(noOwners)
 		for _, e := range objects[0].Entries {
-			var says struct {
+			var state struct {
 				Member string
 				Has    []int
 			}
-			require.NoError(f.t, json.Unmarshal(e.Published, &says))
-			for _, shard := range says.Has {
-				said[shard] = says.Member[0]
+			require.NoError(f.t, json.Unmarshal(e.Published, &state))
+			for _, shard := range state.Has {
+				published[shard] = state.Member[0]
 			}
 		}
-		return string(said) == f.owners()
+		return string(published) == f.owners()
 	})
 }
 

@@ -21,7 +21,7 @@ type Past struct {
 	acts     []recipes.Act
 	position recipes.Position
 	synced   int
-	ended    chan struct{}
+	done     chan struct{}
 	err      error
 }
 
@@ -34,18 +34,18 @@ type Follower interface {
 // event has been collected.
 func Follow(t testing.TB, c Follower, from recipes.Position) (p *Past, stop func()) {
 	t.Helper()
-	p = &Past{holds: map[string]recipes.HoldRecord{}, ended: make(chan struct{})}
+	p = &Past{holds: map[string]recipes.HoldRecord{}, done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	stop = func() {
 		cancel()
-		await(t, p.ended, "the history to end with its context")
+		await(t, p.done, "Follow to return after its context was canceled")
 		require.NoError(t, p.err)
 	}
 	t.Cleanup(stop)
 	go func() {
-		defer close(p.ended)
+		defer close(p.done)
 		for ev, err := range c.Follow(ctx, from) {
-			p.take(ev, err)
+			p.apply(ev, err)
 		}
 	}()
 	eventually(t, "the history to be up to date", func() bool {
@@ -56,7 +56,7 @@ func Follow(t testing.TB, c Follower, from recipes.Position) (p *Past, stop func
 	return p, stop
 }
 
-func (p *Past) take(ev recipes.Event, err error) {
+func (p *Past) apply(ev recipes.Event, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.err = err
@@ -140,15 +140,15 @@ func (p *Past) Acts() (lines []string) {
 	return lines
 }
 
-func testFollow(t *testing.T, w *world) {
-	ctx := within(t)
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
-	operator := w.client(t, Options{Label: "operator"})
+func testFollow(t *testing.T, env *testEnv) {
+	ctx := testContext(t)
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
+	operator := env.client(t, Options{Label: "operator"})
 	early := lock(t, mutex(t, a, "early"))
 	p, _ := Follow(t, operator, recipes.Position{})
 	p.Shows(t, "early", "mutex a holds since some time")
 
-	// Only a service that keeps what has happened tells how it has.
+	// Only a store with a journal can report how a hold ended.
 	ended := func(how recipes.Ending) string {
 		if p.Position().Service == "" {
 			return ", unknown"
@@ -160,19 +160,19 @@ func testFollow(t *testing.T, w *world) {
 	p.Shows(t, "early", "mutex a holds since some time"+ended(recipes.EndReleased))
 
 	hold := lock(t, mutex(t, a, "broken"))
-	next := lockAside(ctx, mutex(t, b, "broken"))
+	next := lockAsync(ctx, mutex(t, b, "broken"))
 	p.Shows(t, "broken", "mutex a holds", "mutex b waits")
-	require.NoError(t, operator.Break(ctx, "broken", w.entry(t, operator, "broken", 0), "it hangs"))
+	require.NoError(t, operator.Break(ctx, "broken", env.entry(t, operator, "broken", 0), "it hangs"))
 	require.NoError(t, next.Wait(t).Err)
 	require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
-	eventually(t, "the break to be told", func() bool { return slices.Contains(p.Acts(), "break lock broken by operator: it hangs") })
-	eventually(t, "the next hold to be told", func() bool { return !p.Holds("broken")[1].Granted.IsZero() })
+	eventually(t, "the break to be reported", func() bool { return slices.Contains(p.Acts(), "break lock broken by operator: it hangs") })
+	eventually(t, "the next hold to be reported", func() bool { return !p.Holds("broken")[1].Granted.IsZero() })
 	if p.Position().Service != "" {
 		p.Shows(t, "broken", "mutex a holds, broken by operator: it hangs", "mutex b holds")
 	}
-	w.server.Expire(t, b.SessionID())
+	env.server.Expire(t, b.SessionID())
 	await(t, next.Hold.Context().Done(), "the loss")
-	eventually(t, "the end to be told", func() bool {
+	eventually(t, "the end of the hold to be reported", func() bool {
 		holds := p.Holds("broken")
 		return len(holds) == 2 && !holds[1].Ended.IsZero()
 	})
@@ -185,15 +185,15 @@ func testFollow(t *testing.T, w *world) {
 	}
 }
 
-func testFollowItems(t *testing.T, w *world) {
-	ctx := within(t)
-	a := w.client(t, Options{Label: "a"})
+func testFollowItems(t *testing.T, env *testEnv) {
+	ctx := testContext(t)
+	a := env.client(t, Options{Label: "a"})
 	p, _ := Follow(t, a, recipes.Position{})
 	q, err := recipes.NewQueue[string](a, "work", &recipes.QueueOptions{MaxAttempts: 2})
 	require.NoError(t, err)
 	for _, settle := range []func(*recipes.Item[string]) error{
 		func(i *recipes.Item[string]) error { return i.Return(ctx, 0) },
-		func(i *recipes.Item[string]) error { return i.Return(ctx, 0) }, // for the last time
+		func(i *recipes.Item[string]) error { return i.Return(ctx, 0) }, // uses the last attempt
 		func(i *recipes.Item[string]) error { return i.Ack(ctx) },
 	} {
 		if len(p.Holds("work")) != 1 {
@@ -203,12 +203,12 @@ func testFollowItems(t *testing.T, w *world) {
 		item, err := q.Take(ctx)
 		require.NoError(t, err)
 		before := len(p.Holds("work"))
-		eventually(t, "the claim to be told", func() bool {
+		eventually(t, "the claim to be reported", func() bool {
 			holds := p.Holds("work")
 			return len(holds) > 0 && holds[len(holds)-1].Token == item.Token() || len(holds) > before
 		})
 		require.NoError(t, settle(item))
-		eventually(t, "its end to be told", func() bool {
+		eventually(t, "the end of the claim to be reported", func() bool {
 			holds := p.Holds("work")
 			return !holds[len(holds)-1].Ended.IsZero()
 		})
@@ -218,23 +218,23 @@ func testFollowItems(t *testing.T, w *world) {
 	}
 }
 
-func testActs(t *testing.T, w *world) {
-	ctx := within(t)
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+func testActs(t *testing.T, env *testEnv) {
+	ctx := testContext(t)
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	p, _ := Follow(t, b, recipes.Position{})
 	require.NoError(t, a.NoteAct(ctx, recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindLimiter, Name: "api", Before: "5/s", After: "8/s", Reason: "a\nsale"}))
-	eventually(t, "the act to be told", func() bool { return len(p.Acts()) == 1 })
+	eventually(t, "the audit entry to be reported", func() bool { return len(p.Acts()) == 1 })
 	for i := range 120 {
 		require.NoError(t, a.NoteAct(ctx, recipes.Act{Do: recipes.ActRemove, Kind: recipes.KindRegister, Name: fmt.Sprint("r", i)}))
 	}
-	eventually(t, "all acts to be told", func() bool { return len(p.Acts()) == 121 })
+	eventually(t, "all audit entries to be reported", func() bool { return len(p.Acts()) == 121 })
 	require.Equal(t, `limit limiter api by a: a\nsale 5/s 8/s`, p.Acts()[0])
 	acts, err := b.Acts(ctx)
 	require.NoError(t, err)
 	require.Len(t, acts, 100)
-	require.Equal(t, "r119", acts[0].Name, "the latest comes first")
+	require.Equal(t, "r119", acts[0].Name, "the latest entry comes first")
 	require.ErrorIs(t, a.NoteAct(ctx, recipes.Act{}), recipes.ErrInvalid)
 	objects, err := a.Objects(ctx, recipes.Filter{})
 	require.NoError(t, err)
-	require.Empty(t, objects, "acts are no object")
+	require.Empty(t, objects, "the audit log is not listed as an object")
 }

@@ -22,15 +22,15 @@ func group(t testing.TB, c *recipes.Client, name string) *recipes.Group {
 
 func join(t testing.TB, g *recipes.Group, meta string) *recipes.Membership {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	m, err := g.Join(ctx, meta)
 	require.NoError(t, err)
 	return m
 }
 
-// metas describes members by their metadata.
-func metas(members []recipes.Member) string {
+// describeMembers returns the members' metadata, separated by spaces.
+func describeMembers(members []recipes.Member) string {
 	var all []string
 	for _, m := range members {
 		all = append(all, strings.Trim(string(m.Meta), `"`))
@@ -38,9 +38,9 @@ func metas(members []recipes.Member) string {
 	return strings.Join(all, " ")
 }
 
-func testGroup(t *testing.T, w *world) {
+func testGroup(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	ga, gb := group(t, a, "workers"), group(t, b, "workers")
 	members, err := gb.Members(ctx)
 	require.NoError(t, err)
@@ -50,7 +50,7 @@ func testGroup(t *testing.T, w *world) {
 	other := join(t, group(t, a, "others"), "else")
 	members, err = gb.Members(ctx)
 	require.NoError(t, err)
-	require.Equal(t, "one two three", metas(members))
+	require.Equal(t, "one two three", describeMembers(members))
 	require.Equal(t, ma.ID(), members[0].ID)
 	require.Equal(t, "b", members[1].Owner.Label)
 	require.Equal(t, b.SessionID(), members[1].Session)
@@ -61,10 +61,10 @@ func testGroup(t *testing.T, w *world) {
 	require.NoError(t, mb.Update(ctx, nil))
 	members, err = ga.Members(ctx)
 	require.NoError(t, err)
-	require.Equal(t, "first  three", metas(members), "the order stays")
+	require.Equal(t, "first  three", describeMembers(members), "updates preserve the order")
 
 	require.NoError(t, ma.Leave(ctx))
-	require.NoError(t, ma.Leave(ctx), "again")
+	require.NoError(t, ma.Leave(ctx), "Leave is idempotent")
 	require.NotErrorIs(t, context.Cause(ma.Context()), recipes.ErrLost)
 	require.ErrorIs(t, ma.Update(ctx, nil), recipes.ErrLost)
 	require.NoError(t, twice.Leave(ctx))
@@ -80,15 +80,15 @@ func testGroup(t *testing.T, w *world) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// followers keeps the latest members that a watch has shown.
-type followers struct {
-	mu     sync.Mutex
-	latest string
-	seen   int
+// A groupWatcher records the latest member list from Group.Watch.
+type groupWatcher struct {
+	mu      sync.Mutex
+	latest  string
+	updates int
 }
 
-func (w *world) follow(t testing.TB, g *recipes.Group) *followers {
-	f := &followers{}
+func (env *testEnv) watchGroup(t testing.TB, g *recipes.Group) *groupWatcher {
+	w := &groupWatcher{}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	t.Cleanup(func() {
@@ -102,68 +102,68 @@ func (w *world) follow(t testing.TB, g *recipes.Group) *followers {
 				t.Error(err)
 				return
 			}
-			f.mu.Lock()
-			f.latest, f.seen = metas(members), f.seen+1
-			f.mu.Unlock()
+			w.mu.Lock()
+			w.latest, w.updates = describeMembers(members), w.updates+1
+			w.mu.Unlock()
 		}
 	}()
 	eventually(t, "the watch to be live", func() bool {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.seen > 0
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.updates > 0
 	})
-	return f
+	return w
 }
 
-func (f *followers) shows(t testing.TB, want string) {
+func (w *groupWatcher) waitFor(t testing.TB, want string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("the watch to show %q", want), func() bool {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.latest == want
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.latest == want
 	})
 }
 
-func testGroupWatch(t *testing.T, w *world) {
+func testGroupWatch(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	link := w.server.Link(t)
-	a := w.client(t, Options{})
+	link := env.server.Link(t)
+	a := env.client(t, Options{})
 	g := group(t, a, "watched")
-	f := w.follow(t, group(t, w.client(t, Options{Link: link}), "watched"))
+	w := env.watchGroup(t, group(t, env.client(t, Options{Link: link}), "watched"))
 	one := join(t, g, "1")
-	f.shows(t, "1")
+	w.waitFor(t, "1")
 	two := join(t, g, "2")
-	f.shows(t, "1 2")
+	w.waitFor(t, "1 2")
 	require.NoError(t, one.Update(ctx, "uno"))
-	f.shows(t, "uno 2")
+	w.waitFor(t, "uno 2")
 	link.Cut()
 	require.NoError(t, one.Leave(ctx))
 	three := join(t, g, "3")
-	f.shows(t, "2 3")
-	for i := range 20 { // faster than the watch may follow
+	w.waitFor(t, "2 3")
+	for i := range 20 { // the watch may coalesce these updates
 		require.NoError(t, two.Update(ctx, i))
 	}
-	f.shows(t, "19 3")
+	w.waitFor(t, "19 3")
 	require.NoError(t, two.Leave(ctx))
 	require.NoError(t, three.Leave(ctx))
-	f.shows(t, "")
+	w.waitFor(t, "")
 }
 
-func testGroupLoss(t *testing.T, w *world) {
+func testGroupLoss(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	ga, gb := group(t, a, "loss"), group(t, b, "loss")
-	f := w.follow(t, gb)
+	w := env.watchGroup(t, gb)
 	lost, stays := join(t, ga, "lost"), join(t, gb, "stays")
-	f.shows(t, "lost stays")
-	w.server.Expire(t, a.SessionID())
-	f.shows(t, "stays")
-	await(t, lost.Context().Done(), "the member to learn of its loss")
+	w.waitFor(t, "lost stays")
+	env.server.Expire(t, a.SessionID())
+	w.waitFor(t, "stays")
+	await(t, lost.Context().Done(), "the member to detect the loss")
 	require.ErrorIs(t, context.Cause(lost.Context()), recipes.ErrLost)
 	require.ErrorIs(t, lost.Update(ctx, "here"), recipes.ErrLost)
 	require.ErrorIs(t, lost.Leave(ctx), recipes.ErrLost)
 	again := join(t, ga, "again")
-	f.shows(t, "stays again")
+	w.waitFor(t, "stays again")
 	require.NoError(t, again.Leave(ctx))
 	require.NoError(t, stays.Leave(ctx))
 }

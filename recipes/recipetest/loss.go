@@ -14,16 +14,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func testExpireWhileHolding(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testExpireWhileHolding(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutex(t, a, "expire")
 	hold := lock(t, m)
 	old := a.SessionID()
-	next := lockAside(context.Background(), mutex(t, b, "expire"))
-	w.queued(t, b, "expire", 2)
-	w.server.Expire(t, old)
+	next := lockAsync(context.Background(), mutex(t, b, "expire"))
+	env.waitForEntries(t, b, "expire", 2)
+	env.server.Expire(t, old)
 
-	await(t, hold.Context().Done(), "the holder to learn that its session is over")
+	await(t, hold.Context().Done(), "the holder to detect the session expiry")
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
 	require.Equal(t, recipes.LostSession, lost.Reason)
@@ -32,39 +32,39 @@ func testExpireWhileHolding(t *testing.T, w *world) {
 	require.Greater(t, next.Hold.Token(), hold.Token())
 	unlock(t, next.Hold)
 
-	again := lock(t, m) // the client goes on with a new session
+	again := lock(t, m) // the client opens a new session
 	require.NotEqual(t, old, again.SessionID())
 	require.Greater(t, again.Token(), next.Hold.Token())
 	unlock(t, again)
 }
 
-func testExpireWhileWaiting(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testExpireWhileWaiting(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "expire"))
-	waiter := lockAside(context.Background(), mutex(t, b, "expire"))
-	w.queued(t, a, "expire", 2)
-	w.entered(t, b)
-	w.server.Expire(t, b.SessionID())
-	waiter.Wait(t) // while the holder still holds
+	waiter := lockAsync(context.Background(), mutex(t, b, "expire"))
+	env.waitForEntries(t, a, "expire", 2)
+	env.flushRequests(t, b)
+	env.server.Expire(t, b.SessionID())
+	waiter.Wait(t) // must return while the lock is still held
 	require.ErrorIs(t, waiter.Err, recipes.ErrLost)
 	require.Nil(t, waiter.Hold)
-	w.queued(t, a, "expire", 1)
+	env.waitForEntries(t, a, "expire", 1)
 	unlock(t, hold)
 }
 
-// testExpireBeforeGrant ends the waiter's session while the waiter can't hear of
-// it, and then lets the entry ahead go.
-func testExpireBeforeGrant(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{}), w.client(t, Options{Link: link})
+// testExpireBeforeGrant expires a waiter's session while its link is stalled, and then releases the lock. The waiter
+// must not be granted the lock.
+func testExpireBeforeGrant(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{}), env.client(t, Options{Link: link})
 	hold := lock(t, mutex(t, a, "expire"))
-	waiter := lockAside(context.Background(), mutex(t, b, "expire"))
-	w.queued(t, a, "expire", 2)
-	w.entered(t, b)
+	waiter := lockAsync(context.Background(), mutex(t, b, "expire"))
+	env.waitForEntries(t, a, "expire", 2)
+	env.flushRequests(t, b)
 	id := b.SessionID()
 	link.StallBoth()
-	w.server.Expire(t, id)
-	w.queued(t, a, "expire", 1)
+	env.server.Expire(t, id)
+	env.waitForEntries(t, a, "expire", 1)
 	unlock(t, hold)
 	link.Resume()
 	waiter.Wait(t)
@@ -73,34 +73,34 @@ func testExpireBeforeGrant(t *testing.T, w *world) {
 	unlock(t, lock(t, mutex(t, b, "expire")))
 }
 
-func testUnlockAfterLoss(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testUnlockAfterLoss(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "lost"))
-	next := lockAside(context.Background(), mutex(t, b, "lost"))
-	w.queued(t, b, "lost", 2)
-	w.server.Expire(t, a.SessionID())
+	next := lockAsync(context.Background(), mutex(t, b, "lost"))
+	env.waitForEntries(t, b, "lost", 2)
+	env.server.Expire(t, a.SessionID())
 	require.NoError(t, next.Wait(t).Err)
 	for range 2 {
 		require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 	}
 	require.NoError(t, next.Hold.Context().Err())
-	require.Len(t, w.queue(t, b, "lost"), 1, "the next holder's entry was not touched")
+	require.Len(t, env.entries(t, b, "lost"), 1, "the next holder's entry was not touched")
 
 	err := mutex(t, b, "do").Do(context.Background(), func(ctx context.Context, hold *recipes.Hold) error {
-		w.server.Expire(t, hold.SessionID())
-		await(t, ctx.Done(), "the work's context to end")
+		env.server.Expire(t, hold.SessionID())
+		await(t, ctx.Done(), "the work's context to be canceled")
 		return nil
 	})
 	require.ErrorIs(t, err, recipes.ErrLost, "Do reports the loss although the work did not")
 }
 
-func testRenewalKeeps(t *testing.T, w *world) {
+func testRenewalKeeps(t *testing.T, env *testEnv) {
 	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
-		c := w.client(t, Options{TTL: ttl})
+		c := env.client(t, Options{TTL: ttl})
 		hold := lock(t, mutex(t, c, "renew"))
 		start := time.Now()
 		eventually(t, "two TTLs to pass", func() bool { return hold.Context().Err() != nil || time.Since(start) > 2*ttl })
-		err := hold.Unlock(within(t))
+		err := hold.Unlock(testContext(t))
 		if !errors.Is(err, recipes.ErrLost) {
 			require.NoError(t, err)
 		}
@@ -108,10 +108,10 @@ func testRenewalKeeps(t *testing.T, w *world) {
 	})
 }
 
-// testShortStall stalls the link for less than the session lasts: nothing is lost.
-func testShortStall(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c := w.client(t, Options{TTL: 3 * shortTTL, Link: link})
+// testShortStall checks that a hold survives a stall that is shorter than the TTL.
+func testShortStall(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c := env.client(t, Options{TTL: 3 * shortTTL, Link: link})
 	hold := lock(t, mutex(t, c, "stall"))
 	first := hold.Deadline()
 	link.StallBoth()
@@ -123,12 +123,12 @@ func testShortStall(t *testing.T, w *world) {
 	unlock(t, hold)
 }
 
-// testSlowConnect has a session opened for longer than it lasts by itself.
-func testSlowConnect(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c := w.client(t, Options{TTL: shortTTL, Link: link})
+// testSlowConnect checks that Lock succeeds even if opening the session takes longer than the TTL.
+func testSlowConnect(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c := env.client(t, Options{TTL: shortTTL, Link: link})
 	link.StallBoth()
-	first := lockAside(context.Background(), mutex(t, c, "slow"))
+	first := lockAsync(context.Background(), mutex(t, c, "slow"))
 	start := time.Now()
 	eventually(t, "more than a TTL to pass", func() bool { return time.Since(start) > shortTTL+shortTTL/4 })
 	link.Resume()
@@ -136,9 +136,9 @@ func testSlowConnect(t *testing.T, w *world) {
 	unlock(t, first.Hold)
 }
 
-// testLossComesFirst stalls the holder's link, in 50 runs for each way of
-// stalling: the holder's context ends before the next contender gets the lock.
-func testLossComesFirst(t *testing.T, w *world) {
+// testLossComesFirst checks that a stalled holder's context is canceled before the next waiter acquires the lock. It
+// tries each kind of stall 50 times.
+func testLossComesFirst(t *testing.T, env *testEnv) {
 	stalls := []struct {
 		name  string
 		stall func(Link)
@@ -151,14 +151,14 @@ func testLossComesFirst(t *testing.T, w *world) {
 		const runs = 50
 		margins := make([]time.Duration, runs)
 		var wg sync.WaitGroup
-		contender := w.client(t, Options{})
+		contender := env.client(t, Options{})
 		for i := range runs {
-			link := w.server.Link(t)
-			holder := w.client(t, Options{TTL: shortTTL, Link: link})
+			link := env.server.Link(t)
+			holder := env.client(t, Options{TTL: shortTTL, Link: link})
 			name := s.name + string(rune('A'+i))
-			hold := lockShort(t, mutex(t, holder, name))
-			next := lockAside(context.Background(), mutex(t, contender, name))
-			w.queuedOrLost(t, contender, name, hold)
+			hold := lockRetryingLoss(t, mutex(t, holder, name))
+			next := lockAsync(context.Background(), mutex(t, contender, name))
+			env.waitForWaiterOrLoss(t, contender, name, hold)
 			wg.Go(func() {
 				s.stall(link)
 				lost := testwait.Lost(hold.Context(), hold.Deadline)
@@ -175,19 +175,19 @@ func testLossComesFirst(t *testing.T, w *world) {
 					t.Errorf("%s: run %d: token %d after %d", s.name, i, next.Hold.Token(), hold.Token())
 				}
 				link.Resume()
-				_ = next.Hold.Unlock(context.Background()) // reported by the client's Close
+				_ = next.Hold.Unlock(context.Background()) // the client's Close reports any failure
 			})
 		}
 		wg.Wait()
 		slices.Sort(margins)
-		t.Logf("stalled %s, %d runs, TTL %v: the holder knew %v to %v before the next grant, median %v",
+		t.Logf("stalled %s, %d runs, TTL %v: the loss was detected %v to %v before the next grant, median %v",
 			s.name, runs, shortTTL, margins[0].Round(time.Millisecond), margins[runs-1].Round(time.Millisecond), margins[runs/2].Round(time.Millisecond))
 	}
 }
 
-// lockShort locks with a session so short that it can be lost on a busy machine
-// before it is of use.
-func lockShort(t testing.TB, m *recipes.Mutex) *recipes.Hold {
+// lockRetryingLoss acquires m, and retries on ErrLost. On a busy machine, a session with a short TTL can expire
+// before Lock returns.
+func lockRetryingLoss(t testing.TB, m *recipes.Mutex) *recipes.Hold {
 	t.Helper()
 	for {
 		hold, err := m.Lock(context.Background())
@@ -198,10 +198,10 @@ func lockShort(t testing.TB, m *recipes.Mutex) *recipes.Hold {
 	}
 }
 
-// queuedOrLost waits for a second entry behind the hold's, or for its end.
-func (w *world) queuedOrLost(t testing.TB, c *recipes.Client, name string, hold *recipes.Hold) {
+// waitForWaiterOrLoss waits until the lock has a second entry or the hold has ended.
+func (env *testEnv) waitForWaiterOrLoss(t testing.TB, c *recipes.Client, name string, hold *recipes.Hold) {
 	t.Helper()
 	eventually(t, "a second entry", func() bool {
-		return hold.Context().Err() != nil || len(w.queue(t, c, name)) == 2
+		return hold.Context().Err() != nil || len(env.entries(t, c, name)) == 2
 	})
 }

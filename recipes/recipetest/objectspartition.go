@@ -10,11 +10,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testObjectsPartition shows the members of a partition and the owners of its shards.
-func testObjectsPartition(t *testing.T, w *world) {
-	g := w.gallery(t)
+// testObjectsPartition checks that a partition's object lists its members and shard owners.
+func testObjectsPartition(t *testing.T, env *testEnv) {
+	obs := env.observe(t)
 	run := func(label string) (stop func()) {
-		p, err := w.client(t, Options{Label: label}).Partition("ingest", 2, &recipes.PartitionOptions{Member: label, Settle: time.Millisecond})
+		p, err := env.client(t, Options{Label: label}).Partition("ingest", 2, &recipes.PartitionOptions{Member: label, Settle: time.Millisecond})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
@@ -30,11 +30,11 @@ func testObjectsPartition(t *testing.T, w *world) {
 		}
 	}
 	stop := run("a")
-	g.shows("partition ingest: 1 member, 2 shards owned | member a, owner 0 a, owner 1 a")
+	obs.expect("partition ingest: 1 member, 2 shards owned | member a, owner 0 a, owner 1 a")
 	stop()
 	eventually(t, "the partition to be gone", func() bool {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		return len(g.objects) == 0
+		obs.mu.Lock()
+		defer obs.mu.Unlock()
+		return len(obs.objects) == 0
 	})
 }

@@ -25,13 +25,13 @@ func returns(text string) func(context.Context, *recipes.Hold) (string, error) {
 	return func(context.Context, *recipes.Hold) (string, error) { return text, nil }
 }
 
-// testOnce has many callers ask for the same key at the same time.
-func testOnce(t *testing.T, w *world) {
+// testOnce checks that concurrent callers with the same key share one run and its result.
+func testOnce(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	var runs atomic.Int32
 	var wg sync.WaitGroup
 	for i := range 3 {
-		o := once(t, w.client(t, Options{}), 0)
+		o := once(t, env.client(t, Options{}), 0)
 		for j := range 3 {
 			wg.Go(func() {
 				result, err := o.Do(ctx, "a/b", func(context.Context, *recipes.Hold) (string, error) {
@@ -47,7 +47,7 @@ func testOnce(t *testing.T, w *world) {
 	wg.Wait()
 	require.EqualValues(t, 1, runs.Load())
 
-	o := once(t, w.client(t, Options{}), 0)
+	o := once(t, env.client(t, Options{}), 0)
 	failure := errors.New("declined")
 	_, err := o.Do(ctx, "fails", func(context.Context, *recipes.Hold) (string, error) { return "x", failure })
 	require.ErrorIs(t, err, failure)
@@ -61,18 +61,19 @@ func testOnce(t *testing.T, w *world) {
 		_, err = o.Do(ctx, key, returns("x"))
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
-	numbers, err := recipes.NewOnce[int](w.client(t, Options{}), "payments", nil)
+	numbers, err := recipes.NewOnce[int](env.client(t, Options{}), "payments", nil)
 	require.NoError(t, err)
 	_, err = numbers.Do(ctx, "a/b", nil)
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	_, err = recipes.NewOnce[int](w.client(t, Options{}), "payments", &recipes.OnceOptions{Keep: -1})
+	_, err = recipes.NewOnce[int](env.client(t, Options{}), "payments", &recipes.OnceOptions{Keep: -1})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testOnceRetention keeps two results, and as many big ones as have room.
-func testOnceRetention(t *testing.T, w *world) {
+// testOnceRetention checks that the oldest results are evicted, both beyond Keep and when large results run out of
+// space.
+func testOnceRetention(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	o := once(t, w.client(t, Options{}), 2)
+	o := once(t, env.client(t, Options{}), 2)
 	for _, key := range []string{"1", "2", "3", "2", "3"} {
 		result, err := o.Do(ctx, key, returns("first "+key))
 		require.NoError(t, err)
@@ -83,22 +84,22 @@ func testOnceRetention(t *testing.T, w *world) {
 		require.NoError(t, err)
 		require.Equal(t, tc.want, result, "key %s", tc.key)
 	}
-	many := once(t, w.client(t, Options{}), 10)
+	many := once(t, env.client(t, Options{}), 10)
 	for i := range 5 {
 		_, err := many.Do(ctx, fmt.Sprint("big-", i), returns(strings.Repeat("x", 60<<10)))
 		require.NoError(t, err)
 	}
 }
 
-// testOnceLoss ends the session of a caller while it runs the operation: the next
-// one runs it, and both get the same result.
-func testOnceLoss(t *testing.T, w *world) {
+// testOnceLoss expires a caller's session during the operation. A second caller then runs it, and both must get the
+// second caller's result.
+func testOnceLoss(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	oa, ob := once(t, a, 0), once(t, b, 0)
 	result, err := oa.Do(ctx, "key", func(work context.Context, hold *recipes.Hold) (string, error) {
-		w.server.Expire(t, hold.SessionID())
-		await(t, work.Done(), "the caller to learn of its loss")
+		env.server.Expire(t, hold.SessionID())
+		await(t, work.Done(), "the caller to detect the loss")
 		other, err := ob.Do(ctx, "key", func(_ context.Context, next *recipes.Hold) (string, error) {
 			require.Greater(t, next.Token(), hold.Token())
 			return "second", nil
@@ -108,12 +109,12 @@ func testOnceLoss(t *testing.T, w *world) {
 		return "first", nil
 	})
 	require.NoError(t, err)
-	require.Equal(t, "second", result, "what is recorded counts")
+	require.Equal(t, "second", result, "the stored result wins")
 
 	failure := errors.New("stopped")
 	_, err = oa.Do(ctx, "other", func(work context.Context, hold *recipes.Hold) (string, error) {
-		w.server.Expire(t, hold.SessionID())
-		await(t, work.Done(), "the caller to learn of its loss")
+		env.server.Expire(t, hold.SessionID())
+		await(t, work.Done(), "the caller to detect the loss")
 		return "", failure
 	})
 	require.ErrorIs(t, err, failure)

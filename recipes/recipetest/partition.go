@@ -15,145 +15,143 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testPartitionMoves has members join, leave and crash: only what must moves, and
-// each shard has one owner at a time.
-func testPartitionMoves(t *testing.T, w *world) {
+// testPartitionMoves checks that the minimum number of shards move when members join, leave and crash.
+func testPartitionMoves(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	observer := partition(t, c, nil)
-	a := f.join(w.client(t, Options{}), "a")
-	f.shows("a")
+	a := f.join(env.client(t, Options{}), "a")
+	f.waitForBalance("a")
 	starts := shardCount
-	require.Equal(t, starts, f.begun())
+	require.Equal(t, starts, f.startCount())
 	step := func(members string, moves int) string {
 		t.Helper()
-		f.shows(members)
-		f.described(c)
+		f.waitForBalance(members)
+		f.waitForPublishedShards(c)
 		owners := f.owners()
 		starts += moves
-		require.Equal(t, starts, f.begun(), "only what must moves")
-		seen, next := seen(t, observer)
-		require.Equal(t, owners, seen)
-		require.Equal(t, nobody, next)
+		require.Equal(t, starts, f.startCount(), "no shard moves unnecessarily")
+		listed, next := readOwners(t, observer)
+		require.Equal(t, owners, listed)
+		require.Equal(t, noOwners, next)
 		return owners
 	}
 	step("a", 0)
-	b := f.join(w.client(t, Options{}), "b")
+	b := f.join(env.client(t, Options{}), "b")
 	step("ab", shardCount/2)
-	last := f.join(w.client(t, Options{}), "c")
+	last := f.join(env.client(t, Options{}), "c")
 	three := step("abc", shardCount/3)
 	b.stop(t)
 	step("ac", strings.Count(three, "b"))
-	b = f.join(w.client(t, Options{}), "b")
-	require.Equal(t, three, step("abc", strings.Count(three, "b")), "with its name it gets what it had")
+	b = f.join(env.client(t, Options{}), "b")
+	require.Equal(t, three, step("abc", strings.Count(three, "b")), "a member that rejoins gets its previous shards")
 
-	f.kill("a")
+	f.allowOverlap("a")
 	f.mu.Lock()
-	a.onError = func(error) { a.cancel(errStopping) } // it does not come back
+	a.onError = func(error) { a.cancel(errStopping) } // keeps the member from rejoining
 	f.mu.Unlock()
-	w.server.Expire(t, a.client.SessionID())
-	await(t, a.done, "the member that crashed to notice")
+	env.server.Expire(t, a.client.SessionID())
+	await(t, a.done, "the crashed member to exit")
 	two := step("bc", strings.Count(three, "a"))
 	last.stop(t)
 	step("b", strings.Count(two, "c"))
 	b.stop(t)
-	owners, next := seen(t, observer)
-	require.Equal(t, nobody, owners)
-	require.Equal(t, nobody, next)
+	owners, next := readOwners(t, observer)
+	require.Equal(t, noOwners, owners)
+	require.Equal(t, noOwners, next)
 }
 
-// testPartitionChurn has four members come, go and lose their sessions at random: no
-// two own a shard at a time, and in the end each shard has its owner.
-func testPartitionChurn(t *testing.T, w *world) {
+// testPartitionChurn checks that no shard has two owners while members join, leave and lose their sessions at random,
+// and that every shard ends up with an owner.
+func testPartitionChurn(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	stay := f.join(w.client(t, Options{}), "a")
+	stay := f.join(env.client(t, Options{}), "a")
 	var churning sync.WaitGroup
 	for _, name := range []string{"b", "c"} {
-		c := w.client(t, Options{})
+		c := env.client(t, Options{})
 		churning.Go(func() {
 			for range 6 {
-				h := f.join(c, name)
-				time.Sleep(rand.N(3 * shortSettle)) // so that it is at any stage
-				h.cancel(errStopping)
-				<-h.done
+				m := f.join(c, name)
+				time.Sleep(rand.N(3 * shortSettle)) // stops the member at a random stage
+				m.cancel(errStopping)
+				<-m.done
 			}
 		})
 	}
-	f.kill("a")
+	f.allowOverlap("a")
 	last := ""
 	for range 3 {
-		time.Sleep(rand.N(6 * shortSettle)) // likewise
+		time.Sleep(rand.N(6 * shortSettle)) // expires the session at a random stage
 		eventually(t, "a new session", func() bool { return stay.client.SessionID() != "" && stay.client.SessionID() != last })
 		last = stay.client.SessionID()
-		w.server.Expire(t, last)
+		env.server.Expire(t, last)
 	}
 	churning.Wait()
-	f.shows("a")
-	b := f.join(w.client(t, Options{}), "b")
-	f.shows("ab")
+	f.waitForBalance("a")
+	b := f.join(env.client(t, Options{}), "b")
+	f.waitForBalance("ab")
 	b.stop(t)
-	f.shows("a")
+	f.waitForBalance("a")
 }
 
-// testPartitionDrain has a member whose work does not stop when it should: it keeps
-// each shard until the work on that one has stopped.
-func testPartitionDrain(t *testing.T, w *world) {
+// testPartitionDrain checks that a member keeps each shard until its canceled work has returned.
+func testPartitionDrain(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	observer := partition(t, w.client(t, Options{}), nil)
-	a := f.join(w.client(t, Options{}), "a")
-	all := f.shows("a")
-	f.linger()
-	f.join(w.client(t, Options{}), "b")
-	f.asked("a", shardCount/2)
+	observer := partition(t, env.client(t, Options{}), nil)
+	a := f.join(env.client(t, Options{}), "a")
+	all := f.waitForBalance("a")
+	f.blockStops()
+	f.join(env.client(t, Options{}), "b")
+	f.waitForCancels("a", shardCount/2)
 	waiting := func(shards int) (next string) {
 		t.Helper()
 		eventually(t, "b to wait for its shards", func() bool {
-			_, next = seen(t, observer)
+			_, next = readOwners(t, observer)
 			return strings.Count(next, "b") == shards
 		})
 		return next
 	}
 	one := strings.IndexByte(waiting(shardCount/2), 'b')
-	owners, _ := seen(t, observer)
+	owners, _ := readOwners(t, observer)
 	require.Equal(t, all, owners)
 	require.Equal(t, all, f.owners())
-	hand := func(shard int) {
+	handOff := func(shard int) {
 		t.Helper()
 		all = all[:shard] + "b" + all[shard+1:]
-		f.release(shard)
-		f.becomes(all)
+		f.unblockStops(shard)
+		f.waitForOwners(all)
 	}
-	hand(one)
-	require.Equal(t, shardCount+1, f.begun())
+	handOff(one)
+	require.Equal(t, shardCount+1, f.startCount())
 
-	// The member that ends keeps what is worked on, and others wait for all of it.
+	// A member that is shutting down keeps the shards with running work, while b waits for all of them.
 	a.cancel(errStopping)
-	f.asked("a", shardCount)
+	f.waitForCancels("a", shardCount)
 	require.Equal(t, byte('.'), waiting(shardCount - 1)[one])
-	hand((one + 1) % shardCount)
+	handOff((one + 1) % shardCount)
 	select {
 	case <-a.done:
-		t.Fatal("Run returned while work goes on")
+		t.Fatal("Run returned while work was still running")
 	default:
 	}
-	f.release()
-	f.shows("b")
-	await(t, a.done, "the member to end")
+	f.unblockStops()
+	f.waitForBalance("b")
+	await(t, a.done, "the member to exit")
 	require.ErrorIs(t, a.err, errStopping)
 	require.NotErrorIs(t, a.err, recipes.ErrLost)
-	require.Equal(t, 2*shardCount, f.begun())
+	require.Equal(t, 2*shardCount, f.startCount())
 }
 
-// testPartitionMismatch has members of several minds about the number of shards.
-func testPartitionMismatch(t *testing.T, w *world) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// testPartitionMismatch checks that members with different shard counts cannot run at the same time.
+func testPartitionMismatch(t *testing.T, env *testEnv) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	f := newFleet(t)
-	a := f.join(w.client(t, Options{}), "a")
-	f.shows("a")
-	f.linger()
+	a := f.join(env.client(t, Options{}), "a")
+	f.waitForBalance("a")
+	f.blockStops()
 	idle := func(context.Context, *recipes.Shard) error { return nil }
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	other, err := c.Partition(partitionName, 2*shardCount, &recipes.PartitionOptions{Settle: 1})
 	require.NoError(t, err)
 	refused := func() {
@@ -172,11 +170,11 @@ func testPartitionMismatch(t *testing.T, w *world) {
 	require.ErrorIs(t, err, recipes.ErrConflict)
 
 	a.cancel(errStopping)
-	f.asked("a", shardCount)
-	refused() // for as long as any work of the old number runs
-	require.Equal(t, shardCount, f.begun())
-	f.release()
-	await(t, a.done, "the member to end")
+	f.waitForCancels("a", shardCount)
+	refused() // work with the old shard count is still running
+	require.Equal(t, shardCount, f.startCount())
+	f.unblockStops()
+	await(t, a.done, "the member to exit")
 
 	working := make(chan int, 2*shardCount)
 	running, stop := context.WithCancel(ctx)
@@ -187,7 +185,7 @@ func testPartitionMismatch(t *testing.T, w *world) {
 			return nil
 		})
 	}()
-	eventually(t, "all shards to be worked on", func() bool { return len(working) == 2*shardCount })
+	eventually(t, "work to start on all shards", func() bool { return len(working) == 2*shardCount })
 	owners, err := other.Owners(ctx)
 	require.NoError(t, err)
 	require.Len(t, owners, 2*shardCount)
@@ -196,91 +194,91 @@ func testPartitionMismatch(t *testing.T, w *world) {
 	require.ErrorIs(t, <-done, context.Canceled)
 }
 
-// testPartitionLoss cuts a member off until its session is over: its contexts end
-// before another owns the shards, and it comes back.
-func testPartitionLoss(t *testing.T, w *world) {
-	link := w.server.Link(t)
+// testPartitionLoss stalls a member until its session expires. Its work must be canceled before another member takes
+// over, and it must rejoin afterward.
+func testPartitionLoss(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
 	f := newFleet(t)
-	f.join(w.client(t, Options{TTL: spareTTL, Link: link}), "a")
-	f.shows("a")
-	f.join(w.client(t, Options{}), "b")
-	owners := f.shows("ab")
+	f.join(env.client(t, Options{TTL: mediumTTL, Link: link}), "a")
+	f.waitForBalance("a")
+	f.join(env.client(t, Options{}), "b")
+	owners := f.waitForBalance("ab")
 	link.StallBoth()
-	f.shows("b")
+	f.waitForBalance("b")
 	f.mu.Lock()
 	for i, owner := range owners {
-		if owner == 'a' && !f.lost[i].Before(f.replaced[i]) {
-			t.Errorf("shard %d had another owner %v before the loss was known", i, f.lost[i].Sub(f.replaced[i]))
+		if owner == 'a' && !f.lostAt[i].Before(f.startedAt[i]) {
+			t.Errorf("shard %d had a new owner %v before the loss was detected", i, f.lostAt[i].Sub(f.startedAt[i]))
 		}
 	}
 	f.mu.Unlock()
 	link.Resume()
-	f.shows("ab")
+	f.waitForBalance("ab")
 }
 
-// testPartitionExpire ends the session of a member, which comes back and gets what it
-// had; nothing of others moves.
-func testPartitionExpire(t *testing.T, w *world) {
+// testPartitionExpire checks that a member whose session expires rejoins and regains its shards, and that no other
+// shard moves.
+func testPartitionExpire(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	a := f.join(w.client(t, Options{}), "a")
-	f.shows("a")
-	b := f.join(w.client(t, Options{}), "b")
-	owners := f.shows("ab")
+	a := f.join(env.client(t, Options{}), "a")
+	f.waitForBalance("a")
+	b := f.join(env.client(t, Options{}), "b")
+	owners := f.waitForBalance("ab")
 	tokens := f.tokens()
-	f.kill("b")
-	told := make(chan error, 100)
+	f.allowOverlap("b")
+	reported := make(chan error, 100)
 	f.mu.Lock()
-	b.onError = func(err error) { told <- err }
+	b.onError = func(err error) { reported <- err }
 	f.mu.Unlock()
 	old := b.client.SessionID()
-	w.server.Expire(t, old)
-	eventually(t, "the member to be told", func() bool { return len(told) > 0 })
+	env.server.Expire(t, old)
+	eventually(t, "OnError to be called", func() bool { return len(reported) > 0 })
 	var lost *recipes.LostError
-	require.ErrorAs(t, <-told, &lost)
-	require.NotEqual(t, recipes.LostBroken, lost.Reason, "nobody broke it")
+	require.ErrorAs(t, <-reported, &lost)
+	require.NotEqual(t, recipes.LostBroken, lost.Reason, "an expiry is not reported as a break")
 	eventually(t, "a new session", func() bool { return b.client.SessionID() != "" && b.client.SessionID() != old })
-	f.becomes(owners)
+	f.waitForOwners(owners)
 	for i, token := range f.tokens() {
 		if owners[i] == 'a' {
-			require.Equal(t, tokens[i], token, "shard %d stayed", i)
+			require.Equal(t, tokens[i], token, "shard %d must not move", i)
 		}
 	}
 	require.Zero(t, f.count(func() int { return a.errs }))
 }
 
-// tokens are the latest tokens of the shards.
+// tokens returns the latest fencing token of each shard.
 func (f *fleet) tokens() []uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	tokens := make([]uint64, shardCount)
 	for i := range tokens {
-		tokens[i] = f.last[i]
+		tokens[i] = f.lastToken[i]
 	}
 	return tokens
 }
 
-// testPartitionStandBy has two members of one name: the second gets what the first
-// had, and nothing else moves.
-func testPartitionStandBy(t *testing.T, w *world) {
+// testPartitionStandBy runs two members with the same name. When the first stops, the second must take over exactly
+// its shards.
+func testPartitionStandBy(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	f.join(w.client(t, Options{}), "b")
-	f.shows("b")
-	first := f.join(w.client(t, Options{}), "a")
-	owners := f.shows("ab")
-	second := w.client(t, Options{})
+	f.join(env.client(t, Options{}), "b")
+	f.waitForBalance("b")
+	first := f.join(env.client(t, Options{}), "a")
+	owners := f.waitForBalance("ab")
+	second := env.client(t, Options{})
 	f.join(second, "a")
-	begun := f.begun()
-	observer := partition(t, w.client(t, Options{}), nil)
-	eventually(t, "the second to be a member", func() bool {
-		objects, err := second.Objects(within(t), recipes.Filter{})
+	starts := f.startCount()
+	observer := partition(t, env.client(t, Options{}), nil)
+	eventually(t, "the standby to join", func() bool {
+		objects, err := second.Objects(testContext(t), recipes.Filter{})
 		require.NoError(t, err)
 		return slices.ContainsFunc(objects, func(o recipes.Object) bool {
 			return slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Session == second.SessionID() })
 		})
 	})
 	first.stop(t)
-	f.becomes(owners)
-	require.Equal(t, begun+shardCount/2, f.begun())
+	f.waitForOwners(owners)
+	require.Equal(t, starts+shardCount/2, f.startCount())
 	list, err := observer.Owners(context.Background())
 	require.NoError(t, err)
 	for _, o := range list {
@@ -290,17 +288,18 @@ func testPartitionStandBy(t *testing.T, w *world) {
 	}
 }
 
-// testPartitionWork has work that fails, that ends, and that is told to stop.
-func testPartitionWork(t *testing.T, w *world) {
+// testPartitionWork checks work that fails (shard 3), returns early (shard 4), or fails after it is canceled (shard
+// 5).
+func testPartitionWork(t *testing.T, env *testEnv) {
 	failure := errors.New("work failed")
 	var mu sync.Mutex
-	calls, told := map[int]int{}, []error{}
-	p := partition(t, w.client(t, Options{}), &recipes.PartitionOptions{
+	calls, reported := map[int]int{}, []error{}
+	p := partition(t, env.client(t, Options{}), &recipes.PartitionOptions{
 		Settle: 1,
 		OnError: func(err error) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, err)
+			reported = append(reported, err)
 		},
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
@@ -313,7 +312,7 @@ func testPartitionWork(t *testing.T, w *world) {
 			i := shard.Index()
 			calls[i]++
 			if i == 3 && calls[i] > 1 && tokens[i] != shard.Token() {
-				t.Error("work that failed goes on under the same token")
+				t.Error("failed work must be retried with the same fencing token")
 			}
 			tokens[i] = shard.Token()
 			if shard.Deadline().Before(time.Now()) {
@@ -342,20 +341,20 @@ func testPartitionWork(t *testing.T, w *world) {
 		defer mu.Unlock()
 		return calls[3] == 3 && len(calls) == shardCount
 	})
-	observer := partition(t, w.client(t, Options{}), nil)
+	observer := partition(t, env.client(t, Options{}), nil)
 	list, err := observer.Owners(context.Background())
 	require.NoError(t, err)
 	for _, o := range list {
 		require.NotZero(t, o.Token, "shard %d is kept", o.Shard)
-		require.Len(t, o.Member, 26, "a name of its own")
+		require.Len(t, o.Member, 26, "the member name is generated")
 	}
 	cancel(errStopping)
 	require.ErrorIs(t, <-done, errStopping)
-	require.Len(t, told, 3, "two failures, and one while stopping: %v", told)
-	for _, err := range told {
+	require.Len(t, reported, 3, "two failures, and one while stopping: %v", reported)
+	for _, err := range reported {
 		require.ErrorIs(t, err, failure)
 	}
-	require.ErrorContains(t, told[2], "shard 5")
+	require.ErrorContains(t, reported[2], "shard 5")
 	for i, n := range calls {
 		require.Equal(t, map[bool]int{true: 3, false: 1}[i == 3], n, "calls for shard %d", i)
 	}

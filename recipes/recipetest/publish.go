@@ -12,22 +12,22 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func testPublish(t *testing.T, w *world) {
+func testPublish(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c, observer := w.client(t, Options{Label: "a"}), w.client(t, Options{})
+	c, observer := env.client(t, Options{Label: "a"}), env.client(t, Options{})
 	m, err := c.RWMutex("shown", &recipes.MutexOptions{Kind: "leader", Publish: map[string]int{"n": 0}})
 	require.NoError(t, err)
 	hold := wlock(t, m)
-	shows := func(want string) {
+	requirePublished := func(want string) {
 		t.Helper()
-		queue := w.queue(t, observer, "shown")
+		queue := env.entries(t, observer, "shown")
 		require.Len(t, queue, 1)
 		require.Equal(t, want, string(queue[0].Published))
 		require.EqualValues(t, "leader", queue[0].Kind)
 		require.Equal(t, "a", queue[0].Owner.Label)
 	}
-	shows(`{"n":0}`)
-	since := w.queue(t, observer, "shown")[0].Since
+	requirePublished(`{"n":0}`)
+	since := env.entries(t, observer, "shown")[0].Since
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
 	seen, synced := "", false
@@ -44,12 +44,12 @@ func testPublish(t *testing.T, w *world) {
 	}
 	require.Equal(t, `"text"`, seen)
 	require.NoError(t, m.Downgrade(ctx, hold))
-	shows(`"text"`)
-	require.True(t, w.queue(t, observer, "shown")[0].Shared)
+	requirePublished(`"text"`)
+	require.True(t, env.entries(t, observer, "shown")[0].Shared)
 	require.NoError(t, hold.Publish(ctx, nil))
-	shows("")
-	require.True(t, w.queue(t, observer, "shown")[0].Shared)
-	require.Equal(t, since, w.queue(t, observer, "shown")[0].Since)
+	requirePublished("")
+	require.True(t, env.entries(t, observer, "shown")[0].Shared)
+	require.Equal(t, since, env.entries(t, observer, "shown")[0].Since)
 
 	for _, bad := range []any{func() {}, strings.Repeat("x", 65<<10)} {
 		require.ErrorIs(t, hold.Publish(ctx, bad), recipes.ErrInvalid)
@@ -62,34 +62,34 @@ func testPublish(t *testing.T, w *world) {
 	require.ErrorIs(t, hold.Publish(ctx, 1), recipes.ErrLost)
 }
 
-// testPublishLostReply loses replies: each value is there when Publish returns.
-func testPublishLostReply(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c, observer := w.client(t, Options{Link: link}), w.client(t, Options{})
+// testPublishLostReply checks that a value is stored when Publish returns, even if a reply was lost.
+func testPublishLostReply(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c, observer := env.client(t, Options{Link: link}), env.client(t, Options{})
 	hold := lock(t, mutex(t, c, "shown"))
-	for i := range rounds {
+	for i := range faultRounds {
 		link.LoseReply()
 		require.NoError(t, hold.Publish(context.Background(), i))
-		require.JSONEq(t, fmt.Sprint(i), string(w.queue(t, observer, "shown")[0].Published))
+		require.JSONEq(t, fmt.Sprint(i), string(env.entries(t, observer, "shown")[0].Published))
 	}
 	unlock(t, hold)
 }
 
-func testPublishAfterLoss(t *testing.T, w *world) {
+func testPublishAfterLoss(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "shown"))
-	next := lockAside(ctx, mutex(t, b, "shown"))
-	w.queued(t, b, "shown", 2)
-	w.server.Remove(t, w.root, "shown")
+	next := lockAsync(ctx, mutex(t, b, "shown"))
+	env.waitForEntries(t, b, "shown", 2)
+	env.server.Remove(t, env.root, "shown")
 	require.NoError(t, next.Wait(t).Err)
 	require.ErrorIs(t, hold.Publish(ctx, "late"), recipes.ErrLost)
-	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost, "it knows now")
-	queue := w.queue(t, b, "shown")
-	require.Len(t, queue, 1, "nothing came back")
+	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost, "Publish detected the loss")
+	queue := env.entries(t, b, "shown")
+	require.Len(t, queue, 1, "Publish did not recreate the entry")
 	require.Equal(t, json.RawMessage(nil), queue[0].Published)
 	unlock(t, next.Hold)
-	w.server.Expire(t, a.SessionID())
+	env.server.Expire(t, a.SessionID())
 	require.ErrorIs(t, hold.Publish(ctx, "late"), recipes.ErrLost)
 	require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
 }

@@ -22,21 +22,34 @@ func workQueue[T any](t testing.TB, c *recipes.Client, opts *recipes.QueueOption
 
 func put[T any](t testing.TB, q *recipes.Queue[T], value T, opts *recipes.PutOptions) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	id, err := q.Put(ctx, value, opts)
 	require.NoError(t, err)
 	return id
 }
 
-// take takes, and fails the test if that takes too long.
+// take returns the next item, and fails the test on a timeout.
 func take[T any](t testing.TB, q *recipes.Queue[T]) *recipes.Item[T] {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	item, err := q.Take(ctx)
 	require.NoError(t, err)
 	return item
+}
+
+// takeAsync calls Take in the background. On an error, it fails the test and sends nil.
+func takeAsync[T any](t testing.TB, q *recipes.Queue[T]) <-chan *recipes.Item[T] {
+	taken := make(chan *recipes.Item[T], 1)
+	go func() {
+		item, err := q.Take(context.Background())
+		if err != nil {
+			t.Error(err)
+		}
+		taken <- item
+	}()
+	return taken
 }
 
 func ack[T any](t testing.TB, item *recipes.Item[T]) {
@@ -44,16 +57,16 @@ func ack[T any](t testing.TB, item *recipes.Item[T]) {
 	require.NoError(t, item.Ack(context.Background()))
 }
 
-func length[T any](t testing.TB, q *recipes.Queue[T]) int {
+func queueLen[T any](t testing.TB, q *recipes.Queue[T]) int {
 	t.Helper()
 	n, err := q.Len(context.Background())
 	require.NoError(t, err)
 	return n
 }
 
-// testQueueWorkers has several workers in two clients: each item goes to one of
-// them at a time, and is acknowledged once. Some are returned.
-func testQueueWorkers(t *testing.T, w *world) {
+// testQueueWorkers checks that each item has one worker at a time and is acknowledged once, even if it is returned
+// first.
+func testQueueWorkers(t *testing.T, env *testEnv) {
 	const items, workers = 12, 3
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -62,11 +75,11 @@ func testQueueWorkers(t *testing.T, w *world) {
 	work := func(item *recipes.Item[int]) {
 		mu.Lock()
 		if busy[item.Value] {
-			t.Errorf("item %d is worked on twice", item.Value)
+			t.Errorf("item %d has two workers", item.Value)
 		}
 		busy[item.Value] = true
 		mu.Unlock()
-		time.Sleep(rand.N(2 * time.Millisecond)) // so that workers meet
+		time.Sleep(rand.N(2 * time.Millisecond)) // lets the workers overlap
 		mu.Lock()
 		defer mu.Unlock()
 		busy[item.Value] = false
@@ -77,7 +90,7 @@ func testQueueWorkers(t *testing.T, w *world) {
 	}
 	var wg sync.WaitGroup
 	for range 2 {
-		q := workQueue[int](t, w.client(t, Options{}), nil)
+		q := workQueue[int](t, env.client(t, Options{}), nil)
 		for range workers {
 			wg.Go(func() {
 				for {
@@ -98,11 +111,11 @@ func testQueueWorkers(t *testing.T, w *world) {
 			})
 		}
 	}
-	q := workQueue[int](t, w.client(t, Options{}), nil)
+	q := workQueue[int](t, env.client(t, Options{}), nil)
 	for i := range items {
 		put(t, q, i, nil)
 	}
-	eventually(t, "an empty queue", func() bool { return length(t, q) == 0 })
+	eventually(t, "an empty queue", func() bool { return queueLen(t, q) == 0 })
 	cancel()
 	wg.Wait()
 	require.Len(t, acked, items)
@@ -114,9 +127,9 @@ func testQueueWorkers(t *testing.T, w *world) {
 	require.Empty(t, dead)
 }
 
-func testQueueOrder(t *testing.T, w *world) {
+func testQueueOrder(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a := w.client(t, Options{Label: "a"})
+	a := env.client(t, Options{Label: "a"})
 	q := workQueue[string](t, a, nil)
 	other, err := recipes.NewQueue[string](a, "work/other", nil)
 	require.NoError(t, err)
@@ -127,9 +140,9 @@ func testQueueOrder(t *testing.T, w *world) {
 	put(t, q, "low", &recipes.PutOptions{Priority: -1})
 	urgent := put(t, q, "urgent", &recipes.PutOptions{Priority: 5, ID: "u/1"})
 	require.Equal(t, "u/1", urgent)
-	require.Equal(t, urgent, put(t, q, "the same", &recipes.PutOptions{ID: urgent}), "an ID is there once")
+	require.Equal(t, urgent, put(t, q, "the same", &recipes.PutOptions{ID: urgent}), "Put ignores a duplicate ID")
 
-	b := workQueue[string](t, w.client(t, Options{Label: "b"}), nil)
+	b := workQueue[string](t, env.client(t, Options{Label: "b"}), nil)
 	item := take(t, b)
 	require.Equal(t, "urgent", item.Value)
 	require.Equal(t, urgent, item.ID())
@@ -152,34 +165,34 @@ func testQueueOrder(t *testing.T, w *world) {
 	require.NoError(t, first.Return(ctx, 0))
 	list, err = q.List(ctx)
 	require.NoError(t, err)
-	require.Zero(t, list[1].Due, "without a delay, no clock decides when it is due")
-	require.NoError(t, first.Ack(ctx), "does nothing after Return")
+	require.Zero(t, list[1].Due, "an item that is returned without a delay has no due time")
+	require.NoError(t, first.Ack(ctx), "Ack does nothing after Return")
 	require.Error(t, first.Context().Err())
-	again := take(t, workQueue[string](t, a, nil)) // with a view as of now
-	require.Equal(t, "first", again.Value, "what is returned keeps its place")
+	again := take(t, workQueue[string](t, a, nil)) // a new Queue reads the current state
+	require.Equal(t, "first", again.Value, "a returned item keeps its position")
 	require.Equal(t, 2, again.Attempt())
 	require.Greater(t, again.Token(), first.Token())
 	ack(t, again)
 	ack(t, item)
-	b = workQueue[string](t, w.client(t, Options{}), nil) // which has not seen others at work
+	b = workQueue[string](t, env.client(t, Options{}), nil) // a new Queue has no stale view of the claims
 	for _, value := range []string{"second", "third", "low"} {
 		next := take(t, b)
 		require.Equal(t, value, next.Value)
 		ack(t, next)
 		ack(t, next)
 	}
-	require.Zero(t, length(t, q))
-	require.Equal(t, 1, length(t, other))
+	require.Zero(t, queueLen(t, q))
+	require.Equal(t, 1, queueLen(t, other))
 }
 
-func testQueueDelay(t *testing.T, w *world) {
+func testQueueDelay(t *testing.T, env *testEnv) {
 	const delay = 300 * time.Millisecond
-	q := workQueue[string](t, w.client(t, Options{}), nil)
+	q := workQueue[string](t, env.client(t, Options{}), nil)
 	start := time.Now()
 	put(t, q, "later", &recipes.PutOptions{Delay: delay, Priority: 1})
 	put(t, q, "now", nil)
 	item := take(t, q)
-	if item.Value == "later" { // on a machine that is slow enough
+	if item.Value == "later" { // possible on a slow machine
 		require.GreaterOrEqual(t, time.Since(start), delay)
 	}
 	ack(t, item)
@@ -193,21 +206,14 @@ func testQueueDelay(t *testing.T, w *world) {
 	ack(t, item)
 }
 
-func testQueueWorkerDies(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testQueueWorkerDies(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
 	id := put(t, qa, "hard", nil)
 	item := take(t, qa)
-	next := make(chan *recipes.Item[string], 1)
-	go func() {
-		item, err := qb.Take(context.Background())
-		if err != nil {
-			t.Error(err)
-		}
-		next <- item
-	}()
-	w.server.Expire(t, a.SessionID())
-	await(t, item.Context().Done(), "the worker to learn that its session is over")
+	next := takeAsync(t, qb)
+	env.server.Expire(t, a.SessionID())
+	await(t, item.Context().Done(), "the worker to detect the session expiry")
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(item.Context()), &lost)
 	require.Equal(t, recipes.LostSession, lost.Reason)
@@ -221,16 +227,16 @@ func testQueueWorkerDies(t *testing.T, w *world) {
 	require.NoError(t, again.Context().Err())
 	require.True(t, again.Deadline().After(time.Now()))
 	ack(t, again)
-	require.Zero(t, length(t, qb))
+	require.Zero(t, queueLen(t, qb))
 }
 
-func testQueueDeadLetters(t *testing.T, w *world) {
+func testQueueDeadLetters(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c, observer := w.client(t, Options{}), w.client(t, Options{})
+	c, observer := env.client(t, Options{}), env.client(t, Options{})
 	opts := &recipes.QueueOptions{MaxAttempts: 2}
-	// A new queue has a view as of now, so that items come in order for sure.
+	// Each take uses a new Queue, which reads the current state and so delivers items strictly in order.
 	take := func() *recipes.Item[int] { return take(t, workQueue[int](t, c, opts)) }
-	q, seen := workQueue[int](t, c, opts), workQueue[int](t, observer, opts)
+	q, observed := workQueue[int](t, c, opts), workQueue[int](t, observer, opts)
 	returned, died := put(t, q, 1, nil), put(t, q, 2, nil)
 	_, err := workQueue[string](t, c, nil).Put(ctx, "not a number", &recipes.PutOptions{ID: "text"})
 	require.NoError(t, err)
@@ -247,26 +253,26 @@ func testQueueDeadLetters(t *testing.T, w *world) {
 	for range 2 {
 		item := take()
 		require.Equal(t, died, item.ID())
-		w.server.Expire(t, c.SessionID())
-		await(t, item.Context().Done(), "the worker to learn of it")
+		env.server.Expire(t, c.SessionID())
+		await(t, item.Context().Done(), "the worker to detect the session expiry")
 	}
 	item := take()
 	require.Equal(t, fine, item.ID())
 	ack(t, item)
-	require.Zero(t, length(t, seen))
-	dead, err := seen.DeadLetters(ctx)
+	require.Zero(t, queueLen(t, observed))
+	dead, err := observed.DeadLetters(ctx)
 	require.NoError(t, err)
 	require.Len(t, dead, 4)
-	worst := dead[0]
-	require.Equal(t, failed, worst.ID)
-	requireFailures(t, c.Owner(), worst)
-	one, err := seen.Item(ctx, failed)
+	letter := dead[0]
+	require.Equal(t, failed, letter.ID)
+	requireFailures(t, c.Owner(), letter)
+	one, err := observed.Item(ctx, failed)
 	require.NoError(t, err)
-	require.Equal(t, worst, one)
+	require.Equal(t, letter, one)
 	require.Equal(t, "attempt 2 failed", one.WithoutError().Dead)
 	require.Empty(t, one.WithoutError().LastError)
-	require.NoError(t, seen.Remove(ctx, failed))
-	_, err = seen.Item(ctx, failed)
+	require.NoError(t, observed.Remove(ctx, failed))
+	_, err = observed.Item(ctx, failed)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	dead = dead[1:]
 	require.Equal(t, returned, dead[0].ID)
@@ -275,52 +281,52 @@ func testQueueDeadLetters(t *testing.T, w *world) {
 	require.Contains(t, dead[2].Dead, "cannot be decoded as int")
 	require.JSONEq(t, `"not a number"`, string(dead[2].Raw))
 
-	require.NoError(t, seen.Remove(ctx, "text"))
-	require.ErrorIs(t, seen.Remove(ctx, "text"), recipes.ErrConflict)
-	require.NoError(t, seen.Revive(ctx, died))
-	require.ErrorIs(t, seen.Revive(ctx, died), recipes.ErrConflict)
+	require.NoError(t, observed.Remove(ctx, "text"))
+	require.ErrorIs(t, observed.Remove(ctx, "text"), recipes.ErrConflict)
+	require.NoError(t, observed.Revive(ctx, died))
+	require.ErrorIs(t, observed.Revive(ctx, died), recipes.ErrConflict)
 	item = take()
 	require.Equal(t, died, item.ID())
 	require.Equal(t, 1, item.Attempt())
 	ack(t, item)
 }
 
-// requireFailures looks at a dead letter whose worker has said twice why.
-func requireFailures(t *testing.T, by recipes.Owner, worst recipes.QueuedItem[int]) {
+// requireFailures checks the two failures that are recorded in a dead letter.
+func requireFailures(t *testing.T, by recipes.Owner, letter recipes.QueuedItem[int]) {
 	t.Helper()
-	require.Equal(t, "attempt 2 failed: exit code 4", worst.Dead)
-	require.Equal(t, "exit code 4", worst.LastError)
-	require.Len(t, worst.Failures, 2)
-	require.Equal(t, 1, worst.Failures[0].Attempt)
-	require.Equal(t, by, worst.Failures[0].By)
-	require.Equal(t, "exit code 3", worst.Failures[0].Error)
-	require.Equal(t, strings.Repeat("é", 1019)+"?no space\n", worst.Failures[0].Output)
+	require.Equal(t, "attempt 2 failed: exit code 4", letter.Dead)
+	require.Equal(t, "exit code 4", letter.LastError)
+	require.Len(t, letter.Failures, 2)
+	require.Equal(t, 1, letter.Failures[0].Attempt)
+	require.Equal(t, by, letter.Failures[0].By)
+	require.Equal(t, "exit code 3", letter.Failures[0].Error)
+	require.Equal(t, strings.Repeat("é", 1019)+"?no space\n", letter.Failures[0].Output)
 }
 
-// testQueueRelease has workers stop more often than an item may fail.
-func testQueueRelease(t *testing.T, w *world) {
+// testQueueRelease checks that Release does not use up an attempt.
+func testQueueRelease(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	q := workQueue[string](t, w.client(t, Options{}), &recipes.QueueOptions{MaxAttempts: 2})
+	q := workQueue[string](t, env.client(t, Options{}), &recipes.QueueOptions{MaxAttempts: 2})
 	id := put(t, q, "<a> & b", nil)
 	for range 5 {
 		item := take(t, q)
 		require.Equal(t, 1, item.Attempt())
 		require.NoError(t, item.Release(ctx))
-		require.NoError(t, item.Ack(ctx), "it is settled")
+		require.NoError(t, item.Ack(ctx), "Ack does nothing after Release")
 	}
 	item := take(t, q)
-	require.ErrorIs(t, q.Remove(ctx, id), recipes.ErrConflict, "someone works on it")
+	require.ErrorIs(t, q.Remove(ctx, id), recipes.ErrConflict, "a claimed item cannot be removed")
 	require.NoError(t, item.Release(ctx))
 	items, err := q.List(ctx)
 	require.NoError(t, err)
 	require.Len(t, items, 1)
 	require.Equal(t, `"<a> & b"`, string(items[0].Raw))
-	require.NoError(t, q.Remove(ctx, id), "it waits")
-	require.Zero(t, length(t, q))
+	require.NoError(t, q.Remove(ctx, id), "an unclaimed item can be removed")
+	require.Zero(t, queueLen(t, q))
 }
 
-func testQueueCancel(t *testing.T, w *world) {
-	q := workQueue[int](t, w.client(t, Options{}), nil)
+func testQueueCancel(t *testing.T, env *testEnv) {
+	q := workQueue[int](t, env.client(t, Options{}), nil)
 	ctx, cancel := context.WithCancel(context.Background())
 	results := make(chan error, 3)
 	for range 3 {
@@ -339,34 +345,27 @@ func testQueueCancel(t *testing.T, w *world) {
 	ack(t, take(t, q))
 }
 
-// testQueueTakeOutlivesSession ends the session of a worker that waits.
-func testQueueTakeOutlivesSession(t *testing.T, w *world) {
-	c, other := w.client(t, Options{}), w.client(t, Options{})
+// testQueueTakeOutlivesSession checks that a waiting Take survives the expiry of its session.
+func testQueueTakeOutlivesSession(t *testing.T, env *testEnv) {
+	c, other := env.client(t, Options{}), env.client(t, Options{})
 	q := workQueue[int](t, c, nil)
-	done := make(chan *recipes.Item[int], 1)
-	go func() {
-		item, err := q.Take(context.Background())
-		if err != nil {
-			t.Error(err)
-		}
-		done <- item
-	}()
+	done := takeAsync(t, q)
 	eventually(t, "a session", func() bool { return c.SessionID() != "" })
-	w.server.Expire(t, c.SessionID())
+	env.server.Expire(t, c.SessionID())
 	put(t, workQueue[int](t, other, nil), 7, nil)
 	select {
 	case item := <-done:
 		require.Equal(t, 7, item.Value)
 		ack(t, item)
-	case <-time.After(patience):
-		t.Fatal("Take did not go on with a new session")
+	case <-time.After(waitTimeout):
+		t.Fatal("Take did not continue with a new session")
 	}
 }
 
-// testQueueClose closes a client that has an item and waits for another.
-func testQueueClose(t *testing.T, w *world) {
-	c := w.server.Open(t, Options{Root: w.root, TTL: calmTTL})
-	q, other := workQueue[int](t, c, nil), workQueue[int](t, w.client(t, Options{}), nil)
+// testQueueClose closes a client that has claimed one item and is waiting for another.
+func testQueueClose(t *testing.T, env *testEnv) {
+	c := env.server.Open(t, Options{Root: env.root, TTL: longTTL})
+	q, other := workQueue[int](t, c, nil), workQueue[int](t, env.client(t, Options{}), nil)
 	id := put(t, q, 1, nil)
 	item := take(t, q)
 	waiting := make(chan error, 1)
@@ -384,12 +383,12 @@ func testQueueClose(t *testing.T, w *world) {
 	require.Equal(t, id, again.ID())
 	require.Equal(t, 2, again.Attempt())
 	ack(t, again)
-	require.Zero(t, length(t, other))
+	require.Zero(t, queueLen(t, other))
 }
 
-func testQueueInvalid(t *testing.T, w *world) {
+func testQueueInvalid(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	for _, name := range []string{"", "a\nb", strings.Repeat("x", 448)} {
 		_, err := recipes.NewQueue[int](c, name, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%q", name)
@@ -413,18 +412,18 @@ func testQueueInvalid(t *testing.T, w *world) {
 	ack(t, item)
 }
 
-// testCostOfQueue has ten workers wait for one item: one of them runs for it.
-func testCostOfQueue(t *testing.T, w *world) {
+// testCostOfQueue checks that a new item wakes only one of ten idle workers.
+func testCostOfQueue(t *testing.T, env *testEnv) {
 	const workers = 10
 	ctx, cancel := context.WithCancel(context.Background())
 	got := make(chan *recipes.Item[int], workers)
 	var wg sync.WaitGroup
-	clients := []*recipes.Client{w.client(t, Options{TTL: countTTL}), w.client(t, Options{TTL: countTTL})}
-	putter := workQueue[int](t, clients[0], nil)
-	put(t, putter, 0, nil)
-	ack(t, take(t, putter)) // makes what stays
-	w.settle(t)
-	before := w.server.Cost(t)
+	clients := []*recipes.Client{env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
+	producer := workQueue[int](t, clients[0], nil)
+	put(t, producer, 0, nil)
+	ack(t, take(t, producer)) // creates any persistent nodes
+	env.waitForIdle(t)
+	before := env.server.Cost(t)
 	for i := range workers {
 		q := workQueue[int](t, clients[i%2], nil)
 		wg.Go(func() {
@@ -433,18 +432,19 @@ func testCostOfQueue(t *testing.T, w *world) {
 			}
 		})
 	}
-	w.committed(t, before, workers) // all are in line
-	w.settle(t)
-	before = w.server.Cost(t)
-	put(t, putter, 1, nil)
+	env.waitForCommits(t, before, workers) // all workers are waiting
+	env.waitForIdle(t)
+	before = env.server.Cost(t)
+	put(t, producer, 1, nil)
 	item := <-got
-	w.settle(t)
-	taken := w.server.Cost(t).Sub(before)
+	env.waitForIdle(t)
+	taken := env.server.Cost(t).Sub(before)
 	ack(t, item)
-	w.settle(t)
-	all := w.server.Cost(t).Sub(before)
+	env.waitForIdle(t)
+	all := env.server.Cost(t).Sub(before)
 	t.Logf("put and take among %d workers: %+v; with ack: %+v", workers, taken, all)
-	// The item, its claim, its attempt, out of the line; and the nodes for entries.
+	// Four commits put the item, claim it, count the attempt and release the dispatch lock. Up to four more create
+	// parent nodes.
 	require.LessOrEqual(t, taken.Commits, 4+4, "commits")
 	require.Equal(t, 2, all.Commits-taken.Commits, "commits of Ack")
 	require.LessOrEqual(t, all.Reads, 60, "reads")

@@ -10,36 +10,35 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testQueueAckAfterLoss acknowledges while the worker does not know yet that
-// another has the item.
-func testQueueAckAfterLoss(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{Link: link, TTL: spareTTL}), w.client(t, Options{})
+// testQueueAckAfterLoss checks that Ack fails for a worker that has not yet detected that its item was redelivered.
+func testQueueAckAfterLoss(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{Link: link, TTL: mediumTTL}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
 	put(t, qb, "hard", nil)
 	item := take(t, qa)
 	id := a.SessionID()
 	link.StallBoth()
-	w.server.Expire(t, id)
+	env.server.Expire(t, id)
 	again := take(t, qb)
-	require.ErrorIs(t, item.Ack(item.Context()), recipes.ErrLost, "the service does not answer, and the claim is lost meanwhile")
+	require.ErrorIs(t, item.Ack(item.Context()), recipes.ErrLost, "the claim is lost while the server is unreachable")
 	result := make(chan error, 1)
 	go func() { result <- item.Ack(context.Background()) }()
 	link.Resume()
 	require.ErrorIs(t, <-result, recipes.ErrLost)
 	list, err := qb.List(context.Background())
 	require.NoError(t, err)
-	require.Len(t, list, 1, "the late worker touched nothing")
+	require.Len(t, list, 1, "the late Ack changed nothing")
 	require.NotNil(t, list[0].Worker)
 	ack(t, again)
-	require.Zero(t, length(t, qb))
+	require.Zero(t, queueLen(t, qb))
 }
 
-// testQueueAckAfterAnothersAck acknowledges an item that another has acknowledged meanwhile,
-// by a request that may have been carried out or not.
-func testQueueAckAfterAnothersAck(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{Link: link, TTL: spareTTL}), w.client(t, Options{})
+// testQueueAckAfterAnothersAck checks that a worker whose Ack has an unknown outcome does not mistake another
+// worker's Ack for its own.
+func testQueueAckAfterAnothersAck(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{Link: link, TTL: mediumTTL}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
 	put(t, qb, "hard", nil)
 	item := take(t, qa)
@@ -48,40 +47,39 @@ func testQueueAckAfterAnothersAck(t *testing.T, w *world) {
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, item.Ack(ctx), recipes.ErrUnavailable)
-	w.server.Expire(t, id)
+	env.server.Expire(t, id)
 	ack(t, take(t, qb))
 	await(t, item.Context().Done(), "the claim to be lost")
 	link.Cut()
 	link.Resume()
-	require.ErrorIs(t, item.Ack(within(t)), recipes.ErrLost)
-	require.Zero(t, length(t, qb))
+	require.ErrorIs(t, item.Ack(testContext(t)), recipes.ErrLost)
+	require.Zero(t, queueLen(t, qb))
 }
 
-// testQueueLostReply loses the replies to every kind of call.
-func testQueueLostReply(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	q, observer := workQueue[int](t, w.client(t, Options{Link: link}), nil), workQueue[int](t, w.client(t, Options{}), nil)
+// testQueueLostReply loses a reply to each of Put, Take and Ack.
+func testQueueLostReply(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	q, observer := workQueue[int](t, env.client(t, Options{Link: link}), nil), workQueue[int](t, env.client(t, Options{}), nil)
 	put(t, q, -1, nil)
-	ack(t, take(t, q))          // opens the session
-	for i := range rounds / 3 { // of three losses each
+	ack(t, take(t, q))               // opens the session
+	for i := range faultRounds / 3 { // each iteration loses three replies
 		link.LoseReply()
 		put(t, q, i, nil)
-		require.Equal(t, 1, length(t, observer), "one item")
+		require.Equal(t, 1, queueLen(t, observer), "the retry does not duplicate the item")
 		link.LoseReply()
 		item := take(t, q)
 		require.Equal(t, i, item.Value)
 		require.Equal(t, 1, item.Attempt())
 		link.LoseReply()
 		ack(t, item)
-		require.Zero(t, length(t, observer))
+		require.Zero(t, queueLen(t, observer))
 	}
 }
 
-// testQueueSettlesInTheBackground has the service answer when the worker does not wait for it
-// any more: what it said of its items becomes so all the same.
-func testQueueSettlesInTheBackground(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	q, other := workQueue[int](t, w.client(t, Options{Link: link, TTL: spareTTL}), nil), workQueue[int](t, w.client(t, Options{}), nil)
+// testQueueSettlesInTheBackground checks that Ack and Return take effect even after their caller has timed out.
+func testQueueSettlesInTheBackground(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	q, other := workQueue[int](t, env.client(t, Options{Link: link, TTL: mediumTTL}), nil), workQueue[int](t, env.client(t, Options{}), nil)
 	put(t, other, 1, nil)
 	put(t, other, 2, nil)
 	done, returned := take(t, q), take(t, q)
@@ -92,35 +90,28 @@ func testQueueSettlesInTheBackground(t *testing.T, w *world) {
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	}
-	require.NoError(t, done.Context().Err(), "it may not be so yet")
+	require.NoError(t, done.Context().Err(), "the claim lasts until the store confirms the Ack")
 	link.Resume()
 	again := take(t, other)
 	require.Equal(t, returned.ID(), again.ID())
 	require.Equal(t, 2, again.Attempt())
 	ack(t, again)
 	await(t, done.Context().Done(), "the other item to be acknowledged")
-	require.NoError(t, done.Ack(within(t)))
-	require.NoError(t, returned.Return(within(t), time.Hour))
-	require.Zero(t, length(t, other))
+	require.NoError(t, done.Ack(testContext(t)))
+	require.NoError(t, returned.Return(testContext(t), time.Hour))
+	require.Zero(t, queueLen(t, other))
 }
 
-// testQueueCut breaks the connection of the worker that waits, and puts meanwhile.
-func testQueueCut(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c := w.client(t, Options{Link: link})
-	q, putter := workQueue[int](t, c, nil), workQueue[int](t, w.client(t, Options{}), nil)
+// testQueueCut checks that a waiting worker receives an item that is put just after its connection breaks.
+func testQueueCut(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c := env.client(t, Options{Link: link})
+	q, producer := workQueue[int](t, c, nil), workQueue[int](t, env.client(t, Options{}), nil)
 	for i := range 3 {
-		done := make(chan *recipes.Item[int], 1)
-		go func() {
-			item, err := q.Take(context.Background())
-			if err != nil {
-				t.Error(err)
-			}
-			done <- item
-		}()
+		done := takeAsync(t, q)
 		eventually(t, "a session", func() bool { return c.SessionID() != "" })
 		link.Cut()
-		put(t, putter, i, nil)
+		put(t, producer, i, nil)
 		item := <-done
 		require.NotNil(t, item)
 		require.Equal(t, i, item.Value)

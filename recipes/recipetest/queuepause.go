@@ -10,11 +10,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// heedsPause waits until the queue hands nothing out, which has items and is paused. A worker that had
-// a watch before may get one more.
-func heedsPause[T any](t testing.TB, q *recipes.Queue[T]) {
+// waitUntilPaused waits until Take times out on a paused queue that has items. A worker with an existing watch can
+// receive an item before it sees the pause.
+func waitUntilPaused[T any](t testing.TB, q *recipes.Queue[T]) {
 	t.Helper()
-	eventually(t, "the pause to be heeded", func() bool {
+	eventually(t, "the pause to take effect", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
 		item, err := q.Take(ctx)
@@ -27,44 +27,37 @@ func heedsPause[T any](t testing.TB, q *recipes.Queue[T]) {
 	})
 }
 
-// testQueuePause pauses a queue that has no items yet, with one worker in line and one that comes later.
-func testQueuePause(t *testing.T, w *world) {
+// testQueuePause pauses an empty queue, and checks that neither a waiting worker nor a later one receives an item.
+func testQueuePause(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
-	g := w.gallery(t)
-	require.NoError(t, qa.Resume(ctx), "it is not paused")
+	obs := env.observe(t)
+	require.NoError(t, qa.Resume(ctx), "resuming a running queue succeeds")
 	require.NoError(t, qa.Pause(ctx, &recipes.PauseOptions{Reason: "new mail server"}))
-	g.shows("queue work: paused by " + a.Owner().String() + " (new mail server); no items")
+	obs.expect("queue work: paused by " + a.Owner().String() + " (new mail server); no items")
 
-	taken := make(chan *recipes.Item[string], 1)
-	go func() {
-		item, err := qb.Take(ctx)
-		if err != nil {
-			t.Error(err)
-		}
-		taken <- item
-	}()
+	taken := takeAsync(t, qb)
 	put(t, qa, "first", nil)
-	heedsPause(t, qa)
-	g.shows("queue work: paused by " + a.Owner().String() + " (new mail server); 1 ready | waiter b")
+	waitUntilPaused(t, qa)
+	obs.expect("queue work: paused by " + a.Owner().String() + " (new mail server); 1 ready | waiter b")
 	pause, err := qb.Paused(ctx)
 	require.NoError(t, err)
 	require.Equal(t, "a", pause.By.Label)
 	require.Zero(t, pause.Until)
-	require.Empty(t, g.object("queue/work").State.(recipes.QueueState).Pause.IgnoredBy)
+	require.Empty(t, obs.object("queue/work").State.(recipes.QueueState).Pause.IgnoredBy)
 
 	require.NoError(t, qb.Resume(ctx))
 	first := <-taken
 	require.NotNil(t, first)
 	require.NoError(t, qa.Pause(ctx, nil))
 	put(t, qb, "second", nil)
-	heedsPause(t, qb)
+	waitUntilPaused(t, qb)
 	require.NoError(t, first.Context().Err())
 	ack(t, first)
 
 	require.ErrorIs(t, qa.Pause(ctx, &recipes.PauseOptions{For: -1}), recipes.ErrInvalid)
-	eventually(t, "the queue to be removed", func() bool { // workers leave the line in the background
+	eventually(t, "the queue to be removed", func() bool { // workers leave the wait queue in the background
 		return a.Remove(ctx, recipes.KindQueue, "work") == nil
 	})
 	pause, err = qb.Paused(ctx)
@@ -74,23 +67,23 @@ func testQueuePause(t *testing.T, w *world) {
 	ack(t, take(t, qb))
 }
 
-// testQueuePauseEnds has a pause end by itself, after it was changed, for a worker that was there when it
-// began and for one that was not.
-func testQueuePauseEnds(t *testing.T, w *world) {
-	const lasts = 300 * time.Millisecond
+// testQueuePauseEnds checks that a shortened pause expires, both for a worker that started before the pause and for
+// one that started during it.
+func testQueuePauseEnds(t *testing.T, env *testEnv) {
+	const duration = 300 * time.Millisecond
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	qa, qb := workQueue[int](t, a, nil), workQueue[int](t, b, nil)
 	put(t, qa, 0, nil)
 	ack(t, take(t, qa))
 	for i, worker := range []*recipes.Queue[int]{qa, qb} {
 		require.NoError(t, qa.Pause(ctx, &recipes.PauseOptions{For: time.Hour}))
 		put(t, qa, i, nil)
-		heedsPause(t, worker)
+		waitUntilPaused(t, worker)
 		start := time.Now()
-		require.NoError(t, qa.Pause(ctx, &recipes.PauseOptions{For: lasts}))
+		require.NoError(t, qa.Pause(ctx, &recipes.PauseOptions{For: duration}))
 		item := take(t, worker)
-		require.GreaterOrEqual(t, time.Since(start), lasts)
+		require.GreaterOrEqual(t, time.Since(start), duration)
 		ack(t, item)
 		pause, err := qa.Paused(ctx)
 		require.NoError(t, err)

@@ -12,10 +12,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// add adds a value, and says what became of it: "added", or with what there was before, such as "not added: taken".
+// add calls Queue.Add and describes the result as "added" or "not added", followed by the state of any existing item,
+// as in "not added: taken".
 func add[T any](t testing.TB, q *recipes.Queue[T], value T, opts recipes.PutOptions) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	result, err := q.Add(ctx, value, &opts)
 	require.NoError(t, err)
@@ -30,31 +31,31 @@ func add[T any](t testing.TB, q *recipes.Queue[T], value T, opts recipes.PutOpti
 	return text
 }
 
-// testQueueSameID puts items under an ID that the queue has, without and with Replace.
-func testQueueSameID(t *testing.T, w *world) {
+// testQueueSameID adds items with an existing ID, with and without Replace.
+func testQueueSameID(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	opts := &recipes.QueueOptions{MaxAttempts: 1}
-	putter, q := workQueue[string](t, w.client(t, Options{}), opts), workQueue[string](t, w.client(t, Options{Label: "b"}), opts)
+	producer, q := workQueue[string](t, env.client(t, Options{}), opts), workQueue[string](t, env.client(t, Options{Label: "b"}), opts)
 	same, replace := recipes.PutOptions{ID: "user-5"}, recipes.PutOptions{ID: "user-5", Replace: true}
 
-	require.Equal(t, "added", add(t, putter, "1", same))
-	put(t, putter, "behind", &recipes.PutOptions{ID: "behind"})
-	require.Equal(t, "not added: ready", add(t, putter, "2", same))
-	require.Equal(t, "added: ready", add(t, putter, "3", replace))
+	require.Equal(t, "added", add(t, producer, "1", same))
+	put(t, producer, "behind", &recipes.PutOptions{ID: "behind"})
+	require.Equal(t, "not added: ready", add(t, producer, "2", same))
+	require.Equal(t, "added: ready", add(t, producer, "3", replace))
 	first := take(t, q)
-	require.Equal(t, "3", first.Value, "it has kept its place")
-	require.Equal(t, "not added: taken", add(t, putter, "4", same))
+	require.Equal(t, "3", first.Value, "a replaced item keeps its position")
+	require.Equal(t, "not added: taken", add(t, producer, "4", same))
 
-	require.Equal(t, "added: taken", add(t, putter, "5", replace))
-	require.Equal(t, "added: taken", add(t, putter, "6", replace))
-	items, err := putter.List(ctx)
+	require.Equal(t, "added: taken", add(t, producer, "5", replace))
+	require.Equal(t, "added: taken", add(t, producer, "6", replace))
+	items, err := producer.List(ctx)
 	require.NoError(t, err)
 	require.Len(t, items, 2)
 	require.Equal(t, "behind", items[0].Value)
 	require.Equal(t, "6", items[1].Value)
 	require.True(t, items[1].Follows)
 	require.Equal(t, "b", items[1].Worker.Label)
-	ack(t, take(t, q)) // the other one
+	ack(t, take(t, q)) // the item "behind"
 	require.NoError(t, first.Context().Err())
 	ack(t, first)
 
@@ -62,34 +63,34 @@ func testQueueSameID(t *testing.T, w *world) {
 	require.Equal(t, "6", next.Value)
 	require.Equal(t, 1, next.Attempt())
 	require.Greater(t, next.Token(), first.Token())
-	require.Equal(t, "added: taken", add(t, putter, "7", replace))
+	require.Equal(t, "added: taken", add(t, producer, "7", replace))
 	require.NoError(t, next.Return(ctx, time.Hour))
 	last := take(t, q)
-	require.Equal(t, "7", last.Value, "what is returned does not come back")
+	require.Equal(t, "7", last.Value, "the replacement supersedes the returned value")
 	require.NoError(t, last.Return(ctx, 0)) // its only attempt
-	require.Equal(t, "not added: dead", add(t, putter, "8", same))
-	require.Equal(t, "added: dead", add(t, putter, "9", replace))
+	require.Equal(t, "not added: dead", add(t, producer, "8", same))
+	require.Equal(t, "added: dead", add(t, producer, "9", replace))
 	ack(t, take(t, q))
-	require.Zero(t, length(t, q))
-	require.Equal(t, "added", add(t, putter, "10", replace))
+	require.Zero(t, queueLen(t, q))
+	require.Equal(t, "added", add(t, producer, "10", replace))
 	ack(t, take(t, q))
 	_, err = q.Add(ctx, "", &recipes.PutOptions{Replace: true})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testQueueLatest replaces an item again and again while workers work on it, and loses some of the replies:
-// what is put last is worked on last.
-func testQueueLatest(t *testing.T, w *world) {
+// testQueueLatest keeps replacing an item while workers process it and some replies are lost. The last value must be
+// processed last.
+func testQueueLatest(t *testing.T, env *testEnv) {
 	const puts = 20
-	link := w.server.Link(t)
-	putters := []*recipes.Queue[int]{workQueue[int](t, w.client(t, Options{Link: link}), nil), workQueue[int](t, w.client(t, Options{}), nil)}
+	link := env.server.Link(t)
+	producers := []*recipes.Queue[int]{workQueue[int](t, env.client(t, Options{Link: link}), nil), workQueue[int](t, env.client(t, Options{}), nil)}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var mu sync.Mutex
 	latest := 0
 	var workers sync.WaitGroup
 	for range 2 {
-		q := workQueue[int](t, w.client(t, Options{}), nil)
+		q := workQueue[int](t, env.client(t, Options{}), nil)
 		workers.Go(func() {
 			for {
 				item, err := q.Take(ctx)
@@ -114,12 +115,12 @@ func testQueueLatest(t *testing.T, w *world) {
 		if i%4 == 0 {
 			link.LoseReply()
 		}
-		eventually(t, "a reply that tells", func() bool {
-			_, err := putters[i%2].Put(ctx, i+1, &recipes.PutOptions{ID: "user-5", Replace: true})
+		eventually(t, "Put to succeed", func() bool {
+			_, err := producers[i%2].Put(ctx, i+1, &recipes.PutOptions{ID: "user-5", Replace: true})
 			return err == nil
 		})
 	}
-	eventually(t, "an empty queue", func() bool { return length(t, putters[1]) == 0 })
+	eventually(t, "an empty queue", func() bool { return queueLen(t, producers[1]) == 0 })
 	cancel()
 	workers.Wait()
 	require.Equal(t, puts, latest)

@@ -21,13 +21,13 @@ func register[T any](t testing.TB, c *recipes.Client, name string) *recipes.Regi
 	return r
 }
 
-func testRegister(t *testing.T, w *world) {
+func testRegister(t *testing.T, env *testEnv) {
 	type config struct {
 		Rate  int
 		Hosts []string
 	}
 	ctx := context.Background()
-	a, b := register[config](t, w.client(t, Options{Label: "a"}), "config"), register[config](t, w.client(t, Options{}), "config")
+	a, b := register[config](t, env.client(t, Options{Label: "a"}), "config"), register[config](t, env.client(t, Options{}), "config")
 
 	none, err := a.Get(ctx)
 	require.NoError(t, err)
@@ -56,15 +56,15 @@ func testRegister(t *testing.T, w *world) {
 	require.Zero(t, none)
 	again, err := b.CompareAndSwap(ctx, 0, config{Rate: 2})
 	require.NoError(t, err)
-	require.Greater(t, again.Version, second.Version, "versions grow over a removal")
+	require.Greater(t, again.Version, second.Version, "versions keep increasing after a delete")
 	_, err = a.CompareAndSwap(ctx, second.Version, config{})
 	require.ErrorIs(t, err, recipes.ErrConflict)
 }
 
-// testRegisterReplace writes without reading in between.
-func testRegisterReplace(t *testing.T, w *world) {
+// testRegisterReplace checks that snapshots allow consecutive writes without a read in between.
+func testRegisterReplace(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := register[int](t, w.client(t, Options{}), "level"), register[int](t, w.client(t, Options{}), "level")
+	a, b := register[int](t, env.client(t, Options{}), "level"), register[int](t, env.client(t, Options{}), "level")
 	none, err := a.Snapshot(ctx)
 	require.NoError(t, err)
 	require.Zero(t, none.Version)
@@ -76,7 +76,7 @@ func testRegisterReplace(t *testing.T, w *world) {
 	require.NoError(t, err)
 	require.Greater(t, second.Version, first.Version)
 	require.Equal(t, first.Stored.IsZero(), second.Stored.IsZero())
-	require.False(t, second.Stored.Before(first.Stored), "the service's time goes on")
+	require.False(t, second.Stored.Before(first.Stored), "the store's timestamps do not decrease")
 
 	seen, err := b.Snapshot(ctx)
 	require.NoError(t, err)
@@ -85,29 +85,29 @@ func testRegisterReplace(t *testing.T, w *world) {
 	third, err := seen.Swap(ctx, 3)
 	require.NoError(t, err)
 	for _, old := range []recipes.Snapshot[int]{none, first, second} {
-		instead, err := old.Swap(ctx, 4)
+		current, err := old.Swap(ctx, 4)
 		require.ErrorIs(t, err, recipes.ErrConflict)
-		require.True(t, instead.Known())
-		require.Equal(t, third.Versioned, instead.Versioned, "who comes too late is told what is there")
-		require.True(t, third.Stored.Equal(instead.Stored))
+		require.True(t, current.Known())
+		require.Equal(t, third.Versioned, current.Versioned, "a conflict returns the current value")
+		require.True(t, third.Stored.Equal(current.Stored))
 	}
 	require.ErrorIs(t, second.Delete(ctx), recipes.ErrConflict)
 	require.NoError(t, third.Delete(ctx))
-	instead, err := third.Swap(ctx, 5)
+	current, err := third.Swap(ctx, 5)
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	require.True(t, instead.Known())
-	require.Zero(t, instead.Version)
+	require.True(t, current.Known())
+	require.Zero(t, current.Version)
 	again, err := none.Swap(ctx, 6)
 	require.NoError(t, err)
-	require.Greater(t, again.Version, third.Version, "versions grow over a removal")
+	require.Greater(t, again.Version, third.Version, "versions keep increasing after a delete")
 }
 
-func testRegisterUpdate(t *testing.T, w *world) {
+func testRegisterUpdate(t *testing.T, env *testEnv) {
 	const writers, each = 5, 8
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	for range writers {
-		c, err := w.client(t, Options{}).Counter("hits")
+		c, err := env.client(t, Options{}).Counter("hits")
 		require.NoError(t, err)
 		wg.Go(func() {
 			for range each {
@@ -118,7 +118,7 @@ func testRegisterUpdate(t *testing.T, w *world) {
 		})
 	}
 	wg.Wait()
-	c, err := w.client(t, Options{}).Counter("hits")
+	c, err := env.client(t, Options{}).Counter("hits")
 	require.NoError(t, err)
 	n, err := c.Get(ctx)
 	require.NoError(t, err)
@@ -132,7 +132,7 @@ func testRegisterUpdate(t *testing.T, w *world) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 
 	failure := errors.New("no")
-	r := register[int](t, w.client(t, Options{}), "hits") // a register and a counter are different things
+	r := register[int](t, env.client(t, Options{}), "hits") // registers and counters have separate namespaces
 	_, err = r.Update(ctx, func(int) (int, error) { return 7, failure })
 	require.ErrorIs(t, err, failure)
 	none, err := r.Get(ctx)
@@ -140,9 +140,9 @@ func testRegisterUpdate(t *testing.T, w *world) {
 	require.Zero(t, none.Version)
 }
 
-func testRegisterInvalid(t *testing.T, w *world) {
+func testRegisterInvalid(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	_, err := recipes.NewRegister[int](c, "")
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = register[any](t, c, "value").CompareAndSwap(ctx, 0, func() {})
@@ -153,7 +153,7 @@ func testRegisterInvalid(t *testing.T, w *world) {
 	_, err = text.CompareAndSwap(ctx, 0, strings.Repeat("x", 200<<10))
 	require.NoError(t, err)
 	_, err = register[int](t, c, "value").Get(ctx)
-	require.ErrorIs(t, err, recipes.ErrConflict, "what is stored is not an int")
+	require.ErrorIs(t, err, recipes.ErrConflict, "the stored value is not an int")
 	for _, space := range []string{"", "a/b", "A", "..", strings.Repeat("x", 65)} {
 		_, err = recipes.NewRegisterIn[int](c, space, "value")
 		require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -163,17 +163,17 @@ func testRegisterInvalid(t *testing.T, w *world) {
 	other, err := recipes.NewRegisterIn[int](c, "other-1", "value")
 	require.NoError(t, err)
 	none, err := other.Get(ctx)
-	require.NoError(t, err, "another space")
+	require.NoError(t, err, "spaces are independent")
 	require.Zero(t, none)
 }
 
-// testRegisterLostReply loses the replies to writes: each is done once.
-func testRegisterLostReply(t *testing.T, w *world) {
+// testRegisterLostReply checks that a write is applied exactly once if its reply is lost.
+func testRegisterLostReply(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	link := w.server.Link(t)
-	c, err := w.client(t, Options{Link: link}).Counter("lost-reply")
+	link := env.server.Link(t)
+	c, err := env.client(t, Options{Link: link}).Counter("lost-reply")
 	require.NoError(t, err)
-	for i := range rounds {
+	for i := range faultRounds {
 		link.LoseReply()
 		n, err := c.Add(ctx, 1)
 		require.NoError(t, err)
@@ -181,19 +181,19 @@ func testRegisterLostReply(t *testing.T, w *world) {
 	}
 }
 
-// testRegisterWatchWhileReplaced watches a register that is written all the time: it always
-// has a value.
-func testRegisterWatchWhileReplaced(t *testing.T, w *world) {
+// testRegisterWatchWhileReplaced checks that a watch never reports an empty register or an older value during
+// continuous writes.
+func testRegisterWatchWhileReplaced(t *testing.T, env *testEnv) {
 	const writes = 200
 	ctx := context.Background()
-	a := register[int](t, w.client(t, Options{}), "replaced")
+	a := register[int](t, env.client(t, Options{}), "replaced")
 	write := func(i int) {
 		_, err := a.Update(ctx, func(int) (int, error) { return i, nil })
 		require.NoError(t, err)
 	}
 	write(0)
-	begun, done := make(chan struct{}), make(chan struct{})
-	b := register[int](t, w.client(t, Options{}), "replaced")
+	started, done := make(chan struct{}), make(chan struct{})
+	b := register[int](t, env.client(t, Options{}), "replaced")
 	go func() {
 		defer close(done)
 		last := -1
@@ -203,24 +203,24 @@ func testRegisterWatchWhileReplaced(t *testing.T, w *world) {
 				return
 			}
 			if last < 0 {
-				close(begun)
+				close(started)
 			}
 			if last = v.Value; last == writes {
 				return
 			}
 		}
 	}()
-	await(t, begun, "the watch to begin")
+	await(t, started, "the watch to start")
 	for i := range writes {
 		write(i + 1)
 	}
-	await(t, done, "the last value to show")
+	await(t, done, "the watch to report the last value")
 }
 
-// testRegisterWatch watches registers, also one in a space that other objects have parts in.
-func testRegisterWatch(t *testing.T, w *world) {
+// testRegisterWatch watches a register in its default space, and one in a space that holds parts of other objects.
+func testRegisterWatch(t *testing.T, env *testEnv) {
 	in := func(space string) *recipes.Register[int] {
-		r, err := recipes.NewRegisterIn[int](w.client(t, Options{}), space, "watched")
+		r, err := recipes.NewRegisterIn[int](env.client(t, Options{}), space, "watched")
 		require.NoError(t, err)
 		return r
 	}

@@ -10,34 +10,33 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testObjectsRemove stores something of each kind under two names, of which one begins
-// like the other, and removes one.
-func testObjectsRemove(t *testing.T, w *world) {
+// testObjectsRemove checks that removing an object of each kind spares objects whose names extend its name.
+func testObjectsRemove(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	for _, name := range []string{"a", "a/b"} {
-		store(t, c, name)
+		storeAllKinds(t, c, name)
 	}
 	kinds := []recipes.Kind{"register", "counter", "latch", "barrier", "double-barrier", "once", "queue", "semaphore"}
-	have := func(name string) []recipes.Object {
+	list := func(name string) []recipes.Object {
 		objects, err := c.Objects(ctx, recipes.Filter{Name: name})
 		require.NoError(t, err)
 		return objects
 	}
-	require.Len(t, have("a"), len(kinds))
+	require.Len(t, list("a"), len(kinds))
 	for i, kind := range kinds {
 		require.NoError(t, c.Remove(ctx, kind, "a"))
-		require.NoError(t, c.Remove(ctx, kind, "a"), "there is none any more")
-		require.Len(t, have("a"), len(kinds)-i-1, kind)
+		require.NoError(t, c.Remove(ctx, kind, "a"), "Remove is idempotent")
+		require.Len(t, list("a"), len(kinds)-i-1, kind)
 	}
-	require.Len(t, have("a/b"), len(kinds))
-	store(t, c, "a") // as if it had never been there
-	require.Len(t, have("a"), len(kinds))
+	require.Len(t, list("a/b"), len(kinds))
+	storeAllKinds(t, c, "a") // starts from scratch
+	require.Len(t, list("a"), len(kinds))
 	require.ErrorIs(t, c.Remove(ctx, recipes.KindRegister, ""), recipes.ErrInvalid)
 }
 
-// store has a value stored by every recipe that keeps one.
-func store(t *testing.T, c *recipes.Client, name string) {
+// storeAllKinds creates one object with the given name for each recipe that has persistent state.
+func storeAllKinds(t *testing.T, c *recipes.Client, name string) {
 	t.Helper()
 	ctx := context.Background()
 	r, err := recipes.NewRegister[int](c, name)
@@ -70,10 +69,10 @@ func store(t *testing.T, c *recipes.Client, name string) {
 	unlock(t, acquire(t, semaphore(t, c, name, 3), 1))
 }
 
-// testObjectsRemoveInUse removes nothing from under those who use it.
-func testObjectsRemoveInUse(t *testing.T, w *world) {
+// testObjectsRemoveInUse checks that Remove rejects objects that are in use.
+func testObjectsRemoveInUse(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{})
 	refused := func(kind recipes.Kind, name string) {
 		t.Helper()
 		err := b.Remove(ctx, kind, name)
@@ -97,9 +96,9 @@ func testObjectsRemoveInUse(t *testing.T, w *world) {
 
 	objects, err := b.Objects(ctx, recipes.Filter{})
 	require.NoError(t, err)
-	require.Equal(t, "double-barrier phase, semaphore pool, queue work", names(objects))
+	require.Equal(t, "double-barrier phase, semaphore pool, queue work", kindsAndNames(objects))
 	for _, o := range objects {
-		eventually(t, o.Name+" to be removed", func() bool { // a worker leaves the line in the background
+		eventually(t, o.Name+" to be removed", func() bool { // workers leave the wait queue in the background
 			return b.Remove(ctx, o.Kind, o.Name) == nil
 		})
 	}

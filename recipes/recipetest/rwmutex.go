@@ -20,32 +20,23 @@ func rwmutex(t testing.TB, c *recipes.Client, name string) *recipes.RWMutex {
 	return m
 }
 
-// aside runs a call to any lock while the test goes on.
-func aside(ctx context.Context, l recipes.Locker[*recipes.Hold]) *attempt {
-	return locktest.Aside(ctx, l.Lock)
-}
-
 func rlock(t testing.TB, m *recipes.RWMutex) *recipes.Hold {
 	t.Helper()
-	a := aside(context.Background(), m.RLocker()).Wait(t)
-	require.NoError(t, a.Err)
-	return a.Hold
+	return locktest.Lock(t, m.RLock)
 }
 
 func wlock(t testing.TB, m *recipes.RWMutex) *recipes.Hold {
 	t.Helper()
-	a := aside(context.Background(), m).Wait(t)
-	require.NoError(t, a.Err)
-	return a.Hold
+	return locktest.Lock(t, m.Lock)
 }
 
-// testRWExclusion has readers and writers check who is inside.
-func testRWExclusion(t *testing.T, w *world) {
+// testRWExclusion checks that a writer never overlaps with a reader or another writer.
+func testRWExclusion(t *testing.T, env *testEnv) {
 	const clients, cycles = 4, 10
 	var readers, writers atomic.Int32
 	var wg sync.WaitGroup
 	for range clients {
-		m := rwmutex(t, w.client(t, Options{}), "rw")
+		m := rwmutex(t, env.client(t, Options{}), "rw")
 		wg.Go(func() {
 			for range cycles {
 				hold, err := m.RLock(context.Background())
@@ -55,7 +46,7 @@ func testRWExclusion(t *testing.T, w *world) {
 				}
 				readers.Add(1)
 				if n := writers.Load(); n != 0 {
-					t.Errorf("a reader beside %d writers", n)
+					t.Errorf("a reader overlaps with %d writers", n)
 				}
 				readers.Add(-1)
 				unlock(t, hold)
@@ -69,7 +60,7 @@ func testRWExclusion(t *testing.T, w *world) {
 					return
 				}
 				if n, r := writers.Add(1), readers.Load(); n != 1 || r != 0 {
-					t.Errorf("a writer beside %d writers and %d readers", n-1, r)
+					t.Errorf("a writer overlaps with %d writers and %d readers", n-1, r)
 				}
 				writers.Add(-1)
 				unlock(t, hold)
@@ -79,9 +70,9 @@ func testRWExclusion(t *testing.T, w *world) {
 	wg.Wait()
 }
 
-func testRWOrder(t *testing.T, w *world) {
+func testRWOrder(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	ma, mb := rwmutex(t, a, "order"), rwmutex(t, b, "order")
 
 	r1, r2 := rlock(t, ma), rlock(t, mb)
@@ -94,12 +85,12 @@ func testRWOrder(t *testing.T, w *world) {
 	require.NoError(t, err)
 	unlock(t, r3)
 
-	writer := aside(ctx, ma)
-	w.queued(t, a, "order", 3)
-	late1, late2 := aside(ctx, mb.RLocker()), aside(ctx, ma.RLocker())
-	w.queued(t, a, "order", 5)
+	writer := lockAsync(ctx, ma)
+	env.waitForEntries(t, a, "order", 3)
+	late1, late2 := lockAsync(ctx, mb.RLocker()), lockAsync(ctx, ma.RLocker())
+	env.waitForEntries(t, a, "order", 5)
 	_, err = mb.TryRLock(ctx)
-	require.ErrorIs(t, err, recipes.ErrHeld, "a writer that waits keeps later readers out")
+	require.ErrorIs(t, err, recipes.ErrHeld, "a waiting writer blocks later readers")
 	view, err := a.Inspect(ctx, "order")
 	require.NoError(t, err)
 	require.Len(t, view.Holders(), 2)
@@ -114,22 +105,21 @@ func testRWOrder(t *testing.T, w *world) {
 	require.True(t, late1.Waiting() && late2.Waiting())
 	unlock(t, writer.Hold)
 	require.NoError(t, late1.Wait(t).Err)
-	require.NoError(t, late2.Wait(t).Err, "both before either is released")
+	require.NoError(t, late2.Wait(t).Err, "both readers hold the lock together")
 	unlock(t, late1.Hold)
 	unlock(t, late2.Hold)
-	w.queued(t, a, "order", 0)
+	env.waitForEntries(t, a, "order", 0)
 }
 
-// testRWReaderAheadOfWriter is the deadlock of a reader that waits for a later
-// writer: readers look only at what is ahead.
-func testRWReaderAheadOfWriter(t *testing.T, w *world) {
+// testRWReaderAheadOfWriter checks that a reader ignores writers behind it. Waiting for one would deadlock.
+func testRWReaderAheadOfWriter(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	first := wlock(t, rwmutex(t, a, "ahead"))
-	reader := aside(ctx, rwmutex(t, b, "ahead").RLocker())
-	w.queued(t, a, "ahead", 2)
-	writer := aside(ctx, rwmutex(t, a, "ahead"))
-	w.queued(t, a, "ahead", 3)
+	reader := lockAsync(ctx, rwmutex(t, b, "ahead").RLocker())
+	env.waitForEntries(t, a, "ahead", 2)
+	writer := lockAsync(ctx, rwmutex(t, a, "ahead"))
+	env.waitForEntries(t, a, "ahead", 3)
 	unlock(t, first)
 	require.NoError(t, reader.Wait(t).Err)
 	require.True(t, writer.Waiting())
@@ -138,19 +128,19 @@ func testRWReaderAheadOfWriter(t *testing.T, w *world) {
 	unlock(t, writer.Hold)
 }
 
-func testRWDowngrade(t *testing.T, w *world) {
+func testRWDowngrade(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	ma, mb := rwmutex(t, a, "down"), rwmutex(t, b, "down")
 	hold := wlock(t, ma)
 	token := hold.Token()
-	reader := aside(ctx, mb.RLocker())
-	w.queued(t, a, "down", 2)
-	writer := aside(ctx, mb)
-	w.queued(t, a, "down", 3)
+	reader := lockAsync(ctx, mb.RLocker())
+	env.waitForEntries(t, a, "down", 2)
+	writer := lockAsync(ctx, mb)
+	env.waitForEntries(t, a, "down", 3)
 	require.NoError(t, ma.Downgrade(ctx, hold))
-	require.NoError(t, reader.Wait(t).Err, "readers behind it are granted too")
-	require.True(t, writer.Waiting(), "writers are not")
+	require.NoError(t, reader.Wait(t).Err, "Downgrade admits waiting readers")
+	require.True(t, writer.Waiting(), "Downgrade does not admit writers")
 	require.NoError(t, hold.Context().Err())
 	require.Equal(t, token, hold.Token())
 	unlock(t, reader.Hold)
@@ -165,16 +155,15 @@ func testRWDowngrade(t *testing.T, w *world) {
 	unlock(t, other)
 }
 
-// testRWWatch changes the value of an entry that is watched: by a watch that saw
-// it made, by one that began later, and by one more on the same connection after
-// another has ended.
-func testRWWatch(t *testing.T, w *world) {
+// testRWWatch checks that upgrades and downgrades reach three watches: one that started before the entry was created,
+// one that started after it, and one that started after another watch on its connection was canceled.
+func testRWWatch(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	observer := w.client(t, Options{})
-	m := rwmutex(t, w.client(t, Options{}), "seen")
-	early := w.view(t, observer, "")
+	observer := env.client(t, Options{})
+	m := rwmutex(t, env.client(t, Options{}), "seen")
+	early := env.watchPrefix(t, observer, "")
 	hold := wlock(t, m)
-	shared := func(v *viewer, want bool) {
+	shared := func(v *watcher, want bool) {
 		t.Helper()
 		eventually(t, "the watch to show the mode", func() bool {
 			q := v.object("lock/seen").Entries
@@ -182,35 +171,35 @@ func testRWWatch(t *testing.T, w *world) {
 		})
 	}
 	shared(early, false)
-	late := w.view(t, w.client(t, Options{}), "seen")
+	late := env.watchPrefix(t, env.client(t, Options{}), "seen")
 	require.NoError(t, m.Downgrade(ctx, hold))
 	shared(early, true)
 	shared(late, true)
-	passing, cancel := context.WithCancel(ctx)
+	shortLived, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, err := range observer.Watch(passing, recipes.Filter{}) {
+	for _, err := range observer.Watch(shortLived, recipes.Filter{}) {
 		require.NoError(t, err)
 		cancel()
 	}
-	again := w.view(t, observer, "seen")
+	again := env.watchPrefix(t, observer, "seen")
 	for _, write := range []bool{true, false, true} {
 		change := m.Downgrade
 		if write {
 			change = m.Upgrade
 		}
 		require.NoError(t, change(ctx, hold))
-		for _, v := range []*viewer{early, late, again} {
+		for _, v := range []*watcher{early, late, again} {
 			shared(v, !write)
 		}
 	}
 	unlock(t, hold)
-	early.shows(t, "seen", "")
-	again.shows(t, "seen", "")
+	early.waitFor(t, "seen", "")
+	again.waitFor(t, "seen", "")
 }
 
-func testRWUpgrade(t *testing.T, w *world) {
+func testRWUpgrade(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	ma, mb := rwmutex(t, a, "up"), rwmutex(t, b, "up")
 	mine, other := rlock(t, ma), rlock(t, mb)
 
@@ -219,37 +208,36 @@ func testRWUpgrade(t *testing.T, w *world) {
 	require.Equal(t, "b", held.Holder.Label)
 	require.ErrorIs(t, mb.Upgrade(ctx, other), recipes.ErrHeld)
 	third, err := mb.TryRLock(ctx)
-	require.NoError(t, err, "a refused upgrade leaves a reader")
+	require.NoError(t, err, "a failed Upgrade leaves the hold shared")
 	unlock(t, third)
 
 	_, err = ma.Lock(mine.Context())
 	require.ErrorIs(t, err, recipes.ErrDeadlock)
 
 	unlock(t, other)
-	waiter := aside(ctx, mb)
-	w.queued(t, a, "up", 2)
-	require.NoError(t, ma.Upgrade(ctx, mine), "a writer that waits is not in the way")
-	late := aside(ctx, mb.RLocker())
-	w.queued(t, a, "up", 3)
+	waiter := lockAsync(ctx, mb)
+	env.waitForEntries(t, a, "up", 2)
+	require.NoError(t, ma.Upgrade(ctx, mine), "a waiting writer does not block Upgrade")
+	late := lockAsync(ctx, mb.RLocker())
+	env.waitForEntries(t, a, "up", 3)
 	_, err = ma.TryRLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	unlock(t, mine)
 	require.NoError(t, waiter.Wait(t).Err)
-	require.NoError(t, mb.Upgrade(ctx, waiter.Hold), "a writer stays a writer, although a reader waits")
-	require.False(t, w.queue(t, a, "up")[0].Shared)
+	require.NoError(t, mb.Upgrade(ctx, waiter.Hold), "Upgrade of a write hold does nothing")
+	require.False(t, env.entries(t, a, "up")[0].Shared)
 	unlock(t, waiter.Hold)
 	require.ErrorIs(t, mb.Upgrade(ctx, waiter.Hold), recipes.ErrLost)
 	require.NoError(t, late.Wait(t).Err)
 	unlock(t, late.Hold)
 }
 
-// testRWUpgradeRace has two readers upgrade again and again: never both, and
-// never beside a reader.
-func testRWUpgradeRace(t *testing.T, w *world) {
+// testRWUpgradeRace checks that concurrent upgrades never leave a writer overlapping with another holder.
+func testRWUpgradeRace(t *testing.T, env *testEnv) {
 	var readers, writers atomic.Int32
 	var wg sync.WaitGroup
 	for range 3 {
-		m := rwmutex(t, w.client(t, Options{}), "race")
+		m := rwmutex(t, env.client(t, Options{}), "race")
 		wg.Go(func() {
 			for range 8 {
 				hold, err := m.RLock(context.Background())
@@ -260,7 +248,7 @@ func testRWUpgradeRace(t *testing.T, w *world) {
 				readers.Add(1)
 				if err := m.Upgrade(context.Background(), hold); err == nil {
 					if n, r := writers.Add(1), readers.Load(); n != 1 || r != 1 {
-						t.Errorf("upgraded beside %d writers and %d readers", n-1, r-1)
+						t.Errorf("an upgraded hold overlaps with %d writers and %d readers", n-1, r-1)
 					}
 					writers.Add(-1)
 				}
@@ -272,17 +260,17 @@ func testRWUpgradeRace(t *testing.T, w *world) {
 	wg.Wait()
 }
 
-func testReentry(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+func testReentry(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutex(t, a, "again")
 	hold := lock(t, m)
-	other := aside(hold.Context(), mutex(t, a, "another")).Wait(t)
-	require.NoError(t, other.Err, "a context of another lock's hold is no obstacle")
+	other := lockAsync(hold.Context(), mutex(t, a, "another")).Wait(t)
+	require.NoError(t, other.Err, "the context of a hold can be used to acquire another lock")
 	for _, ctx := range []context.Context{hold.Context(), other.Hold.Context()} {
 		_, err := m.Lock(ctx)
 		require.ErrorIs(t, err, recipes.ErrDeadlock)
 		_, err = mutex(t, a, "again").TryLock(ctx)
-		require.ErrorIs(t, err, recipes.ErrDeadlock, "whatever object it is asked through")
+		require.ErrorIs(t, err, recipes.ErrDeadlock, "reentry is detected across Mutex values")
 	}
 	ctx, cancel := context.WithTimeout(hold.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -290,37 +278,37 @@ func testReentry(t *testing.T, w *world) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NotErrorIs(t, err, recipes.ErrDeadlock, "another client is another owner")
 	unlock(t, hold)
-	again := aside(context.WithoutCancel(hold.Context()), m).Wait(t)
-	require.NoError(t, again.Err, "a hold that was released is no obstacle")
+	again := lockAsync(context.WithoutCancel(hold.Context()), m).Wait(t)
+	require.NoError(t, again.Err, "the context of a released hold is not a reentry")
 	unlock(t, again.Hold)
 	unlock(t, other.Hold)
 }
 
-func testMinHold(t *testing.T, w *world) {
-	const least = 400 * time.Millisecond
-	a, b := w.client(t, Options{}), w.client(t, Options{})
-	m, err := a.Mutex("min", &recipes.MutexOptions{MinHold: least})
+func testMinHold(t *testing.T, env *testEnv) {
+	const minHold = 400 * time.Millisecond
+	a, b := env.client(t, Options{}), env.client(t, Options{})
+	m, err := a.Mutex("min", &recipes.MutexOptions{MinHold: minHold})
 	require.NoError(t, err)
 	start := time.Now()
 	hold := lock(t, m)
-	require.ErrorIs(t, hold.Unlock(ended()), context.Canceled, "it goes on in the background")
+	require.ErrorIs(t, hold.Unlock(canceledContext()), context.Canceled, "the release continues in the background")
 	require.ErrorIs(t, context.Cause(hold.Context()), context.Canceled)
 	next := lock(t, mutex(t, b, "min"))
-	require.GreaterOrEqual(t, time.Since(start), least)
+	require.GreaterOrEqual(t, time.Since(start), minHold)
 	unlock(t, hold)
 	unlock(t, next)
 }
 
-func testMaxHold(t *testing.T, w *world) {
-	const most = 300 * time.Millisecond
-	a, b := w.client(t, Options{TTL: shortTTL}), w.client(t, Options{})
-	m, err := a.Mutex("max", &recipes.MutexOptions{MaxHold: most})
+func testMaxHold(t *testing.T, env *testEnv) {
+	const maxHold = 300 * time.Millisecond
+	a, b := env.client(t, Options{TTL: shortTTL}), env.client(t, Options{})
+	m, err := a.Mutex("max", &recipes.MutexOptions{MaxHold: maxHold})
 	require.NoError(t, err)
 	hold := lock(t, m)
-	require.WithinDuration(t, time.Now(), hold.Deadline(), most)
-	next := lockAside(context.Background(), mutex(t, b, "max"))
-	await(t, hold.Context().Done(), "the longest time to pass")
-	require.True(t, next.Waiting(), "the holder has the margin to end its work")
+	require.WithinDuration(t, time.Now(), hold.Deadline(), maxHold)
+	next := lockAsync(context.Background(), mutex(t, b, "max"))
+	await(t, hold.Context().Done(), "MaxHold to pass")
+	require.True(t, next.Waiting(), "the holder has the margin to stop its work")
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
 	require.Equal(t, recipes.LostMaxHold, lost.Reason)
@@ -328,7 +316,7 @@ func testMaxHold(t *testing.T, w *world) {
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 	require.NoError(t, next.Hold.Context().Err())
 	unlock(t, next.Hold)
-	require.NotEmpty(t, a.SessionID(), "the session goes on")
+	require.NotEmpty(t, a.SessionID(), "the session stays open")
 
 	short := lock(t, m)
 	unlock(t, short)
@@ -338,23 +326,22 @@ func testMaxHold(t *testing.T, w *world) {
 	}
 }
 
-// testRWExpireWhileWaiting ends the session of readers that wait, while they can't hear of
-// it, and then lets the writer go: they look who is there, don't find themselves, and know
-// that nobody has broken their places.
-func testRWExpireWhileWaiting(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	a, b := w.client(t, Options{}), w.client(t, Options{Link: link})
+// testRWExpireWhileWaiting expires the session of waiting readers while their link is stalled, and then releases the
+// writer. The readers find their entries missing, and must not report that as a break.
+func testRWExpireWhileWaiting(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{}), env.client(t, Options{Link: link})
 	hold := wlock(t, rwmutex(t, a, "expire"))
 	var readers []*attempt
 	for range 4 {
-		readers = append(readers, aside(context.Background(), rwmutex(t, b, "expire").RLocker()))
+		readers = append(readers, lockAsync(context.Background(), rwmutex(t, b, "expire").RLocker()))
 	}
-	w.queued(t, a, "expire", 1+len(readers))
-	w.entered(t, b)
+	env.waitForEntries(t, a, "expire", 1+len(readers))
+	env.flushRequests(t, b)
 	id := b.SessionID()
 	link.StallBoth()
-	w.server.Expire(t, id)
-	w.queued(t, a, "expire", 1)
+	env.server.Expire(t, id)
+	env.waitForEntries(t, a, "expire", 1)
 	unlock(t, hold)
 	link.Resume()
 	for _, r := range readers {

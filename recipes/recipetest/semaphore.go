@@ -22,19 +22,16 @@ func semaphore(t testing.TB, c *recipes.Client, name string, limit int) *recipes
 
 func acquire(t testing.TB, s *recipes.Semaphore, permits int) *recipes.Hold {
 	t.Helper()
-	a := aside(context.Background(), s.Locker(permits)).Wait(t)
-	require.NoError(t, a.Err)
-	return a.Hold
+	return lockAsync(context.Background(), s.Locker(permits)).Granted(t)
 }
 
-// testSemaphoreLimitHolds counts the permits held, over several clients and
-// weights: never more than the limit.
-func testSemaphoreLimitHolds(t *testing.T, w *world) {
+// testSemaphoreLimitHolds checks that concurrent requests of different sizes never hold more permits than the limit.
+func testSemaphoreLimitHolds(t *testing.T, env *testEnv) {
 	const limit, clients, each = 3, 3, 4
-	var held, most atomic.Int32
+	var held, peak atomic.Int32
 	var wg sync.WaitGroup
 	for range clients {
-		s := semaphore(t, w.client(t, Options{}), "limit", limit)
+		s := semaphore(t, env.client(t, Options{}), "limit", limit)
 		for permits := 1; permits <= limit; permits++ {
 			wg.Go(func() {
 				for range each {
@@ -47,8 +44,8 @@ func testSemaphoreLimitHolds(t *testing.T, w *world) {
 					if n > limit {
 						t.Errorf("%d permits are held", n)
 					}
-					if n > most.Load() {
-						most.Store(n)
+					if n > peak.Load() {
+						peak.Store(n)
 					}
 					held.Add(-int32(permits))
 					if err := hold.Unlock(context.Background()); err != nil {
@@ -59,25 +56,24 @@ func testSemaphoreLimitHolds(t *testing.T, w *world) {
 		}
 	}
 	wg.Wait()
-	require.NotZero(t, most.Load())
-	w.queued(t, w.client(t, Options{}), "limit", 0)
+	require.NotZero(t, peak.Load())
+	env.waitForEntries(t, env.client(t, Options{}), "limit", 0)
 }
 
-// testSemaphoreOrder has a big request wait, and smaller ones behind it that would
-// fit: they wait too, and are admitted in order.
-func testSemaphoreOrder(t *testing.T, w *world) {
+// testSemaphoreOrder checks that requests are granted in FIFO order, even if a later, smaller request would fit.
+func testSemaphoreOrder(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{Label: "a"}), w.client(t, Options{Label: "b"})
+	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	sa, sb := semaphore(t, a, "order", 3), semaphore(t, b, "order", 3)
 	two := acquire(t, sa, 2)
-	big := aside(ctx, sb.Locker(3))
-	w.queued(t, a, "order", 2)
-	small1 := aside(ctx, sa)
-	w.queued(t, a, "order", 3)
-	small2 := aside(ctx, sb.Locker(2))
-	w.queued(t, a, "order", 4)
+	big := lockAsync(ctx, sb.Locker(3))
+	env.waitForEntries(t, a, "order", 2)
+	small1 := lockAsync(ctx, sa)
+	env.waitForEntries(t, a, "order", 3)
+	small2 := lockAsync(ctx, sb.Locker(2))
+	env.waitForEntries(t, a, "order", 4)
 	_, err := sa.TryLock(ctx)
-	require.ErrorIs(t, err, recipes.ErrHeld, "one permit is free, and not for the latest")
+	require.ErrorIs(t, err, recipes.ErrHeld, "TryLock must not overtake waiters for the free permit")
 	var by *recipes.HeldError
 	require.ErrorAs(t, err, &by)
 	require.Equal(t, "b", by.Holder.Label)
@@ -94,35 +90,35 @@ func testSemaphoreOrder(t *testing.T, w *world) {
 	require.Greater(t, hold.Token(), two.Token())
 	require.True(t, small1.Waiting() && small2.Waiting())
 	unlock(t, hold)
-	h1, h2 := small1.Granted(t), small2.Granted(t) // together
+	h1, h2 := small1.Granted(t), small2.Granted(t) // both fit at once
 	require.Greater(t, h2.Token(), h1.Token())
 	view, err = a.Inspect(ctx, "order")
 	require.NoError(t, err)
 	require.Len(t, view.Holders(), 2)
 	require.Empty(t, view.Waiters())
-	v := w.view(t, w.client(t, Options{}), "order")
-	v.shows(t, "order", "a:b")
+	w := env.watchPrefix(t, env.client(t, Options{}), "order")
+	w.waitFor(t, "order", "a:b")
 	unlock(t, h1)
 	unlock(t, h2)
-	v.shows(t, "order", "")
+	w.waitFor(t, "order", "")
 	one, err := sb.TryAcquire(ctx, 3)
 	require.NoError(t, err)
 	unlock(t, one)
 }
 
-// testSemaphoreCancelFirst has the first waiter give up: the next takes its place.
-func testSemaphoreCancelFirst(t *testing.T, w *world) {
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+// testSemaphoreCancelFirst checks that canceling the first waiter unblocks the next one.
+func testSemaphoreCancelFirst(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	sa, sb := semaphore(t, a, "cancel", 2), semaphore(t, b, "cancel", 2)
 	hold := acquire(t, sa, 1)
 	ctx, cancel := context.WithCancel(context.Background())
-	big := aside(ctx, sb.Locker(2))
-	w.queued(t, a, "cancel", 2)
-	w.entered(t, b)
-	next := aside(context.Background(), sa)
-	w.queued(t, a, "cancel", 3)
-	last := aside(context.Background(), sb)
-	w.queued(t, a, "cancel", 4)
+	big := lockAsync(ctx, sb.Locker(2))
+	env.waitForEntries(t, a, "cancel", 2)
+	env.flushRequests(t, b)
+	next := lockAsync(context.Background(), sa)
+	env.waitForEntries(t, a, "cancel", 3)
+	last := lockAsync(context.Background(), sb)
+	env.waitForEntries(t, a, "cancel", 4)
 	cancel()
 	require.ErrorIs(t, big.Wait(t).Err, context.Canceled)
 	require.ErrorIs(t, big.Err, recipes.ErrHeld)
@@ -131,38 +127,38 @@ func testSemaphoreCancelFirst(t *testing.T, w *world) {
 	unlock(t, hold)
 	unlock(t, last.Granted(t))
 	unlock(t, h)
-	w.queued(t, a, "cancel", 0)
+	env.waitForEntries(t, a, "cancel", 0)
 }
 
-// testSemaphoreExpire ends the sessions of a waiter and of a holder.
-func testSemaphoreExpire(t *testing.T, w *world) {
+// testSemaphoreExpire expires the sessions of a waiter and a holder.
+func testSemaphoreExpire(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b, c := w.client(t, Options{}), w.client(t, Options{}), w.client(t, Options{})
+	a, b, c := env.client(t, Options{}), env.client(t, Options{}), env.client(t, Options{})
 	sa, sb, sc := semaphore(t, a, "expire", 2), semaphore(t, b, "expire", 2), semaphore(t, c, "expire", 2)
-	dies, stays := acquire(t, sa, 1), acquire(t, sc, 1)
-	first := aside(ctx, sb.Locker(2))
-	w.queued(t, c, "expire", 3)
-	w.entered(t, b)
-	next := aside(ctx, sc)
-	w.queued(t, c, "expire", 4)
-	w.server.Expire(t, b.SessionID())
+	expiring, stays := acquire(t, sa, 1), acquire(t, sc, 1)
+	first := lockAsync(ctx, sb.Locker(2))
+	env.waitForEntries(t, c, "expire", 3)
+	env.flushRequests(t, b)
+	next := lockAsync(ctx, sc)
+	env.waitForEntries(t, c, "expire", 4)
+	env.server.Expire(t, b.SessionID())
 	require.ErrorIs(t, first.Wait(t).Err, recipes.ErrLost)
-	w.queued(t, c, "expire", 3)
+	env.waitForEntries(t, c, "expire", 3)
 	require.True(t, next.Waiting())
-	w.server.Expire(t, a.SessionID())
-	await(t, dies.Context().Done(), "the holder to learn of its loss")
+	env.server.Expire(t, a.SessionID())
+	await(t, expiring.Context().Done(), "the holder to detect the loss")
 	h := next.Granted(t)
-	require.ErrorIs(t, dies.Unlock(ctx), recipes.ErrLost)
+	require.ErrorIs(t, expiring.Unlock(ctx), recipes.ErrLost)
 	unlock(t, h)
 	unlock(t, stays)
 	unlock(t, acquire(t, sb, 2))
 }
 
-func testSemaphoreSetLimit(t *testing.T, w *world) {
+func testSemaphoreSetLimit(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	_, err := semaphore(t, a, "set", 0).Lock(ctx)
-	require.ErrorIs(t, err, recipes.ErrConflict, "there is none yet")
+	require.ErrorIs(t, err, recipes.ErrConflict, "no limit is stored yet")
 	sa := semaphore(t, a, "set", 2)
 	two := acquire(t, sa, 2)
 	_, err = semaphore(t, b, "set", 3).Lock(ctx)
@@ -176,8 +172,8 @@ func testSemaphoreSetLimit(t *testing.T, w *world) {
 
 	var waiters []*attempt
 	for i := range 4 {
-		waiters = append(waiters, aside(ctx, sb))
-		w.queued(t, a, "set", i+2)
+		waiters = append(waiters, lockAsync(ctx, sb))
+		env.waitForEntries(t, a, "set", i+2)
 	}
 	require.NoError(t, sa.SetLimit(ctx, 4))
 	h0, h1 := waiters[0].Granted(t), waiters[1].Granted(t)
@@ -193,37 +189,37 @@ func testSemaphoreSetLimit(t *testing.T, w *world) {
 	require.Equal(t, 1, limit)
 	unlock(t, two)
 	unlock(t, h0)
-	require.True(t, waiters[2].Waiting(), "one permit is held, and there is one")
-	require.NoError(t, h1.Context().Err(), "holders keep what they have")
+	require.True(t, waiters[2].Waiting(), "the only permit is held")
+	require.NoError(t, h1.Context().Err(), "lowering the limit does not revoke permits")
 	unlock(t, h1)
 	h2 := waiters[2].Granted(t)
 	require.True(t, waiters[3].Waiting())
 	require.NoError(t, sa.SetLimit(ctx, 3))
 	h3 := waiters[3].Granted(t)
-	big := aside(ctx, sa.Locker(3))
-	w.queued(t, a, "set", 3)
+	big := lockAsync(ctx, sa.Locker(3))
+	env.waitForEntries(t, a, "set", 3)
 	require.NoError(t, sb.SetLimit(ctx, 2))
-	require.ErrorIs(t, big.Wait(t).Err, recipes.ErrInvalid, "it could wait for ever")
-	w.queued(t, a, "set", 2)
+	require.ErrorIs(t, big.Wait(t).Err, recipes.ErrInvalid, "the request exceeds the new limit")
+	env.waitForEntries(t, a, "set", 2)
 	unlock(t, h2)
 	unlock(t, h3)
 }
 
-// testSemaphoreAndMutex has them exclude each other by one name.
-func testSemaphoreAndMutex(t *testing.T, w *world) {
+// testSemaphoreAndMutex checks that a semaphore and a mutex with the same name exclude each other.
+func testSemaphoreAndMutex(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, b := w.client(t, Options{}), w.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	s, m := semaphore(t, a, "both", 2), mutex(t, b, "both")
 	one := acquire(t, s, 1)
 	other := acquire(t, s, 1)
-	alone := lockAside(ctx, m)
-	w.queued(t, a, "both", 3)
-	late := aside(ctx, s)
-	w.queued(t, a, "both", 4)
+	exclusive := lockAsync(ctx, m)
+	env.waitForEntries(t, a, "both", 3)
+	late := lockAsync(ctx, s)
+	env.waitForEntries(t, a, "both", 4)
 	unlock(t, one)
-	require.True(t, alone.Waiting() && late.Waiting())
+	require.True(t, exclusive.Waiting() && late.Waiting())
 	unlock(t, other)
-	hold := alone.Granted(t)
+	hold := exclusive.Granted(t)
 	require.True(t, late.Waiting())
 	_, err := s.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
@@ -231,28 +227,28 @@ func testSemaphoreAndMutex(t *testing.T, w *world) {
 	unlock(t, late.Granted(t))
 }
 
-func testSemaphoreLostReply(t *testing.T, w *world) {
-	link := w.server.Link(t)
-	c, observer := w.client(t, Options{Link: link}), w.client(t, Options{})
+func testSemaphoreLostReply(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	c, observer := env.client(t, Options{Link: link}), env.client(t, Options{})
 	s := semaphore(t, c, "lost-reply", 2)
 	for range 2 {
 		link.LoseReply()
 		hold := acquire(t, s, 2)
-		require.Len(t, w.queue(t, observer, "lost-reply"), 1)
-		next := aside(context.Background(), s)
-		w.queued(t, observer, "lost-reply", 2)
+		require.Len(t, env.entries(t, observer, "lost-reply"), 1)
+		next := lockAsync(context.Background(), s)
+		env.waitForEntries(t, observer, "lost-reply", 2)
 		link.LoseReply()
 		unlock(t, hold)
 		unlock(t, next.Granted(t))
 	}
-	require.Empty(t, w.queue(t, observer, "lost-reply"))
+	require.Empty(t, env.entries(t, observer, "lost-reply"))
 }
 
-func testSemaphoreInvalid(t *testing.T, w *world) {
+func testSemaphoreInvalid(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c := w.client(t, Options{})
+	c := env.client(t, Options{})
 	tooMany := math.MaxInt32
-	tooMany++ // which is negative on machines of 32 bits
+	tooMany++ // overflows to a negative number on 32-bit platforms
 	for _, limit := range []int{-1, tooMany} {
 		_, err := c.Semaphore("invalid", limit, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -269,7 +265,7 @@ func testSemaphoreInvalid(t *testing.T, w *world) {
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
 	require.ErrorIs(t, s.SetLimit(ctx, 0), recipes.ErrInvalid)
-	require.Empty(t, w.queue(t, c, "invalid"))
+	require.Empty(t, env.entries(t, c, "invalid"))
 	stored, err := recipes.NewRegisterIn[int](c, "limit", "none")
 	require.NoError(t, err)
 	_, err = stored.CompareAndSwap(ctx, 0, 0)
@@ -282,43 +278,43 @@ func testSemaphoreInvalid(t *testing.T, w *world) {
 	unlock(t, hold)
 }
 
-// testCostOfSemaphore counts what an acquire costs, and that a release wakes one
-// waiter and one more for each that it admits.
-func testCostOfSemaphore(t *testing.T, w *world) {
+// testCostOfSemaphore checks the cost of an uncontended cycle, and that a release wakes one waiter plus one for each
+// waiter that it admits.
+func testCostOfSemaphore(t *testing.T, env *testEnv) {
 	const limit, waiting, cycles = 4, 20, 10
-	a, b := w.client(t, Options{TTL: countTTL}), w.client(t, Options{TTL: countTTL})
+	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
 	sa, sb := semaphore(t, a, "cost", limit), semaphore(t, b, "cost", limit)
 	unlock(t, acquire(t, sa, 1))
-	w.settle(t)
-	before := w.server.Cost(t)
+	env.waitForIdle(t)
+	before := env.server.Cost(t)
 	for range cycles {
 		unlock(t, acquire(t, sa, 2))
 	}
-	cost := w.server.Cost(t).Sub(before)
+	cost := env.server.Cost(t).Sub(before)
 	t.Logf("%d uncontended cycles: %+v", cycles, cost)
 	require.Equal(t, 2*cycles, cost.Commits, "commits")
 	require.Zero(t, cost.Events, "events")
 
-	first := aside(context.Background(), sa.Locker(limit)).Wait(t)
+	first := lockAsync(context.Background(), sa.Locker(limit)).Wait(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	waiters := []*attempt{first}
 	for i := range waiting {
-		waiters = append(waiters, aside(ctx, sb.Locker(1+i%2)))
-		w.queued(t, a, "cost", i+2)
+		waiters = append(waiters, lockAsync(ctx, sb.Locker(1+i%2)))
+		env.waitForEntries(t, a, "cost", i+2)
 	}
-	w.settle(t)
+	env.waitForIdle(t)
 	next := waiters[1:]
 	for i, admits := range []int{3, 0, 2} { // permits: 4, then 1, 2, 1, 2, 1, …
-		before = w.server.Cost(t)
+		before = env.server.Cost(t)
 		unlock(t, waiters[i].Granted(t))
 		for range admits {
 			next[0].Granted(t)
 			next = next[1:]
 		}
-		w.committed(t, before, 1+admits)
-		w.settle(t)
-		cost = w.server.Cost(t).Sub(before)
-		t.Logf("a release that admits %d of those who wait: %+v", admits, cost)
+		env.waitForCommits(t, before, 1+admits)
+		env.waitForIdle(t)
+		cost = env.server.Cost(t).Sub(before)
+		t.Logf("a release that admits %d waiters: %+v", admits, cost)
 		require.Equal(t, 1+admits, cost.Commits, "commits")
 		require.Equal(t, 1+admits, cost.Events, "wake-ups")
 	}
@@ -329,5 +325,5 @@ func testCostOfSemaphore(t *testing.T, w *world) {
 		}
 	}
 	require.False(t, slices.ContainsFunc(waiters, (*attempt).Waiting))
-	w.queued(t, a, "cost", 0)
+	env.waitForEntries(t, a, "cost", 0)
 }

@@ -16,22 +16,21 @@ import (
 )
 
 const (
-	// calmTTL is for tests in which nothing is meant to expire.
-	calmTTL = 20 * time.Second
-	// shortTTL is for tests that wait for something to expire.
+	// longTTL is for tests in which no session should expire.
+	longTTL = 20 * time.Second
+	// shortTTL is for tests that wait for a session to expire.
 	shortTTL = 2 * time.Second
-	// spareTTL is as shortTTL, with time for a few steps before.
-	spareTTL = 3 * shortTTL
-	// restartTTL is for tests that restart the service, which can take long on a busy
-	// machine.
-	restartTTL = 60 * time.Second
-	patience   = testwait.Patience
+	// mediumTTL is like shortTTL, but leaves time for a few steps before the session expires.
+	mediumTTL = 3 * shortTTL
+	// restartTTL is for tests that restart the server, which can be slow on a busy machine.
+	restartTTL  = 60 * time.Second
+	waitTimeout = testwait.Patience
 )
 
 var (
-	within     = testwait.Within
-	await      = testwait.Await
-	eventually = testwait.Eventually
+	testContext = testwait.Within
+	await       = testwait.Await
+	eventually  = testwait.Eventually
 )
 
 // Run runs the suite. It calls start once for a server that most tests share, and again for each test that
@@ -48,34 +47,34 @@ func RunSome(t *testing.T, limits Limits, start func(t testing.TB) Server, names
 			t.Fatalf("the suite has no test %q", name)
 		}
 	}
-	chosen := func(tc test) bool { return len(names) == 0 || slices.Contains(names, tc.name) }
+	chosen := func(tc testCase) bool { return len(names) == 0 || slices.Contains(names, tc.name) }
 	t.Run("shared", func(t *testing.T) {
 		server := start(t)
-		for _, tc := range shared {
+		for _, tc := range sharedTests {
 			if chosen(tc) {
 				t.Run(tc.name, func(t *testing.T) {
 					t.Parallel()
-					tc.run(t, newWorld(t, server))
+					tc.run(t, newTestEnv(t, server))
 				})
 			}
 		}
 	})
 	t.Run("own", func(t *testing.T) {
-		for _, tc := range own {
+		for _, tc := range dedicatedTests {
 			if chosen(tc) {
 				t.Run(tc.name, func(t *testing.T) {
 					t.Parallel()
-					w := newWorld(t, start(t))
-					w.limits = limits
-					tc.run(t, w)
+					env := newTestEnv(t, start(t))
+					env.limits = limits
+					tc.run(t, env)
 				})
 			}
 		}
 	})
 }
 
-// shared are the tests that can run beside others on one server.
-var shared = []test{
+// sharedTests run in parallel on one server.
+var sharedTests = []testCase{
 	{"Exclusion", testExclusion},
 	{"FIFO", testFIFO},
 	{"TwoHundredWaiters", testTwoHundredWaiters},
@@ -232,8 +231,8 @@ var shared = []test{
 	{"ObjectsRemoveInUse", testObjectsRemoveInUse},
 }
 
-// own are the tests that need a server for themselves.
-var own = []test{
+// dedicatedTests each need their own server.
+var dedicatedTests = []testCase{
 	{"RestartWhileWaiting", testRestartWhileWaiting},
 	{"WatchThroughRestart", testWatchThroughRestart},
 	{"ObjectsThroughRestart", testObjectsThroughRestart},
@@ -253,37 +252,37 @@ var own = []test{
 // Names returns the names of all tests in the suite.
 func Names() []string {
 	var names []string
-	for _, tc := range slices.Concat(shared, own) {
+	for _, tc := range slices.Concat(sharedTests, dedicatedTests) {
 		names = append(names, tc.name)
 	}
 	return names
 }
 
-type test struct {
+type testCase struct {
 	name string
-	run  func(t *testing.T, w *world)
+	run  func(t *testing.T, env *testEnv)
 }
 
-// world is what one test works in: a server and a root of its own.
-type world struct {
+// A testEnv is the environment of one test: a server and a root that no other test uses.
+type testEnv struct {
 	server Server
 	root   string
 	limits Limits
 }
 
-func newWorld(t *testing.T, server Server) *world {
+func newTestEnv(t *testing.T, server Server) *testEnv {
 	name := strings.ToLower(t.Name()[strings.LastIndexByte(t.Name(), '/')+1:])
-	return &world{server: server, root: fmt.Sprintf("/test-%s-%x", name, time.Now().UnixNano())}
+	return &testEnv{server: server, root: fmt.Sprintf("/test-%s-%x", name, time.Now().UnixNano())}
 }
 
-// client makes a client that is closed, successfully, when the test ends.
-func (w *world) client(t testing.TB, o Options) *recipes.Client {
+// client opens a client. A cleanup closes it, and fails the test if Close returns an error.
+func (env *testEnv) client(t testing.TB, o Options) *recipes.Client {
 	t.Helper()
-	o.Root = w.root
+	o.Root = env.root
 	if o.TTL == 0 {
-		o.TTL = calmTTL
+		o.TTL = longTTL
 	}
-	c := w.server.Open(t, o)
+	c := env.server.Open(t, o)
 	t.Cleanup(func() {
 		if o.Link != nil {
 			o.Link.Resume()
@@ -310,34 +309,37 @@ func unlock(t testing.TB, h *recipes.Hold) {
 	locktest.Unlock(t, h)
 }
 
-// An attempt is a call to Lock that runs while the test goes on.
+// An attempt is a Lock call that runs in the background.
 type attempt = locktest.Attempt[*recipes.Hold]
 
-func lockAside(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
+func lockAsync(ctx context.Context, l recipes.Locker[*recipes.Hold]) *attempt {
+	return locktest.Aside(ctx, l.Lock)
+}
 
-// queue reads the queue of the lock.
-func (w *world) queue(t testing.TB, c *recipes.Client, name string) []recipes.Entry {
+// entries returns the wait queue of the named lock.
+func (env *testEnv) entries(t testing.TB, c *recipes.Client, name string) []recipes.Entry {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	l, err := c.Inspect(ctx, name)
 	require.NoError(t, err)
 	return l.Entries
 }
 
-// queued waits until the queue of the lock has n entries.
-func (w *world) queued(t testing.TB, c *recipes.Client, name string, n int) {
+// waitForEntries waits until the named lock has n entries.
+func (env *testEnv) waitForEntries(t testing.TB, c *recipes.Client, name string, n int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d entries in the queue of %q", n, name), func() bool {
-		return len(w.queue(t, c, name)) == n
+		return len(env.entries(t, c, name)) == n
 	})
 }
 
-// entered gives a call to Lock, of the same client, time to get from where others
-// see its entry to where it waits, for which the service may have to answer it
-// again. Until then the end of its session makes it enter anew, and the end of its
-// context says that there was no reply. What a client asks later is answered later.
-func (w *world) entered(t testing.TB, c *recipes.Client) {
+// flushRequests makes a few round trips on c, so that a concurrent Lock call on c has started waiting.
+//
+// Other clients can see an entry before its owner has received all the replies that it needs. During that window, a
+// session expiry makes Lock enqueue again, and a cancellation is reported as ErrUnavailable. A client receives
+// replies in order, so later round trips close the window.
+func (env *testEnv) flushRequests(t testing.TB, c *recipes.Client) {
 	t.Helper()
 	for range 3 {
 		unlock(t, lock(t, mutex(t, c, "entered")))

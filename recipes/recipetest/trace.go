@@ -23,22 +23,22 @@ type Heard struct {
 	renewals int
 }
 
-// spanKey is the key of what Granted adds to the context of a hold.
+// spanKey is the context key of the value that the Granted hook adds to a hold's context.
 type spanKey struct{}
 
 // Trace returns the trace to install in a client.
 func (h *Heard) Trace() *recipes.Trace {
 	hold := func(what string) func(context.Context, recipes.HoldInfo) {
-		return func(ctx context.Context, i recipes.HoldInfo) { h.note(ctx, what, i) }
+		return func(ctx context.Context, i recipes.HoldInfo) { h.addHold(ctx, what, i) }
 	}
 	return &recipes.Trace{
 		Waiting: hold("waiting"), GaveUp: hold("gave up"), Released: hold("released"), Lost: hold("lost"),
 		Granted: func(ctx context.Context, i recipes.HoldInfo) context.Context {
-			h.note(ctx, "granted", i)
+			h.addHold(ctx, "granted", i)
 			return context.WithValue(ctx, spanKey{}, fmt.Sprint("span of ", i.Name))
 		},
 		SessionOpened: func(i recipes.SessionInfo) { h.add(fmt.Sprintf("session opened: %v", i.ID != "" && i.TTL > 0)) },
-		SessionEnded:  func(i recipes.SessionInfo) { h.add(fmt.Sprintf("session ended: %v", reason(i.Err))) },
+		SessionEnded:  func(i recipes.SessionInfo) { h.add(fmt.Sprintf("session ended: %v", errorSummary(i.Err))) },
 		SessionRenewed: func(recipes.SessionInfo) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -55,7 +55,7 @@ func (h *Heard) Trace() *recipes.Trace {
 	}
 }
 
-func (h *Heard) note(ctx context.Context, what string, i recipes.HoldInfo) {
+func (h *Heard) addHold(ctx context.Context, what string, i recipes.HoldInfo) {
 	line := fmt.Sprintf("%s: %s %s", what, i.Kind, i.Name)
 	if i.Item != "" {
 		line += " " + i.Item
@@ -63,7 +63,7 @@ func (h *Heard) note(ctx context.Context, what string, i recipes.HoldInfo) {
 	if i.Returned {
 		line += ", returned"
 	}
-	if why := reason(i.Err); why != "" {
+	if why := errorSummary(i.Err); why != "" {
 		line += ": " + why
 	}
 	if span, _ := ctx.Value(spanKey{}).(string); span != "" {
@@ -72,8 +72,8 @@ func (h *Heard) note(ctx context.Context, what string, i recipes.HoldInfo) {
 	h.add(line)
 }
 
-// reason is an error in a few words, which are the same on all services.
-func reason(err error) string {
+// errorSummary returns a short description of err that does not depend on the store.
+func errorSummary(err error) string {
 	var lost *recipes.LostError
 	switch {
 	case err == nil:
@@ -125,85 +125,85 @@ func (h *Heard) Renewals() int {
 	return h.renewals
 }
 
-// needsTrace skips the test for a Server that was written before there were traces.
-func needsTrace(t *testing.T, c *recipes.Client) {
+// skipWithoutTrace skips the test if the Server ignores Options.Trace.
+func skipWithoutTrace(t *testing.T, c *recipes.Client) {
 	t.Helper()
 	if c.Trace() == nil {
-		t.Skip("Server.Open leaves out Options.Trace")
+		t.Skip("Server.Open ignores Options.Trace")
 	}
 }
 
-func testTrace(t *testing.T, w *world) {
-	var heard Heard
-	c, other := w.client(t, Options{Trace: heard.Trace(), TTL: spareTTL}), w.client(t, Options{})
-	needsTrace(t, c)
-	require.NoError(t, c.Ping(within(t)))
-	heard.Expect(t) // a ping needs no session
+func testTrace(t *testing.T, env *testEnv) {
+	var events Heard
+	c, other := env.client(t, Options{Trace: events.Trace(), TTL: mediumTTL}), env.client(t, Options{})
+	skipWithoutTrace(t, c)
+	require.NoError(t, c.Ping(testContext(t)))
+	events.Expect(t) // a ping needs no session
 
 	hold := lock(t, mutex(t, c, "a"))
-	heard.Expect(t, "waiting: mutex a", "session opened: true", "granted: mutex a")
+	events.Expect(t, "waiting: mutex a", "session opened: true", "granted: mutex a")
 	require.Equal(t, "span of a", hold.Context().Value(spanKey{}))
 	unlock(t, hold)
-	heard.Expect(t, "released: mutex a (span of a)")
+	events.Expect(t, "released: mutex a (span of a)")
 	unlock(t, hold)
 
 	taken := lock(t, mutex(t, other, "a"))
-	_, err := mutex(t, c, "a").TryLock(within(t))
+	_, err := mutex(t, c, "a").TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	heard.Expect(t, "waiting: mutex a", "gave up: mutex a: held")
+	events.Expect(t, "waiting: mutex a", "gave up: mutex a: held")
 	unlock(t, taken)
 
 	hold = lock(t, mutex(t, c, "a"))
-	require.NoError(t, other.Break(within(t), "a", w.entry(t, other, "a", 0), "it hangs"))
-	heard.Expect(t, "waiting: mutex a", "granted: mutex a", "lost: mutex a: lost (span of a)")
-	require.ErrorIs(t, hold.Unlock(within(t)), recipes.ErrLost)
+	require.NoError(t, other.Break(testContext(t), "a", env.entry(t, other, "a", 0), "it hangs"))
+	events.Expect(t, "waiting: mutex a", "granted: mutex a", "lost: mutex a: lost (span of a)")
+	require.ErrorIs(t, hold.Unlock(testContext(t)), recipes.ErrLost)
 
 	q, err := recipes.NewQueue[int](c, "work", nil)
 	require.NoError(t, err)
-	_, err = q.Put(within(t), 1, &recipes.PutOptions{ID: "one"})
+	_, err = q.Put(testContext(t), 1, &recipes.PutOptions{ID: "one"})
 	require.NoError(t, err)
-	item, err := q.Take(within(t))
+	item, err := q.Take(testContext(t))
 	require.NoError(t, err)
-	require.NoError(t, item.Return(within(t), 0))
-	heard.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one, returned (span of work)")
-	item, err = q.Take(within(t))
+	require.NoError(t, item.Return(testContext(t), 0))
+	events.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one, returned (span of work)")
+	item, err = q.Take(testContext(t))
 	require.NoError(t, err)
-	require.NoError(t, item.Ack(within(t)))
-	heard.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one (span of work)")
+	require.NoError(t, item.Ack(testContext(t)))
+	events.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one (span of work)")
 
-	eventually(t, "a renewal", func() bool { return heard.Renewals() > 0 })
-	require.Subset(t, heard.Requests(), []string{"connect", "enter", "leave", "list", "renew", "swap"})
+	eventually(t, "a renewal", func() bool { return events.Renewals() > 0 })
+	require.Subset(t, events.Requests(), []string{"connect", "enter", "leave", "list", "renew", "swap"})
 	s, err := c.Semaphore("s", 2, nil)
 	require.NoError(t, err)
-	_, err = s.Acquire(within(t), 2)
+	_, err = s.Acquire(testContext(t), 2)
 	require.NoError(t, err)
-	heard.Expect(t, "waiting: semaphore s", "granted: semaphore s")
-	w.server.Expire(t, c.SessionID())
+	events.Expect(t, "waiting: semaphore s", "granted: semaphore s")
+	env.server.Expire(t, c.SessionID())
 	eventually(t, "the loss", func() bool { return c.SessionID() == "" })
-	heard.Expect(t, "lost: semaphore s: lost (span of s)", "session ended: lost")
-	require.NoError(t, c.Connect(within(t)))
+	events.Expect(t, "lost: semaphore s: lost (span of s)", "session ended: lost")
+	require.NoError(t, c.Connect(testContext(t)))
 	require.NoError(t, c.Close())
-	heard.Expect(t, "session opened: true", "session ended: ")
-	require.ErrorIs(t, c.Ping(within(t)), recipes.ErrClosed)
+	events.Expect(t, "session opened: true", "session ended: ")
+	require.ErrorIs(t, c.Ping(testContext(t)), recipes.ErrClosed)
 }
 
-// testTraceTimes has a hold end before the trace has heard that it began.
-func testTraceTimes(t *testing.T, w *world) {
-	const least = 20 * time.Millisecond
-	told := make(chan recipes.HoldInfo, 1)
-	c := w.client(t, Options{Trace: &recipes.Trace{
+// testTraceTimes checks the Lost event of a hold that ends before the Granted hook has returned.
+func testTraceTimes(t *testing.T, env *testEnv) {
+	const minHold = 20 * time.Millisecond
+	reported := make(chan recipes.HoldInfo, 1)
+	c := env.client(t, Options{Trace: &recipes.Trace{
 		Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
-			time.Sleep(2 * least)
+			time.Sleep(2 * minHold)
 			return ctx
 		},
-		Lost: func(_ context.Context, i recipes.HoldInfo) { told <- i },
+		Lost: func(_ context.Context, i recipes.HoldInfo) { reported <- i },
 	}})
-	needsTrace(t, c)
-	m, err := c.Mutex("short", &recipes.MutexOptions{MaxHold: least})
+	skipWithoutTrace(t, c)
+	m, err := c.Mutex("short", &recipes.MutexOptions{MaxHold: minHold})
 	require.NoError(t, err)
 	hold := lock(t, m)
-	info := <-told
-	require.GreaterOrEqual(t, info.Held, least)
+	info := <-reported
+	require.GreaterOrEqual(t, info.Held, minHold)
 	require.Equal(t, hold.Token(), info.Token)
 	require.Equal(t, c.Owner(), info.Owner)
 	require.Equal(t, c.Engine(), info.Engine)

@@ -12,14 +12,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// testPartitionWatch follows who owns what through joins, leaves and a cut.
-func testPartitionWatch(t *testing.T, w *world) {
-	link := w.server.Link(t)
+// testPartitionWatch checks that Partition.Watch tracks the owners through joins, leaves and a broken connection.
+func testPartitionWatch(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
 	f := newFleet(t)
-	p := partition(t, w.client(t, Options{Link: link}), nil)
+	p := partition(t, env.client(t, Options{Link: link}), nil)
 	var mu sync.Mutex
-	owners := []byte(nobody)
-	next := []byte(nobody)
+	owners := []byte(noOwners)
+	next := []byte(noOwners)
 	yields := 0
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -32,103 +32,103 @@ func testPartitionWatch(t *testing.T, w *world) {
 			}
 			mu.Lock()
 			if yields < shardCount && o.Shard != yields {
-				t.Errorf("first each shard, in order: %d", o.Shard)
+				t.Errorf("the watch must start with every shard in order, but reported shard %d", o.Shard)
 			}
 			yields++
 			owners[o.Shard], next[o.Shard] = initial(o.Member)[0], initial(o.Next)[0]
 			mu.Unlock()
 		}
 	}()
-	shows := func(members string) {
+	waitForBalance := func(members string) {
 		t.Helper()
 		eventually(t, "the watch to show the owners of "+members, func() bool {
 			mu.Lock()
 			defer mu.Unlock()
-			return yields >= shardCount && divided(string(owners), members) && string(next) == nobody
+			return yields >= shardCount && balanced(string(owners), members) && string(next) == noOwners
 		})
 	}
-	shows("")
-	a := f.join(w.client(t, Options{Label: "first"}), "a")
-	shows("a")
+	waitForBalance("")
+	a := f.join(env.client(t, Options{Label: "first"}), "a")
+	waitForBalance("a")
 	link.Cut()
-	b := f.join(w.client(t, Options{}), "b")
-	shows("ab")
+	b := f.join(env.client(t, Options{}), "b")
+	waitForBalance("ab")
 	list, err := p.Owners(context.Background())
 	require.NoError(t, err)
-	of := list[strings.Index(f.owners(), "a")]
-	require.Equal(t, "first", of.Owner.Label)
-	require.Equal(t, a.client.SessionID(), of.Session)
-	require.WithinDuration(t, time.Now(), of.Since, patience)
+	shard := list[strings.Index(f.owners(), "a")]
+	require.Equal(t, "first", shard.Owner.Label)
+	require.Equal(t, a.client.SessionID(), shard.Session)
+	require.WithinDuration(t, time.Now(), shard.Since, waitTimeout)
 	a.stop(t)
-	shows("b")
+	waitForBalance("b")
 	b.stop(t)
-	shows("")
+	waitForBalance("")
 	cancel()
 	await(t, done, "the watch to end")
 }
 
-// testPartitionCut breaks and disturbs the connection of a member, which must hear of
-// those who join all the same, and have one entry for each shard.
-func testPartitionCut(t *testing.T, w *world) {
-	link := w.server.Link(t)
+// testPartitionCut checks that a member with a faulty connection still notices new members, and never has two entries
+// for one shard.
+func testPartitionCut(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
 	f := newFleet(t)
-	observer := partition(t, w.client(t, Options{}), nil)
-	f.join(w.client(t, Options{Link: link}), "a")
-	all := f.shows("a")
+	observer := partition(t, env.client(t, Options{}), nil)
+	f.join(env.client(t, Options{Link: link}), "a")
+	all := f.waitForBalance("a")
 	for range 3 {
 		link.Cut()
-		b := f.join(w.client(t, Options{}), "b")
-		f.shows("ab")
+		b := f.join(env.client(t, Options{}), "b")
+		f.waitForBalance("ab")
 		link.LoseReply()
 		b.stop(t)
-		f.shows("a")
-		owners, next := seen(t, observer)
+		f.waitForBalance("a")
+		owners, next := readOwners(t, observer)
 		require.Equal(t, all, owners)
-		require.Equal(t, nobody, next)
+		require.Equal(t, noOwners, next)
 	}
 }
 
-// testPartitionClose closes the client of a member, and then runs on it.
-func testPartitionClose(t *testing.T, w *world) {
+// testPartitionClose checks that Run returns ErrClosed, whether the client is closed during the call or before it.
+func testPartitionClose(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	c := w.server.Open(t, Options{Root: w.root, TTL: calmTTL})
+	c := env.server.Open(t, Options{Root: env.root, TTL: longTTL})
 	a := f.join(c, "a")
-	f.shows("a")
-	f.join(w.client(t, Options{}), "b")
-	f.shows("ab")
-	f.kill("a")
+	f.waitForBalance("a")
+	f.join(env.client(t, Options{}), "b")
+	f.waitForBalance("ab")
+	f.allowOverlap("a")
 	require.NoError(t, c.Close())
-	await(t, a.done, "the member to end")
+	await(t, a.done, "the member to exit")
 	require.ErrorIs(t, a.err, recipes.ErrClosed)
-	f.shows("b")
+	f.waitForBalance("b")
 	err := partition(t, c, nil).Run(context.Background(), func(context.Context, *recipes.Shard) error { return nil })
 	require.ErrorIs(t, err, recipes.ErrClosed)
 }
 
-// testPartitionEnded has members that end before they own anything.
-func testPartitionEnded(t *testing.T, w *world) {
-	p := partition(t, w.client(t, Options{}), nil)
+// testPartitionEnded cancels members before they own any shard.
+func testPartitionEnded(t *testing.T, env *testEnv) {
+	p := partition(t, env.client(t, Options{}), nil)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(errStopping)
 	err := p.Run(ctx, func(context.Context, *recipes.Shard) error { return nil })
 	require.ErrorIs(t, err, errStopping)
-	owners, _ := seen(t, p)
-	require.Equal(t, nobody, owners)
+	owners, _ := readOwners(t, p)
+	require.Equal(t, noOwners, owners)
 
-	// Those who join and leave at once leave nothing behind.
+	// Members that leave immediately after joining must leave no entries behind.
 	for range 3 {
-		newFleet(t).join(w.client(t, Options{}), "a").stop(t)
+		newFleet(t).join(env.client(t, Options{}), "a").stop(t)
 	}
 	f := newFleet(t)
-	f.join(w.client(t, Options{}), "b")
-	all := f.shows("b")
-	owners, next := seen(t, p)
+	f.join(env.client(t, Options{}), "b")
+	all := f.waitForBalance("b")
+	owners, next := readOwners(t, p)
 	require.Equal(t, all, owners)
-	require.Equal(t, nobody, next)
+	require.Equal(t, noOwners, next)
 }
 
-func testPartitionInvalid(t *testing.T, w *world) {
-	c := w.client(t, Options{})
+func testPartitionInvalid(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
 	for _, name := range []string{"", "a\nb", strings.Repeat("x", 508)} {
 		_, err := c.Partition(name, 1, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%q", name)
@@ -156,52 +156,52 @@ func testPartitionInvalid(t *testing.T, w *world) {
 	require.ErrorIs(t, p.Run(context.Background(), nil), recipes.ErrInvalid)
 }
 
-// testCostOfPartition counts what shards that move cost, and members that do nothing.
-func testCostOfPartition(t *testing.T, w *world) {
+// testCostOfPartition checks the cost of moving shards, and that idle members send only renewals.
+func testCostOfPartition(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	a, b := w.client(t, Options{TTL: countTTL}), w.client(t, Options{TTL: countTTL})
+	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
 	unlock(t, lock(t, mutex(t, b, "first")))
 	cost := func(what string, commits int, act func()) Cost {
 		t.Helper()
-		w.settle(t)
-		before := w.server.Cost(t)
+		env.waitForIdle(t)
+		before := env.server.Cost(t)
 		act()
-		w.committed(t, before, commits)
-		w.settle(t)
-		cost := w.server.Cost(t).Sub(before)
+		env.waitForCommits(t, before, commits)
+		env.waitForIdle(t)
+		cost := env.server.Cost(t).Sub(before)
 		cost.Renewals = 0
 		t.Logf("%s: %+v", what, cost)
 		require.Equal(t, commits, cost.Commits, "commits when %s", what)
 		return cost
 	}
 	f.join(a, "a")
-	f.shows("a")
+	f.waitForBalance("a")
 	moves := shardCount / 2
-	var second *hand
-	// Beside the moves: to join or leave, and to say who has what then.
+	var second *fleetMember
+	// Each move costs two commits. The other three are the join or leave, and the members publishing their shards.
 	joined := cost("a member joins", 3+2*moves, func() {
 		second = f.join(b, "b")
-		f.shows("ab")
+		f.waitForBalance("ab")
 	})
-	require.LessOrEqual(t, joined.Watches, 1+moves, "one watch, and one for each shard that is waited for")
+	require.LessOrEqual(t, joined.Watches, 1+moves, "one watch, plus one per awaited shard")
 	idle := cost("idle", 0, func() {
-		before := w.server.Cost(t).Renewals
-		eventually(t, "four renewals", func() bool { return w.server.Cost(t).Renewals >= before+4 })
+		before := env.server.Cost(t).Renewals
+		eventually(t, "four renewals", func() bool { return env.server.Cost(t).Renewals >= before+4 })
 	})
 	require.Equal(t, Cost{}, idle, "members send keep-alives only")
 	cost("a member leaves", 3+2*moves, func() {
 		second.stop(t)
-		f.shows("a")
+		f.waitForBalance("a")
 	})
 }
 
-// testPartitionMany has far more shards than requests and hand-overs at once: each
-// moves once.
-func testPartitionMany(t *testing.T, w *world) {
-	const many, manyOfB = 256, 128
+// testPartitionMany checks that each shard moves exactly once, even with far more shards than the limits on
+// concurrent requests and handoffs.
+func testPartitionMany(t *testing.T, env *testEnv) {
+	const shards, moved = 256, 128
 	var mu sync.Mutex
-	owners, starts := [many]string{}, 0
+	owners, starts := [shards]string{}, 0
 	own := func(i int, from, to string) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -213,7 +213,7 @@ func testPartitionMany(t *testing.T, w *world) {
 		}
 	}
 	join := func(c *recipes.Client, name string) (stop func()) {
-		p, err := c.Partition(partitionName, many, &recipes.PartitionOptions{Member: name})
+		p, err := c.Partition(partitionName, shards, &recipes.PartitionOptions{Member: name})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan error, 1)
@@ -242,18 +242,18 @@ func testPartitionMany(t *testing.T, w *world) {
 			return count[name] == n && count[""] == 0
 		})
 	}
-	a, b := w.client(t, Options{TTL: restartTTL}), w.client(t, Options{TTL: restartTTL})
+	a, b := env.client(t, Options{TTL: restartTTL}), env.client(t, Options{TTL: restartTTL})
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
 	unlock(t, lock(t, mutex(t, b, "first")))
 	stopA := join(a, "a")
-	owned("a", many)
-	before := w.server.Cost(t)
+	owned("a", shards)
+	before := env.server.Cost(t)
 	stopB := join(b, "b")
-	owned("b", manyOfB)
-	cost := w.server.Cost(t).Sub(before)
-	t.Logf("%d of %d shards move: %+v", manyOfB, many, cost) // with more commits where requests had to be repeated
+	owned("b", moved)
+	cost := env.server.Cost(t).Sub(before)
+	t.Logf("%d of %d shards move: %+v", moved, shards, cost) // retries can add commits
 	stopB()
-	owned("a", many)
+	owned("a", shards)
 	stopA()
-	require.Equal(t, many+2*manyOfB, starts)
+	require.Equal(t, shards+2*moved, starts)
 }
