@@ -1,4 +1,4 @@
-// Package chromium starts a browser without a window, for tests and measurements of the console.
+// Package chromium starts a headless browser for the console's tests and benchmarks.
 package chromium
 
 import (
@@ -9,13 +9,13 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// ErrMissing is the error of Start where no browser is installed.
-var ErrMissing = errors.New("there is no Chromium")
+// ErrMissing is returned by Start if no browser is installed.
+var ErrMissing = errors.New("Chromium is not installed")
 
-// Start starts a browser and returns its context, for chromedp, and a function that ends it.
+// Start starts a browser. It returns a chromedp context and a function that stops the browser.
 func Start(parent context.Context) (context.Context, context.CancelFunc, error) {
 	path := ""
-	// Without the windows of a desktop's browser, a tab takes a third of the time.
+	// Prefer the headless shell, which opens a tab in a third of the time that a desktop browser needs.
 	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome", "chrome"} {
 		if found, err := exec.LookPath(name); err == nil {
 			path = found

@@ -1,5 +1,5 @@
-// Package compat runs the released commits beside the working tree. Each side reads what the other has stored, and they
-// share locks, elections, queues, limits and the history during a rolling update.
+// Package compat tests the working tree against the released commits. Each version must read the other's data, and
+// they must share locks, elections, queues, rate limits and the history during a rolling update.
 package compat_test
 
 import (
@@ -30,28 +30,28 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A backends function returns the URL of an unused backend.
-type backends func(t *testing.T) string
+// A backendFactory returns the URL of an unused backend.
+type backendFactory func(t *testing.T) string
 
-// stores returns a function for each store that starts its server.
-func stores() map[string]func(t *testing.T) backends {
-	all := map[string]func(t *testing.T) backends{
-		"etcd":       func(t *testing.T) backends { return roots("etcd://" + etcdtest.Start(t).Addr()) },
-		"ZooKeeper":  func(t *testing.T) backends { return roots("zk://" + zkserver.Start(t, 1).Addrs()[0]) },
-		"PostgreSQL": func(t *testing.T) backends { return databases(pgserver.Start(t)) },
-		"SQLite":     func(*testing.T) backends { return sqliteFile },
-		"Redis": func(*testing.T) backends {
+// stores returns, for each store, a function that starts its server.
+func stores() map[string]func(t *testing.T) backendFactory {
+	all := map[string]func(t *testing.T) backendFactory{
+		"etcd":       func(t *testing.T) backendFactory { return roots("etcd://" + etcdtest.Start(t).Addr()) },
+		"ZooKeeper":  func(t *testing.T) backendFactory { return roots("zk://" + zkserver.Start(t, 1).Addrs()[0]) },
+		"PostgreSQL": func(t *testing.T) backendFactory { return databases(pgserver.Start(t)) },
+		"SQLite":     func(*testing.T) backendFactory { return sqliteFile },
+		"Redis": func(*testing.T) backendFactory {
 			return func(t *testing.T) string { return "redis://" + redisserver.Start(t).Addr() }
 		},
 	}
 	if !soak.On() {
 		return all
 	}
-	all["MariaDB"] = func(t *testing.T) backends {
+	all["MariaDB"] = func(t *testing.T) backendFactory {
 		s := mariaserver.Start(t)
 		return func(t *testing.T) string { return "mysql://root@" + s.Addr() + "/" + s.Database(t) }
 	}
-	all["Redlock"] = func(*testing.T) backends {
+	all["Redlock"] = func(*testing.T) backendFactory {
 		return func(t *testing.T) string {
 			var addrs []string
 			for range 3 {
@@ -60,7 +60,7 @@ func stores() map[string]func(t *testing.T) backends {
 			return "redlock://" + strings.Join(addrs, ",")
 		}
 	}
-	all["DynamoDB"] = func(*testing.T) backends {
+	all["DynamoDB"] = func(*testing.T) backendFactory {
 		return func(t *testing.T) string {
 			return "dynamodb://us-east-1/locks?endpoint=http://" + dynaserver.Start(t).Addr()
 		}
@@ -68,12 +68,12 @@ func stores() map[string]func(t *testing.T) backends {
 	return all
 }
 
-func roots(server string) backends {
+func roots(server string) backendFactory {
 	var last atomic.Int64
 	return func(*testing.T) string { return fmt.Sprint(server, "/root", last.Add(1)) }
 }
 
-func databases(s *pgserver.Server) backends {
+func databases(s *pgserver.Server) backendFactory {
 	return func(t *testing.T) string { return s.Database(t) }
 }
 
@@ -85,10 +85,10 @@ func hasAllRecipes(url string) bool {
 
 func TestSideBySide(t *testing.T) {
 	t.Parallel()
-	now := buildPeer(t, checkout, "now")
+	current := buildPeer(t, checkout, "now")
 	peers := map[string]programs{
-		firstRelease:  {buildPeer(t, source(t, firstRelease), firstRelease, "firstrelease"), now},
-		secondRelease: {buildPeer(t, source(t, secondRelease), secondRelease), now},
+		firstRelease:  {buildPeer(t, source(t, firstRelease), firstRelease, "firstrelease"), current},
+		secondRelease: {buildPeer(t, source(t, secondRelease), secondRelease), current},
 	}
 	for name, start := range stores() {
 		t.Run(name, func(t *testing.T) {
@@ -96,9 +96,9 @@ func TestSideBySide(t *testing.T) {
 			for commit, p := range peers {
 				t.Run(commit, func(t *testing.T) {
 					t.Parallel()
-					sideBySide(t, backend, commit, p)
+					checkSideBySide(t, backend, commit, p)
 					if url := backend(t); hasAllRecipes(url) && commit == secondRelease {
-						sharesRateLimit(t, url, p)
+						checkSharedRateLimit(t, url, p)
 					}
 				})
 			}
@@ -107,40 +107,41 @@ func TestSideBySide(t *testing.T) {
 	t.Run("History", func(t *testing.T) { testHistory(t, peers[secondRelease]) })
 }
 
-func sideBySide(t *testing.T, backend backends, commit string, p programs) {
+func checkSideBySide(t *testing.T, backend backendFactory, commit string, p programs) {
 	url := backend(t)
 	var more func(t *testing.T, url string)
 	if commit == firstRelease {
 		more = storeMore
 	}
-	t.Run("OldStores", func(t *testing.T) { finds(t, url, p.old, p.now, nil) })
-	t.Run("NewStores", func(t *testing.T) { finds(t, backend(t), p.now, p.old, more) })
-	t.Run("RollingUpdate", func(t *testing.T) { replaces(t, url, p) })
+	t.Run("OldStores", func(t *testing.T) { checkReads(t, url, p.old, p.current, nil) })
+	t.Run("NewStores", func(t *testing.T) { checkReads(t, backend(t), p.current, p.old, more) })
+	t.Run("RollingUpdate", func(t *testing.T) { checkRollingUpdate(t, url, p) })
 	if commit == firstRelease || !hasAllRecipes(url) {
 		return
 	}
 	t.Run("LaterData", func(t *testing.T) {
-		for writer, reader := range map[string]string{p.old: p.now, p.now: p.old} {
+		for writer, reader := range map[string]string{p.old: p.current, p.current: p.old} {
 			url := backend(t)
-			run(t, writer, "store-later", url).says(t, "done")
-			run(t, reader, "check-later", url).says(t, "done")
+			run(t, writer, "store-later", url).waitForLine(t, "done")
+			run(t, reader, "check-later", url).waitForLine(t, "done")
 		}
 	})
 }
 
-// finds has one program look for what the other has stored and holds, and for what more stores beside that.
-func finds(t *testing.T, url, stores, looks string, more func(t *testing.T, url string)) {
-	storing := run(t, stores, "store", url)
-	storing.says(t, "stored")
+// checkReads stores and holds objects with the writer program, and verifies them with the reader program. If more is
+// not nil, it runs in between.
+func checkReads(t *testing.T, url, writer, reader string, more func(t *testing.T, url string)) {
+	storing := run(t, writer, "store", url)
+	storing.waitForLine(t, "stored")
 	if more != nil {
 		more(t, url)
 	}
-	run(t, looks, "check", url).says(t, "done")
-	storing.end(t)
+	run(t, reader, "check", url).waitForLine(t, "done")
+	storing.stop(t)
 }
 
-// storeMore adds data that 33a9585 does not know to a queue that it reads: a pause, which its workers ignore, and an item
-// that has replaced another.
+// storeMore adds data that 33a9585 does not understand to a queue that it reads: a pause, which its workers ignore,
+// and a replaced item.
 func storeMore(t *testing.T, url string) {
 	ctx := context.Background()
 	var c *recipes.Client
@@ -165,53 +166,53 @@ func storeMore(t *testing.T, url string) {
 	require.NoError(t, c.Close())
 }
 
-// replaces has two old processes work, and be replaced by new ones, one after the other.
-func replaces(t *testing.T, url string, p programs) {
+// checkRollingUpdate starts two old processes and replaces them with new ones, one at a time.
+func checkRollingUpdate(t *testing.T, url string, p programs) {
 	dir := t.TempDir()
-	everything := hasAllRecipes(url)
+	allRecipes := hasAllRecipes(url)
 	work := func(program string) *process {
 		w := run(t, program, "work", url, dir)
-		w.says(t, "began mutex")
-		if everything {
-			w.says(t, "began queue")
+		w.waitForLine(t, "began mutex")
+		if allRecipes {
+			w.waitForLine(t, "began queue")
 		}
 		return w
 	}
-	shared := func(among int, even bool) {
-		if everything {
+	awaitShards := func(processes int, even bool) {
+		if allRecipes {
 			t.Helper()
-			sharesShards(t, dir, among, even)
+			waitForShards(t, dir, processes, even)
 		}
 	}
 	first, second := work(p.old), work(p.old)
-	shared(2, false)
-	third := work(p.now)
-	shared(3, false)
-	first.end(t)
-	fourth := work(p.now)
-	shared(3, false)
-	second.end(t)
-	shared(2, true)
-	fifth := work(p.old) // a machine that goes back
-	shared(3, false)
-	fifth.end(t)
-	third.end(t)
-	shared(1, true)
-	fourth.end(t)
-	if !everything {
+	awaitShards(2, false)
+	third := work(p.current)
+	awaitShards(3, false)
+	first.stop(t)
+	fourth := work(p.current)
+	awaitShards(3, false)
+	second.stop(t)
+	awaitShards(2, true)
+	fifth := work(p.old) // a rollback on one machine
+	awaitShards(3, false)
+	fifth.stop(t)
+	third.stop(t)
+	awaitShards(1, true)
+	fourth.stop(t)
+	if !allRecipes {
 		return
 	}
 	tokens, err := filepath.Glob(filepath.Join(dir, "token-*"))
 	require.NoError(t, err)
-	require.Len(t, tokens, 10, "the burst of the limiter that they share")
+	require.Len(t, tokens, 10, "the burst of the shared limiter")
 }
 
-// sharesShards waits until each shard is worked on, by so many processes, and evenly if they
-// all can do that.
-func sharesShards(t *testing.T, dir string, among int, even bool) {
+// waitForShards waits until all shards are spread over the given number of processes. If even is set, the processes
+// must have equal shares.
+func waitForShards(t *testing.T, dir string, processes int, even bool) {
 	t.Helper()
 	const shards = 32
-	testwait.Eventually(t, fmt.Sprintf("%d processes to share all shards", among), func() bool {
+	testwait.Eventually(t, fmt.Sprintf("%d processes to share all shards", processes), func() bool {
 		counts, total := map[string]int{}, 0
 		for i := range shards {
 			if pid, err := os.ReadFile(filepath.Join(dir, fmt.Sprint("shard-", i))); err == nil && len(pid) > 0 {
@@ -220,10 +221,10 @@ func sharesShards(t *testing.T, dir string, among int, even bool) {
 			}
 		}
 		for _, n := range counts {
-			if even && n != shards/among {
+			if even && n != shards/processes {
 				return false
 			}
 		}
-		return total == shards && len(counts) == among
+		return total == shards && len(counts) == processes
 	})
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// testHistory has each version create a history database of each kind, which both versions then share.
+// testHistory checks that both versions can share a history database of each kind, whichever of them created it.
 func testHistory(t *testing.T, p programs) {
 	backend := roots("etcd://" + etcdtest.Start(t).Addr())
-	for name, database := range map[string]backends{"SQLite": sqliteFile, "PostgreSQL": databases(pgserver.Start(t))} {
-		for order, peers := range map[string][2]string{"OldCreates": {p.old, p.now}, "NewCreates": {p.now, p.old}} {
+	for name, database := range map[string]backendFactory{"SQLite": sqliteFile, "PostgreSQL": databases(pgserver.Start(t))} {
+		for order, peers := range map[string][2]string{"OldCreates": {p.old, p.current}, "NewCreates": {p.current, p.old}} {
 			t.Run(name+"/"+order, func(t *testing.T) {
 				t.Parallel()
 				h := &history{backend: backend(t), database: database(t), programs: p, tokens: map[uint64]bool{}}
@@ -30,17 +30,17 @@ func testHistory(t *testing.T, p programs) {
 	}
 }
 
-// A history is a database that peers write, and what the test expects in it.
+// A history is a database that peers write to, together with the contents that the test expects.
 type history struct {
 	backend, database string
 	programs          programs
 	client            *recipes.Client
 	reader            *recordurl.Record
-	tokens            map[uint64]bool // of all holds, and whether the hold has ended
+	tokens            map[uint64]bool // whether each hold has ended, by fencing token
 	acts              int
 }
 
-// share has one program write alone, then both together, and then the other alone.
+// share records with the creator alone, then with both programs, and then with the joiner alone.
 func (h *history) share(t *testing.T, creator, joiner string) {
 	var err error
 	h.client, err = etcd.Dial(t.Context(), h.backend, nil)
@@ -54,25 +54,25 @@ func (h *history) share(t *testing.T, creator, joiner string) {
 	long := h.lock(t, "long")
 	h.awaitHolds(t) // a new history starts at the present, so the traffic must wait for the recorder
 	h.traffic(t)
-	first.end(t)
+	first.stop(t)
 	h.compareReaders(t)
 
 	second, third := h.startRecorder(t, joiner, "second"), h.startRecorder(t, creator, "third")
 	h.traffic(t)
-	third.end(t)
+	third.stop(t)
 
-	h.unlock(t, long) // the row that the creator has inserted
+	h.unlock(t, long) // updates a row that the creator inserted
 	h.traffic(t)
-	second.end(t)
+	second.stop(t)
 	h.compareReaders(t)
 	for _, recorder := range []*process{first, second, third} {
-		require.NotContains(t, recorder.said(), "trouble")
+		require.NotContains(t, recorder.output(), "trouble")
 	}
 }
 
 func (h *history) startRecorder(t *testing.T, program, name string) *process {
 	p := run(t, program, "record", h.backend, h.database, name)
-	p.says(t, "recording")
+	p.waitForLine(t, "recording")
 	h.acts++
 	return p
 }
@@ -91,7 +91,7 @@ func (h *history) unlock(t *testing.T, hold *recipes.Hold) {
 	h.tokens[hold.Token()] = true
 }
 
-// traffic adds an act, released holds and an open hold, and waits until they are recorded.
+// traffic adds an audit entry, released holds and an open hold, and waits until they are recorded.
 func (h *history) traffic(t *testing.T) {
 	act := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: fmt.Sprint("pool", h.acts), Before: "5", After: "8", Reason: "more"}
 	require.NoError(t, h.client.NoteAct(t.Context(), act))
@@ -105,7 +105,7 @@ func (h *history) traffic(t *testing.T) {
 	require.NoError(t, err)
 	h.tokens[hold.Token()] = false
 	h.awaitHolds(t)
-	testwait.Eventually(t, "the acts to be recorded", func() bool {
+	testwait.Eventually(t, "the audit entries to be recorded", func() bool {
 		count := 0
 		for _, err := range h.reader.Acts(t.Context(), record.Query{}) {
 			require.NoError(t, err)
@@ -129,15 +129,15 @@ func (h *history) awaitHolds(t *testing.T) {
 	})
 }
 
-// compareReaders checks that both versions read the same history, with each hold and act exactly once.
+// compareReaders checks that both versions read the same history, with each hold and audit entry exactly once.
 func (h *history) compareReaders(t *testing.T) {
 	read := func(program string) string {
 		p := run(t, program, "history", h.backend, h.database)
-		p.says(t, "done")
-		return p.said()
+		p.waitForLine(t, "done")
+		return p.output()
 	}
 	text := read(h.programs.old)
-	require.Equal(t, text, read(h.programs.now))
+	require.Equal(t, text, read(h.programs.current))
 	require.Equal(t, len(h.tokens), strings.Count(text, "hold prod "), text)
 	require.Equal(t, h.acts, strings.Count(text, "act prod "), text)
 }

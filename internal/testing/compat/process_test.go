@@ -15,19 +15,19 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// A process is a peer that runs.
+// A process is a running peer.
 type process struct {
 	cmd   *exec.Cmd
-	input io.Closer // it goes on until this is closed
+	input io.Closer // the peer runs until this is closed
 
-	mu    sync.Mutex
-	lines []string
-	ended chan struct{}
+	mu     sync.Mutex
+	lines  []string
+	exited chan struct{}
 }
 
 func run(t *testing.T, program string, args ...string) *process {
 	t.Helper()
-	p := &process{cmd: exec.Command(program, args...), ended: make(chan struct{})}
+	p := &process{cmd: exec.Command(program, args...), exited: make(chan struct{})}
 	p.cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test") // dynalite accepts any
 	input, err := p.cmd.StdinPipe()
 	require.NoError(t, err)
@@ -36,51 +36,51 @@ func run(t *testing.T, program string, args ...string) *process {
 	p.input, p.cmd.Stderr = input, p.cmd.Stdout
 	require.NoError(t, p.cmd.Start())
 	go func() {
-		defer close(p.ended)
+		defer close(p.exited)
 		for lines := bufio.NewScanner(output); lines.Scan(); {
 			p.mu.Lock()
 			p.lines = append(p.lines, lines.Text())
 			p.mu.Unlock()
 		}
-		_ = p.cmd.Wait() // what it said tells whether it did what it should
+		_ = p.cmd.Wait() // success is determined from the output
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it has ended, unless the test has failed
-		<-p.ended
+		_ = p.cmd.Process.Kill() // it has already exited, unless the test failed
+		<-p.exited
 		if t.Failed() {
-			t.Logf("%s %s:\n%s", filepath.Base(program), strings.Join(args, " "), p.said())
+			t.Logf("%s %s:\n%s", filepath.Base(program), strings.Join(args, " "), p.output())
 		}
 	})
 	return p
 }
 
-func (p *process) said() string {
+func (p *process) output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return strings.Join(p.lines, "\n") + "\n"
 }
 
-// says waits for a line, and fails if the process ends without it.
-func (p *process) says(t *testing.T, line string) {
+// waitForLine waits until the process prints the line, and fails the test if it exits first.
+func (p *process) waitForLine(t *testing.T, line string) {
 	t.Helper()
 	testwait.Eventually(t, line, func() bool {
-		over := false
+		exited := false
 		select {
-		case <-p.ended:
-			over = true
+		case <-p.exited:
+			exited = true
 		default:
 		}
-		found := strings.Contains("\n"+p.said(), "\n"+line+"\n")
-		if over && !found {
-			t.Fatalf("ended without saying %q: %s", line, p.said())
+		found := strings.Contains("\n"+p.output(), "\n"+line+"\n")
+		if exited && !found {
+			t.Fatalf("exited without printing %q: %s", line, p.output())
 		}
 		return found
 	})
 }
 
-// end has the process finish what it does.
-func (p *process) end(t *testing.T) {
+// stop closes the process's stdin and waits for it to finish.
+func (p *process) stop(t *testing.T) {
 	t.Helper()
 	require.NoError(t, p.input.Close())
-	p.says(t, "done")
+	p.waitForLine(t, "done")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The released commits of docs/reference/compatibility.md.
+// The released commits, as listed in docs/reference/compatibility.md.
 const (
 	firstRelease  = "33a9585"
 	secondRelease = "292d0c5" // the first with a history database
@@ -29,10 +29,10 @@ func source(t *testing.T, commit string) string {
 	return strings.TrimSpace(command(t, checkout, "sh", "tools/checkout.sh", commit))
 }
 
-// programs are the peer of a released commit and the peer of the working tree.
-type programs struct{ old, now string }
+// programs holds the paths of two peer binaries, built from a released commit and from the working tree.
+type programs struct{ old, current string }
 
-// buildPeer compiles today's peer against the packages in tree.
+// buildPeer compiles the current peer source against the packages in tree.
 func buildPeer(t *testing.T, tree, name string, tags ...string) string {
 	t.Helper()
 	files, err := filepath.Glob("peer/*.go")
@@ -47,9 +47,9 @@ func buildPeer(t *testing.T, tree, name string, tags ...string) string {
 	return program
 }
 
-// TestExamples runs the examples of the released commits, which their users started from, with today's packages. It skips
-// the packages whose examples are unchanged, because their own tests run them.
-func TestExamples(t *testing.T) {
+// TestReleasedExamplesStillPass runs the examples of the released commits, which users may have copied, against the
+// current packages. It skips packages whose examples are unchanged, because their own tests run them.
+func TestReleasedExamplesStillPass(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{firstRelease, secondRelease} {
 		t.Run(commit, func(t *testing.T) {

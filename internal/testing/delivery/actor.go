@@ -11,27 +11,27 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// An actor is one client of a scenario. It takes its steps in order, in its own goroutine, so that the
-// other actors continue while it is stalled. It has at most one hold or wait at a time.
+// An actor is one client in a scenario. It runs its steps in order in its own goroutine, so that the other actors
+// continue while it is stalled. It has at most one hold or wait at a time.
 type actor struct {
 	run      *run
 	name     string
 	client   client
 	steps    chan step
 	busy     atomic.Int32 // steps that are queued or running
-	renewals atomic.Int32 // that succeeded
+	renewals atomic.Int32 // successful renewals
 	current  atomic.Pointer[acquisition]
 
 	published   atomic.Pointer[publication]
-	brokenToken atomic.Uint64 // of the last entry whose break was confirmed
+	brokenToken atomic.Uint64 // the token of the actor's last entry whose break was confirmed
 }
 
 // An acquisition is a call that acquires a hold. It runs in the background.
 type acquisition struct {
-	cancel context.CancelFunc
-	begun  time.Time
-	done   chan struct{}
-	claim  *claim // set before done is closed; nil after an error
+	cancel  context.CancelFunc
+	started time.Time
+	done    chan struct{}
+	claim   *claim // set before done is closed; nil after an error
 }
 
 func (q *acquisition) pending() bool {
@@ -46,14 +46,14 @@ func (q *acquisition) pending() bool {
 	}
 }
 
-// verbs are what a step can do.
+// verbs maps each verb of a script to its implementation.
 var verbs = map[string]func(a *actor, arg string){
 	"lock":       func(a *actor, _ string) { a.acquire(exclusive, a.client.lock) },
 	"trylock":    func(a *actor, _ string) { a.try(exclusive, a.client.tryLock) },
-	"rlock":      func(a *actor, _ string) { a.acquire(shared, held(a.recipes().rw.RLock)) },
-	"tryrlock":   func(a *actor, _ string) { a.try(shared, held(a.recipes().rw.TryRLock)) },
-	"acquire":    func(a *actor, _ string) { a.acquire(permit, held(a.recipes().semaphore.Lock)) },
-	"tryacquire": func(a *actor, _ string) { a.try(permit, held(a.recipes().semaphore.TryLock)) },
+	"rlock":      func(a *actor, _ string) { a.acquire(shared, asHeld(a.recipes().rw.RLock)) },
+	"tryrlock":   func(a *actor, _ string) { a.try(shared, asHeld(a.recipes().rw.TryRLock)) },
+	"acquire":    func(a *actor, _ string) { a.acquire(permit, asHeld(a.recipes().semaphore.Lock)) },
+	"tryacquire": func(a *actor, _ string) { a.try(permit, asHeld(a.recipes().semaphore.TryLock)) },
 	"take":       func(a *actor, _ string) { a.acquire(exclusive, a.recipes().take) },
 	"unlock":     func(a *actor, _ string) { a.unlock() }, // or cancel the wait
 	"ack":        func(a *actor, _ string) { a.unlock() },
@@ -72,13 +72,13 @@ var verbs = map[string]func(a *actor, arg string){
 
 type acquireFunc func(context.Context) (recipes.Held, error)
 
-func held(f func(context.Context) (*recipes.Hold, error)) acquireFunc {
+func asHeld(f func(context.Context) (*recipes.Hold, error)) acquireFunc {
 	return func(ctx context.Context) (recipes.Held, error) { return f(ctx) }
 }
 
 func (a *actor) recipes() *queueClient { return a.client.(*queueClient) }
 
-// serve takes steps until the channel is closed.
+// serve runs steps until the channel is closed.
 func (a *actor) serve() {
 	for s := range a.steps {
 		verbs[s.verb](a, s.arg)
@@ -91,8 +91,8 @@ func (a *actor) enqueue(s step) {
 	a.steps <- s
 }
 
-// report logs the outcome of a call. Unless the error is one of the expected ones, it fails the run. The subject
-// may always find the store unavailable, and with a short TTL it may lose its hold on a busy machine.
+// report logs the outcome of a call, and fails the run on an unexpected error. ErrUnavailable is always expected for
+// the subject, and ErrLost for an actor that can lose its hold without a bug.
 func (a *actor) report(call string, err error, expected ...error) {
 	a.run.logf("    %s %s: %v", a.name, call, err)
 	if a.name == subject {
@@ -114,11 +114,11 @@ func (a *actor) claim() *claim {
 	return nil
 }
 
-// acquire gives up the previous hold or wait, and starts a new one.
+// acquire ends the previous hold or wait, and starts a new acquisition.
 func (a *actor) acquire(m mode, f acquireFunc, expected ...error) {
 	a.unlock()
 	ctx, cancel := context.WithCancel(a.run.ctx)
-	q := &acquisition{cancel: cancel, begun: time.Now(), done: make(chan struct{})}
+	q := &acquisition{cancel: cancel, started: time.Now(), done: make(chan struct{})}
 	a.current.Store(q)
 	a.run.goroutines.Go(func() {
 		defer close(q.done)
@@ -130,14 +130,14 @@ func (a *actor) acquire(m mode, f acquireFunc, expected ...error) {
 	})
 }
 
-// try is acquire for a call that does not wait.
+// try is like acquire, for a call that does not wait for the lock.
 func (a *actor) try(m mode, f acquireFunc) {
 	a.acquire(m, f, recipes.ErrHeld)
 	<-a.current.Load().done
 }
 
-// giveUp cancels a wait, or returns the hold, which the caller must release.
-func (a *actor) giveUp() *claim {
+// detach cancels the current acquisition. If it was granted, detach returns the claim, which the caller must release.
+func (a *actor) detach() *claim {
 	q := a.current.Swap(nil)
 	if q == nil {
 		return nil
@@ -151,13 +151,13 @@ func (a *actor) giveUp() *claim {
 }
 
 func (a *actor) unlock() {
-	if c := a.giveUp(); c != nil {
+	if c := a.detach(); c != nil {
 		a.report("release", c.Unlock(a.run.ctx))
 	}
 }
 
 func (a *actor) returnItem() {
-	if c := a.giveUp(); c != nil {
+	if c := a.detach(); c != nil {
 		a.report("return", c.Held.(claimedItem).Return(a.run.ctx, 0))
 	}
 }
@@ -166,7 +166,7 @@ func (a *actor) put() {
 	id, err := a.recipes().queue.Put(a.run.ctx, "work", nil)
 	a.report("put", err)
 	if err == nil {
-		a.run.noteItem(id)
+		a.run.recordItem(id)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 // request, and the second at a later step of the scenario.
 type Fault int
 
-// The faults.
+// The faults that a Gate can apply.
 const (
 	// None delivers the request and its reply normally.
 	None Fault = iota
@@ -40,8 +40,8 @@ type Request struct {
 	Write bool
 	// AtMostOnce is set for a write that neither the network nor the client library can duplicate.
 	AtMostOnce bool
-	// Routine is set for a write that stores nothing of a recipe, such as the creation of a parent node. Only the
-	// soak applies faults to it, at the likely steps.
+	// Routine is set for a write that stores no recipe data, such as the creation of a parent node. Only soak tests
+	// apply faults to it, and only at the likely steps.
 	Routine bool
 	// Send delivers the request. With ReplyLost it must not let the reply reach the client, and
 	// returns once the server has processed the request.
@@ -80,7 +80,7 @@ type requestID struct {
 type seenRequest struct {
 	requestID
 	name       string
-	step       int // of the scenario
+	step       int // the scenario step during which it was sent
 	atMostOnce bool
 	routine    bool
 }
@@ -148,8 +148,8 @@ func (g *Gate) stall(ctx context.Context) error {
 	}
 }
 
-// begin attributes the following requests to a step. Requests before the first step are not counted.
-func (g *Gate) begin(step int) {
+// startStep attributes the following requests to a step. Requests before the first step are not counted.
+func (g *Gate) startStep(step int) {
 	g.update(func() { g.armed, g.step = true, step })
 }
 
@@ -160,7 +160,7 @@ func (g *Gate) unfinished() bool {
 	return g.hit != nil && (g.replay != nil || !g.released)
 }
 
-// finish runs the second half of the fault, if that is due.
+// finish runs the second half of the fault, if it is pending.
 func (g *Gate) finish() {
 	g.mu.Lock()
 	replay := g.replay

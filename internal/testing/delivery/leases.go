@@ -22,13 +22,13 @@ const (
 	// leaseTTL is the TTL of the subject and the isolated client. It is short because a late acquire can block
 	// a lock until the lease expires. The other clients never lose a lease, however busy the machine is.
 	leaseTTL = 2 * time.Second
-	// leasePoll keeps hand-offs quick on stores that do not notify waiters.
+	// leasePoll keeps handoffs fast on stores that do not notify waiters.
 	leasePoll = 400 * time.Millisecond
 	// leaseRuns is how many runs share the server at a time. Many of them wait for a TTL.
 	leaseRuns = 24
 )
 
-// leaseScenarios are those of lease stores.
+// leaseScenarios are the scenarios for lease stores.
 var leaseScenarios = []scenario{
 	{
 		name:   "lock and release",
@@ -81,7 +81,7 @@ var leaseScenarios = []scenario{
 	},
 }
 
-// Lease returns the options as lease drivers take them.
+// Lease converts the options to the form that lease drivers accept.
 func (o Options) Lease() recipes.LeaseOptions {
 	return recipes.LeaseOptions{TTL: o.TTL, Poll: leasePoll, Client: o.Client}
 }
@@ -127,7 +127,7 @@ func (c *leaseClient) blocked(o recipes.Object, label string) bool {
 	return slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Label != label })
 }
 
-// A publication is a number that a hold has published, with the store's confirmation.
+// A publication is a number that a hold has published and the store has confirmed.
 type publication struct {
 	claim *claim
 	n     int
@@ -154,7 +154,7 @@ func (a *actor) publish() {
 	a.report("publish", err)
 }
 
-// read requires that the lease of another actor shows nothing older than its last confirmed publication.
+// read checks that the holder's lease shows a value at least as new as its last confirmed publication.
 func (a *actor) read(holder string) {
 	want := a.run.actors[holder].published.Load()
 	if want == nil {
@@ -170,5 +170,5 @@ func (a *actor) read(holder string) {
 	a.report("read", err)
 }
 
-// outlast waits until a lease that the actor did not renew would have expired.
+// outlast sleeps for the actor's TTL, after which a lease that was not renewed has expired.
 func (a *actor) outlast() { retry.Sleep(a.run.ctx, a.run.ttl(a.name)) }

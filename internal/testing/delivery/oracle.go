@@ -30,11 +30,11 @@ type claim struct {
 	released bool
 }
 
-// An oracle checks exclusion and token order, from what the clients were told.
+// An oracle checks mutual exclusion and fencing token order, based on the grants that the clients received.
 type oracle struct {
 	mu     sync.Mutex
 	claims []*claim
-	broken map[string]uint64 // by actor, the token of the last entry that another client set out to break
+	broken map[string]uint64 // by actor, the token of its last entry that another client tried to break
 }
 
 // grant records a new hold, and returns an error if the store should not have granted it.
@@ -71,7 +71,8 @@ func (o *oracle) release(c *claim) {
 	c.released = true
 }
 
-// breaking excuses an entry that is about to be broken: its owner may be unreachable, and then cannot know.
+// breaking exempts an entry that is about to be broken from the checks, because its owner may be unreachable and
+// unaware of the break.
 func (o *oracle) breaking(entry recipes.Entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,7 +134,7 @@ func (o *oracle) grants() []string {
 	return actors
 }
 
-// granted reports whether any client has had the work item.
+// granted reports whether any client has claimed the work item.
 func (o *oracle) granted(item string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 // permits is the limit of the scenarios' semaphore.
 const permits = 2
 
-// A queueClient is a client of a store with sessions and wait queues. All its recipes have one name.
+// A queueClient is a client of a coordination store. All of its recipes use the same name.
 type queueClient struct {
 	*recipes.Client
 	name      string
@@ -39,7 +39,7 @@ func (c *queueClient) lock(ctx context.Context) (recipes.Held, error)    { retur
 func (c *queueClient) tryLock(ctx context.Context) (recipes.Held, error) { return c.rw.TryLock(ctx) }
 
 func (c *queueClient) breakEntry(ctx context.Context, entry recipes.Entry) error {
-	return c.Break(ctx, c.name, entry, "the script says so")
+	return c.Break(ctx, c.name, entry, "scripted break")
 }
 
 func (c *queueClient) inspect(ctx context.Context) (recipes.Object, error) {
@@ -53,7 +53,7 @@ func (c *queueClient) inspect(ctx context.Context) (recipes.Object, error) {
 func (c *queueClient) blocked(o recipes.Object, label string) bool {
 	i := slices.IndexFunc(o.Waiters(), func(e recipes.Entry) bool { return e.Owner.Label == label })
 	if state, ok := o.State.(recipes.QueueState); ok && i == 0 && state.Count(time.Now())[recipes.ItemReady] > 0 {
-		return false // the first worker in line is about to take that item
+		return false // the first waiting worker is about to take that item
 	}
 	return i >= 0
 }

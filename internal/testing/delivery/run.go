@@ -18,12 +18,13 @@ import (
 )
 
 const (
-	// quietTime is how long the subject must have sent nothing before the next step starts. A wrong grant then
-	// happens while the rightful holder still holds. A wait that is too short can hide a bug, but never fails a run.
+	// quietTime is how long the subject must be idle before the next step starts, so that an incorrect grant happens
+	// while the rightful holder still has the lock. A value that is too small can hide a bug, but never fails a run.
 	quietTime = 10 * time.Millisecond
-	// stalledTime is how long a step may take while the subject is stalled: the step may depend on the subject.
+	// stalledTime limits how long a step may take while the subject is stalled, because the step may depend on the
+	// subject.
 	stalledTime = time.Second
-	// breakGrace is how long Break waits for an owner to leave by itself.
+	// breakGrace is how long Break waits for an owner to release voluntarily.
 	breakGrace = 200 * time.Millisecond
 )
 
@@ -35,7 +36,7 @@ type run struct {
 	plan      plan
 	namespace string
 	gate      *Gate
-	isolation *Gate // of the isolated client
+	isolation *Gate // the isolated client's gate
 	witness   client
 	actors    map[string]*actor
 	oracle    oracle
@@ -97,7 +98,7 @@ func (r *run) open(label string, trace *recipes.Trace) client {
 		o.Gate = r.isolation
 	}
 	c := r.target.open(r.t, "job-"+r.namespace, o)
-	r.t.Cleanup(func() { _ = c.Close() }) // checkLeftovers has checked that, unless the run failed earlier
+	r.t.Cleanup(func() { _ = c.Close() }) // checkLeftovers checks Close, unless the run failed earlier
 	return c
 }
 
@@ -113,11 +114,11 @@ func (r *run) mayLose(actor string) bool {
 	return r.ttl(actor) < testwait.Patience || strings.Contains(r.scenario.script, "break "+actor)
 }
 
-// play takes the steps, then lets everything finish and checks what is left.
+// play runs the steps, lets all calls finish, and checks for leftovers.
 func (r *run) play() {
 	for i, s := range r.scenario.steps() {
 		r.logf("step %d: %v", i+1, s)
-		r.gate.begin(i)
+		r.gate.startStep(i)
 		r.actors[s.actor].enqueue(s)
 		r.settle()
 		if i >= r.plan.finish && r.gate.unfinished() {
@@ -170,21 +171,21 @@ func (r *run) settled(stalled bool) bool {
 	})
 }
 
-// starting reports whether the subject's call has yet to send its first request. Lease stores don't list waiters, so on a
-// busy machine it would otherwise count as blocked.
+// starting reports whether the subject's call has yet to send its first request. Lease stores don't list waiters, so
+// on a busy machine it would otherwise count as blocked.
 func (r *run) starting(q *acquisition) bool {
-	return q.pending() && time.Since(q.begun) < 5*stalledTime && r.gate.idle(time.Since(q.begun))
+	return q.pending() && time.Since(q.started) < 5*stalledTime && r.gate.idle(time.Since(q.started))
 }
 
-// missedBreak reports whether the fault may have kept a waiter from seeing that it was broken. It then finds out when the
-// entry ahead of it leaves.
+// missedBreak reports whether the fault may have kept a waiter from noticing that its entry was broken. Such a waiter
+// finds out when its predecessor leaves.
 func (r *run) missedBreak(object recipes.Object, actor string) bool {
 	_, hit := r.gate.requests()
 	return hit != nil && actor == subject && strings.Contains(r.scenario.script, "break "+actor) && len(object.Entries) > 0 &&
 		!slices.ContainsFunc(object.Entries, func(e recipes.Entry) bool { return e.Owner.Label == actor })
 }
 
-// drain releases holds until every waiter has had its turn. Workers wait for items forever, so they are canceled.
+// drain releases holds until every waiter has been granted the lock. Workers would wait forever, so it cancels them.
 func (r *run) drain() {
 	workers := strings.Contains(r.scenario.script, "take")
 	testwait.Eventually(r.t, "every waiter to be granted the lock", func() bool {
@@ -202,8 +203,8 @@ func (r *run) drain() {
 	})
 }
 
-// checkLeftovers requires that a new client can use the object while all others are still connected, and that
-// nothing stays when they have left.
+// checkLeftovers checks that a new client can use the object while the others are still connected, and that no
+// session data remains after they close.
 func (r *run) checkLeftovers() {
 	var object recipes.Object
 	defer func() { r.logf("last seen: %+v", object) }()
@@ -228,7 +229,7 @@ func (r *run) checkLeftovers() {
 		assert.NoError(r.t, a.client.Close(), "close %s", a.name)
 	}
 	if r.target.leftovers != nil {
-		testwait.Eventually(r.t, "all keys of sessions to be gone", func() bool { return len(r.target.leftovers(r.t, r.namespace)) == 0 })
+		testwait.Eventually(r.t, "all session keys to be removed", func() bool { return len(r.target.leftovers(r.t, r.namespace)) == 0 })
 	}
 }
 
@@ -241,7 +242,7 @@ func (r *run) acquireAndRelease(ctx context.Context, acquire acquireFunc) {
 	require.NoError(r.t, hold.Unlock(ctx))
 }
 
-func (r *run) noteItem(id string) {
+func (r *run) recordItem(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.items = append(r.items, id)

@@ -17,22 +17,23 @@ const (
 // A scenario is a script for a few clients that share one lock, semaphore or work queue.
 type scenario struct {
 	name string
-	// script has steps separated by semicolons. A step is a client's name, a key of verbs, and for some verbs an
-	// argument. A step never fails a run because of its outcome: the fault may change that.
+	// script lists steps separated by semicolons. A step is a client's name, a key of verbs and, for some verbs, an
+	// argument. The outcome of a step never fails a run, because the fault may change it.
 	script string
-	// grants are the clients in the order in which they get holds in a run without a fault. This proves that
-	// the script does what its name claims.
+	// grants lists the clients in the order in which they acquire holds in a run without a fault. It proves that the
+	// script does what its name claims.
 	grants string
 	// ttl is the TTL of the subject and the isolated client, for scripts that wait for renewals or expiry. The
 	// default never needs a renewal.
 	ttl time.Duration
-	// reads also delays each read. It is set where a grant depends on several reads.
-	reads bool
-	// writesPerStep limits the writes of one step that get faults, because polls and retries repeat. 0 means all.
+	// delayReads also applies the Delayed fault to each read. It is set where a grant depends on several reads.
+	delayReads bool
+	// writesPerStep limits how many writes of a step get faults, because polls and retries are repetitive. 0 means
+	// all.
 	writesPerStep int
 }
 
-// scenarios are those of stores with sessions and wait queues.
+// scenarios are the scenarios for coordination stores.
 var scenarios = []scenario{
 	{
 		name:   "lock and release",
@@ -61,16 +62,16 @@ var scenarios = []scenario{
 		grants: "S A",
 	},
 	{
-		name:   "read beside an upgrade",
-		script: "A rlock; B lock; C rlock; S rlock; C unlock; A upgrade; B unlock; A unlock; S unlock",
-		grants: "A S",
-		reads:  true,
+		name:       "read beside an upgrade",
+		script:     "A rlock; B lock; C rlock; S rlock; C unlock; A upgrade; B unlock; A unlock; S unlock",
+		grants:     "A S",
+		delayReads: true,
 	},
 	{
-		name:   "upgrade beside a reader",
-		script: "S rlock; S upgrade; A rlock; B lock; B unlock; S unlock; A unlock",
-		grants: "S A",
-		reads:  true,
+		name:       "upgrade beside a reader",
+		script:     "S rlock; S upgrade; A rlock; B lock; B unlock; S unlock; A unlock",
+		grants:     "S A",
+		delayReads: true,
 	},
 	{
 		name:   "break",

@@ -20,7 +20,7 @@ import (
 // concurrentRuns is how many runs share the server at a time. A run mostly waits.
 const concurrentRuns = 16
 
-// Options describe a client that the suite needs. The suite closes the client.
+// Options describes a client that the suite needs. The suite closes the client.
 type Options struct {
 	// Namespace is unique to a run, such as "d1a2b3c4d5e6f". The lock's name contains it too.
 	Namespace string
@@ -32,7 +32,7 @@ type Options struct {
 	Client recipes.ClientOptions
 }
 
-// A Store is a running server with sessions and wait queues.
+// A Store is a running coordination store.
 type Store interface {
 	// OpenGated creates a client.
 	OpenGated(t testing.TB, o Options) *recipes.Client
@@ -40,7 +40,7 @@ type Store interface {
 	Leftovers(t testing.TB, namespace string) []string
 }
 
-// Run tests a store with sessions and wait queues.
+// Run tests a coordination store.
 func Run(t *testing.T, store Store) {
 	runAll(t, scenarios, target{
 		ttl:       time.Minute,
@@ -51,21 +51,21 @@ func Run(t *testing.T, store Store) {
 	})
 }
 
-// A target is a store as a run uses it.
+// A target adapts a coordination store or a lease store for a run.
 type target struct {
-	ttl       time.Duration // unless the scenario has its own
-	runs      int           // at a time, if not concurrentRuns
+	ttl       time.Duration // the default, which a scenario can override
+	runs      int           // overrides concurrentRuns
 	open      func(t testing.TB, name string, o Options) client
 	leftovers func(t testing.TB, namespace string) []string // nil if the store has no sessions
 }
 
-// A client is what the verbs need from every store. The other verbs need a *queueClient.
+// A client has the operations that every store supports. Verbs that need more require a *queueClient.
 type client interface {
 	lock(ctx context.Context) (recipes.Held, error)
 	tryLock(ctx context.Context) (recipes.Held, error)
 	// inspect returns the scenario's lock or queue. It has no entries if it does not exist.
 	inspect(ctx context.Context) (recipes.Object, error)
-	// blocked reports whether the owner with that label has nothing to do but wait, given the object.
+	// blocked reports whether, in state o, the owner with the given label can only wait.
 	blocked(o recipes.Object, label string) bool
 	breakEntry(ctx context.Context, entry recipes.Entry) error
 	Close() error
@@ -154,9 +154,9 @@ func plans(sc scenario, requests []seenRequest) []plan {
 		switch {
 		case request.routine && !soak.On():
 			continue
-		case request.write && (sc.reads || soak.On()):
+		case request.write && (sc.delayReads || soak.On()):
 			faults = append(faults, Delayed)
-		case !request.write && sc.reads:
+		case !request.write && sc.delayReads:
 			faults = []Fault{Delayed}
 		case !request.write:
 			continue
@@ -172,7 +172,7 @@ func plans(sc scenario, requests []seenRequest) []plan {
 	return plans
 }
 
-// likely reports whether a fault that starts in one step is worth completing after another in a quick run.
+// likely reports whether a quick run should try a fault that starts in step start and completes after step finish.
 func likely(steps []step, fault Fault, start, finish int) bool {
 	// The subject's state next changes in its own step, or when the client that broke its entry has exited.
 	next := start + 1

@@ -21,7 +21,7 @@ type Protocol func(client *bufio.Reader) (next func() (Frame, error))
 // it, or other traffic, which bypasses the gate.
 type Frame struct {
 	data  []byte
-	name  string // of the request; empty for other traffic
+	name  string // the request's name; empty for other traffic
 	write bool
 	setup bool // later requests may depend on this traffic, such as a login or a prepared statement
 }
@@ -50,7 +50,7 @@ func TCPProxy(t testing.TB, gate *Gate, protocol Protocol, server string) string
 	})
 	t.Cleanup(func() {
 		stop()
-		_ = listener.Close() // ends Accept
+		_ = listener.Close() // unblocks Accept
 		p.wg.Wait()
 	})
 	return listener.Addr().String()
@@ -77,7 +77,7 @@ func (p *tcpProxy) serve(ctx context.Context, client net.Conn) {
 	replies := &replyRelay{client: client, arrived: make(chan struct{}, 1)}
 	p.wg.Go(func() {
 		defer cancel()
-		_, _ = io.Copy(replies, server) // ends with either connection
+		_, _ = io.Copy(replies, server) // returns when either connection closes
 	})
 	frames := make(chan Frame)
 	p.wg.Go(func() { // reads ahead, so that a stalled request ends when its client hangs up
@@ -122,7 +122,7 @@ func (p *tcpProxy) pass(ctx context.Context, f Frame, setup []byte, server net.C
 		Send: func(fault Fault) {
 			replies.expect(fault == ReplyLost)
 			if _, err := server.Write(f.data); err != nil {
-				return // the relay of replies fails too, and closes the connection
+				return // the reply relay also fails, and closes the connection
 			}
 			select {
 			case <-replies.arrived:

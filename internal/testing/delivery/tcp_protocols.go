@@ -13,7 +13,7 @@ import (
 // Redis is the Protocol of Redis. Every script counts as a write, and other commands bypass the gate.
 func Redis(client *bufio.Reader) func() (Frame, error) {
 	return func() (f Frame, err error) {
-		length := func() (int, error) { // of "*3\r\n" or "$5\r\n"
+		length := func() (int, error) { // parses "*3\r\n" or "$5\r\n"
 			line, err := client.ReadString('\n')
 			if err != nil {
 				return 0, err
@@ -83,9 +83,9 @@ func PostgreSQL(client *bufio.Reader) func() (Frame, error) {
 			case 'B': // Bind: portal, name
 				sql = statements[second]
 			case 'Q': // Query
-				return f.ofStatement(first), nil
+				return f.withStatement(first), nil
 			case 'S': // Sync
-				return f.ofStatement(sql), nil
+				return f.withStatement(sql), nil
 			case 'X': // Terminate
 				return f, nil
 			}
@@ -108,7 +108,7 @@ func MySQL(client *bufio.Reader) func() (Frame, error) {
 		case sequence != 0 || len(payload) == 0: // the handshake, which the server starts
 			f.setup = true
 		case payload[0] == comQuery:
-			return f.ofStatement(string(payload[1:])), nil
+			return f.withStatement(string(payload[1:])), nil
 		case payload[0] == comPrepare:
 			return f, fmt.Errorf("prepared statements would bypass the gate: %q", payload[1:])
 		}
@@ -129,8 +129,8 @@ func (f *Frame) read(r io.Reader, n int) ([]byte, error) {
 
 var sqlVerb = regexp.MustCompile(`\b(INSERT|UPDATE|DELETE|SELECT)\b`)
 
-// ofStatement classifies a frame by the first verb of the SQL statement that it executes.
-func (f Frame) ofStatement(sql string) Frame {
+// withStatement classifies a frame by the first verb of the SQL statement that it executes.
+func (f Frame) withStatement(sql string) Frame {
 	f.name = sqlVerb.FindString(sql)
 	f.write, f.setup = f.name != "" && f.name != "SELECT", f.name == ""
 	return f

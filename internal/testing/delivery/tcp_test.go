@@ -21,13 +21,13 @@ import (
 // copies would let every scenario pass.
 func testProxy(t *testing.T, increment func(ctx context.Context, gate *Gate) error, count func() int) {
 	for fault, want := range map[Fault]struct {
-		before, after int // the fault's second half
+		before, after int // increments before and after the fault's second half
 		fails         bool
 	}{
 		Delayed: {0, 1, false}, ReplyLost: {1, 1, true}, Late: {0, 1, true}, Twice: {1, 2, false},
 	} {
 		start, gate := count(), newGate(fault, requestID{write: true})
-		gate.begin(0)
+		gate.startStep(0)
 		ctx, done := testwait.Within(t), make(chan error, 1)
 		go func() { done <- increment(ctx, gate) }()
 		testwait.Eventually(t, "the first half", func() bool { return gate.blocked() || len(done) > 0 && gate.idle(0) })
@@ -38,7 +38,7 @@ func testProxy(t *testing.T, increment func(ctx context.Context, gate *Gate) err
 	}
 }
 
-func TestProxyRedis(t *testing.T) {
+func TestRedisProxyAppliesFaults(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	testProxy(t, func(ctx context.Context, gate *Gate) error {
@@ -52,13 +52,13 @@ func TestProxyRedis(t *testing.T) {
 	})
 }
 
-func TestProxyPostgreSQL(t *testing.T) {
+func TestPostgreSQLProxyAppliesFaults(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	testProxySQL(t, PostgreSQL, "pgx", server.Database(t), server.Addr(), "$1")
 }
 
-func TestProxyMySQL(t *testing.T) {
+func TestMySQLProxyAppliesFaults(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	testProxySQL(t, MySQL, "mysql", "root@tcp("+server.Addr()+")/"+server.Database(t)+"?interpolateParams=true", server.Addr(), "?")

@@ -11,24 +11,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCode holds the code that the manual shows to that of the examples, which tests run. Tables of databases
-// are compared where they are made.
-func TestCode(t *testing.T) {
+// TestSnippetsComeFromExamples checks that each Go and SQL snippet in the docs appears in an example, which other
+// tests run. It skips the store pages, whose table schemas are checked by the drivers' tests.
+func TestSnippetsComeFromExamples(t *testing.T) {
 	t.Parallel()
 	code := examples(t)
-	for _, file := range manual(t) {
+	for _, file := range docPages(t) {
 		if strings.HasPrefix(file, "docs/reference/stores/") {
 			continue
 		}
 		p := readPage(t, filepath.Join(checkout, file))
 		for _, text := range append(p.blocks("go"), p.blocks("sql")...) {
 			require.True(t, strings.Contains(code, strings.TrimSpace(normalized(text))),
-				"%s shows what no example has:\n%s", file, text)
+				"%s has a snippet that appears in no example:\n%s", file, text)
 		}
 	}
 }
 
-// examples is the text of all examples, without its indentation.
+// examples returns the normalized source of all examples.
 func examples(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder

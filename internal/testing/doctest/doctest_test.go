@@ -1,5 +1,4 @@
-// Package doctest tests that the README and the manual are true: their commands and programs run
-// as they stand.
+// Package doctest runs the commands and programs in the README and the docs as written, and checks their links.
 package doctest_test
 
 import (
@@ -19,8 +18,7 @@ import (
 
 const checkout = "../../.."
 
-// What "lockctl dev" serves at. The test has addresses of its own instead, as the developer
-// may have one running.
+// The default addresses of "lockctl dev". The tests use free ports instead, because the developer may be running it.
 const (
 	defaultServer  = "127.0.0.1:23790"
 	defaultConsole = "127.0.0.1:8700"
@@ -31,23 +29,23 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestDocs begins as a newcomer does: it installs the commands and starts the server as the README says.
-// All pages share them.
+// TestDocs installs the binaries and starts the server by following the README, and then runs every page against that
+// server.
 func TestDocs(t *testing.T) {
 	readme := readPage(t, filepath.Join(checkout, "README.md"))
 	lines := readme.commands()
 	bin := t.TempDir()
-	install(t, take(t, &lines, "go install"), bin)
+	install(t, cutLine(t, &lines, "go install"), bin)
 	user := newUser(t, bin)
-	server := startServer(t, user, strings.Replace(take(t, &lines, "go run ./cmd/lockctl-dev"), "go run ./cmd/", "", 1))
+	server := startServer(t, user, strings.Replace(cutLine(t, &lines, "go run ./cmd/lockctl-dev"), "go run ./cmd/", "", 1))
 
 	t.Run("README.md", func(t *testing.T) {
-		testReadme(t, user.at(t, server, ""), readme, lines, server)
+		testReadme(t, user.forPage(t, server, ""), readme, lines, server)
 	})
-	for _, file := range manual(t) {
+	for _, file := range docPages(t) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			reader, p := user.at(t, server, strings.ReplaceAll(file, "/", "-")), readPage(t, filepath.Join(checkout, file))
+			reader, p := user.forPage(t, server, strings.ReplaceAll(file, "/", "-")), readPage(t, filepath.Join(checkout, file))
 			if file == tutorial {
 				testTutorial(t, reader, p, readme)
 				return
@@ -57,8 +55,8 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-// manual are the pages of docs, by their paths in the checkout.
-func manual(t *testing.T) (files []string) {
+// docPages returns the paths of the pages under docs, relative to the checkout.
+func docPages(t *testing.T) (files []string) {
 	t.Helper()
 	require.NoError(t, fs.WalkDir(os.DirFS(checkout), "docs", func(file string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(file, ".md") {
@@ -69,20 +67,20 @@ func manual(t *testing.T) (files []string) {
 	return files
 }
 
-// install runs the line that installs the commands, into a directory.
+// install runs the README's install command with bin as the destination.
 func install(t *testing.T, line, bin string) {
 	t.Helper()
 	flags := strings.TrimSpace(shell{dir: checkout}.run(t, "go env GOFLAGS"))
 	shell{dir: checkout, env: []string{
 		"GOBIN=" + bin,
-		"GOFLAGS=" + flags + " '-ldflags=-s -w'", // half of the time to link is for debuggers
+		"GOFLAGS=" + flags + " '-ldflags=-s -w'", // debug information doubles the link time
 	}}.build(t, line)
 }
 
-// newUser is a shell in which the commands are found.
+// newUser returns a shell that has the installed binaries in its PATH.
 func newUser(t *testing.T, bin string) shell {
 	t.Helper()
-	for _, program := range []string{"curl", "nginx", "nightly"} { // nothing is to leave this machine
+	for _, program := range []string{"curl", "nginx", "nightly"} { // stubs, so that no request leaves this machine
 		writeScript(t, filepath.Join(bin, program), "echo "+program+" runs")
 	}
 	return shell{dir: t.TempDir(), bin: bin, env: []string{
@@ -95,15 +93,15 @@ func writeScript(t *testing.T, file, text string) {
 	require.NoError(t, os.WriteFile(file, []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 }
 
-// at is the shell of who reads one page: with a directory and a root of its own on the server.
-func (s shell) at(t *testing.T, server, root string) shell {
+// forPage returns a copy of the shell with its own working directory and its own root on the server.
+func (s shell) forPage(t *testing.T, server, root string) shell {
 	t.Helper()
 	s.dir = t.TempDir()
 	s.env = append(slices.Clip(s.env), "LOCKCTL_BACKEND=etcd://"+server+"/"+root)
 	return s
 }
 
-// startServer runs the line with dev, at addresses and with data of its own.
+// startServer runs the README's "lockctl dev" command with free ports and a temporary data directory.
 func startServer(t *testing.T, user shell, line string) (address string) {
 	t.Helper()
 	address, err := freeport.Addr()
@@ -112,7 +110,7 @@ func startServer(t *testing.T, user shell, line string) (address string) {
 	require.NoError(t, err)
 	dev := user.start(t, line+" --listen "+address+" --console-listen "+console+" --data-dir "+t.TempDir())
 	t.Cleanup(func() { dev.stop(t) })
-	testwait.Eventually(t, "dev", func() bool { return strings.Contains(dev.output.String(), "lockctl dev is running") })
+	testwait.Eventually(t, "lockctl dev to start", func() bool { return strings.Contains(dev.output.String(), "lockctl dev is running") })
 
 	help := user.run(t, "lockctl dev --help")
 	require.Contains(t, help, defaultServer)

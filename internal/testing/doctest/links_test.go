@@ -18,13 +18,14 @@ var (
 	markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation  = regexp.MustCompile(`[^\pL\pN _-]`)
-	// docsPath matches a path from the repository's root, as help texts, errors, comments and alert rules use.
+	// docsPath matches a page's path from the repository root, as used in help texts, errors, comments and alert
+	// rules.
 	docsPath = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 )
 
-// TestLinks checks that every relative link in a Markdown page, and every mention of a page in
-// other files, leads to an existing file and heading.
-func TestLinks(t *testing.T) {
+// TestLinksResolve checks that every relative link in a Markdown page, and every mention of a page in other files,
+// leads to an existing file and heading.
+func TestLinksResolve(t *testing.T) {
 	t.Parallel()
 	checked := 0
 	for _, source := range sources(t) {
@@ -47,11 +48,12 @@ func TestLinks(t *testing.T) {
 	require.Error(t, checkTarget("README.md#missing"))
 }
 
-// TestIndex checks that every page is linked from the index, or from the page that its directory is named after.
-func TestIndex(t *testing.T) {
+// TestEveryPageIsIndexed checks that every page is linked from the index, or from the page that its directory is
+// named after.
+func TestEveryPageIsIndexed(t *testing.T) {
 	t.Parallel()
 	const index = "docs/README.md"
-	for _, file := range manual(t) {
+	for _, file := range docPages(t) {
 		parent := path.Dir(file) + ".md"
 		if checkTarget(parent) != nil {
 			parent = index

@@ -12,11 +12,10 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// published is the working tree as a version that somebody could get.
+// published is the module version under which the test serves the working tree.
 var published = module.Version{Path: "github.com/lockctl/lockctl", Version: "v0.0.1"}
 
-// publish makes a directory that is a module proxy with the working tree in it, and
-// returns its URL.
+// publish creates a file-based module proxy that serves the working tree, and returns its URL.
 func publish(t *testing.T) string {
 	t.Helper()
 	proxy := t.TempDir()
@@ -38,7 +37,7 @@ func publish(t *testing.T) string {
 	return "file://" + proxy
 }
 
-// sources are the files of the module, without the commands that "make build" has made.
+// sources returns the module's files, except for the binaries from "make build".
 func sources(t *testing.T) (files []zip.File) {
 	t.Helper()
 	checked, err := zip.CheckDir(checkout)
@@ -60,20 +59,19 @@ func (s source) Path() string                 { return s.name }
 func (s source) Lstat() (os.FileInfo, error)  { return os.Lstat(s.file) }
 func (s source) Open() (io.ReadCloser, error) { return os.Open(s.file) }
 
-// newModule makes an empty module that gets this one from a proxy, as a stranger's does. All
-// else comes from the module cache of this machine, where go.sum has been checked.
+// newModule creates an empty module that downloads this module from a proxy, as a user's module would. All other
+// dependencies come from the local module cache, which has been verified against go.sum.
 func newModule(t *testing.T) shell {
 	t.Helper()
 	here := shell{dir: checkout}
-	here.build(t, "go list -m all >/dev/null") // downloads what a build has not needed so far
+	here.build(t, "go list -m all >/dev/null") // downloads any modules that no build has needed yet
 	flags := strings.TrimSpace(here.run(t, "go env GOFLAGS"))
 	cache := strings.TrimSpace(here.run(t, "go env GOMODCACHE"))
 	s := shell{dir: t.TempDir(), env: []string{
 		"GOPROXY=" + publish(t) + ",file://" + filepath.Join(cache, "cache", "download"),
 		"GOSUMDB=off",
 		"GOMODCACHE=" + t.TempDir(),
-		// Without paths in what is compiled, it is in the cache the next time. And the test
-		// can remove only directories that it may write to.
+		// -trimpath lets later runs reuse the build cache. -modcacherw lets the test remove the module cache.
 		"GOFLAGS=" + flags + " -trimpath -modcacherw",
 	}}
 	s.run(t, "go mod init example")

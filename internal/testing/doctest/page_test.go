@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A page is the code blocks of a page in Markdown, in order.
+// A page is the list of fenced code blocks in a Markdown file.
 type page []block
 
 type block struct {
@@ -37,7 +37,7 @@ func readPage(t *testing.T, file string) page {
 	return p
 }
 
-// blocks are the texts of the blocks in a language.
+// blocks returns the text of each block in the given language.
 func (p page) blocks(language string) (texts []string) {
 	for _, b := range p {
 		if b.language == language {
@@ -47,7 +47,7 @@ func (p page) blocks(language string) (texts []string) {
 	return texts
 }
 
-// commands are the lines for the shell, without the comments behind them.
+// commands returns the lines of the shell blocks, without comments.
 func (p page) commands() (lines []string) {
 	for _, text := range p.blocks("sh") {
 		for line := range strings.Lines(text) {
@@ -60,18 +60,18 @@ func (p page) commands() (lines []string) {
 	return lines
 }
 
-// take removes the one line that begins so, and returns it.
-func take(t *testing.T, lines *[]string, beginning string) string {
+// cutLine removes and returns the line with the given prefix. Exactly one line must match.
+func cutLine(t *testing.T, lines *[]string, prefix string) string {
 	t.Helper()
 	var taken, others []string
 	for _, line := range *lines {
-		if strings.HasPrefix(line, beginning) {
+		if strings.HasPrefix(line, prefix) {
 			taken = append(taken, line)
 		} else {
 			others = append(others, line)
 		}
 	}
-	require.Len(t, taken, 1, "lines that begin with %q", beginning)
+	require.Len(t, taken, 1, "lines that start with %q", prefix)
 	*lines = others
 	return taken[0]
 }

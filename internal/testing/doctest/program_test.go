@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// testPrograms runs the README's programs, each in a module that has got the package.
+// testPrograms builds and runs each of the README's programs in a new module, after running the "go get" command.
 func testPrograms(t *testing.T, texts []string, get, server string) {
 	for _, text := range texts {
 		module := newModule(t)

@@ -15,68 +15,66 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// A shell is where lines are run: a directory, and what is in the environment besides the
-// test's own.
+// A shell runs command lines in a directory, with additional environment variables.
 type shell struct {
 	dir string
-	bin string // where the commands are
+	bin string // the directory of the installed binaries
 	env []string
 
-	quiet bool // a test that fails does not show what the lines wrote
+	quiet bool // do not log the output if the test fails
 }
 
-// run runs a line, which must end and succeed, and returns what it wrote.
+// run runs a command line, requires it to succeed, and returns its output.
 func (s shell) run(t *testing.T, line string) string {
 	t.Helper()
 	j := s.start(t, line)
-	j.succeed(t)
+	j.waitForSuccess(t)
 	return j.output.String()
 }
 
-// build runs a line that may compile for as long as "go test" lets it: how long depends on what
-// is in the cache.
+// build is like run, but has no timeout of its own, because compile time depends on the build cache.
 func (s shell) build(t *testing.T, line string) {
 	t.Helper()
 	j := s.start(t, line)
 	<-j.done
-	j.succeed(t)
+	j.waitForSuccess(t)
 }
 
-// A job is a line that runs.
+// A job is a running command line.
 type job struct {
 	line   string
 	cmd    *exec.Cmd
-	output *output
-	done   chan struct{} // closed when all processes that could write to output have ended
+	output *syncBuffer
+	done   chan struct{} // closed when every process that could write to output has exited
 }
 
-// guarded runs the line that follows in a process group that is killed when nobody has the
-// other end of descriptor 3 any more: the test is done with it, or is itself gone.
-const guarded = "{ read -r _ <&3; kill -KILL 0; } >/dev/null 2>&1 &\nexec 3<&-\n"
+// watchdog is a script prefix that kills the process group when the pipe on descriptor 3 is closed. That happens when
+// the test finishes or the test process dies.
+const watchdog = "{ read -r _ <&3; kill -KILL 0; } >/dev/null 2>&1 &\nexec 3<&-\n"
 
-// start runs a line in the background, until the test ends at the latest.
+// start runs a command line in the background. It is killed when the test ends.
 func (s shell) start(t *testing.T, line string) *job {
 	t.Helper()
-	guard, lifeline, err := os.Pipe()
+	readEnd, writeEnd, err := os.Pipe()
 	require.NoError(t, err)
-	defer guard.Close() // the process has its own
+	defer readEnd.Close() // the child has its own copy
 
-	args := []string{"sh", "-c", guarded + line}
-	if _, err := exec.LookPath("stdbuf"); err == nil { // has jq write each line at once, as on a terminal
+	args := []string{"sh", "-c", watchdog + line}
+	if _, err := exec.LookPath("stdbuf"); err == nil { // makes jq line-buffered, as on a terminal
 		args = append([]string{"stdbuf", "-oL"}, args...)
 	}
-	j := &job{line, exec.Command(args[0], args[1:]...), &output{}, make(chan struct{})}
+	j := &job{line, exec.Command(args[0], args[1:]...), &syncBuffer{}, make(chan struct{})}
 	j.cmd.Dir, j.cmd.Env = s.dir, append(os.Environ(), s.env...)
 	j.cmd.Stdout, j.cmd.Stderr = j.output, j.output
-	j.cmd.ExtraFiles = []*os.File{guard}
+	j.cmd.ExtraFiles = []*os.File{readEnd}
 	j.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	require.NoError(t, j.cmd.Start())
 	go func() {
-		_ = j.cmd.Wait() // the exit code is looked at by succeed
+		_ = j.cmd.Wait() // waitForSuccess checks the exit code
 		close(j.done)
 	}()
 	t.Cleanup(func() {
-		lifeline.Close()
+		writeEnd.Close()
 		<-j.done
 		if t.Failed() && !s.quiet {
 			t.Logf("%s\n%s", line, j.output)
@@ -85,19 +83,19 @@ func (s shell) start(t *testing.T, line string) *job {
 	return j
 }
 
-// succeed waits until the line has ended, without an error.
-func (j *job) succeed(t *testing.T) {
+// waitForSuccess waits for the job to exit, and requires exit code 0.
+func (j *job) waitForSuccess(t *testing.T) {
 	t.Helper()
-	testwait.Await(t, j.done, "the end of "+j.line)
+	testwait.Await(t, j.done, "the exit of "+j.line)
 	require.Zero(t, j.cmd.ProcessState.ExitCode(), "exit code of %s", j.line)
 }
 
-// stop asks all processes of the line to end until they have. The second time, lockctl gives up what
-// --min-hold has it keep.
+// stop sends SIGTERM to the job's process group until it exits. It takes a second signal for lockctl to release a
+// lock before --min-hold has passed.
 func (j *job) stop(t *testing.T) {
 	t.Helper()
-	testwait.Eventually(t, "the end of "+j.line, func() bool {
-		if err := syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM); !errors.Is(err, syscall.ESRCH) { // it may have ended
+	testwait.Eventually(t, "the exit of "+j.line, func() bool {
+		if err := syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM); !errors.Is(err, syscall.ESRCH) { // it may have exited
 			require.NoError(t, err)
 		}
 		select {
@@ -109,19 +107,19 @@ func (j *job) stop(t *testing.T) {
 	})
 }
 
-// output is what a line has written so far.
-type output struct {
+// A syncBuffer collects a job's output. It is safe for concurrent use.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *syncBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.Write(p)
 }
 
-func (o *output) String() string {
+func (o *syncBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String()

@@ -24,7 +24,7 @@ func testTutorial(t *testing.T, user shell, p, readme page) {
 	for _, b := range p[1:] {
 		switch {
 		case b.language == "":
-			require.Equal(t, shape(b.text), shape(output))
+			require.Equal(t, normalizeTable(b.text), normalizeTable(output))
 		case strings.Contains(b.text, "sleep 600"): // the reader leaves this running
 			holder = user.start(t, b.text)
 			testwait.Eventually(t, "the holder", func() bool { return strings.Contains(user.run(t, "lockctl ls"), "held by sleep") })

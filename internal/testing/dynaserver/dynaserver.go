@@ -1,9 +1,7 @@
-// Package dynaserver runs dynalite for tests, an implementation of DynamoDB's protocol that
-// keeps its data in a directory: each on a free port of the loopback interface. It is a
-// package of npm, which tools/setup.sh installs.
+// Package dynaserver runs dynalite, an implementation of the DynamoDB API, for tests. Each server listens on a free
+// loopback port and stores its data in a temporary directory. tools/setup.sh installs dynalite from npm.
 //
-// A machine without it skips the test, unless the environment's CI says that nothing may be
-// skipped.
+// If dynalite is not installed, the test is skipped, or fails if the CI environment variable is set.
 package dynaserver
 
 import (
@@ -19,20 +17,20 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// guard keeps the server alive: a request that is cut off in its middle would end it.
-const guard = "process.on('uncaughtException', (err) => console.error('ignored:', err))\n"
+// preloadScript keeps dynalite from crashing on a truncated request.
+const preloadScript = "process.on('uncaughtException', (err) => console.error('ignored:', err))\n"
 
-// A Server is one server.
+// A Server is a running dynalite process.
 type Server struct {
 	process *testserver.Server
 	addr    string
 }
 
-// Start runs a server and returns when it serves. It ends with the test.
+// Start starts a server and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	programs := []string{"dynalite"}
-	if cache, err := os.UserCacheDir(); err == nil { // where setup.sh puts it
+	if cache, err := os.UserCacheDir(); err == nil { // where tools/setup.sh installs it
 		programs = append(programs, filepath.Join(cache, "lockctl", "npm", "node_modules", ".bin", "dynalite"))
 	}
 	program := testserver.Find(t, programs...)
@@ -45,7 +43,7 @@ func Start(t testing.TB) *Server {
 		t.Fatal(err)
 	}
 	node, data, preload := testserver.Find(t, "node"), t.TempDir(), filepath.Join(t.TempDir(), "guard.js")
-	if err := os.WriteFile(preload, []byte(guard), 0o600); err != nil {
+	if err := os.WriteFile(preload, []byte(preloadScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -65,7 +63,7 @@ func Start(t testing.TB) *Server {
 	})}
 }
 
-// Addr is the address for clients, host:port.
+// Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return s.addr }
 
 // Restart stops the server and starts it again with the same data.

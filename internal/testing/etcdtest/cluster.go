@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/etcdserver"
 )
 
-// A Cluster is an etcd of several members for one test.
+// A Cluster is a multi-member etcd cluster for one test.
 type Cluster struct {
 	Members []*Server
 }
@@ -39,7 +39,7 @@ func StartCluster(t testing.TB, n int) *Cluster {
 
 func memberName(i int) string { return fmt.Sprintf("member-%d", i+1) }
 
-// start starts all members at the same time: one alone can't serve.
+// start starts all members concurrently, because none becomes ready without a quorum.
 func (c *Cluster) start(t testing.TB) {
 	t.Helper()
 	errs := make([]error, len(c.Members))
@@ -51,7 +51,7 @@ func (c *Cluster) start(t testing.TB) {
 	require.NoError(t, errors.Join(errs...))
 }
 
-// Addrs are the addresses for clients.
+// Addrs returns the members' client addresses.
 func (c *Cluster) Addrs() []string {
 	var addrs []string
 	for _, m := range c.Members {
@@ -60,7 +60,7 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Client makes a client of all members that is closed when the test ends.
+// Client returns a client of all members, which is closed when the test ends.
 func (c *Cluster) Client(t testing.TB) *clientv3.Client {
 	t.Helper()
 	return c.Members[0].ClientAt(t, c.Addrs()...)
@@ -91,14 +91,13 @@ func (c *Cluster) Leader(t testing.TB) *Server {
 		if len(leaders) == 1 {
 			return leaders[0]
 		}
-		time.Sleep(5 * time.Millisecond) // between looks; nothing depends on how long
+		time.Sleep(5 * time.Millisecond)
 	}
 	t.Fatal("the cluster has no leader")
 	return nil
 }
 
-// CutOff drops all messages between the member and the others, both ways. Its
-// clients still reach it.
+// CutOff partitions the member from its peers in both directions. Clients can still reach it.
 func (c *Cluster) CutOff(member *Server) {
 	for _, m := range c.Members {
 		if m != member {
@@ -107,7 +106,7 @@ func (c *Cluster) CutOff(member *Server) {
 	}
 }
 
-// Mend is the opposite of CutOff.
+// Mend undoes CutOff.
 func (c *Cluster) Mend(member *Server) {
 	for _, m := range c.Members {
 		if m != member {

@@ -1,5 +1,4 @@
-// Package etcdtest runs etcd servers for tests and benchmarks, and counts what
-// they do.
+// Package etcdtest runs etcd servers for tests and benchmarks, and counts their requests.
 package etcdtest
 
 import (
@@ -24,10 +23,10 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// startTimeout bounds the start of a server on a busy machine.
+// startTimeout is long enough for a server to start on a busy machine.
 const startTimeout = time.Minute
 
-// A Server is an etcd for one test.
+// A Server is an embedded etcd server for one test.
 type Server struct {
 	options etcdserver.Options
 	server  *etcdserver.Server
@@ -40,16 +39,16 @@ func Start(t testing.TB) *Server {
 	return StartWith(t, Options())
 }
 
-// Options are what tests start servers with: leases can be as short as 1 s.
+// Options returns the default options for test servers. They allow leases as short as 1 s.
 func Options() etcdserver.Options {
 	return etcdserver.Options{NoSync: true, Tick: 50 * time.Millisecond}
 }
 
-// StartWith runs a server with the given options; its directory is the test's.
+// StartWith is like Start with the given options. It always uses a temporary data directory.
 func StartWith(t testing.TB, o etcdserver.Options) *Server {
 	t.Helper()
 	s := newServer(t, o)
-	const attempts = 5 // another process can take the port that was found free
+	const attempts = 5 // another process can take the free port first
 	for attempt := 1; ; attempt++ {
 		err := s.start()
 		if err == nil {
@@ -70,7 +69,7 @@ func newServer(t testing.TB, o etcdserver.Options) *Server {
 	s.options.GRPC = append(slices.Clone(o.GRPC), grpc.StatsHandler(&s.counter))
 	t.Cleanup(func() {
 		for _, c := range s.clients {
-			_ = c.Close() // at the end of a test
+			_ = c.Close() // the test may have closed it
 		}
 		s.Stop()
 		http.DefaultClient.CloseIdleConnections()
@@ -86,7 +85,7 @@ func (s *Server) start() error {
 		return err
 	}
 	s.server = server
-	s.options.Listen = server.Addr() // the same when it is started again
+	s.options.Listen = server.Addr() // reuse the address after a restart
 	return nil
 }
 
@@ -96,7 +95,7 @@ func (s *Server) Start(t testing.TB) {
 	require.NoError(t, s.start())
 }
 
-// Stop stops the server without a word to others, and waits for it, if it runs.
+// Stop kills the server, if it is running, without notifying its peers, and waits for it to stop.
 func (s *Server) Stop() {
 	if s.server != nil {
 		s.server.Kill()
@@ -104,7 +103,7 @@ func (s *Server) Stop() {
 	}
 }
 
-// Addr is the address for clients.
+// Addr returns the server's client address.
 func (s *Server) Addr() string { return s.options.Listen }
 
 // Restart stops the server and starts it again with the same data and address.
@@ -114,7 +113,7 @@ func (s *Server) Restart(t testing.TB) {
 	s.Start(t)
 }
 
-// Backup restarts the server and copies its data in between. The returned function restarts the server with that copy.
+// Backup stops the server, copies its data and starts it again. restore restarts the server with that copy.
 func (s *Server) Backup(t testing.TB) (restore func()) {
 	t.Helper()
 	backup := t.TempDir()
@@ -129,13 +128,13 @@ func (s *Server) Backup(t testing.TB) (restore func()) {
 	}
 }
 
-// Client makes a client that is closed when the test ends.
+// Client returns a new client, which is closed when the test ends.
 func (s *Server) Client(t testing.TB) *clientv3.Client {
 	t.Helper()
 	return s.ClientAt(t, s.Addr())
 }
 
-// ClientAt makes a client of other addresses, such as that of a proxy.
+// ClientAt is like Client, but connects to the given addresses, such as a proxy's.
 func (s *Server) ClientAt(t testing.TB, addrs ...string) *clientv3.Client {
 	t.Helper()
 	client, err := clientv3.New(clientv3.Config{
@@ -146,17 +145,17 @@ func (s *Server) ClientAt(t testing.TB, addrs ...string) *clientv3.Client {
 	return client
 }
 
-// Counts says what a server has done so far.
+// Counts holds the number of operations that a server has performed.
 type Counts struct {
-	Proposals int            // entries that raft has applied
-	Calls     map[string]int // requests by the method's name; for streams, messages
+	Proposals int            // applied raft entries
+	Calls     map[string]int // requests by method name; each message of a stream counts
 	Events    int            // watch responses with events
 }
 
-// Calls returns how often each method was called, see Counts. It asks nothing.
+// Calls returns Counts.Calls without sending a request to the server.
 func (s *Server) Calls() map[string]int { return s.counter.counts().Calls }
 
-// Counts returns what the server has done so far.
+// Counts returns the number of operations that the server has performed so far.
 func (s *Server) Counts(t testing.TB) Counts {
 	t.Helper()
 	testwait.Eventually(t, "the server's own commits", s.server.Settled)
@@ -166,8 +165,8 @@ func (s *Server) Counts(t testing.TB) Counts {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	status, err := client.Status(ctx, s.Addr())
-	for err == nil && status.RaftAppliedIndex < status.RaftIndex { // a reply goes before the count
-		time.Sleep(time.Millisecond) // between looks
+	for err == nil && status.RaftAppliedIndex < status.RaftIndex { // the applied index can lag behind replies
+		time.Sleep(time.Millisecond)
 		status, err = client.Status(ctx, s.Addr())
 	}
 	require.NoError(t, err)

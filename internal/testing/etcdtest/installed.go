@@ -13,8 +13,9 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// StartInstalled runs the system's etcd with additional flags until the test ends, and returns its address for
-// clients. It is usually older than the embedded server. Without one the test is skipped, or fails in CI.
+// StartInstalled runs the system's etcd binary with additional flags until the test ends, and returns its client
+// address. That binary is usually older than the embedded server. If it is missing, the test is skipped, or fails in
+// CI.
 func StartInstalled(t testing.TB, flags ...string) string {
 	t.Helper()
 	program, dir := testserver.Find(t, "/usr/bin/etcd", "etcd"), t.TempDir()

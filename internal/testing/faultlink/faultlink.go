@@ -1,6 +1,5 @@
-// Package faultlink is a TCP proxy that misbehaves on command, for tests: it
-// stalls, delays, swallows replies and cuts connections between a client and a
-// server on this machine.
+// Package faultlink is a fault-injecting TCP proxy for tests. It can stall or delay traffic, drop replies and cut
+// connections between a client and a local server.
 package faultlink
 
 import (
@@ -21,54 +20,53 @@ const (
 	Both     = Requests | Replies
 )
 
-// swallowFor is how long a link in the state after LoseReply goes on delivering
-// requests and discarding replies, counted from the first discarded byte.
-const swallowFor = 50 * time.Millisecond
+// defaultLossWindow is how long LoseReply keeps delivering requests and dropping replies, counted from the first
+// dropped byte.
+const defaultLossWindow = 50 * time.Millisecond
 
-// A Link forwards TCP connections to one target. New links forward faithfully.
-// All methods may be called at the same time.
+// A Link forwards TCP connections to one target. A new link injects no faults. A Link is safe for concurrent use.
 type Link struct {
-	listener net.Listener // nil for a link whose connections are given to Serve
+	listener net.Listener // nil if the caller passes connections to Serve
 	wg       sync.WaitGroup
 
-	mu      sync.Mutex
-	target  string
-	changed *sync.Cond
-	stalled Direction
-	losing  time.Duration // for how long the next reply and what follows is discarded, or 0
-	delay   time.Duration // of everything
-	jitter  time.Duration // at most so much more
-	closed  bool
-	pairs   map[*pair]struct{}
-	observe func(conn int, dir Direction, data []byte)
-	rewrite func(first []byte) []byte
-	count   int
+	mu         sync.Mutex
+	target     string
+	changed    *sync.Cond
+	stalled    Direction
+	lossWindow time.Duration // how long to drop replies, starting with the next one; 0 for no loss
+	delay      time.Duration // added to all traffic
+	jitter     time.Duration // the maximum random addition to delay
+	closed     bool
+	pairs      map[*pair]struct{}
+	observe    func(conn int, dir Direction, data []byte)
+	rewrite    func(first []byte) []byte
+	count      int
 }
 
-// pair is a client's connection and the one to the server that serves it.
+// A pair is a client connection and its upstream connection to the server.
 type pair struct {
 	id             int
 	client, server net.Conn
-	swallowing     bool
+	dropping       bool
 	closed         bool
 	requests       flow
 	replies        flow
 }
 
-// flow is one direction of a pair: what was read and not yet written.
+// A flow buffers the data that has been read but not yet written in one direction of a pair.
 type flow struct {
-	dir    Direction
-	chunks []chunk // as they arrived
-	begun  bool    // a chunk has been forwarded
-	ended  bool    // nothing follows: the sender has hung up
-	marked int     // this many chunks waited at the last Mark
-	free   int     // this many chunks may pass although the link stalls
+	dir     Direction
+	chunks  []chunk // in order of arrival
+	started bool    // a chunk has been forwarded
+	eof     bool    // the sender has closed the connection
+	marked  int     // how many chunks were buffered at the last Mark
+	allowed int     // how many chunks may pass despite a stall
 }
 
-// chunk is what was read at once.
+// A chunk is the data from one Read call.
 type chunk struct {
 	data []byte
-	due  time.Time // not to be forwarded before
+	due  time.Time // the earliest time to forward it
 }
 
 // New starts a link to the target address, on a free port of 127.0.0.1.
@@ -83,15 +81,15 @@ func New(target string) (*Link, error) {
 	return l, nil
 }
 
-// Over makes a link to the target address that does not listen: its owner accepts
-// the connections and gives them to Serve.
+// Over returns a link to the target address that does not listen. The caller accepts connections and passes them to
+// Serve.
 func Over(target string) *Link {
 	l := &Link{target: target, pairs: map[*pair]struct{}{}}
 	l.changed = sync.NewCond(&l.mu)
 	return l
 }
 
-// Addr is the address for clients to connect to, "" if the link does not listen.
+// Addr returns the address that clients connect to, or "" if the link does not listen.
 func (l *Link) Addr() string {
 	if l.listener == nil {
 		return ""
@@ -99,39 +97,38 @@ func (l *Link) Addr() string {
 	return l.listener.Addr().String()
 }
 
-// Retarget has new connections go to another target, as an address that moves in a failover.
+// Retarget forwards new connections to another target, as when an address moves in a failover.
 func (l *Link) Retarget(target string) {
 	l.set(func() { l.target = target })
 }
 
-// Rewrite has f replace the first data that the client of each connection sends,
-// for protocols that begin with an address. Call it before the first connection.
+// Rewrite sets a function that replaces the first data from the client on each connection, for protocols that start
+// with an address. Call it before the first connection.
 func (l *Link) Rewrite(f func(first []byte) []byte) {
 	l.set(func() { l.rewrite = f })
 }
 
-// Observe has f called with all data as it is forwarded, in order within each
-// connection and direction. Connections are numbered from 1. Call it before the
-// first connection. f must not keep the data or call the link.
+// Observe sets a function that receives all forwarded data, in order within each connection and direction.
+// Connections are numbered from 1. Call Observe before the first connection. f must not retain data or call the
+// link's methods.
 func (l *Link) Observe(f func(conn int, dir Direction, data []byte)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.observe = f
 }
 
-// Stall stops forwarding in the given directions. Connections stay open and
-// what is sent waits in the link.
+// Stall stops forwarding in the given directions. Connections stay open, and the link buffers their data.
 func (l *Link) Stall(dir Direction) {
 	l.set(func() { l.stalled |= dir })
 }
 
-// Delay has everything that is read from now on arrive later, by the given time and
-// up to jitter more. What was sent in order arrives in order. Zero ends it.
+// Delay delays all subsequent traffic by delay plus a random time of up to jitter, without reordering it. Delay(0, 0)
+// removes the delay.
 func (l *Link) Delay(delay, jitter time.Duration) {
 	l.set(func() { l.delay, l.jitter = delay, jitter })
 }
 
-// Resume ends all stalls; what has waited is delivered.
+// Resume ends all stalls and delivers the buffered data.
 func (l *Link) Resume() {
 	l.set(func() { l.stalled = 0 })
 }
@@ -141,18 +138,18 @@ func (l *Link) Release(dir Direction) {
 	l.set(func() { l.stalled &^= dir })
 }
 
-// Mark remembers what waits at present; see Deliver.
+// Mark records which data is currently buffered; see Deliver.
 func (l *Link) Mark() {
 	l.set(func() { l.eachFlow(func(f *flow) { f.marked = len(f.chunks) }) })
 }
 
-// Deliver delivers what waited at the last Mark, and goes on stalling. So a request
-// can be delivered without what its client did since: cancelled it, or hung up.
+// Deliver forwards the data that was buffered at the last Mark, without ending the stall. Use it to deliver a request
+// but not the cancellation or disconnect that followed it.
 func (l *Link) Deliver() {
-	l.set(func() { l.eachFlow(func(f *flow) { f.free, f.marked = f.marked, 0 }) })
+	l.set(func() { l.eachFlow(func(f *flow) { f.allowed, f.marked = f.marked, 0 }) })
 }
 
-// Waiting is how many bytes wait in the link.
+// Waiting returns the number of buffered bytes.
 func (l *Link) Waiting() int {
 	n := 0
 	l.set(func() {
@@ -172,17 +169,16 @@ func (l *Link) eachFlow(do func(*flow)) {
 	}
 }
 
-// LoseReply discards what the server next sends, goes on delivering requests for
-// a moment, then cuts that connection; so the request was delivered and its
-// reply is lost. Connections made after that are forwarded faithfully.
-func (l *Link) LoseReply() { l.Lose(swallowFor) }
+// LoseReply drops the server's next reply, keeps delivering requests for a moment, and then cuts that connection. The
+// request therefore takes effect, but the client cannot know that. Later connections are unaffected.
+func (l *Link) LoseReply() { l.Lose(defaultLossWindow) }
 
-// Lose is LoseReply, which delivers requests and discards replies for so long.
+// Lose is like LoseReply, but waits for d before it cuts the connection.
 func (l *Link) Lose(d time.Duration) {
-	l.set(func() { l.losing = d })
+	l.set(func() { l.lossWindow = d })
 }
 
-// Cut closes all present connections.
+// Cut closes all open connections.
 func (l *Link) Cut() {
 	l.set(func() {
 		for p := range l.pairs {
@@ -191,13 +187,13 @@ func (l *Link) Cut() {
 	})
 }
 
-// Reset is Cut, but both sides see their connections reset, not ended.
+// Reset is like Cut, but both sides see a TCP reset instead of EOF.
 func (l *Link) Reset() {
 	l.set(func() {
 		for p := range l.pairs {
 			for _, conn := range []net.Conn{p.client, p.server} {
 				if tcp, ok := conn.(*net.TCPConn); ok {
-					_ = tcp.SetLinger(0) // of a connection that has ended it doesn't matter
+					_ = tcp.SetLinger(0) // fails only if the connection is already closed
 				}
 			}
 			p.close()
@@ -205,11 +201,11 @@ func (l *Link) Reset() {
 	})
 }
 
-// Close ends the link and waits for its goroutines.
+// Close closes the link and waits for its goroutines to exit.
 func (l *Link) Close() {
 	l.set(func() { l.closed = true })
 	if l.listener != nil {
-		_ = l.listener.Close() // it was open
+		_ = l.listener.Close()
 	}
 	l.Cut()
 	l.wg.Wait()
@@ -232,15 +228,14 @@ func (l *Link) accept() {
 	}
 }
 
-// Serve forwards a connection of a client, which the link then owns. It must not be
-// called after Close.
+// Serve takes ownership of a client connection and forwards it. It must not be called after Close.
 func (l *Link) Serve(client net.Conn) {
 	l.mu.Lock()
 	target := l.target
 	l.mu.Unlock()
 	server, err := net.Dial("tcp", target)
 	if err != nil {
-		_ = client.Close() // the client sees that the server is away
+		_ = client.Close() // to the client, the server is unreachable
 		return
 	}
 	p := &pair{client: client, server: server, requests: flow{dir: Requests}, replies: flow{dir: Replies}}
@@ -258,10 +253,10 @@ func (l *Link) Serve(client net.Conn) {
 	l.wg.Go(func() { l.write(p, &p.replies, client) })
 }
 
-// close is called with the link locked.
+// close closes both connections. The caller must hold Link.mu.
 func (p *pair) close() {
 	p.closed = true
-	_ = p.client.Close() // errors of closing don't matter to a link
+	_ = p.client.Close()
 	_ = p.server.Close()
 }
 
@@ -273,7 +268,7 @@ func (l *Link) read(f *flow, from net.Conn) {
 			if n > 0 {
 				f.chunks = append(f.chunks, chunk{slices.Clone(buf[:n]), l.due()})
 			}
-			f.ended = err != nil
+			f.eof = err != nil
 		})
 		if err != nil {
 			return
@@ -281,7 +276,7 @@ func (l *Link) read(f *flow, from net.Conn) {
 	}
 }
 
-// due is when what is read now may be forwarded. The link is locked.
+// due returns the earliest time to forward data that is read now. The caller must hold l.mu.
 func (l *Link) due() time.Time {
 	if l.delay == 0 && l.jitter == 0 {
 		return time.Time{}
@@ -300,15 +295,15 @@ func (l *Link) write(p *pair, f *flow, to net.Conn) {
 			return
 		}
 		if l.pass(p, f.dir, chunk) {
-			// A receiver that has hung up ends the pair when that is its turn, behind
-			// what it has sent before.
+			// Ignore write errors. If the receiver has disconnected, the opposite flow closes the pair after it has
+			// forwarded the receiver's remaining data.
 			_, _ = to.Write(chunk)
 		}
 	}
 }
 
-// next waits until something may be forwarded. It reports false when nothing will
-// be any more. A sender's hanging up is traffic too.
+// next waits for a chunk that may be forwarded. It returns false when the flow has ended. A stall also holds back the
+// sender's EOF.
 func (l *Link) next(p *pair, f *flow) ([]byte, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -317,7 +312,7 @@ func (l *Link) next(p *pair, f *flow) ([]byte, bool) {
 		switch {
 		case l.closed || p.closed:
 			return nil, false
-		case len(f.chunks) > 0 && (mayPass || f.free > 0):
+		case len(f.chunks) > 0 && (mayPass || f.allowed > 0):
 			first := f.chunks[0]
 			if wait := time.Until(first.due); wait > 0 {
 				timer := time.AfterFunc(wait, l.changed.Broadcast)
@@ -325,33 +320,33 @@ func (l *Link) next(p *pair, f *flow) ([]byte, bool) {
 				timer.Stop()
 				continue
 			}
-			f.chunks, f.free, f.marked = f.chunks[1:], max(0, f.free-1), max(0, f.marked-1)
-			if f.dir == Requests && !f.begun && l.rewrite != nil {
+			f.chunks, f.allowed, f.marked = f.chunks[1:], max(0, f.allowed-1), max(0, f.marked-1)
+			if f.dir == Requests && !f.started && l.rewrite != nil {
 				first.data = l.rewrite(first.data)
 			}
-			f.begun = true
+			f.started = true
 			return first.data, true
-		case len(f.chunks) == 0 && f.ended && mayPass:
+		case len(f.chunks) == 0 && f.eof && mayPass:
 			return nil, false
 		}
 		l.changed.Wait()
 	}
 }
 
-// pass reports whether the data is to be forwarded.
+// pass reports whether to forward the data, and starts dropping replies if a loss is pending.
 func (l *Link) pass(p *pair, dir Direction, data []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if dir == Replies && l.losing > 0 {
-		lost := l.losing
-		l.losing = 0
-		p.swallowing = true
+	if dir == Replies && l.lossWindow > 0 {
+		window := l.lossWindow
+		l.lossWindow = 0
+		p.dropping = true
 		l.wg.Go(func() {
-			time.Sleep(lost)
+			time.Sleep(window)
 			l.set(p.close)
 		})
 	}
-	if dir == Replies && p.swallowing {
+	if dir == Replies && p.dropping {
 		return false
 	}
 	if l.observe != nil {

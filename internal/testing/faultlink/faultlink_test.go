@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// sink is a server that keeps what it receives from one connection.
+// A sink is a server that records the data from one connection.
 type sink struct {
 	received atomic.Value
 	done     chan struct{}
@@ -46,10 +46,22 @@ func startSink(t *testing.T) (*sink, string) {
 		}
 	}()
 	t.Cleanup(func() {
-		_ = listener.Close() // it was open
+		_ = listener.Close()
 		<-s.done
 	})
 	return s, listener.Addr().String()
+}
+
+// connect starts a sink and connects a client to it through a link.
+func connect(t *testing.T) (*sink, *faultlink.Link, net.Conn) {
+	server, addr := startSink(t)
+	link, err := faultlink.New(addr)
+	require.NoError(t, err)
+	t.Cleanup(link.Close)
+	client, err := net.Dial("tcp", link.Addr())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = client.Close() })
+	return server, link, client
 }
 
 func eventually(t *testing.T, condition func() bool) {
@@ -62,14 +74,9 @@ func (s *sink) waitFor(t *testing.T, want string) {
 	eventually(t, func() bool { return s.received.Load() == want })
 }
 
-func TestDeliverWhatWaited(t *testing.T) {
+func TestDeliverForwardsOnlyMarkedData(t *testing.T) {
 	t.Parallel()
-	server, addr := startSink(t)
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	defer link.Close()
-	client, err := net.Dial("tcp", link.Addr())
-	require.NoError(t, err)
+	server, link, client := connect(t)
 	send := func(text string, waiting int) {
 		t.Helper()
 		_, err := io.WriteString(client, text)
@@ -93,16 +100,11 @@ func TestDeliverWhatWaited(t *testing.T) {
 	<-server.done
 }
 
-func TestCloseWhileStalled(t *testing.T) {
+func TestCloseDiscardsStalledData(t *testing.T) {
 	t.Parallel()
-	server, addr := startSink(t)
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	client, err := net.Dial("tcp", link.Addr())
-	require.NoError(t, err)
-	defer client.Close()
+	server, link, client := connect(t)
 	link.Stall(faultlink.Both)
-	_, err = io.WriteString(client, "never")
+	_, err := io.WriteString(client, "never")
 	require.NoError(t, err)
 	eventually(t, func() bool { return link.Waiting() > 0 })
 	link.Close()
@@ -112,39 +114,27 @@ func TestCloseWhileStalled(t *testing.T) {
 
 func TestDelayKeepsOrder(t *testing.T) {
 	t.Parallel()
-	server, addr := startSink(t)
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	defer link.Close()
-	client, err := net.Dial("tcp", link.Addr())
-	require.NoError(t, err)
-	defer client.Close()
+	server, link, client := connect(t)
 	const delay = 50 * time.Millisecond
 	link.Delay(delay, delay)
-	begin := time.Now()
-	_, err = io.WriteString(client, "1")
+	start := time.Now()
+	_, err := io.WriteString(client, "1")
 	require.NoError(t, err)
 	eventually(t, func() bool { return link.Waiting() == 1 })
 	link.Delay(0, 0)
-	_, err = io.WriteString(client, "2") // has no delay, and waits for its turn
+	_, err = io.WriteString(client, "2") // has no delay, but must not overtake "1"
 	require.NoError(t, err)
 	server.waitFor(t, "12")
-	require.GreaterOrEqual(t, time.Since(begin), delay)
+	require.GreaterOrEqual(t, time.Since(start), delay)
 }
 
-func TestReset(t *testing.T) {
+func TestResetSendsRST(t *testing.T) {
 	t.Parallel()
-	_, addr := startSink(t)
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	defer link.Close()
-	client, err := net.Dial("tcp", link.Addr())
-	require.NoError(t, err)
-	defer client.Close()
-	_, err = io.WriteString(client, "1")
+	_, link, client := connect(t)
+	_, err := io.WriteString(client, "1")
 	require.NoError(t, err)
 	eventually(t, func() bool {
-		link.Reset() // until the link has the connection
+		link.Reset() // has no effect until the link has accepted the connection
 		require.NoError(t, client.SetReadDeadline(time.Now().Add(time.Millisecond)))
 		_, err = client.Read(make([]byte, 1))
 		return errors.Is(err, syscall.ECONNRESET)
@@ -156,7 +146,7 @@ func TestServeAndRewrite(t *testing.T) {
 	server, addr := startSink(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer func() { _ = listener.Close() }() // it was open
+	defer func() { _ = listener.Close() }()
 	link := faultlink.Over(addr)
 	defer link.Close()
 	require.Empty(t, link.Addr())

@@ -1,6 +1,5 @@
-// Package kubeserver runs the API server of Kubernetes for tests, with an etcd, on free ports of the
-// loopback interface. There are no nodes and no controllers. tools/kubernetes.sh installs it; without
-// it the test is skipped.
+// Package kubeserver runs a Kubernetes API server and its etcd on free loopback ports, for tests. There are no nodes
+// or controllers. tools/kubernetes.sh installs the server; without it, the test is skipped.
 package kubeserver
 
 import (
@@ -25,23 +24,23 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// Admin is the token of a user who may do everything.
+// Admin is the bearer token of a user with full permissions.
 const Admin = "admin"
 
-// A Server is one API server.
+// A Server is a running API server.
 type Server struct {
-	Addr string          // for clients, host:port
-	CA   string          // the file of the authority that its certificate is from
-	API  *kubeapi.Client // of Admin
+	Addr string          // host:port
+	CA   string          // the path of the CA certificate
+	API  *kubeapi.Client // authenticated as Admin
 
 	process *testserver.Server
-	names   atomic.Int64 // that were given to objects
+	names   atomic.Int64 // a counter for unique object names
 }
 
-// Start runs a server and returns when it serves. It ends with the test.
+// Start starts a server and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
-	program := find(t)
+	program := findBinary(t)
 	etcd, err := etcdserver.Start(context.Background(), etcdserver.Options{Dir: t.TempDir(), NoSync: testing.Testing()})
 	check(t, err)
 	t.Cleanup(etcd.Close)
@@ -51,7 +50,7 @@ func Start(t testing.TB) *Server {
 	check(t, err)
 	authority := testcert.NewAuthority(t, "kubernetes")
 	cert, key := authority.Server(t)
-	users := write(t, Admin+`,admin,1,"system:masters"`)
+	users := writeTempFile(t, Admin+`,admin,1,"system:masters"`)
 
 	s := &Server{Addr: addr, CA: authority.File}
 	s.API, err = kubeapi.New(s.Config(addr, Admin))
@@ -71,10 +70,10 @@ func Start(t testing.TB) *Server {
 	return s
 }
 
-// find looks in PATH, and where tools/kubernetes.sh puts it.
-func find(t testing.TB) string {
+// findBinary searches PATH, and then the directory where tools/kubernetes.sh installs kube-apiserver.
+func findBinary(t testing.TB) string {
 	t.Helper()
-	cache, _ := os.UserCacheDir() // without one, only PATH has it
+	cache, _ := os.UserCacheDir() // on error, the search of PATH still works
 	dir := filepath.Join(cache, "lockctl", "kubernetes")
 	for _, program := range []string{"kube-apiserver", dir + "/kube-apiserver", dir + "/conda/bin/kube-apiserver"} {
 		if path, err := exec.LookPath(program); err == nil {
@@ -88,15 +87,15 @@ func find(t testing.TB) string {
 // Restart kills the API server and starts it again, on the same etcd.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
-// Config is for the user of a token, at the server's address or that of a link.
+// Config returns a client configuration for the bearer token. addr is the address of the server or of a proxy.
 func (s *Server) Config(addr, token string) *rest.Config {
 	return &rest.Config{Host: "https://" + addr, BearerToken: token, TLSClientConfig: rest.TLSClientConfig{CAFile: s.CA}}
 }
 
-// Kubeconfig is Config as a file. Its context is called "test".
+// Kubeconfig writes the equivalent of Config to a file, and returns its path. The context is named "test".
 func (s *Server) Kubeconfig(t testing.TB, addr, token string) string {
 	t.Helper()
-	return write(t, fmt.Sprintf(`apiVersion: v1
+	return writeTempFile(t, fmt.Sprintf(`apiVersion: v1
 kind: Config
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: test}}]
@@ -105,13 +104,13 @@ users: [{name: test, user: {token: %s}}]
 `, addr, s.CA, token))
 }
 
-// URL names a namespace as a backend, for Admin.
+// URL returns the backend URL of a namespace, with Admin's credentials.
 func (s *Server) URL(t testing.TB, addr, namespace string) string {
 	t.Helper()
 	return "k8s://" + namespace + "?kubeconfig=" + s.Kubeconfig(t, addr, Admin)
 }
 
-func write(t testing.TB, text string) string {
+func writeTempFile(t testing.TB, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "config")
 	check(t, os.WriteFile(file, []byte(text), 0o600))

@@ -13,16 +13,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// An Object is one of Kubernetes, or a part of it.
+// An Object is a Kubernetes object, or a part of one.
 type Object = map[string]any
 
-// Do is a request of Admin that must succeed.
+// Do sends a request as Admin, and fails the test on an error.
 func (s *Server) Do(t testing.TB, method, path string, in, out any) {
 	t.Helper()
 	check(t, s.API.Do(testwait.Within(t), method, path, in, out))
 }
 
-// Namespace makes one, which admits only pods that meet the strictest security standard.
+// Namespace creates a namespace that enforces the restricted Pod Security Standard, and returns its name.
 func (s *Server) Namespace(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprint("test-", s.names.Add(1))
@@ -32,7 +32,7 @@ func (s *Server) Namespace(t testing.TB) string {
 	return name
 }
 
-// Create makes the objects of a manifest in a namespace. A field that Kubernetes doesn't know fails the test.
+// Create creates the objects of a manifest in a namespace. An unknown field fails the test.
 func (s *Server) Create(t testing.TB, namespace, manifest string) {
 	t.Helper()
 	for documents := yaml.NewDecoder(strings.NewReader(manifest)); ; {
@@ -51,13 +51,13 @@ func (s *Server) Create(t testing.TB, namespace, manifest string) {
 	}
 }
 
-// Token returns one of a service account, once the server knows of the Roles that were bound until now.
+// Token returns a bearer token for a service account, after all existing role bindings have taken effect.
 func (s *Server) Token(t testing.TB, namespace, account string) string {
 	t.Helper()
-	// The server learns of Roles and of bindings in order, so one more of each tells.
+	// The authorizer sees roles and bindings in order, so once a new pair takes effect, all earlier ones have too.
 	last := fmt.Sprint("last-", s.names.Add(1))
 	s.Grant(t, namespace, last, `{apiGroups: [test], resources: [test], verbs: [get]}`)
-	testwait.Eventually(t, "the Roles to count", func() bool {
+	testwait.Eventually(t, "the roles to take effect", func() bool {
 		var review struct{ Status struct{ Allowed bool } }
 		s.Do(t, http.MethodPost, "/apis/authorization.k8s.io/v1/subjectaccessreviews", Object{"spec": Object{
 			"user":               "system:serviceaccount:" + namespace + ":" + last,
@@ -70,7 +70,7 @@ func (s *Server) Token(t testing.TB, namespace, account string) string {
 	return request.Status.Token
 }
 
-// Grant makes a service account whose Role has these rules, in YAML.
+// Grant creates a service account and binds it to a role with the given YAML rules.
 func (s *Server) Grant(t testing.TB, namespace, account, rules string) {
 	t.Helper()
 	s.Create(t, namespace, fmt.Sprintf(`

@@ -1,4 +1,4 @@
-// Package locktest takes locks in tests. What takes too long fails the test.
+// Package locktest acquires and releases locks in tests. A call that exceeds the testwait timeout fails the test.
 package locktest
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// Lock locks.
+// Lock calls lock and returns the hold. It fails the test on an error.
 func Lock[H any](t testing.TB, lock func(context.Context) (H, error)) H {
 	t.Helper()
 	h, err := lock(testwait.Within(t))
@@ -19,21 +19,21 @@ func Lock[H any](t testing.TB, lock func(context.Context) (H, error)) H {
 	return h
 }
 
-// Unlock unlocks.
+// Unlock releases the hold. It fails the test on an error.
 func Unlock(t testing.TB, hold interface{ Unlock(context.Context) error }) {
 	t.Helper()
 	require.NoError(t, hold.Unlock(testwait.Within(t)))
 }
 
-// An Attempt is a call that locks while the test goes on. Its fields are set when it has returned.
+// An Attempt is a lock call that runs in the background. Its fields are valid after the call has returned.
 type Attempt[H any] struct {
 	Hold H
 	Err  error
-	At   time.Time // of the return
+	At   time.Time // when the call returned
 	done chan struct{}
 }
 
-// Aside begins an attempt.
+// Aside calls lock in a new goroutine.
 func Aside[H any](ctx context.Context, lock func(context.Context) (H, error)) *Attempt[H] {
 	a := &Attempt[H]{done: make(chan struct{})}
 	go func() {
@@ -44,7 +44,7 @@ func Aside[H any](ctx context.Context, lock func(context.Context) (H, error)) *A
 	return a
 }
 
-// Done is closed when the call has returned.
+// Done returns a channel that is closed when the call has returned.
 func (a *Attempt[H]) Done() <-chan struct{} { return a.done }
 
 // Wait waits for the call to return.
@@ -54,14 +54,14 @@ func (a *Attempt[H]) Wait(t testing.TB) *Attempt[H] {
 	return a
 }
 
-// Granted waits for the call to return with the lock.
+// Granted waits for the call to return, requires it to succeed, and returns the hold.
 func (a *Attempt[H]) Granted(t testing.TB) H {
 	t.Helper()
 	require.NoError(t, a.Wait(t).Err)
 	return a.Hold
 }
 
-// Waiting reports whether the call has not returned.
+// Waiting reports whether the call is still running.
 func (a *Attempt[H]) Waiting() bool {
 	select {
 	case <-a.done:

@@ -1,10 +1,8 @@
-// Package mariaserver runs real MariaDB servers for tests, from Debian's package
-// mariadb-server: each on a free port of the loopback interface, with data in a
-// temporary directory. It lets everybody in and, unless asked to, does not flush to disk;
-// everything else is as it comes.
+// Package mariaserver runs MariaDB servers for tests, using Debian's mariadb-server package. Each server listens on a
+// free loopback port and stores its data in a temporary directory. It requires no password and, except with
+// StartDurable, does not flush to disk.
 //
-// A machine without MariaDB skips the test, unless the environment's CI says that
-// nothing may be skipped.
+// If MariaDB is not installed, the test is skipped, or fails if the CI environment variable is set.
 package mariaserver
 
 import (
@@ -21,43 +19,43 @@ import (
 	"syscall"
 	"testing"
 
-	_ "github.com/go-sql-driver/mysql" // the driver "mysql"
+	_ "github.com/go-sql-driver/mysql" // registers the "mysql" driver
 
 	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// debian is the user that Debian has made for the server, which does not run as root.
-const debian = "mysql"
+// serverUser is Debian's account for MariaDB, which refuses to run as root.
+const serverUser = "mysql"
 
-// A Server is one MariaDB server.
+// A Server is a running MariaDB server.
 type Server struct {
 	process   *testserver.Server
 	port      int
-	databases atomic.Int64 // made so far
+	databases atomic.Int64 // a counter for unique database names
 }
 
-// unflushed is for tests, which lose nothing that matters.
-var unflushed = []string{"--innodb-flush-log-at-trx-commit=0", "--innodb-flush-method=nosync"}
+// noSyncArgs trade durability for speed.
+var noSyncArgs = []string{"--innodb-flush-log-at-trx-commit=0", "--innodb-flush-method=nosync"}
 
-// Start runs a server with more arguments and returns when it serves. It ends with the test.
+// Start starts a server with additional arguments and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, slices.Concat(unflushed, args))
+	return start(t, slices.Concat(noSyncArgs, args))
 }
 
-// StartDurable is Start for a server that flushes to disk, as it does by default.
+// StartDurable is like Start, but the server flushes to disk, as it does by default.
 func StartDurable(t testing.TB) *Server {
 	t.Helper()
 	return start(t, nil)
 }
 
-// StartCluster runs servers that all take writes, a Galera cluster. They end with the test.
+// StartCluster starts a Galera cluster in which every server accepts writes. The servers stop when the test ends.
 func StartCluster(t testing.TB, n int) []*Server {
 	t.Helper()
 	provider := testserver.File(t, "/usr/lib/galera/libgalera_smm.so")
 	var servers []*Server
-	var group []string // the members' addresses for each other
+	var group []string // the members' replication addresses
 	for range n {
 		listen, err := freeport.Addr()
 		if err != nil {
@@ -68,9 +66,9 @@ func StartCluster(t testing.TB, n int) []*Server {
 			t.Fatal(err)
 		}
 		group = append(group, listen)
-		servers = append(servers, start(t, slices.Concat(unflushed, []string{
+		servers = append(servers, start(t, slices.Concat(noSyncArgs, []string{
 			"--wsrep-on=ON", "--wsrep-provider=" + provider, "--binlog-format=ROW", "--innodb-autoinc-lock-mode=2",
-			"--wsrep-cluster-address=gcomm://" + strings.Join(group[:len(group)-1], ","), // the first begins a cluster
+			"--wsrep-cluster-address=gcomm://" + strings.Join(group[:len(group)-1], ","), // empty for the first, which bootstraps
 			"--wsrep-node-address=" + listen, "--wsrep-sst-method=rsync", "--wsrep-sst-receive-address=" + transfers,
 			"--wsrep-provider-options=gmcast.listen_addr=tcp://" + listen,
 		})))
@@ -89,11 +87,11 @@ func start(t testing.TB, args []string) *Server {
 	s := &Server{port: port}
 	dir := makeDir(t)
 	data := filepath.Join(dir, "data")
-	var as []string
+	var userArgs []string
 	if os.Getuid() == 0 {
-		as = []string{"--user=" + debian}
+		userArgs = []string{"--user=" + serverUser}
 	}
-	out, err := exec.Command(install, append(as, "--no-defaults", "--datadir="+data, "--tmpdir="+dir, // several servers get in each other's way in /tmp
+	out, err := exec.Command(install, append(userArgs, "--no-defaults", "--datadir="+data, "--tmpdir="+dir, // concurrent servers would collide in /tmp
 		"--auth-root-authentication-method=normal", "--skip-test-db")...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
@@ -102,7 +100,7 @@ func start(t testing.TB, args []string) *Server {
 		Name: "MariaDB",
 		Stop: syscall.SIGTERM,
 		Command: func() *exec.Cmd {
-			return exec.Command(server, slices.Concat([]string{"--no-defaults"}, as, []string{"--datadir=" + data,
+			return exec.Command(server, slices.Concat([]string{"--no-defaults"}, userArgs, []string{"--datadir=" + data,
 				"--tmpdir=" + dir, "--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port), "--socket=" + filepath.Join(dir, "s"),
 				"--pid-file=" + filepath.Join(dir, "pid"), "--skip-log-bin",
 				"--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args)...)
@@ -112,10 +110,10 @@ func start(t testing.TB, args []string) *Server {
 	return s
 }
 
-// makeDir makes a directory that the server's user may use.
+// makeDir creates a temporary directory that the server's user can write to.
 func makeDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "maria") // not the test's own, which only its user may enter
+	dir, err := os.MkdirTemp("", "maria") // other users cannot access t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,11 +123,11 @@ func makeDir(t testing.TB) string {
 		}
 	})
 	if os.Getuid() == 0 {
-		u, err := user.Lookup(debian)
+		u, err := user.Lookup(serverUser)
 		if err != nil {
 			t.Fatal(err)
 		}
-		uid, _ := strconv.Atoi(u.Uid) // it is a number on Unix
+		uid, _ := strconv.Atoi(u.Uid) // always numeric on Unix
 		if err := os.Chown(dir, uid, -1); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +135,7 @@ func makeDir(t testing.TB) string {
 	return dir
 }
 
-// Addr is the address for clients, host:port.
+// Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 
 // Restart stops the server and starts it again with the same data.
@@ -153,8 +151,7 @@ func (s *Server) exec(statement string) error {
 	return err
 }
 
-// Database makes a new, empty database and returns its name. The user "root" may use
-// it, without a password.
+// Database creates an empty database and returns its name. The user "root" can access it without a password.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test%d", s.databases.Add(1))

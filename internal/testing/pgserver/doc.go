@@ -1,8 +1,6 @@
-// Package pgserver runs real PostgreSQL servers for tests: each on a free port of
-// the loopback interface, with data in a temporary directory, from what Debian's
-// package postgresql installs. It lets everybody in and, unless asked to, does not flush to
-// disk; everything else is as it comes.
+// Package pgserver runs PostgreSQL servers for tests, using Debian's postgresql package. Each server listens on a
+// free loopback port and stores its data in a temporary directory. By default, it requires no password and does not
+// flush to disk.
 //
-// A machine without PostgreSQL skips the test, unless the environment's CI says
-// that nothing may be skipped.
+// If PostgreSQL is not installed, the test is skipped, or fails if the CI environment variable is set.
 package pgserver

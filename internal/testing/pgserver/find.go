@@ -11,16 +11,15 @@ import (
 	"testing"
 )
 
-// debianPrograms are PostgreSQL's programs, one directory for each major version.
-const debianPrograms = "/usr/lib/postgresql/*/bin/initdb"
+// debianInitdbGlob matches the initdb of each major version that Debian has installed.
+const debianInitdbGlob = "/usr/lib/postgresql/*/bin/initdb"
 
-// programs is the directory with initdb and postgres: the newest that Debian has
-// installed, or else that of the PATH. It skips the test, or fails it in CI, if
-// there is none.
-func programs(t testing.TB) string {
+// findBinDir returns the directory that contains initdb and postgres. It prefers the newest Debian installation, and
+// falls back to PATH. If there is none, it skips the test, or fails it in CI.
+func findBinDir(t testing.TB) string {
 	t.Helper()
-	found, err := filepath.Glob(debianPrograms)
-	if err != nil { // the pattern is a good one
+	found, err := filepath.Glob(debianInitdbGlob)
+	if err != nil { // only for a malformed pattern
 		t.Fatal(err)
 	}
 	newest, dir := -1, ""
@@ -44,10 +43,9 @@ func programs(t testing.TB) string {
 	return filepath.Dir(initdb)
 }
 
-// unprivileged is whom the server runs as. PostgreSQL refuses to run as root, which
-// runs it as the user that Debian has made for it, or as nobody. Others run it as
-// themselves: then it is nil.
-func unprivileged() (*syscall.Credential, error) {
+// serverCredential returns the user to run the server as, or nil for the current user. PostgreSQL refuses to run as
+// root, so root uses the account "postgres" or "nobody".
+func serverCredential() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
 	}
@@ -56,7 +54,7 @@ func unprivileged() (*syscall.Credential, error) {
 		u, err = user.Lookup("nobody")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("a user other than root to run PostgreSQL as: %w", err)
+		return nil, fmt.Errorf("find a non-root user for PostgreSQL: %w", err)
 	}
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
 	if err != nil {

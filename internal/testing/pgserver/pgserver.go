@@ -19,32 +19,32 @@ import (
 )
 
 const (
-	execTimeout = 60 * time.Second // on a busy machine
+	execTimeout = 60 * time.Second // allows for a busy machine
 
-	admin = "postgres" // the user, and the database, that each server begins with
+	admin = "postgres" // the name of the initial user and database
 )
 
-// A Server is one PostgreSQL server.
+// A Server is a running PostgreSQL server.
 type Server struct {
-	programs string
-	user     *syscall.Credential
-	dir      string
-	port     int
+	binDir string
+	user   *syscall.Credential
+	dir    string
+	port   int
 
 	process   *testserver.Server
-	databases atomic.Int64 // made so far
+	databases atomic.Int64 // a counter for unique database names
 }
 
-// unflushed is for tests, which lose nothing that matters.
-var unflushed = []string{"-c", "fsync=off", "-c", "full_page_writes=off", "-c", "synchronous_commit=off"}
+// noSyncArgs trade durability for speed.
+var noSyncArgs = []string{"-c", "fsync=off", "-c", "full_page_writes=off", "-c", "synchronous_commit=off"}
 
-// Start runs a server and returns when it serves. It ends with the test.
+// Start starts a server and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
-	return start(t, unflushed)
+	return start(t, noSyncArgs)
 }
 
-// StartDurable is Start for a server that flushes to disk, as it does by default.
+// StartDurable is like Start, but the server flushes to disk, as it does by default.
 func StartDurable(t testing.TB) *Server {
 	t.Helper()
 	return start(t, nil)
@@ -52,9 +52,9 @@ func StartDurable(t testing.TB) *Server {
 
 func start(t testing.TB, args []string) *Server {
 	t.Helper()
-	s := &Server{programs: programs(t)}
+	s := &Server{binDir: findBinDir(t)}
 	var err error
-	if s.user, err = unprivileged(); err != nil {
+	if s.user, err = serverCredential(); err != nil {
 		t.Fatal(err)
 	}
 	if s.port, err = freeport.Port(); err != nil {
@@ -65,13 +65,13 @@ func start(t testing.TB, args []string) *Server {
 		"--locale=C", "--no-sync").CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	s.demandPasswords(t)
+	s.requirePasswords(t)
 	s.process = testserver.Start(t, testserver.Spec{
 		Name: "PostgreSQL",
 		Stop: syscall.SIGINT,
 		Command: func() *exec.Cmd {
 			return s.command("postgres", append([]string{"-D", s.data(), "-p", strconv.Itoa(s.port),
-				"-c", "max_connections=300", // the pools of all tests of a suite stay open until it ends
+				"-c", "max_connections=300", // a suite keeps the pools of all its tests open until it ends
 				"-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="}, args...)...)
 		},
 		Ready: func() error { return s.exec(admin, "SELECT 1") },
@@ -79,10 +79,10 @@ func start(t testing.TB, args []string) *Server {
 	return s
 }
 
-// WithPassword is a role whose members need their password. Others need none.
+// WithPassword is the name of a role whose members must log in with a password. Other users need none.
 const WithPassword = "with_password"
 
-func (s *Server) demandPasswords(t testing.TB) {
+func (s *Server) requirePasswords(t testing.TB) {
 	t.Helper()
 	rules := filepath.Join(s.data(), "pg_hba.conf")
 	others, err := os.ReadFile(rules)
@@ -95,14 +95,13 @@ func (s *Server) demandPasswords(t testing.TB) {
 	}
 }
 
-// Program is the server's program.
-func (s *Server) Program() string { return filepath.Join(s.programs, "postgres") }
+// Program returns the path of the postgres binary.
+func (s *Server) Program() string { return filepath.Join(s.binDir, "postgres") }
 
 // Restart stops the server and starts it again with the same data.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
-// makeDir makes a directory that belongs to the server's user. Those that a test
-// makes are below one that only the test's own user may enter.
+// makeDir creates a temporary directory that the server's user owns. Other users cannot access t.TempDir.
 func (s *Server) makeDir(t testing.TB) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgserver")
@@ -124,15 +123,15 @@ func (s *Server) makeDir(t testing.TB) {
 
 func (s *Server) data() string { return filepath.Join(s.dir, "data") }
 
-// command is one of PostgreSQL's programs, to be run as the server's user.
+// command returns a command that runs a PostgreSQL program as the server's user.
 func (s *Server) command(program string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(s.programs, program), args...)
-	cmd.Dir = s.dir // the present one may be closed to the user
+	cmd := exec.Command(filepath.Join(s.binDir, program), args...)
+	cmd.Dir = s.dir // that user may not have access to the current directory
 	cmd.SysProcAttr = procAttr(s.user)
 	return cmd
 }
 
-// exec runs one statement in a database, on a connection of its own.
+// exec runs one statement in a database, on a new connection.
 func (s *Server) exec(database, statement string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), execTimeout)
 	defer cancel()
@@ -151,11 +150,10 @@ func (s *Server) url(database string) string {
 	return fmt.Sprintf("postgres://%s@%s/%s?sslmode=disable", admin, s.Addr(), database)
 }
 
-// Addr is the address for clients, host:port.
+// Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 
-// Database makes a new, empty database and returns its URL, which contains Addr. It
-// may be called at the same time for several tests.
+// Database creates an empty database and returns its URL, which contains Addr. It is safe for concurrent use.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test%d", s.databases.Add(1))

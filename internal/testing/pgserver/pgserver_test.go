@@ -13,10 +13,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestDatabases(t *testing.T) {
+func TestEachDatabaseStartsEmpty(t *testing.T) {
 	t.Parallel()
 	s := pgserver.Start(t)
-	for range 2 { // each is empty
+	for range 2 { // CREATE TABLE would fail if the databases were the same
 		url := s.Database(t)
 		require.Contains(t, url, s.Addr())
 		db, err := sql.Open("pgx", url)

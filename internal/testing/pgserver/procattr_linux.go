@@ -2,8 +2,8 @@ package pgserver
 
 import "syscall"
 
-// procAttr runs the server as the given user, nil for that of the test, and has the
-// kernel end it should the test be killed.
+// procAttr runs the server as user, or as the current user if it is nil. The kernel kills the server if the test
+// process dies.
 func procAttr(user *syscall.Credential) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Credential: user, Pdeathsig: syscall.SIGKILL}
 }

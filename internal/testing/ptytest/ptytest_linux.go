@@ -1,4 +1,4 @@
-// Package ptytest makes pseudo-terminals for tests.
+// Package ptytest creates pseudo-terminals for tests.
 package ptytest
 
 import (
@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A PTY is a pseudo-terminal: what is written to Master is typed at Terminal, and
-// what is written to Terminal is read from Master. Both are closed when the test ends.
+// A PTY is a pseudo-terminal. Writes to Master are input for Terminal, and Terminal's output can be read from Master.
+// Both are closed when the test ends.
 type PTY struct {
 	Master, Terminal *os.File
 }
 
-// Open makes a pseudo-terminal.
+// Open creates a pseudo-terminal.
 func Open(t testing.TB) PTY {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -30,7 +30,7 @@ func Open(t testing.TB) PTY {
 	return PTY{master, terminal}
 }
 
-// Foreground is the process group that has the terminal.
+// Foreground returns the terminal's foreground process group.
 func (p PTY) Foreground(t testing.TB) int {
 	t.Helper()
 	pgid, err := unix.IoctlGetInt(int(p.Master.Fd()), unix.TIOCGPGRP)
@@ -45,7 +45,7 @@ func (p PTY) Type(t testing.TB, text string) {
 	check(t, err)
 }
 
-// Resize tells the terminal its size.
+// Resize sets the terminal's window size.
 func (p PTY) Resize(t testing.TB, columns, rows int) {
 	t.Helper()
 	check(t, unix.IoctlSetWinsize(int(p.Master.Fd()), unix.TIOCSWINSZ,

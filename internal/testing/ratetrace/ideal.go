@@ -1,4 +1,4 @@
-// Package ratetrace generates request traces for tests of the rate limiter, replays them on a fleet of processes, and
+// Package ratetrace generates request traces for rate limiter tests, replays them on a fleet of processes, and
 // compares the outcome with an ideal central limiter.
 package ratetrace
 
@@ -11,10 +11,10 @@ type Limit struct {
 	Burst  float64
 }
 
-// Half is the limit with half the rate and half the burst.
+// Half returns a limit with half the rate and half the burst.
 func (l Limit) Half() Limit { return Limit{l.Tokens / 2, l.Per, l.Burst / 2} }
 
-// Capacity is the number of tokens that can be spent at once.
+// Capacity returns the number of tokens that can be spent at once.
 func (l Limit) Capacity() float64 {
 	if l.Burst == 0 {
 		return l.Tokens
@@ -22,10 +22,10 @@ func (l Limit) Capacity() float64 {
 	return l.Burst
 }
 
-// Interval is the average time between two tokens.
+// Interval returns the average time between two tokens.
 func (l Limit) Interval() time.Duration { return time.Duration(float64(l.Per) / l.Tokens) }
 
-// An Ideal is one central limiter with no latency. Calls must be in order of time.
+// An Ideal is a central limiter with no latency. Calls must be in chronological order.
 type Ideal struct {
 	Limit
 	at   time.Duration

@@ -22,7 +22,8 @@ type Result struct {
 	OK             bool
 }
 
-// Replay sends each request at its time, without waiting for earlier ones. Processes start before the clock does.
+// Replay sends each request at its time, without waiting for earlier ones. It starts all processes before the first
+// request.
 func Replay(trace []Request, start func() Process) []Result {
 	type member struct {
 		Process
@@ -37,14 +38,14 @@ func Replay(trace []Request, start func() Process) []Result {
 	}
 	results := make([]Result, len(trace))
 	var wg sync.WaitGroup
-	begun := time.Now()
+	epoch := time.Now()
 	for i, r := range trace {
-		time.Sleep(r.At - time.Since(begun))
+		time.Sleep(r.At - time.Since(epoch))
 		m := fleet[r.Process]
 		m.calls.Go(func() {
-			sent := time.Since(begun)
+			sent := time.Since(epoch)
 			ok := m.Allow(r.N)
-			results[i] = Result{r, sent, time.Since(begun), ok}
+			results[i] = Result{r, sent, time.Since(epoch), ok}
 		})
 		if r.Then != Lives {
 			m.stopped = true
@@ -73,8 +74,8 @@ func Refused(results []Result) []Result {
 	return slices.DeleteFunc(slices.Clone(results), func(r Result) bool { return r.OK })
 }
 
-// RefusedWithin returns the refusals up to the first call that was slow enough to bring a whole further burst of the
-// limit into flight. From then on, the requests no longer reach the store within the limit.
+// RefusedWithin returns the refusals up to the first call that was slow enough for another full burst to be in
+// flight. After that call, requests no longer reach the store at a rate within the limit.
 func RefusedWithin(results []Result, l Limit) []Result {
 	for _, r := range results {
 		if delay := r.Answered - r.At; float64(delay) > l.Capacity()*float64(l.Interval()) {
@@ -84,8 +85,8 @@ func RefusedWithin(results []Result, l Limit) []Result {
 	return Refused(results)
 }
 
-// Overshoot returns the most tokens by which any interval exceeds the limit. A token counts in an interval that contains
-// its whole call.
+// Overshoot returns the largest number of tokens by which any interval exceeds the limit. A token counts toward an
+// interval only if the interval contains its whole call.
 func Overshoot(results []Result, l Limit) float64 {
 	admitted := slices.DeleteFunc(slices.Clone(results), func(r Result) bool { return !r.OK })
 	slices.SortFunc(admitted, func(a, b Result) int { return cmp.Compare(a.Answered, b.Answered) })

@@ -11,13 +11,13 @@ type Request struct {
 	At      time.Duration
 	Process int // a process starts with its first request
 	N       int64
-	Then    Fate // of the process, after this request
+	Then    Fate // what happens to the process after this request
 }
 
 // A Fate determines whether a process survives a request.
 type Fate int
 
-// The fates.
+// The possible fates of a process.
 const (
 	Lives Fate = iota
 	Closes
@@ -30,14 +30,14 @@ type Arrival string
 // A Routing assigns requests to processes.
 type Routing string
 
-// The patterns.
+// The arrival and routing patterns.
 const (
 	Sparse Arrival = "sparse" // long random gaps
 	Even   Arrival = "even"   // evenly paced
 	Bursty Arrival = "bursty" // simultaneous requests, rapid runs and pauses
 
 	RoundRobin Routing = "round robin"
-	Sticky     Routing = "sticky" // one process, which changes now and then
+	Sticky     Routing = "sticky" // one process, which changes occasionally
 	Random     Routing = "random"
 )
 
@@ -47,7 +47,7 @@ type Shape struct {
 	Routing   Routing
 	Processes int
 	Churn     bool  // processes close or crash, and others replace them
-	MaxTokens int64 // of one request
+	MaxTokens int64 // per request
 }
 
 func (s Shape) String() string {

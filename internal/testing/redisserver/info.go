@@ -2,7 +2,6 @@ package redisserver
 
 import (
 	"context"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -10,13 +9,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-func cut(addr string) (host, port string, err error) { return net.SplitHostPort(addr) }
-
-// info is a field of what the server tells of itself, or of its cluster; "" if it does
-// not answer.
+// info returns a field of the INFO or CLUSTER INFO reply, or "" if the server does not respond.
 func (s *Server) info(field string) string {
 	c := redis.NewClient(&redis.Options{Addr: s.addr, MaxRetries: -1, ContextTimeoutEnabled: true})
-	defer func() { _ = c.Close() }() // it was not used by others
+	defer func() { _ = c.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	get := func() *redis.StringCmd { return c.Info(ctx) }
@@ -31,8 +27,8 @@ func (s *Server) info(field string) string {
 	return ""
 }
 
-// bus is the port by which servers of a cluster talk with each other.
-func (s *Server) bus(t testing.TB) string {
+// busPort returns the server's cluster bus port.
+func (s *Server) busPort(t testing.TB) string {
 	t.Helper()
 	c := s.Client(t)
 	nodes, err := c.ClusterNodes(context.Background()).Result()

@@ -1,14 +1,14 @@
-// Package redisserver runs real Redis servers for tests, each on a free port of the
-// loopback interface with data in a temporary directory, from what Debian's package
-// redis-server installs: single ones, a master with a replica and Sentinels, and clusters.
+// Package redisserver runs Redis for tests, using Debian's redis-server package: standalone servers, a master with a
+// replica and Sentinels, or a cluster. Each server listens on a free loopback port and stores its data in a temporary
+// directory.
 //
-// A machine without Redis skips the test, unless the environment's CI says that nothing
-// may be skipped.
+// If Redis is not installed, the test is skipped, or fails if the CI environment variable is set.
 package redisserver
 
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,21 +24,21 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// A Server is one Redis server.
+// A Server is a running Redis server.
 type Server struct {
 	process *testserver.Server
 	addr    string
 	dir     string
 }
 
-// Start runs a server, with more arguments than it has anyway, and returns when it
-// serves. What it has confirmed it keeps over a restart. It ends with the test.
+// Start starts a server with additional arguments and waits until it is ready. Acknowledged writes survive a restart.
+// The server stops when the test ends.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	return start(t, append([]string{"--appendonly", "yes", "--appendfsync", "no"}, args...)...)
 }
 
-// StartEmpty runs a server that forgets everything when it is restarted.
+// StartEmpty starts a server that loses all data when it restarts.
 func StartEmpty(t testing.TB) *Server {
 	t.Helper()
 	return start(t, "--save", "")
@@ -47,7 +47,7 @@ func StartEmpty(t testing.TB) *Server {
 func start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	program := testserver.Find(t, "redis-server")
-	addr, port := address(t)
+	addr, port := freeAddr(t)
 	s := &Server{addr: addr, dir: t.TempDir()}
 	s.process = testserver.Start(t, testserver.Spec{
 		Name: "Redis",
@@ -60,7 +60,7 @@ func start(t testing.TB, args ...string) *Server {
 	return s
 }
 
-func address(t testing.TB) (addr, port string) {
+func freeAddr(t testing.TB) (addr, port string) {
 	t.Helper()
 	n, err := freeport.Port()
 	if err != nil {
@@ -70,52 +70,52 @@ func address(t testing.TB) (addr, port string) {
 	return "127.0.0.1:" + port, port
 }
 
-// Addr is the address for clients, host:port.
+// Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return s.addr }
 
 // Restart stops the server and starts it again.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
-// Process is the server's process.
+// Process returns the server's process.
 func (s *Server) Process() *os.Process { return s.process.Process() }
 
-// Client makes a client of the server. It is closed with the test.
+// Client returns a new client, which is closed when the test ends.
 func (s *Server) Client(t testing.TB) *redis.Client {
 	c := redis.NewClient(&redis.Options{Addr: s.addr, ContextTimeoutEnabled: true})
-	t.Cleanup(func() { _ = c.Close() }) // it may have been closed
+	t.Cleanup(func() { _ = c.Close() }) // the test may have closed it
 	return c
 }
 
-// do has the server carry out a command.
+// do runs a command on a new connection.
 func (s *Server) do(args ...any) error {
 	c := redis.NewClient(&redis.Options{Addr: s.addr, MaxRetries: -1, ContextTimeoutEnabled: true})
-	defer func() { _ = c.Close() }() // it was not used by others
+	defer func() { _ = c.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return c.Do(ctx, args...).Err()
 }
 
-// A Failover is a master with a replica, and Sentinels that have the replica take over.
+// A Failover is a master and a replica that are monitored by Sentinels.
 type Failover struct {
 	Master, Replica *Server
-	Sentinels       []string // their addresses
-	Name            string   // of the master, for Sentinels
+	Sentinels       []string // the Sentinels' addresses
+	Name            string   // the master's name in Sentinel
 }
 
-// StartFailover runs a master with a replica and three Sentinels. They end with the test.
+// StartFailover starts a master, a replica and three Sentinels. They stop when the test ends.
 func StartFailover(t testing.TB) *Failover {
 	t.Helper()
-	master := Start(t, "--repl-diskless-sync-delay", "0") // no other replica comes
-	_, port, _ := cut(master.addr)
+	master := Start(t, "--repl-diskless-sync-delay", "0") // do not wait for more replicas
+	_, port, _ := net.SplitHostPort(master.addr)
 	f := &Failover{Master: master, Name: "locks", Replica: Start(t, "--replicaof", "127.0.0.1", port)}
-	testwait.Eventually(t, "the replica to have everything", func() bool {
+	testwait.Eventually(t, "the replica to sync", func() bool {
 		return f.Replica.info("master_link_status") == "up"
 	})
 	for range 3 {
-		addr, own := address(t)
+		addr, sentinelPort := freeAddr(t)
 		file := filepath.Join(t.TempDir(), "sentinel.conf")
 		config := fmt.Sprintf("port %s\nbind 127.0.0.1\ndir %s\nsentinel monitor %s 127.0.0.1 %s 2\n"+
-			"sentinel down-after-milliseconds %s 1000\nsentinel failover-timeout %s 5000\n", own, filepath.Dir(file), f.Name, port, f.Name, f.Name)
+			"sentinel down-after-milliseconds %s 1000\nsentinel failover-timeout %s 5000\n", sentinelPort, filepath.Dir(file), f.Name, port, f.Name, f.Name)
 		if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -131,8 +131,8 @@ func StartFailover(t testing.TB) *Failover {
 	}
 	for _, addr := range f.Sentinels {
 		c := redis.NewSentinelClient(&redis.Options{Addr: addr})
-		t.Cleanup(func() { _ = c.Close() }) // nothing is left to tell
-		testwait.Eventually(t, "the Sentinels to know each other", func() bool {
+		t.Cleanup(func() { _ = c.Close() })
+		testwait.Eventually(t, "the Sentinels to discover each other", func() bool {
 			info, err := c.Master(context.Background(), f.Name).Result()
 			return err == nil && info["num-other-sentinels"] == "2" && info["num-slaves"] == "1"
 		})
@@ -140,8 +140,8 @@ func StartFailover(t testing.TB) *Failover {
 	return f
 }
 
-// Protect gives the master and its replica a password, and the Sentinels another. The
-// user of both is "default".
+// Protect sets one password on the master and the replica, and another on the Sentinels. Both belong to the user
+// "default".
 func (f *Failover) Protect(t testing.TB, servers, sentinels string) {
 	t.Helper()
 	must := func(s *Server, args ...any) {
@@ -156,19 +156,18 @@ func (f *Failover) Protect(t testing.TB, servers, sentinels string) {
 	for _, addr := range f.Sentinels {
 		s := &Server{addr: addr}
 		must(s, "sentinel", "set", f.Name, "auth-pass", servers)
-		must(s, "sentinel", "config", "set", "sentinel-pass", sentinels) // for each other
-		must(s, "acl", "setuser", "default", "resetpass", ">"+sentinels) // what requirepass is
+		must(s, "sentinel", "config", "set", "sentinel-pass", sentinels) // for connections between Sentinels
+		must(s, "acl", "setuser", "default", "resetpass", ">"+sentinels) // equivalent to requirepass
 	}
 }
 
-// StartCluster runs a cluster of three masters and returns when it serves. They end with
-// the test.
+// StartCluster starts a cluster of three masters and waits until it is ready. The servers stop when the test ends.
 func StartCluster(t testing.TB) []*Server {
 	t.Helper()
 	servers := make([]*Server, 3)
 	for i := range servers {
-		addr, port := address(t)
-		_, bus := address(t)
+		addr, port := freeAddr(t)
+		_, bus := freeAddr(t)
 		s := &Server{addr: addr, dir: t.TempDir()}
 		program := testserver.Find(t, "redis-server")
 		s.process = testserver.Start(t, testserver.Spec{
@@ -188,14 +187,14 @@ func StartCluster(t testing.TB) []*Server {
 			t.Fatalf("set the epoch: %v", err)
 		}
 		if i > 0 {
-			host, first, _ := cut(servers[0].addr)
-			if err := servers[i].do("cluster", "meet", host, first, servers[0].bus(t)); err != nil {
+			host, first, _ := net.SplitHostPort(servers[0].addr)
+			if err := servers[i].do("cluster", "meet", host, first, servers[0].busPort(t)); err != nil {
 				t.Fatalf("join the cluster: %v", err)
 			}
 		}
 	}
 	for _, s := range servers {
-		testwait.Eventually(t, "the cluster to serve", func() bool {
+		testwait.Eventually(t, "the cluster to be ready", func() bool {
 			return s.info("cluster_state") == "ok" && s.info("cluster_known_nodes") == "3"
 		})
 	}

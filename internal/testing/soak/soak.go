@@ -1,6 +1,5 @@
-// Package soak tells the two levels of tests apart. The quick one, "make test", has every
-// behaviour once. The other, "make soak", has it again where it rarely differs: on clusters,
-// with more clients, under faults.
+// Package soak selects between the two levels of tests. "make test" checks each behavior once. "make soak" repeats
+// the checks in configurations that rarely differ: on clusters, with more clients and under faults.
 package soak
 
 import (
@@ -8,21 +7,21 @@ import (
 	"testing"
 )
 
-// Variable has a value in the environment of a soak.
+// Variable is the environment variable that enables soak tests when it is not empty.
 const Variable = "SOAK"
 
-// On reports whether this is a soak.
+// On reports whether soak tests are enabled.
 func On() bool { return os.Getenv(Variable) != "" }
 
-// Only skips a test that is part of the soak alone.
+// Only skips the test unless soak tests are enabled.
 func Only(t testing.TB) {
 	t.Helper()
 	if !On() {
-		t.Skipf("part of the soak: %s=1, or make soak", Variable)
+		t.Skipf("soak test: set %s=1 or run make soak", Variable)
 	}
 }
 
-// Or returns quick, or in a soak full: how many clients, rounds or servers a test has.
+// Or returns full if soak tests are enabled, and quick otherwise. Use it for numbers of clients, rounds or servers.
 func Or[T any](quick, full T) T {
 	if On() {
 		return full
@@ -30,8 +29,8 @@ func Or[T any](quick, full T) T {
 	return quick
 }
 
-// Heavy marks a test that keeps the processors busy. It runs in parallel with others, except in a soak: there it
-// is larger, and with the race detector it would starve tests that have short timeouts.
+// Heavy marks a CPU-intensive test. It runs in parallel with other tests, except in a soak run, where its larger size
+// and the race detector would starve tests that have short timeouts.
 func Heavy(t *testing.T) {
 	if !On() {
 		t.Parallel()

@@ -15,11 +15,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Locks has many clients use two locks in every mode, while an operator breaks entries. It checks exclusion,
-// token order, progress and leftovers.
+// Locks runs many clients that use two locks in every mode while an operator breaks entries. It checks mutual
+// exclusion, fencing token order, progress and leftovers.
 func Locks(t *testing.T, store Store) {
 	f := newFleet(t, store)
-	// Drivers take shortcuts both in long queues and where two clients alternate.
+	// Drivers have fast paths both for long queues and for two clients that alternate.
 	crowded, pair := newCheckedLock(t, "crowded"), newCheckedLock(t, "pair")
 	var all []*lockWorker
 	for i := range soak.Or(16, 32) {
@@ -28,7 +28,7 @@ func Locks(t *testing.T, store Store) {
 		switch {
 		case i < 2:
 			all = append(all, pair.worker(c, f.random()))
-		case i%8 == 2: // two entries of one session
+		case i%8 == 2: // two entries in one session
 			all = append(all, crowded.worker(c, f.random()))
 		case i%8 == 3: // two goroutines that share the recipes
 			shared := *all[len(all)-1]
@@ -41,13 +41,13 @@ func Locks(t *testing.T, store Store) {
 	stop := f.disturb(func(random *rand.Rand) {
 		if seen, err := operator.Inspect(testwait.Within(t), crowded.name); err == nil && len(seen.Entries) > 0 {
 			entry := seen.Entries[random.IntN(len(seen.Entries))]
-			breaks.Go(func() { _ = operator.Break(testwait.Within(t), crowded.name, entry, "stress") }) // it may be gone
+			breaks.Go(func() { _ = operator.Break(testwait.Within(t), crowded.name, entry, "stress") }) // may be gone
 		}
 	})
 	for _, w := range all {
 		workers.Go(func() {
 			for n := 0; f.continues(n, 20); n++ {
-				w.turn()
+				w.cycle()
 			}
 		})
 	}
@@ -128,13 +128,13 @@ func (l *checkedLock) set(hold *recipes.Hold, mode accessMode) {
 // A lockWorker is one client's use of a lock.
 type lockWorker struct {
 	*checkedLock
-	random *rand.Rand
-	rw     *recipes.RWMutex
-	ways   []way
+	random  *rand.Rand
+	rw      *recipes.RWMutex
+	methods []lockMethod
 }
 
-// A way is one way to acquire the lock.
-type way struct {
+// A lockMethod is one way to acquire the lock.
+type lockMethod struct {
 	acquire func(context.Context) (*recipes.Hold, error)
 	mode    accessMode
 	changes int // how many upgrades and downgrades follow
@@ -147,7 +147,7 @@ func (l *checkedLock) worker(c *recipes.Client, random *rand.Rand) *lockWorker {
 	require.NoError(l.t, err)
 	semaphore, err := c.Semaphore(l.name, permits, nil)
 	require.NoError(l.t, err)
-	return &lockWorker{checkedLock: l, random: random, rw: rw, ways: []way{
+	return &lockWorker{checkedLock: l, random: random, rw: rw, methods: []lockMethod{
 		{mutex.Lock, writeAccess, 0}, {mutex.Lock, writeAccess, 0}, {mutex.Lock, writeAccess, 0}, {mutex.TryLock, writeAccess, 0},
 		{rw.Lock, writeAccess, 1}, {rw.Lock, writeAccess, 2},
 		{rw.RLock, readAccess, 0}, {rw.RLock, readAccess, 1}, {rw.RLock, readAccess, 3}, {rw.TryRLock, readAccess, 0},
@@ -155,8 +155,8 @@ func (l *checkedLock) worker(c *recipes.Client, random *rand.Rand) *lockWorker {
 	}}
 }
 
-// call runs a request, and now and then gives it a timeout of less than short. Without one, a request may time out
-// on a busy machine, but only while other clients are granted the lock.
+// call runs a request, and occasionally gives it a random timeout of less than short. Other requests may still time
+// out on a busy machine, but only if other clients keep acquiring the lock.
 func (w *lockWorker) call(short time.Duration, request func(context.Context) error) error {
 	timeout := testwait.Patience
 	if w.random.IntN(6) == 0 {
@@ -173,9 +173,9 @@ func (w *lockWorker) call(short time.Duration, request func(context.Context) err
 	return err
 }
 
-// turn acquires the lock once, changes its mode, and releases it.
-func (w *lockWorker) turn() {
-	chosen := w.ways[w.random.IntN(len(w.ways))]
+// cycle acquires the lock once, changes its mode, and releases it.
+func (w *lockWorker) cycle() {
+	chosen := w.methods[w.random.IntN(len(w.methods))]
 	var hold *recipes.Hold
 	if err := w.call(100*time.Millisecond, func(ctx context.Context) (err error) {
 		hold, err = chosen.acquire(ctx)

@@ -16,9 +16,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Queue has many workers take items, some of which producers keep replacing, while an operator pauses the queue
-// now and then. It checks that an item has one worker at a time, that its values only move forward, and that
-// the last value of each is acknowledged.
+// Queue runs many workers on one queue while producers keep replacing some items and an operator occasionally pauses
+// it. It checks that an item has one worker at a time, that its values never regress, and that its last value is
+// acknowledged.
 func Queue(t *testing.T, store Store) {
 	f := newFleet(t, store)
 	open := func(c *recipes.Client) *recipes.Queue[int] {
@@ -73,7 +73,7 @@ type ledger struct {
 }
 
 type itemRecord struct {
-	unique            bool // it was put once, and never replaced
+	unique            bool // put once and never replaced
 	busy              bool
 	put, taken, acked int // the latest values
 	acks              int
@@ -118,7 +118,7 @@ func (l *ledger) work(ctx context.Context, q *recipes.Queue[int], random *rand.R
 			assert.GreaterOrEqual(l.t, item.Value, r.taken, "an older value of %s", item.ID())
 			r.busy, r.taken = true, item.Value
 		})
-		time.Sleep(upTo(random, 20*time.Millisecond)) // the work
+		time.Sleep(upTo(random, 20*time.Millisecond)) // simulates work
 		l.update(item.ID(), func(r *itemRecord) { r.busy = false })
 		if random.IntN(4) == 0 {
 			assert.NoError(l.t, item.Return(testwait.Within(l.t), 0))

@@ -1,5 +1,5 @@
-// Package stress has the randomized tests that stores with sessions and wait queues share. Many clients use a
-// lock or a work queue on a real server while they time out and lose connections and replies.
+// Package stress contains randomized tests for coordination stores. Many clients use a lock or a work queue on a real
+// server while they time out and lose connections and replies.
 //
 // "make test" runs them briefly with a fixed seed, and "make soak" for longer with a random one. STRESS_SEED
 // repeats the choices of a run, though not its timing.
@@ -22,25 +22,25 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Store is a running store as the tests need it.
+// A Store describes the running backend under test.
 type Store struct {
 	// Addrs are the addresses of its servers.
 	Addrs []string
-	// Open creates client number i, which connects to addr only, and closes it when the test ends. Its TTL
-	// and BreakGrace must be long enough never to pass on a busy machine.
+	// Open creates client number i, which connects only to addr, and closes it when the test ends. The client's TTL
+	// and BreakGrace must be long enough never to elapse, even on a busy machine.
 	Open func(t *testing.T, i int, addr string) *recipes.Client
-	// Disturb, if set, is one more fault, such as a compaction.
+	// Disturb, if set, injects a store-specific fault, such as a compaction.
 	Disturb func()
 }
 
-// A fleet is the clients of one test, each behind a link that can fail.
+// A fleet holds the clients of one test, each behind a fault-injecting link.
 type fleet struct {
 	t       *testing.T
 	store   Store
 	seed    uint64
 	links   []*faultlink.Link
 	streams uint64
-	started time.Time // when the faults began
+	started time.Time // when fault injection started
 }
 
 func newFleet(t *testing.T, store Store) *fleet {
@@ -54,12 +54,12 @@ func newFleet(t *testing.T, store Store) *fleet {
 	return f
 }
 
-// soakTime is how long the clients of a soak keep working.
+// soakTime is how long the clients keep working in a soak test.
 const soakTime = 45 * time.Second
 
-// continues reports whether a client that has taken so many turns takes another.
-func (f *fleet) continues(turns, least int) bool {
-	return !f.t.Failed() && (turns < least || soak.On() && time.Since(f.started) < soakTime)
+// continues reports whether a client that has completed the given number of iterations should run another.
+func (f *fleet) continues(iterations, minIterations int) bool {
+	return !f.t.Failed() && (iterations < minIterations || soak.On() && time.Since(f.started) < soakTime)
 }
 
 // random returns a new source, which depends only on the seed and the order of calls.
@@ -68,7 +68,7 @@ func (f *fleet) random() *rand.Rand {
 	return rand.New(rand.NewPCG(f.seed, f.streams))
 }
 
-// client creates a client that gets faults.
+// client creates a client that is subject to faults.
 func (f *fleet) client() *recipes.Client {
 	i := len(f.links)
 	link, err := faultlink.New(f.store.Addrs[i%len(f.store.Addrs)])
@@ -78,10 +78,10 @@ func (f *fleet) client() *recipes.Client {
 	return f.store.Open(f.t, i, link.Addr())
 }
 
-// operator creates a client that gets no faults.
+// operator creates a client that connects directly, without faults.
 func (f *fleet) operator() *recipes.Client { return f.store.Open(f.t, 1, f.store.Addrs[0]) }
 
-// disturb injects faults, among them the given one, until stop is called.
+// disturb injects random faults, including the test's own, until stop is called.
 func (f *fleet) disturb(own func(*rand.Rand)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	random := f.random()

@@ -1,4 +1,4 @@
-// Package suite has what conformance suites of packages above recipes have in common.
+// Package suite contains the shared setup for the conformance suites of packages that build on recipes.
 package suite
 
 import (
@@ -15,10 +15,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// The times of tests.
+// Session TTLs for tests.
 const (
-	CalmTTL  = 20 * time.Second // for tests in which nothing is meant to expire
-	ShortTTL = 2 * time.Second  // for tests that wait for something to expire
+	CalmTTL  = 20 * time.Second // for tests in which no session should expire
+	ShortTTL = 2 * time.Second  // for tests that wait for a session to expire
 )
 
 // A Test is one test of a suite.
@@ -27,7 +27,7 @@ type Test struct {
 	Run  func(t *testing.T, w *World)
 }
 
-// Names are the names of tests.
+// Names returns the names of the tests.
 func Names(tests ...[]Test) []string {
 	var names []string
 	for _, tc := range slices.Concat(tests...) {
@@ -36,11 +36,11 @@ func Names(tests ...[]Test) []string {
 	return names
 }
 
-// Run runs the tests on one server that they share: those of alone first, one after
-// the other and without anybody else; then the others at the same time.
-func Run(t *testing.T, start func(t testing.TB) recipetest.Server, alone, shared []Test) {
+// Run runs the tests on one server. The exclusive tests run first, one at a time, and then the shared tests run in
+// parallel.
+func Run(t *testing.T, start func(t testing.TB) recipetest.Server, exclusive, shared []Test) {
 	server := start(t)
-	for _, tc := range alone {
+	for _, tc := range exclusive {
 		t.Run(tc.Name, func(t *testing.T) { tc.Run(t, newWorld(server, tc.Name)) })
 	}
 	t.Run("shared", func(t *testing.T) {
@@ -53,7 +53,7 @@ func Run(t *testing.T, start func(t testing.TB) recipetest.Server, alone, shared
 	})
 }
 
-// A World is what one test works in: a server and a root of its own.
+// A World is the environment of one test: a server and a root that no other test uses.
 type World struct {
 	Server recipetest.Server
 	Root   string
@@ -63,7 +63,7 @@ func newWorld(server recipetest.Server, name string) *World {
 	return &World{server, fmt.Sprintf("/suite-%s-%x", strings.ToLower(name), time.Now().UnixNano())}
 }
 
-// Client makes a client that is closed, successfully, when the test ends.
+// Client opens a client. A cleanup closes it, and fails the test if Close returns an error.
 func (w *World) Client(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
 	c := w.Open(t, o)
@@ -76,7 +76,7 @@ func (w *World) Client(t testing.TB, o recipetest.Options) *recipes.Client {
 	return c
 }
 
-// Open makes a client that the test closes.
+// Open opens a client that the caller must close.
 func (w *World) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
 	o.Root = w.Root
@@ -86,18 +86,18 @@ func (w *World) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	return w.Server.Open(t, o)
 }
 
-// Queued waits until the line of the lock called name has n entries.
+// Queued waits until the named lock has n entries.
 func Queued(t testing.TB, c *recipes.Client, name string, n int) {
 	t.Helper()
-	testwait.Eventually(t, fmt.Sprintf("%d in line", n), func() bool {
+	testwait.Eventually(t, fmt.Sprintf("%d entries in the wait queue", n), func() bool {
 		lock, err := c.Inspect(testwait.Within(t), name)
 		require.NoError(t, err)
 		return len(lock.Entries) == n
 	})
 }
 
-// Entered gives a call of the same client, whose entry others see already, time to get
-// to where it waits: what a client asks later is answered later.
+// Entered makes a few round trips on c, so that a concurrent call on c whose entry is already visible has started
+// waiting. This works because a client receives replies in order.
 func Entered(t testing.TB, c *recipes.Client) {
 	t.Helper()
 	m, err := c.Mutex("entered", nil)

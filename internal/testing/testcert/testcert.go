@@ -1,4 +1,4 @@
-// Package testcert makes certificates for tests.
+// Package testcert creates certificates for tests.
 package testcert
 
 import (
@@ -18,16 +18,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An Authority signs certificates, which are good for a day, back and ahead.
+// An Authority is a CA. Its certificates are valid from one day before their creation until one day after.
 type Authority struct {
-	File string // its own certificate
+	File string // the path of the CA certificate
 	Cert *x509.Certificate
 
 	dir string
 	key *ecdsa.PrivateKey
 }
 
-// NewAuthority makes an authority, whose files live as long as the test.
+// NewAuthority creates a CA. Its files are removed when the test ends.
 func NewAuthority(t testing.TB, name string) *Authority {
 	t.Helper()
 	a := &Authority{dir: t.TempDir()}
@@ -35,8 +35,8 @@ func NewAuthority(t testing.TB, name string) *Authority {
 	return a
 }
 
-// Server returns the files of a certificate for servers with these names or, without any, for
-// 127.0.0.1.
+// Server issues a server certificate for the DNS names, or for 127.0.0.1 if there are none. It returns the paths of
+// the certificate and its key.
 func (a *Authority) Server(t testing.TB, names ...string) (cert, key string) {
 	t.Helper()
 	template := &x509.Certificate{
@@ -49,7 +49,7 @@ func (a *Authority) Server(t testing.TB, names ...string) (cert, key string) {
 	return a.issue(t, "server", template)
 }
 
-// Client returns the files of a client's certificate.
+// Client issues a client certificate, and returns the paths of the certificate and its key.
 func (a *Authority) Client(t testing.TB) (cert, key string) {
 	t.Helper()
 	return a.issue(t, "client", &x509.Certificate{
@@ -57,7 +57,7 @@ func (a *Authority) Client(t testing.TB) (cert, key string) {
 	})
 }
 
-// issue writes a certificate and its key to files. The first one is the authority's own.
+// issue writes a certificate and its key to files. The first call creates the self-signed CA certificate.
 func (a *Authority) issue(t testing.TB, name string, template *x509.Certificate) (certFile, keyFile string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -79,8 +79,8 @@ func (a *Authority) issue(t testing.TB, name string, template *x509.Certificate)
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(t, err)
-	write := func(ending, kind string, data []byte) string {
-		file := filepath.Join(a.dir, name+ending)
+	write := func(ext, kind string, data []byte) string {
+		file := filepath.Join(a.dir, name+ext)
 		require.NoError(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: data}), 0o600))
 		return file
 	}

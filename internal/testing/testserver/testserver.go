@@ -1,6 +1,5 @@
-// Package testserver runs the process of a real server for a test: it is waited for
-// until it serves, can be stopped and started again, and ends with the test. What it
-// says is shown if the test fails.
+// Package testserver runs a server process for a test. It waits until the server is ready, restarts it on request,
+// and stops it when the test ends. If the test fails, it logs the end of the server's output.
 package testserver
 
 import (
@@ -16,19 +15,19 @@ import (
 )
 
 const (
-	startTimeout = 60 * time.Second // on a busy machine
+	startTimeout = 60 * time.Second // allows for a busy machine
 	stopTimeout  = 20 * time.Second
 )
 
-// A Spec says how to run a server.
+// A Spec describes how to run a server.
 type Spec struct {
-	// Name is for messages.
+	// Name identifies the server in messages.
 	Name string
-	// Command makes the process, each time that the server is started.
+	// Command returns a new command for each start of the server.
 	Command func() *exec.Cmd
-	// Ready returns nil when the server serves.
+	// Ready returns nil when the server accepts requests.
 	Ready func() error
-	// Stop is the signal that ends it at once, with what it has confirmed in its files.
+	// Stop is a signal that stops the server promptly without losing acknowledged writes.
 	Stop syscall.Signal
 }
 
@@ -38,10 +37,10 @@ type Server struct {
 	log  string
 
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when cmd was waited for
+	exited chan struct{} // closed when cmd.Wait has returned
 }
 
-// Start runs a server and returns when it serves. It ends with the test.
+// Start starts a server and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB, spec Spec) *Server {
 	t.Helper()
 	s := &Server{spec: spec, log: filepath.Join(t.TempDir(), "log")}
@@ -49,31 +48,30 @@ func Start(t testing.TB, spec Spec) *Server {
 	t.Cleanup(func() {
 		s.stop(t)
 		if t.Failed() {
-			t.Logf("%s said at the end:\n%s", spec.Name, End(s.said()))
+			t.Logf("last output of %s:\n%s", spec.Name, End(s.output()))
 		}
 	})
 	return s
 }
 
-// Restart ends the process and starts the server again.
+// Restart stops the server and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.stop(t)
 	s.start(t)
 }
 
-// Process is the server's process.
+// Process returns the server's process.
 func (s *Server) Process() *os.Process { return s.cmd.Process }
 
-// End returns the last lines of what a server said, so that of a test that fails one sees why
-// among what its servers say.
+// End returns the last lines of a server's log, so that the log does not bury the test's own failure message.
 func End(log []byte) []byte {
 	const lines = 12
 	all := bytes.SplitAfter(bytes.TrimRight(log, "\n"), []byte("\n"))
 	return bytes.Join(all[max(0, len(all)-lines):], nil)
 }
 
-func (s *Server) said() []byte {
+func (s *Server) output() []byte {
 	data, err := os.ReadFile(s.log)
 	if err != nil {
 		return []byte(err.Error())
@@ -87,7 +85,7 @@ func (s *Server) start(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child has its own copy
 	cmd, exited := s.spec.Command(), make(chan struct{})
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
@@ -95,7 +93,7 @@ func (s *Server) start(t testing.TB) {
 	}
 	s.cmd, s.exited = cmd, exited
 	go func() {
-		_ = cmd.Wait() // ends by a signal
+		_ = cmd.Wait() // a server that is stopped by a signal reports an error
 		close(exited)
 	}()
 	deadline := time.Now().Add(startTimeout)
@@ -106,29 +104,29 @@ func (s *Server) start(t testing.TB) {
 		}
 		select {
 		case <-exited:
-			t.Fatalf("%s ended by itself:\n%s", s.spec.Name, s.said())
-		case <-time.After(20 * time.Millisecond): // between looks
+			t.Fatalf("%s exited unexpectedly:\n%s", s.spec.Name, s.output())
+		case <-time.After(20 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s does not serve after %v: %v\n%s", s.spec.Name, startTimeout, err, s.said())
+			t.Fatalf("%s is not ready after %v: %v\n%s", s.spec.Name, startTimeout, err, s.output())
 		}
 	}
 }
 
-// stop ends the process and waits for it.
+// stop signals the process and waits for it to exit.
 func (s *Server) stop(t testing.TB) {
-	_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has ended by itself
+	_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has already exited
 	select {
 	case <-s.exited:
 	case <-time.After(stopTimeout):
-		t.Errorf("%s did not end within %v", s.spec.Name, stopTimeout)
-		_ = s.cmd.Process.Kill() // the same
+		t.Errorf("%s did not exit within %v", s.spec.Name, stopTimeout)
+		_ = s.cmd.Process.Kill() // fails if it has already exited
 		<-s.exited
 	}
 }
 
-// Find returns the first of the programs that is installed, as a name in PATH or a
-// path. It skips the test, or fails it in CI, if none is.
+// Find returns the path of the first program that is installed. Each program is a path or a name to look up in PATH.
+// If none is installed, Find skips the test, or fails it in CI.
 func Find(t testing.TB, programs ...string) string {
 	t.Helper()
 	var problems error
@@ -139,20 +137,20 @@ func Find(t testing.TB, programs ...string) string {
 		}
 		problems = errors.Join(problems, err)
 	}
-	missing(t, problems)
+	skipOrFail(t, problems)
 	return ""
 }
 
-// File returns the path of a file that must be installed, as Find does.
+// File returns path if the file exists. Otherwise it skips the test, or fails it in CI.
 func File(t testing.TB, path string) string {
 	t.Helper()
 	if _, err := os.Stat(path); err != nil {
-		missing(t, err)
+		skipOrFail(t, err)
 	}
 	return path
 }
 
-func missing(t testing.TB, err error) {
+func skipOrFail(t testing.TB, err error) {
 	t.Helper()
 	text := fmt.Sprintf("not installed: %v", err)
 	if os.Getenv("CI") != "" {

@@ -1,5 +1,5 @@
-// Package testwait has tests wait for what must happen. How long is bounded, by far
-// more than it takes: reaching the bound is a failure and never a measurement.
+// Package testwait waits for events that must happen in a test. Its timeout is far longer than any event should take,
+// so a timeout indicates a bug rather than a slow machine.
 package testwait
 
 import (
@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// Patience bounds everything that must happen.
+// Patience is the timeout of every wait.
 const Patience = 60 * time.Second
 
-// poll is the time between two looks; nothing depends on how long it is.
-const poll = 5 * time.Millisecond
+// pollInterval is the time between two checks of a condition. No test depends on its value.
+const pollInterval = 5 * time.Millisecond
 
-// Within is a context for what must happen.
+// Within returns a context that is canceled after the timeout, or when the test ends.
 func Within(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
@@ -25,7 +25,7 @@ func Within(t testing.TB) context.Context {
 	return ctx
 }
 
-// Await waits until done is closed, or has something.
+// Await waits to receive from done, and fails the test on a timeout. what describes the awaited event.
 func Await(t testing.TB, done <-chan struct{}, what string) {
 	t.Helper()
 	select {
@@ -35,31 +35,30 @@ func Await(t testing.TB, done <-chan struct{}, what string) {
 	}
 }
 
-// Eventually waits until a condition holds.
+// Eventually polls until condition returns true, and fails the test on a timeout. what describes the condition.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); !condition(); time.Sleep(poll) {
+	for deadline := time.Now().Add(Patience); !condition(); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited %v for %s", Patience, what)
 		}
 	}
 }
 
-// Keep calls do, whose locks are to outlive their TTL, until it reports that they did. If one was
-// lost the machine may have been too busy for its renewals, so that the next TTL is twice as
-// long. What loses locks by mistake does so each time.
+// Keep calls do until it reports that its locks outlived their TTL, and doubles the TTL after each failure. A busy
+// machine can miss a renewal occasionally, whereas a bug loses the lock every time and fails the test.
 func Keep(t testing.TB, ttl time.Duration, do func(ttl time.Duration) (kept bool)) {
 	t.Helper()
 	for !do(ttl) {
 		if ttl *= 2; ttl >= Patience {
-			t.Fatal("a lock was lost each time")
+			t.Fatal("a lock was lost in every attempt")
 		}
-		t.Logf("a lock was lost; once more with a TTL of %v", ttl)
+		t.Logf("a lock was lost; retrying with a TTL of %v", ttl)
 	}
 }
 
-// Lost waits for a hold's context to end, and returns when the holder could know of it: at its
-// deadline at the latest. On a busy machine a goroutine hears of it later.
+// Lost waits for a hold's context to be canceled, and returns the time at which the holder could detect the loss.
+// That is at most the hold's deadline, even if a busy machine wakes this goroutine later.
 func Lost(ctx context.Context, deadline func() time.Time) time.Time {
 	<-ctx.Done()
 	now := time.Now()
@@ -69,8 +68,7 @@ func Lost(ctx context.Context, deadline func() time.Time) time.Time {
 	return now
 }
 
-// HearHangups undoes what nohup did, if it started the tests: commands that they start
-// end on SIGHUP, as they do otherwise.
+// HearHangups undoes the effect of nohup on the test process, so that its child processes exit on SIGHUP as usual.
 func HearHangups() {
 	if signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)

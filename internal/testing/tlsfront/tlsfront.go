@@ -1,5 +1,5 @@
-// Package tlsfront puts TLS in front of a test's server, and renews all certificates, also the
-// authority's, while clients are connected.
+// Package tlsfront is a TLS-terminating proxy for tests. It can rotate all certificates, including the CA's, while
+// clients are connected.
 package tlsfront
 
 import (
@@ -20,9 +20,9 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// A Front demands a certificate of each client.
+// A Front is a proxy that requires client certificates.
 type Front struct {
-	CA, Cert, Key string // the client's files
+	CA, Cert, Key string // the paths of the client's files
 
 	listener net.Listener
 	target   string
@@ -33,7 +33,7 @@ type Front struct {
 	conns  map[net.Conn]struct{}
 }
 
-// Start starts a front of the server at the address target. It ends with the test.
+// Start starts a proxy for the server at the target address. The proxy stops when the test ends.
 func Start(t testing.TB, target string) *Front {
 	t.Helper()
 	dir := t.TempDir()
@@ -54,28 +54,28 @@ func Start(t testing.TB, target string) *Front {
 	return f
 }
 
-// Addr is where it listens.
+// Addr returns the proxy's address.
 func (f *Front) Addr() string { return f.listener.Addr().String() }
 
-// Renew replaces all certificates, and cuts all connections. Nobody gets in with the old ones.
+// Renew rotates all certificates and closes all connections. The old certificates are rejected afterward.
 func (f *Front) Renew(t testing.TB) {
 	t.Helper()
 	f.issue(t, true)
 	f.cut()
 }
 
-// A Hold is a lock's.
+// A Hold is a hold on any kind of lock.
 type Hold interface {
 	Context() context.Context
 	Deadline() time.Time
 	Unlock(ctx context.Context) error
 }
 
-// Outlived renews the certificates, and requires that the hold goes on.
+// Outlived rotates the certificates, requires the hold to survive, and releases it.
 func (f *Front) Outlived(t testing.TB, h Hold) {
 	t.Helper()
 	f.Renew(t)
-	for range 2 { // the first may have been under way
+	for range 2 { // the first renewal may have started before the rotation
 		before := h.Deadline()
 		testwait.Eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
 		require.NoError(t, context.Cause(h.Context()))
@@ -83,8 +83,8 @@ func (f *Front) Outlived(t testing.TB, h Hold) {
 	require.NoError(t, h.Unlock(testwait.Within(t)))
 }
 
-// Lost renews the certificates without the client's files, and requires that the hold is lost
-// and says why.
+// Lost rotates the certificates without updating the client's files, and requires the hold to be lost with a
+// certificate error.
 func (f *Front) Lost(t testing.TB, h Hold) {
 	t.Helper()
 	f.issue(t, false)
@@ -135,7 +135,7 @@ func (f *Front) cut() {
 	}
 }
 
-// issue has new connections need other certificates, and writes the client's if asked to.
+// issue creates a new CA and uses it for new connections. If write is set, it also updates the client's files.
 func (f *Front) issue(t testing.TB, write bool) {
 	t.Helper()
 	authority := testcert.NewAuthority(t, "authority")
@@ -156,7 +156,7 @@ func (f *Front) issue(t testing.TB, write bool) {
 	}
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := config.Clone()
-		c.NextProtos = hello.SupportedProtos // what the server behind speaks
+		c.NextProtos = hello.SupportedProtos // leave protocol support to the target server
 		return c, nil
 	}
 	f.mu.Lock()

@@ -1,14 +1,11 @@
-// Package wallclock sets this process's wall clock forward or back, for tests, and
-// nobody else's.
+// Package wallclock shifts the wall clock of the current process, for tests. Other processes are unaffected.
 //
-// A Go program asks the kernel's vDSO for the time, past the C library, so libfaketime
-// does not reach it; and a time namespace has no wall clock of its own. So the process
-// changes its own copy of the vDSO: the function for the time goes to a few
-// instructions behind its end, which ask the kernel and add to the wall clock. All
-// other clocks are as they were.
+// Go programs read the time from the kernel's vDSO rather than through libc, so libfaketime has no effect, and time
+// namespaces do not cover the wall clock. The process therefore patches its own copy of the vDSO. clock_gettime jumps
+// to a stub in the unused space at the end, which makes the system call and adds an offset to the wall clock only.
 package wallclock
 
 import "errors"
 
-// ErrUnsupported says that this machine has no vDSO of the kind that Take knows.
+// ErrUnsupported indicates that this machine has no vDSO that Take can patch.
 var ErrUnsupported = errors.New("the wall clock of a process can't be set here")

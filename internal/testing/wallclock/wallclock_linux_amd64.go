@@ -15,12 +15,12 @@ import (
 // A Clock is this process's wall clock.
 type Clock struct {
 	memory *os.File
-	offset int64 // where the seconds are that are added
+	offset int64 // the address of the stub's offset in seconds
 }
 
-// code answers clock_gettime(clock in edi, result in rsi), followed by the seconds
-// that it adds to clock 0, which is the wall clock.
-var code = []byte{
+// stub implements clock_gettime, with the clock ID in edi and the result pointer in rsi. It is followed by the number
+// of seconds that it adds to clock 0, CLOCK_REALTIME.
+var stub = []byte{
 	0xb8, 0xe4, 0, 0, 0, // mov eax, 228 (clock_gettime)
 	0x0f, 0x05, // syscall
 	0x85, 0xff, // test edi, edi
@@ -28,35 +28,35 @@ var code = []byte{
 	0x48, 0x8b, 0x0d, 0x0e, 0, 0, 0, // mov rcx, [seconds]
 	0x48, 0x01, 0x0e, // add [rsi], rcx
 	0xc3,                                                       // end: ret
-	0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, // up to 32
+	0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc, // padding up to secondsOffset
 	0, 0, 0, 0, 0, 0, 0, 0, // seconds
 }
 
-const secondsAt = 32
+const secondsOffset = 32
 
-// Take makes the wall clock one that can be set. It returns ErrUnsupported if the
-// kernel's vDSO is not as expected. Call it once, early.
+// Take patches the vDSO so that the wall clock can be shifted. It returns ErrUnsupported if the vDSO has an
+// unexpected layout. Call it once, early in the process.
 func Take() (*Clock, error) {
-	v, err := find()
+	v, err := openVDSO()
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.memory.WriteAt(code, v.start+v.free); err != nil {
+	if _, err := v.memory.WriteAt(stub, v.start+v.free); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnsupported, errors.Join(err, v.memory.Close()))
 	}
-	// Eight bytes at once, so that a thread that gets there sees all or nothing of it.
+	// Write eight aligned bytes at once, so that another thread never executes a partial jump.
 	jump := bytes.Clone(v.image[v.function : v.function+8])
 	jump[0] = 0xe9
 	binary.LittleEndian.PutUint32(jump[1:], uint32(int32(v.free-(v.function+5))))
 	if _, err := v.memory.WriteAt(jump, v.start+v.function); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnsupported, errors.Join(err, v.memory.Close()))
 	}
-	return &Clock{memory: v.memory, offset: v.start + v.free + secondsAt}, nil
+	return &Clock{memory: v.memory, offset: v.start + v.free + secondsOffset}, nil
 }
 
-// Supported reports whether Take can do it, which it must not have done in this process.
+// Supported reports whether Take can succeed. It must be called before Take.
 func Supported() bool {
-	v, err := find()
+	v, err := openVDSO()
 	if err != nil {
 		return false
 	}
@@ -66,14 +66,14 @@ func Supported() bool {
 
 // A vdso is this process's copy of the vDSO.
 type vdso struct {
-	memory   *os.File // of the process
-	start    int64    // in memory
+	memory   *os.File // /proc/self/mem
+	start    int64    // the address of the vDSO
 	image    []byte
-	function int64 // where clock_gettime is in the image
-	free     int64 // where there is room for code
+	function int64 // the offset of clock_gettime in image
+	free     int64 // the offset of unused space for the stub
 }
 
-func find() (*vdso, error) {
+func openVDSO() (*vdso, error) {
 	start, end, err := findVDSO()
 	if err != nil {
 		return nil, err
@@ -83,13 +83,13 @@ func find() (*vdso, error) {
 		return nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
 	}
 	v := &vdso{memory: memory, start: start, image: make([]byte, end-start)}
-	if err := v.look(); err != nil {
+	if err := v.load(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnsupported, errors.Join(err, memory.Close()))
 	}
 	return v, nil
 }
 
-func (v *vdso) look() error {
+func (v *vdso) load() error {
 	if _, err := v.memory.ReadAt(v.image, v.start); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (v *vdso) look() error {
 		return err
 	}
 	v.function = int64(function)
-	v.free = int64(len(v.image) - len(code) - 8)
+	v.free = int64(len(v.image) - len(stub) - 8)
 	v.free -= v.free % 16
 	if function%8 != 0 || len(bytes.Trim(v.image[v.free:], "\x00")) > 0 {
 		return errors.New("the vDSO has no room")
@@ -106,11 +106,11 @@ func (v *vdso) look() error {
 	return nil
 }
 
-// Shift sets the clock off by d, in whole seconds, from the machine's.
+// Shift sets the clock's offset from the machine's clock to d, truncated to whole seconds.
 func (c *Clock) Shift(d time.Duration) {
 	seconds := binary.LittleEndian.AppendUint64(nil, uint64(d/time.Second))
 	if _, err := c.memory.WriteAt(seconds, c.offset); err != nil {
-		panic(err) // it could be written when the clock was taken
+		panic(err) // Take has already written to this address
 	}
 }
 
@@ -129,7 +129,7 @@ func findVDSO() (start, end int64, err error) {
 	return 0, 0, fmt.Errorf("%w: there is no vDSO", ErrUnsupported)
 }
 
-// findFunction is where clock_gettime is in the image of the vDSO.
+// findFunction returns the offset of clock_gettime in the vDSO image.
 func findFunction(image []byte) (int, error) {
 	file, err := elf.NewFile(io.NewSectionReader(bytes.NewReader(image), 0, int64(len(image))))
 	if err != nil {
@@ -144,5 +144,5 @@ func findFunction(image []byte) (int, error) {
 			return int(s.Value), nil
 		}
 	}
-	return 0, errors.New("the vDSO does not know the time")
+	return 0, errors.New("the vDSO has no clock_gettime")
 }

@@ -7,10 +7,10 @@ import "time"
 // A Clock is this process's wall clock.
 type Clock struct{}
 
-// Take makes the wall clock one that can be set. It returns ErrUnsupported.
+// Take returns ErrUnsupported on this platform.
 func Take() (*Clock, error) { return nil, ErrUnsupported }
 
-// Shift sets the clock off by d from the machine's.
+// Shift does nothing on this platform.
 func (*Clock) Shift(time.Duration) {}
 
 // Supported reports false.

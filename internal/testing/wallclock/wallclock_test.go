@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 )
 
-func TestShift(t *testing.T) {
+func TestShiftMovesOnlyWallClock(t *testing.T) {
 	supported := wallclock.Supported()
 	clock, err := wallclock.Take()
 	require.Equal(t, supported, err == nil)
@@ -23,6 +23,6 @@ func TestShift(t *testing.T) {
 		clock.Shift(by)
 		now := time.Now()
 		require.InDelta(t, by.Seconds(), now.Round(0).Sub(before.Round(0)).Seconds(), 5)
-		require.Less(t, now.Sub(before), 5*time.Second, "the monotonic clock is as it was")
+		require.Less(t, now.Sub(before), 5*time.Second, "the monotonic clock is unaffected")
 	}
 }

@@ -1,11 +1,9 @@
-// Package zkserver runs real ZooKeeper servers for tests and benchmarks: one
-// alone or an ensemble, on free ports of the loopback interface, with data in a
-// temporary directory, from the jars that Debian's package zookeeper installs.
+// Package zkserver runs a standalone ZooKeeper server or an ensemble for tests and benchmarks, using the jars from
+// Debian's zookeeper package. Each server listens on free loopback ports and stores its data in a temporary
+// directory.
 //
-// The servers tick every 200 ms, so that sessions may be as short as 400 ms.
-// Everything else that matters is as it comes: each write reaches the disk
-// before it is answered.
+// The tick time is 200 ms, which allows sessions as short as 400 ms. Other relevant settings keep their defaults, so
+// each write is flushed to disk before it is acknowledged.
 //
-// A machine without Java or the jars skips the test, unless the environment's CI
-// says that nothing may be skipped.
+// If Java or the jars are not installed, the test is skipped, or fails if the CI environment variable is set.
 package zkserver

@@ -17,24 +17,23 @@ import (
 )
 
 const (
-	startTimeout = 60 * time.Second // for a Java process on a busy machine, and an election
+	startTimeout = 60 * time.Second // allows for JVM startup and a leader election on a busy machine
 	stopTimeout  = 10 * time.Second
 	wordTimeout  = 2 * time.Second
 )
 
-// A member is one server process, or the place for one.
+// A member is one server, which may be running or stopped.
 type member struct {
-	dir  string
-	addr string   // for clients
-	java []string // options of the virtual machine
+	dir      string
+	addr     string // the client address
+	jvmFlags []string
 
-	cmd    *exec.Cmd     // nil while it is down
-	exited chan struct{} // closed when cmd was waited for
+	cmd    *exec.Cmd     // nil while the server is stopped
+	exited chan struct{} // closed when cmd.Wait has returned
 }
 
-// jars are looked up in the directory that JarsEnv names, and else in Debian's. The netty
-// jars serve TLS. In Debian's packages zookeeper.jar names an absolute path for the rest,
-// which is why it comes last.
+// jars lists the class path. Each jar is looked up in the JarsEnv directory, and then in Debian's. The netty jars
+// provide TLS. zookeeper.jar comes last because Debian's build refers to the other jars by absolute path.
 var jars = []string{
 	"slf4j-api", "slf4j-simple", "snappy-java", "metrics-core",
 	"netty-handler", "netty-transport", "netty-common", "netty-buffer", "netty-codec",
@@ -44,12 +43,12 @@ var jars = []string{
 
 const jarDir = "/usr/share/java"
 
-// JarsEnv names a directory of jars that come before Debian's, by the same names: tests
-// then run on that version of ZooKeeper.
+// JarsEnv is the environment variable for a directory of jars that override Debian's jars of the same name. Use it to
+// test another version of ZooKeeper.
 const JarsEnv = "ZOOKEEPER_JARS"
 
-// ClassPath returns what java needs to find ZooKeeper and its client. It skips the test,
-// or fails it in CI, if something is missing.
+// ClassPath returns the Java class path for ZooKeeper, its client and any additional jars. If anything is missing, it
+// skips the test, or fails it in CI.
 func ClassPath(t testing.TB, more ...string) string {
 	t.Helper()
 	missing := t.Skipf
@@ -63,7 +62,7 @@ func ClassPath(t testing.TB, more ...string) string {
 	return path
 }
 
-// FindClassPath is ClassPath for what is not a test.
+// FindClassPath is like ClassPath, but returns an error, for use outside tests.
 func FindClassPath(more ...string) (string, error) {
 	if _, err := exec.LookPath("java"); err != nil {
 		return "", fmt.Errorf("no java: %w", err)
@@ -91,17 +90,17 @@ func findJar(name string) (string, error) {
 	return path, err
 }
 
-// start runs the process; it does not wait until it serves.
+// start starts the process without waiting until it is ready.
 func (m *member) start(t testing.TB, classPath string) {
 	t.Helper()
 	log, err := os.OpenFile(m.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close() // the process has its own
-	// Tests count transactions, and remove empty containers themselves where that is
-	// the point: the server's own sweep, once a minute, would be among what they count.
-	cmd := exec.Command("java", append(slices.Clone(m.java), "-cp", classPath, "-Xmx256m", "-XX:+UseSerialGC",
+	defer log.Close() // the child has its own copy
+	// Disable the periodic sweep of empty containers, which would skew the transaction counts. Tests that need a
+	// sweep remove the containers themselves.
+	cmd := exec.Command("java", append(slices.Clone(m.jvmFlags), "-cp", classPath, "-Xmx256m", "-XX:+UseSerialGC",
 		"-Dznode.container.checkIntervalMs=86400000",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(m.dir, "zoo.cfg"))...)
@@ -112,53 +111,53 @@ func (m *member) start(t testing.TB, classPath string) {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // ends by a signal
+		_ = cmd.Wait() // a server that is stopped by a signal reports an error
 		close(exited)
 	}()
 	m.cmd, m.exited = cmd, exited
 }
 
-// stop ends the process and waits for it: by its own shutdown, or at once.
+// stop sends sig to the process and waits for it to exit.
 func (m *member) stop(t testing.TB, sig syscall.Signal) {
 	if m.cmd == nil {
 		return
 	}
 	_ = m.cmd.Process.Signal(syscall.SIGCONT) // in case it is paused
-	_ = m.cmd.Process.Signal(sig)             // fails if it has ended by itself
+	_ = m.cmd.Process.Signal(sig)             // fails if it has already exited
 	select {
 	case <-m.exited:
 	case <-time.After(stopTimeout):
-		t.Errorf("ZooKeeper at %s did not end within %v", m.addr, stopTimeout)
-		_ = m.cmd.Process.Kill() // the same
+		t.Errorf("ZooKeeper at %s did not exit within %v", m.addr, stopTimeout)
+		_ = m.cmd.Process.Kill() // fails if it has already exited
 		<-m.exited
 	}
 	m.cmd = nil
 }
 
-// await returns when the member serves.
-func (m *member) await(t testing.TB) {
+// waitUntilReady waits until the member accepts requests.
+func (m *member) waitUntilReady(t testing.TB) {
 	t.Helper()
 	deadline := time.Now().Add(startTimeout)
 	for {
-		answer, err := word(m.addr, "srvr")
+		answer, err := fourLetterWord(m.addr, "srvr")
 		if err == nil && strings.Contains(answer, "\nMode: ") {
 			return
 		}
 		select {
 		case <-m.exited:
-			t.Fatalf("ZooKeeper at %s ended by itself:\n%s", m.addr, m.log())
+			t.Fatalf("ZooKeeper at %s exited unexpectedly:\n%s", m.addr, m.logTail())
 		case <-time.After(20 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("ZooKeeper at %s does not serve after %v: %q, %v\n%s", m.addr, startTimeout, answer, err, m.log())
+			t.Fatalf("ZooKeeper at %s is not ready after %v: %q, %v\n%s", m.addr, startTimeout, answer, err, m.logTail())
 		}
 	}
 }
 
 func (m *member) logFile() string { return filepath.Join(m.dir, "log") }
 
-// log is the end of what the process has printed.
-func (m *member) log() []byte {
+// logTail returns the last lines of the process's output.
+func (m *member) logTail() []byte {
 	data, err := os.ReadFile(m.logFile())
 	if err != nil {
 		return []byte(err.Error())
@@ -166,8 +165,8 @@ func (m *member) log() []byte {
 	return testserver.End(data)
 }
 
-// word sends one of ZooKeeper's four letter words.
-func word(addr, letters string) (string, error) {
+// fourLetterWord sends one of ZooKeeper's four-letter admin commands and returns the reply.
+func fourLetterWord(addr, command string) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, wordTimeout)
 	if err != nil {
 		return "", err
@@ -176,12 +175,12 @@ func word(addr, letters string) (string, error) {
 	if err := conn.SetDeadline(time.Now().Add(wordTimeout)); err != nil {
 		return "", err
 	}
-	if _, err := io.WriteString(conn, letters); err != nil {
+	if _, err := io.WriteString(conn, command); err != nil {
 		return "", err
 	}
 	answer, err := io.ReadAll(conn)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", letters, err)
+		return "", fmt.Errorf("%s: %w", command, err)
 	}
 	return string(answer), nil
 }

@@ -2,7 +2,7 @@ package zkserver
 
 import "syscall"
 
-// procAttr has the kernel end the server should the test be killed.
+// procAttr makes the kernel kill the server if the test process dies.
 func procAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

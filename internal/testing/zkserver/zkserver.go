@@ -16,8 +16,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// Tick is the servers' tick, the unit of their timeouts. The shortest session
-// they grant is two ticks.
+// Tick is the servers' tickTime, the unit of their timeouts. The minimum session timeout is two ticks.
 const Tick = 200 * time.Millisecond
 
 const config = `tickTime=%d
@@ -30,34 +29,33 @@ admin.enableServer=false
 dataDir=%s
 `
 
-// A Server is one ZooKeeper service. Use it from one goroutine at a time.
+// A Server is a standalone ZooKeeper server or an ensemble. It is not safe for concurrent use.
 type Server struct {
 	classPath string
 	members   []*member
 }
 
-// Start runs a service of n members and returns when each of them serves. n is 1
-// for a server alone, or an odd number for an ensemble. The extra lines are
-// added to the configuration. The service ends with the test.
+// Start starts n members and waits until all are ready. n is 1 for a standalone server, or an odd number for an
+// ensemble. The extra lines are added to the configuration. The members stop when the test ends.
 func Start(t testing.TB, n int, extra ...string) *Server {
 	t.Helper()
-	// A test is over before it has back what the thorough compiler takes.
+	// Tests are too short for the optimizing JIT compiler to pay off.
 	return start(t, n, []string{"-XX:TieredStopAtLevel=1"}, extra)
 }
 
-// StartFast is Start for benchmarks: the servers get as fast as they can.
+// StartFast is like Start, but enables the optimizing JIT compiler, for benchmarks.
 func StartFast(t testing.TB, n int) *Server {
 	t.Helper()
 	return start(t, n, nil, nil)
 }
 
-func start(t testing.TB, n int, java, extra []string) *Server {
+func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
 	t.Helper()
 	s := &Server{classPath: ClassPath(t)}
 	var ensemble strings.Builder
 	for i := range n {
 		client := FreePort(t)
-		s.members = append(s.members, &member{dir: t.TempDir(), addr: fmt.Sprintf("127.0.0.1:%d", client), java: java})
+		s.members = append(s.members, &member{dir: t.TempDir(), addr: fmt.Sprintf("127.0.0.1:%d", client), jvmFlags: jvmFlags})
 		fmt.Fprintf(&ensemble, "server.%d=127.0.0.1:%d:%d;127.0.0.1:%d\n", i+1, FreePort(t), FreePort(t), client)
 	}
 	for i, m := range s.members {
@@ -75,7 +73,7 @@ func start(t testing.TB, n int, java, extra []string) *Server {
 		for _, m := range s.members {
 			m.stop(t, syscall.SIGKILL)
 			if t.Failed() {
-				t.Logf("ZooKeeper at %s said at the end:\n%s", m.addr, m.log())
+				t.Logf("last output of ZooKeeper at %s:\n%s", m.addr, m.logTail())
 			}
 		}
 	})
@@ -98,11 +96,11 @@ func (s *Server) run(t testing.TB) {
 		}
 	}
 	for _, m := range s.members {
-		m.await(t)
+		m.waitUntilReady(t)
 	}
 }
 
-// FreePort returns a port of 127.0.0.1 that nobody listens on.
+// FreePort returns an unused port on 127.0.0.1.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	port, err := freeport.Port()
@@ -112,7 +110,7 @@ func FreePort(t testing.TB) int {
 	return port
 }
 
-// Addrs are the members' addresses for clients, host:port each.
+// Addrs returns the members' client addresses as host:port.
 func (s *Server) Addrs() []string {
 	addrs := make([]string, len(s.members))
 	for i, m := range s.members {
@@ -121,7 +119,7 @@ func (s *Server) Addrs() []string {
 	return addrs
 }
 
-// Stop shuts all members down and waits until they have ended.
+// Stop shuts down all members and waits for them to exit.
 func (s *Server) Stop(t testing.TB) {
 	t.Helper()
 	for _, m := range s.members {
@@ -129,28 +127,27 @@ func (s *Server) Stop(t testing.TB) {
 	}
 }
 
-// Restart stops all members, and starts them on the same ports with the same
-// data. It returns when each of them serves.
+// Restart stops all members, starts them with the same ports and data, and waits until they are ready.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.Stop(t)
 	s.run(t)
 }
 
-// Kill ends one member as a power failure would.
+// Kill kills one member with SIGKILL.
 func (s *Server) Kill(t testing.TB, i int) {
 	t.Helper()
 	s.members[i].stop(t, syscall.SIGKILL)
 }
 
-// Run starts the members that are down and returns when all serve.
+// Run starts the stopped members and waits until all members are ready.
 func (s *Server) Run(t testing.TB) {
 	t.Helper()
 	s.run(t)
 }
 
-// Forget takes all data from a member that is down, which will then take itself for as up
-// to date as the leader is now: so are members that have lost transactions.
+// Forget simulates lost transactions. It deletes the data of stopped member i, but leaves an empty snapshot with the
+// leader's current zxid, so that the member believes it is up to date.
 func (s *Server) Forget(t testing.TB, i, leader int) {
 	t.Helper()
 	dir := filepath.Join(s.members[i].dir, "version-2")
@@ -170,12 +167,12 @@ func (s *Server) Forget(t testing.TB, i, leader int) {
 	}
 }
 
-// Pause stops one member's process without ending it; its connections stay open.
+// Pause suspends one member's process. Its connections stay open.
 func (s *Server) Pause(t testing.TB, i int) {
 	t.Helper()
 	s.signal(t, i, syscall.SIGSTOP)
-	threads := fmt.Sprintf("/proc/%d/task/*/stat", s.members[i].cmd.Process.Pid) // none except on Linux
-	testwait.Eventually(t, "the process to stop, which answers until then", func() bool {
+	threads := fmt.Sprintf("/proc/%d/task/*/stat", s.members[i].cmd.Process.Pid) // matches only on Linux
+	testwait.Eventually(t, "all threads of the process to stop", func() bool {
 		stats, err := filepath.Glob(threads)
 		return err == nil && !slices.ContainsFunc(stats, func(path string) bool {
 			stat, err := os.ReadFile(path)
@@ -197,7 +194,7 @@ func (s *Server) signal(t testing.TB, i int, sig syscall.Signal) {
 	}
 }
 
-// Leader is the index of the member that leads, or of the one that is alone.
+// Leader returns the index of the leader, or of the standalone server.
 func (s *Server) Leader(t testing.TB) int {
 	t.Helper()
 	for i := range s.members {
@@ -209,7 +206,7 @@ func (s *Server) Leader(t testing.TB) int {
 	return 0
 }
 
-// Zxid is the id of the last transaction; its low 32 bits count the writes.
+// Zxid returns the ID of the last transaction. Its low 32 bits count the writes.
 func (s *Server) Zxid(t testing.TB) uint64 {
 	t.Helper()
 	return s.zxidOf(t, s.Leader(t))
@@ -225,7 +222,7 @@ func (s *Server) zxidOf(t testing.TB, i int) uint64 {
 	return zxid
 }
 
-// Mntr returns what one member tells of itself in answer to "mntr".
+// Mntr returns one member's reply to the "mntr" command.
 func (s *Server) Mntr(t testing.TB, i int) map[string]string {
 	t.Helper()
 	return s.table(t, i, "mntr", "\t")
@@ -236,10 +233,10 @@ func (s *Server) srvr(t testing.TB, i int) map[string]string {
 	return s.table(t, i, "srvr", ": ")
 }
 
-func (s *Server) table(t testing.TB, i int, letters, separator string) map[string]string {
+func (s *Server) table(t testing.TB, i int, command, separator string) map[string]string {
 	t.Helper()
 	table := map[string]string{}
-	for line := range strings.Lines(s.Word(t, i, letters)) {
+	for line := range strings.Lines(s.Word(t, i, command)) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), separator); ok {
 			table[key] = value
 		}
@@ -247,10 +244,10 @@ func (s *Server) table(t testing.TB, i int, letters, separator string) map[strin
 	return table
 }
 
-// Word returns one member's answer to one of ZooKeeper's four letter words.
-func (s *Server) Word(t testing.TB, i int, letters string) string {
+// Word returns one member's reply to a four-letter admin command.
+func (s *Server) Word(t testing.TB, i int, command string) string {
 	t.Helper()
-	answer, err := word(s.members[i].addr, letters)
+	answer, err := fourLetterWord(s.members[i].addr, command)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestAlone(t *testing.T) {
+func TestStandaloneSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	require.Equal(t, 0, s.Leader(t))
@@ -23,7 +23,7 @@ func TestAlone(t *testing.T) {
 	require.GreaterOrEqual(t, s.Zxid(t), before)
 }
 
-func TestEnsemble(t *testing.T) {
+func TestEnsembleRecoversFromLeaderKill(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 3)
 	require.Len(t, s.Addrs(), 3)

@@ -12,33 +12,33 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// expect compares what was found with what was stored.
+// expect returns err, or an error if got differs from the stored value.
 func expect[T comparable](got, want T, err error) error {
 	if err == nil && got != want {
-		return fmt.Errorf("found %v, and %v was stored", got, want)
+		return fmt.Errorf("got %v, want %v", got, want)
 	}
 	return err
 }
 
-// held turns the error of who is kept out into none.
-func held[H any](_ H, err error) error {
+// expectHeld returns an error unless err is ErrHeld.
+func expectHeld[H any](_ H, err error) error {
 	if errors.Is(err, recipes.ErrHeld) {
 		return nil
 	}
-	return fmt.Errorf("not kept out: %w", err)
+	return fmt.Errorf("want ErrHeld, got: %w", err)
 }
 
-// check looks at what another process has stored, and keeps.
-func (s *service) check(ctx context.Context) error {
+// check verifies the objects that another process has stored and still holds.
+func (b *backend) check(ctx context.Context) error {
 	steps := []step{
 		{"mutex", func() error {
-			return held(s.lock(ctx, "v1/mutex", true))
+			return expectHeld(b.lock(ctx, "v1/mutex", true))
 		}},
 		{"election", func() error {
-			if s.election == nil {
+			if b.election == nil {
 				return nil
 			}
-			e, err := s.election("v1/leader")
+			e, err := b.election("v1/leader")
 			if err != nil {
 				return err
 			}
@@ -46,18 +46,18 @@ func (s *service) check(ctx context.Context) error {
 			return expect(leader.Value, "10.0.0.7", err)
 		}},
 	}
-	if s.client != nil {
-		steps = append(steps, s.checkMore(ctx)...)
+	if b.client != nil {
+		steps = append(steps, b.checkMore(ctx)...)
 	}
 	return run(steps)
 }
 
-func (s *service) checkMore(ctx context.Context) []step {
-	return slices.Concat(s.checkLocks(ctx), s.checkValues(ctx), s.checkOthers(ctx))
+func (b *backend) checkMore(ctx context.Context) []step {
+	return slices.Concat(b.checkLocks(ctx), b.checkValues(ctx), b.checkOthers(ctx))
 }
 
-func (s *service) checkLocks(ctx context.Context) []step {
-	c := s.client
+func (b *backend) checkLocks(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"reader", func() error {
 			m, err := c.RWMutex("v1/rw", nil)
@@ -68,14 +68,14 @@ func (s *service) checkLocks(ctx context.Context) []step {
 			if err != nil {
 				return err
 			}
-			return errors.Join(held(m.TryLock(ctx)), hold.Unlock(ctx))
+			return errors.Join(expectHeld(m.TryLock(ctx)), hold.Unlock(ctx))
 		}},
 		{"semaphore", func() error {
 			m, err := c.Semaphore("v1/pool", 0, nil)
 			if err != nil {
 				return err
 			}
-			if err := held(m.TryAcquire(ctx, 2)); err != nil {
+			if err := expectHeld(m.TryAcquire(ctx, 2)); err != nil {
 				return err
 			}
 			hold, err := m.TryAcquire(ctx, 1)
@@ -87,8 +87,8 @@ func (s *service) checkLocks(ctx context.Context) []step {
 	}
 }
 
-func (s *service) checkValues(ctx context.Context) []step {
-	c := s.client
+func (b *backend) checkValues(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"register", func() error {
 			r, err := recipes.NewRegister[settings](c, "v1/settings")
@@ -96,10 +96,10 @@ func (s *service) checkValues(ctx context.Context) []step {
 				return err
 			}
 			v, err := r.Get(ctx)
-			return expect(v.Value, wanted, err)
+			return expect(v.Value, sampleSettings, err)
 		}},
 		{"counter", func() error {
-			n, err := recipes.NewCounter(c, "v1/builds") //nolint:staticcheck // as programs of format version 1 have it
+			n, err := recipes.NewCounter(c, "v1/builds") //nolint:staticcheck // also built against releases without Client.Counter
 			if err != nil {
 				return err
 			}
@@ -115,7 +115,7 @@ func (s *service) checkValues(ctx context.Context) []step {
 			if err != nil {
 				return err
 			}
-			return errors.Join(expect(item.Value, wanted, nil), expect(item.ID(), "first", nil), item.Ack(ctx))
+			return errors.Join(expect(item.Value, sampleSettings, nil), expect(item.ID(), "first", nil), item.Ack(ctx))
 		}},
 		{"once", func() error {
 			o, err := recipes.NewOnce[string](c, "v1/payments", nil)
@@ -128,8 +128,8 @@ func (s *service) checkValues(ctx context.Context) []step {
 	}
 }
 
-func (s *service) checkOthers(ctx context.Context) []step {
-	c := s.client
+func (b *backend) checkOthers(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"group", func() error {
 			g, err := c.Group("v1/web")
@@ -142,7 +142,7 @@ func (s *service) checkOthers(ctx context.Context) []step {
 			}
 			var meta settings
 			err = json.Unmarshal(members[0].Meta, &meta)
-			return expect(meta, wanted, err)
+			return expect(meta, sampleSettings, err)
 		}},
 		{"latch", func() error {
 			l, err := c.Latch("v1/ready", 3)

@@ -15,27 +15,27 @@ import (
 )
 
 // later runs the commands that need the API of 292d0c5.
-func (s *service) later(ctx context.Context, command string, args []string) error {
+func (b *backend) later(ctx context.Context, command string, args []string) error {
 	switch command {
 	case "store-later":
-		return s.storeLater(context.WithoutCancel(ctx))
+		return b.storeLater(context.WithoutCancel(ctx))
 	case "check-later":
-		return s.checkLater(context.WithoutCancel(ctx))
+		return b.checkLater(context.WithoutCancel(ctx))
 	case "record":
-		return s.record(ctx, args[0], args[1])
+		return b.record(ctx, args[0], args[1])
 	case "history":
 		return printHistory(context.WithoutCancel(ctx), args[0])
 	}
 	return fmt.Errorf("unknown command %q", command)
 }
 
-// storeLater stores a failed item in a paused queue, and an act by an owner with a link.
-func (s *service) storeLater(ctx context.Context) error {
-	q, err := recipes.NewQueue[settings](s.client, "v2/mails", nil)
+// storeLater stores a failed item in a paused queue, and an audit entry whose owner has a link.
+func (b *backend) storeLater(ctx context.Context) error {
+	q, err := recipes.NewQueue[settings](b.client, "v2/mails", nil)
 	if err != nil {
 		return err
 	}
-	if _, err := q.Put(ctx, wanted, &recipes.PutOptions{ID: "failed"}); err != nil {
+	if _, err := q.Put(ctx, sampleSettings, &recipes.PutOptions{ID: "failed"}); err != nil {
 		return err
 	}
 	item, err := q.Take(ctx)
@@ -46,14 +46,14 @@ func (s *service) storeLater(ctx context.Context) error {
 	return errors.Join(
 		item.Fail(ctx, time.Hour, recipes.Failure{Error: "mailbox full"}),
 		q.Pause(ctx, &recipes.PauseOptions{Reason: "maintenance"}),
-		s.client.NoteAct(ctx, act),
+		b.client.NoteAct(ctx, act),
 	)
 }
 
 const link = "https://ci.example.com/7"
 
-func (s *service) checkLater(ctx context.Context) error {
-	q, err := recipes.NewQueue[settings](s.client, "v2/mails", nil)
+func (b *backend) checkLater(ctx context.Context) error {
+	q, err := recipes.NewQueue[settings](b.client, "v2/mails", nil)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (s *service) checkLater(ctx context.Context) error {
 			return expect(pause.Reason, "maintenance", nil)
 		}},
 		{"act", func() error {
-			acts, err := s.client.Acts(ctx)
+			acts, err := b.client.Acts(ctx)
 			if err != nil || len(acts) != 1 {
 				return errors.Join(fmt.Errorf("found %d acts", len(acts)), err)
 			}
@@ -79,8 +79,8 @@ func (s *service) checkLater(ctx context.Context) error {
 	})
 }
 
-// record writes the history until ctx is canceled. It first writes an act of its own, which shows that it could write.
-func (s *service) record(ctx context.Context, url, name string) error {
+// record writes the history until ctx is canceled. It first writes an audit entry, to prove that it can write.
+func (b *backend) record(ctx context.Context, url, name string) error {
 	r, err := recordurl.Open(ctx, url, &recordurl.Options{Options: record.Options{Trouble: func(err error) { fmt.Println("trouble:", err) }}})
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (s *service) record(ctx context.Context, url, name string) error {
 		return err
 	}
 	fmt.Println("recording")
-	if err := r.Follow(ctx, "prod", s.client); !errors.Is(err, context.Canceled) {
+	if err := r.Follow(ctx, "prod", b.client); !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return r.Close()

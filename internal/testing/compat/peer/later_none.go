@@ -7,6 +7,6 @@ import (
 	"fmt"
 )
 
-func (s *service) later(_ context.Context, command string, _ []string) error {
+func (s *backend) later(_ context.Context, command string, _ []string) error {
 	return fmt.Errorf("33a9585 has no command %q", command)
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/lockctl/lockctl/ratelimit"
 )
 
-// overload asks for more than 100 tokens per second, with pauses in which the budget refills. For each admitted call it
-// prints the Unix times, in nanoseconds, of its start and end.
-func (s *service) overload(ctx context.Context, policy string) error {
+// overload requests more than 100 tokens per second, with pauses in which the budget refills. It prints the start and
+// end of each admitted call, in Unix nanoseconds.
+func (b *backend) overload(ctx context.Context, policy string) error {
 	config := ratelimit.Config{Rate: ratelimit.PerSecond(100), Policy: ratelimit.Policy(policy)}
 	if config.Policy == ratelimit.Bucket {
 		config.Burst = 30
 	}
-	limiter, err := ratelimit.New(s.client, "v1/"+policy, &ratelimit.Options{Config: config, Timeout: time.Minute})
+	limiter, err := ratelimit.New(b.client, "v1/"+policy, &ratelimit.Options{Config: config, Timeout: time.Minute})
 	if err != nil {
 		return err
 	}

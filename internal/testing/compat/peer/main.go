@@ -1,4 +1,4 @@
-// Command peer uses the packages the way that users' programs do. It is compiled against each released commit and against
+// Command peer uses the packages as a user's program would. It is compiled against each released commit and against
 // the working tree, so it may use only the API of 33a9585, and in later.go that of 292d0c5.
 //
 //	peer store URL                  stores one object of each kind, and holds it until stdin is closed
@@ -36,72 +36,72 @@ import (
 func main() {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // it ends one way or the other
+		_, _ = io.Copy(io.Discard, os.Stdin) // stop on EOF or on any error
 		stop()
 	}()
-	s, err := open(context.Background(), os.Args[2])
+	b, err := open(context.Background(), os.Args[2])
 	if err != nil {
 		log.Fatal(err)
 	}
 	switch os.Args[1] {
 	case "store":
-		err = s.store(ctx)
+		err = b.store(ctx)
 	case "check":
-		err = s.check(context.Background())
+		err = b.check(context.Background())
 	case "work":
-		err = s.work(ctx, os.Args[3])
+		err = b.work(ctx, os.Args[3])
 	case "limit":
-		err = s.overload(ctx, os.Args[3])
+		err = b.overload(ctx, os.Args[3])
 	default:
-		err = s.later(ctx, os.Args[1], os.Args[3:])
+		err = b.later(ctx, os.Args[1], os.Args[3:])
 	}
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := s.close(); err != nil {
+	if err := b.close(); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("done")
 }
 
-// A service is a client, and what all clients have.
-type service struct {
-	client   *recipes.Client // nil on a store of leases
+// A backend wraps any kind of client behind the operations that all stores support.
+type backend struct {
+	client   *recipes.Client // nil on a lease store
 	lock     func(ctx context.Context, name string, try bool) (recipes.Held, error)
 	election func(name string) (*election.Election, error) // nil on a store without fencing tokens
 	close    func() error
 }
 
-func open(ctx context.Context, url string) (*service, error) {
+func open(ctx context.Context, url string) (*backend, error) {
 	scheme, _, _ := strings.Cut(url, ":")
 	switch scheme {
 	case "etcd":
-		return ofClient(etcd.Dial(ctx, url, nil))
+		return fromClient(etcd.Dial(ctx, url, nil))
 	case "zk":
-		return ofClient(zk.Dial(ctx, url, nil))
+		return fromClient(zk.Dial(ctx, url, nil))
 	case "postgres":
-		return ofLeases(postgres.Dial(ctx, url, nil))
+		return fromLeaseClient(postgres.Dial(ctx, url, nil))
 	case "mysql":
-		return ofLeases(mysql.Dial(ctx, url, nil))
+		return fromLeaseClient(mysql.Dial(ctx, url, nil))
 	case "sqlite":
-		return ofLeases(sqlite.Dial(ctx, url, nil))
+		return fromLeaseClient(sqlite.Dial(ctx, url, nil))
 	case "redis":
-		return ofLeases(redis.Dial(ctx, url, nil))
+		return fromLeaseClient(redis.Dial(ctx, url, nil))
 	case "dynamodb":
-		return ofLeases(dynamodb.Dial(ctx, url, nil))
+		return fromLeaseClient(dynamodb.Dial(ctx, url, nil))
 	}
 	c, err := redis.DialRedlock(ctx, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &service{close: c.Close, lock: func(ctx context.Context, name string, try bool) (recipes.Held, error) {
+	return &backend{close: c.Close, lock: func(ctx context.Context, name string, try bool) (recipes.Held, error) {
 		m, err := c.Mutex(name, nil)
 		return lock(ctx, m, err, try)
 	}}, nil
 }
 
-func ofClient(c *recipes.Client, err error) (*service, error) {
-	return &service{
+func fromClient(c *recipes.Client, err error) (*backend, error) {
+	return &backend{
 		client: c,
 		lock: func(ctx context.Context, name string, try bool) (recipes.Held, error) {
 			m, err := c.Mutex(name, nil)
@@ -112,8 +112,8 @@ func ofClient(c *recipes.Client, err error) (*service, error) {
 	}, err
 }
 
-func ofLeases(c *recipes.LeaseClient, err error) (*service, error) {
-	return &service{
+func fromLeaseClient(c *recipes.LeaseClient, err error) (*backend, error) {
+	return &backend{
 		lock: func(ctx context.Context, name string, try bool) (recipes.Held, error) {
 			m, err := c.Mutex(name, nil)
 			return lock(ctx, m, err, try)

@@ -17,15 +17,15 @@ type settings struct {
 	Size  int    `json:"size"`
 }
 
-var wanted = settings{"grün", 3}
+var sampleSettings = settings{"grün", 3}
 
-// budget does not refill during a test. With the default timeout, a busy machine would cause decisions without the store.
+// budget does not refill during a test. The long timeout prevents degraded decisions on a busy machine.
 var budget = &ratelimit.Options{
 	Config:  ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 10, Mode: ratelimit.Exact},
 	Timeout: time.Minute,
 }
 
-// A step is one thing to do; its name is for errors.
+// A step is one operation. Its name appears in errors.
 type step struct {
 	name string
 	do   func() error
@@ -40,18 +40,18 @@ func run(steps []step) error {
 	return nil
 }
 
-// store leaves one of each kind, and tells that it has.
-func (s *service) store(ctx context.Context) error {
+// store creates one object of each kind, prints "stored", and keeps its holds until ctx is canceled.
+func (b *backend) store(ctx context.Context) error {
 	steps := []step{
 		{"mutex", func() error {
-			_, err := s.lock(ctx, "v1/mutex", false)
+			_, err := b.lock(ctx, "v1/mutex", false)
 			return err
 		}},
 		{"election", func() error {
-			if s.election == nil {
+			if b.election == nil {
 				return nil
 			}
-			e, err := s.election("v1/leader")
+			e, err := b.election("v1/leader")
 			if err != nil {
 				return err
 			}
@@ -59,8 +59,8 @@ func (s *service) store(ctx context.Context) error {
 			return err
 		}},
 	}
-	if s.client != nil {
-		steps = append(steps, s.storeMore(ctx)...)
+	if b.client != nil {
+		steps = append(steps, b.storeMore(ctx)...)
 	}
 	if err := run(steps); err != nil {
 		return err
@@ -70,12 +70,12 @@ func (s *service) store(ctx context.Context) error {
 	return nil
 }
 
-func (s *service) storeMore(ctx context.Context) []step {
-	return slices.Concat(s.storeLocks(ctx), s.storeValues(ctx), s.storeOthers(ctx))
+func (b *backend) storeMore(ctx context.Context) []step {
+	return slices.Concat(b.storeLocks(ctx), b.storeValues(ctx), b.storeOthers(ctx))
 }
 
-func (s *service) storeLocks(ctx context.Context) []step {
-	c := s.client
+func (b *backend) storeLocks(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"reader", func() error {
 			m, err := c.RWMutex("v1/rw", nil)
@@ -96,19 +96,19 @@ func (s *service) storeLocks(ctx context.Context) []step {
 	}
 }
 
-func (s *service) storeValues(ctx context.Context) []step {
-	c := s.client
+func (b *backend) storeValues(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"register", func() error {
 			r, err := recipes.NewRegister[settings](c, "v1/settings")
 			if err != nil {
 				return err
 			}
-			_, err = r.Update(ctx, func(settings) (settings, error) { return wanted, nil })
+			_, err = r.Update(ctx, func(settings) (settings, error) { return sampleSettings, nil })
 			return err
 		}},
 		{"counter", func() error {
-			n, err := recipes.NewCounter(c, "v1/builds") //nolint:staticcheck // as programs of format version 1 have it
+			n, err := recipes.NewCounter(c, "v1/builds") //nolint:staticcheck // also built against releases without Client.Counter
 			if err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ func (s *service) storeValues(ctx context.Context) []step {
 			if err != nil {
 				return err
 			}
-			_, err = q.Put(ctx, wanted, &recipes.PutOptions{ID: "first", Priority: 2})
+			_, err = q.Put(ctx, sampleSettings, &recipes.PutOptions{ID: "first", Priority: 2})
 			return err
 		}},
 		{"once", func() error {
@@ -134,15 +134,15 @@ func (s *service) storeValues(ctx context.Context) []step {
 	}
 }
 
-func (s *service) storeOthers(ctx context.Context) []step {
-	c := s.client
+func (b *backend) storeOthers(ctx context.Context) []step {
+	c := b.client
 	return []step{
 		{"group", func() error {
 			g, err := c.Group("v1/web")
 			if err != nil {
 				return err
 			}
-			_, err = g.Join(ctx, wanted)
+			_, err = g.Join(ctx, sampleSettings)
 			return err
 		}},
 		{"latch", func() error {

@@ -14,17 +14,17 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// work does everything again and again beside others. Files show that nobody does the same at
-// the same time.
-func (s *service) work(ctx context.Context, dir string) error {
-	tasks := map[string]func(ctx context.Context) error{"mutex": s.lockOnce(dir)}
-	if s.election != nil {
-		tasks["election"] = s.leadOnce(dir)
+// work uses each recipe in a loop, competing with other peers. Marker files in dir detect violations of mutual
+// exclusion.
+func (b *backend) work(ctx context.Context, dir string) error {
+	tasks := map[string]func(ctx context.Context) error{"mutex": b.lockOnce(dir)}
+	if b.election != nil {
+		tasks["election"] = b.leadOnce(dir)
 	}
-	if s.client != nil {
-		tasks["queue"] = s.passOn(dir)
-		tasks["limiter"] = s.spend(dir)
-		tasks["shards"] = s.share(dir)
+	if b.client != nil {
+		tasks["queue"] = b.relay(dir)
+		tasks["limiter"] = b.spend(dir)
+		tasks["shards"] = b.ownShards(dir)
 	}
 	ended := make(chan error, len(tasks))
 	for name, task := range tasks {
@@ -52,34 +52,34 @@ func (s *service) work(ctx context.Context, dir string) error {
 	return nil
 }
 
-// alone ends the program if another is inside, or has been.
-func alone(file string) {
+// mustCreate creates a marker file, and exits the program if the file exists.
+func mustCreate(file string) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		log.Fatalf("not alone: %v", err)
+		log.Fatalf("exclusion violated: %v", err)
 	}
-	_ = f.Close() // it is empty
+	_ = f.Close() // nothing was written
 }
 
-// inside is alone for what can be done again.
-func inside(file string) error {
-	alone(file)
+// checkExclusive creates and removes a marker file, and exits the program if another peer has it.
+func checkExclusive(file string) error {
+	mustCreate(file)
 	return os.Remove(file)
 }
 
-func (s *service) lockOnce(dir string) func(ctx context.Context) error {
+func (b *backend) lockOnce(dir string) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
-		hold, err := s.lock(ctx, "v1/turns", false)
+		hold, err := b.lock(ctx, "v1/turns", false)
 		if err != nil {
 			return err
 		}
-		return errors.Join(inside(filepath.Join(dir, "mutex")), hold.Unlock(context.WithoutCancel(ctx)))
+		return errors.Join(checkExclusive(filepath.Join(dir, "mutex")), hold.Unlock(context.WithoutCancel(ctx)))
 	}
 }
 
-func (s *service) leadOnce(dir string) func(ctx context.Context) error {
+func (b *backend) leadOnce(dir string) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
-		e, err := s.election("v1/leaders")
+		e, err := b.election("v1/leaders")
 		if err != nil {
 			return err
 		}
@@ -87,14 +87,14 @@ func (s *service) leadOnce(dir string) func(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(inside(filepath.Join(dir, "leader")), lead.Resign(context.WithoutCancel(ctx)))
+		return errors.Join(checkExclusive(filepath.Join(dir, "leader")), lead.Resign(context.WithoutCancel(ctx)))
 	}
 }
 
-// passOn takes an item and puts the next one, whose number is larger by one.
-func (s *service) passOn(dir string) func(ctx context.Context) error {
+// relay returns a task that takes an item and puts the next number.
+func (b *backend) relay(dir string) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
-		q, err := recipes.NewQueue[int](s.client, "v1/relay", nil)
+		q, err := recipes.NewQueue[int](b.client, "v1/relay", nil)
 		if err != nil {
 			return err
 		}
@@ -108,15 +108,15 @@ func (s *service) passOn(dir string) func(ctx context.Context) error {
 			return err
 		}
 		ctx = context.WithoutCancel(ctx)
-		alone(filepath.Join(dir, fmt.Sprint("item-", item.Value)))
+		mustCreate(filepath.Join(dir, fmt.Sprint("item-", item.Value)))
 		_, err = q.Put(ctx, item.Value+1, nil)
 		return errors.Join(err, item.Ack(ctx))
 	}
 }
 
-// spend takes tokens of a budget that ends, and has a file for each.
-func (s *service) spend(dir string) func(ctx context.Context) error {
-	limiter, newErr := ratelimit.New(s.client, "v1/budget", budget)
+// spend returns a task that takes a token from a finite budget and creates a file for it.
+func (b *backend) spend(dir string) func(ctx context.Context) error {
+	limiter, newErr := ratelimit.New(b.client, "v1/budget", budget)
 	return func(ctx context.Context) error {
 		if newErr != nil {
 			return newErr
@@ -140,16 +140,16 @@ func (s *service) spend(dir string) func(ctx context.Context) error {
 	}
 }
 
-// share works on shards that all divide, and has a file for each with the number of the process.
-func (s *service) share(dir string) func(ctx context.Context) error {
+// ownShards returns a task that joins a partition and writes its process ID to a file for each shard that it owns.
+func (b *backend) ownShards(dir string) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
-		p, err := s.client.Partition("v1/stream", 32, &recipes.PartitionOptions{Settle: 50 * time.Millisecond})
+		p, err := b.client.Partition("v1/stream", 32, &recipes.PartitionOptions{Settle: 50 * time.Millisecond})
 		if err != nil {
 			return err
 		}
 		return p.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error {
 			file := filepath.Join(dir, fmt.Sprint("shard-", shard.Index()))
-			alone(file)
+			mustCreate(file)
 			if err := os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
 				return err
 			}

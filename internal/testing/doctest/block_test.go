@@ -13,20 +13,20 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// testPage runs what a page has for a shell, for cron and for systemd, in order.
+// testPage runs a page's shell, crontab and systemd blocks in order.
 func testPage(t *testing.T, user shell, p page) {
 	for _, b := range p {
 		switch b.language {
 		case "sh":
 			testBlock(t, user, b.text)
 		case "crontab", "ini":
-			testBlock(t, user, entry(t, b))
+			testBlock(t, user, scheduledCommand(t, b))
 		}
 	}
 }
 
-// entry is the command of a crontab or of a unit of systemd, with what it sets.
-func entry(t *testing.T, b block) string {
+// scheduledCommand returns the command of a crontab or systemd block, preceded by its PATH setting, if any.
+func scheduledCommand(t *testing.T, b block) string {
 	t.Helper()
 	path := ""
 	for line := range strings.Lines(b.text) {
@@ -50,21 +50,21 @@ func entry(t *testing.T, b block) string {
 	return ""
 }
 
-// testBlock runs lines of the shell.
+// testBlock runs a block of shell commands.
 func testBlock(t *testing.T, user shell, text string) {
 	t.Helper()
 	if strings.Contains(text, "jq ") {
 		testserver.Find(t, "jq")
 	}
-	text = user.standIns(t, text)
+	text = user.stubOut(t, text)
 	for _, s := range scenarios {
-		if strings.Contains(text, s.part) {
+		if strings.Contains(text, s.match) {
 			s.test(t, user, text)
 			return
 		}
 	}
 	j := user.start(t, "set -e\n"+text)
-	j.succeed(t)
+	j.waitForSuccess(t)
 	for _, script := range scripts.FindAllString(text, -1) {
 		require.Contains(t, j.output.String(), script+" runs")
 	}
@@ -72,41 +72,41 @@ func testBlock(t *testing.T, user shell, text string) {
 
 func (s scenario) test(t *testing.T, user shell, text string) {
 	t.Helper()
-	if s.elsewhere {
+	if s.skip {
 		return
 	}
 	for _, line := range s.before {
 		user.run(t, line)
 	}
 	var jobs []*job
-	for _, line := range s.beside {
+	for _, line := range s.background {
 		jobs = append(jobs, user.start(t, line))
 	}
-	j, looking := user.start(t, text), user
-	looking.quiet = true // it looks many times
-	testwait.Eventually(t, s.shows, func() bool {
+	j, poller := user.start(t, text), user
+	poller.quiet = true // polling would flood the log
+	testwait.Eventually(t, s.want, func() bool {
 		output := j.output.String()
-		if s.look != "" {
-			output = looking.run(t, s.look)
+		if s.poll != "" {
+			output = poller.run(t, s.poll)
 		}
-		return regexp.MustCompile(s.shows).MatchString(output)
+		return regexp.MustCompile(s.want).MatchString(output)
 	})
 	for _, j := range append(jobs, j) {
 		j.stop(t)
 	}
 }
 
-// scripts are the reader's own, which lockctl is to run.
+// scripts matches the user's own programs, which the docs run under lockctl.
 var scripts = regexp.MustCompile(`\./[\w-]+(\.sh)?|/usr/local/bin/[\w-]+|\bcurl\b`)
 
-// otherUser has a command run as another user.
-var otherUser = regexp.MustCompile(`\bsudo( --[\w-]+=\S+)* `)
+// sudoPrefix matches the part of a command that switches to another user.
+var sudoPrefix = regexp.MustCompile(`\bsudo( --[\w-]+=\S+)* `)
 
-// standIns makes each script that a text names one that says that it runs, and has directories of the
-// system stand for those of the test, and its user for others.
-func (s shell) standIns(t *testing.T, text string) string {
+// stubOut makes a block safe to run. It creates a stub that prints "NAME runs" for each script, replaces system
+// directories with temporary ones, and removes sudo.
+func (s shell) stubOut(t *testing.T, text string) string {
 	t.Helper()
-	text = otherUser.ReplaceAllString(strings.ReplaceAll(text, "/etc/nginx", s.dir), "")
+	text = sudoPrefix.ReplaceAllString(strings.ReplaceAll(text, "/etc/nginx", s.dir), "")
 	for _, script := range scripts.FindAllString(text, -1) {
 		switch file := strings.Replace(script, "/usr/local/bin", s.bin, 1); {
 		case file == "curl" || strings.HasSuffix(file, "/lockctl"):
