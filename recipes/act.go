@@ -48,21 +48,21 @@ const (
 	ActUnacknowledge Action = "unacknowledge"
 )
 
-// The service keeps the latest acts: so many, of so many bytes together.
+// The audit log keeps only the latest entries, limited by their count and by their total size.
 const (
 	maxActs     = 100
 	maxActBytes = 32 << 10
 )
 
-// actLog is what the register of acts has. Total counts all that there ever were, so that those who watch know what is new.
+// actLog is the value of the audit log's register.
 type actLog struct {
-	Total uint64 `json:"total"`
-	Acts  []Act  `json:"acts"` // the latest last
+	Total uint64 `json:"total"` // counts all entries ever added, so that watchers can identify new ones
+	Acts  []Act  `json:"acts"`  // oldest first
 }
 
-func (c *Client) acts() *Register[actLog] {
-	at := driver.Queue{Space: driver.SpaceAct, Name: "log"}
-	return &Register[actLog]{client: c, name: at.Name, queue: at}
+func (c *Client) auditLog() *Register[actLog] {
+	key := driver.Queue{Space: driver.SpaceAct, Name: "log"}
+	return &Register[actLog]{client: c, name: key.Name, queue: key}
 }
 
 // NoteAct appends an entry to the audit log, which [Client.Acts] and [Client.Follow] report. By defaults to
@@ -85,9 +85,9 @@ func (c *Client) NoteAct(ctx context.Context, act Act) error {
 	}
 	act.At = act.At.UTC().Round(0)
 	for _, text := range []*string{(*string)(&act.Do), (*string)(&act.Kind), &act.Part, &act.Before, &act.After, &act.Reason} {
-		*text = readable(*text)
+		*text = sanitize(*text)
 	}
-	_, err := c.acts().Update(ctx, func(log actLog) (actLog, error) {
+	_, err := c.auditLog().Update(ctx, func(log actLog) (actLog, error) {
 		log.Total++
 		log.Acts = append(log.Acts, act)
 		for len(log.Acts) > maxActs || len(log.Acts) > 1 && encodedSize(log) > maxActBytes {
@@ -104,7 +104,7 @@ func (c *Client) NoteAct(ctx context.Context, act Act) error {
 func encodedSize(log actLog) int {
 	data, err := json.Marshal(log)
 	if err != nil {
-		return 0 // Update tells
+		return 0 // Update reports the error
 	}
 	return len(data)
 }
@@ -112,7 +112,7 @@ func encodedSize(log actLog) int {
 // Acts returns the recent entries of the audit log, newest first. It costs one read and returns the errors of
 // [Register.Get].
 func (c *Client) Acts(ctx context.Context) ([]Act, error) {
-	log, err := c.acts().Get(ctx)
+	log, err := c.auditLog().Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read audit log: %w", err)
 	}
@@ -124,7 +124,7 @@ func (c *Client) Acts(ctx context.Context) ([]Act, error) {
 // sequence ends under the same conditions as [Client.Watch]. It costs one watch on a single value.
 func (c *Client) WatchActs(ctx context.Context) iter.Seq2[[]Act, error] {
 	return func(yield func([]Act, error) bool) {
-		for log, err := range c.acts().Watch(ctx) {
+		for log, err := range c.auditLog().Watch(ctx) {
 			slices.Reverse(log.Value.Acts)
 			if !yield(log.Value.Acts, err) {
 				return

@@ -33,7 +33,7 @@ func (b *Barrier) Name() string { return b.state.name }
 // it is safe to retry.
 func (b *Barrier) Set(ctx context.Context) error {
 	_, err := b.state.CompareAndSwap(ctx, 0, struct{}{})
-	if errors.Is(err, ErrConflict) { // it is set
+	if errors.Is(err, ErrConflict) { // already set
 		return nil
 	}
 	return err
@@ -47,7 +47,7 @@ func (b *Barrier) Lift(ctx context.Context) error {
 		return err
 	}
 	err = b.state.Delete(ctx, v.Version)
-	if errors.Is(err, ErrConflict) { // another has lifted it
+	if errors.Is(err, ErrConflict) { // lifted by another client
 		return nil
 	}
 	return err
@@ -68,7 +68,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	for v, err := range b.state.Watch(ctx) {
 		switch {
 		case err != nil:
-			return withPrefix(b.state.what(), err)
+			return withPrefix(b.state.describe(), err)
 		case v.Version == 0, first != 0 && v.Version != first:
 			return nil
 		}

@@ -53,7 +53,7 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 	if opts.Owner.User == "" {
 		opts.Owner.User = self.User
 	}
-	opts.Owner = opts.Owner.readable()
+	opts.Owner = opts.Owner.sanitized()
 	if opts.ConnectTimeout == 0 {
 		opts.ConnectTimeout = defaultConnectTimeout
 	}
@@ -82,35 +82,35 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 // Create a Client with a driver's Open or Dial function, and use one per process and backend. A Client is
 // safe for concurrent use.
 type Client struct {
-	view  view
-	store driver.Store // nil over a store of leases, which has no sessions and registers
-	opts  ClientOptions
-	style lockStyle // of locks without options
+	reader        storeReader
+	store         driver.Store // nil for a lease store, which has no sessions or registers
+	opts          ClientOptions
+	defaultConfig lockConfig // shared by all locks that have default options
 
-	ctx  context.Context // ends with Close
-	stop context.CancelCauseFunc
-	wg   sync.WaitGroup // every goroutine of the client
-	pool *lifetime.Pool
+	ctx    context.Context // canceled by Close
+	cancel context.CancelCauseFunc
+	wg     sync.WaitGroup // tracks all of the client's goroutines
+	pool   *lifetime.Pool
 
 	mu         sync.Mutex
 	closed     bool
 	current    *session
-	connecting *connection
+	connecting *connectCall
 
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// A view is what all stores show of what is in them.
-type view interface {
+// A storeReader provides the read access that coordination stores and lease stores have in common.
+type storeReader interface {
 	Engine() string
 	List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error)
 	Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error
 	Close() error
 }
 
-// connection is an opening of a session that several callers wait for.
-type connection struct {
+// A connectCall is an in-flight attempt to open a session. Concurrent callers share its result.
+type connectCall struct {
 	done    chan struct{} // closed when session and err are set
 	session *session
 	err     error
@@ -122,7 +122,7 @@ type connection struct {
 // A nil opts selects the defaults. NewClient returns [ErrInvalid] if an option is out of range.
 func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 	if opts != nil {
-		store = tracedStore(store, opts.Trace)
+		store = traceStore(store, opts.Trace)
 	}
 	c, err := newClient(store, opts)
 	if err != nil {
@@ -132,28 +132,29 @@ func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 	return c, nil
 }
 
-func newClient(view view, opts *ClientOptions) (*Client, error) {
+func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 	o, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{view: view, opts: o}
-	c.style = lockStyle{owner: o.Owner, plain: newTemplate(KindMutex, "", o.Owner)}
-	c.ctx, c.stop = context.WithCancelCause(context.Background())
+	c := &Client{reader: reader, opts: o}
+	c.defaultConfig = lockConfig{owner: o.Owner, mutexTemplate: newTemplate(KindMutex, "", o.Owner)}
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
 	return c, nil
 }
 
-// fault is what was wrong with a request that the end of the client may have interrupted.
-func (c *Client) fault(err error) error {
+// mapError is like the function mapError, but the result also matches ErrClosed if the client is closed, because
+// Close may have interrupted the request.
+func (c *Client) mapError(err error) error {
 	if err != nil && c.ctx.Err() != nil && !errors.Is(err, driver.ErrClosed) {
-		return fmt.Errorf("%w: %w", ErrClosed, fault(err))
+		return fmt.Errorf("%w: %w", ErrClosed, mapError(err))
 	}
-	return fault(err)
+	return mapError(err)
 }
 
 // Engine returns the name of the store: "etcd", "zookeeper" or "memory".
-func (c *Client) Engine() string { return c.view.Engine() }
+func (c *Client) Engine() string { return c.reader.Engine() }
 
 // Owner returns the identity that this client writes to its entries.
 func (c *Client) Owner() Owner { return c.opts.Owner }
@@ -188,17 +189,17 @@ func (c *Client) Ping(ctx context.Context) error {
 // SessionID returns the ID of the current session in the format that the store's own tools use, or "" if
 // there is no session.
 func (c *Client) SessionID() string {
-	if s := c.present(); s != nil {
+	if s := c.currentSession(); s != nil {
 		return s.drv.ID()
 	}
 	return ""
 }
 
-// present is the present session, or nil.
-func (c *Client) present() *session {
+// currentSession returns the live session, or nil if there is none.
+func (c *Client) currentSession() *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.current == nil || c.current.over() {
+	if c.current == nil || c.current.ended() {
 		return nil
 	}
 	return c.current
@@ -220,25 +221,24 @@ func (c *Client) close() error {
 	current := c.current
 	c.mu.Unlock()
 
-	c.stop(ErrClosed)
+	c.cancel(ErrClosed)
 	var err error
 	if current != nil {
-		current.lose(&LostError{Reason: LostClosed})
-		err = <-current.closed
+		current.terminate(&LostError{Reason: LostClosed})
+		err = <-current.closeResult
 	}
 	c.wg.Wait()
-	if closeErr := c.view.Close(); closeErr != nil {
+	if closeErr := c.reader.Close(); closeErr != nil {
 		err = oneline.Join(err, closeErr)
 	}
 	if err != nil {
-		return fmt.Errorf("close: %w", fault(err))
+		return fmt.Errorf("close: %w", mapError(err))
 	}
 	return nil
 }
 
-// start runs f in a goroutine that Close waits for. It reports false, and runs
-// nothing, when the client is closed.
-func (c *Client) start(f func()) bool {
+// spawn runs f in a goroutine that Close waits for. If the client is closed, it returns false without running f.
+func (c *Client) spawn(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -248,8 +248,8 @@ func (c *Client) start(f func()) bool {
 	return true
 }
 
-// run is start in the goroutine of the caller.
-func (c *Client) run(f func()) bool {
+// runInline is like spawn, but runs f in the caller's goroutine.
+func (c *Client) runInline(f func()) bool {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -262,45 +262,44 @@ func (c *Client) run(f func()) bool {
 	return true
 }
 
-// session returns the live session, opening one if there is none. Its errors
-// are this package's.
+// session returns the live session, and opens one if there is none. Its errors have already been through mapError.
 func (c *Client) session(ctx context.Context) (*session, error) {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}
-	if c.current != nil && !c.current.over() {
+	if c.current != nil && !c.current.ended() {
 		defer c.mu.Unlock()
 		return c.current, nil
 	}
-	conn := c.connecting
-	if conn == nil {
-		conn = &connection{done: make(chan struct{})}
-		c.connecting = conn
-		c.wg.Go(func() { c.connect(conn) })
+	call := c.connecting
+	if call == nil {
+		call = &connectCall{done: make(chan struct{})}
+		c.connecting = call
+		c.wg.Go(func() { c.connect(call) })
 	}
 	c.mu.Unlock()
 
 	select {
-	case <-conn.done:
-		return conn.session, conn.err
+	case <-call.done:
+		return call.session, call.err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: gave up waiting for a session to open: %w", ErrUnavailable, ctx.Err())
 	}
 }
 
-// connect opens a session on behalf of all who wait for it, and so under no
-// caller's context.
-func (c *Client) connect(conn *connection) {
-	defer close(conn.done)
+// connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
+func (c *Client) connect(call *connectCall) {
+	defer close(call.done)
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer cancel()
 	start := time.Now()
 	drv, err := c.store.Connect(ctx)
-	if err == nil && time.Since(start) > drv.TTL()/renewPart { // the deadline counts from then
-		if again := time.Now(); drv.Renew(ctx) == nil {
-			start = again
+	// The deadline counts from start, so renew immediately if connecting used up much of the TTL.
+	if err == nil && time.Since(start) > drv.TTL()/renewDivisor {
+		if renewStart := time.Now(); drv.Renew(ctx) == nil {
+			start = renewStart
 		}
 	}
 
@@ -311,19 +310,19 @@ func (c *Client) connect(conn *connection) {
 	c.connecting = nil
 	closed := c.closed
 	if err == nil {
-		conn.session = newSession(c, drv, drv, start)
+		call.session = newSession(c, drv, drv, start)
 		if !closed {
-			c.current = conn.session
+			c.current = call.session
 		}
 	}
 	c.mu.Unlock()
 	switch {
 	case closed && err == nil:
-		conn.session.lose(&LostError{Reason: LostClosed})
-		conn.session, conn.err = nil, ErrClosed
+		call.session.terminate(&LostError{Reason: LostClosed})
+		call.session, call.err = nil, ErrClosed
 	case closed:
-		conn.err = ErrClosed
+		call.err = ErrClosed
 	case err != nil:
-		conn.err = fmt.Errorf("open session: %w", fault(err))
+		call.err = fmt.Errorf("open session: %w", mapError(err))
 	}
 }

@@ -38,25 +38,23 @@ import (
 // Withdrawing costs one write, which wakes the waiting members.
 type DoubleBarrier struct {
 	lockable
-	rounds *Register[rounds]
-	count  int
-	note   template
+	rounds   *Register[rounds]
+	count    int
+	template metaTemplate
 }
 
-// rounds is what all agree on. The members of a round are in it for as long as
-// their entries exist.
+// rounds is the shared state of a double barrier. A member stays in its round for as long as its entry exists.
 type rounds struct {
-	Count   int      `json:"count"`             // of members in a round
-	Number  uint64   `json:"number"`            // of the latest round
-	Members []string `json:"members,omitempty"` // of the latest round, by their entries
-	Quit    []string `json:"quit,omitempty"`    // entries that don't count any more
+	Count   int      `json:"count"`             // members per round
+	Number  uint64   `json:"number"`            // the number of the latest round
+	Members []string `json:"members,omitempty"` // the entry IDs of the latest round's members
+	Quit    []string `json:"quit,omitempty"`    // the IDs of withdrawn entries
 }
 
-// maxMembers is as many as a round can have: their entries' names, and those of who gave
-// up, are one value of the service.
+// maxMembers is the maximum size of a round. The IDs of all members and withdrawn entries must fit in one register.
 const maxMembers = 2000
 
-// UnmarshalJSON refuses what no double barrier has stored.
+// UnmarshalJSON rejects values that a double barrier would not have stored.
 func (r *rounds) UnmarshalJSON(data []byte) error {
 	type plain rounds
 	if err := json.Unmarshal(data, (*plain)(r)); err != nil {
@@ -75,7 +73,7 @@ func (c *Client) DoubleBarrier(name string, count int) (*DoubleBarrier, error) {
 	if count < 1 || count > maxMembers {
 		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxMembers, count)}
 	}
-	l, err := c.lockable(name, nil)
+	l, err := c.newLockable(name, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -102,180 +100,178 @@ func (b *DoubleBarrier) Name() string { return b.name }
 //   - [ErrDeadlock] if ctx is derived from a [Crossing] of the same barrier
 //   - [ErrDenied] or [ErrClosed]
 func (b *DoubleBarrier) Enter(ctx context.Context) (*Crossing, error) {
-	if holdsAlready(ctx, b.client, b.queue) {
+	if alreadyHolds(ctx, b.client, b.queue) {
 		return nil, fmt.Errorf("double barrier %q: already entered: %w", b.name, ErrDeadlock)
 	}
-	if err := b.agree(ctx); err != nil {
+	if err := b.ensureCount(ctx); err != nil {
 		return nil, err
 	}
-	// An entry that may exist must be withdrawn like any other, so the reply is
-	// waited for.
-	patient, cancel := b.client.patient(ctx)
+	// An entry that may exist must be withdrawn like any other, so wait for the reply even if ctx is done.
+	enterCtx, cancel := b.client.withGracePeriod(ctx)
 	defer cancel()
-	p, err := b.enter(patient, b.note.at(time.Now()))
+	qe, err := b.enter(enterCtx, b.template.encode(time.Now()))
 	if err != nil {
 		return nil, err
 	}
-	e := &entrant{barrier: b, place: p, id: p.own().ID, caller: ctx}
-	if err := p.keepWaiting(context.WithoutCancel(ctx), e.step); err != nil {
+	w := &barrierWaiter{barrier: b, entry: qe, id: qe.snapshot().ID, callerCtx: ctx}
+	if err := qe.keepWaiting(context.WithoutCancel(ctx), w.step); err != nil {
 		return nil, err
 	}
-	if e.gaveUp != nil {
-		p.leave()
-		return nil, fmt.Errorf("double barrier %q: gave up waiting for the other members: %w", b.name, e.gaveUp)
+	if w.withdrawErr != nil {
+		qe.leave()
+		return nil, fmt.Errorf("double barrier %q: gave up waiting for the other members: %w", b.name, w.withdrawErr)
 	}
-	hold, err := p.grant(ctx)
+	hold, err := qe.grant(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &Crossing{barrier: b, hold: hold, members: e.members}, nil
+	return &Crossing{barrier: b, hold: hold, members: w.members}, nil
 }
 
-// patient is a context that goes on for CloseTimeout after ctx has ended.
-func (c *Client) patient(ctx context.Context) (context.Context, context.CancelFunc) {
-	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
+// withGracePeriod returns a context that is canceled CloseTimeout after ctx is done.
+func (c *Client) withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) {
+	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		retry.Sleep(patient, c.opts.CloseTimeout)
+		retry.Sleep(graceCtx, c.opts.CloseTimeout)
 		cancel()
 	})
-	return patient, func() { stop(); cancel() }
+	return graceCtx, func() { stop(); cancel() }
 }
 
-// agree makes sure that all use the same count.
-func (b *DoubleBarrier) agree(ctx context.Context) error {
+// ensureCount stores the member count if there is none, and otherwise checks that the stored count matches.
+func (b *DoubleBarrier) ensureCount(ctx context.Context) error {
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
 		stored, err := b.rounds.Get(ctx)
 		if err != nil {
 			return err
 		}
 		if stored.Version != 0 {
-			return b.check(stored.Value)
+			return b.checkCount(stored.Value)
 		}
 		_, err = b.rounds.CompareAndSwap(ctx, 0, rounds{Count: b.count})
-		if !errors.Is(err, ErrConflict) && (!errors.Is(err, errUnsettled) || ctx.Err() != nil) {
-			return err // nobody else was first
+		if !errors.Is(err, ErrConflict) && (!errors.Is(err, errOutcomeUnknown) || ctx.Err() != nil) {
+			return err // no other client wrote first
 		}
 	}
 }
 
-func (b *DoubleBarrier) check(r rounds) error {
+func (b *DoubleBarrier) checkCount(r rounds) error {
 	if r.Count != b.count {
 		return fmt.Errorf("double barrier %q: %w: the member count is %d, not %d", b.name, ErrConflict, r.Count, b.count)
 	}
 	return nil
 }
 
-// entries lists who is inside or waits.
+// entries lists the entries of the current round's members and of the waiters.
 func (b *DoubleBarrier) entries(ctx context.Context) ([]driver.Entry, error) {
-	return b.client.view.List(ctx, b.scope())
+	return b.client.reader.List(ctx, b.scope())
 }
 
-// An entrant waits for a round to begin.
-type entrant struct {
-	barrier *DoubleBarrier
-	place   *place
-	id      string          // of its entry
-	caller  context.Context // bounds the waiting
-	members []string        // of the round that it is in
-	gaveUp  error
+// A barrierWaiter holds the state of one Enter call.
+type barrierWaiter struct {
+	barrier     *DoubleBarrier
+	entry       *queueEntry
+	id          string          // the ID of entry
+	callerCtx   context.Context // limits the wait
+	members     []string        // set once a round that includes the caller has started
+	withdrawErr error           // set once the caller has withdrawn
 }
 
-// step looks whether the round has begun, begins it if all are there, and
-// otherwise waits for something to change.
+// step is the step function for keepWaiting. It checks whether the round has started, starts it if enough members
+// have arrived, and otherwise blocks until something changes.
 //
-// The state is read before the queue. Who gives up writes the state before it
-// leaves the queue; so whoever begins a round with an entry that was given up
-// fails to write it.
-func (e *entrant) step(ctx context.Context) (bool, error) {
-	b := e.barrier
-	waiting, cancel := context.WithCancel(ctx)
+// It reads the state before the queue, and a withdrawing member writes the state before it leaves the queue. An
+// attempt to start a round with a withdrawn entry therefore fails its compare-and-swap.
+func (w *barrierWaiter) step(ctx context.Context) (bool, error) {
+	b := w.barrier
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(e.caller, cancel)()
-	old, state, err := b.rounds.read(waiting)
-	if err == nil && state.Version == 0 { // it was removed since
-		return false, b.agree(waiting)
+	defer context.AfterFunc(w.callerCtx, cancel)()
+	old, state, err := b.rounds.read(waitCtx)
+	if err == nil && state.Version == 0 { // the state was removed in the meantime
+		return false, b.ensureCount(waitCtx)
 	}
 	if err == nil {
-		err = b.check(state.Value)
+		err = b.checkCount(state.Value)
 	}
-	begun := slices.Contains(state.Value.Members, e.id)
+	begun := slices.Contains(state.Value.Members, w.id)
 	var entries []driver.Entry
 	if err == nil && !begun {
-		entries, err = b.entries(waiting)
+		entries, err = b.entries(waitCtx)
 	}
 	switch {
-	case e.caller.Err() != nil:
-		return e.withdraw(ctx)
+	case w.callerCtx.Err() != nil:
+		return w.withdraw(ctx)
 	case err != nil:
 		return false, err
 	case begun:
-		e.members = state.Value.Members
+		w.members = state.Value.Members
 		return true, nil
 	}
-	line := state.Value.line(entries)
+	groups := state.Value.classify(entries)
 	switch {
-	case !slices.Contains(line.all, e.id):
+	case !slices.Contains(groups.all, w.id):
 		return false, driver.ErrGone
-	case line.inside != nil: // late for this round
-		err = e.place.session.queues.Await(waiting, *line.inside)
-	case len(line.waiting) >= b.count:
-		next := rounds{Count: b.count, Number: state.Value.Number + 1, Members: line.waiting[:b.count], Quit: line.quit}
-		if _, _, err = b.rounds.write(waiting, old, next); errors.Is(err, ErrConflict) {
-			err = nil // another has written: look what
+	case groups.member != nil: // wait for the current round to end
+		err = w.entry.session.queues.Await(waitCtx, *groups.member)
+	case len(groups.waiting) >= b.count:
+		next := rounds{Count: b.count, Number: state.Value.Number + 1, Members: groups.waiting[:b.count], Quit: groups.withdrawn}
+		if _, _, err = b.rounds.write(waitCtx, old, next); errors.Is(err, ErrConflict) {
+			err = nil // another member wrote first; reread
 		}
 	default:
-		err = e.place.session.queues.Await(waiting, old)
+		err = w.entry.session.queues.Await(waitCtx, old)
 	}
-	if e.caller.Err() != nil {
-		return e.withdraw(ctx)
+	if w.callerCtx.Err() != nil {
+		return w.withdraw(ctx)
 	}
 	return false, err
 }
 
-// withdraw gives up, unless the round has begun with this entry.
-func (e *entrant) withdraw(ctx context.Context) (bool, error) {
-	b, id := e.barrier, e.id
+// withdraw marks the entry as withdrawn, unless a round that includes it has already started.
+func (w *barrierWaiter) withdraw(ctx context.Context) (bool, error) {
+	b, id := w.barrier, w.id
 	ctx, cancel := context.WithTimeout(ctx, b.client.opts.CloseTimeout)
 	defer cancel()
 	state, err := b.rounds.Update(ctx, func(r rounds) (rounds, error) {
 		if slices.Contains(r.Members, id) {
 			return r, errNothingToDo
 		}
-		entries, err := b.entries(ctx) // after the state: who quit and is not there now has left
+		entries, err := b.entries(ctx) // read after the state, so any withdrawn entry that is missing has left
 		if err != nil {
 			return r, err
 		}
-		r.Count, r.Quit = b.count, append(r.line(entries).quit, id)
+		r.Count, r.Quit = b.count, append(r.classify(entries).withdrawn, id)
 		return r, nil
 	})
 	switch {
 	case errors.Is(err, errNothingToDo):
-		e.members = state.Value.Members
+		w.members = state.Value.Members
 	case err != nil:
-		e.gaveUp = fmt.Errorf("%w: %w: %w", ErrUnavailable, e.caller.Err(), err)
+		w.withdrawErr = fmt.Errorf("%w: %w: %w", ErrUnavailable, w.callerCtx.Err(), err)
 	default:
-		e.gaveUp = e.caller.Err()
+		w.withdrawErr = w.callerCtx.Err()
 	}
 	return true, nil
 }
 
-// line is how the entries stand to a round, by their IDs.
-type line struct {
-	all     []string
-	waiting []string      // in order, for the next round
-	quit    []string      // gave up, and are still there
-	inside  *driver.Entry // one that is in the round, or nil
+// roundEntries groups the entry IDs of a double barrier by their relation to the latest round.
+type roundEntries struct {
+	all       []string
+	waiting   []string      // waiting for the next round, in order
+	withdrawn []string      // withdrawn, but not removed yet
+	member    *driver.Entry // any member of the round, or nil
 }
 
-func (r rounds) line(entries []driver.Entry) (l line) {
+func (r rounds) classify(entries []driver.Entry) (l roundEntries) {
 	members, quit := setOf(r.Members), setOf(r.Quit)
 	for i, e := range entries {
 		l.all = append(l.all, e.ID)
 		switch {
 		case members[e.ID]:
-			l.inside = &entries[i]
+			l.member = &entries[i]
 		case quit[e.ID]:
-			l.quit = append(l.quit, e.ID)
+			l.withdrawn = append(l.withdrawn, e.ID)
 		default:
 			l.waiting = append(l.waiting, e.ID)
 		}
@@ -313,11 +309,11 @@ func (c *Crossing) Deadline() time.Time { return c.hold.Deadline() }
 // necessary, and you can call Leave again to resume waiting. If the member's session was lost, Leave still
 // waits for the other members and then returns [ErrLost].
 func (c *Crossing) Leave(ctx context.Context) error {
-	left := c.hold.Unlock(ctx)
-	if left != nil && !errors.Is(left, ErrLost) {
-		return left
+	leaveErr := c.hold.Unlock(ctx)
+	if leaveErr != nil && !errors.Is(leaveErr, ErrLost) {
+		return leaveErr
 	}
-	if left == nil && c.awaitOthers(ctx) {
+	if leaveErr == nil && c.awaitOthers(ctx) {
 		return nil
 	}
 	b := c.barrier
@@ -325,7 +321,7 @@ func (c *Crossing) Leave(ctx context.Context) error {
 	synced := false
 	for change, err := range b.client.watchQueues(ctx, b.scope()) {
 		if err != nil {
-			return oneline.Join(left, fmt.Errorf("double barrier %q: %w", b.name, err))
+			return oneline.Join(leaveErr, fmt.Errorf("double barrier %q: %w", b.name, err))
 		}
 		switch change.Kind {
 		case ObjectChanged:
@@ -333,21 +329,21 @@ func (c *Crossing) Leave(ctx context.Context) error {
 		case WatchSynced:
 			synced = true
 		}
-		if synced && !slices.ContainsFunc(queue, func(e Entry) bool { return c.inside(e.ID) }) {
-			return left
+		if synced && !slices.ContainsFunc(queue, func(e Entry) bool { return c.inRound(e.ID) }) {
+			return leaveErr
 		}
 	}
-	return oneline.Join(left, fmt.Errorf("double barrier %q: gave up waiting for the other members to leave: %w", b.name, ctx.Err()))
+	return oneline.Join(leaveErr, fmt.Errorf("double barrier %q: gave up waiting for the other members to leave: %w", b.name, ctx.Err()))
 }
 
-// inside reports whether an entry is in the round.
-func (c *Crossing) inside(id string) bool { return slices.Contains(c.members, id) }
+// inRound reports whether the entry with the given ID is a member of the round.
+func (c *Crossing) inRound(id string) bool { return slices.Contains(c.members, id) }
 
-// awaitOthers waits for those who are inside, one after the other, by the member's
-// session. That is sooner than a watch of the queue, which etcd serves late in its first
-// tenth of a second. It reports false if it can't tell, such as without a session.
+// awaitOthers waits for each remaining member in turn, using the caller's session. This is faster than watching the
+// queue, because etcd delays the events of a new watch by up to 100 ms. It returns false if it fails, for example
+// because the session has ended.
 func (c *Crossing) awaitOthers(ctx context.Context) bool {
-	s := c.hold.place.session
+	s := c.hold.entry.session
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -356,7 +352,7 @@ func (c *Crossing) awaitOthers(ctx context.Context) bool {
 		if err != nil {
 			return false
 		}
-		i := slices.IndexFunc(entries, func(e driver.Entry) bool { return c.inside(e.ID) })
+		i := slices.IndexFunc(entries, func(e driver.Entry) bool { return c.inRound(e.ID) })
 		if i < 0 {
 			return true
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/lockctl/lockctl/internal/strictjson"
 )
 
-// marshal is json.Marshal that leaves "<", ">" and "&" as they are.
+// marshal is like json.Marshal, but does not escape "<", ">" and "&".
 func marshal(value any) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -17,12 +17,12 @@ func marshal(value any) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
 }
 
-// A verbatim value writes its JSON itself, because an encoder would shorten what is in it.
-type verbatim interface{ verbatim() json.RawMessage }
+// A rawEncoder produces its own JSON. A json.Marshaler would not do, because encoding/json compacts its output.
+type rawEncoder interface{ encodeRaw() json.RawMessage }
 
-// encodeValue is a caller's new value as it is stored, which every reader of JSON is to take.
-func encodeValue(field string, value any, most int) (json.RawMessage, error) {
-	data, err := encodeAny(field, value, most)
+// encodeValue encodes a caller's value for storage. It rejects JSON that strict parsers could not read.
+func encodeValue(field string, value any, limit int) (json.RawMessage, error) {
+	data, err := encodeLimited(field, value, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -32,31 +32,31 @@ func encodeValue(field string, value any, most int) (json.RawMessage, error) {
 	return data, nil
 }
 
-// encodeAny is a caller's value as JSON of at most so many bytes. A json.RawMessage keeps its own bytes, which
-// may have been signed, unless only its shortest form is small enough.
-func encodeAny(field string, value any, most int) (json.RawMessage, error) {
+// encodeLimited encodes a caller's value as JSON of at most limit bytes. A json.RawMessage may be signed, so its
+// exact bytes are preserved unless it fits only when compacted.
+func encodeLimited(field string, value any, limit int) (json.RawMessage, error) {
 	data, err := marshal(value)
 	switch {
 	case err != nil:
 		return nil, &InvalidError{Field: field, Problem: "cannot be encoded as JSON: " + err.Error()}
-	case len(data) > most:
-		return nil, &InvalidError{Field: field, Problem: fmt.Sprintf("is %d bytes as JSON; the maximum is %d", len(data), most)}
+	case len(data) > limit:
+		return nil, &InvalidError{Field: field, Problem: fmt.Sprintf("is %d bytes as JSON; the maximum is %d", len(data), limit)}
 	}
-	var given json.RawMessage
+	var raw json.RawMessage
 	switch v := value.(type) {
 	case json.RawMessage:
-		given = bytes.Clone(bytes.Trim(v, jsonSpace))
-	case verbatim:
-		given = v.verbatim()
+		raw = bytes.Clone(bytes.Trim(v, jsonSpace))
+	case rawEncoder:
+		raw = v.encodeRaw()
 	}
-	if given != nil && len(given) <= most {
-		return given, nil
+	if raw != nil && len(raw) <= limit {
+		return raw, nil
 	}
 	return data, nil
 }
 
-// decodeValue reads a stored value as a caller's type. Where the value is a string and the type is not, the
-// JSON in the string counts: lockctl stores 1e3 as a string, and all that must keep its bytes.
+// decodeValue decodes a stored value into a caller's type. If the value is a string and the type is not, it decodes
+// the JSON inside the string. The CLI stores values such as 1e3 as strings in order to preserve their exact bytes.
 func decodeValue(data json.RawMessage, into any) error {
 	err := json.Unmarshal(data, into)
 	text := ""
@@ -66,20 +66,20 @@ func decodeValue(data json.RawMessage, into any) error {
 	return nil
 }
 
-// jsonSpace is what JSON can have between its parts.
+// jsonSpace contains the whitespace characters of JSON.
 const jsonSpace = " \t\r\n"
 
-// withLast is an encoded object with one more field, whose value keeps its bytes.
-func withLast(object []byte, field string, value json.RawMessage) []byte {
+// appendRawField adds a field to the end of an encoded JSON object, without re-encoding the value.
+func appendRawField(object []byte, field string, value json.RawMessage) []byte {
 	if value == nil {
 		value = json.RawMessage("null")
 	}
 	return fmt.Appendf(bytes.TrimSuffix(object, []byte("}")), `,%q:%s}`, field, value)
 }
 
-// shortest is a value for those who look at it from outside: one that every reader takes, without the space
-// between its parts.
-func shortest(value json.RawMessage) json.RawMessage {
+// compactJSON prepares a stored value for display: it repairs what strict parsers would reject and removes
+// whitespace.
+func compactJSON(value json.RawMessage) json.RawMessage {
 	value = strictjson.Repair(value)
 	var b bytes.Buffer
 	if !bytes.ContainsAny(value, jsonSpace) || json.Compact(&b, value) != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestJSONKeepsItsBytes stores JSON whose signature would not fit any other form of it.
-func TestJSONKeepsItsBytes(t *testing.T) {
+// TestRawJSONKeepsExactBytes stores JSON whose signature any re-encoding would invalidate.
+func TestRawJSONKeepsExactBytes(t *testing.T) {
 	ctx := t.Context()
 	const signed = "{\n  \"to\": \"<ann@example.org>\",\t\"n\": 7401e52, \"x\": \"\\u003c\"\r\n}"
 	c := open(t, memory.NewServer(), nil)
@@ -32,7 +32,7 @@ func TestJSONKeepsItsBytes(t *testing.T) {
 	require.NoError(t, err)
 	_, err = q.Put(ctx, body, nil)
 	require.NoError(t, err)
-	for range 2 { // the worker writes the item too
+	for range 2 { // a worker's rewrite must preserve the bytes too
 		item, err := q.Take(ctx)
 		require.NoError(t, err)
 		require.Equal(t, signed, string(item.Value))
@@ -58,7 +58,7 @@ func TestJSONKeepsItsBytes(t *testing.T) {
 		require.Equal(t, signed, string(result))
 	}
 
-	// Who looks from outside sees one line.
+	// Listings show the compact form.
 	var line bytes.Buffer
 	require.NoError(t, json.Compact(&line, body))
 	objects, err := c.Objects(ctx, recipes.Filter{})
@@ -71,8 +71,7 @@ func TestJSONKeepsItsBytes(t *testing.T) {
 	require.Equal(t, line.String(), string(seen[recipes.KindGroup].Entries[0].Published))
 }
 
-// TestLargeJSON has a value whose shortest form alone is small enough.
-func TestLargeJSON(t *testing.T) {
+func TestOversizedRawJSONIsCompacted(t *testing.T) {
 	c := open(t, memory.NewServer(), nil)
 	defer c.Close()
 	r, err := recipes.NewRegister[json.RawMessage](c, "r")
@@ -86,8 +85,9 @@ func TestLargeJSON(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// TestStringForAnotherType has programs read what a command stored as a string to keep its form.
-func TestStringForAnotherType(t *testing.T) {
+// TestStringValueDecodesAsOtherType reads values that were stored as strings, as the CLI does to preserve their
+// bytes.
+func TestStringValueDecodesAsOtherType(t *testing.T) {
 	c := open(t, memory.NewServer(), nil)
 	defer c.Close()
 	stored, err := recipes.NewRegister[string](c, "r")

@@ -64,8 +64,8 @@ type HeldError struct {
 	// Err is the context's error. It is nil for TryLock.
 	Err error
 
-	foreign bool   // another program wrote the entry, and not in our form
-	what    string // what that is, where it is known
+	foreign bool   // another program wrote the entry, in an unknown format
+	detail  string // the start of a foreign entry's value, if known
 	object  string // describes the recipe if it is not a lock; see lockable.object
 }
 
@@ -87,15 +87,15 @@ func (e *HeldError) Who() string {
 	switch {
 	case e.Holder != (Owner{}):
 		return e.Holder.String()
-	case e.foreign && e.what != "":
-		return foreignOwner + ": " + e.what
+	case e.foreign && e.detail != "":
+		return foreignOwner + ": " + e.detail
 	case e.foreign:
 		return foreignOwner
 	}
 	return "another owner"
 }
 
-// foreignOwner stands for the owner of an entry that another program made.
+// foreignOwner is displayed as the owner of an entry that another program created.
 const foreignOwner = "another program"
 
 // Unwrap returns [ErrHeld] and the context's error, if any, for [errors.Is].
@@ -168,7 +168,7 @@ func (e *LostError) Error() string {
 	if e.Why != "" {
 		return fmt.Sprintf("%s lost: broken by %s: %s", what, e.By, e.Why)
 	}
-	if e.Err != nil && (e.Reason != LostUnknown || !errors.Is(e.Err, driver.ErrGone)) { // which says no more
+	if e.Err != nil && (e.Reason != LostUnknown || !errors.Is(e.Err, driver.ErrGone)) { // ErrGone adds no detail
 		return fmt.Sprintf("%s lost: %s: %v", what, e.Reason, e.Err)
 	}
 	return fmt.Sprintf("%s lost: %s", what, e.Reason)
@@ -198,15 +198,16 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("invalid input: %s %s
 // Unwrap returns [ErrInvalid], for [errors.Is].
 func (e *InvalidError) Unwrap() error { return ErrInvalid }
 
-// fault turns an error of a driver into one of this package's. Errors of
-// contexts pass through.
-func fault(err error) error {
+// mapError converts a driver error to one of this package's errors. The result wraps err, so errors.Is still finds
+// a context error.
+func mapError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrInvalid), errors.Is(err, ErrConflict): // such as a path that the engine refuses
+	case errors.Is(err, ErrInvalid), errors.Is(err, ErrConflict): // for example, the driver rejected a path
 		return err
-	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed), errors.Is(err, ErrSessionFull): // it is one already
+	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed),
+		errors.Is(err, ErrSessionFull): // already mapped
 		return err
 	case errors.Is(err, driver.ErrClosed):
 		return fmt.Errorf("%w: %w", ErrClosed, err)
@@ -221,8 +222,8 @@ func fault(err error) error {
 	}
 }
 
-// permanent reports whether trying again cannot help.
-func permanent(err error) bool {
+// isPermanent reports whether retrying after err cannot help.
+func isPermanent(err error) bool {
 	return errors.Is(err, driver.ErrClosed) || errors.Is(err, driver.ErrDenied) ||
 		errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrGone) ||
 		errors.Is(err, driver.ErrRefused) || errors.Is(err, ErrSessionFull) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrConflict)

@@ -33,8 +33,8 @@ func (l *lockable) object() string {
 	return ""
 }
 
-// what describes l for an error message.
-func (l *lockable) what() string { return objectOrLock(l.object(), l.name) }
+// describe returns a description of l for error messages.
+func (l *lockable) describe() string { return objectOrLock(l.object(), l.name) }
 
 func objectOrLock(object, name string) string {
 	if object != "" {
@@ -48,9 +48,9 @@ func (l *lockable) lostError(reason Reason, cause error) *LostError {
 	return &LostError{Name: l.name, Reason: reason, Err: cause, object: l.object()}
 }
 
-// named makes a LostError or HeldError name l's object, and returns it. The error must not be shared yet. Other
+// annotate makes a LostError or HeldError name l's object, and returns it. The error must not be shared yet. Other
 // errors, including nil, are returned unchanged.
-func (l *lockable) named(err error) error {
+func (l *lockable) annotate(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -62,8 +62,8 @@ func (l *lockable) named(err error) error {
 	return err
 }
 
-// what describes r for an error message.
-func (r *Register[T]) what() string {
+// describe returns a description of r for error messages.
+func (r *Register[T]) describe() string {
 	kind := "register"
 	switch r.queue.Space {
 	case driver.SpaceCounter:
@@ -80,10 +80,10 @@ func (r *Register[T]) what() string {
 	return fmt.Sprintf("%s %q", kind, r.name)
 }
 
-// withPrefix wraps err in a message that starts with what, unless err's own message already does.
-func withPrefix(what string, err error) error {
-	if strings.HasPrefix(err.Error(), what) {
+// withPrefix adds prefix to err's message, unless the message already starts with it.
+func withPrefix(prefix string, err error) error {
+	if strings.HasPrefix(err.Error(), prefix) {
 		return err
 	}
-	return fmt.Errorf("%s: %w", what, err)
+	return fmt.Errorf("%s: %w", prefix, err)
 }

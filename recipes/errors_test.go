@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-func TestErrors(t *testing.T) {
+func TestErrorMessagesAndSentinels(t *testing.T) {
 	owner := recipes.Owner{Program: "backup", Host: "web-1", PID: 7, Label: "nightly"}
 	for _, tc := range []struct {
 		err     error
@@ -46,7 +46,7 @@ func TestErrors(t *testing.T) {
 	require.NotErrorIs(t, &recipes.LostError{Reason: recipes.LostSession}, recipes.ErrClosed)
 }
 
-func TestOwner(t *testing.T) {
+func TestOwnerDefaultsToSelf(t *testing.T) {
 	require.Equal(t, "unknown", recipes.Owner{}.String())
 	require.Equal(t, "cron", recipes.Owner{Program: "cron"}.String())
 	self := recipes.Self()
@@ -59,8 +59,9 @@ func TestOwner(t *testing.T) {
 	require.Equal(t, self, c.Owner())
 }
 
-// TestTextsForPeople has a label, a host, a reason and so on of any text: nobody's work fails for it.
-func TestTextsForPeople(t *testing.T) {
+// TestDisplayTextIsSanitized checks that arbitrary text in an owner or a reason is escaped and truncated, not
+// rejected.
+func TestDisplayTextIsSanitized(t *testing.T) {
 	server := memory.NewServer()
 	client := func(owner recipes.Owner) *recipes.Client {
 		c := open(t, server, &memory.Options{Client: recipes.ClientOptions{Owner: owner}})
@@ -69,11 +70,11 @@ func TestTextsForPeople(t *testing.T) {
 	}
 	operator := client(recipes.Owner{Label: "operator"})
 	for text, want := range map[string]string{
-		"Größe\\n":                            "Größe\\n", // as it is
+		"Größe\\n":                            "Größe\\n", // unchanged
 		strings.Repeat("h", 256):              strings.Repeat("h", 256),
 		strings.Repeat("h", 257):              strings.Repeat("h", 253) + "…",
 		strings.Repeat("修", 90):               strings.Repeat("修", 84) + "…",
-		strings.Repeat("h", 251) + "\x00\x00": strings.Repeat("h", 251) + "…", // no half of an escape
+		strings.Repeat("h", 251) + "\x00\x00": strings.Repeat("h", 251) + "…", // an escape sequence is never split
 		"fix:\ttab\r\nand \x1b[1m\u0085":      `fix:\ttab\r\nand \x1b[1m\u0085`,
 		"Gr\xf6\xdfe":                         `Gr\xf6\xdfe`,
 	} {
@@ -112,14 +113,14 @@ func TestInvalidClientOptions(t *testing.T) {
 	}
 }
 
-func TestConnect(t *testing.T) {
+func TestConnectOpensOneSession(t *testing.T) {
 	c := open(t, memory.NewServer(), nil)
 	require.Empty(t, c.SessionID())
 	require.NoError(t, c.Connect(t.Context()))
 	id := c.SessionID()
 	require.NotEmpty(t, id)
 	require.NoError(t, c.Connect(t.Context()))
-	require.Equal(t, id, c.SessionID(), "there is one already")
+	require.Equal(t, id, c.SessionID(), "a second Connect should reuse the session")
 	require.NoError(t, c.Close())
 	require.ErrorIs(t, c.Connect(t.Context()), recipes.ErrClosed)
 }

@@ -24,7 +24,7 @@ type Group struct {
 // Group returns the group with the given name, without contacting the backend. Names follow the rules of
 // [Client.Mutex], but groups have their own namespace. It returns [ErrInvalid] for an invalid name.
 func (c *Client) Group(name string) (*Group, error) {
-	l, err := c.lockable(name, nil)
+	l, err := c.newLockable(name, nil)
 	l.queue.Space = driver.SpaceGroup
 	return &Group{l}, err
 }
@@ -53,16 +53,16 @@ type Member struct {
 //   - [ErrLost] if the session ends
 //   - [ErrDenied] or [ErrClosed]
 func (g *Group) Join(ctx context.Context, meta any) (*Membership, error) {
-	shows, err := publication("meta", meta)
+	published, err := encodePublished("meta", meta)
 	if err != nil {
 		return nil, err
 	}
-	note := newTemplate(KindGroup, "", g.owner).publishing(shows)
-	p, err := g.enter(ctx, note.at(time.Now()))
+	tmpl := newTemplate(KindGroup, "", g.owner).withPublished(published)
+	qe, err := g.enter(ctx, tmpl.encode(time.Now()))
 	if err != nil {
 		return nil, err
 	}
-	hold, err := p.grant(ctx)
+	hold, err := qe.grant(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -85,13 +85,16 @@ func (g *Group) Members(ctx context.Context) ([]Member, error) {
 	return members, nil
 }
 
-// readMember reads a member's entry. Those of other programs give ok == false.
+// readMember decodes a member's entry. ok is false if another program wrote the entry.
 func readMember(e driver.Entry) (m Member, ok bool) {
-	n, ok := readNote(e.Value)
-	if !ok || n.Kind != KindGroup {
+	meta, ok := decodeMeta(e.Value)
+	if !ok || meta.Kind != KindGroup {
 		return m, false
 	}
-	return Member{ID: e.ID, Session: e.Session, Owner: n.Owner, Since: strictjson.Time(n.Since), Meta: strictjson.Repair(n.Published)}, true
+	return Member{
+		ID: e.ID, Session: e.Session, Owner: meta.Owner,
+		Since: strictjson.Time(meta.Since), Meta: strictjson.Repair(meta.Published),
+	}, true
 }
 
 // Watch yields the current members, and yields them again whenever a member joins, leaves, crashes or updates
@@ -147,7 +150,7 @@ type Membership struct {
 }
 
 // ID returns the membership's ID, which other processes see as Member.ID.
-func (m *Membership) ID() string { return m.hold.place.own().ID }
+func (m *Membership) ID() string { return m.hold.entry.snapshot().ID }
 
 // Context returns a context that is canceled when Leave is called or the session is lost. On a loss, it is
 // canceled before other processes see the member disappear. A lost membership is not restored automatically;
@@ -164,11 +167,11 @@ func (m *Membership) Deadline() time.Time { return m.hold.Deadline() }
 // ctx is done first, the error matches both [ErrUnavailable] and the context's error, and the update may or
 // may not have been applied.
 func (m *Membership) Update(ctx context.Context, meta any) error {
-	shows, err := publication("meta", meta)
+	published, err := encodePublished("meta", meta)
 	if err != nil {
 		return err
 	}
-	return m.hold.rewrite(ctx, "update membership in group", func(n *note) { n.Published = shows })
+	return m.hold.updateMeta(ctx, "update membership in group", func(meta *entryMeta) { meta.Published = published })
 }
 
 // Leave ends the membership. It behaves like [Hold.Unlock].

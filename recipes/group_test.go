@@ -14,26 +14,26 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// tellingStore is a store that hands out where the watch of groups tells.
-type tellingStore struct {
+// sinkCapturingStore exposes the sink of the group watch, so that a test can inject events.
+type sinkCapturingStore struct {
 	driver.Store
 	sink func(driver.Event)
 }
 
-func (s *tellingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	if scope.Space == driver.SpaceGroup { // and not an inbox
+func (s *sinkCapturingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	if scope.Space == driver.SpaceGroup { // ignore the inbox watch
 		s.sink = sink
 	}
 	return s.Store.Watch(ctx, scope, sink)
 }
 
-// TestGroupWatchLends has a consumer change the slices that it gets, which are its own.
-func TestGroupWatchLends(t *testing.T) {
+// TestGroupWatchYieldsCopies checks that a consumer can modify the slices that it receives.
+func TestGroupWatchYieldsCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := memory.NewStore(memory.NewServer(), nil)
 		require.NoError(t, err)
-		telling := &tellingStore{Store: store}
-		c, err := recipes.NewClient(telling, nil)
+		capturing := &sinkCapturingStore{Store: store}
+		c, err := recipes.NewClient(capturing, nil)
 		require.NoError(t, err)
 		defer c.Close()
 		members, err := c.Group("web")
@@ -65,7 +65,7 @@ func TestGroupWatchLends(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		telling.sink(driver.Event{Type: driver.Lost, Err: errors.New("connection reset")})
+		capturing.sink(driver.Event{Type: driver.Lost, Err: errors.New("connection reset")})
 		synctest.Wait()
 		join("3")
 		synctest.Wait()

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	followAhead = 1024        // how many events may wait for their consumer
-	slowAfter   = time.Second // for how long the service's watch may then wait too
-	// signInterval is how often Follow says that the service is there, where nothing else tells; noticedWithin is
-	// after what time it would know if that was not so.
-	signInterval  = 5 * time.Second
-	noticedWithin = 10 * time.Second
+	followBuffer        = 1024        // the number of events buffered for the consumer
+	slowConsumerTimeout = time.Second // how long a full buffer may block the store's watch
+	// heartbeatInterval is how often Follow reports EventReached for a store that has no positions.
+	heartbeatInterval = 5 * time.Second
+	// outageDetectionTime is how long a watch may take to notice that the backend is unreachable.
+	outageDetectionTime = 10 * time.Second
 )
 
 // Follow streams the history of all holds and operator actions, in order. It covers locks, elections, jobs,
@@ -44,25 +44,26 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 		defer cancel()
 		defer context.AfterFunc(c.ctx, cancel)()
 
-		_, positions := c.view.(driver.Journal)
-		h := newHistory(from)
-		h.certain, h.silent = positions && c.store != nil, !positions // a store of leases only says when it has looked
+		_, isJournal := c.reader.(driver.Journal)
+		h := newHistoryBuilder(from)
+		// A leaseStore implements driver.Journal only to report its polls, and can miss changes.
+		h.complete, h.watchOnly = isJournal && c.store != nil, !isJournal
 		ended := make(chan error, 1)
-		if !c.start(func() { ended <- c.follow(ctx, h) }) {
+		if !c.spawn(func() { ended <- c.follow(ctx, h) }) {
 			yield(Event{}, ErrClosed)
 			return
 		}
-		signs := newSigns(h.silent)
-		defer signs.Stop()
+		beat := newHeartbeat(h.watchOnly)
+		defer beat.Stop()
 		for {
 			select {
 			case ev := <-h.events:
-				signs.hear(ev.Type)
+				beat.observe(ev.Type)
 				if !yield(ev, nil) {
 					return
 				}
-			case now := <-signs.C:
-				if signs.live && !yield(Event{Type: EventReached, Position: Position{At: now.Add(-noticedWithin)}}, nil) {
+			case now := <-beat.C:
+				if beat.live && !yield(Event{Type: EventReached, Position: Position{At: now.Add(-outageDetectionTime)}}, nil) {
 					return
 				}
 			case err := <-ended:
@@ -70,7 +71,7 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 				case c.ctx.Err() != nil:
 					yield(Event{}, ErrClosed)
 				case ctx.Err() == nil || errors.Is(err, driver.ErrDenied):
-					yield(Event{}, fmt.Errorf("follow history: %w", fault(err)))
+					yield(Event{}, fmt.Errorf("follow history: %w", mapError(err)))
 				}
 				return
 			}
@@ -78,18 +79,18 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 	}
 }
 
-// follow has the service tell the history of everything, anew if the consumer was too slow. It returns when nothing
-// more will be told.
-func (c *Client) follow(ctx context.Context, h *history) error {
+// follow feeds all of the store's events to h, and restarts the stream whenever the consumer is too slow. It
+// returns when the stream ends for any other reason.
+func (c *Client) follow(ctx context.Context, h *historyBuilder) error {
 	everything := driver.Scope{Prefix: true}
 	for {
 		attempt, stop := context.WithCancel(ctx)
-		h.ctx, h.telling, h.stop = ctx, attempt, stop
+		h.ctx, h.streamCtx, h.restart = ctx, attempt, stop
 		var err error
-		if journal, ok := c.view.(driver.Journal); ok {
-			err = journal.Follow(attempt, everything, h.at.Position, h.take)
+		if journal, ok := c.reader.(driver.Journal); ok {
+			err = journal.Follow(attempt, everything, h.position.Position, h.handleEvent)
 		} else {
-			err = c.view.Watch(attempt, everything, h.take)
+			err = c.reader.Watch(attempt, everything, h.handleEvent)
 		}
 		slow := attempt.Err() != nil && ctx.Err() == nil
 		stop()
@@ -99,240 +100,241 @@ func (c *Client) follow(ctx context.Context, h *history) error {
 	}
 }
 
-// tell hands an event to the consumer. If it does not take that for a while, the service has to begin anew afterwards: what
-// else it tells meanwhile would seem to have happened only then.
-func (h *history) tell(ev Event) {
+// emit sends an event to the consumer. If that blocks for too long, it makes the stream restart, because the
+// store's pending events would otherwise get timestamps that are too late.
+func (h *historyBuilder) emit(ev Event) {
 	select {
 	case h.events <- ev:
 		return
 	default:
 	}
-	defer time.AfterFunc(slowAfter, h.stop).Stop()
+	defer time.AfterFunc(slowConsumerTimeout, h.restart).Stop()
 	select {
 	case h.events <- ev:
 	case <-h.ctx.Done():
 	}
 }
 
-// signs say when to tell that a service is there that tells of no positions.
-type signs struct {
+// A heartbeat schedules EventReached events for a store that has no positions.
+type heartbeat struct {
 	*time.Ticker
-	live bool
+	live bool // the stream is synced and the backend is reachable
 }
 
-func newSigns(wanted bool) *signs {
-	s := &signs{Ticker: time.NewTicker(signInterval)}
-	if !wanted {
-		s.Stop()
+func newHeartbeat(enabled bool) *heartbeat {
+	h := &heartbeat{Ticker: time.NewTicker(heartbeatInterval)}
+	if !enabled {
+		h.Stop()
 	}
-	return s
+	return h
 }
 
-func (s *signs) hear(what EventType) {
-	switch what {
+func (h *heartbeat) observe(typ EventType) {
+	switch typ {
 	case EventSynced:
-		s.live = true
+		h.live = true
 	case EventBegun, EventLost:
-		s.live = false
+		h.live = false
 	}
 }
 
-// A history makes holds of the entries that a service tells of. It is used by one goroutine.
-type history struct {
-	certain bool     // the service leaves nothing out
-	silent  bool     // it does not say that it is there
-	at      Position // up to where all was told; its At is up to when nothing was missed
+// A historyBuilder derives hold records from the store's entry events. It is not safe for concurrent use.
+type historyBuilder struct {
+	complete  bool     // the store reports every change
+	watchOnly bool     // the store reports no positions, so a heartbeat is needed
+	position  Position // all events up to here were emitted, and none before its At were missed
 
-	events  chan Event
-	ctx     context.Context    // ends with the consumer
-	telling context.Context    // ends when the service is to begin anew, too
-	stop    context.CancelFunc // ends that
+	events    chan Event
+	ctx       context.Context    // canceled when the consumer stops
+	streamCtx context.Context    // also canceled when the stream must restart
+	restart   context.CancelFunc // cancels streamCtx
 
-	queues map[driver.Queue]*pastQueue
-	before map[driver.Queue]*pastQueue // until everything was told again
-	acts   uint64                      // so many were told
-	few    []Entry                     // see holding
+	queues      map[driver.Queue]*trackedQueue
+	previous    map[driver.Queue]*trackedQueue // the queues from before the last Reset, until Synced
+	actsEmitted uint64                         // actLog.Total as of the last emitted audit entry
+	scratch     []Entry                        // reused by countHolders
 
-	catching bool      // what is told may not be the present yet
-	late     bool      // what is told now happened before the service was watched
-	away     bool      // the service can't be reached
-	listed   time.Time // as of when everything is told now; zero if that was done
+	catchingUp  bool // the stream may not have reached the present yet
+	replaying   bool // the current event happened before the watch started
+	unreachable bool
+	snapshotAt  time.Time // the time of the snapshot being received; zero outside a snapshot
 }
 
-func newHistory(from Position) *history {
-	return &history{events: make(chan Event, followAhead), at: from, queues: map[driver.Queue]*pastQueue{}}
+func newHistoryBuilder(from Position) *historyBuilder {
+	return &historyBuilder{events: make(chan Event, followBuffer), position: from, queues: map[driver.Queue]*trackedQueue{}}
 }
 
-func (h *history) take(ev driver.Event) {
-	if h.telling.Err() != nil {
-		return // it will be told again
+func (h *historyBuilder) handleEvent(ev driver.Event) {
+	if h.streamCtx.Err() != nil {
+		return // the restarted stream repeats the event
 	}
 	switch ev.Type {
 	case driver.Reset:
-		h.before, h.queues, h.acts = h.queues, map[driver.Queue]*pastQueue{}, 0
-		h.listed = time.Now()
-		if h.certain && ev.Position.Revision == h.at.Revision && !h.at.At.IsZero() {
-			h.listed = h.at.At
+		h.previous, h.queues, h.actsEmitted = h.queues, map[driver.Queue]*trackedQueue{}, 0
+		h.snapshotAt = time.Now()
+		if h.complete && ev.Position.Revision == h.position.Revision && !h.position.At.IsZero() {
+			h.snapshotAt = h.position.At
 		}
-		h.tell(Event{Type: EventBegun, Position: Position{ev.Position, h.listed}})
+		h.emit(Event{Type: EventBegun, Position: Position{ev.Position, h.snapshotAt}})
 	case driver.Synced:
-		h.listedAll()
+		h.finishSnapshot()
 	case driver.Put, driver.Delete:
-		h.late = ev.Late
-		h.change(ev)
+		h.replaying = ev.Late
+		h.applyChange(ev)
 	case driver.Reached:
-		h.late = ev.Late
-		h.reached(ev)
+		h.replaying = ev.Late
+		h.advance(ev)
 	case driver.Lost:
-		if h.silent && !h.away && h.listed.IsZero() {
-			h.at.At = laterOf(h.at.At, time.Now().Add(-noticedWithin))
+		if h.watchOnly && !h.unreachable && h.snapshotAt.IsZero() {
+			h.position.At = laterOf(h.position.At, time.Now().Add(-outageDetectionTime))
 		}
-		h.away = true
-		h.tell(Event{Type: EventLost, Err: fault(ev.Err)})
+		h.unreachable = true
+		h.emit(Event{Type: EventLost, Err: mapError(ev.Err)})
 	}
 }
 
-// listedAll tells of all holds that there are, or were at an earlier position.
-func (h *history) listedAll() {
-	for at, q := range h.queues {
-		h.grant(at, q, "")
+// finishSnapshot emits all holds in the snapshot, which describes the present or an earlier position.
+func (h *historyBuilder) finishSnapshot() {
+	for key, q := range h.queues {
+		h.markGranted(key, q, "")
 		for i := range q.entries {
-			h.tellHold(at, &q.entries[i])
+			h.emitHold(key, &q.entries[i])
 		}
 	}
-	h.before, h.away, h.catching = nil, false, true
-	if h.silent {
-		h.reached(driver.Event{})
+	h.previous, h.unreachable, h.catchingUp = nil, false, true
+	if h.watchOnly {
+		h.advance(driver.Event{})
 	}
-	h.listed = time.Time{}
+	h.snapshotAt = time.Time{}
 }
 
-// reached tells up to where everything was told.
-func (h *history) reached(ev driver.Event) {
-	h.at.Position = ev.Position
-	if !h.late {
-		h.at.At = time.Now()
-		if h.catching {
-			h.catching = false
-			h.tell(Event{Type: EventSynced})
+// advance records a new position and emits EventReached.
+func (h *historyBuilder) advance(ev driver.Event) {
+	h.position.Position = ev.Position
+	if !h.replaying {
+		h.position.At = time.Now()
+		if h.catchingUp {
+			h.catchingUp = false
+			h.emit(Event{Type: EventSynced})
 		}
 	}
-	h.tell(Event{Type: EventReached, Position: h.at})
+	h.emit(Event{Type: EventReached, Position: h.position})
 }
 
-// now is when something has happened that is told just now, and surely after earliest.
-func (h *history) now(earliest time.Time) Moment {
-	listing := !h.listed.IsZero()
-	if !listing && !h.late {
+// moment returns the time of the current event, which is known to have happened after earliest.
+func (h *historyBuilder) moment(earliest time.Time) Moment {
+	listing := !h.snapshotAt.IsZero()
+	if !listing && !h.replaying {
 		return Moment{At: time.Now()}
 	}
 	m := Moment{At: time.Now(), After: time.Unix(0, 0)}
 	if listing {
-		m.At = h.listed
+		m.At = h.snapshotAt
 	}
-	if h.at.At.Before(m.At) {
-		m.After = laterOf(m.After, h.at.At)
+	if h.position.At.Before(m.At) {
+		m.After = laterOf(m.After, h.position.At)
 	}
-	if !earliest.Before(m.At) { // its owner's clock is ahead
+	if !earliest.Before(m.At) { // the owner's clock is ahead
 		earliest = m.At.Add(-time.Microsecond)
 	}
 	m.After = laterOf(m.After, earliest)
 	return m
 }
 
-// change takes in an entry, or its end.
-func (h *history) change(ev driver.Event) {
-	at := ev.Entry.Queue
+// applyChange handles a Put or Delete event.
+func (h *historyBuilder) applyChange(ev driver.Event) {
+	key := ev.Entry.Queue
 	switch {
-	case at.Space == driver.SpaceInbox && ev.Type == driver.Put:
-		h.notice(ev.Entry)
-	case at.Space == driver.SpaceAct && ev.Type == driver.Put:
-		h.acted(ev.Entry)
-	case at.Space == driver.SpaceJob && ev.Type == driver.Put:
-		h.tell(Event{Type: EventJob, Job: Object{Kind: KindJob, Name: at.Name, State: readJobState(ev.Entry)}})
-	case at.Space == driver.SpaceItem && h.listed.IsZero():
-		h.settle(ev)
-	case isPause(at):
-	case at.Space == driver.SpaceLock, at.Space == driver.SpaceClaim, at.Space == driver.SpaceShard, at.Space == driver.SpaceOnce:
+	case key.Space == driver.SpaceInbox && ev.Type == driver.Put:
+		h.applyNotice(ev.Entry)
+	case key.Space == driver.SpaceAct && ev.Type == driver.Put:
+		h.applyAuditLog(ev.Entry)
+	case key.Space == driver.SpaceJob && ev.Type == driver.Put:
+		h.emit(Event{Type: EventJob, Job: Object{Kind: KindJob, Name: key.Name, State: readJobState(ev.Entry)}})
+	case key.Space == driver.SpaceItem && h.snapshotAt.IsZero():
+		h.applyItemWrite(ev)
+	case isPause(key):
+	case key.Space == driver.SpaceLock, key.Space == driver.SpaceClaim, key.Space == driver.SpaceShard, key.Space == driver.SpaceOnce:
 		if ev.Type == driver.Put {
 			h.put(ev.Entry)
 		} else {
-			h.end(ev)
+			h.remove(ev)
 		}
 	}
 }
 
-func (h *history) put(e driver.Entry) {
-	if _, _, ok := partOf(e.Queue); !ok {
+func (h *historyBuilder) put(e driver.Entry) {
+	if _, _, ok := locateObject(e.Queue); !ok {
 		return
 	}
 	q := h.queues[e.Queue]
 	if q == nil {
-		q = &pastQueue{}
+		q = &trackedQueue{}
 		h.queues[e.Queue] = q
 	}
-	hold := newPastHold(e)
+	hold := newTrackedHold(e)
 	if known := q.hold(e.ID); known != nil {
-		hold.granted, hold.fate = known.granted, known.fate
-	} else if known := h.before[e.Queue].hold(e.ID); known != nil && known.token == hold.token {
-		hold.granted, hold.fate = known.granted, known.fate
+		hold.granted, hold.outcome = known.granted, known.outcome
+	} else if known := h.previous[e.Queue].hold(e.ID); known != nil && known.token == hold.token {
+		hold.granted, hold.outcome = known.granted, known.outcome
 	}
 	q.put(hold)
-	if h.listed.IsZero() {
-		h.grant(e.Queue, q, e.ID)
-		h.tellHold(e.Queue, q.hold(e.ID))
+	if h.snapshotAt.IsZero() {
+		h.markGranted(e.Queue, q, e.ID)
+		h.emitHold(e.Queue, q.hold(e.ID))
 	}
 }
 
-func (h *history) tellHold(at driver.Queue, hold *pastHold) {
-	h.tell(Event{Type: EventHold, Hold: hold.record(at)})
+func (h *historyBuilder) emitHold(key driver.Queue, hold *trackedHold) {
+	h.emit(Event{Type: EventHold, Hold: hold.record(key)})
 }
 
-// grant notes who holds now, and tells of those who did not before, but for the one that is told in any case.
-func (h *history) grant(at driver.Queue, q *pastQueue, but string) {
-	for i := range h.holding(q) {
+// markGranted sets the grant time of each new holder in q and emits its record. It does not emit the entry with the
+// ID except, because the caller does.
+func (h *historyBuilder) markGranted(key driver.Queue, q *trackedQueue, except string) {
+	for i := range h.countHolders(q) {
 		hold := &q.entries[i]
 		if !hold.granted.IsZero() {
 			continue
 		}
-		hold.granted = h.now(hold.since)
-		if h.listed.IsZero() && hold.id != but {
-			h.tellHold(at, hold)
+		hold.granted = h.moment(hold.since)
+		if h.snapshotAt.IsZero() && hold.id != except {
+			h.emitHold(key, hold)
 		}
 	}
 }
 
-// end takes in that an entry is gone.
-func (h *history) end(ev driver.Event) {
-	at := ev.Entry.Queue
-	q := h.queues[at]
+// remove ends the hold whose entry was deleted.
+func (h *historyBuilder) remove(ev driver.Event) {
+	key := ev.Entry.Queue
+	q := h.queues[key]
 	known := q.hold(ev.Entry.ID)
 	if known == nil {
 		return
 	}
-	hold := *known // removing it moves others there
+	hold := *known // copy it, because q.remove shifts the entries
 	q.remove(hold.id)
 	earliest := hold.granted.After
 	if hold.granted.Exact() {
 		earliest = hold.granted.At
 	}
-	over := hold.record(at)
-	over.Ended = h.now(laterOf(earliest, hold.since))
+	record := hold.record(key)
+	record.Ended = h.moment(laterOf(earliest, hold.since))
 	switch {
-	case over.End == EndBroken:
+	case record.End == EndBroken:
 	case ev.SessionOver:
-		over.End = EndSession
-	case h.certain:
-		over.End = cmp.Or(over.End, EndReleased)
+		record.End = EndSession
+	case h.complete:
+		record.End = cmp.Or(record.End, EndReleased)
 	default:
-		over.End = cmp.Or(over.End, EndUnknown)
+		record.End = cmp.Or(record.End, EndUnknown)
 	}
-	h.tell(Event{Type: EventHold, Hold: over})
+	h.emit(Event{Type: EventHold, Hold: record})
 	if len(q.entries) == 0 {
-		delete(h.queues, at)
+		delete(h.queues, key)
 		return
 	}
-	h.grant(at, q, "")
+	h.markGranted(key, q, "")
 }
 
 func laterOf(a, b time.Time) time.Time {
@@ -342,58 +344,59 @@ func laterOf(a, b time.Time) time.Time {
 	return b
 }
 
-// settle takes in what became of an item. The first write after a claim hands it out, the next is what its worker says.
-// A watch can leave out writes, and tell of them later than of the claim.
-func (h *history) settle(ev driver.Event) {
+// applyItemWrite infers how a claim will end from a write to its item. The first write after the claim delivers the
+// item, and the second is the worker's result. A plain watch can skip writes or report them after the claim has
+// ended, so only a complete stream supports that inference.
+func (h *historyBuilder) applyItemWrite(ev driver.Event) {
 	q := h.queues[driver.Queue{Space: driver.SpaceClaim, Name: ev.Entry.Queue.Name}]
 	if q == nil || len(q.entries) == 0 {
 		return
 	}
-	is := q.entries[0].known()
+	outcome := q.entries[0].ensureOutcome()
 	if ev.Type == driver.Put {
-		is.writes++
+		outcome.writes++
 	}
 	switch {
 	case ev.Type == driver.Put && readRecord(ev.Entry).Dead != "":
-		is.end = EndDead
-	case !h.certain:
+		outcome.end = EndDead
+	case !h.complete:
 	case ev.Type == driver.Delete:
-		is.end = EndDone
-	case is.writes > 1:
-		is.end = EndReturned
+		outcome.end = EndDone
+	case outcome.writes > 1:
+		outcome.end = EndReturned
 	}
 }
 
-// notice takes in what is told to the owner of an entry.
-func (h *history) notice(e driver.Entry) {
+// applyNotice emits the audit entry for a notice, and records a break as the outcome of the targeted hold.
+func (h *historyBuilder) applyNotice(e driver.Entry) {
 	var n notice
 	if json.Unmarshal(e.Value, &n) != nil || n.Entry == "" {
 		return
 	}
 	if hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}].hold(n.Entry); hold != nil && n.Kind == noticeBreak {
-		is := hold.known()
-		is.end, is.by, is.reason = EndBroken, n.Owner, n.Why
+		outcome := hold.ensureOutcome()
+		outcome.end, outcome.by, outcome.reason = EndBroken, n.Owner, n.Why
 	}
-	h.tell(Event{Type: EventAct, Act: n.act()})
+	h.emit(Event{Type: EventAct, Act: n.act()})
 }
 
-// act is the notice as that what a person has done.
+// act returns the audit entry for n.
 func (n notice) act() Act {
 	return Act{Do: Action(n.Kind), Kind: KindLock, Name: n.Lock, Part: n.Entry, Reason: n.Why, By: n.Owner, At: n.At}
 }
 
-// acted takes in what the service has of acts, and tells of those that are new.
-func (h *history) acted(e driver.Entry) {
+// applyAuditLog emits the entries of the audit log that have not been emitted yet.
+func (h *historyBuilder) applyAuditLog(e driver.Entry) {
 	log, _, err := readStored[actLog](e)
 	if err != nil {
 		return
 	}
 	fresh := len(log.Acts)
-	if h.acts > 0 && log.Total >= h.acts {
-		fresh = int(min(log.Total-h.acts, uint64(fresh)))
+	if h.actsEmitted > 0 && log.Total >= h.actsEmitted {
+		fresh = int(min(log.Total-h.actsEmitted, uint64(fresh)))
 	}
-	h.acts = log.Total
+	h.actsEmitted = log.Total
 	for _, act := range log.Acts[len(log.Acts)-fresh:] {
-		h.tell(Event{Type: EventAct, Act: act})
+		h.emit(Event{Type: EventAct, Act: act})
 	}
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A pastQueue is a queue of which the holds are told. There can be very many, most of them with one entry.
-type pastQueue struct{ sorted[pastHold] }
+// A trackedQueue holds the entries of one queue for a historyBuilder. There can be very many of them, and most have
+// a single entry.
+type trackedQueue struct{ sortedList[trackedHold] }
 
-// hold is what is known of the entry with that ID, or nil. It is good until the next change.
-func (q *pastQueue) hold(id string) *pastHold {
+// hold returns the entry with the given ID, or nil. The pointer is valid until q changes.
+func (q *trackedQueue) hold(id string) *trackedHold {
 	if q == nil {
 		return nil
 	}
@@ -22,80 +23,81 @@ func (q *pastQueue) hold(id string) *pastHold {
 	return nil
 }
 
-// A pastHold is what is known of an entry, from which a HoldRecord is made when it is told.
-type pastHold struct {
+// A trackedHold is the compact form of a HoldRecord.
+type trackedHold struct {
 	id      string
 	token   uint64
-	claim   unique.Handle[claim]
+	attrs   unique.Handle[holdAttrs]
 	since   time.Time
 	granted Moment
-	fate    *fate // nil if nothing is known of it
+	outcome *holdOutcome // nil if unknown
 }
 
-// A claim is what an entry says but for its time, which is the same for most that a process makes.
-type claim struct {
-	party
-	terms
+// holdAttrs is an entry's metadata without its timestamp. It is interned, because most entries of a process have
+// the same attributes.
+type holdAttrs struct {
+	identity
+	admission
 	permits int
 	shared  bool
 }
 
-// A fate is how a hold will have ended.
-type fate struct {
+// A holdOutcome is what is known in advance about how a hold will end.
+type holdOutcome struct {
 	end    Ending
 	by     Owner
 	reason string
-	writes int // of the item that it has claimed
+	writes int // the number of writes to the claimed item
 }
 
-func newPastHold(e driver.Entry) pastHold {
+func newTrackedHold(e driver.Entry) trackedHold {
 	entry := readEntry(e)
-	return pastHold{
+	return trackedHold{
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
-		claim: unique.Make(claim{party{entry.Kind, entry.Session, entry.Owner}, entry.quota, entry.Permits, entry.Shared}),
+		attrs: unique.Make(holdAttrs{identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared}),
 	}
 }
 
-func (p pastHold) place() (id string, order uint64) { return p.id, p.token }
+func (p trackedHold) sortKey() (id string, order uint64) { return p.id, p.token }
 
-func (p pastHold) shares() bool { return p.claim.Value().shared }
+func (p trackedHold) isShared() bool { return p.attrs.Value().shared }
 
-// known is what is known of its end, to be added to.
-func (p *pastHold) known() *fate {
-	if p.fate == nil {
-		p.fate = &fate{}
+// ensureOutcome returns p.outcome, allocating it if necessary.
+func (p *trackedHold) ensureOutcome() *holdOutcome {
+	if p.outcome == nil {
+		p.outcome = &holdOutcome{}
 	}
-	return p.fate
+	return p.outcome
 }
 
-// record is all that is known of an entry of the queue.
-func (p *pastHold) record(at driver.Queue) HoldRecord {
-	object, part, _ := partOf(at)
-	c := p.claim.Value()
+// record returns the HoldRecord for p, which is an entry of the given queue.
+func (p *trackedHold) record(key driver.Queue) HoldRecord {
+	object, part, _ := locateObject(key)
+	c := p.attrs.Value()
 	r := HoldRecord{
 		Kind: object.family.kind, Name: object.name, Part: part, ID: p.id, Session: c.Session, Owner: c.Owner,
 		Token: p.token, Shared: c.shared, Permits: c.permits, Since: p.since, Granted: p.granted,
 	}
-	if r.Kind == KindLock && c.Kind.plain() && c.Kind.Family() == KindLock {
+	if r.Kind == KindLock && c.Kind.valid() && c.Kind.Family() == KindLock {
 		r.Kind = c.Kind
 	}
-	if p.fate != nil {
-		r.End, r.By, r.Reason = p.fate.end, p.fate.by, p.fate.reason
+	if p.outcome != nil {
+		r.End, r.By, r.Reason = p.outcome.end, p.outcome.by, p.outcome.reason
 	}
 	return r
 }
 
-// holding is how many of the queue's entries hold what it is for. They are the first ones, and of a semaphore mostly a
-// few of many.
-func (h *history) holding(q *pastQueue) int {
-	if len(q.entries) == 0 || q.entries[0].claim.Value().permits <= 0 {
-		return sharing(q.entries)
+// countHolders returns the number of holders at the head of q. A semaphore usually has few holders and may have
+// many waiters, so it examines prefixes of increasing length.
+func (h *historyBuilder) countHolders(q *trackedQueue) int {
+	if len(q.entries) == 0 || q.entries[0].attrs.Value().permits <= 0 {
+		return countSharedHolders(q.entries)
 	}
 	held := 0
-	for h.few = h.few[:0]; held == len(h.few) && held < len(q.entries); held = holdersOf(h.few) {
+	for h.scratch = h.scratch[:0]; held == len(h.scratch) && held < len(q.entries); held = countHolders(h.scratch) {
 		for _, p := range q.entries[held:min(8*held+8, len(q.entries))] {
-			c := p.claim.Value()
-			h.few = append(h.few, Entry{Permits: c.permits, quota: c.terms})
+			c := p.attrs.Value()
+			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission})
 		}
 	}
 	return held

@@ -24,12 +24,12 @@ type Latch struct {
 }
 
 type latchState struct {
-	ID    string `json:"id"` // of this use of the name
+	ID    string `json:"id"` // distinguishes successive latches with the same name
 	Total int    `json:"total"`
 	Left  int    `json:"left"`
 }
 
-// UnmarshalJSON refuses what no latch has stored.
+// UnmarshalJSON rejects values that a latch would not have stored.
 func (s *latchState) UnmarshalJSON(data []byte) error {
 	type plain latchState
 	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
@@ -41,7 +41,7 @@ func (s *latchState) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// errNothingToDo ends an update that finds what it was to bring about.
+// errNothingToDo aborts a Register.Update that finds the desired state already in place.
 var errNothingToDo = errors.New("nothing to do")
 
 // Latch returns the latch with the given name and initial count, without contacting the backend. Names follow
@@ -66,7 +66,7 @@ func (l *Latch) Name() string { return l.state.name }
 func (l *Latch) CountDown(ctx context.Context) (left int, err error) {
 	v, err := l.state.Update(ctx, func(s latchState) (latchState, error) {
 		if s.ID == "" {
-			s = l.fresh()
+			s = l.initialState()
 		}
 		switch {
 		case s.Total != l.count:
@@ -83,7 +83,7 @@ func (l *Latch) CountDown(ctx context.Context) (left int, err error) {
 	return v.Value.Left, err
 }
 
-func (l *Latch) fresh() latchState {
+func (l *Latch) initialState() latchState {
 	return latchState{ID: rand.Text(), Total: l.count, Left: l.count}
 }
 
@@ -122,11 +122,11 @@ func (l *Latch) Wait(ctx context.Context) error {
 		s := v.Value
 		switch {
 		case err != nil:
-			return withPrefix(l.state.what(), err)
+			return withPrefix(l.state.describe(), err)
 		case id != "" && s.ID != id:
-			return nil // it was removed, which only an open one can be
+			return nil // the latch was removed, which implies that it had opened
 		case v.Version == 0:
-			continue // nobody has counted yet
+			continue // not counted down yet
 		case s.Total != l.count:
 			return l.conflict(s)
 		case s.Left == 0:

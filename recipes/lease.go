@@ -15,9 +15,9 @@ import (
 
 const (
 	defaultLeaseTTL  = 15 * time.Second
-	leastLeaseTTL    = 100 * time.Millisecond
+	minLeaseTTL      = 100 * time.Millisecond
 	defaultLeasePoll = time.Second
-	leastLeasePoll   = time.Millisecond
+	minLeasePoll     = time.Millisecond
 )
 
 // ErrNoStore means that the table, database or file for leases does not exist yet. Dial functions return it,
@@ -49,14 +49,14 @@ func (o *LeaseOptions) withDefaults() (LeaseOptions, error) {
 	if opts.TTL == 0 {
 		opts.TTL = defaultLeaseTTL
 	}
-	if opts.TTL < leastLeaseTTL {
-		return opts, &InvalidError{Field: "LeaseOptions.TTL", Problem: fmt.Sprintf("must be at least %v", leastLeaseTTL)}
+	if opts.TTL < minLeaseTTL {
+		return opts, &InvalidError{Field: "LeaseOptions.TTL", Problem: fmt.Sprintf("must be at least %v", minLeaseTTL)}
 	}
 	if opts.Poll == 0 {
 		opts.Poll = defaultLeasePoll
 	}
-	if opts.Poll < leastLeasePoll {
-		return opts, &InvalidError{Field: "LeaseOptions.Poll", Problem: fmt.Sprintf("must be at least %v", leastLeasePoll)}
+	if opts.Poll < minLeasePoll {
+		return opts, &InvalidError{Field: "LeaseOptions.Poll", Problem: fmt.Sprintf("must be at least %v", minLeasePoll)}
 	}
 	return opts, nil
 }
@@ -84,18 +84,18 @@ func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, err
 	return &LeaseClient{core}, nil
 }
 
-// leaseCore is what clients of leases have in common.
+// leaseCore is the implementation that LeaseClient and UnfencedClient share.
 type leaseCore struct {
 	leaser driver.Leaser
-	prompt bool // requests end with their contexts
+	prompt bool // requests return as soon as they are canceled; see driver.Prompt
 	ttl    time.Duration
 	poll   time.Duration
-	client *Client // over the leases as if they were entries: for reading, goroutines and options
+	client *Client // provides the options, the goroutine pool, and read access through a leaseStore
 
-	mu       sync.Mutex
-	sessions map[*session]struct{} // of the leases that are held
-	patrol   *time.Timer           // has those kept that have not been released soon; nil while there is none
-	freed    map[string]*freed     // by name, for those who wait
+	mu             sync.Mutex
+	sessions       map[*session]struct{}     // one per held lease; nil after Close
+	keepaliveTimer *time.Timer               // runs startKeepalives; nil while there are no sessions
+	signals        map[string]*releaseSignal // by lock name, for the locks that have waiters in this client
 
 	closeOnce sync.Once
 	closeErr  error
@@ -107,8 +107,8 @@ func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) 
 		return nil, err
 	}
 	prompt, ok := leaser.(driver.Prompt)
-	leaser = tracedLeaser(leaser, o.Client.Trace)
-	store := &leaseStore{leaser: leaser, pause: o.Poll}
+	leaser = traceLeaser(leaser, o.Client.Trace)
+	store := &leaseStore{leaser: leaser, interval: o.Poll}
 	client, err := newClient(store, &o.Client)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) 
 	store.timeout = client.opts.ConnectTimeout
 	return &leaseCore{
 		leaser: leaser, prompt: ok && prompt.Prompt(), ttl: o.TTL, poll: o.Poll, client: client,
-		sessions: map[*session]struct{}{}, freed: map[string]*freed{},
+		sessions: map[*session]struct{}{}, signals: map[string]*releaseSignal{},
 	}, nil
 }
 
@@ -183,7 +183,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	if c.client.ctx.Err() != nil {
 		return ErrClosed
 	}
-	unsettled := false
+	retried := false
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
 		lease, err := c.leaseOf(attempt, name, entry)
@@ -192,14 +192,14 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 		}
 		cancel()
 		switch {
-		case err == nil, unsettled && errors.Is(err, driver.ErrGone):
+		case err == nil, retried && errors.Is(err, driver.ErrGone):
 			return nil
 		case errors.Is(err, driver.ErrGone):
 			return fmt.Errorf("break lock %q: %w: lease %s no longer exists", name, ErrConflict, entry.ID)
-		case permanent(err), ctx.Err() != nil:
-			return fmt.Errorf("break lock %q: %w", name, fault(err))
+		case isPermanent(err), ctx.Err() != nil:
+			return fmt.Errorf("break lock %q: %w", name, mapError(err))
 		}
-		unsettled = true
+		retried = true
 	}
 }
 
@@ -214,106 +214,106 @@ func (c *leaseCore) Close() error {
 }
 
 func (c *leaseCore) close() error {
-	c.client.stop(ErrClosed)
+	c.client.cancel(ErrClosed)
 	c.mu.Lock()
 	sessions := c.sessions
 	c.sessions = nil
-	if c.patrol != nil {
-		c.patrol.Stop()
+	if c.keepaliveTimer != nil {
+		c.keepaliveTimer.Stop()
 	}
 	c.mu.Unlock()
 	for s := range sessions {
-		s.lose(&LostError{Reason: LostClosed})
+		s.terminate(&LostError{Reason: LostClosed})
 	}
 	var err error
 	for s := range sessions {
-		err = oneline.Join(err, <-s.closed)
+		err = oneline.Join(err, <-s.closeResult)
 	}
 	if err != nil {
-		err = fmt.Errorf("close: %w", fault(err))
+		err = fmt.Errorf("close: %w", mapError(err))
 	}
 	return oneline.Join(err, c.client.Close())
 }
 
-// freed is what goroutines of this client wait for beside each other.
-type freed struct {
-	waiting int           // so many calls
-	now     chan struct{} // closed when this client releases the name
+// A releaseSignal wakes a client's waiters when the same client releases the lock, so they need not wait for a
+// poll.
+type releaseSignal struct {
+	waiters int           // reference count
+	ch      chan struct{} // closed and replaced at each release
 }
 
-// expect notes that a call waits for the name, until it calls done.
-func (c *leaseCore) expect(name string) (done func()) {
+// addWaiter registers a waiter for the named lock. The caller must call done when it stops waiting.
+func (c *leaseCore) addWaiter(name string) (done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.freed[name]
-	if f == nil {
-		f = &freed{now: make(chan struct{})}
-		c.freed[name] = f
+	sig := c.signals[name]
+	if sig == nil {
+		sig = &releaseSignal{ch: make(chan struct{})}
+		c.signals[name] = sig
 	}
-	f.waiting++
+	sig.waiters++
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if f.waiting--; f.waiting == 0 {
-			delete(c.freed, name)
+		if sig.waiters--; sig.waiters == 0 {
+			delete(c.signals, name)
 		}
 	}
 }
 
-// await returns a channel that is closed when this client releases a name that is waited
-// for.
-func (c *leaseCore) await(name string) <-chan struct{} {
+// releaseChan returns a channel that is closed the next time this client releases the named lock. The caller must
+// have registered with addWaiter.
+func (c *leaseCore) releaseChan(name string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.freed[name].now
+	return c.signals[name].ch
 }
 
-// free wakes those of this client who wait for the name.
-func (c *leaseCore) free(name string) {
+// notifyRelease wakes this client's waiters for the named lock.
+func (c *leaseCore) notifyRelease(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.freed[name]; f != nil {
-		close(f.now)
-		f.now = make(chan struct{})
+	if sig := c.signals[name]; sig != nil {
+		close(sig.ch)
+		sig.ch = make(chan struct{})
 	}
 }
 
-// begin supervises a lease that was asked for at start. It is called in a goroutine of
-// the client. If that is closed, the session is over at once.
-func (c *leaseCore) begin(lease *leaseSession, start time.Time) *session {
+// startSession returns a session for a lease that was requested at start. If the client is closed, the session has
+// already ended. The caller must be running under Client.spawn or Client.runInline.
+func (c *leaseCore) startSession(lease *leaseSession, start time.Time) *session {
 	s := newSession(c.client, lease, nil, start)
 	c.mu.Lock()
 	closed := c.sessions == nil
 	if !closed {
 		c.sessions[s] = struct{}{}
-		if c.patrol == nil {
-			c.patrol = time.AfterFunc(s.margin()/2, c.keepSessions)
+		if c.keepaliveTimer == nil {
+			c.keepaliveTimer = time.AfterFunc(s.margin()/2, c.startKeepalives)
 		}
 	}
 	c.mu.Unlock()
 	if closed {
-		s.lose(&LostError{Reason: LostClosed})
+		s.terminate(&LostError{Reason: LostClosed})
 	}
 	return s
 }
 
-// keepSessions has all sessions kept that there are, and comes back until there are none. One timer for all
-// costs a lock that is soon released nothing.
-func (c *leaseCore) keepSessions() {
+// startKeepalives starts the keepalive goroutine of every session that lacks one, and reschedules itself until no
+// sessions remain. With one timer per client, a short hold needs neither a timer nor a goroutine of its own.
+func (c *leaseCore) startKeepalives() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.sessions) == 0 {
-		c.patrol = nil
+		c.keepaliveTimer = nil
 		return
 	}
 	for s := range c.sessions {
-		s.begin()
+		s.startKeepalive()
 	}
-	c.patrol.Reset(c.ttl / marginPart / 2)
+	c.keepaliveTimer.Reset(c.ttl / marginDivisor / 2)
 }
 
-// ended forgets a session.
-func (c *leaseCore) ended(s *session) {
+func (c *leaseCore) removeSession(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.sessions, s)

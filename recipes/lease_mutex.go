@@ -31,14 +31,14 @@ type LeaseMutexOptions struct {
 // a hold of the same lock and client returns [ErrDeadlock].
 type LeaseMutex struct {
 	lockable
-	core *leaseCore
-	note template
-	line chan struct{}                // has a value while a goroutine asks the store: the others wait for it
-	seen atomic.Pointer[driver.Lease] // who has it, as that goroutine was told last; nil if it is not known
+	core       *leaseCore
+	template   metaTemplate
+	sem        chan struct{}                // admits one goroutine at a time to contact the store
+	lastHolder atomic.Pointer[driver.Lease] // the holder at that goroutine's last attempt; nil if unknown
 
-	// The last lease that Lock got, and when; guarded by line.
-	lastID  string
-	granted time.Time
+	// The ID and grant time of the last lease that Lock acquired. Guarded by sem.
+	lastID      string
+	lastGranted time.Time
 }
 
 // Mutex returns the mutex with the given name. Names follow the rules of [Client.Mutex]. A nil opts selects
@@ -52,13 +52,13 @@ func (c *leaseCore) mutex(name string, opts *LeaseMutexOptions) (*LeaseMutex, er
 	if opts != nil {
 		o = *opts
 	}
-	l, err := c.client.lockable(name, &MutexOptions{
+	l, err := c.client.newLockable(name, &MutexOptions{
 		Label: o.Label, MinHold: o.MinHold, MaxHold: o.MaxHold, Kind: o.Kind, Publish: o.Publish,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &LeaseMutex{lockable: l, core: c, note: l.note(KindMutex, ""), line: make(chan struct{}, 1)}, nil
+	return &LeaseMutex{lockable: l, core: c, template: l.newTemplate(KindMutex, ""), sem: make(chan struct{}, 1)}, nil
 }
 
 // Name returns the name of the lock.
@@ -83,39 +83,42 @@ func (m *LeaseMutex) LockBy(ctx context.Context, take func(lock func(context.Con
 }
 
 func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
-	if err := m.refuseReentry(ctx); err != nil {
+	if err := m.checkReentry(ctx); err != nil {
 		return nil, err
 	}
 	select {
-	case m.line <- struct{}{}:
+	case m.sem <- struct{}{}:
 		defer func() {
-			m.seen.Store(nil)
-			<-m.line
+			m.lastHolder.Store(nil)
+			<-m.sem
 		}()
 	case <-ctx.Done():
-		return nil, (&leaseWait{mutex: m, holder: m.seen.Load()}).gaveUp(ctx)
+		return nil, (&leaseWaiter{mutex: m, holder: m.lastHolder.Load()}).canceledError(ctx)
 	case <-m.client.ctx.Done():
 		return nil, ErrClosed
 	}
-	defer m.core.expect(m.name)()
-	w := &leaseWait{mutex: m, want: m.lease(), busy: time.Since(m.granted) < busyTime, previous: m.lastID}
-	defer w.end()
+	defer m.core.addWaiter(m.name)()
+	w := &leaseWaiter{
+		mutex: m, request: m.newLease(), prevHolderID: m.lastID,
+		busy: time.Since(m.lastGranted) < busyInterval,
+	}
+	defer w.close()
 	for {
-		freed := m.core.await(m.name)
+		released := m.core.releaseChan(m.name)
 		hold, err := w.attempt(ctx)
-		m.seen.Store(w.holder)
+		m.lastHolder.Store(w.holder)
 		if hold != nil {
-			m.lastID, m.granted = hold.place.session.drv.ID(), time.Now()
+			m.lastID, m.lastGranted = hold.entry.session.drv.ID(), time.Now()
 		}
 		if hold != nil || err != nil {
 			return hold, err
 		}
-		w.wait(ctx, freed)
+		w.wait(ctx, released)
 		switch {
 		case m.client.ctx.Err() != nil:
 			return nil, ErrClosed
 		case ctx.Err() != nil:
-			return nil, w.gaveUp(ctx)
+			return nil, w.canceledError(ctx)
 		}
 	}
 }
@@ -131,22 +134,22 @@ func (m *LeaseMutex) TryLock(ctx context.Context) (*Hold, error) {
 }
 
 func (m *LeaseMutex) tryLock(ctx context.Context) (*Hold, error) {
-	if err := m.refuseReentry(ctx); err != nil {
+	if err := m.checkReentry(ctx); err != nil {
 		return nil, err
 	}
-	w := &leaseWait{mutex: m, want: m.lease()}
-	defer w.end()
+	w := &leaseWaiter{mutex: m, request: m.newLease()}
+	defer w.close()
 	hold, err := w.attempt(ctx)
 	if w.holder != nil && !w.holder.Due.IsZero() && w.holder.Due.Before(time.Now()) {
-		hold, err = w.outlast(ctx, *w.holder)
+		hold, err = w.awaitExpiry(ctx, *w.holder)
 	}
 	switch {
 	case hold != nil || err != nil:
 		return hold, err
 	case w.err != nil:
-		return nil, fmt.Errorf("lock %q: %w", m.name, fault(w.err))
+		return nil, fmt.Errorf("lock %q: %w", m.name, mapError(w.err))
 	}
-	return nil, m.inWay(w.holder, nil)
+	return nil, m.heldError(w.holder, nil)
 }
 
 // Do acquires the lock, calls f and releases the lock. See [Mutex.Do].
@@ -154,136 +157,142 @@ func (m *LeaseMutex) Do(ctx context.Context, f func(ctx context.Context, hold *H
 	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
 }
 
-func (m *LeaseMutex) lease() driver.Lease {
-	return driver.Lease{Name: m.name, ID: rand.Text(), Value: m.note.at(time.Now())}
+// newLease returns a lease request with a unique ID.
+func (m *LeaseMutex) newLease() driver.Lease {
+	return driver.Lease{Name: m.name, ID: rand.Text(), Value: m.template.encode(time.Now())}
 }
 
-// inWay is the error of who did not get the lock because of a holder, nil if it is not
-// known, or because its context ended.
-func (m *LeaseMutex) inWay(holder *driver.Lease, cause error) error {
+// heldError returns the error for a caller that is blocked by holder, which is nil if unknown. cause is the
+// context's error, if the context ended the wait.
+func (m *LeaseMutex) heldError(holder *driver.Lease, cause error) error {
 	if holder == nil {
-		return heldError(m.name, nil, cause)
+		return newHeldError(m.name, nil, cause)
 	}
 	entry := entryOfLease(*holder)
-	err := heldError(m.name, &entry, cause)
+	err := newHeldError(m.name, &entry, cause)
 	if held := (*HeldError)(nil); errors.As(err, &held) && held.foreign {
-		held.what = readable(string(entry.Value[:min(len(entry.Value), longestWhat)]))
+		held.detail = sanitize(string(entry.Value[:min(len(entry.Value), maxForeignDetail)]))
 	}
 	return err
 }
 
-// longestWhat is how many bytes are told of what another program has written.
-const longestWhat = 60
+// maxForeignDetail is how many bytes of another program's lease value a HeldError includes.
+const maxForeignDetail = 60
 
-// A leaseWait is one call that wants a lease, under one ID.
-type leaseWait struct {
-	mutex  *LeaseMutex
-	want   driver.Lease
-	undo   chan bool     // tells who is there to undo it whether that is to be done; nil while nothing is unsettled
-	holder *driver.Lease // who had it at the last attempt
-	err    error         // why the last attempt told nothing
-	pause  time.Duration
+// A leaseWaiter holds the state of one Lock or TryLock call. Its attempts use the same lease ID, so retrying after
+// a lost reply is idempotent.
+type leaseWaiter struct {
+	mutex    *LeaseMutex
+	request  driver.Lease
+	cleanup  chan bool     // see armCleanup; nil unless a request is unanswered
+	holder   *driver.Lease // the holder at the last attempt; nil if unknown
+	err      error         // why the last attempt was inconclusive
+	interval time.Duration // the current polling interval
 
-	busy     bool   // see stillBusy
-	previous string // the holder's ID at the attempt before the last; at first the mutex's own, which another goroutine may still hold
+	busy bool // see stillBusy
+	// prevHolderID is the holder's lease ID at the previous attempt. It starts as the mutex's own last lease, which
+	// another goroutine may still hold.
+	prevHolderID string
 
-	watching chan (<-chan struct{}) // has the watch once it has begun
-	watch    <-chan struct{}        // of releases; nil while there is none
-	unwatch  func()                 // nil before there was one
+	subscribed  chan (<-chan struct{}) // delivers the releases channel once the subscription is active
+	releases    <-chan struct{}        // release notifications; nil while there is no subscription
+	unsubscribe func()                 // nil until watchReleases is called
 }
 
-// end undoes what is unsettled.
-func (w *leaseWait) end() {
-	if w.unwatch != nil {
-		w.unwatch()
+// close ends the subscription, and releases any lease that an unanswered request may have acquired.
+func (w *leaseWaiter) close() {
+	if w.unsubscribe != nil {
+		w.unsubscribe()
 	}
-	w.settled(true)
+	w.resolveCleanup(true)
 }
 
-// unsettled notes that a request without a reply may have taken the lease, or may take it
-// yet. From then on there is a goroutine to undo that, which Close waits for.
-func (w *leaseWait) unsettled() {
-	if w.undo != nil {
+// armCleanup records that an unanswered request may have acquired the lease, or may still do so. It starts a
+// goroutine that releases the lease if resolveCleanup asks it to. The goroutine starts right away so that Close
+// waits for it.
+func (w *leaseWaiter) armCleanup() {
+	if w.cleanup != nil {
 		return
 	}
-	core, want, undo := w.mutex.core, w.want, make(chan bool, 1)
-	if core.client.start(func() {
-		if <-undo {
-			core.takeBack(want)
+	core, request, cleanup := w.mutex.core, w.request, make(chan bool, 1)
+	if core.client.spawn(func() {
+		if <-cleanup {
+			core.releaseUnconfirmed(request)
 		}
 	}) {
-		w.undo = undo
+		w.cleanup = cleanup
 	}
 }
 
-// settled ends that, and says whether it is to be undone.
-func (w *leaseWait) settled(undo bool) {
-	if w.undo != nil {
-		w.undo <- undo
-		w.undo = nil
+// resolveCleanup lets the goroutine of armCleanup finish, if there is one. If release is true, the goroutine first
+// releases the lease.
+func (w *leaseWaiter) resolveCleanup(release bool) {
+	if w.cleanup != nil {
+		w.cleanup <- release
+		w.cleanup = nil
 	}
 }
 
-// takeBack releases a lease that was perhaps granted, until the store confirms or the lease
-// has expired; once the client is closed, one more time. It is called in a goroutine of
-// the client.
-func (c *leaseCore) takeBack(want driver.Lease) {
+// releaseUnconfirmed releases a lease that may have been granted. It retries until the store confirms the release
+// or the lease must have expired. Once the client is closed, it makes one final attempt. It must run in a goroutine
+// that Close waits for.
+func (c *leaseCore) releaseUnconfirmed(lease driver.Lease) {
 	expired := time.Now().Add(c.ttl)
 	for backoff := (retry.Backoff{}); time.Now().Before(expired); {
-		open := c.client.ctx
-		closing := open.Err() != nil
+		parent := c.client.ctx
+		closing := parent.Err() != nil
 		if closing {
-			open = context.Background()
+			parent = context.Background()
 		}
-		ctx, cancel := context.WithTimeout(open, c.client.opts.CloseTimeout)
-		err := c.leaser.Release(ctx, want)
+		ctx, cancel := context.WithTimeout(parent, c.client.opts.CloseTimeout)
+		err := c.leaser.Release(ctx, lease)
 		cancel()
-		if err == nil || permanent(err) && !errors.Is(err, driver.ErrGone) || closing {
+		if err == nil || isPermanent(err) && !errors.Is(err, driver.ErrGone) || closing {
 			return
 		}
-		backoff.Pause(c.client.ctx) // also if it is gone: the request may be on its way
+		backoff.Pause(c.client.ctx) // retry even after ErrGone: the acquire request may still be in flight
 	}
 }
 
-// unknown reports whether the request that failed may have been carried out.
-func unknown(err error) bool {
-	return err != nil && !permanent(err) && !errors.Is(err, driver.ErrTaken)
+// outcomeUnknown reports whether a request that failed with err may have been applied anyway.
+func outcomeUnknown(err error) bool {
+	return err != nil && !isPermanent(err) && !errors.Is(err, driver.ErrTaken)
 }
 
-// attempt asks for the lease once. It returns neither hold nor error if another has it,
-// or if nothing is known.
-func (w *leaseWait) attempt(ctx context.Context) (*Hold, error) {
+// attempt makes one request for the lease. It returns nil, nil if another owner holds the lease or the attempt was
+// inconclusive.
+func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	type outcome struct {
 		session *session
 		lease   driver.Lease
 		err     error
 	}
-	c, want, again := w.mutex.core, w.want, w.undo != nil
-	if ctx.Err() != nil && !again { // a quick reply could otherwise win the select below
-		return nil, w.gaveUp(ctx)
+	c, request, retried := w.mutex.core, w.request, w.cleanup != nil
+	if ctx.Err() != nil && !retried { // a quick reply could otherwise win the select below
+		return nil, w.canceledError(ctx)
 	}
 	done := make(chan outcome, 1)
 	start := time.Now()
-	asking, cancel := context.WithTimeout(c.client.ctx, min(c.client.opts.ConnectTimeout, c.ttl/renewPart))
-	run := c.client.start
+	reqCtx, cancel := context.WithTimeout(c.client.ctx, min(c.client.opts.ConnectTimeout, c.ttl/renewDivisor))
+	run := c.client.spawn
 	if c.prompt {
-		run = c.client.run
+		run = c.client.runInline
 		defer context.AfterFunc(ctx, cancel)()
 	}
 	if !run(func() {
 		defer cancel()
-		lease, err := c.leaser.Acquire(asking, want, c.ttl)
+		lease, err := c.leaser.Acquire(reqCtx, request, c.ttl)
 		o := outcome{lease: lease, err: err}
 		if err == nil {
-			held := &leaseSession{core: c, lease: lease, renewing: make(chan struct{}, 1)}
-			if again {
-				held.late, held.lateUntil = want, start.Add(c.ttl)
+			held := &leaseSession{core: c, lease: lease, renewSem: make(chan struct{}, 1)}
+			if retried {
+				held.lateRequest, held.lateUntil = request, start.Add(c.ttl)
 			}
-			o.session = c.begin(held, start)
+			o.session = c.startSession(held, start)
 		}
 		done <- o
-		if unknown(err) && c.client.ctx.Err() != nil {
-			c.client.wg.Go(func() { c.takeBack(want) }) // the caller does not wait for it, Close does
+		if outcomeUnknown(err) && c.client.ctx.Err() != nil {
+			c.client.wg.Go(func() { c.releaseUnconfirmed(request) }) // Close waits for this; the caller does not
 		}
 	}) {
 		cancel()
@@ -293,29 +302,29 @@ func (w *leaseWait) attempt(ctx context.Context) (*Hold, error) {
 	case o := <-done:
 		switch {
 		case o.err == nil:
-			w.settled(false)
+			w.resolveCleanup(false)
 			return w.grant(ctx, o.session, o.lease, start)
-		case !unknown(o.err) || ctx.Err() == nil:
-			return nil, w.settle(o.lease, o.err)
+		case !outcomeUnknown(o.err) || ctx.Err() == nil:
+			return nil, w.recordFailure(o.lease, o.err)
 		}
-		done <- o // it was given up
+		done <- o // the caller canceled the request; clean up below
 	case <-ctx.Done():
 		cancel()
 	}
-	w.settled(false)
-	c.client.start(func() { // if the client is closed, that ends the session
+	w.resolveCleanup(false)
+	c.client.spawn(func() { // if the client is closed, Close ends the session instead
 		if o := <-done; o.session != nil {
-			o.session.lose(&LostError{Reason: LostClosed})
-		} else if again || unknown(o.err) {
-			c.takeBack(want)
+			o.session.terminate(&LostError{Reason: LostClosed})
+		} else if retried || outcomeUnknown(o.err) {
+			c.releaseUnconfirmed(request)
 		}
 	})
-	return nil, w.gaveUp(ctx)
+	return nil, w.canceledError(ctx)
 }
 
-// outlast is attempt, repeated while a lease that is overdue stays as it is. Otherwise processes that
-// try once each, as those of cron do, would never get the lock of a dead holder.
-func (w *leaseWait) outlast(ctx context.Context, overdue driver.Lease) (*Hold, error) {
+// awaitExpiry repeats attempt until an overdue lease expires, is renewed or changes hands. Without it, processes
+// that each try only once, such as cron jobs, would never acquire the lock of a crashed holder.
+func (w *leaseWaiter) awaitExpiry(ctx context.Context, overdue driver.Lease) (*Hold, error) {
 	for expiry := time.Now().Add(overdue.Left); ; {
 		w.wait(ctx, nil)
 		last := time.Now().After(expiry)
@@ -326,9 +335,9 @@ func (w *leaseWait) outlast(ctx context.Context, overdue driver.Lease) (*Hold, e
 	}
 }
 
-// settle notes what an attempt has told that did not get the lease. It returns an
-// error if others would not either.
-func (w *leaseWait) settle(holder driver.Lease, err error) error {
+// recordFailure records the result of an attempt that did not acquire the lease. It returns an error if further
+// attempts would fail too.
+func (w *leaseWaiter) recordFailure(holder driver.Lease, err error) error {
 	w.holder, w.err = nil, nil
 	switch {
 	case errors.Is(err, driver.ErrTaken):
@@ -336,34 +345,34 @@ func (w *leaseWait) settle(holder driver.Lease, err error) error {
 		return nil
 	case w.mutex.client.ctx.Err() != nil:
 		return ErrClosed
-	case permanent(err):
-		return fmt.Errorf("lock %q: %w", w.mutex.name, fault(err))
+	case isPermanent(err):
+		return fmt.Errorf("lock %q: %w", w.mutex.name, mapError(err))
 	}
 	w.err = err
-	w.unsettled()
+	w.armCleanup()
 	return nil
 }
 
-// grant makes a hold of a lease.
-func (w *leaseWait) grant(ctx context.Context, s *session, lease driver.Lease, start time.Time) (*Hold, error) {
+// grant turns an acquired lease into a hold. It returns nil, nil if the reply arrived after the lease's deadline.
+func (w *leaseWaiter) grant(ctx context.Context, s *session, lease driver.Lease, start time.Time) (*Hold, error) {
 	m := w.mutex
 	entry := entryOfLease(lease)
-	entry.Value = w.want.Value
-	p := &place{lock: &m.lockable, session: s, entry: entry}
-	s.add(p)
-	h, err := p.grant(ctx)
+	entry.Value = w.request.Value
+	qe := &queueEntry{lock: &m.lockable, session: s, stored: entry}
+	s.track(qe)
+	h, err := qe.grant(ctx)
 	if err != nil && !errors.Is(err, ErrClosed) {
 		w.err = fmt.Errorf("the backend took %v to reply, which is too long for a TTL of %v", time.Since(start), m.core.ttl)
-		w.want = m.lease() // that session releases what it had
+		w.request = m.newLease() // retry with a new ID; the expired session releases the old one
 		return nil, nil
 	}
 	return h, err
 }
 
-// gaveUp is the error of a wait whose context has ended.
-func (w *leaseWait) gaveUp(ctx context.Context) error {
+// canceledError returns the error for a wait whose context is done.
+func (w *leaseWaiter) canceledError(ctx context.Context) error {
 	if w.holder != nil {
-		return w.mutex.inWay(w.holder, ctx.Err())
+		return w.mutex.heldError(w.holder, ctx.Err())
 	}
 	if w.err != nil {
 		return fmt.Errorf("lock %q: %w: %w: %w", w.mutex.name, ErrUnavailable, w.err, ctx.Err())
@@ -371,79 +380,83 @@ func (w *leaseWait) gaveUp(ctx context.Context) error {
 	return fmt.Errorf("lock %q: %w: no reply to the acquire request: %w", w.mutex.name, ErrUnavailable, ctx.Err())
 }
 
-// wait returns when it is time for another attempt.
-func (w *leaseWait) wait(ctx context.Context, freed <-chan struct{}) {
+// wait blocks until it is time for another attempt.
+func (w *leaseWaiter) wait(ctx context.Context, released <-chan struct{}) {
 	c := w.mutex.core
-	pause := retry.Jitter(2 * busyTime)
+	delay := retry.Jitter(2 * busyInterval)
 	if !w.stillBusy() {
-		w.listen(ctx)
-		pause = w.nextPoll()
+		w.watchReleases(ctx)
+		delay = w.nextPoll()
 	}
-	timer := time.NewTimer(pause)
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-freed:
-	case w.watch = <-w.watching: // what happened before it began is not known
-	case _, ok := <-w.watch:
+	case <-released:
+	case w.releases = <-w.subscribed: // retry, because a release before the subscription would have been missed
+	case _, ok := <-w.releases:
 		if !ok {
-			w.watch = nil
+			w.releases = nil
 		}
 	case <-ctx.Done():
 	case <-c.client.ctx.Done():
 	}
 }
 
-// stillBusy reports whether the caller has had the lock a moment ago, and has found another holder at each attempt since.
-// Such a waiter polls: to wake all of them with each release would cost the store more than the holds do.
-func (w *leaseWait) stillBusy() bool {
-	_, wakes := w.mutex.core.leaser.(driver.ReleaseWatcher)
-	if w.busy = w.busy && wakes && w.holder != nil && w.holder.ID != w.previous; w.busy {
-		w.previous = w.holder.ID
+// stillBusy reports whether the caller held the lock a moment ago and has seen a different holder at every attempt
+// since. Such a waiter polls instead of subscribing, because waking all waiters at each release would cost the
+// store more than the holds themselves.
+func (w *leaseWaiter) stillBusy() bool {
+	_, notifies := w.mutex.core.leaser.(driver.ReleaseWatcher)
+	if w.busy = w.busy && notifies && w.holder != nil && w.holder.ID != w.prevHolderID; w.busy {
+		w.prevHolderID = w.holder.ID
 	}
 	return w.busy
 }
 
-// nextPoll is how long to wait if nobody tells of a release.
-func (w *leaseWait) nextPoll() time.Duration {
+// nextPoll returns how long to wait if no release notification arrives.
+func (w *leaseWaiter) nextPoll() time.Duration {
 	poll := w.mutex.core.poll
-	w.pause = min(max(2*w.pause, poll/firstPollPart), poll)
-	pause := retry.Jitter(w.pause)
-	if w.watch != nil {
-		pause = retry.Jitter(poll)
+	w.interval = min(max(2*w.interval, poll/firstPollDivisor), poll)
+	delay := retry.Jitter(w.interval)
+	if w.releases != nil {
+		delay = retry.Jitter(poll)
 	}
 	if w.holder != nil && w.holder.Left > 0 {
-		pause = min(pause, w.holder.Left+retry.Jitter(expiryPause)) // it may have expired then
+		delay = min(delay, w.holder.Left+retry.Jitter(expirySlack)) // retry as soon as the lease may have expired
 	}
-	return pause
+	return delay
 }
 
 const (
-	busyTime      = time.Millisecond     // from a grant to the next Lock at most, and between the attempts of that at least
-	firstPollPart = 32                   // the first pause is this part of the longest one
-	expiryPause   = 5 * time.Millisecond // after an expiry, so that it is over by the store's clock
+	// A lock is busy if Lock is called within busyInterval of the last grant. The waiter then polls no more often
+	// than this; see stillBusy.
+	busyInterval = time.Millisecond
+
+	firstPollDivisor = 32                   // the first polling interval is Poll divided by this
+	expirySlack      = 5 * time.Millisecond // added to an expiry time, so that it has passed by the store's clock
 )
 
-// listen begins to watch for releases, once, in the background: until then the store is
-// asked from time to time, which does as well, if later.
-func (w *leaseWait) listen(ctx context.Context) {
+// watchReleases subscribes to release notifications, at most once. It subscribes in the background, because polling
+// works in the meantime and is only slower.
+func (w *leaseWaiter) watchReleases(ctx context.Context) {
 	c, name := w.mutex.core, w.mutex.name
 	watcher, ok := c.leaser.(driver.ReleaseWatcher)
-	if !ok || w.unwatch != nil {
+	if !ok || w.unsubscribe != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(c.client.ctx, cancel)
-	w.unwatch = func() {
+	w.unsubscribe = func() {
 		stop()
 		cancel()
 	}
-	watching := make(chan (<-chan struct{}), 1)
-	w.watching = watching
-	c.client.start(func() { // ends when the watch has begun, or after ConnectTimeout
-		late := time.AfterFunc(c.client.opts.ConnectTimeout, cancel)
-		if watch, err := watcher.Releases(ctx, name); late.Stop() && err == nil {
-			watching <- watch
+	subscribed := make(chan (<-chan struct{}), 1)
+	w.subscribed = subscribed
+	c.client.spawn(func() { // exits once subscribed, or after ConnectTimeout
+		timeout := time.AfterFunc(c.client.opts.ConnectTimeout, cancel)
+		if releases, err := watcher.Releases(ctx, name); timeout.Stop() && err == nil {
+			subscribed <- releases
 		}
 	})
 }

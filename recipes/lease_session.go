@@ -15,72 +15,73 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A leaseSession is a lease as the session of one hold.
+// A leaseSession adapts a lease to sessionDriver, so that the rest of the package can treat it as a session with a
+// single entry.
 type leaseSession struct {
 	core *leaseCore
 
-	// What was asked for before without a reply, and until when that request may arrive:
-	// after the release it would take the lease again.
-	late      driver.Lease
-	lateUntil time.Time
+	// An earlier acquire request that got no reply, and the time until which it may still arrive. If it arrived
+	// after the release, it would acquire the lease again.
+	lateRequest driver.Lease
+	lateUntil   time.Time
 
-	renewing chan struct{} // has a value while a request renews the lease
+	renewSem chan struct{} // serializes renewals
 
-	mu       sync.Mutex
-	lease    driver.Lease
-	revision uint64 // of lease.Value
-	leaving  bool   // it is being released, so that it is not to be renewed
-	left     bool   // it was released, or is gone
+	mu        sync.Mutex
+	lease     driver.Lease
+	revision  uint64 // incremented whenever lease.Value changes
+	releasing bool   // a release has started, so the lease must not be renewed
+	released  bool   // the lease was released or no longer exists
 }
 
 func (s *leaseSession) ID() string            { return s.lease.ID }
 func (s *leaseSession) TTL() time.Duration    { return s.core.ttl }
-func (s *leaseSession) Done() <-chan struct{} { return nil } // only renewals tell
+func (s *leaseSession) Done() <-chan struct{} { return nil } // only a renewal detects a lost lease
 func (s *leaseSession) Prompt() bool          { return s.core.prompt }
 
-func (s *leaseSession) present() driver.Lease {
+func (s *leaseSession) current() driver.Lease {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lease
 }
 
-// errLeaving is why a lease is not renewed that is being released: what the store says
-// of it then proves nothing.
-var errLeaving = errors.New("the release was not confirmed")
+// errReleasing is the result of a renewal that overlaps with a release. The store's reply to such a renewal proves
+// nothing.
+var errReleasing = errors.New("the release was not confirmed")
 
 func (s *leaseSession) Renew(ctx context.Context) error {
-	if s.isLeaving() {
-		return errLeaving
+	if s.isReleasing() {
+		return errReleasing
 	}
-	err := s.renew(ctx, s.present)
-	if s.isLeaving() {
-		return errLeaving
+	err := s.renew(ctx, s.current)
+	if s.isReleasing() {
+		return errReleasing
 	}
 	return err
 }
 
-// renew renews the lease as it then is. Calls take turns, so that the store receives values in order,
-// except for requests that were abandoned.
+// renew renews the lease that the given function returns. Calls are serialized so that the store receives values in
+// order, except for those of abandoned requests.
 func (s *leaseSession) renew(ctx context.Context, lease func() driver.Lease) error {
-	ctx, cancel := context.WithTimeout(ctx, s.core.ttl/renewPart)
+	ctx, cancel := context.WithTimeout(ctx, s.core.ttl/renewDivisor)
 	defer cancel()
 	select {
-	case s.renewing <- struct{}{}:
-		defer func() { <-s.renewing }()
+	case s.renewSem <- struct{}{}:
+		defer func() { <-s.renewSem }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	return s.core.leaser.Renew(ctx, lease(), s.core.ttl)
 }
 
-func (s *leaseSession) isLeaving() bool {
+func (s *leaseSession) isReleasing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.leaving
+	return s.releasing
 }
 
-// Update renews the lease with another value, a note. It adds a revision, by which the store recognizes
-// the value of an abandoned request as older.
+// Update renews the lease with new metadata. It adds a revision to the value, which lets the store recognize the
+// value of an abandoned request as older.
 func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
 	own.Value = value
 	own.Version++
@@ -88,39 +89,39 @@ func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byt
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.revision++
-		s.lease.Value = fmt.Appendf(nil, `%s%012d",%s`, driver.RevisionPrefix, s.revision, value[1:]) // also for later renewals
+		// Later renewals send this value too.
+		s.lease.Value = fmt.Appendf(nil, `%s%012d",%s`, driver.RevisionPrefix, s.revision, value[1:])
 		return s.lease
 	})
 }
 
-// released reports whether nothing is left to do.
-func (s *leaseSession) released() bool {
+func (s *leaseSession) isReleased() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.left
+	return s.released
 }
 
 func (s *leaseSession) Leave(ctx context.Context, _ driver.Entry) error {
 	s.mu.Lock()
-	s.leaving = true
+	s.releasing = true
 	s.mu.Unlock()
-	err := s.core.leaser.Release(ctx, s.present())
+	err := s.core.leaser.Release(ctx, s.current())
 	if err == nil || errors.Is(err, driver.ErrGone) {
 		s.mu.Lock()
-		first := !s.left
-		s.left = true
+		first := !s.released
+		s.released = true
 		s.mu.Unlock()
 		if first && time.Now().Before(s.lateUntil) {
-			s.core.client.start(func() { s.core.takeBack(s.late) })
+			s.core.client.spawn(func() { s.core.releaseUnconfirmed(s.lateRequest) })
 		}
-		s.core.free(s.lease.Name)
+		s.core.notifyRelease(s.lease.Name)
 	}
 	return err
 }
 
-// Close releases the lease if that was not done.
+// Close releases the lease unless it is already released.
 func (s *leaseSession) Close(ctx context.Context) error {
-	if s.released() {
+	if s.isReleased() {
 		return nil
 	}
 	if err := s.Leave(ctx, driver.Entry{}); !errors.Is(err, driver.ErrGone) {
@@ -129,11 +130,11 @@ func (s *leaseSession) Close(ctx context.Context) error {
 	return nil
 }
 
-// A leaseStore shows leases as the entries of queues, for reading.
+// A leaseStore is a storeReader that presents each lease as a queue with one entry.
 type leaseStore struct {
-	leaser  driver.Leaser
-	pause   time.Duration // between requests
-	timeout time.Duration // of each request
+	leaser   driver.Leaser
+	interval time.Duration // polling interval
+	timeout  time.Duration // per request
 }
 
 func (s *leaseStore) Engine() string { return s.leaser.Engine() }
@@ -155,55 +156,57 @@ func (s *leaseStore) List(ctx context.Context, scope driver.Scope) ([]driver.Ent
 	return entries, nil
 }
 
-// longestNote is more than any value of a lease that this package stores.
-const longestNote = 2 * maxPublished
+// maxLeaseValue exceeds the size of any lease value that this package writes.
+const maxLeaseValue = 2 * maxPublished
 
-// entryOfLease shows a lease, in which another program can have written anything.
+// entryOfLease converts a lease to an entry. It sanitizes the fields, because another program may have written
+// them.
 func entryOfLease(l driver.Lease) driver.Entry {
-	id := nameable(l.ID, maxText)
+	id := sanitizeID(l.ID, maxText)
 	e := driver.Entry{
-		Queue: driver.Queue{Space: driver.SpaceLock, Name: nameable(l.Name, driver.MaxName)}, ID: id, Session: id,
+		Queue: driver.Queue{Space: driver.SpaceLock, Name: sanitizeID(l.Name, driver.MaxName)}, ID: id, Session: id,
 		Token: l.Token, Value: l.Value, Created: strictjson.Time(l.Created),
 	}
-	if len(e.Value) > longestNote {
-		e.Value = e.Value[:longestNote]
+	if len(e.Value) > maxLeaseValue {
+		e.Value = e.Value[:maxLeaseValue]
 	}
 	return e
 }
 
-// nameable is a text that names something, or where that is too long or not readable, what is readable of its
-// beginning with a hash of all.
-func nameable(text string, limit int) string {
+// sanitizeID returns text unchanged if it is printable and at most limit bytes long. Otherwise it returns a
+// sanitized prefix followed by a hash of the whole text, so that distinct IDs remain distinct.
+func sanitizeID(text string, limit int) string {
 	if textProblem(text, limit) == "" {
 		return text
 	}
-	const beginning = 40
+	const prefixLen = 40
 	sum := sha256.Sum256([]byte(text))
-	return fmt.Sprintf("%s…%x", readable(text[:min(len(text), beginning)]), sum[:8])
+	return fmt.Sprintf("%s…%x", sanitize(text[:min(len(text), prefixLen)]), sum[:8])
 }
 
-// leaseOf is the lease that an entry shows.
+// leaseOf is the inverse of entryOfLease. If sanitizeID may have changed the ID, it looks up the original in the
+// store.
 func (c *leaseCore) leaseOf(ctx context.Context, name string, entry Entry) (driver.Lease, error) {
 	lease := driver.Lease{Name: name, ID: entry.ID, Token: entry.Token}
 	if !strings.Contains(entry.ID, "…") {
 		return lease, nil
 	}
-	there, err := c.leaser.List(ctx, driver.Scope{Name: name})
-	for _, l := range there {
-		if nameable(l.ID, maxText) == entry.ID {
+	leases, err := c.leaser.List(ctx, driver.Scope{Name: name})
+	for _, l := range leases {
+		if sanitizeID(l.ID, maxText) == entry.ID {
 			lease.ID = l.ID
 		}
 	}
 	return lease, err
 }
 
-// Watch asks again and again.
+// Watch polls the store.
 func (s *leaseStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	return s.poll(ctx, scope, sink, func() {})
 }
 
-// Follow is Watch, and says when it has looked: what it tells of has happened since it looked before. It keeps no
-// positions.
+// Follow is like Watch, but reports Reached after each poll. It marks every change as late, because the change
+// happened at some point since the previous poll. It does not support positions.
 func (s *leaseStore) Follow(ctx context.Context, scope driver.Scope, _ driver.Position, sink func(driver.Event)) error {
 	return s.poll(ctx, scope, func(ev driver.Event) {
 		ev.Late = true
@@ -211,44 +214,46 @@ func (s *leaseStore) Follow(ctx context.Context, scope driver.Scope, _ driver.Po
 	}, func() { sink(driver.Event{Type: driver.Reached}) })
 }
 
-// poll tells what is new each time that it has asked, and calls looked then.
-func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(driver.Event), looked func()) error {
-	var known map[string]driver.Entry // by name; nil before the first list
+// poll lists the leases periodically and reports the changes to sink. It calls polled after each successful
+// listing.
+func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
+	var known map[string]driver.Entry // by lock name; nil before the first listing
 	lost := false
 	for {
-		attempt, cancel := context.WithTimeout(ctx, max(s.pause, s.timeout))
+		attempt, cancel := context.WithTimeout(ctx, max(s.interval, s.timeout))
 		entries, err := s.List(attempt, scope)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case err != nil && permanent(err):
+		case err != nil && isPermanent(err):
 			return err
 		case err != nil:
 			lost = true
 			sink(driver.Event{Type: driver.Lost, Err: err})
 		default:
-			known = tell(sink, known, entries, lost)
+			known = emitChanges(sink, known, entries, lost)
 			lost = false
-			looked()
+			polled()
 		}
-		retry.Sleep(ctx, s.pause)
+		retry.Sleep(ctx, s.interval)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 }
 
-// tell reports what is new in a list, and returns what is known then.
-func tell(sink func(driver.Event), known map[string]driver.Entry, entries []driver.Entry, anew bool) map[string]driver.Entry {
-	anew = anew || known == nil
-	if anew {
+// emitChanges reports the differences between known and entries to sink, and returns the new state. If reset is
+// true or known is nil, it reports a full snapshot instead.
+func emitChanges(sink func(driver.Event), known map[string]driver.Entry, entries []driver.Entry, reset bool) map[string]driver.Entry {
+	reset = reset || known == nil
+	if reset {
 		known = nil
 		sink(driver.Event{Type: driver.Reset})
 	}
-	now := make(map[string]driver.Entry, len(entries))
+	current := make(map[string]driver.Entry, len(entries))
 	for _, e := range entries {
-		now[e.Queue.Name] = e
+		current[e.Queue.Name] = e
 		before, ok := known[e.Queue.Name]
 		if ok && before.ID != e.ID {
 			sink(driver.Event{Type: driver.Delete, Entry: before})
@@ -258,12 +263,12 @@ func tell(sink func(driver.Event), known map[string]driver.Entry, entries []driv
 		}
 	}
 	for name, e := range known {
-		if _, ok := now[name]; !ok {
+		if _, ok := current[name]; !ok {
 			sink(driver.Event{Type: driver.Delete, Entry: e})
 		}
 	}
-	if anew {
+	if reset {
 		sink(driver.Event{Type: driver.Synced})
 	}
-	return now
+	return current
 }

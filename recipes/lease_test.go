@@ -14,24 +14,24 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// slow is a store of one lease that never expires. Its requests can arrive late.
-type slow struct {
+// slowLeaser is a store with a single lease that never expires. Its requests can be delayed.
+type slowLeaser struct {
 	driver.Leaser
 	mu    sync.Mutex
 	lease driver.Lease
 
-	late  time.Duration // after which the next Acquire arrives, which is told that there is no reply
-	renew time.Duration // which the next Renew takes to arrive
+	acquireDelay time.Duration // the next Acquire fails with no reply, and arrives after this delay
+	renewDelay   time.Duration // the next Renew takes this long to arrive
 }
 
-func (s *slow) Engine() string { return "slow" }
-func (s *slow) Close() error   { return nil }
+func (s *slowLeaser) Engine() string { return "slow" }
+func (s *slowLeaser) Close() error   { return nil }
 
-func (s *slow) Acquire(_ context.Context, want driver.Lease, _ time.Duration) (driver.Lease, error) {
+func (s *slowLeaser) Acquire(_ context.Context, want driver.Lease, _ time.Duration) (driver.Lease, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if late := s.late; late != 0 {
-		s.late = 0
+	if late := s.acquireDelay; late != 0 {
+		s.acquireDelay = 0
 		time.AfterFunc(late, func() { _, _ = s.Acquire(context.Background(), want, 0) })
 		return driver.Lease{}, errors.New("no reply")
 	}
@@ -43,12 +43,12 @@ func (s *slow) Acquire(_ context.Context, want driver.Lease, _ time.Duration) (d
 	return want, nil
 }
 
-func (s *slow) Renew(_ context.Context, lease driver.Lease, _ time.Duration) error {
+func (s *slowLeaser) Renew(_ context.Context, lease driver.Lease, _ time.Duration) error {
 	s.mu.Lock()
-	takes := s.renew
-	s.renew = 0
+	delay := s.renewDelay
+	s.renewDelay = 0
 	s.mu.Unlock()
-	time.Sleep(takes)
+	time.Sleep(delay)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lease.ID != lease.ID {
@@ -58,7 +58,7 @@ func (s *slow) Renew(_ context.Context, lease driver.Lease, _ time.Duration) err
 	return nil
 }
 
-func (s *slow) Release(_ context.Context, lease driver.Lease) error {
+func (s *slowLeaser) Release(_ context.Context, lease driver.Lease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lease.ID != lease.ID {
@@ -68,7 +68,7 @@ func (s *slow) Release(_ context.Context, lease driver.Lease) error {
 	return nil
 }
 
-func (s *slow) present() driver.Lease {
+func (s *slowLeaser) current() driver.Lease {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lease
@@ -84,42 +84,41 @@ func leaseMutex(t *testing.T, store driver.Leaser) *recipes.LeaseMutex {
 	return m
 }
 
-// TestLateRequestForLease has the first request for a lock arrive when the lock was held by
-// way of the second, and released.
-func TestLateRequestForLease(t *testing.T) {
+// TestLateAcquireIsReleased delays the first acquire request until after its retry has acquired and released the
+// lock.
+func TestLateAcquireIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := &slow{late: 3 * time.Second}
+		store := &slowLeaser{acquireDelay: 3 * time.Second}
 		m := leaseMutex(t, store)
 		hold, err := m.Lock(context.Background())
 		require.NoError(t, err)
 		require.NoError(t, hold.Unlock(context.Background()))
 		time.Sleep(5 * time.Second)
-		require.Empty(t, store.present().ID, "nobody holds it")
+		require.Empty(t, store.current().ID, "the lease should be free")
 	})
 }
 
-// TestPublishBesideRenewal publishes in a lease while a renewal is on its way.
-func TestPublishBesideRenewal(t *testing.T) {
+func TestSlowRenewalKeepsPublishedValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := &slow{renew: time.Second}
+		store := &slowLeaser{renewDelay: time.Second}
 		hold, err := leaseMutex(t, store).Lock(context.Background())
 		require.NoError(t, err)
 		time.Sleep(ttl/4 + time.Millisecond)
 		require.NoError(t, hold.Publish(context.Background(), "shown"))
 		time.Sleep(time.Second)
-		require.Contains(t, string(store.present().Value), "shown")
+		require.Contains(t, string(store.current().Value), "shown")
 		require.NoError(t, hold.Unlock(context.Background()))
 	})
 }
 
-// contested is a store that tells of releases, in which others hold the lease at the next attempts.
-type contested struct {
-	slow
-	holders   []string
-	watchedAt []int // how many of those were left when each watch began
+// contendedLeaser is a driver.ReleaseWatcher whose next acquire attempts find the lease held by other owners.
+type contendedLeaser struct {
+	slowLeaser
+	holders   []string // the holder that each attempt finds
+	watchedAt []int    // len(holders) at the start of each subscription
 }
 
-func (s *contested) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+func (s *contendedLeaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	s.mu.Lock()
 	holders := s.holders
 	s.holders = holders[min(1, len(holders)):]
@@ -127,18 +126,19 @@ func (s *contested) Acquire(ctx context.Context, want driver.Lease, ttl time.Dur
 	if len(holders) > 0 {
 		return driver.Lease{Name: want.Name, ID: holders[0]}, driver.ErrTaken
 	}
-	return s.slow.Acquire(ctx, want, ttl)
+	return s.slowLeaser.Acquire(ctx, want, ttl)
 }
 
-func (s *contested) Releases(context.Context, string) (<-chan struct{}, error) {
+func (s *contendedLeaser) Releases(context.Context, string) (<-chan struct{}, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watchedAt = append(s.watchedAt, len(s.holders))
 	return make(chan struct{}), nil
 }
 
-// TestBusyLease has a client come back for a lock. It polls only if it comes at once, and while holders change.
-func TestBusyLease(t *testing.T) {
+// TestBusyLeasePollsInsteadOfSubscribing checks that a client polls only if it locks again immediately, and only
+// while the holder keeps changing.
+func TestBusyLeasePollsInsteadOfSubscribing(t *testing.T) {
 	for name, c := range map[string]struct {
 		held      time.Duration
 		holders   []string
@@ -151,7 +151,7 @@ func TestBusyLease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store := &contested{}
+				store := &contendedLeaser{}
 				m := leaseMutex(t, store)
 				hold, err := m.Lock(t.Context())
 				require.NoError(t, err)
@@ -169,11 +169,11 @@ func TestBusyLease(t *testing.T) {
 	}
 }
 
-// TestWaiterBehindOwnHold has a goroutine wait right after another got the lock by the same mutex. That is no sign of
-// short holds, so it does not poll.
-func TestWaiterBehindOwnHold(t *testing.T) {
+// TestWaiterBehindOwnHoldSubscribes starts a wait just after another goroutine acquired the same mutex. That is no
+// evidence of short holds, so the waiter must not poll.
+func TestWaiterBehindOwnHoldSubscribes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := &contested{}
+		store := &contendedLeaser{}
 		m := leaseMutex(t, store)
 		_, err := m.Lock(t.Context())
 		require.NoError(t, err)

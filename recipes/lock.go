@@ -11,84 +11,82 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A lock is a queue in the service. Whoever wants it enters, and holds it from the moment at
-// which nothing is in the way any more until it leaves. This file has that from top to
-// bottom; session.go says when a holder has lost what it held, and lock_local.go how goroutines
-// of one process share a place in the queue.
+// A lock is a FIFO queue in the store. A caller adds an entry, waits until the entry has no predecessor, and then
+// holds the lock until it removes the entry. This file implements that flow from top to bottom. session.go decides
+// when a hold is lost, and lock_local.go lets the goroutines of one process share an entry.
 
-// lock enters the queue, waits until nothing is in the way, and returns the hold.
-func (l *lockable) lock(ctx context.Context, note template, shared bool) (*Hold, error) {
-	if err := l.refuseReentry(ctx); err != nil {
+// lock joins the wait queue, blocks until it acquires the lock, and returns the hold.
+func (l *lockable) lock(ctx context.Context, tmpl metaTemplate, shared bool) (*Hold, error) {
+	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
-	p, err := l.local.awaitTurn(ctx) // with the place that another goroutine leaves to this one, or nil
+	qe, err := l.local.awaitTurn(ctx) // non-nil if an entry was handed off or retained
 	if err != nil {
 		return nil, err
 	}
-	if p == nil {
-		if p, err = l.enter(ctx, note.at(time.Now())); err != nil {
-			l.local.failed(ctx, err)
+	if qe == nil {
+		if qe, err = l.enter(ctx, tmpl.encode(time.Now())); err != nil {
+			l.local.enterFailed(ctx, err)
 			return nil, err
 		}
-		l.local.entered(p)
+		l.local.setEntry(qe)
 	}
-	p.shared = shared
-	if err := p.wait(ctx); err != nil {
+	qe.shared = shared
+	if err := qe.wait(ctx); err != nil {
 		return nil, err
 	}
-	return p.grant(ctx)
+	return qe.grant(ctx)
 }
 
-// A place is an entry in a queue, from the request to enter until the entry is gone. First it
-// waits. When nothing is in the way it is granted to a hold, and after that it is left, or
-// granted to another hold of the same process.
-type place struct {
-	lock    *lockable
-	session *session
-	ahead   *driver.Entry // what is in the way, as far as is known; nil for nothing
-	shared  bool          // other shared entries ahead are not in the way
+// A queueEntry is this process's handle on an entry in a wait queue, from the request that creates the entry until
+// its removal. The entry waits until it has no predecessor and is then granted to a hold. When that hold ends, the
+// entry is either removed or reused for another hold in the same process.
+type queueEntry struct {
+	lock        *lockable
+	session     *session
+	predecessor *driver.Entry // the last known entry that blocks this one; nil if there is none
+	shared      bool          // shared entries do not block each other
 
-	// Under session.mu:
-	entry   driver.Entry       // see own
-	wake    context.CancelFunc // has whoever waits look again; nil before the waiting
-	broken  *LostError         // somebody has taken the place away
-	hold    *Hold              // nil before the first, and between two
-	uses    uint64             // how many holds it has had
-	since   time.Time          // when the first of them began
-	last    bool               // there is to be no hold after the present one
-	removed chan struct{}      // closed when the entry is gone; nil before it is being removed
+	// Guarded by session.mu.
+	stored       driver.Entry       // the entry as the store last confirmed it
+	wake         context.CancelFunc // interrupts the wait after a break; nil until the wait starts
+	broken       *LostError         // set when a break notice arrives
+	hold         *Hold              // nil before the first hold and between holds
+	holdCount    uint64             // the number of holds granted so far
+	firstGranted time.Time          // when the first hold was granted
+	noReuse      bool               // the current hold must be the last
+	removed      chan struct{}      // nil until removal starts; closed when the entry is gone
 }
 
-// enterAttempts bounds how many sessions one call goes through before it has a place.
+// enterAttempts is the maximum number of sessions that one call to enter tries.
 const enterAttempts = 3
 
-// enter takes a place at the end of the queue. A session of which the service says meanwhile
-// that it is over, and so has no entry, is replaced.
-func (l *lockable) enter(ctx context.Context, value []byte) (*place, error) {
+// enter adds an entry to the end of the queue. If the store reports that the session has ended, the entry cannot
+// exist, so enter retries with a new session.
+func (l *lockable) enter(ctx context.Context, value []byte) (*queueEntry, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := l.client.session(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", l.what(), err)
+			return nil, fmt.Errorf("%s: %w", l.describe(), err)
 		}
-		p, err := l.enterBy(ctx, s, value)
+		qe, err := l.enterWithSession(ctx, s, value)
 		if lost := (*LostError)(nil); errors.As(err, &lost) && lost.Reason == LostSession && attempt < enterAttempts {
 			continue
 		}
-		return p, err
+		return qe, err
 	}
 }
 
-// enterBy enters by one session. The context bounds the waiting for the reply: if it ends
-// first, the entry is removed once the reply says that it is there. The engine settles what
-// became of a request whose reply was lost.
-func (l *lockable) enterBy(ctx context.Context, s *session, value []byte) (*place, error) {
-	p := &place{lock: l, session: s}
+// enterWithSession adds an entry that belongs to s. ctx limits only the wait for the reply: if ctx is done first,
+// the request continues and the entry is removed once it is confirmed. The driver resolves lost replies.
+func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byte) (*queueEntry, error) {
+	qe := &queueEntry{lock: l, session: s}
 	replied := make(chan error, 1)
-	if !s.add(p) {
-		return nil, l.named(s.lossError(l.name))
+	if !s.track(qe) {
+		return nil, l.annotate(s.lossError(l.name))
 	}
-	if !s.client.start(func() { replied <- p.request(value) }) {
-		s.forget(p)
+	if !s.client.spawn(func() { replied <- qe.create(value) }) {
+		s.untrack(qe)
 		return nil, ErrClosed
 	}
 	select {
@@ -96,256 +94,261 @@ func (l *lockable) enterBy(ctx context.Context, s *session, value []byte) (*plac
 		if err != nil {
 			return nil, err
 		}
-		return p, nil
+		return qe, nil
 	case <-ctx.Done():
-		p.markLeaving()
-		s.client.start(func() { // if the client is closed, its session's end removes the entry
+		qe.markRemoving()
+		s.client.spawn(func() { // if the client is closed, the entry disappears with the session
 			if err := <-replied; err == nil {
-				_ = p.remove(false) // whatever it says, the entry is gone
+				_ = qe.remove(false) // the caller has already returned
 			}
 		})
-		return nil, fmt.Errorf("%s: %w: no reply to the request to join the wait queue: %w", l.what(), ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: %w: no reply to the request to join the wait queue: %w",
+			l.describe(), ErrUnavailable, ctx.Err())
 	}
 }
 
-// request asks the service for the place.
-func (p *place) request(value []byte) error {
-	s, name := p.session, p.lock.name
-	entry, ahead, err := s.queues.Enter(s.ctx, p.lock.queue, value)
+// create sends the request that adds the entry to the queue.
+func (qe *queueEntry) create(value []byte) error {
+	s, name := qe.session, qe.lock.name
+	entry, ahead, err := s.queues.Enter(s.ctx, qe.lock.queue, value)
 	if err == nil {
-		s.confirm(p, entry)
-		p.ahead = ahead
+		s.confirm(qe, entry)
+		qe.predecessor = ahead
 		if entry.Revision <= maxRevision {
 			return nil
 		}
-		_ = p.remove(false) // whatever it says, the entry is gone
-		return fmt.Errorf("%s: revision %d is too large for a fencing token", p.lock.what(), entry.Revision)
+		_ = qe.remove(false) // the error below takes precedence
+		return fmt.Errorf("%s: revision %d is too large for a fencing token", qe.lock.describe(), entry.Revision)
 	}
-	defer s.forget(p)
+	defer s.untrack(qe)
 	switch {
 	case errors.Is(err, driver.ErrSessionOver):
-		s.lose(&LostError{Reason: LostSession, Err: err})
-		return p.lock.lostError(LostSession, err)
-	case s.over():
-		return p.lock.named(s.lossError(name))
+		s.terminate(&LostError{Reason: LostSession, Err: err})
+		return qe.lock.lostError(LostSession, err)
+	case s.ended():
+		return qe.lock.annotate(s.lossError(name))
 	}
-	return fmt.Errorf("%s: %w", p.lock.what(), fault(err))
+	return fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
 }
 
-// wait returns when nothing is in the way any more. On error the place is given up.
-func (p *place) wait(ctx context.Context) error {
-	if p.ahead == nil {
+// wait blocks until the entry has no predecessor. On error, it leaves the queue.
+func (qe *queueEntry) wait(ctx context.Context) error {
+	if qe.predecessor == nil {
 		return nil
 	}
-	return p.keepWaiting(ctx, func(ctx context.Context) (bool, error) {
-		updated, err := p.awaitAhead(ctx)
-		if err != nil && (permanent(err) || ctx.Err() != nil) {
+	return qe.keepWaiting(ctx, func(ctx context.Context) (bool, error) {
+		updated, err := qe.awaitPredecessor(ctx)
+		if err != nil && (isPermanent(err) || ctx.Err() != nil) {
 			return false, err
 		}
-		// After waiting has failed too: where only that does not work, the lock is found free
-		// all the same, if later.
+		// Read the queue even if the watch failed, so that the waiter falls back to polling.
 		if err != nil || !updated {
-			if err := p.findAhead(ctx); err != nil {
+			if err := qe.refreshPredecessor(ctx); err != nil {
 				return false, err
 			}
 		}
-		if p.ahead == nil {
+		if qe.predecessor == nil {
 			return true, nil
 		}
 		return false, err
 	})
 }
 
-// keepWaiting takes steps until one says that the waiting is over. Steps that fail are repeated for
-// as long as that can help. On error the place is given up; if only the context has ended, a
-// goroutine that lines up behind this one goes on waiting in it.
-func (p *place) keepWaiting(ctx context.Context, step func(ctx context.Context) (done bool, err error)) error {
-	s := p.session
-	both, cancel := context.WithCancel(ctx)
+// keepWaiting calls step until it returns true, and retries transient errors with backoff. On error, it leaves the
+// queue. However, if ctx is done and another goroutine is waiting in the local queue, that goroutine takes over the
+// entry and its position.
+func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Context) (done bool, err error)) error {
+	s := qe.session
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	p.wakeBy(cancel)
+	qe.setWake(cancel)
 
 	for backoff := (retry.Backoff{}); ; {
-		done, err := step(both)
-		why := p.lossError()
+		done, err := step(waitCtx)
+		waitErr := qe.lossError()
 		switch {
-		case why != nil:
+		case waitErr != nil:
 		case err == nil && done:
 			return nil
 		case err == nil:
 			backoff.Reset()
 			continue
 		case errors.Is(err, driver.ErrSessionOver):
-			s.lose(&LostError{Reason: LostSession, Err: err})
-			why = p.lossError()
+			s.terminate(&LostError{Reason: LostSession, Err: err})
+			waitErr = qe.lossError()
 		case errors.Is(err, driver.ErrGone):
-			if _, why = p.whyMissing(both); why != nil { // or else the entry is there after all
-				s.forget(p)
-				return why
+			if _, waitErr = qe.confirmLoss(waitCtx); waitErr != nil { // nil if the entry may still exist
+				s.untrack(qe)
+				return waitErr
 			}
 		case ctx.Err() != nil:
-			why = p.heldError(ctx.Err())
-			if p.lock.local.handOn(p) {
-				return why
+			waitErr = qe.heldError(ctx.Err())
+			if qe.lock.local.handOff(qe) {
+				return waitErr
 			}
-		case permanent(err):
-			why = fmt.Errorf("%s: %w", p.lock.what(), fault(err))
+		case isPermanent(err):
+			waitErr = fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
 		}
-		if why != nil {
-			p.leave()
-			return why
+		if waitErr != nil {
+			qe.leave()
+			return waitErr
 		}
-		backoff.Pause(both)
+		backoff.Pause(waitCtx)
 	}
 }
 
-// grant makes a hold of a place that nothing is in the way of, provided that the session is
-// alive: its deadline has not passed. On error the place is given up.
-func (p *place) grant(ctx context.Context) (*Hold, error) {
-	s, now := p.session, time.Now()
-	s.expire(now)
+// grant creates a hold for an entry that has no predecessor, provided that the session's deadline has not passed.
+// On error, it leaves the queue.
+func (qe *queueEntry) grant(ctx context.Context) (*Hold, error) {
+	s, now := qe.session, time.Now()
+	s.checkDeadline(now)
 	s.mu.Lock()
-	why := p.lossErrorLocked()
+	lost := qe.lossErrorLocked()
 	var hold *Hold
-	if why == nil {
-		hold = newHold(ctx, p, now)
+	if lost == nil {
+		hold = newHold(ctx, qe, now)
 	}
 	s.mu.Unlock()
-	if why != nil {
-		p.leave()
-		return nil, why
+	if lost != nil {
+		qe.leave()
+		return nil, lost
 	}
 	return hold, nil
 }
 
-// leave gives the place up. The entry is removed in the background, and others of the process
-// can enter meanwhile.
-func (p *place) leave() {
-	p.leaveQueue()
-	p.lock.local.vacate(p)
+// leave abandons the entry and removes it in the background. The next goroutine in the local queue can create its
+// own entry without waiting for the removal.
+func (qe *queueEntry) leave() {
+	qe.removeAsync()
+	qe.lock.local.vacate(qe)
 }
 
-func (p *place) leaveQueue() {
-	if p.markLeaving() {
-		p.session.client.start(func() { _ = p.remove(false) }) // whatever it says, the entry is gone
+// removeAsync starts removing the entry in the background, unless its removal has already started.
+func (qe *queueEntry) removeAsync() {
+	if qe.markRemoving() {
+		qe.session.client.spawn(func() { _ = qe.remove(false) }) // no caller waits for the result
 	}
 }
 
-// remove has the service remove the entry. It goes on until the service confirms, or until the
-// session ends, which removes it too. An entry that is gone after a call whose outcome is
-// unknown was removed by that call: unsettled says that there was one before.
-func (p *place) remove(unsettled bool) error {
-	s, name := p.session, p.lock.name
-	p.markLeaving()
-	defer s.forget(p)
-	for backoff := (retry.Backoff{}); ; unsettled = true {
-		if s.over() { // the driver's session may be closed
-			return p.lock.named(s.lossError(name))
+// remove removes the entry from the store. It retries until the store confirms the removal or the session ends,
+// which also removes the entry.
+//
+// retried indicates that an earlier request had an unknown outcome. If the entry is then missing, remove assumes
+// that the earlier request removed it, rather than reporting a break.
+func (qe *queueEntry) remove(retried bool) error {
+	s, name := qe.session, qe.lock.name
+	qe.markRemoving()
+	defer s.untrack(qe)
+	for backoff := (retry.Backoff{}); ; retried = true {
+		if s.ended() { // the driver's session may already be closed
+			return qe.lock.annotate(s.lossError(name))
 		}
-		err := p.removeOnce(s.ctx)
+		err := qe.removeOnce(s.ctx)
 		switch {
-		case err == nil, unsettled && errors.Is(err, driver.ErrGone):
+		case err == nil, retried && errors.Is(err, driver.ErrGone):
 			return nil
 		case errors.Is(err, driver.ErrGone):
-			return p.lock.lostError(LostBroken, nil)
+			return qe.lock.lostError(LostBroken, nil)
 		case errors.Is(err, driver.ErrSessionOver):
-			return p.lock.lostError(LostSession, err)
-		case s.over():
-			return p.lock.named(s.lossError(name))
-		case permanent(err):
-			s.client.start(p.keepRemoving)
-			return fmt.Errorf("release %q: %w", name, fault(err))
+			return qe.lock.lostError(LostSession, err)
+		case s.ended():
+			return qe.lock.annotate(s.lossError(name))
+		case isPermanent(err):
+			s.client.spawn(qe.retryRemove)
+			return fmt.Errorf("release %q: %w", name, mapError(err))
 		}
 		backoff.Pause(s.ctx)
 	}
 }
 
-// removeOnce asks the service once, until ctx or the session ends.
-func (p *place) removeOnce(ctx context.Context) error {
-	within, cancel := context.WithTimeout(p.session.ctx, p.session.drv.TTL()/renewPart)
+// removeOnce sends one removal request. The request is canceled when ctx is done or the session ends.
+func (qe *queueEntry) removeOnce(ctx context.Context) error {
+	reqCtx, cancel := context.WithTimeout(qe.session.ctx, qe.session.drv.TTL()/renewDivisor)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	return p.session.drv.Leave(within, p.own())
+	return qe.session.drv.Leave(reqCtx, qe.snapshot())
 }
 
-// keepRemoving removes an entry although that was refused before: rights can be given back,
-// and nobody else removes it while the session lives.
-func (p *place) keepRemoving() {
-	for ctx := p.session.ctx; ctx.Err() == nil; {
+// retryRemove keeps trying to remove an entry after the store rejected the removal. Permissions can be restored,
+// and nothing else removes the entry while the session is alive.
+func (qe *queueEntry) retryRemove() {
+	for ctx := qe.session.ctx; ctx.Err() == nil; {
 		retry.Sleep(ctx, retry.Jitter(2*retry.Last))
-		err := p.removeOnce(ctx)
+		err := qe.removeOnce(ctx)
 		if err == nil || errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrClosed) {
 			return
 		}
 	}
 }
 
-// tryLock enters the queue only if nothing is in the way before, and leaves it again if
-// something is then.
-func (l *lockable) tryLock(ctx context.Context, note template, shared bool) (*Hold, error) {
-	if err := l.refuseReentry(ctx); err != nil {
+// tryLock acquires the lock if that requires no waiting.
+func (l *lockable) tryLock(ctx context.Context, tmpl metaTemplate, shared bool) (*Hold, error) {
+	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
-	p, turn := l.local.tryTurn()
-	if p == nil {
+	qe, turn := l.local.tryTurn()
+	if qe == nil {
 		var err error
-		p, err = l.tryEnter(ctx, note, shared)
+		qe, err = l.tryEnter(ctx, tmpl, shared)
 		switch {
 		case turn && err == nil:
-			l.local.entered(p)
-		case turn: // which says nothing to those who wait
+			l.local.setEntry(qe)
+		case turn: // this error does not apply to the local waiters, so let the next one try
 			l.local.vacate(nil)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return p.grant(ctx)
+	return qe.grant(ctx)
 }
 
-// tryEnter takes a place that nothing is in the way of, or none.
-func (l *lockable) tryEnter(ctx context.Context, note template, shared bool) (*place, error) {
-	var leaving []chan struct{}
-	s := l.client.present()
+// tryEnter returns an entry that has no predecessor, or an error. It joins the queue only if the lock appears to be
+// free, and leaves again if another owner joined first.
+func (l *lockable) tryEnter(ctx context.Context, tmpl metaTemplate, shared bool) (*queueEntry, error) {
+	var removals []chan struct{}
+	s := l.client.currentSession()
 	if s != nil {
-		leaving = s.departures(l.queue)
+		removals = s.pendingRemovals(l.queue)
 	}
-	ahead, err := l.inWay(ctx, shared)
-	if ahead != nil && len(leaving) > 0 && ahead.Session == s.drv.ID() { // it may be of a wait that was given up
-		for _, gone := range leaving {
+	blocker, err := l.findBlocker(ctx, shared)
+	// The blocker may be left over from a wait that this client abandoned. If so, recheck after its removal.
+	if blocker != nil && len(removals) > 0 && blocker.Session == s.drv.ID() {
+		for _, gone := range removals {
 			select {
 			case <-gone:
 			case <-ctx.Done():
 			}
 		}
-		ahead, err = l.inWay(ctx, shared)
+		blocker, err = l.findBlocker(ctx, shared)
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", l.what(), err)
-	case ahead != nil:
-		return nil, l.named(heldError(l.name, ahead, nil))
+		return nil, fmt.Errorf("%s: %w", l.describe(), err)
+	case blocker != nil:
+		return nil, l.annotate(newHeldError(l.name, blocker, nil))
 	}
-	p, err := l.enter(ctx, note.at(time.Now()))
+	qe, err := l.enter(ctx, tmpl.encode(time.Now()))
 	if err != nil {
 		return nil, err
 	}
-	p.shared = shared
-	if p.ahead != nil && (shared || p.ahead.Revision == 0) { // what was not read may be gone
-		if err := p.findAhead(ctx); err != nil {
-			return nil, p.leaveUnseen(ctx, err)
+	qe.shared = shared
+	// A predecessor without a revision is only a hint from the driver, and may already be gone.
+	if qe.predecessor != nil && (shared || qe.predecessor.Revision == 0) {
+		if err := qe.refreshPredecessor(ctx); err != nil {
+			return nil, qe.leaveAfterReadError(ctx, err)
 		}
 	}
-	if p.ahead != nil {
-		p.leave()
-		return nil, p.heldError(nil)
+	if qe.predecessor != nil {
+		qe.leave()
+		return nil, qe.heldError(nil)
 	}
-	return p, nil
+	return qe, nil
 }
 
-// inWay finds what would be in the way of a new entry.
-func (l *lockable) inWay(ctx context.Context, shared bool) (*driver.Entry, error) {
+// findBlocker returns an entry that would block a new entry, or nil if there is none.
+func (l *lockable) findBlocker(ctx context.Context, shared bool) (*driver.Entry, error) {
 	scope := l.scope()
 	scope.First = !shared
 	entries, err := l.client.list(ctx, scope)
@@ -355,39 +358,40 @@ func (l *lockable) inWay(ctx context.Context, shared bool) (*driver.Entry, error
 	return nil, err
 }
 
-// awaitAhead waits for what is in the way. It reports whether p.ahead is then up to date.
-func (p *place) awaitAhead(ctx context.Context) (updated bool, err error) {
-	queues := p.session.queues
-	if p.shared {
-		if p.ahead.Revision == 0 || isShared(*p.ahead) {
+// awaitPredecessor blocks until the predecessor changes or is removed. It reports whether it also updated
+// qe.predecessor; if not, the caller must call refreshPredecessor.
+func (qe *queueEntry) awaitPredecessor(ctx context.Context) (updated bool, err error) {
+	queues := qe.session.queues
+	if qe.shared {
+		if qe.predecessor.Revision == 0 || isShared(*qe.predecessor) {
 			return false, nil
 		}
-		return false, queues.Await(ctx, *p.ahead)
+		return false, queues.Await(ctx, *qe.predecessor)
 	}
 	advancer, ok := queues.(driver.Advancer)
 	if !ok {
-		return false, queues.Await(ctx, *p.ahead)
+		return false, queues.Await(ctx, *qe.predecessor)
 	}
-	ahead, err := advancer.Advance(ctx, p.own(), *p.ahead)
+	ahead, err := advancer.Advance(ctx, qe.snapshot(), *qe.predecessor)
 	if err == nil {
-		p.ahead = ahead
+		qe.predecessor = ahead
 	}
 	return true, err
 }
 
-// findAhead finds what is in the way now: the entry directly ahead or, for a shared place, the last
-// exclusive one ahead. All shared places behind the same exclusive one wait for that one, and
-// so are granted together.
-func (p *place) findAhead(ctx context.Context) (err error) {
-	own := p.own()
-	if !p.shared {
-		ahead, err := p.session.queues.Ahead(ctx, own)
+// refreshPredecessor reads the current predecessor from the store. For an exclusive entry, that is the entry
+// directly ahead. For a shared entry, it is the nearest exclusive entry ahead, so all readers behind a writer wait
+// for that writer and acquire the lock together.
+func (qe *queueEntry) refreshPredecessor(ctx context.Context) (err error) {
+	own := qe.snapshot()
+	if !qe.shared {
+		ahead, err := qe.session.queues.Ahead(ctx, own)
 		if err == nil {
-			p.ahead = ahead
+			qe.predecessor = ahead
 		}
 		return err
 	}
-	entries, err := p.session.client.view.List(ctx, p.lock.scope())
+	entries, err := qe.session.client.reader.List(ctx, qe.lock.scope())
 	if err != nil {
 		return err
 	}
@@ -395,7 +399,7 @@ func (p *place) findAhead(ctx context.Context) (err error) {
 	for i, e := range entries {
 		switch {
 		case e.ID == own.ID:
-			p.ahead = ahead
+			qe.predecessor = ahead
 			return nil
 		case !isShared(e):
 			ahead = &entries[i]
@@ -404,49 +408,50 @@ func (p *place) findAhead(ctx context.Context) (err error) {
 	return driver.ErrGone
 }
 
-// whyMissing asks the service why the entry was not in a list of its queue, which does not tell.
-// known is false if the service did not answer. why is nil then, and if the entry is there
-// after all.
-func (p *place) whyMissing(ctx context.Context) (known bool, why error) {
-	_, err := p.session.queues.Ahead(ctx, p.own())
+// confirmLoss asks the store whether the entry was lost and why. A listing that lacks the entry cannot distinguish
+// a break from an expired session. lost is nil if the entry still exists or the store did not reply. In the latter
+// case, known is false.
+func (qe *queueEntry) confirmLoss(ctx context.Context) (known bool, lost error) {
+	_, err := qe.session.queues.Ahead(ctx, qe.snapshot())
 	switch {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, driver.ErrGone):
-		return true, p.lock.lostError(LostBroken, nil)
+		return true, qe.lock.lostError(LostBroken, nil)
 	case errors.Is(err, driver.ErrSessionOver):
-		p.session.lose(&LostError{Reason: LostSession, Err: err})
-		return true, p.lock.named(p.session.lossError(p.lock.name))
+		qe.session.terminate(&LostError{Reason: LostSession, Err: err})
+		return true, qe.lock.annotate(qe.session.lossError(qe.lock.name))
 	}
 	return false, nil
 }
 
-// leaveUnseen gives the place up, and returns the error of who could not see how it stands.
-func (p *place) leaveUnseen(ctx context.Context, err error) error {
-	defer p.leave()
-	if errors.Is(err, driver.ErrGone) { // a list does not tell why
-		if _, why := p.whyMissing(ctx); why != nil {
-			return why
+// leaveAfterReadError leaves the queue and returns the error for a caller that failed to read its position.
+func (qe *queueEntry) leaveAfterReadError(ctx context.Context, err error) error {
+	defer qe.leave()
+	if errors.Is(err, driver.ErrGone) { // a listing does not show why the entry is gone
+		if _, lost := qe.confirmLoss(ctx); lost != nil {
+			return lost
 		}
 		err = errors.New("cannot determine the position in the wait queue")
 	}
-	return fmt.Errorf("%s: %w", p.lock.what(), fault(err))
+	return fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
 }
 
-// heldError names who is ahead.
-func (p *place) heldError(cause error) error {
-	return p.lock.named(heldError(p.lock.name, p.ahead, cause))
+// heldError returns a *HeldError that names the predecessor.
+func (qe *queueEntry) heldError(cause error) error {
+	return qe.lock.annotate(newHeldError(qe.lock.name, qe.predecessor, cause))
 }
 
-// heldError is the error of who did not get a lock because of an entry, nil if it is not known.
-func heldError(name string, ahead *driver.Entry, cause error) error {
+// newHeldError returns the error for a caller that is blocked by the given entry, which is nil if unknown.
+func newHeldError(name string, blocker *driver.Entry, cause error) error {
 	err := &HeldError{Name: name, Err: cause}
-	if ahead != nil {
-		n, ok := readNote(ahead.Value)
+	if blocker != nil {
+		meta, ok := decodeMeta(blocker.Value)
 		if ok {
-			err.Holder, err.Since = n.Owner, n.Since
+			err.Holder, err.Since = meta.Owner, meta.Since
 		}
-		err.foreign = !ok && (ahead.Revision != 0 || ahead.Session != "") // or else only its ID is known
+		// An entry with neither a revision nor a session was never read, so its format is unknown.
+		err.foreign = !ok && (blocker.Revision != 0 || blocker.Session != "")
 	}
 	return err
 }

@@ -33,46 +33,46 @@ import (
 //
 // Break costs three reads and three or four commits.
 func (c *Client) Break(ctx context.Context, name string, entry Entry, reason string) error {
-	if err := validateAsking(name, reason); err != nil {
+	if err := validateNameAndReason(name, reason); err != nil {
 		return err
 	}
 	if entry.ID == "" {
 		return &InvalidError{Field: "entry", Problem: "has no ID"}
 	}
-	target, err := c.find(ctx, name, entry)
+	target, err := c.findEntry(ctx, name, entry)
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
 	if target == nil {
 		return fmt.Errorf("break lock %q: %w: entry %s no longer holds or waits for the lock", name, ErrConflict, entry.ID)
 	}
-	note := c.notice(noticeBreak, name, target.ID, reason)
-	note.Grace = c.opts.BreakGrace.Milliseconds()
-	c.noteNotice(ctx, note)
-	told, err := c.tell(ctx, *target, note)
+	n := c.newNotice(noticeBreak, name, target.ID, reason)
+	n.Grace = c.opts.BreakGrace.Milliseconds()
+	c.auditNotice(ctx, n)
+	sent, err := c.sendNotice(ctx, *target, n)
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
-	if told != nil {
+	if sent != nil {
 		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
 		defer cancel()
-		if c.awaitGone(grace, told.session, name, entry) == nil {
-			told.leave()
+		if c.awaitGone(grace, sent.session, name, entry) == nil {
+			sent.leave()
 			return nil
 		}
-		defer c.start(func() { // an owner that was slow to hear of it may yet do so
-			retry.Sleep(c.ctx, noticeTime)
-			told.leave()
+		defer c.spawn(func() { // keep the notice for a while, so that a slow owner still receives it
+			retry.Sleep(c.ctx, noticeLinger)
+			sent.leave()
 		})
 	}
-	if err := c.remove(ctx, *target); err != nil {
+	if err := c.forceRemove(ctx, *target); err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
 	return nil
 }
 
-// noticeTime is for how long a notice stays whose owner did not heed it.
-const noticeTime = 10 * time.Second
+// noticeLinger is how long a break notice stays in the inbox if the owner did not act on it in time.
+const noticeLinger = 10 * time.Second
 
 // Ask sends a release request to the current holders of the named lock, and blocks until all of them have
 // released it. Holders receive the request from [Hold.Asked]. The reason follows the same rules as in
@@ -88,7 +88,7 @@ const noticeTime = 10 * time.Second
 //
 // Ask costs one read and three commits per holder.
 func (c *Client) Ask(ctx context.Context, name, reason string) error {
-	if err := validateAsking(name, reason); err != nil {
+	if err := validateNameAndReason(name, reason); err != nil {
 		return err
 	}
 	lock, err := c.Inspect(ctx, name)
@@ -97,12 +97,12 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 	}
 	sessions := make([]*session, len(lock.Holders()))
 	for i, e := range lock.Holders() {
-		note := c.notice(noticeAsk, name, e.ID, reason)
-		c.noteNotice(ctx, note)
-		told, err := c.tell(ctx, e.stored, note)
-		if told != nil {
-			defer told.leave()
-			sessions[i] = told.session
+		n := c.newNotice(noticeAsk, name, e.ID, reason)
+		c.auditNotice(ctx, n)
+		sent, err := c.sendNotice(ctx, e.stored, n)
+		if sent != nil {
+			defer sent.leave()
+			sessions[i] = sent.session
 		} else if err == nil {
 			sessions[i], err = c.session(ctx)
 		}
@@ -122,7 +122,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 	return nil
 }
 
-func validateAsking(name, reason string) error {
+func validateNameAndReason(name, reason string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
@@ -132,53 +132,56 @@ func validateAsking(name, reason string) error {
 	return nil
 }
 
-// find returns an entry of the queue as it is now, or nil if it is gone. Another
-// program can use an ID again, but not a revision.
-func (c *Client) find(ctx context.Context, name string, entry Entry) (*driver.Entry, error) {
+// findEntry returns the current state of an entry, or nil if it no longer exists. It also compares fencing tokens,
+// because another program can reuse an ID but not a revision.
+func (c *Client) findEntry(ctx context.Context, name string, entry Entry) (*driver.Entry, error) {
 	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceLock, Name: name})
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == entry.ID && token(e) == entry.Token })
+	i := slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == entry.ID && firstToken(e) == entry.Token })
 	if i < 0 {
 		return nil, nil
 	}
 	return &entries[i], nil
 }
 
-// notice is what this client has to say to the owner of an entry.
-func (c *Client) notice(kind, lock, entry, why string) notice {
-	return notice{Kind: kind, Lock: lock, Entry: entry, Why: readable(why), Owner: c.opts.Owner, At: time.Now().UTC().Round(0)}
+// newNotice returns a notice from this client to the owner of the given entry.
+func (c *Client) newNotice(kind, lock, entry, why string) notice {
+	return notice{Kind: kind, Lock: lock, Entry: entry, Why: sanitize(why), Owner: c.opts.Owner, At: time.Now().UTC().Round(0)}
 }
 
-// noteNotice stores what is about to be done, which goes on also where that can't be stored.
-func (c *Client) noteNotice(ctx context.Context, n notice) {
+// auditNotice writes the audit entry for n. It is best effort: the action proceeds even if the write fails.
+func (c *Client) auditNotice(ctx context.Context, n notice) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
 	defer cancel()
 	_ = c.NoteAct(ctx, n.act())
 }
 
-// tell enters a notice into the inbox of the entry's session. It returns no place
-// for an entry of another program, which reads no notices.
-func (c *Client) tell(ctx context.Context, entry driver.Entry, n notice) (*place, error) {
-	if _, ours := readNote(entry.Value); !ours || entry.Session == "" {
+// sendNotice adds n to the inbox of the session that owns entry, and returns the inbox entry. It returns nil if
+// entry belongs to another program, which would not read the notice.
+func (c *Client) sendNotice(ctx context.Context, entry driver.Entry, n notice) (*queueEntry, error) {
+	if _, ours := decodeMeta(entry.Value); !ours || entry.Session == "" {
 		return nil, nil
 	}
 	value, err := json.Marshal(n)
 	if err != nil { // strings and numbers always encode
 		panic(err)
 	}
-	inbox := &lockable{client: c, name: n.Lock, queue: driver.Queue{Space: driver.SpaceInbox, Name: entry.Session}, lockStyle: &c.style}
+	inbox := &lockable{
+		client: c, name: n.Lock, lockConfig: &c.defaultConfig,
+		queue: driver.Queue{Space: driver.SpaceInbox, Name: entry.Session},
+	}
 	return inbox.enter(ctx, value)
 }
 
-// awaitGone returns nil when the entry is gone from the queue.
+// awaitGone blocks until the entry has been removed from the lock's wait queue.
 func (c *Client) awaitGone(ctx context.Context, s *session, name string, entry Entry) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	for backoff := (retry.Backoff{}); ; {
-		target, err := c.find(ctx, name, entry)
+		target, err := c.findEntry(ctx, name, entry)
 		if err == nil && target == nil {
 			return nil
 		}
@@ -186,24 +189,23 @@ func (c *Client) awaitGone(ctx context.Context, s *session, name string, entry E
 			err = s.queues.Await(ctx, *target)
 		}
 		switch {
-		case s.over():
+		case s.ended():
 			return s.lossError(name)
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
 			backoff.Reset()
 			continue
-		case errors.Is(err, driver.ErrGone): // for the list to confirm
-		case permanent(err), errors.Is(err, ErrClosed), errors.Is(err, ErrDenied):
-			return fault(err)
+		case errors.Is(err, driver.ErrGone): // the next listing confirms it
+		case isPermanent(err), errors.Is(err, ErrClosed), errors.Is(err, ErrDenied):
+			return mapError(err)
 		}
 		backoff.Pause(ctx)
 	}
 }
 
-// remove removes the entry of another. It repeats that for as long as the context
-// lets it: an entry that is gone stays gone.
-func (c *Client) remove(ctx context.Context, target driver.Entry) error {
+// forceRemove removes another owner's entry. Removal is idempotent, so it retries until ctx is done.
+func (c *Client) forceRemove(ctx context.Context, target driver.Entry) error {
 	for backoff := (retry.Backoff{}); ; {
 		s, err := c.session(ctx)
 		if err != nil {
@@ -214,13 +216,13 @@ func (c *Client) remove(ctx context.Context, target driver.Entry) error {
 		case err == nil, errors.Is(err, driver.ErrGone):
 			return nil
 		case errors.Is(err, driver.ErrSessionOver):
-			s.lose(&LostError{Reason: LostSession, Err: err}) // the next one can do it
-		case permanent(err):
-			return fault(err)
+			s.terminate(&LostError{Reason: LostSession, Err: err}) // retry with a new session
+		case isPermanent(err):
+			return mapError(err)
 		}
 		backoff.Pause(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w: outcome unknown: %w", fault(err), ctx.Err())
+			return fmt.Errorf("%w: outcome unknown: %w", mapError(err), ctx.Err())
 		}
 	}
 }

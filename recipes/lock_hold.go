@@ -12,17 +12,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// handoffBits are the low bits of a token, left for passing a hold on within a
-// process, where no write to the service makes a new revision.
+// handoffBits is the number of low bits in a fencing token that count handoffs within a process. A handoff does not
+// write to the store, so it has no revision of its own.
 const handoffBits = 12
 
-// maxRevision is the largest revision whose tokens fit into 63 bits, which is
-// what an SQL bigint holds. etcd's revisions count writes; a zxid reaches it
-// after half a million elections.
+// maxRevision is the largest revision whose fencing tokens fit in 63 bits, the range of a SQL bigint. An etcd
+// revision counts writes and never gets this large in practice. A ZooKeeper zxid does after about 500,000 leader
+// elections.
 const maxRevision = 1<<(63-handoffBits) - 1
 
-// token is the fencing token of the entry's first hold.
-func token(entry driver.Entry) uint64 {
+// firstToken returns the fencing token of the entry's first hold.
+func firstToken(entry driver.Entry) uint64 {
 	if entry.Token != 0 {
 		return entry.Token
 	}
@@ -34,95 +34,95 @@ func token(entry driver.Entry) uint64 {
 //
 // Holds are returned by Lock and TryLock; the zero value is not usable. A Hold is safe for concurrent use.
 type Hold struct {
-	// A program may hold a hundred thousand locks. What they have in common is the lock's,
-	// what few need is made when needed.
+	// Keep this struct small, because a program may hold 100,000 locks. Common settings belong in lockable, and
+	// rarely used fields are allocated on demand.
 
-	place *place
+	entry *queueEntry
 	lock  *lockable
 	token uint64
-	outer *Hold // of the context that the lock was taken with, or nil
+	outer *Hold // the innermost hold in lockCtx, or nil
 
-	granted time.Time
-	limit   *time.Timer // ends the hold after maxHold; nil without
+	granted      time.Time
+	maxHoldTimer *time.Timer // nil without MaxHold
 
-	// Under session.mu:
-	asked   chan Request  // made when first needed
-	writing chan struct{} // has a value while someone changes the entry's value; made when first needed
+	// Guarded by session.mu, and allocated on demand.
+	requests chan Request  // see Asked
+	writeSem chan struct{} // serializes updates to the entry's value
 
 	// changingMode is set from the start of a Downgrade or Upgrade until an Upgrade has succeeded.
 	changingMode atomic.Bool
 
-	values context.Context // that the lock was taken with
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	traced atomic.Pointer[tracedHold] // nil without a Trace, and before it has heard of the hold
+	lockCtx context.Context // the context passed to Lock; only its values are used
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	traced  atomic.Pointer[tracedHold] // nil without a Trace, and until the grant has been traced
 
-	release  sync.Once
-	stopped  context.CancelFunc // says that the work of a hold that was lost has ended; set by release, or nil
-	released chan struct{}      // closed when err is set; made by release, nil for a hold whose place has another
-	err      error              // what Unlock returns
+	releaseOnce sync.Once
+	endGrace    context.CancelFunc // cuts short the work's grace period after a loss; otherwise nil
+	released    chan struct{}      // closed once err is set; stays nil if the entry was handed off or retained
+	err         error              // the result of Unlock
 }
 
-// errReleased says that nobody has lost the hold, and errReleaseCause is the cause of the end
-// of its context then.
+// errReleased indicates that a hold was released rather than lost. errReleaseCause is the cause with which the
+// context of such a hold is canceled.
 var (
 	errReleased     = errors.New("lock was released")
 	errReleaseCause = fmt.Errorf("%w: %w", errReleased, context.Canceled)
 )
 
-// heldKey is the key of the innermost hold among a context's values.
-type heldKey struct{}
+// holdKey is the context key for the innermost hold.
+type holdKey struct{}
 
-// newHold makes the next hold of a place. It is called with session.mu held.
-func newHold(ctx context.Context, p *place, now time.Time) *Hold {
-	h := &Hold{place: p, lock: p.lock, token: token(p.entry) + p.uses, granted: now, values: ctx}
-	h.outer, _ = ctx.Value(heldKey{}).(*Hold)
-	h.ctx, h.cancel = context.WithCancelCause((*heldValues)(h))
-	if p.uses == 0 {
-		p.since = now
+// newHold creates the next hold of qe. The caller must hold session.mu.
+func newHold(ctx context.Context, qe *queueEntry, now time.Time) *Hold {
+	h := &Hold{entry: qe, lock: qe.lock, token: firstToken(qe.stored) + qe.holdCount, granted: now, lockCtx: ctx}
+	h.outer, _ = ctx.Value(holdKey{}).(*Hold)
+	h.ctx, h.cancel = context.WithCancelCause((*holdParent)(h))
+	if qe.holdCount == 0 {
+		qe.firstGranted = now
 	}
-	p.hold = h
-	p.uses++
-	for _, n := range p.session.inbox.notices {
-		if n.Kind == noticeAsk && n.concerns(p.entry) {
-			h.ask(n.request())
+	qe.hold = h
+	qe.holdCount++
+	for _, n := range qe.session.inbox.notices {
+		if n.Kind == noticeAsk && n.targets(qe.stored) {
+			h.deliverRequestLocked(n.request())
 		}
 	}
 	if h.lock.maxHold > 0 {
-		h.limit = time.AfterFunc(h.lock.maxHold, h.endMaxHold)
+		h.maxHoldTimer = time.AfterFunc(h.lock.maxHold, h.onMaxHold)
 	}
 	return h
 }
 
-// heldValues are a hold as the parent of its context: it never ends, and has the hold
-// beside the values of the context that the lock was taken with.
-type heldValues Hold
+// A holdParent is the parent of a hold's context. It is never canceled, and provides the values of the context
+// passed to Lock plus the hold itself. Converting the Hold to this type avoids allocating a separate context.
+type holdParent Hold
 
-func (h *heldValues) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
-func (h *heldValues) Done() <-chan struct{}                   { return nil }
-func (h *heldValues) Err() error                              { return nil }
+func (h *holdParent) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
+func (h *holdParent) Done() <-chan struct{}                   { return nil }
+func (h *holdParent) Err() error                              { return nil }
 
-func (h *heldValues) Value(key any) any {
-	if key == (heldKey{}) {
+func (h *holdParent) Value(key any) any {
+	if key == (holdKey{}) {
 		return (*Hold)(h)
 	}
 	if t := h.traced.Load(); t != nil {
 		return t.values.Value(key)
 	}
-	return h.values.Value(key)
+	return h.lockCtx.Value(key)
 }
 
-// holdsAlready reports whether the context comes from a hold of the queue.
-func holdsAlready(ctx context.Context, c *Client, q driver.Queue) bool {
-	return comesFrom(ctx, func(h *Hold) bool {
+// alreadyHolds reports whether ctx is derived from a live hold that c has on q.
+func alreadyHolds(ctx context.Context, c *Client, q driver.Queue) bool {
+	return derivedFromHold(ctx, func(h *Hold) bool {
 		return h.lock.client == c && h.lock.queue == q && h.ctx.Err() == nil
 	})
 }
 
-// comesFrom reports whether the context comes from that of such a hold.
-func comesFrom(ctx context.Context, such func(*Hold) bool) bool {
-	h, _ := ctx.Value(heldKey{}).(*Hold)
-	for h != nil && !such(h) {
+// derivedFromHold reports whether ctx is derived from the context of a hold that satisfies match.
+func derivedFromHold(ctx context.Context, match func(*Hold) bool) bool {
+	h, _ := ctx.Value(holdKey{}).(*Hold)
+	for h != nil && !match(h) {
 		h = h.outer
 	}
 	return h != nil
@@ -145,7 +145,7 @@ func (h *Hold) Token() uint64 { return h.token }
 // Deadline returns the time at which the hold will be lost unless a renewal succeeds, or the end of MaxHold
 // if that is earlier. Each renewal extends the deadline. It is measured on the local monotonic clock.
 func (h *Hold) Deadline() time.Time {
-	s := h.place.session
+	s := h.entry.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	deadline := s.deadline
@@ -162,7 +162,7 @@ func (h *Hold) Owner() Owner { return h.lock.owner }
 func (h *Hold) Name() string { return h.lock.name }
 
 // SessionID returns the ID of the hold's session, in the format that the store's own tools use.
-func (h *Hold) SessionID() string { return h.place.session.drv.ID() }
+func (h *Hold) SessionID() string { return h.entry.session.drv.ID() }
 
 // Pin returns the hold's driver-level entry. It is intended for driver authors, to implement functions such
 // as etcd.Guard and zk.Guard.
@@ -173,22 +173,22 @@ func (h *Hold) SessionID() string { return h.place.session.drv.ID() }
 //
 // Pin returns [ErrLost] if the hold has ended and its entry was already handed off or retained.
 func (h *Hold) Pin() (driver.Entry, error) {
-	s := h.place.session
+	s := h.entry.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !h.keepPlace() {
+	if !h.pinLocked() {
 		return driver.Entry{}, h.lock.lostError(LostUnknown, errReleased)
 	}
-	return h.place.entry, nil
+	return h.entry.stored, nil
 }
 
-// keepPlace has the hold be the last of its place. It reports false if that is another's or
-// retained. It is called with session.mu held.
-func (h *Hold) keepPlace() bool {
-	if h.place.hold != h {
+// pinLocked prevents the hold's entry from being reused. It returns false if the entry was already handed off or
+// retained. The caller must hold session.mu.
+func (h *Hold) pinLocked() bool {
+	if h.entry.hold != h {
 		return false
 	}
-	h.place.last = true
+	h.entry.noReuse = true
 	return true
 }
 
@@ -204,32 +204,32 @@ func (h *Hold) keepPlace() bool {
 // in the background, and [Client.Close] waits for it. A ctx derived from the hold's own context is a special
 // case, because Unlock itself cancels it: Unlock then waits for at most MinHold plus CloseTimeout.
 func (h *Hold) Unlock(ctx context.Context) error {
-	if comesFrom(ctx, func(from *Hold) bool { return from == h }) {
-		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.minHold+h.lock.client.opts.CloseTimeout)
+	if derivedFromHold(ctx, func(from *Hold) bool { return from == h }) {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.minHold+h.lock.client.opts.CloseTimeout)
 		defer cancel()
-		ctx = within
+		ctx = bounded
 	}
-	here := false
-	h.release.Do(func() {
+	inline := false
+	h.releaseOnce.Do(func() {
 		if h.lock.local.reuse(h) {
-			h.tellEnd()
+			h.traceEnd()
 			return
 		}
 		after := h.lock.minHold - time.Since(h.granted)
-		if h.place.session.prompt() && after <= 0 && ctx.Err() == nil {
-			here = h.stop(errReleaseCause)
+		if h.entry.session.cancelsPromptly() && after <= 0 && ctx.Err() == nil {
+			inline = h.beginRelease(errReleaseCause)
 		} else {
 			h.end(errReleaseCause, after)
 		}
 	})
-	if here {
-		h.removeHere(ctx)
+	if inline {
+		h.removeInline(ctx)
 	}
 	if h.released == nil {
 		return nil
 	}
-	if h.stopped != nil {
-		h.stopped()
+	if h.endGrace != nil {
+		h.endGrace()
 	}
 	select {
 	case <-h.released:
@@ -247,91 +247,92 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	}
 }
 
-// endMaxHold ends the hold when MaxHold has passed. The work gets the margin to stop
-// before the lock goes to another.
-func (h *Hold) endMaxHold() {
-	h.release.Do(func() {
-		h.end(h.lock.lostError(LostMaxHold, nil), h.place.session.margin())
+// onMaxHold ends the hold when MaxHold has elapsed. The work has the session's margin to stop before the entry is
+// removed.
+func (h *Hold) onMaxHold() {
+	h.releaseOnce.Do(func() {
+		h.end(h.lock.lostError(LostMaxHold, nil), h.entry.session.margin())
 	})
 }
 
-// broken ends the hold because someone broke it. The work gets the given time to
-// stop before the lock goes to another.
-func (h *Hold) broken(lost *LostError, after time.Duration) {
-	h.release.Do(func() { h.end(lost, after) })
+// onBreak ends a hold that was broken. The work has the given time to stop before the entry is removed.
+func (h *Hold) onBreak(lost *LostError, after time.Duration) {
+	h.releaseOnce.Do(func() { h.end(lost, after) })
 }
 
-// end is called by release. It ends the hold's context for the cause, and removes the
-// entry after a while, in the background. What is removed for a loss does not count as
-// released, and goes as soon as Unlock says that the work has stopped.
+// end cancels the hold's context with cause, and removes the entry in the background after a delay. If cause is a
+// *LostError, Unlock returns it and cuts the delay short, because a call to Unlock means that the work has stopped.
+// end must run inside releaseOnce.
 func (h *Hold) end(cause error, after time.Duration) {
-	if h.stop(cause) {
-		h.removeLater(cause, after, false)
+	if h.beginRelease(cause) {
+		h.removeAfter(cause, after, false)
 	}
 }
 
-// stop ends the hold's context. It reports false if the hold was lost, so that there is nothing to remove.
-func (h *Hold) stop(cause error) bool {
+// beginRelease cancels the hold's context. It returns false if the session has ended, in which case there is no
+// entry to remove and the release is already finished.
+func (h *Hold) beginRelease(cause error) bool {
 	h.released = make(chan struct{})
-	s := h.place.session
+	s := h.entry.session
 	s.mu.Lock()
-	lost := s.lost // before it was released, in whatever order the context hears of it
-	limit := h.limit
+	lost := s.lost // takes precedence over cause, even if it has not reached the context yet
+	timer := h.maxHoldTimer
 	s.mu.Unlock()
-	if limit != nil {
-		limit.Stop()
+	if timer != nil {
+		timer.Stop()
 	}
 	if lost != nil {
 		err := h.lock.lostError(lost.Reason, lost.Err)
 		h.cancel(err)
-		h.tellEnd()
-		h.settle(err)
+		h.traceEnd()
+		h.finishRelease(err)
 		return false
 	}
 	h.cancel(cause)
-	h.tellEnd()
+	h.traceEnd()
 	return true
 }
 
-// removeHere has the entry removed by a request in the goroutine of the caller. If that does not confirm, or
-// ctx ends, it goes on in the background.
-func (h *Hold) removeHere(ctx context.Context) {
-	p, err := h.place, error(nil)
-	if !h.lock.client.run(func() {
-		p.markLeaving()
-		if err = p.removeOnce(ctx); err == nil {
-			p.session.forget(p)
-			h.settle(nil)
+// removeInline tries to remove the entry in the caller's goroutine. If the request fails or ctx is done, the
+// removal continues in the background.
+func (h *Hold) removeInline(ctx context.Context) {
+	qe, err := h.entry, error(nil)
+	if !h.lock.client.runInline(func() {
+		qe.markRemoving()
+		if err = qe.removeOnce(ctx); err == nil {
+			qe.session.untrack(qe)
+			h.finishRelease(nil)
 		}
 	}) || err != nil {
-		h.removeLater(errReleaseCause, 0, !errors.Is(err, driver.ErrGone))
+		h.removeAfter(errReleaseCause, 0, !errors.Is(err, driver.ErrGone))
 	}
 }
 
-// removeLater removes the entry after a while, in the background. There may have been a request for that before.
-func (h *Hold) removeLater(cause error, after time.Duration, unsettled bool) {
-	s, lost := h.place.session, (*LostError)(nil)
-	wait, broken := s.ctx, errors.As(cause, &lost)
-	if broken {
-		wait, h.stopped = context.WithCancel(s.ctx)
+// removeAfter removes the entry in the background after a delay. See queueEntry.remove for retried.
+func (h *Hold) removeAfter(cause error, after time.Duration, retried bool) {
+	s, lost := h.entry.session, (*LostError)(nil)
+	graceCtx, wasLost := s.ctx, errors.As(cause, &lost)
+	if wasLost {
+		graceCtx, h.endGrace = context.WithCancel(s.ctx)
 	}
-	if !s.client.start(func() {
-		retry.Sleep(wait, after)
-		err := h.place.remove(unsettled)
-		if broken {
-			h.stopped()
+	if !s.client.spawn(func() {
+		retry.Sleep(graceCtx, after)
+		err := h.entry.remove(retried)
+		if wasLost {
+			h.endGrace()
 			err = cause
 		}
-		h.settle(err)
+		h.finishRelease(err)
 	}) {
-		h.settle(h.lock.lostError(LostClosed, nil))
+		h.finishRelease(h.lock.lostError(LostClosed, nil))
 	}
 }
 
-func (h *Hold) settle(err error) {
+// finishRelease records the result of Unlock. A lease's session ends with its hold.
+func (h *Hold) finishRelease(err error) {
 	h.err = err
 	close(h.released)
-	if s := h.place.session; s.queues == nil {
-		s.lose(&LostError{Reason: LostClosed})
+	if s := h.entry.session; s.queues == nil {
+		s.terminate(&LostError{Reason: LostClosed})
 	}
 }

@@ -2,6 +2,8 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,9 +14,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestUnlockAfterMaxHold unlocks a hold that has just ended: the lock goes on at once, as
-// the work has stopped.
-func TestUnlockAfterMaxHold(t *testing.T) {
+// TestUnlockAfterMaxHoldSkipsMargin checks that Unlock frees the lock immediately after MaxHold, because the work
+// has stopped.
+func TestUnlockAfterMaxHoldSkipsMargin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
@@ -42,7 +44,7 @@ func TestUnlockAfterMaxHold(t *testing.T) {
 	})
 }
 
-// TestUnlockWithOwnContext gives Unlock the context that it ends.
+// TestUnlockWithOwnContext passes Unlock the context that Unlock itself cancels.
 func TestUnlockWithOwnContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
@@ -57,4 +59,26 @@ func TestUnlockWithOwnContext(t *testing.T) {
 		require.Equal(t, 5*time.Second, time.Since(start), "CloseTimeout")
 		link.Resume()
 	})
+}
+
+// TestUnlockRacesWithSessionExpiry checks that Unlock's result and the context's cause are consistent, whichever
+// wins.
+func TestUnlockRacesWithSessionExpiry(t *testing.T) {
+	server := memory.NewServer()
+	c := open(t, server, nil)
+	defer c.Close()
+	for range 300 {
+		hold := lock(t, c, "a")
+		var wg sync.WaitGroup
+		wg.Go(func() { server.Expire(hold.SessionID()) })
+		err := hold.Unlock(context.Background())
+		wg.Wait()
+		cause := context.Cause(hold.Context())
+		if err == nil {
+			require.NotErrorIs(t, cause, recipes.ErrLost)
+			continue
+		}
+		require.ErrorIs(t, err, recipes.ErrLost)
+		require.True(t, errors.Is(cause, recipes.ErrLost) || errors.Is(cause, context.Canceled), "%v", cause)
+	}
 }

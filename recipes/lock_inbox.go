@@ -7,11 +7,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Each session has an inbox: a queue in a space of its own, named by the session.
-// Who asks something of an entry's owner enters a notice there, under its own
-// session, so that it goes with whoever wrote it. The owner watches its inbox, with
-// one watch for the session's life, from the first time that it holds or waits.
-// Nothing depends on a notice being read: Break removes the entry in any case.
+// Each session has an inbox, which is a queue in driver.SpaceInbox that is named after the session. To send a
+// release request or a break, a client adds a notice to the inbox of the entry's owner. The notice belongs to the
+// sender's session, so it disappears with the sender. A session watches its inbox from its first hold or wait until
+// it ends. Correctness does not depend on delivery: Break removes the entry regardless.
 
 // A Request is a release request: it asks a holder to release its lock. See [Hold.Asked]. By and Why were
 // written by another process; treat them as untrusted.
@@ -21,70 +20,68 @@ type Request struct {
 	At  time.Time // when the request was sent, by the requester's clock
 }
 
-// The kinds of notices.
+// The values of notice.Kind.
 const (
 	noticeAsk   = "ask"
 	noticeBreak = "break"
 )
 
-// notice is an inbox entry's value as it is stored.
+// A notice is the stored value of an inbox entry.
 type notice struct {
 	Kind  string    `json:"kind"`
 	Lock  string    `json:"lock"`
-	Entry string    `json:"entry"` // its ID
+	Entry string    `json:"entry"` // the ID of the target entry
 	Why   string    `json:"why"`
 	At    time.Time `json:"at"`
-	Owner           // who wrote it, flattened into the same object
-	// Grace is for how many milliseconds the entry of a break is left to its owner.
+	Owner           // the sender, flattened into the same object
+	// Grace is how long Break waits for the owner to remove the entry, in milliseconds.
 	Grace int64 `json:"grace,omitempty"`
 
-	round int // of the watch, in which it was seen last
+	generation int // the inbox generation in which the notice was last seen
 }
 
-func (n notice) concerns(e driver.Entry) bool {
+func (n notice) targets(e driver.Entry) bool {
 	return n.Lock == e.Queue.Name && n.Entry == e.ID && e.Queue.Space == driver.SpaceLock
 }
 
 func (n notice) request() Request { return Request{By: n.Owner, Why: n.Why, At: n.At} }
 
-func (n notice) lost() *LostError {
+func (n notice) lostError() *LostError {
 	return &LostError{Name: n.Lock, Reason: LostBroken, By: n.Owner, Why: n.Why}
 }
 
-// grace is what the work gets of the time that the breaker waits: the rest is for
-// the removal.
+// grace returns how long the work may take to stop. The other half of Grace is reserved for removing the entry.
 func (n notice) grace() time.Duration { return time.Duration(n.Grace) * time.Millisecond / 2 }
 
-// An inbox is what a session knows of its notices, under session.mu.
+// An inbox holds the notices that are addressed to a session. It is guarded by session.mu.
 type inbox struct {
-	notices map[string]notice // by the notices' IDs
-	round   int               // counts how often the watch has started over
+	notices    map[string]notice // by inbox entry ID
+	generation int               // incremented whenever the watch restarts
 }
 
-// listen starts the watch of the inbox, once.
-func (s *session) listen() {
-	s.listening.Do(func() {
+// watchInbox starts watching the session's inbox. Only the first call has an effect.
+func (s *session) watchInbox() {
+	s.inboxOnce.Do(func() {
 		scope := driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID(), Lazy: true}
-		s.client.start(func() { // ends with the session
-			// An inbox that may not be read is no reason not to lock: holders are then
-			// broken without being told.
-			_ = s.client.view.Watch(s.ctx, scope, s.hear)
+		s.client.spawn(func() { // exits when the session ends
+			// Locking must work even without permission to read the inbox. Holders are then not notified of breaks.
+			_ = s.client.reader.Watch(s.ctx, scope, s.handleInboxEvent)
 		})
 	})
 }
 
-// hear takes an event of the inbox's watch, and acts on each notice once.
-func (s *session) hear(ev driver.Event) {
+// handleInboxEvent processes an event from the inbox watch. It applies each notice only once.
+func (s *session) handleInboxEvent(ev driver.Event) {
 	s.mu.Lock()
 	in := &s.inbox
 	switch ev.Type {
 	case driver.Reset:
-		in.round++
+		in.generation++
 	case driver.Delete:
 		delete(in.notices, ev.Entry.ID)
 	case driver.Synced:
 		for id, n := range in.notices {
-			if n.round != in.round {
+			if n.generation != in.generation {
 				delete(in.notices, id)
 			}
 		}
@@ -92,68 +89,68 @@ func (s *session) hear(ev driver.Event) {
 		_, known := in.notices[ev.Entry.ID]
 		var n notice
 		if json.Unmarshal(ev.Entry.Value, &n) != nil {
-			break // another program's
+			break // written by another program
 		}
-		n.round = in.round
+		n.generation = in.generation
 		in.notices[ev.Entry.ID] = n
 		if !known {
 			s.mu.Unlock()
-			s.obey(n)
+			s.applyNotice(n)
 			return
 		}
 	}
 	s.mu.Unlock()
 }
 
-// obey does what a notice says, if its entry is one of the session's places.
-func (s *session) obey(n notice) {
+// applyNotice acts on n if it targets one of the session's entries.
+func (s *session) applyNotice(n notice) {
 	s.mu.Lock()
-	var p *place
-	for _, own := range s.places[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}] {
-		if n.concerns(own.entry) {
-			p = own
+	var qe *queueEntry
+	for _, own := range s.entries[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}] {
+		if n.targets(own.stored) {
+			qe = own
 		}
 	}
-	if p == nil {
+	if qe == nil {
 		s.mu.Unlock()
 		return
 	}
-	hold := p.hold
+	hold := qe.hold
 	switch {
 	case n.Kind == noticeBreak:
-		p.broken = n.lost()
-		if p.wake != nil {
-			p.wake()
+		qe.broken = n.lostError()
+		if qe.wake != nil {
+			qe.wake()
 		}
 	case n.Kind == noticeAsk && hold != nil:
-		hold.ask(n.request())
+		hold.deliverRequestLocked(n.request())
 	}
 	s.mu.Unlock()
 	switch {
 	case hold == nil:
-		p.lock.local.wanted(p)
+		qe.lock.local.releaseIfRetained(qe)
 	case n.Kind == noticeBreak:
-		hold.broken(n.lost(), min(n.grace(), s.margin()))
+		hold.onBreak(n.lostError(), min(n.grace(), s.margin()))
 	}
 }
 
-// ask hands on a request, the latest in place of an earlier one that nobody has
-// taken. It is called with session.mu held.
-func (h *Hold) ask(r Request) {
-	asked := h.askedChan()
-	h.place.last = true
+// deliverRequestLocked delivers a release request, replacing any earlier one that has not been received. The caller
+// must hold session.mu.
+func (h *Hold) deliverRequestLocked(r Request) {
+	requests := h.requestsLocked()
+	h.entry.noReuse = true
 	select {
-	case <-asked:
+	case <-requests:
 	default:
 	}
-	asked <- r // nobody else sends
+	requests <- r // cannot block, because session.mu excludes other senders
 }
 
-func (h *Hold) askedChan() chan Request {
-	if h.asked == nil {
-		h.asked = make(chan Request, 1)
+func (h *Hold) requestsLocked() chan Request {
+	if h.requests == nil {
+		h.requests = make(chan Request, 1)
 	}
-	return h.asked
+	return h.requests
 }
 
 // Asked returns a channel that receives the release requests sent with [Client.Ask]. The holder decides
@@ -162,8 +159,8 @@ func (h *Hold) askedChan() chan Request {
 //
 // Locks that use MutexOptions.Path cannot receive release requests.
 func (h *Hold) Asked() <-chan Request {
-	s := h.place.session
+	s := h.entry.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return h.askedChan()
+	return h.requestsLocked()
 }

@@ -12,56 +12,58 @@ import (
 )
 
 const (
-	// maxUses is how many holds a place can have: as many as its token can grow without a write.
-	maxUses = 1 << handoffBits
-	// handoffTime is for how long a place goes from one goroutine to the next while it is not
-	// known whether other processes wait.
-	handoffTime = 20 * time.Millisecond
+	// maxHoldsPerEntry is the number of fencing tokens that one entry can issue without a write.
+	maxHoldsPerEntry = 1 << handoffBits
+	// handoffWindow limits how long goroutines pass an entry among themselves while other processes may be waiting.
+	handoffWindow = 20 * time.Millisecond
 )
 
-// A localQueue has the goroutines that use one Mutex line up, so that one of them at a time has
-// a place in the queue of the service. It is left to the next of them, who so costs the service
-// nothing, and other processes no more than a bounded time. While nobody of the process wants
-// the lock, the place can be retained. A nil localQueue is that of a lock without all this.
+// A localQueue is a FIFO queue of the goroutines that share a Mutex. Only the goroutine whose turn it is has an
+// entry in the store. When it unlocks, it hands the entry to the next goroutine, which costs no request and delays
+// other processes by a bounded time. If no goroutine is waiting, the entry can be retained.
+//
+// A nil *localQueue is valid and disables both handoffs and retention.
 type localQueue struct {
 	lock   *lockable
 	retain time.Duration
 
 	mu      sync.Mutex
-	busy    bool           // it is someone's turn, who holds the lock or is about to
-	place   *place         // of whose turn it is, or retained; nil while none is confirmed
-	waiters []chan handoff // the others, in order; each has room for one
-	watch   *retainWatch   // nil while there is none
+	busy    bool           // a goroutine has the turn: it holds the lock or is acquiring it
+	entry   *queueEntry    // that goroutine's entry, or the retained one; nil until one is confirmed
+	waiters []chan handoff // the other goroutines, in order; each channel has capacity 1
+	watch   *retainWatch   // nil unless the wait queue is being watched for retention
 }
 
-// A handoff makes it a waiter's turn, with the place of the one before if that left it; or it
-// is an error that all waiters get.
+// A handoff is the message that wakes a local waiter. It either gives the waiter its turn, possibly with the
+// previous goroutine's entry, or carries an error that applies to all waiters.
 type handoff struct {
-	place *place
+	entry *queueEntry
 	err   error
 }
 
-// awaitTurn waits until it is the caller's turn, and returns the place that comes with it, or nil.
-// After that, entered, failed or what ends the place must tell how it went.
-func (q *localQueue) awaitTurn(ctx context.Context) (*place, error) {
+// awaitTurn blocks until it is the caller's turn, and returns the entry that comes with the turn, if any. If there
+// is none, the caller must create one and then call setEntry or enterFailed. The turn ends with vacate, handOff or
+// reuse.
+func (q *localQueue) awaitTurn(ctx context.Context) (*queueEntry, error) {
 	if q == nil {
 		return nil, nil
 	}
 	for {
-		p, err := q.lineUp(ctx)
-		if p == nil || !p.stale() {
-			return p, err
+		qe, err := q.enqueue(ctx)
+		if qe == nil || !qe.stale() {
+			return qe, err
 		}
-		p.leave()
+		qe.leave()
 	}
 }
 
-func (q *localQueue) lineUp(ctx context.Context) (*place, error) {
+// enqueue is like awaitTurn, but the returned entry may be stale.
+func (q *localQueue) enqueue(ctx context.Context) (*queueEntry, error) {
 	q.mu.Lock()
 	if !q.busy {
 		defer q.mu.Unlock()
 		q.busy = true
-		return q.place, nil
+		return q.entry, nil
 	}
 	turn := make(chan handoff, 1)
 	q.waiters = append(q.waiters, turn)
@@ -70,40 +72,40 @@ func (q *localQueue) lineUp(ctx context.Context) (*place, error) {
 	var h handoff
 	select {
 	case h = <-turn:
-		return h.place, h.err
+		return h.entry, h.err
 	case <-ctx.Done():
-		h.err = q.late(ctx.Err())
+		h.err = q.waitError(ctx.Err())
 	case <-q.lock.client.ctx.Done():
 		h.err = ErrClosed
 	}
-	if !q.quit(turn) {
-		h = <-turn // it has been sent
+	if !q.dequeue(turn) {
+		h = <-turn // a handoff was sent concurrently, and must not be dropped
 	}
-	return h.place, h.err
+	return h.entry, h.err
 }
 
-// tryTurn is awaitTurn if nobody lines up. Otherwise it is not the caller's turn.
-func (q *localQueue) tryTurn() (p *place, mine bool) {
+// tryTurn is like awaitTurn, but returns false instead of blocking if another goroutine has the turn.
+func (q *localQueue) tryTurn() (qe *queueEntry, mine bool) {
 	if q == nil {
 		return nil, false
 	}
 	for {
 		q.mu.Lock()
-		busy, p := q.busy, q.place
+		busy, qe := q.busy, q.entry
 		q.busy = true
 		q.mu.Unlock()
 		switch {
 		case busy:
 			return nil, false
-		case p == nil || !p.stale():
-			return p, true
+		case qe == nil || !qe.stale():
+			return qe, true
 		}
-		p.leave()
+		qe.leave()
 	}
 }
 
-// quit stops lining up. It reports false if the waiter's turn has come.
-func (q *localQueue) quit(turn chan handoff) bool {
+// dequeue removes a waiter from the queue. It returns false if the waiter has already been sent a handoff.
+func (q *localQueue) dequeue(turn chan handoff) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := slices.Index(q.waiters, turn)
@@ -113,98 +115,96 @@ func (q *localQueue) quit(turn chan handoff) bool {
 	return i >= 0
 }
 
-// late is the error of a goroutine that lined up for too long.
-func (q *localQueue) late(cause error) error {
+// waitError returns the error for a goroutine whose context was done before its turn came.
+func (q *localQueue) waitError(cause error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.place == nil {
+	if q.entry == nil {
 		return fmt.Errorf("lock %q: %w: the request to join the wait queue was not confirmed: %w", q.lock.name, ErrUnavailable, cause)
 	}
-	if !q.place.used() {
-		return heldError(q.lock.name, nil, cause)
+	if !q.entry.wasGranted() {
+		return newHeldError(q.lock.name, nil, cause)
 	}
-	own := q.place.own()
-	return heldError(q.lock.name, &own, cause)
+	own := q.entry.snapshot()
+	return newHeldError(q.lock.name, &own, cause)
 }
 
-// entered notes the place of whose turn it is.
-func (q *localQueue) entered(p *place) {
+// setEntry records the entry that was created for the current turn.
+func (q *localQueue) setEntry(qe *queueEntry) {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.place = p
+	q.entry = qe
 }
 
-// failed is called when a caller whose turn it was could not enter the queue. Nor can the others
-// who line up: one after the other would wait for as long to be told the same. What ended with
-// this context or session says nothing of theirs.
-func (q *localQueue) failed(ctx context.Context, err error) {
+// enterFailed ends the turn of a goroutine that could not create an entry. It fails all local waiters with the same
+// error, because each would otherwise wait for its own timeout in sequence. Errors that are specific to the
+// caller's context or session are not passed on.
+func (q *localQueue) enterFailed(ctx context.Context, err error) {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if ctx.Err() == nil && !errors.Is(err, ErrLost) {
-		for q.next(handoff{err: err}) {
+		for q.wakeNext(handoff{err: err}) {
 		}
 	}
-	q.busy = q.next(handoff{})
+	q.busy = q.wakeNext(handoff{})
 }
 
-// vacate is called when a place is no more, or with nil if there was none: the next waiter enters
-// the queue anew.
-func (q *localQueue) vacate(p *place) {
+// vacate ends the current turn if its entry is qe, which is nil for a turn without an entry. The next waiter
+// creates a new entry.
+func (q *localQueue) vacate(qe *queueEntry) {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.place == p {
-		q.place = nil
-		q.busy = q.next(handoff{})
+	if q.entry == qe {
+		q.entry = nil
+		q.busy = q.wakeNext(handoff{})
 	}
 }
 
-// handOn leaves a place whose wait was given up to the next waiter. It reports false if there is
-// none.
-func (q *localQueue) handOn(p *place) bool {
+// handOff passes the entry of an abandoned wait to the next waiter. It returns false if there is no waiter.
+func (q *localQueue) handOff(qe *queueEntry) bool {
 	if q == nil {
 		return false
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.place == p && q.next(handoff{place: p})
+	return q.entry == qe && q.wakeNext(handoff{entry: qe})
 }
 
-// reuse ends a hold, and leaves its place to the next waiter or retains it. It reports false,
-// and does nothing, if the place is to be left.
+// reuse ends h, and either hands its entry to the next waiter or retains it. If the entry must be removed instead,
+// reuse does nothing and returns false.
 func (q *localQueue) reuse(h *Hold) bool {
 	if q == nil {
 		return false
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p := h.place
+	qe := h.entry
 	switch {
-	case q.place != p:
+	case q.entry != qe:
 		return false
-	case len(q.waiters) > 0 && !q.watch.alone(p) && time.Since(p.since) >= handoffTime:
+	case len(q.waiters) > 0 && !q.watch.uncontended(qe) && time.Since(qe.firstGranted) >= handoffWindow:
 		return false
-	case len(q.waiters) == 0 && !q.mayRetain(p):
+	case len(q.waiters) == 0 && !q.mayRetain(qe):
 		return false
-	case !p.reclaim(h):
+	case !qe.reclaim(h):
 		return false
 	}
-	h.cancel(errReleaseCause) // before the next one begins
-	q.busy = q.next(handoff{place: p})
+	h.cancel(errReleaseCause) // must precede the next hold
+	q.busy = q.wakeNext(handoff{entry: qe})
 	return true
 }
 
-// next makes it the next waiter's turn. It reports false if there is none. It is called with
-// q.mu held.
-func (q *localQueue) next(h handoff) bool {
+// wakeNext sends h to the first waiter. It returns false if there is no waiter. The caller must hold q.mu.
+func (q *localQueue) wakeNext(h handoff) bool {
 	if len(q.waiters) == 0 {
 		return false
 	}
@@ -214,94 +214,91 @@ func (q *localQueue) next(h handoff) bool {
 	return true
 }
 
-// A retainWatch watches the queue of a lock that is retained, for others who want it. Its fields
-// are guarded by the localQueue's mutex.
+// A retainWatch watches the wait queue of a retained lock in order to detect other owners. Its fields are guarded
+// by localQueue.mu.
 type retainWatch struct {
-	session *session
-	stop    context.CancelFunc
-	timer   *time.Timer
-	used    time.Time           // when the lock was last retained
-	synced  bool                // entries are all that there are
-	failed  bool                // it can't tell
-	entries map[string]struct{} // IDs of all in the queue, the own one among them
+	session  *session
+	cancel   context.CancelFunc
+	timer    *time.Timer
+	lastUsed time.Time           // when the lock was last retained
+	synced   bool                // entries is complete
+	failed   bool                // the backend is unreachable, so entries may be stale
+	entries  map[string]struct{} // the IDs of all entries in the queue, including this process's
 }
 
-// mayRetain reports whether a place can be retained that nobody of the process wants: others
-// don't want it, as far as is known, and a watch will tell when they do. It is called with q.mu held.
-func (q *localQueue) mayRetain(p *place) bool {
+// mayRetain reports whether qe can be retained: no other owner is known to be waiting, and a watch will report any
+// that arrive. It starts the watch if necessary. The caller must hold q.mu.
+func (q *localQueue) mayRetain(qe *queueEntry) bool {
 	if q.retain == 0 {
 		return false
 	}
-	if (q.watch == nil || q.watch.session != p.session) && !q.startWatch(p.session) {
+	if (q.watch == nil || q.watch.session != qe.session) && !q.startWatch(qe.session) {
 		return false
 	}
-	q.watch.used = time.Now()
-	return !q.watch.failed && !q.watch.others(p.own().ID)
+	q.watch.lastUsed = time.Now()
+	return !q.watch.failed && !q.watch.hasOthers(qe.snapshot().ID)
 }
 
-// giveUp leaves the place if it is retained. It is called with q.mu held.
-func (q *localQueue) giveUp() {
-	if p := q.place; p != nil && !q.busy {
-		q.place = nil
-		p.leaveQueue()
+// releaseRetainedLocked removes the retained entry, if there is one. The caller must hold q.mu.
+func (q *localQueue) releaseRetainedLocked() {
+	if qe := q.entry; qe != nil && !q.busy {
+		q.entry = nil
+		qe.removeAsync()
 	}
 }
 
-// wanted gives up the place if it is retained: somebody asked for it.
-func (q *localQueue) wanted(p *place) {
+// releaseIfRetained removes qe if it is retained. It is called when a release request or a break targets qe.
+func (q *localQueue) releaseIfRetained(qe *queueEntry) {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.place == p {
-		q.giveUp()
+	if q.entry == qe {
+		q.releaseRetainedLocked()
 	}
 }
 
-// startWatch starts to watch the queue, and reports false if the client is closed. It is called
-// with q.mu held.
+// startWatch starts a retainWatch. It returns false if the client is closed. The caller must hold q.mu.
 func (q *localQueue) startWatch(s *session) bool {
 	ctx, stop := context.WithCancel(s.ctx)
-	w := &retainWatch{session: s, stop: stop, entries: map[string]struct{}{}}
-	if !s.client.start(func() { // ends when the watch was not used for retain, or with the session
-		_ = s.client.view.Watch(ctx, q.lock.scope(), func(ev driver.Event) { q.hear(w, ev) })
-		q.endWatch(w)
+	w := &retainWatch{session: s, cancel: stop, entries: map[string]struct{}{}}
+	if !s.client.spawn(func() { // exits when the watch has been idle for q.retain, or the session ends
+		_ = s.client.reader.Watch(ctx, q.lock.scope(), func(ev driver.Event) { q.handleEvent(w, ev) })
+		q.watchEnded(w)
 	}) {
 		stop()
 		return false
 	}
 	if q.watch != nil {
-		q.watch.end()
+		q.watch.stop()
 	}
 	q.watch = w
-	w.timer = time.AfterFunc(q.retain, func() { q.expire(w) })
+	w.timer = time.AfterFunc(q.retain, func() { q.onRetainTimer(w) })
 	return true
 }
 
-func (w *retainWatch) end() {
-	w.stop()
+func (w *retainWatch) stop() {
+	w.cancel()
 	w.timer.Stop()
 }
 
-// endWatch is called when a watch has ended: whether another wants the lock can't be known any
-// more.
-func (q *localQueue) endWatch(w *retainWatch) {
+// watchEnded releases the retained entry after w has ended, because other owners can no longer be detected.
+func (q *localQueue) watchEnded(w *retainWatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w.end()
+	w.stop()
 	if q.watch == w {
 		q.watch = nil
-		q.giveUp()
+		q.releaseRetainedLocked()
 	}
 }
 
-// expire gives up a lock that was retained for long enough, and ends the watch of one that was
-// not used for as long.
-func (q *localQueue) expire(w *retainWatch) {
+// onRetainTimer releases the retained entry and stops the watch once the lock has been idle for q.retain.
+func (q *localQueue) onRetainTimer(w *retainWatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	left := q.retain - time.Since(w.used)
+	left := q.retain - time.Since(w.lastUsed)
 	switch {
 	case q.watch != w:
 	case q.busy:
@@ -309,21 +306,21 @@ func (q *localQueue) expire(w *retainWatch) {
 	case left > 0:
 		w.timer.Reset(left)
 	default:
-		q.giveUp()
-		w.end() // and endWatch follows
+		q.releaseRetainedLocked()
+		w.stop() // leads to watchEnded
 	}
 }
 
-// hear takes an event of the watch.
-func (q *localQueue) hear(w *retainWatch, ev driver.Event) {
+// handleEvent applies an event from w, and releases the retained entry if another owner may be waiting.
+func (q *localQueue) handleEvent(w *retainWatch, ev driver.Event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.watch != w {
 		return
 	}
 	own := ""
-	if q.place != nil {
-		own = q.place.own().ID
+	if q.entry != nil {
+		own = q.entry.snapshot().ID
 	}
 	switch ev.Type {
 	case driver.Reset:
@@ -332,36 +329,38 @@ func (q *localQueue) hear(w *retainWatch, ev driver.Event) {
 	case driver.Put:
 		w.entries[ev.Entry.ID] = struct{}{}
 		if ev.Entry.ID != own {
-			q.giveUp()
+			q.releaseRetainedLocked()
 		}
 	case driver.Delete:
 		delete(w.entries, ev.Entry.ID)
 		if ev.Entry.ID == own {
-			q.removed()
+			q.entryRemoved()
 		}
 	case driver.Synced:
 		w.synced, w.failed = true, false
-		if _, ok := w.entries[own]; !ok && own != "" { // removed before the watch began
-			q.removed()
+		if _, ok := w.entries[own]; !ok && own != "" { // removed before the watch started
+			q.entryRemoved()
 		}
 	case driver.Lost:
 		w.synced, w.failed = false, true
-		q.giveUp()
+		q.releaseRetainedLocked()
 	}
 }
 
-// removed is called when somebody has removed the entry. Whoever holds the lock is told when
-// unlocking it.
-func (q *localQueue) removed() {
-	q.place.retire()
-	q.giveUp()
+// entryRemoved handles the removal of the current entry by another client. A holder finds out when it calls Unlock.
+// The caller must hold q.mu.
+func (q *localQueue) entryRemoved() {
+	q.entry.disableReuse()
+	q.releaseRetainedLocked()
 }
 
-// alone reports whether nobody else is in the queue for certain.
-func (w *retainWatch) alone(p *place) bool { return w != nil && w.synced && !w.others(p.own().ID) }
+// uncontended reports whether qe is known to be the only entry in the wait queue. w may be nil.
+func (w *retainWatch) uncontended(qe *queueEntry) bool {
+	return w != nil && w.synced && !w.hasOthers(qe.snapshot().ID)
+}
 
-// others reports whether anybody else is in the queue.
-func (w *retainWatch) others(own string) bool {
+// hasOthers reports whether the wait queue contains an entry with a different ID.
+func (w *retainWatch) hasOthers(own string) bool {
 	for id := range w.entries {
 		if id != own {
 			return true

@@ -16,9 +16,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestRemovedIsNotPassedOn removes the entry of a lock while goroutines of the process line
-// up for it: the next one takes a place of its own.
-func TestRemovedIsNotPassedOn(t *testing.T) {
+// TestRemovedEntryIsNotHandedOff removes the holder's entry while another goroutine waits. That goroutine must
+// create its own entry.
+func TestRemovedEntryIsNotHandedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
 		c := open(t, server, nil)
@@ -28,30 +28,23 @@ func TestRemovedIsNotPassedOn(t *testing.T) {
 		ctx := context.Background()
 		first, err := m.Lock(ctx)
 		require.NoError(t, err)
-		require.NoError(t, first.Unlock(ctx)) // and the queue is watched from now on
+		require.NoError(t, first.Unlock(ctx)) // starts the retain watch
 		hold, err := m.Lock(ctx)
 		require.NoError(t, err)
-		next := make(chan *recipes.Hold, 1)
-		go func() {
-			h, err := m.Lock(ctx)
-			if err != nil {
-				t.Error(err)
-			}
-			next <- h
-		}()
+		next := lockAsync(t, m)
 		synctest.Wait()
 		server.Remove("/lockctl", "a")
 		synctest.Wait()
 		require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
 		h := <-next
-		require.Len(t, server.Left("/lockctl"), 1, "the lock is in the queue")
+		require.Len(t, server.Left("/lockctl"), 1, "the new holder should have an entry")
 		require.NoError(t, h.Unlock(ctx))
 	})
 }
 
-// TestPublishedIsNotPassedOn publishes in a lock, without a reply, while another goroutine
-// of the process lines up for it: that one's entry shows nothing of it.
-func TestPublishedIsNotPassedOn(t *testing.T) {
+// TestPublishedEntryIsNotHandedOff checks that the next goroutine does not inherit a published value, even if the
+// write was never confirmed.
+func TestPublishedEntryIsNotHandedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{Link: link})
@@ -60,14 +53,7 @@ func TestPublishedIsNotPassedOn(t *testing.T) {
 		require.NoError(t, err)
 		hold, err := m.Lock(context.Background())
 		require.NoError(t, err)
-		next := make(chan *recipes.Hold, 1)
-		go func() {
-			h, err := m.Lock(context.Background())
-			if err != nil {
-				t.Error(err)
-			}
-			next <- h
-		}()
+		next := lockAsync(t, m)
 		synctest.Wait()
 		link.StallReplies()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
@@ -84,9 +70,8 @@ func TestPublishedIsNotPassedOn(t *testing.T) {
 	})
 }
 
-// TestUnreachableForAll has goroutines line up for a lock while the service does not
-// answer: all are told at the same time.
-func TestUnreachableForAll(t *testing.T) {
+// TestLocalWaitersFailTogether checks that an unreachable backend fails all local waiters after a single timeout.
+func TestLocalWaitersFailTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{Link: link})
@@ -112,16 +97,16 @@ func TestUnreachableForAll(t *testing.T) {
 	})
 }
 
-// refusingStore refuses to list once, when told to.
-type refusingStore struct {
+// failingListStore blocks the first List until fail is closed, and then returns an error.
+type failingListStore struct {
 	driver.Store
-	refuse chan struct{}
-	once   sync.Once
+	fail chan struct{}
+	once sync.Once
 }
 
-func (s *refusingStore) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
+func (s *failingListStore) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
 	s.once.Do(func() {
-		<-s.refuse
+		<-s.fail
 		err = errors.New("refused")
 	})
 	if err != nil {
@@ -130,12 +115,11 @@ func (s *refusingStore) List(ctx context.Context, scope driver.Scope) (entries [
 	return s.Store.List(ctx, scope)
 }
 
-// TestFailedTryLockFailsAlone has a goroutine line up behind a TryLock that the service refuses.
-func TestFailedTryLockFailsAlone(t *testing.T) {
+func TestFailedTryLockDoesNotFailWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner, err := memory.NewStore(memory.NewServer(), nil)
 		require.NoError(t, err)
-		store := &refusingStore{Store: inner, refuse: make(chan struct{})}
+		store := &failingListStore{Store: inner, fail: make(chan struct{})}
 		c, err := recipes.NewClient(store, nil)
 		require.NoError(t, err)
 		defer c.Close()
@@ -145,7 +129,7 @@ func TestFailedTryLockFailsAlone(t *testing.T) {
 		synctest.Wait()
 		waits := locktest.Aside(t.Context(), m.Lock)
 		synctest.Wait()
-		close(store.refuse)
+		close(store.fail)
 		require.ErrorIs(t, tried.Wait(t).Err, recipes.ErrUnavailable)
 		locktest.Unlock(t, waits.Granted(t))
 	})

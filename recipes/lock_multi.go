@@ -56,7 +56,7 @@ func NewMulti(locks map[string]Locker[*Hold]) (*Multi, error) {
 	return &Multi{names: slices.Sorted(maps.Keys(locks)), locks: maps.Clone(locks)}, nil
 }
 
-// isNil reports whether there is no lock, also if its type is known.
+// isNil reports whether lock is nil or contains a nil pointer.
 func isNil(lock Locker[*Hold]) bool {
 	if lock == nil {
 		return true
@@ -71,51 +71,51 @@ var _ Locker[*MultiHold] = (*Multi)(nil)
 // [Mutex.Lock]) and releases the others in the background. It returns [ErrDeadlock] if the Multi contains the
 // same lock twice.
 func (m *Multi) Lock(ctx context.Context) (*MultiHold, error) {
-	return m.take(ctx, Locker[*Hold].Lock)
+	return m.acquire(ctx, Locker[*Hold].Lock)
 }
 
 // TryLock acquires all locks if they are all free. Otherwise it returns the error for the first lock, in name
 // order, that it could not acquire, and releases the others in the background.
 func (m *Multi) TryLock(ctx context.Context) (*MultiHold, error) {
-	return m.take(ctx, Locker[*Hold].TryLock)
+	return m.acquire(ctx, Locker[*Hold].TryLock)
 }
 
-// take takes one lock after the other. Each is asked for in a context that comes
-// from the hold before, so that a lock which is there twice is noticed.
-func (m *Multi) take(ctx context.Context, lock func(Locker[*Hold], context.Context) (*Hold, error)) (*MultiHold, error) {
-	waiting, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	all := &MultiHold{names: m.names}
+// acquire acquires the locks in order. The context for each lock carries the values of the previous hold's context,
+// so a lock that appears twice fails with ErrDeadlock.
+func (m *Multi) acquire(ctx context.Context, lock func(Locker[*Hold], context.Context) (*Hold, error)) (*MultiHold, error) {
+	waitCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	multi := &MultiHold{names: m.names}
 	values := ctx
 	for _, name := range m.names {
-		hold, err := lock(m.locks[name], borrowed{waiting, values})
+		hold, err := lock(m.locks[name], valuesContext{waitCtx, values})
 		if err == nil {
-			all.holds = append(all.holds, hold)
+			multi.holds = append(multi.holds, hold)
 			values = hold.Context()
-			defer context.AfterFunc(values, func() { giveUp(context.Cause(hold.Context())) })()
-			err = all.lost()
-		} else if lost := all.lost(); lost != nil {
-			err = lost // which has ended the waiting
+			defer context.AfterFunc(values, func() { cancel(context.Cause(hold.Context())) })()
+			err = multi.lost()
+		} else if lost := multi.lost(); lost != nil {
+			err = lost // the loss is what canceled the wait
 		}
 		if err != nil {
-			all.abandon()
+			multi.unlockAsync()
 			return nil, fmt.Errorf("multi-lock: acquire %q: %w", name, err)
 		}
 	}
-	all.ctx, all.cancel = context.WithCancelCause(context.WithoutCancel(values))
-	for _, h := range all.holds {
-		context.AfterFunc(h.Context(), func() { all.cancel(context.Cause(h.Context())) })
+	multi.ctx, multi.cancel = context.WithCancelCause(context.WithoutCancel(values))
+	for _, h := range multi.holds {
+		context.AfterFunc(h.Context(), func() { multi.cancel(context.Cause(h.Context())) })
 	}
-	return all, nil
+	return multi, nil
 }
 
-// borrowed is a context with the values of another.
-type borrowed struct {
+// A valuesContext combines the cancellation of one context with the values of another.
+type valuesContext struct {
 	context.Context
 	values context.Context
 }
 
-func (b borrowed) Value(key any) any { return b.values.Value(key) }
+func (c valuesContext) Value(key any) any { return c.values.Value(key) }
 
 // A MultiHold represents the holds of all locks in a [Multi]. The zero value is not usable. A MultiHold is
 // safe for concurrent use.
@@ -173,7 +173,7 @@ func (h *MultiHold) Holds() map[string]*Hold {
 // any lock was lost.
 func (h *MultiHold) Unlock(ctx context.Context) error {
 	h.cancel(errReleaseCause)
-	h.abandon()
+	h.unlockAsync()
 	var errs []error
 	for _, hold := range h.holds {
 		errs = append(errs, hold.Unlock(ctx))
@@ -181,7 +181,7 @@ func (h *MultiHold) Unlock(ctx context.Context) error {
 	return oneline.Join(errs...)
 }
 
-// lost is why one of the holds is no more, or nil.
+// lost returns the cause of the first hold that has ended, or nil.
 func (h *MultiHold) lost() error {
 	for _, hold := range h.holds {
 		if hold.Context().Err() != nil {
@@ -191,11 +191,11 @@ func (h *MultiHold) lost() error {
 	return nil
 }
 
-// abandon begins to release all holds, which goes on in the background.
-func (h *MultiHold) abandon() {
-	ended, cancel := context.WithCancel(context.Background())
+// unlockAsync starts releasing all holds in the background.
+func (h *MultiHold) unlockAsync() {
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	for _, hold := range slices.Backward(h.holds) {
-		_ = hold.Unlock(ended) // a later call tells how it went, for who wants to know
+		_ = hold.Unlock(canceled) // a later Unlock returns the result
 	}
 }

@@ -45,7 +45,7 @@ func (o *MutexOptions) validate() error {
 	if problem := textProblem(o.Path, 4*driver.MaxName); problem != "" {
 		return &InvalidError{Field: "MutexOptions.Path", Problem: problem}
 	}
-	if o.Kind != "" && !o.Kind.plain() {
+	if o.Kind != "" && !o.Kind.valid() {
 		return &InvalidError{Field: "MutexOptions.Kind", Problem: fmt.Sprintf("must be at most 64 letters, digits or characters from -_.~:@+,= (got %q)", o.Kind)}
 	}
 	if o.MinHold < 0 {
@@ -63,36 +63,36 @@ func (o *MutexOptions) validate() error {
 	return nil
 }
 
-// A lockable is what locks of a name have in common, whatever their mode.
+// A lockable identifies a wait queue and implements the operations that all kinds of locks share.
 type lockable struct {
 	client *Client
 	name   string
 	queue  driver.Queue
-	local  *localQueue // of the goroutines that share a place in the queue; nil if each has its own
-	*lockStyle
+	local  *localQueue // nil if each goroutine has its own entry
+	*lockConfig
 }
 
-// A lockStyle is what many locks of a client have in common. It does not change.
-type lockStyle struct {
-	owner   Owner
-	minHold time.Duration
-	maxHold time.Duration
-	kind    Kind            // "" for the lock's own
-	shows   json.RawMessage // what entries publish from the start
-	plain   template        // of a Mutex's entries
+// A lockConfig holds a lock's options. It is immutable, so all of a client's locks with default options share one.
+type lockConfig struct {
+	owner         Owner
+	minHold       time.Duration
+	maxHold       time.Duration
+	kind          Kind            // overrides the lock's own kind, unless empty
+	published     json.RawMessage // the initial published value of each entry
+	mutexTemplate metaTemplate    // the metadata of a Mutex's entries
 }
 
-// note is the template of the lock's entries.
-func (l *lockable) note(kind Kind, mode string) template {
+// newTemplate returns the metadata template for the lock's entries.
+func (l *lockable) newTemplate(kind Kind, mode string) metaTemplate {
 	if l.kind != "" {
 		kind = l.kind
 	}
-	return newTemplate(kind, mode, l.owner).publishing(l.shows)
+	return newTemplate(kind, mode, l.owner).withPublished(l.published)
 }
 
-func (c *Client) lockable(name string, opts *MutexOptions) (lockable, error) {
+func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) {
 	l := lockable{
-		client: c, name: name, lockStyle: &c.style,
+		client: c, name: name, lockConfig: &c.defaultConfig,
 		queue: driver.Queue{Space: driver.SpaceLock, Name: name},
 	}
 	if err := validateName(name); err != nil || opts == nil {
@@ -107,17 +107,17 @@ func (c *Client) lockable(name string, opts *MutexOptions) (lockable, error) {
 	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil {
 		return l, nil
 	}
-	shows, err := publication("MutexOptions.Publish", opts.Publish)
-	style := lockStyle{owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, shows: shows}
+	published, err := encodePublished("MutexOptions.Publish", opts.Publish)
+	config := lockConfig{owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published}
 	if opts.Label != "" {
-		style.owner.Label = readable(opts.Label)
+		config.owner.Label = sanitize(opts.Label)
 	}
-	l.lockStyle = &style
-	style.plain = l.note(KindMutex, "")
+	l.lockConfig = &config
+	config.mutexTemplate = l.newTemplate(KindMutex, "")
 	return l, err
 }
 
-// scope is the lock's queue.
+// scope returns a scope that selects only the lock's wait queue.
 func (l *lockable) scope() driver.Scope {
 	return driver.Scope{Space: l.queue.Space, Name: l.queue.Name, Raw: l.queue.Raw}
 }
@@ -132,10 +132,10 @@ func validateName(name string) error {
 	return nil
 }
 
-// refuseReentry returns ErrDeadlock if the context is that of a hold of the queue.
-func (l *lockable) refuseReentry(ctx context.Context) error {
-	if holdsAlready(ctx, l.client, l.queue) {
-		return fmt.Errorf("%s: %w", l.what(), ErrDeadlock)
+// checkReentry returns ErrDeadlock if ctx is derived from a live hold of this lock.
+func (l *lockable) checkReentry(ctx context.Context) error {
+	if alreadyHolds(ctx, l.client, l.queue) {
+		return fmt.Errorf("%s: %w", l.describe(), ErrDeadlock)
 	}
 	return nil
 }
@@ -161,12 +161,12 @@ type Mutex struct {
 //
 // A nil opts selects the defaults. Mutex returns [ErrInvalid] if the name or an option is invalid.
 func (c *Client) Mutex(name string, opts *MutexOptions) (*Mutex, error) {
-	l, err := c.lockable(name, opts)
+	l, err := c.newLockable(name, opts)
 	if err != nil {
 		return nil, err
 	}
 	m := &Mutex{l}
-	if l.kind == "" && l.shows == nil && l.minHold == 0 {
+	if l.kind == "" && l.published == nil && l.minHold == 0 {
 		m.local = &localQueue{lock: &m.lockable}
 		if opts != nil {
 			m.local.retain = opts.Retain
@@ -192,7 +192,7 @@ func (m *Mutex) Name() string { return m.name }
 //   - [ErrDeadlock] if ctx is derived from a hold of the same mutex
 //   - [ErrClosed] if the client is closed
 func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.plain, false) })
+	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.mutexTemplate, false) })
 }
 
 // LockBy is intended for recipes in other packages whose acquisition involves more than locking. It calls
@@ -200,7 +200,7 @@ func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 // sees a single wait and only the hold that take returns.
 func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context) (*Hold, error)) (*Hold, error)) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(context.Context) (*Hold, error) {
-		return take(func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.plain, false) })
+		return take(func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.mutexTemplate, false) })
 	})
 }
 
@@ -208,7 +208,7 @@ func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context)
 // immediately. If TryLock loses a race after joining the wait queue, it removes its entry in the background.
 // Other errors are those of [Mutex.Lock].
 func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.plain, false) })
+	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.mutexTemplate, false) })
 }
 
 // Do acquires the lock, calls f and releases the lock, even if f panics. The context passed to f is canceled
@@ -220,20 +220,20 @@ func (m *Mutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) 
 	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
 }
 
-// do calls f while a lock is held. The release has the given time.
-func do[H Held](ctx context.Context, lock func(context.Context) (H, error), within time.Duration, f func(context.Context, H) error) (err error) {
+// do calls f while holding a lock. releaseTimeout limits the wait for the release.
+func do[H Held](ctx context.Context, lock func(context.Context) (H, error), releaseTimeout time.Duration, f func(context.Context, H) error) (err error) {
 	hold, err := lock(ctx)
 	if err != nil {
 		return err
 	}
-	work, cancel := context.WithCancelCause(hold.Context())
+	workCtx, cancel := context.WithCancelCause(hold.Context())
 	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 	defer func() {
 		stop()
 		cancel(nil)
-		release, end := context.WithTimeout(context.WithoutCancel(ctx), within)
-		defer end()
-		err = oneline.Join(err, hold.Unlock(release))
+		releaseCtx, cancelRelease := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+		defer cancelRelease()
+		err = oneline.Join(err, hold.Unlock(releaseCtx))
 	}()
-	return f(work, hold)
+	return f(workCtx, hold)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// maxPublished is the greatest size of what an entry publishes, as JSON.
+// maxPublished is the maximum size of a published value, in bytes of JSON.
 const maxPublished = 64 << 10
 
-// publication is a value as it is published.
-func publication(field string, value any) (json.RawMessage, error) {
+// encodePublished encodes a value for publishing. A nil value publishes nothing.
+func encodePublished(field string, value any) (json.RawMessage, error) {
 	if value == nil {
 		return nil, nil
 	}
@@ -30,76 +30,76 @@ func publication(field string, value any) (json.RawMessage, error) {
 // stored. If ctx is done first, the error matches both [ErrUnavailable] and the context's error, and the
 // value may or may not be visible until the next successful Publish.
 func (h *Hold) Publish(ctx context.Context, value any) error {
-	shows, err := publication("value", value)
+	published, err := encodePublished("value", value)
 	if err != nil {
 		return err
 	}
-	return h.rewrite(ctx, "publish to lock", func(n *note) { n.Published = shows })
+	return h.updateMeta(ctx, "publish to lock", func(meta *entryMeta) { meta.Published = published })
 }
 
-// rewrite changes the note in the hold's entry. It repeats what got no answer for
-// as long as the context lets it.
-func (h *Hold) rewrite(ctx context.Context, what string, change func(*note)) error {
-	writing := h.oneWriter()
-	if writing == nil {
+// updateMeta applies change to the metadata in the hold's entry. It retries transient errors until ctx is done. op
+// names the operation in errors.
+func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta)) error {
+	sem := h.writeSemaphore()
+	if sem == nil {
 		return h.lock.lostError(LostUnknown, errReleased)
 	}
 	select {
-	case writing <- struct{}{}:
-		defer func() { <-writing }()
+	case sem <- struct{}{}:
+		defer func() { <-sem }()
 	case <-ctx.Done():
-		return fmt.Errorf("%s %q: %w: another write is in progress: %w", what, h.lock.name, ErrUnavailable, ctx.Err())
+		return fmt.Errorf("%s %q: %w: another write is in progress: %w", op, h.lock.name, ErrUnavailable, ctx.Err())
 	case <-h.ctx.Done():
-		return h.ended()
+		return h.endedError()
 	}
-	old := h.place.own()
-	n, _ := readNote(old.Value) // our own
-	change(&n)
-	value, err := n.encode()
+	old := h.entry.snapshot()
+	meta, _ := decodeMeta(old.Value) // cannot fail, because this client wrote the value
+	change(&meta)
+	value, err := meta.encode()
 	if err != nil {
-		return fmt.Errorf("%s %q: %w", what, h.lock.name, err)
+		return fmt.Errorf("%s %q: %w", op, h.lock.name, err)
 	}
-	both, cancel := context.WithCancel(ctx)
+	writeCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
-	for backoff := (retry.Backoff{}); ; backoff.Pause(both) {
+	for backoff := (retry.Backoff{}); ; backoff.Pause(writeCtx) {
 		if h.ctx.Err() != nil {
-			return h.ended()
+			return h.endedError()
 		}
-		entry, err := h.place.session.drv.Update(both, old, value)
+		entry, err := h.entry.session.drv.Update(writeCtx, old, value)
 		switch {
 		case err == nil:
-			h.place.session.confirm(h.place, entry)
+			h.entry.session.confirm(h.entry, entry)
 			return nil
 		case errors.Is(err, driver.ErrGone):
 			lost := h.lock.lostError(LostBroken, nil)
-			h.broken(lost, 0) // another may have the lock already
+			h.onBreak(lost, 0) // no grace period: another owner may already hold the lock
 			return lost
 		case h.ctx.Err() != nil:
 			continue
-		case permanent(err), ctx.Err() != nil:
-			return fmt.Errorf("%s %q: %w", what, h.lock.name, fault(err))
+		case isPermanent(err), ctx.Err() != nil:
+			return fmt.Errorf("%s %q: %w", op, h.lock.name, mapError(err))
 		}
 	}
 }
 
-// oneWriter has room for whoever changes the entry's value. From then on the entry is not for
-// another hold; it is nil if that has it, or if it is retained.
-func (h *Hold) oneWriter() chan struct{} {
-	s := h.place.session
+// writeSemaphore returns the semaphore that serializes updates to the entry's value. It pins the entry, so that no
+// other hold inherits the value. It returns nil if the entry was already handed off or retained.
+func (h *Hold) writeSemaphore() chan struct{} {
+	s := h.entry.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h.keepPlace() && h.writing == nil {
-		h.writing = make(chan struct{}, 1)
+	if h.pinLocked() && h.writeSem == nil {
+		h.writeSem = make(chan struct{}, 1)
 	}
-	return h.writing
+	return h.writeSem
 }
 
-// ended is the error of a call that needs the hold when it is over.
-func (h *Hold) ended() error {
+// endedError returns the error for an operation on a hold that has ended.
+func (h *Hold) endedError() error {
 	cause := context.Cause(h.ctx)
 	if errors.Is(cause, errReleased) {
-		cause = errReleased // the caller's context has not ended
+		cause = errReleased // drop context.Canceled, because the caller's context is not done
 	}
 	return h.lock.lostError(LostUnknown, cause)
 }

@@ -21,21 +21,21 @@ import (
 // queue.
 type RWMutex struct {
 	lockable
-	exclusive, shared template
+	exclusive, shared metaTemplate
 }
 
 // RWMutex returns the reader/writer lock with the given name. Names and options are the same as for
 // [Client.Mutex]. With MutexOptions.Path, every hold excludes other programs as a writer would, so their readers
 // cannot share the lock with this package's readers.
 func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
-	l, err := c.lockable(name, opts)
+	l, err := c.newLockable(name, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &RWMutex{
 		lockable:  l,
-		exclusive: l.note(KindRWMutex, ""),
-		shared:    l.note(KindRWMutex, modeShared),
+		exclusive: l.newTemplate(KindRWMutex, ""),
+		shared:    l.newTemplate(KindRWMutex, modeShared),
 	}, nil
 }
 
@@ -65,12 +65,12 @@ func (m *RWMutex) TryRLock(ctx context.Context) (*Hold, error) {
 }
 
 // RLocker returns a [Locker] that acquires the lock for reading.
-func (m *RWMutex) RLocker() Locker[*Hold] { return reader{m} }
+func (m *RWMutex) RLocker() Locker[*Hold] { return rlocker{m} }
 
-type reader struct{ m *RWMutex }
+type rlocker struct{ m *RWMutex }
 
-func (r reader) Lock(ctx context.Context) (*Hold, error)    { return r.m.RLock(ctx) }
-func (r reader) TryLock(ctx context.Context) (*Hold, error) { return r.m.TryRLock(ctx) }
+func (r rlocker) Lock(ctx context.Context) (*Hold, error)    { return r.m.RLock(ctx) }
+func (r rlocker) TryLock(ctx context.Context) (*Hold, error) { return r.m.TryRLock(ctx) }
 
 var _ Locker[*Hold] = (*RWMutex)(nil)
 
@@ -81,7 +81,7 @@ var _ Locker[*Hold] = (*RWMutex)(nil)
 // Downgrade returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if it belongs to another
 // lock. After [ErrUnavailable], the hold may or may not have been downgraded.
 func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
-	return m.rewrite(ctx, hold, modeShared)
+	return m.setMode(ctx, hold, modeShared)
 }
 
 // Upgrade converts a read hold to a write hold if the caller is the only reader. It never waits, and does
@@ -94,12 +94,11 @@ func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 // Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], the hold may be in either mode, and
 // still excludes other writers.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
-	if m.owns(hold) && hold.isWriter() { // a waiting reader would make the attempt fail, and be let in
+	if m.owns(hold) && hold.isWriter() { // otherwise a waiting reader would fail the upgrade and be admitted
 		return nil
 	}
-	// Once the entry says that it is a writer's, no reader that comes later passes
-	// it. Those that came earlier are seen in the list.
-	if err := m.rewrite(ctx, hold, ""); err != nil {
+	// Once the entry is marked as exclusive, later readers wait for it. Earlier readers appear in the listing.
+	if err := m.setMode(ctx, hold, ""); err != nil {
 		return err
 	}
 	other, err := m.otherReader(ctx, hold)
@@ -107,28 +106,27 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 		hold.changingMode.Store(false)
 		return nil
 	}
-	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
+	undoCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
 	defer cancel()
-	if undo := m.rewrite(back, hold, modeShared); undo != nil {
-		return oneline.Join(err, undo)
+	if undoErr := m.setMode(undoCtx, hold, modeShared); undoErr != nil {
+		return oneline.Join(err, undoErr)
 	}
 	if err != nil {
 		return err
 	}
-	return heldError(m.name, other, nil)
+	return newHeldError(m.name, other, nil)
 }
 
-// otherReader returns an entry that may hold the lock beside the hold's: any
-// before it, and those behind it up to the first that was exclusive from the
-// start.
+// otherReader returns an entry that may hold the lock together with hold, or nil. That is any entry ahead of hold,
+// and any entry behind it up to the first one that was created as exclusive.
 func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, error) {
 	entries, err := m.client.list(ctx, m.scope())
 	if err != nil {
 		return nil, fmt.Errorf("upgrade %q: %w", m.name, err)
 	}
-	own := hold.place.own()
+	own := hold.entry.snapshot()
 	for i, e := range entries {
-		changed := e.Version != e.Revision // by an upgrade of its own that is under way
+		changed := e.Version != e.Revision // the entry's owner may be upgrading too
 		switch {
 		case e.ID == own.ID:
 		case e.Revision < own.Revision || isShared(e) || changed:
@@ -140,22 +138,22 @@ func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, e
 	return nil, nil
 }
 
-// rewrite gives the hold's entry another mode.
-func (m *RWMutex) rewrite(ctx context.Context, hold *Hold, mode string) error {
+// setMode changes the mode of the hold's entry.
+func (m *RWMutex) setMode(ctx context.Context, hold *Hold, mode string) error {
 	if !m.owns(hold) {
 		return &InvalidError{Field: "hold", Problem: "does not belong to this lock"}
 	}
 	hold.changingMode.Store(true)
-	return hold.rewrite(ctx, "change mode of lock", func(n *note) { n.Mode = mode })
+	return hold.updateMeta(ctx, "change mode of lock", func(meta *entryMeta) { meta.Mode = mode })
 }
 
-// owns reports whether the hold is one of this lock.
+// owns reports whether hold belongs to this lock.
 func (m *RWMutex) owns(hold *Hold) bool {
 	return hold != nil && hold.lock.queue == m.queue && hold.lock.client == m.client
 }
 
-// isWriter reports whether the hold is certainly exclusive, and has not ended.
+// isWriter reports whether the hold is known to be exclusive and has not ended.
 func (h *Hold) isWriter() bool {
-	entry := readEntry(h.place.own())
+	entry := readEntry(h.entry.snapshot())
 	return !h.changingMode.Load() && !entry.Shared && entry.Permits == 0 && h.ctx.Err() == nil
 }

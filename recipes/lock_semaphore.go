@@ -41,15 +41,16 @@ import (
 // waits that have since succeeded.
 type Semaphore struct {
 	lockable
-	limits *Register[permitLimit]
-	asked  int          // the limit that the caller wants, or 0
-	known  atomic.Int64 // the limit last seen, 0 before the first use
+	limits    *Register[permitLimit]
+	wantLimit int          // the limit passed to Client.Semaphore; 0 accepts any
+	lastLimit atomic.Int64 // the last observed limit; 0 before the first use
 }
 
-// A permitLimit is a limit of permits as it is stored.
+// A permitLimit is the stored limit of a semaphore.
 type permitLimit int
 
-// UnmarshalJSON refuses limits that no semaphore has: with a larger one a hold of all permits would leave some.
+// UnmarshalJSON rejects out-of-range limits. With a limit of allPermits or more, a mutex would not exclude other
+// holders.
 func (l *permitLimit) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*int)(l)); err != nil {
 		return err
@@ -67,7 +68,7 @@ func (l *permitLimit) UnmarshalJSON(data []byte) error {
 // The first call that needs the limit stores it if the backend has none, and fails with [ErrConflict] if the
 // backend has a different one. After that, the semaphore follows changes to the stored limit.
 func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semaphore, error) {
-	l, err := c.lockable(name, opts)
+	l, err := c.newLockable(name, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +79,7 @@ func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semapho
 		return nil, &InvalidError{Field: "MutexOptions.Path", Problem: "is not supported for semaphores"}
 	}
 	limits, err := newRegister[permitLimit](c, driver.SpaceLimit, name)
-	return &Semaphore{lockable: l, limits: limits, asked: limit}, err
+	return &Semaphore{lockable: l, limits: limits, wantLimit: limit}, err
 }
 
 // Name returns the name of the semaphore.
@@ -95,14 +96,14 @@ func (s *Semaphore) Acquire(ctx context.Context, permits int) (*Hold, error) {
 }
 
 func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
-	r, err := s.request(ctx, permits)
+	r, err := s.newRequest(ctx, permits)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.enter(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.place.keepWaiting(ctx, r.step); err != nil {
+	if err := r.entry.keepWaiting(ctx, r.step); err != nil {
 		return nil, err
 	}
 	return r.grant(ctx)
@@ -117,26 +118,26 @@ func (s *Semaphore) TryAcquire(ctx context.Context, permits int) (*Hold, error) 
 }
 
 func (s *Semaphore) tryAcquire(ctx context.Context, permits int) (*Hold, error) {
-	r, err := s.request(ctx, permits)
+	r, err := s.newRequest(ctx, permits)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.look(ctx); err != nil {
-		return nil, fmt.Errorf("lock %q: %w", s.name, fault(err))
+	if err := r.refresh(ctx); err != nil {
+		return nil, fmt.Errorf("lock %q: %w", s.name, mapError(err))
 	}
 	if !r.fits {
-		return nil, heldError(s.name, r.blocker(), nil)
+		return nil, newHeldError(s.name, r.predecessor(), nil)
 	}
-	r.quota.Limit = r.limit
+	r.permitInfo.Limit = r.limit
 	if err := r.enter(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.look(ctx); err != nil {
-		return nil, r.place.leaveUnseen(ctx, err)
+	if err := r.refresh(ctx); err != nil {
+		return nil, r.entry.leaveAfterReadError(ctx, err)
 	}
 	if !r.fits {
-		r.place.leave()
-		return nil, heldError(s.name, r.blocker(), nil)
+		r.entry.leave()
+		return nil, newHeldError(s.name, r.predecessor(), nil)
 	}
 	return r.grant(ctx)
 }
@@ -148,27 +149,29 @@ func (s *Semaphore) Lock(ctx context.Context) (*Hold, error) { return s.Acquire(
 func (s *Semaphore) TryLock(ctx context.Context) (*Hold, error) { return s.TryAcquire(ctx, 1) }
 
 // Locker returns a [Locker] that acquires the given number of permits.
-func (s *Semaphore) Locker(permits int) Locker[*Hold] { return weighted{s, permits} }
+func (s *Semaphore) Locker(permits int) Locker[*Hold] { return permitLocker{s, permits} }
 
-type weighted struct {
+type permitLocker struct {
 	s       *Semaphore
 	permits int
 }
 
-func (w weighted) Lock(ctx context.Context) (*Hold, error)    { return w.s.Acquire(ctx, w.permits) }
-func (w weighted) TryLock(ctx context.Context) (*Hold, error) { return w.s.TryAcquire(ctx, w.permits) }
+func (w permitLocker) Lock(ctx context.Context) (*Hold, error) { return w.s.Acquire(ctx, w.permits) }
+func (w permitLocker) TryLock(ctx context.Context) (*Hold, error) {
+	return w.s.TryAcquire(ctx, w.permits)
+}
 
 var _ Locker[*Hold] = (*Semaphore)(nil)
 
 // Limit returns the stored limit. It returns [ErrConflict] if no limit is stored and the semaphore was
 // created with a limit of 0. Other errors are those of [Register.Get].
 func (s *Semaphore) Limit(ctx context.Context) (int, error) {
-	if err := s.agree(ctx); err != nil {
+	if err := s.ensureLimit(ctx); err != nil {
 		return 0, err
 	}
-	limit, _, err := s.limit(ctx)
+	limit, _, err := s.readLimit(ctx)
 	if err != nil {
-		return 0, withPrefix(s.limits.what(), fault(err))
+		return 0, withPrefix(s.limits.describe(), mapError(err))
 	}
 	return limit, nil
 }
@@ -176,7 +179,7 @@ func (s *Semaphore) Limit(ctx context.Context) (int, error) {
 // LastLimit returns the most recently observed limit, without contacting the backend. After an attempt to
 // acquire permits, successful or not, this is the limit that applied to the attempt. It returns 0 before the
 // first use.
-func (s *Semaphore) LastLimit() int { return int(s.known.Load()) }
+func (s *Semaphore) LastLimit() int { return int(s.lastLimit.Load()) }
 
 // SetLimit unconditionally changes the limit for all users of the semaphore. Raising the limit admits
 // waiters. If the limit is lowered, holders keep their permits, and no waiter is admitted until enough have
@@ -189,41 +192,41 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	}
 	err := s.limits.set(ctx, permitLimit(limit))
 	if err == nil {
-		s.known.Store(int64(limit))
+		s.lastLimit.Store(int64(limit))
 	}
 	return err
 }
 
-// agree makes sure that there is a limit, and that it is the one asked for unless
-// that was made sure before.
-func (s *Semaphore) agree(ctx context.Context) error {
-	for s.known.Load() == 0 {
+// ensureLimit stores the caller's limit if there is none, and otherwise checks that the stored limit matches. It
+// does nothing once it has succeeded.
+func (s *Semaphore) ensureLimit(ctx context.Context) error {
+	for s.lastLimit.Load() == 0 {
 		stored, err := s.limits.Get(ctx)
 		switch {
 		case err != nil:
 			return err
-		case stored.Version == 0 && s.asked == 0:
+		case stored.Version == 0 && s.wantLimit == 0:
 			return fmt.Errorf("semaphore %q: %w: no limit has been set", s.name, ErrConflict)
 		case stored.Version == 0:
-			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.asked))
-			if errors.Is(err, ErrConflict) || errors.Is(err, errUnsettled) && ctx.Err() == nil {
-				continue // another was first, perhaps with the same, or perhaps this
+			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
+			if errors.Is(err, ErrConflict) || errors.Is(err, errOutcomeUnknown) && ctx.Err() == nil {
+				continue // another client wrote first, or this write may have succeeded; reread
 			}
 			if err != nil {
 				return err
 			}
-		case s.asked != 0 && int(stored.Value) != s.asked:
-			return fmt.Errorf("semaphore %q: %w: the limit is %d, not %d", s.name, ErrConflict, stored.Value, s.asked)
+		case s.wantLimit != 0 && int(stored.Value) != s.wantLimit:
+			return fmt.Errorf("semaphore %q: %w: the limit is %d, not %d", s.name, ErrConflict, stored.Value, s.wantLimit)
 		}
-		s.known.Store(int64(stored.Value))
+		s.lastLimit.Store(int64(stored.Value))
 	}
 	return nil
 }
 
-// limit reads the limit, and returns the entry that has it.
-func (s *Semaphore) limit(ctx context.Context) (int, driver.Entry, error) {
+// readLimit returns the stored limit and the entry that contains it.
+func (s *Semaphore) readLimit(ctx context.Context) (int, driver.Entry, error) {
 	q := s.limits.queue
-	entries, err := s.client.view.List(ctx, driver.Scope{Space: q.Space, Name: q.Name})
+	entries, err := s.client.reader.List(ctx, driver.Scope{Space: q.Space, Name: q.Name})
 	if err != nil {
 		return 0, driver.Entry{}, err
 	}
@@ -235,206 +238,202 @@ func (s *Semaphore) limit(ctx context.Context) (int, driver.Entry, error) {
 	if err != nil {
 		return 0, entry, err
 	}
-	s.known.Store(int64(stored.Value))
+	s.lastLimit.Store(int64(stored.Value))
 	return int(stored.Value), entry, nil
 }
 
-// request prepares one.
-func (s *Semaphore) request(ctx context.Context, permits int) (*request, error) {
+// newRequest validates a request for permits, without joining the wait queue.
+func (s *Semaphore) newRequest(ctx context.Context, permits int) (*permitRequest, error) {
 	if permits < 1 {
 		return nil, &InvalidError{Field: "permits", Problem: fmt.Sprintf("must be at least 1, not %d", permits)}
 	}
-	if holdsAlready(ctx, s.client, s.queue) {
+	if alreadyHolds(ctx, s.client, s.queue) {
 		return nil, fmt.Errorf("lock %q: %w", s.name, ErrDeadlock)
 	}
-	if err := s.agree(ctx); err != nil {
+	if err := s.ensureLimit(ctx); err != nil {
 		return nil, err
 	}
-	if limit := int(s.known.Load()); permits > limit { // it may have been raised
-		if _, _, err := s.limit(ctx); err != nil {
-			return nil, fmt.Errorf("lock %q: %w", s.name, fault(err))
+	if limit := int(s.lastLimit.Load()); permits > limit { // the limit may have been raised
+		if _, _, err := s.readLimit(ctx); err != nil {
+			return nil, fmt.Errorf("lock %q: %w", s.name, mapError(err))
 		}
 	}
-	r := &request{sem: s, quota: quota{Permits: permits, Limit: int(s.known.Load())}, since: time.Now()}
-	return r, r.possible(r.quota.Limit)
+	r := &permitRequest{sem: s, permitInfo: permitInfo{Permits: permits, Limit: int(s.lastLimit.Load())}, since: time.Now()}
+	return r, r.checkLimit(r.permitInfo.Limit)
 }
 
-// A request is one for permits.
-type request struct {
-	sem   *Semaphore
-	place *place
-	quota quota // as the entry says
-	since time.Time
-	alone bool // it was the only entry, so no waiter behind it takes it for a waiter
-	vague bool // whether the entry says what quota says is not known
+// A permitRequest holds the state of one Acquire or TryAcquire call.
+type permitRequest struct {
+	sem         *Semaphore
+	entry       *queueEntry
+	permitInfo  permitInfo // as written to the entry
+	since       time.Time
+	alone       bool // it was the only entry when created, so no successor regards it as a waiter
+	unconfirmed bool // an update failed, so the stored entry may not match permitInfo
 
-	// What was seen last.
-	ahead  []driver.Entry // the whole queue, for a request that is not in it
-	fits   bool           // the permits are free
-	behind bool           // others are behind
-	total  int64          // permits taken up to and with this request
-	limit  int
-	source driver.Entry // has the limit
+	// Set by refresh.
+	ahead         []driver.Entry // the whole queue, if the request has not joined it
+	fits          bool           // enough permits are free
+	hasSuccessors bool           // the queue has entries behind this one
+	total         int64          // the permits of ahead plus those of this request
+	limit         int
+	limitEntry    driver.Entry // the register entry that contains limit
 }
 
-func (r *request) possible(limit int) error {
-	if r.quota.Permits > limit {
-		return &InvalidError{Field: "permits", Problem: fmt.Sprintf("must not exceed the limit of %d (got %d)", limit, r.quota.Permits)}
+func (r *permitRequest) checkLimit(limit int) error {
+	if r.permitInfo.Permits > limit {
+		return &InvalidError{Field: "permits", Problem: fmt.Sprintf("must not exceed the limit of %d (got %d)", limit, r.permitInfo.Permits)}
 	}
 	return nil
 }
 
-func (r *request) enter(ctx context.Context) (err error) {
-	r.place, err = r.sem.enter(ctx, r.note())
-	r.alone = err == nil && r.place.own().Alone
+func (r *permitRequest) enter(ctx context.Context) (err error) {
+	r.entry, err = r.sem.enter(ctx, r.encodeMeta())
+	r.alone = err == nil && r.entry.snapshot().Alone
 	return err
 }
 
-// note is the value of the entry.
-func (r *request) note() []byte {
+func (r *permitRequest) encodeMeta() []byte {
 	kind := r.sem.kind
 	if kind == "" {
 		kind = KindSemaphore
 	}
-	return newQuotaTemplate(kind, "", r.quota, r.sem.owner).publishing(r.sem.shows).at(r.since)
+	return newPermitTemplate(kind, "", r.permitInfo, r.sem.owner).withPublished(r.sem.published).encode(r.since)
 }
 
-// look finds out whether the permits are free. Nobody enters ahead of an entry, so
-// what is ahead only becomes less: reading the limit after the queue is as good as
-// reading both at once.
-func (r *request) look(ctx context.Context) error {
-	r.ahead, r.behind = nil, false
-	entered := r.place != nil
+// refresh reads the queue and the limit to determine whether enough permits are free. The set of entries ahead can
+// only shrink, so reading the limit after the queue is equivalent to reading both atomically.
+func (r *permitRequest) refresh(ctx context.Context) error {
+	r.ahead, r.hasSuccessors = nil, false
+	entered := r.entry != nil
 	if !entered || !r.alone {
-		entries, err := r.sem.client.view.List(ctx, r.sem.scope())
+		entries, err := r.sem.client.reader.List(ctx, r.sem.scope())
 		if err != nil {
 			return err
 		}
 		r.ahead = entries
-		if entered && !r.cut(entries) {
+		if entered && !r.splitAtOwn(entries) {
 			return driver.ErrGone
 		}
 		if entered {
-			r.place.ahead = r.blocker()
+			r.entry.predecessor = r.predecessor()
 		}
 	}
-	limit, source, err := r.sem.limit(ctx)
+	limit, source, err := r.sem.readLimit(ctx)
 	if err != nil {
 		return err
 	}
-	r.limit, r.source = limit, source
-	r.total = tally(r.ahead) + int64(r.quota.Permits)
+	r.limit, r.limitEntry = limit, source
+	r.total = totalPermits(r.ahead) + int64(r.permitInfo.Permits)
 	r.fits = r.total <= int64(limit)
-	return r.possible(limit)
+	return r.checkLimit(limit)
 }
 
-// blocker is the entry directly ahead, or nil.
-func (r *request) blocker() *driver.Entry {
+// predecessor returns the entry directly ahead, or nil.
+func (r *permitRequest) predecessor() *driver.Entry {
 	if len(r.ahead) == 0 {
 		return nil
 	}
 	return &r.ahead[len(r.ahead)-1]
 }
 
-// cut divides the queue at the own entry, and reports whether that is there.
-func (r *request) cut(entries []driver.Entry) bool {
-	own := r.place.own().ID
+// splitAtOwn sets ahead and hasSuccessors from a listing. It returns false if the request's own entry is missing.
+func (r *permitRequest) splitAtOwn(entries []driver.Entry) bool {
+	own := r.entry.snapshot().ID
 	for i, e := range entries {
 		if e.ID == own {
-			r.ahead, r.behind = entries[:i], i < len(entries)-1
+			r.ahead, r.hasSuccessors = entries[:i], i < len(entries)-1
 			return true
 		}
 	}
 	return false
 }
 
-// all is what an entry of another recipe counts for: more than any limit. Sums of
-// it don't overflow.
-const all int64 = math.MaxInt32 + 1
+// allPermits is the weight of another recipe's entry, such as a mutex's. It exceeds every limit, but is small
+// enough that sums do not overflow.
+const allPermits int64 = math.MaxInt32 + 1
 
-// tally is the number of permits that the entries hold or wait for.
-func tally(entries []driver.Entry) (total int64) {
+// totalPermits returns the number of permits that the entries hold or wait for, capped at allPermits.
+func totalPermits(entries []driver.Entry) (total int64) {
 	for _, e := range entries {
-		total = min(all, total+weight(readEntry(e)))
+		total = min(allPermits, total+weight(readEntry(e)))
 	}
 	return total
 }
 
 func weight(e Entry) int64 {
 	if e.Permits < 1 || e.Permits > math.MaxInt32 {
-		return all
+		return allPermits
 	}
 	return int64(e.Permits)
 }
 
-// admitted is how many entries, from the first on, hold a semaphore's permits by
-// what they say: the permits up to and with theirs are within the limit that they
-// knew, or they were granted theirs when it was not.
+// admitted infers a semaphore's holders from the metadata in its entries. An entry counts as admitted if the
+// permits up to and including its own fit the limit that it recorded, or if it is marked as granted. n is the
+// number of admitted entries at the head of the queue. last is the index of the last entry that is not admitted, or
+// -1.
 //
-// An entry that is admitted by this may be waiting still, if the limit was lowered
-// after it was made; the first one that waits then says so. One that is not
-// admitted by this waits, or will say that it does not. Behind it others may hold
-// permits, who came when the limit had been raised: last is the last one that waits by
-// what it says, or -1 if none does.
+// The result can lag. If the limit was lowered, an admitted entry may still be waiting; the first such waiter then
+// updates its entry. An entry that is not admitted is either waiting or about to mark itself as granted. Entries
+// behind it may hold permits if they joined after the limit was raised.
 func admitted(queue []Entry) (n, last int) {
 	n, last = len(queue), -1
 	total := int64(0)
 	for i, e := range queue {
-		total = min(all, total+weight(e))
-		if total >= all || total > int64(e.quota.Limit) && !e.quota.Granted {
+		total = min(allPermits, total+weight(e))
+		if total >= allPermits || total > int64(e.admission.Limit) && !e.admission.Granted {
 			n, last = min(n, i), i
 		}
 	}
 	return n, last
 }
 
-// step looks, and if there are not enough permits waits for something to change.
-func (r *request) step(ctx context.Context) (bool, error) {
-	if err := r.look(ctx); err != nil || r.fits {
+// step is the step function for keepWaiting. If too few permits are free, it blocks until that may have changed.
+func (r *permitRequest) step(ctx context.Context) (bool, error) {
+	if err := r.refresh(ctx); err != nil || r.fits {
 		return r.fits, err
 	}
-	s := r.place.session
+	s := r.entry.session
 	queue := make([]Entry, len(r.ahead))
 	for i, e := range r.ahead {
 		queue[i] = readEntry(e)
 	}
 	if _, last := admitted(queue); last >= 0 {
-		// That one waits as well, or is of another recipe. In either case it goes, or
-		// writes that it was admitted, before this one has a chance.
+		// That entry is also waiting, or belongs to another recipe. Either way, it must be removed or marked as
+		// granted before this request can succeed.
 		return false, s.queues.Await(ctx, r.ahead[last])
 	}
-	if r.total <= int64(r.quota.Limit) || r.vague { // the limit is lower now; don't look like a holder
-		r.quota.Limit, r.vague = r.limit, true
-		own, err := s.drv.Update(ctx, r.place.own(), r.note())
+	if r.total <= int64(r.permitInfo.Limit) || r.unconfirmed { // the limit was lowered; stop looking like a holder
+		r.permitInfo.Limit, r.unconfirmed = r.limit, true
+		own, err := s.drv.Update(ctx, r.entry.snapshot(), r.encodeMeta())
 		if err != nil {
 			return false, err
 		}
-		s.confirm(r.place, own)
-		r.vague = false
+		s.confirm(r.entry, own)
+		r.unconfirmed = false
 	}
-	return false, s.awaitAny(ctx, append([]driver.Entry{r.source}, r.ahead...))
+	return false, s.awaitAny(ctx, append([]driver.Entry{r.limitEntry}, r.ahead...))
 }
 
-// awaitAny returns when one of the entries is gone or has changed.
+// awaitAny blocks until one of the entries changes or is removed.
 func (s *session) awaitAny(ctx context.Context, entries []driver.Entry) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error, len(entries))
 	for _, e := range entries {
-		if !s.client.start(func() { results <- s.queues.Await(ctx, e) }) {
+		if !s.client.spawn(func() { results <- s.queues.Await(ctx, e) }) {
 			return ErrClosed
 		}
 	}
 	return <-results
 }
 
-// grant makes a hold of permits that are free. It says so in the entry if someone
-// behind may believe otherwise.
-func (r *request) grant(ctx context.Context) (*Hold, error) {
-	hold, err := r.place.grant(ctx)
-	if err == nil && (r.behind || r.vague || r.total > int64(r.quota.Limit)) {
-		r.sem.client.start(func() { // until the service confirms, or the hold is over
-			_ = hold.rewrite(hold.ctx, "mark permits as held in semaphore", func(n *note) { n.Granted = true })
+// grant creates the hold. If other clients may regard the entry as a waiter, it marks the entry as granted.
+func (r *permitRequest) grant(ctx context.Context) (*Hold, error) {
+	hold, err := r.entry.grant(ctx)
+	if err == nil && (r.hasSuccessors || r.unconfirmed || r.total > int64(r.permitInfo.Limit)) {
+		r.sem.client.spawn(func() { // exits when the store confirms or the hold ends
+			_ = hold.updateMeta(hold.ctx, "mark permits as held in semaphore", func(meta *entryMeta) { meta.Granted = true })
 		})
 	}
 	return hold, err

@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// open makes a client in memory that is closed when the test ends.
+// open returns an in-memory client, which the caller must close.
 func open(t *testing.T, server *memory.Server, o *memory.Options) *recipes.Client {
 	t.Helper()
 	c, err := memory.Open(server, o)
@@ -28,4 +28,17 @@ func lock(t *testing.T, c *recipes.Client, name string) *recipes.Hold {
 	h, err := m.Lock(context.Background())
 	require.NoError(t, err)
 	return h
+}
+
+// lockAsync calls l.Lock in a new goroutine, and returns a channel that receives the hold.
+func lockAsync(t *testing.T, l locker) <-chan *recipes.Hold {
+	granted := make(chan *recipes.Hold, 1)
+	go func() {
+		h, err := l.Lock(context.Background())
+		if err != nil {
+			t.Error(err)
+		}
+		granted <- h
+	}()
+	return granted
 }

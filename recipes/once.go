@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	// maxOnceResult is the greatest size of one result, and maxOnceAll of all that are
-	// kept, as JSON.
+	// The maximum sizes of one result and of all retained results, in bytes of JSON.
 	maxOnceResult = 64 << 10
-	maxOnceAll    = 192 << 10
+	maxOnceTotal  = 192 << 10
 
 	defaultKeep = 100
 	maxKeep     = 1000
@@ -62,25 +61,25 @@ type Once[T any] struct {
 	results *Register[onceResults]
 }
 
-// onceResult is the result of one key.
+// onceResult is the recorded result for one key.
 type onceResult struct {
 	Key   string          `json:"key"`
 	Value json.RawMessage `json:"value"`
 }
 
-// encode is the result as it is stored, with the bytes of its value.
+// encode returns the stored form of r, preserving the exact bytes of its value.
 func (r onceResult) encode() []byte {
 	key, err := marshal(map[string]string{"key": r.Key})
-	if err != nil { // a text always encodes
+	if err != nil { // strings always encode
 		panic(err)
 	}
-	return withLast(key, "value", r.Value)
+	return appendRawField(key, "value", r.Value)
 }
 
-// onceResults are the results that are kept, the oldest first.
+// onceResults lists the retained results, oldest first.
 type onceResults []onceResult
 
-func (all onceResults) verbatim() json.RawMessage {
+func (all onceResults) encodeRaw() json.RawMessage {
 	encoded := make([][]byte, len(all))
 	for i, r := range all {
 		encoded[i] = r.encode()
@@ -125,7 +124,7 @@ func (o *Once[T]) Name() string { return o.name }
 // [Mutex.Lock].
 func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context, hold *Hold) (T, error)) (T, error) {
 	var none T
-	line, err := o.line(key)
+	mutex, err := o.keyMutex(key)
 	if err != nil {
 		return none, err
 	}
@@ -133,35 +132,35 @@ func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context
 		return result, err
 	}
 	var result T
-	var settled bool // the result is the one that is recorded
-	var recording error
-	err = line.Do(ctx, func(ctx context.Context, hold *Hold) error {
+	var recorded bool // result is the recorded result
+	var recordErr error
+	err = mutex.Do(ctx, func(ctx context.Context, hold *Hold) error {
 		var err error
-		if result, settled, err = o.recorded(ctx, key); settled || err != nil {
+		if result, recorded, err = o.recorded(ctx, key); recorded || err != nil {
 			return err
 		}
 		if result, err = f(ctx, hold); err != nil {
 			result = none
 			return err
 		}
-		result, recording = o.record(context.WithoutCancel(ctx), key, result)
-		settled = recording == nil
+		result, recordErr = o.record(context.WithoutCancel(ctx), key, result)
+		recorded = recordErr == nil
 		return nil
 	})
-	if settled {
+	if recorded {
 		return result, nil
 	}
-	if errors.Is(err, ErrLost) && recording == nil {
-		// The place was lost, not the result, unless f says that it is.
+	if errors.Is(err, ErrLost) && recordErr == nil {
+		// The lock was lost, but another caller may have recorded a result in the meantime.
 		if kept, ok, getErr := o.recorded(ctx, key); ok && getErr == nil {
 			return kept, nil
 		}
 	}
-	return result, oneline.Join(err, recording)
+	return result, oneline.Join(err, recordErr)
 }
 
-// line is the queue of those who want to run the operation of a key.
-func (o *Once[T]) line(key string) (*Mutex, error) {
+// keyMutex returns the mutex that serializes the callers with the given key.
+func (o *Once[T]) keyMutex(key string) (*Mutex, error) {
 	problem := textProblem(key, max(0, driver.MaxName-len(o.name)-len(driver.PartSeparator)))
 	if key == "" {
 		problem = "is empty"
@@ -177,7 +176,7 @@ func (o *Once[T]) line(key string) (*Mutex, error) {
 	return m, err
 }
 
-// recorded returns the result of a key, if there is one.
+// recorded returns the recorded result for key, if there is one.
 func (o *Once[T]) recorded(ctx context.Context, key string) (result T, ok bool, err error) {
 	all, err := o.results.Get(ctx)
 	if err != nil {
@@ -199,8 +198,7 @@ func (o *Once[T]) find(all onceResults, key string) (result T, ok bool, err erro
 	return result, false, nil
 }
 
-// record adds a result, unless there is one for the key, and returns what is
-// recorded.
+// record stores result unless key already has one, and returns the result that ends up recorded.
 func (o *Once[T]) record(ctx context.Context, key string, result T) (T, error) {
 	value, err := encodeValue("result", result, maxOnceResult)
 	if err != nil {
@@ -215,9 +213,9 @@ func (o *Once[T]) record(ctx context.Context, key string, result T) (T, error) {
 		return o.trim(append(all, onceResult{key, value})), nil
 	}
 	all, err := o.results.Update(ctx, add)
-	for backoff := (retry.Backoff{}); errors.Is(err, errUnsettled) && ctx.Err() == nil; {
+	for backoff := (retry.Backoff{}); errors.Is(err, errOutcomeUnknown) && ctx.Err() == nil; {
 		backoff.Pause(ctx)
-		all, err = o.results.Update(ctx, add) // which finds it, if it was done
+		all, err = o.results.Update(ctx, add) // finds the result if the earlier write succeeded
 	}
 	if errors.Is(err, errNothingToDo) {
 		kept, _, err := o.find(all.Value, key)
@@ -226,12 +224,12 @@ func (o *Once[T]) record(ctx context.Context, key string, result T) (T, error) {
 	return result, err
 }
 
-// trim drops the oldest results that are too many or too much.
+// trim evicts the oldest results until the rest fit the count and size limits.
 func (o *Once[T]) trim(all onceResults) onceResults {
 	all = all[max(0, len(all)-o.keep):]
 	size := 0
 	for i := len(all) - 1; i >= 0; i-- {
-		if size += len(all[i].encode()) + 1; size > maxOnceAll {
+		if size += len(all[i].encode()) + 1; size > maxOnceTotal {
 			return all[i+1:]
 		}
 	}

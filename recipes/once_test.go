@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// swapStore is a store whose writes of registers a test has its hand in.
+// swapStore lets a test intercept register writes.
 type swapStore struct {
 	driver.Store
 	swap func(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error)
@@ -24,8 +24,8 @@ func (s *swapStore) Swap(ctx context.Context, old driver.Entry, value []byte) (d
 	return s.swap(ctx, old, value)
 }
 
-// openSwapping opens a client of a new server whose store is returned.
-func openSwapping(t *testing.T, link *memory.Link) (*recipes.Client, *swapStore) {
+// openWithSwapStore returns a client of a new server, together with its store.
+func openWithSwapStore(t *testing.T, link *memory.Link) (*recipes.Client, *swapStore) {
 	t.Helper()
 	store, err := memory.NewStore(memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
 	require.NoError(t, err)
@@ -35,11 +35,11 @@ func openSwapping(t *testing.T, link *memory.Link) (*recipes.Client, *swapStore)
 	return c, swapping
 }
 
-// TestOnceRecordedThenAway has the service go away when it has recorded a result.
-func TestOnceRecordedThenAway(t *testing.T) {
+// TestOnceSucceedsIfReleaseFails makes the backend unreachable just after the result is recorded.
+func TestOnceSucceedsIfReleaseFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
-		c, store := openSwapping(t, link)
+		c, store := openWithSwapStore(t, link)
 		defer c.Close()
 		defer link.Resume()
 		store.swap = func(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
@@ -49,14 +49,13 @@ func TestOnceRecordedThenAway(t *testing.T) {
 		o, err := recipes.NewOnce[string](c, "payments", nil)
 		require.NoError(t, err)
 		result, err := o.Do(context.Background(), "key", func(context.Context, *recipes.Hold) (string, error) { return "paid", nil })
-		require.NoError(t, err, "the result is recorded, whether the place in line is known to be free or not")
+		require.NoError(t, err, "a recorded result should be returned even if the release is not confirmed")
 		require.Equal(t, "paid", result)
 	})
 }
 
-// TestRepeatsPause has a service that answers no write: what is tried again until a
-// context ends must pause in between.
-func TestRepeatsPause(t *testing.T) {
+// TestWriteRetriesBackOff checks that recipes do not spin when the store never replies to writes.
+func TestWriteRetriesBackOff(t *testing.T) {
 	for name, use := range map[string]func(context.Context, *recipes.Client) error{
 		"once": func(ctx context.Context, c *recipes.Client) error {
 			o, err := recipes.NewOnce[string](c, "payments", nil)
@@ -75,12 +74,12 @@ func TestRepeatsPause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, store := openSwapping(t, nil)
+				c, store := openWithSwapStore(t, nil)
 				defer c.Close()
 				const many = 1000
 				writes := 0
 				store.swap = func(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-					if writes++; writes >= many { // time stands still while nobody pauses
+					if writes++; writes >= many { // virtual time would never advance in a busy loop
 						return store.Store.Swap(ctx, old, value)
 					}
 					return driver.Entry{}, errors.New("no reply")
@@ -94,11 +93,11 @@ func TestRepeatsPause(t *testing.T) {
 	}
 }
 
-// TestCountsOnce has a write arrive late, and another client write over it, while it is repeated: the
-// counter must not take that for a write that was not done, and count again.
-func TestCountsOnce(t *testing.T) {
+// TestCounterDoesNotApplyLateWriteTwice delays a write until its retry, and lets another client overwrite it. The
+// counter must not conclude that the write failed and add again.
+func TestCounterDoesNotApplyLateWriteTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, store := openSwapping(t, nil)
+		c, store := openWithSwapStore(t, nil)
 		defer c.Close()
 		n, err := c.Counter("visits")
 		require.NoError(t, err)

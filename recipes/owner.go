@@ -17,7 +17,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// maxText is the greatest length of each text of an Owner, and of a reason, in bytes.
+// maxText is the maximum length in bytes of a reason, and of each string in an Owner.
 const maxText = 256
 
 // An Owner identifies the process that holds or waits for a lock. It is written to every entry for display,
@@ -43,7 +43,7 @@ func Self() Owner {
 	if len(os.Args) > 0 {
 		owner.Program = filepath.Base(os.Args[0])
 	}
-	owner.Host, _ = os.Hostname() // shown only; an unknown host is left empty
+	owner.Host, _ = os.Hostname() // for display only, so an unknown host stays empty
 	if u, err := user.Current(); err == nil {
 		owner.User = u.Username
 	}
@@ -69,10 +69,10 @@ func (o Owner) String() string {
 	return b.String()
 }
 
-// readable is the owner with its texts as they are stored.
-func (o Owner) readable() Owner {
+// sanitized returns a copy of o that is safe to store.
+func (o Owner) sanitized() Owner {
 	for _, text := range []*string{&o.Program, &o.Host, &o.User, &o.Label} {
-		*text = readable(*text)
+		*text = sanitize(*text)
 	}
 	if weblink.Problem(o.Link) != "" {
 		o.Link = ""
@@ -80,49 +80,48 @@ func (o Owner) readable() Owner {
 	return o
 }
 
-// note is the value of an entry as it is stored: the owner, what the entry is
-// for, and since when it is there.
-type note struct {
-	Kind  Kind      `json:"kind"`           // the recipe, such as "mutex"
-	Mode  string    `json:"mode,omitempty"` // modeShared, or "" for exclusive
-	quota           // of a semaphore's entry
-	Owner           // flattened into the same object
-	Since time.Time `json:"since"` // when the owner joined, by its clock
+// entryMeta is the metadata that is stored as an entry's value.
+type entryMeta struct {
+	Kind       Kind      `json:"kind"`           // the recipe, such as "mutex"
+	Mode       string    `json:"mode,omitempty"` // modeShared, or "" for exclusive
+	permitInfo           // set only for semaphores
+	Owner                // flattened into the same object
+	Since      time.Time `json:"since"` // when the owner joined, by its clock
 
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish
 }
 
-// encode is the note as it is stored, with the bytes of what it publishes.
-func (n note) encode() ([]byte, error) {
-	shows := n.Published
-	n.Published = nil
-	data, err := marshal(n)
-	if err != nil || shows == nil {
+// encode returns the stored form of m, preserving the exact bytes of the published value.
+func (m entryMeta) encode() ([]byte, error) {
+	published := m.Published
+	m.Published = nil
+	data, err := marshal(m)
+	if err != nil || published == nil {
 		return data, err
 	}
-	return withLast(data, "published", shows), nil
+	return appendRawField(data, "published", published), nil
 }
 
-// quota is what a semaphore's entry says beyond the owner.
-type quota struct {
-	Permits int  `json:"permits,omitempty"` // how many it takes
-	Limit   int  `json:"limit,omitempty"`   // of all permits, as far as the entry's maker knew
-	Granted bool `json:"granted,omitempty"` // it holds its permits, whatever Limit would say
+// permitInfo is the part of entryMeta that is specific to semaphores.
+type permitInfo struct {
+	Permits int  `json:"permits,omitempty"` // the number of permits requested
+	Limit   int  `json:"limit,omitempty"`   // the limit as the entry's owner last recorded it
+	Granted bool `json:"granted,omitempty"` // the entry holds its permits, even if they exceed Limit
 }
 
-// template is a note without its time, encoded once for all entries that differ
-// in that alone.
-type template []byte
+// A metaTemplate is an entryMeta that is encoded up to the value of Since. It avoids marshaling JSON for each
+// entry.
+type metaTemplate []byte
 
-func newTemplate(kind Kind, mode string, owner Owner) template {
-	return newQuotaTemplate(kind, mode, quota{}, owner)
+func newTemplate(kind Kind, mode string, owner Owner) metaTemplate {
+	return newPermitTemplate(kind, mode, permitInfo{}, owner)
 }
 
-func newQuotaTemplate(kind Kind, mode string, q quota, owner Owner) template {
+func newPermitTemplate(kind Kind, mode string, q permitInfo, owner Owner) metaTemplate {
 	data, err := json.Marshal(struct {
 		Kind Kind   `json:"kind"`
 		Mode string `json:"mode,omitempty"`
-		quota
+		permitInfo
 		Owner
 	}{kind, mode, q, owner})
 	if err != nil { // strings, numbers and booleans always encode
@@ -131,48 +130,48 @@ func newQuotaTemplate(kind Kind, mode string, q quota, owner Owner) template {
 	return append(data[:len(data)-1], `,"since":"`...)
 }
 
-// publishing is the template with what the entry publishes, nil for nothing.
-func (t template) publishing(shows json.RawMessage) template {
-	if shows == nil {
+// withPublished returns t with the given published value, which may be nil.
+func (t metaTemplate) withPublished(published json.RawMessage) metaTemplate {
+	if published == nil {
 		return t
 	}
 	head := bytes.TrimSuffix(t, []byte(`,"since":"`))
-	return fmt.Appendf(nil, `%s,"published":%s,"since":"`, head, shows)
+	return fmt.Appendf(nil, `%s,"published":%s,"since":"`, head, published)
 }
 
-// at is the encoded note.
-func (t template) at(since time.Time) []byte {
-	note := make([]byte, len(t), len(t)+len(time.RFC3339Nano)+2)
-	copy(note, t)
-	return append(since.UTC().AppendFormat(note, time.RFC3339Nano), `"}`...)
+// encode completes the template with a timestamp.
+func (t metaTemplate) encode(since time.Time) []byte {
+	data := make([]byte, len(t), len(t)+len(time.RFC3339Nano)+2)
+	copy(data, t)
+	return append(since.UTC().AppendFormat(data, time.RFC3339Nano), `"}`...)
 }
 
-// readNote reads an entry's value. A value that is not ours gives ok == false.
-func readNote(value []byte) (n note, ok bool) {
-	if err := json.Unmarshal(value, &n); err != nil || n.Kind == "" {
-		return note{}, false
+// decodeMeta decodes an entry's value. ok is false if the value is not in this package's format.
+func decodeMeta(value []byte) (meta entryMeta, ok bool) {
+	if err := json.Unmarshal(value, &meta); err != nil || meta.Kind == "" {
+		return entryMeta{}, false
 	}
-	return n, true
+	return meta, true
 }
 
-// modeShared is the mode of an entry that holds together with others of its mode.
+// modeShared is the mode of an entry that can hold a lock together with other shared entries.
 const modeShared = "shared"
 
-// isShared reports whether an entry is shared. Other programs' are not.
+// isShared reports whether e is shared. Entries of other programs are always exclusive.
 func isShared(e driver.Entry) bool {
-	n, ok := readNote(e.Value)
-	return ok && n.Mode == modeShared
+	meta, ok := decodeMeta(e.Value)
+	return ok && meta.Mode == modeShared
 }
 
-// readable is a text for people as it is stored: up to maxText bytes of UTF-8 without control
-// characters. Such a text is never refused, as nobody's work should fail for it.
-func readable(text string) string {
+// sanitize converts display text to at most maxText bytes of UTF-8 without control characters. It escapes and
+// truncates instead of returning an error, because a bad label should never fail an operation.
+func sanitize(text string) string {
 	if textProblem(text, maxText) == "" {
 		return text
 	}
-	const cut = "…"
+	const ellipsis = "…"
 	var b []byte
-	whole := 0 // so many bytes leave room for the cut
+	keep := 0 // the longest prefix of b that leaves room for the ellipsis
 	for len(text) > 0 && len(b) <= maxText {
 		r, size := utf8.DecodeRuneInString(text)
 		switch {
@@ -183,17 +182,17 @@ func readable(text string) string {
 		default:
 			b = append(b, text[:size]...)
 		}
-		if text = text[size:]; len(b) <= maxText-len(cut) {
-			whole = len(b)
+		if text = text[size:]; len(b) <= maxText-len(ellipsis) {
+			keep = len(b)
 		}
 	}
 	if len(b) > maxText {
-		return string(b[:whole]) + cut
+		return string(b[:keep]) + ellipsis
 	}
 	return string(b)
 }
 
-// textProblem says what is wrong with a text of up to limit bytes, or "".
+// textProblem returns a description of why text is invalid or longer than limit bytes, or "" if it is acceptable.
 func textProblem(text string, limit int) string {
 	if len(text) > limit {
 		return fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), limit)

@@ -20,9 +20,8 @@ const (
 	maxWeight     = 100
 	defaultSettle = time.Second
 
-	// shardSeparator is between a partition's name and the number of a shard.
-	// Neither can contain it, so that no partition has another's shards below its
-	// prefix.
+	// shardSeparator separates a partition's name from a shard number. Neither can contain it, so one partition's
+	// prefix never matches the shards of another.
 	shardSeparator   = driver.PartSeparator
 	maxPartitionName = driver.MaxName - len(shardSeparator) - len("4095")
 )
@@ -158,19 +157,19 @@ func (p *Partition) Shards() int { return p.shards }
 // the first eight bytes of the key's SHA-256 hash, read as a big-endian integer, modulo the number of shards.
 func (p *Partition) ShardOf(key string) int { return shardOf(key, p.shards) }
 
-// queue is where those are who want a shard.
+// queue returns the wait queue of a shard.
 func (p *Partition) queue(shard int) driver.Queue {
 	return driver.Queue{Space: driver.SpaceShard, Name: p.name + shardSeparator + strconv.Itoa(shard)}
 }
 
-// scope is all shards.
+// scope returns a scope that selects the wait queues of all shards.
 func (p *Partition) scope() driver.Scope {
 	return driver.Scope{Space: driver.SpaceShard, Name: p.name + shardSeparator, Prefix: true}
 }
 
-// shardOf is the inverse of queue. What other programs may have put below the prefix
-// gives ok == false.
-func (p *Partition) shardOf(name string) (shard int, ok bool) {
+// parseShard is the inverse of queue. ok is false for other names under the prefix, which other programs may have
+// created.
+func (p *Partition) parseShard(name string) (shard int, ok bool) {
 	shard, err := strconv.Atoi(strings.TrimPrefix(name, p.name+shardSeparator))
 	return shard, err == nil && shard >= 0 && p.queue(shard).Name == name
 }

@@ -7,34 +7,33 @@ import (
 	"slices"
 )
 
-// Sticky assignment, as consumers of a topic have it: each member says in its entry which
-// shards it has, and everybody works out the same smallest change after which shares are even.
+// This file implements sticky assignment, similar to that of Kafka consumers. Each member publishes the shards that
+// it owns, and all members compute the same minimal change that makes the shares even:
 //
-//	quotas:  each member's share by weight, rounded up or down: up for those who have so many
-//	moves:   shards without an owner, and those of members with too many, to members with too
-//	         few. Each member draws a number for each shard; the largest draw moves first
+//   - Quotas: each member's weighted share is rounded up or down. Members that already own the larger number of
+//     shards are rounded up first.
+//   - Moves: unowned and surplus shards go to members below their quota. Each member has a hash for each shard,
+//     and the move with the largest hash is made first.
 //
-// What members say may be older than what they have, by any of the moves. The result is the
-// same: a move that was made before is one that is not left to do, and alters no other.
+// The published shards may be out of date by any subset of the moves. That does not affect the result, because a
+// completed move drops out of the computation without changing the remaining ones.
 //
-// Every process must come to the same result: the arithmetic is on integers alone, and must
-// never change.
+// All processes must compute the same result. The arithmetic therefore uses only integers and must never change.
 
-// nobody is the owner of a shard that has none.
-const nobody = -1
+// noOwner is the owner index of an unowned shard.
+const noOwner = -1
 
-// divide returns the owner of each shard, an index of the members who want shards. Of those
-// each has another name. They are divided evenly if all members can do that, and otherwise by
-// rendezvous hashing.
-func (p *Partition) divide(members []memberNote, names map[string]int, evenly bool) []int {
+// assignShards returns the index in members of each shard's owner. The members must have distinct names, and names
+// must map each name to its index. It uses sticky assignment if evenly is true, and rendezvous hashing otherwise.
+func (p *Partition) assignShards(members []memberMeta, names map[string]int, evenly bool) []int {
 	candidates := make([]candidate, len(members))
 	for i, n := range members {
 		candidates[i] = newCandidate(p.name, n.Member, n.Weight)
 	}
 	if !evenly {
-		return assign(p.shards, candidates)
+		return rendezvous(p.shards, candidates)
 	}
-	owners := slices.Repeat([]int{nobody}, p.shards)
+	owners := slices.Repeat([]int{noOwner}, p.shards)
 	set := func(shards []int, owner int) {
 		for _, shard := range shards {
 			if shard >= 0 && shard < p.shards {
@@ -43,120 +42,119 @@ func (p *Partition) divide(members []memberNote, names map[string]int, evenly bo
 		}
 	}
 	for i, n := range members {
-		set(n.Has, i) // who joined later has them from who joined before
+		set(n.Has, i) // if two members list a shard, the later one took it over
 	}
 	for _, n := range members {
 		for _, name := range slices.Sorted(maps.Keys(n.Had)) {
-			if owner, back := names[name]; back && members[owner].Has == nil {
+			if owner, rejoined := names[name]; rejoined && members[owner].Has == nil {
 				set(n.Had[name], owner)
 			}
 		}
 	}
-	even(owners, candidates)
+	rebalance(owners, candidates)
 	return owners
 }
 
-// even changes who owns each shard, an index of candidates or nobody, so that shares are even.
-// There must be a candidate.
-func even(owners []int, candidates []candidate) {
+// rebalance modifies owners so that the shares are even. Each element of owners is an index into candidates, or
+// noOwner. candidates must not be empty.
+func rebalance(owners []int, candidates []candidate) {
 	load := make([]int, len(candidates))
 	for _, owner := range owners {
-		if owner != nobody {
+		if owner != noOwner {
 			load[owner]++
 		}
 	}
 	quotas := quotas(len(owners), candidates, load)
-	var short []int // who has too few
+	var underloaded []int // the candidates that are below their quota
 	for i := range candidates {
 		if load[i] < quotas[i] {
-			short = append(short, i)
+			underloaded = append(underloaded, i)
 		}
 	}
-	surplus := func(owner int) bool { return owner == nobody || load[owner] > quotas[owner] }
+	surplus := func(owner int) bool { return owner == noOwner || load[owner] > quotas[owner] }
 	var moves moveHeap
 	for shard, owner := range owners {
-		if surplus(owner) && len(short) > 0 {
-			moves = append(moves, bestMove(shard, short, candidates))
+		if surplus(owner) && len(underloaded) > 0 {
+			moves = append(moves, bestMove(shard, underloaded, candidates))
 		}
 	}
 	heap.Init(&moves)
-	for len(short) > 0 {
+	for len(underloaded) > 0 {
 		m := moves[0]
 		from := owners[m.shard]
 		switch {
 		case !surplus(from):
 			heap.Pop(&moves)
 			continue
-		case load[m.to] == quotas[m.to]: // others drew larger numbers
-			moves[0] = bestMove(m.shard, short, candidates)
+		case load[m.to] == quotas[m.to]: // moves with larger hashes have filled the quota
+			moves[0] = bestMove(m.shard, underloaded, candidates)
 			heap.Fix(&moves, 0)
 			continue
 		}
 		heap.Pop(&moves)
 		owners[m.shard] = m.to
-		if from != nobody {
+		if from != noOwner {
 			load[from]--
 		}
 		if load[m.to]++; load[m.to] == quotas[m.to] {
-			short = slices.DeleteFunc(short, func(i int) bool { return i == m.to })
+			underloaded = slices.DeleteFunc(underloaded, func(i int) bool { return i == m.to })
 		}
 	}
 }
 
-// quotas returns how many shards each candidate is to have. Its exact share is rounded down,
-// or up for as many as it takes: first for those who have more than that now, then by the
-// fraction.
+// quotas returns the number of shards that each candidate should own. It rounds the exact shares down and
+// distributes the remainder: first to candidates that already own more than that, and then by largest fraction.
 func quotas(shards int, candidates []candidate, load []int) []int {
 	total := 0
 	for _, c := range candidates {
-		total += c.share()
+		total += c.clampedWeight()
 	}
 	quotas, fractions := make([]int, len(candidates)), make([]int, len(candidates))
-	var broken []int // whose exact shares are no whole numbers
+	var fractional []int // the candidates whose exact share is not an integer
 	left := shards
 	for i, c := range candidates {
-		quotas[i], fractions[i] = shards*c.share()/total, shards*c.share()%total
+		quotas[i], fractions[i] = shards*c.clampedWeight()/total, shards*c.clampedWeight()%total
 		left -= quotas[i]
 		if fractions[i] > 0 {
-			broken = append(broken, i)
+			fractional = append(fractional, i)
 		}
 	}
 	more := func(i int) int { return min(max(load[i]-quotas[i], 0), 1) }
-	slices.SortStableFunc(broken, func(a, b int) int {
+	slices.SortStableFunc(fractional, func(a, b int) int {
 		return cmp.Or(more(b)-more(a), fractions[b]-fractions[a], cmp.Compare(candidates[b].seed, candidates[a].seed))
 	})
-	for _, i := range broken[:left] {
+	for _, i := range fractional[:left] {
 		quotas[i]++
 	}
 	return quotas
 }
 
-// share is the weight, within bounds whatever the member says.
-func (c candidate) share() int { return min(max(c.weight, 1), maxWeight) }
+// clampedWeight returns the weight, limited to the valid range because another process published it.
+func (c candidate) clampedWeight() int { return min(max(c.weight, 1), maxWeight) }
 
-// A move gives a shard to a candidate.
+// A move assigns a shard to a candidate.
 type move struct {
 	shard, to int
-	draw      uint64
+	hash      uint64
 }
 
-// bestMove gives the shard to who draws the largest number for it.
-func bestMove(shard int, short []int, candidates []candidate) move {
-	best := move{shard: shard, to: nobody}
-	for _, i := range short {
-		if draw := candidates[i].draw(shard, 0); best.to == nobody || draw > best.draw {
-			best.to, best.draw = i, draw
+// bestMove returns the move of shard to the candidate in underloaded that has the largest hash for it.
+func bestMove(shard int, underloaded []int, candidates []candidate) move {
+	best := move{shard: shard, to: noOwner}
+	for _, i := range underloaded {
+		if hash := candidates[i].hash(shard, 0); best.to == noOwner || hash > best.hash {
+			best.to, best.hash = i, hash
 		}
 	}
 	return best
 }
 
-// A moveHeap has the move with the largest draw first.
+// A moveHeap is a max-heap of moves, ordered by hash.
 type moveHeap []move
 
 func (h moveHeap) Len() int { return len(h) }
 func (h moveHeap) Less(a, b int) bool {
-	return cmp.Or(cmp.Compare(h[b].draw, h[a].draw), h[a].shard-h[b].shard) < 0
+	return cmp.Or(cmp.Compare(h[b].hash, h[a].hash), h[a].shard-h[b].shard) < 0
 }
 func (h moveHeap) Swap(a, b int) { h[a], h[b] = h[b], h[a] }
 func (h *moveHeap) Push(m any)   { *h = append(*h, m.(move)) }

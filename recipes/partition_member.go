@@ -12,57 +12,56 @@ import (
 )
 
 const (
-	// requestsAtOnce bounds the requests of a member that are under way, to take shards
-	// and to give them up. It does not bound for how many shards it waits.
-	requestsAtOnce = 32
-	// movesAtOnce bounds how many shards are without work at a time because they are
-	// handed over: of many the last are worked on until it is their turn.
-	movesAtOnce = 32
+	// maxConcurrentRequests limits a member's in-flight requests to acquire and release shards. It does not limit
+	// the number of shards that the member waits for.
+	maxConcurrentRequests = 32
+	// maxConcurrentMoves limits how many of a member's shards are idle because of a handoff. Work on the other
+	// shards continues until their turn.
+	maxConcurrentMoves = 32
 )
 
-// errReassigned is the cause of the end of work on a shard that goes to another.
+// errReassigned is the cause with which work on a shard is canceled when the shard moves to another member.
 var errReassigned = fmt.Errorf("the shard was reassigned to another member: %w", context.Canceled)
 
-// memberNote is what the entries of a partition publish: those of members, and those
-// of members that own or want a shard.
-type memberNote struct {
+// memberMeta is the value that a member publishes in its membership entry and in its shard entries.
+type memberMeta struct {
 	Member  string `json:"member"`
-	Shards  int    `json:"shards"`            // of the partition, as far as the member knows
-	Weight  int    `json:"weight,omitempty"`  // with members
-	Leaving bool   `json:"leaving,omitempty"` // it wants no shards any more
-	Even    bool   `json:"even,omitempty"`    // it can divide shards evenly, which is done when all can
-	Has     []int  `json:"has,omitempty"`     // its shards
-	// Had is those of them that belonged to members who have gone, by their names.
+	Shards  int    `json:"shards"`            // the shard count that the member uses
+	Weight  int    `json:"weight,omitempty"`  // set only in the membership entry
+	Leaving bool   `json:"leaving,omitempty"` // the member accepts no more shards
+	Even    bool   `json:"even,omitempty"`    // the member supports even assignment
+	Has     []int  `json:"has,omitempty"`     // the shards that the member owns
+	// Had lists the shards in Has that were taken over from departed members, keyed by member name.
 	Had map[string][]int `json:"had,omitempty"`
 }
 
-// readMemberNote reads what an entry publishes. What is not ours gives ok == false: all members must pass
-// over the same, so whatever an option has allowed once is ours.
-func readMemberNote(published json.RawMessage) (n memberNote, ok bool) {
-	if json.Unmarshal(published, &n) != nil || !n.possible() {
-		return memberNote{}, false
+// decodeMemberMeta decodes a published value. ok is false if no member could have written it. All members must
+// ignore the same values, so any value that an earlier version allowed must remain valid.
+func decodeMemberMeta(published json.RawMessage) (n memberMeta, ok bool) {
+	if json.Unmarshal(published, &n) != nil || !n.valid() {
+		return memberMeta{}, false
 	}
 	return n, true
 }
 
-// possible reports whether a member can have written the note.
-func (n *memberNote) possible() bool {
+// valid reports whether a member could have written n.
+func (n *memberMeta) valid() bool {
 	if n.Member == "" || textProblem(n.Member, maxText) != "" || n.Shards < 1 || n.Shards > maxShards || n.Weight < 0 || n.Weight > maxWeight {
 		return false
 	}
-	if len(n.Had) > maxGone || !n.ordered(n.Has) {
+	if len(n.Had) > maxDeparted || !n.validShards(n.Has) {
 		return false
 	}
 	for _, had := range n.Had {
-		if !n.ordered(had) {
+		if !n.validShards(had) {
 			return false
 		}
 	}
 	return true
 }
 
-// ordered reports whether these are shards of the partition, in order and each once.
-func (n *memberNote) ordered(shards []int) bool {
+// validShards reports whether shards is strictly increasing and within the shard count.
+func (n *memberMeta) validShards(shards []int) bool {
 	last := -1
 	for _, shard := range shards {
 		if shard <= last {
@@ -73,114 +72,114 @@ func (n *memberNote) ordered(shards []int) bool {
 	return last < n.Shards
 }
 
-// A shardWork is what a member does with each of its shards.
+// A shardWork is the function passed to Partition.Run.
 type shardWork func(ctx context.Context, shard *Shard) error
 
-// A partitionMember is a caller of Run from its joining to the end of its session, or
-// of the call. The goroutine that calls run has all of it; workers only read.
+// A partitionMember holds the state of a Run call for the duration of one membership. The goroutine that calls run
+// owns all of the state, and workers only read it.
 type partitionMember struct {
-	partition  *Partition
-	work       shardWork
-	note       memberNote
-	membership *Membership
-	claim      template      // of its entries in the queues of shards
-	room       chan struct{} // has a value for each request under way
-	turns      chan struct{} // has a value for each shard that is without work
+	partition     *Partition
+	work          shardWork
+	meta          memberMeta
+	membership    *Membership
+	shardTemplate metaTemplate  // the metadata of the member's shard entries
+	requestSem    chan struct{} // see maxConcurrentRequests
+	moveSem       chan struct{} // see maxConcurrentMoves
 
-	begin    time.Time         // it asks for shards from here on
-	seen     bool              // the membership was seen by the watch
-	missing  bool              // and is not any more
-	agreed   bool              // on the number of shards
-	others   bool              // there are other members, who stay
-	notes    chan memberNote   // has what the entry is to say next
-	changed  time.Time         // since when it has other shards than note.Has; zero while it has not
-	names    map[string]int    // of members who want shards
-	gone     []string          // names of those who were there before, the latest last
-	former   []string          // by shard: the last owner who went
-	owners   []string          // by shard: the name of the member that it is assigned to
-	said     []bool            // by shard: the entry of that one says so
-	mine     []bool            // by shard: that is this one
-	workers  []*shardWorker    // by shard, nil for none
-	running  int               // how many there are
-	finished chan *shardWorker // those whose goroutines are about to end
-	handing  sync.WaitGroup    // goroutines that hand shards over
+	startAt      time.Time         // when the member starts requesting shards
+	seen         bool              // the watch has reported the member's own entry
+	missing      bool              // the entry has since disappeared from the watch
+	agreed       bool              // all earlier members use the same shard count
+	hasPeers     bool              // there are other members that are not leaving
+	updates      chan memberMeta   // the next metadata to publish
+	changedAt    time.Time         // when the assignment diverged from meta.Has; zero while they match
+	names        map[string]int    // the members that accept shards
+	departed     []string          // the names of former members, oldest first
+	formerOwners []string          // by shard: the most recent owner that departed
+	owners       []string          // by shard: the name of the assigned member
+	published    []bool            // by shard: the assigned member has published its ownership
+	mine         []bool            // by shard: assigned to this member
+	workers      []*shardWorker    // by shard; nil if there is none
+	running      int               // the number of workers
+	finished     chan *shardWorker // receives each worker just before it exits
+	background   sync.WaitGroup    // the handoff goroutines and writeUpdates
 }
 
 func newPartitionMember(p *Partition) *partitionMember {
 	return &partitionMember{
-		partition: p, note: memberNote{Member: p.opts.Member, Shards: p.shards, Weight: p.opts.Weight, Even: true},
-		room: make(chan struct{}, requestsAtOnce), turns: make(chan struct{}, movesAtOnce),
-		notes: make(chan memberNote, 1), finished: make(chan *shardWorker),
-		former: make([]string, p.shards), owners: make([]string, p.shards), said: make([]bool, p.shards), mine: make([]bool, p.shards),
-		workers: make([]*shardWorker, p.shards),
+		partition: p, meta: memberMeta{Member: p.opts.Member, Shards: p.shards, Weight: p.opts.Weight, Even: true},
+		requestSem: make(chan struct{}, maxConcurrentRequests), moveSem: make(chan struct{}, maxConcurrentMoves),
+		updates: make(chan memberMeta, 1), finished: make(chan *shardWorker),
+		formerOwners: make([]string, p.shards), owners: make([]string, p.shards),
+		published: make([]bool, p.shards), mine: make([]bool, p.shards), workers: make([]*shardWorker, p.shards),
 	}
 }
 
-// join makes a member of the caller.
+// join joins the partition's group as a new member.
 func (p *Partition) join(ctx context.Context, work shardWork) (*partitionMember, error) {
 	m := newPartitionMember(p)
 	m.work = work
-	if m.note.Member == "" {
-		m.note.Member = rand.Text()
+	if m.meta.Member == "" {
+		m.meta.Member = rand.Text()
 	}
-	shows, err := publication("PartitionOptions.Member", memberNote{Member: m.note.Member, Shards: p.shards})
+	published, err := encodePublished("PartitionOptions.Member", memberMeta{Member: m.meta.Member, Shards: p.shards})
 	if err != nil {
 		return nil, err
 	}
-	m.claim = newTemplate(kindShard, "", p.client.opts.Owner).publishing(shows)
-	if m.membership, err = p.group.Join(ctx, m.note); err != nil {
+	m.shardTemplate = newTemplate(kindShard, "", p.client.opts.Owner).withPublished(published)
+	if m.membership, err = p.group.Join(ctx, m.meta); err != nil {
 		return nil, err
 	}
-	m.begin = time.Now().Add(p.opts.Settle / 2)
+	m.startAt = time.Now().Add(p.opts.Settle / 2)
 	return m, nil
 }
 
-// A sighting is what the watch of the members shows, or why it has ended.
-type sighting struct {
+// A memberUpdate is a result from the membership watch.
+type memberUpdate struct {
 	members []Member
 	err     error
 }
 
-// run owns shards until ctx ends, the membership is lost or something is wrong, and
-// returns when all work has stopped.
+// run works on the member's shards until ctx is done, the membership is lost or an error occurs. It returns after
+// all work has stopped.
 func (m *partitionMember) run(ctx context.Context) error {
-	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	sightings := make(chan sighting)
+	watchCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	updates := make(chan memberUpdate)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		for members, err := range m.partition.group.Watch(watching) {
+		for members, err := range m.partition.group.Watch(watchCtx) {
 			select {
-			case sightings <- sighting{members, err}:
-			case <-watching.Done():
+			case updates <- memberUpdate{members, err}:
+			case <-watchCtx.Done():
 				return
 			}
 		}
 	})
-	writing, quiet := context.WithCancel(watching)
-	defer quiet()
-	m.handing.Go(func() { m.write(writing) })
-	err := m.ownAssigned(ctx, sightings)
-	if left := m.end(ctx, err, sightings, quiet); err == nil {
-		err = left
+	writeCtx, stopWriting := context.WithCancel(watchCtx)
+	defer stopWriting()
+	m.background.Go(func() { m.writeUpdates(writeCtx) })
+	err := m.loop(ctx, updates)
+	if leaveErr := m.shutdown(ctx, err, updates, stopWriting); err == nil {
+		err = leaveErr
 	}
 	stop()
 	watch.Wait()
 	return err
 }
 
-// ownAssigned has the member own what is assigned to it. It returns nil when ctx ends.
-func (m *partitionMember) ownAssigned(ctx context.Context, sightings <-chan sighting) error {
-	check := time.NewTimer(lookAgain)
+// loop keeps the member's workers in sync with its assignment. It returns nil when ctx is done.
+func (m *partitionMember) loop(ctx context.Context, updates <-chan memberUpdate) error {
+	check := time.NewTimer(maxIdleWait)
 	defer check.Stop()
 	for {
 		var err error
 		select {
-		case s := <-sightings:
-			if err = s.err; err == nil {
-				err = m.see(s.members)
+		case u := <-updates:
+			if err = u.err; err == nil {
+				err = m.observe(u.members)
 			}
 		case w := <-m.finished:
-			m.forget(w)
+			m.removeWorker(w)
 			err = w.err
 		case <-check.C:
 		case <-m.membership.Context().Done():
@@ -193,12 +192,12 @@ func (m *partitionMember) ownAssigned(ctx context.Context, sightings <-chan sigh
 		case err != nil:
 			return err
 		case m.missing:
-			if err := m.lookFor(ctx); err != nil {
+			if err := m.checkMembership(ctx); err != nil {
 				return err
 			}
 		}
 		now := time.Now()
-		next := min(m.arrange(ctx, now), m.describe(now))
+		next := min(m.reconcile(ctx, now), m.publishShards(now))
 		if m.missing {
 			next = min(next, retry.Last)
 		}
@@ -206,31 +205,30 @@ func (m *partitionMember) ownAssigned(ctx context.Context, sightings <-chan sigh
 	}
 }
 
-// lookFor finds out what became of the membership.
-func (m *partitionMember) lookFor(ctx context.Context) error {
+// checkMembership asks the store whether the membership was lost, and returns the reason if so.
+func (m *partitionMember) checkMembership(ctx context.Context) error {
 	hold := m.membership.hold
-	ctx, cancel := context.WithTimeout(ctx, hold.place.session.drv.TTL()/renewPart)
+	ctx, cancel := context.WithTimeout(ctx, hold.entry.session.drv.TTL()/renewDivisor)
 	defer cancel()
-	_, why := hold.place.whyMissing(ctx)
-	return why
+	_, lost := hold.entry.confirmLoss(ctx)
+	return lost
 }
 
-// see finds out which shards are assigned to the member.
+// observe recomputes the assignment from a list of members.
 //
-// A member asks for shards when it has seen nobody ahead of it, in the order of
-// joining, with another number of shards. Nobody can come in ahead of it later. A
-// view that shows a member shows all who joined before it and are still there, and a
-// member is there until its work has stopped. So of any two who own shards the later
-// has seen the earlier, and they agree.
+// A member requests shards only after it has seen that all earlier members, in join order, use the same shard
+// count. That is sufficient for agreement. No member can join ahead of it later, a list that includes a member also
+// includes all earlier members that remain, and a member remains until its work has stopped. Of any two shard
+// owners, the later one has therefore seen the earlier one.
 //
-// If it is the first in line who has another number, the member is refused. If it is
-// one in between, that one will be.
-func (m *partitionMember) see(members []Member) error {
-	var present []memberNote // who have the same number of shards
-	var first memberNote     // of all
-	own, others := -1, 0     // the place in present, and how many ahead have another number
+// If the first member uses a different count, observe returns ErrConflict. If a member in between does, this member
+// waits for that one to be rejected.
+func (m *partitionMember) observe(members []Member) error {
+	var present []memberMeta // the members that use the same shard count
+	var first memberMeta     // the earliest member, whatever its count
+	own, mismatched := -1, 0 // the index in present, and the number of earlier members with another count
 	for _, o := range members {
-		n, ok := readMemberNote(o.Meta)
+		n, ok := decodeMemberMeta(o.Meta)
 		if !ok {
 			continue
 		}
@@ -238,121 +236,120 @@ func (m *partitionMember) see(members []Member) error {
 			first = n
 		}
 		switch {
-		case n.Shards == m.note.Shards:
+		case n.Shards == m.meta.Shards:
 			if o.ID == m.membership.ID() {
 				own = len(present)
 			}
 			present = append(present, n)
 		case own < 0:
-			others++
+			mismatched++
 		}
 	}
 	switch {
 	case own < 0:
-		m.missing = m.seen // or else the watch has still to show it
+		m.missing = m.seen // otherwise the watch has not caught up yet
 		return nil
 	}
 	m.seen, m.missing = true, false
-	m.agreed = m.agreed || others == 0
+	m.agreed = m.agreed || mismatched == 0
 	switch {
 	case m.agreed:
-		m.allot(present, own)
-	case first.Shards != m.note.Shards:
-		return fmt.Errorf("%w: existing members use %d shards, not %d", ErrConflict, first.Shards, m.note.Shards)
+		m.reassign(present, own)
+	case first.Shards != m.meta.Shards:
+		return fmt.Errorf("%w: existing members use %d shards, not %d", ErrConflict, first.Shards, m.meta.Shards)
 	}
 	return nil
 }
 
-// arrange asks for the shards that are assigned to the member, and hands over those
-// that have been another's for long enough. It returns the time after which there may
-// be more to do.
-func (m *partitionMember) arrange(ctx context.Context, now time.Time) time.Duration {
-	next := lookAgain
-	early := m.begin.Sub(now)
-	if early > 0 {
-		next = early
+// reconcile requests the shards that are assigned to the member, and hands off those that have been assigned to
+// another member for long enough. It returns the time until it should be called again.
+func (m *partitionMember) reconcile(ctx context.Context, now time.Time) time.Duration {
+	next := maxIdleWait
+	untilStart := m.startAt.Sub(now)
+	if untilStart > 0 {
+		next = untilStart
 	}
 	for shard, mine := range m.mine {
 		w := m.workers[shard]
 		switch {
 		case w == nil:
-			if mine && early <= 0 {
-				m.start(ctx, shard)
+			if mine && untilStart <= 0 {
+				m.startWorker(ctx, shard)
 			}
-		case w.ctx.Err() != nil: // it will be asked for when this worker has finished
+		case w.ctx.Err() != nil: // the shard is requested again after this worker exits
 		case mine:
 			w.keep()
 		case !w.owned.Load():
 			w.cancel(errReassigned)
 		default:
-			next = min(next, w.pass(m.owners[shard], now))
+			next = min(next, w.handOffWhenSettled(m.owners[shard], now))
 		}
 	}
 	return next
 }
 
-// start asks for a shard, and then works on it, in a goroutine.
-func (m *partitionMember) start(ctx context.Context, shard int) {
+// startWorker starts a goroutine that acquires a shard and works on it.
+func (m *partitionMember) startWorker(ctx context.Context, shard int) {
 	w := &shardWorker{member: m, shard: shard, done: make(chan struct{})}
 	w.ctx, w.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.workers[shard] = w
 	m.running++
-	go w.run() // ends with its context and the work, which end waits for
+	go w.run() // stopWorkers waits for it
 }
 
-func (m *partitionMember) forget(w *shardWorker) {
+func (m *partitionMember) removeWorker(w *shardWorker) {
 	m.workers[w.shard] = nil
 	m.running--
 }
 
-// end gives up all shards and leaves. Others are told before that the member is about
-// to, so that they wait for its shards; but it stays in line until no work runs, so
-// that nobody comes to own shards of another number meanwhile.
-func (m *partitionMember) end(ctx context.Context, why error, sightings <-chan sighting, quiet func()) error {
+// shutdown releases all shards and leaves the group. It first announces that the member is leaving, so that other
+// members request its shards. It stays in the group until all work has stopped, so that no member with a different
+// shard count can acquire shards in the meantime.
+func (m *partitionMember) shutdown(ctx context.Context, cause error, updates <-chan memberUpdate, stopWriting func()) error {
 	if m.running > 0 {
-		m.note.Leaving, m.note.Has, m.note.Had = true, nil, nil
-		m.say() // if it can't be written, they learn of it when the member has left
+		m.meta.Leaving, m.meta.Has, m.meta.Had = true, nil, nil
+		m.queueUpdate() // if the write fails, other members find out when this one leaves
 	}
-	m.giveUp(ctx, why, sightings)
-	quiet()
-	m.handing.Wait()
+	m.stopWorkers(ctx, cause, updates)
+	stopWriting()
+	m.background.Wait()
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.partition.client.opts.CloseTimeout)
 	defer cancel()
 	return m.membership.Leave(leave)
 }
 
-// giveUp ends all workers and waits for them. If ctx has ended, and there are others,
-// each shard is worked on until another member waits for it, for a while.
-func (m *partitionMember) giveUp(ctx context.Context, why error, sightings <-chan sighting) {
+// stopWorkers stops all workers and waits for them. In a graceful shutdown with other members present, work on each
+// shard continues for a limited time, until another member is waiting for that shard.
+func (m *partitionMember) stopWorkers(ctx context.Context, cause error, updates <-chan memberUpdate) {
 	limit := time.NewTimer(min(m.partition.opts.Settle, m.partition.client.opts.CloseTimeout))
 	defer limit.Stop()
-	gently := why == nil && m.others
-	if why == nil {
-		why = context.Cause(ctx)
+	graceful := cause == nil && m.hasPeers
+	if cause == nil {
+		cause = context.Cause(ctx)
 	}
 	for _, w := range m.workers {
 		switch {
 		case w == nil:
-		case gently && w.owned.Load():
-			w.handTo("", why)
+		case graceful && w.owned.Load():
+			w.handOff("", cause)
 		default:
-			w.cancel(why)
+			w.cancel(cause)
 		}
 	}
 	for m.running > 0 {
 		select {
 		case w := <-m.finished:
-			m.forget(w)
+			m.removeWorker(w)
 			continue
-		case s := <-sightings:
-			if s.err == nil && m.see(s.members) == nil && m.others {
+		case u := <-updates:
+			if u.err == nil && m.observe(u.members) == nil && m.hasPeers {
 				continue
 			}
 		case <-limit.C:
 		}
 		for _, w := range m.workers {
 			if w != nil {
-				w.cancel(why)
+				w.cancel(cause)
 			}
 		}
 	}

@@ -14,15 +14,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// lineUp makes members of a partition, in the order of joining, of words such as
-// "a:8": a name and the number of shards. "-" before the name is one that is leaving,
-// and "me" the member that looks.
-func lineUp(t *testing.T, line string) []Member {
+// parseMembers returns the members that spec lists in join order, followed by an entry of another program. Each
+// word has the form "a:8": a name and a shard count. A leading "-" marks a member that is leaving. The tests use
+// "me" for the member under test.
+func parseMembers(t *testing.T, spec string) []Member {
 	t.Helper()
 	var members []Member
-	for _, word := range strings.Fields(line) {
+	for _, word := range strings.Fields(spec) {
 		id, shards, _ := strings.Cut(word, ":")
-		n := memberNote{Member: strings.TrimPrefix(id, "-"), Weight: 1, Leaving: id[0] == '-'}
+		n := memberMeta{Member: strings.TrimPrefix(id, "-"), Weight: 1, Leaving: id[0] == '-'}
 		require.NoError(t, json.Unmarshal([]byte(shards), &n.Shards))
 		meta, err := json.Marshal(n)
 		require.NoError(t, err)
@@ -31,32 +31,38 @@ func lineUp(t *testing.T, line string) []Member {
 	return append(members, Member{ID: "foreign", Meta: json.RawMessage(`"x"`)})
 }
 
-// TestPartitionAgreement has a member of 8 shards see one line after the other.
-func TestPartitionAgreement(t *testing.T) {
+// newTestMember returns a member of a partition with 8 shards, whose membership has the given ID.
+func newTestMember(id string) *partitionMember {
+	m := newPartitionMember(&Partition{name: "p", shards: 8})
+	m.membership = &Membership{&Hold{entry: &queueEntry{session: &session{}, stored: driver.Entry{ID: id}}}}
+	return m
+}
+
+// TestMembersAgreeOnShardCount shows a member with 8 shards a sequence of member lists.
+func TestMembersAgreeOnShardCount(t *testing.T) {
 	const (
-		waits   = "waits"   // owns nothing, for now
-		agrees  = "agrees"  // asks for shards
-		refused = "refused" // with ErrConflict
-		missing = "missing" // asks the service what became of it
+		waits   = "waits"   // requests no shards yet
+		agrees  = "agrees"  // requests shards
+		refused = "refused" // fails with ErrConflict
+		missing = "missing" // checks whether its membership was lost
 	)
-	type sight struct{ line, want string }
-	for name, sights := range map[string][]sight{
-		"alone":                  {{"", waits}, {"me:8", agrees}, {"", missing}, {"me:8", agrees}},
-		"not shown yet":          {{"a:16", waits}, {"a:8", waits}, {"a:8 me:8", agrees}},
-		"behind others":          {{"a:8 b:8 me:8", agrees}},
-		"behind another number":  {{"a:16 me:8", refused}},
-		"behind one that leaves": {{"-a:16 me:8", refused}},
-		"ahead of another":       {{"me:8 a:16", agrees}, {"me:8 a:16 b:16", agrees}},
-		// b is about to be refused, unless a goes before it looks.
-		"behind one between":      {{"a:8 b:16 me:8", waits}, {"a:8 me:8", agrees}},
-		"behind one that stays":   {{"a:8 b:16 me:8", waits}, {"b:16 me:8", refused}},
-		"agreed before it is new": {{"a:8 me:8 b:16", agrees}, {"me:8 b:16", agrees}},
+	type step struct{ line, want string }
+	for name, steps := range map[string][]step{
+		"alone":                   {{"", waits}, {"me:8", agrees}, {"", missing}, {"me:8", agrees}},
+		"own entry not seen yet":  {{"a:16", waits}, {"a:8", waits}, {"a:8 me:8", agrees}},
+		"behind others":           {{"a:8 b:8 me:8", agrees}},
+		"behind another count":    {{"a:16 me:8", refused}},
+		"behind a leaving member": {{"-a:16 me:8", refused}},
+		"ahead of another count":  {{"me:8 a:16", agrees}, {"me:8 a:16 b:16", agrees}},
+		// b is about to be rejected, unless a leaves before b notices.
+		"mismatched member leaves":        {{"a:8 b:16 me:8", waits}, {"a:8 me:8", agrees}},
+		"mismatched member becomes first": {{"a:8 b:16 me:8", waits}, {"b:16 me:8", refused}},
+		"agreement persists":              {{"a:8 me:8 b:16", agrees}, {"me:8 b:16", agrees}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newPartitionMember(&Partition{name: "p", shards: 8})
-			m.membership = &Membership{&Hold{place: &place{session: &session{}, entry: driver.Entry{ID: "me"}}}}
-			for _, s := range sights {
-				err := m.see(lineUp(t, s.line))
+			m := newTestMember("me")
+			for _, s := range steps {
+				err := m.observe(parseMembers(t, s.line))
 				if s.want == refused {
 					require.ErrorIs(t, err, ErrConflict, s.line)
 					continue
@@ -69,12 +75,12 @@ func TestPartitionAgreement(t *testing.T) {
 	}
 }
 
-// TestPartitionOfOneName has two members of one name and other weights: the first has
-// the shards, unless it is leaving.
-func TestPartitionOfOneName(t *testing.T) {
+// TestDuplicateMemberStandsBy checks that the first of two members with the same name gets the shards, regardless
+// of weight, unless it is leaving.
+func TestDuplicateMemberStandsBy(t *testing.T) {
 	m := newPartitionMember(&Partition{name: "p", shards: 64})
-	owned := func(present []memberNote) int {
-		m.allot(present, 1)
+	owned := func(present []memberMeta) int {
+		m.reassign(present, 1)
 		n := 0
 		for _, mine := range m.mine {
 			if mine {
@@ -83,53 +89,53 @@ func TestPartitionOfOneName(t *testing.T) {
 		}
 		return n
 	}
-	first, second := memberNote{Member: "a", Weight: 1}, memberNote{Member: "a", Weight: 9}
-	require.Zero(t, owned([]memberNote{first, second}))
-	require.True(t, m.others)
+	first, second := memberMeta{Member: "a", Weight: 1}, memberMeta{Member: "a", Weight: 9}
+	require.Zero(t, owned([]memberMeta{first, second}))
+	require.True(t, m.hasPeers)
 	first.Leaving = true
-	require.Equal(t, 64, owned([]memberNote{first, second}))
-	require.False(t, m.others)
+	require.Equal(t, 64, owned([]memberMeta{first, second}))
+	require.False(t, m.hasPeers)
 	second.Leaving = true
-	owned([]memberNote{first, second}) // they all leave
+	owned([]memberMeta{first, second}) // must not panic when all members are leaving
 }
 
-// TestPartitionOfTwoVersions has a member that can't divide shards evenly: all divide them as
-// it does, until it wants none.
-func TestPartitionOfTwoVersions(t *testing.T) {
+// TestOldMemberForcesRendezvous checks that all members use rendezvous hashing until the member that lacks even
+// assignment starts to leave.
+func TestOldMemberForcesRendezvous(t *testing.T) {
 	const shards = 10
 	m := newPartitionMember(&Partition{name: "jobs", shards: shards})
-	var present []memberNote
+	var present []memberMeta
 	for i := range shards {
-		present = append(present, memberNote{Member: fmt.Sprintf("host-%d", i), Weight: 1, Even: i != 3})
+		present = append(present, memberMeta{Member: fmt.Sprintf("host-%d", i), Weight: 1, Even: i != 3})
 	}
-	m.allot(present, 0)
-	for shard, owner := range assign(shards, hosts(shards)) {
+	m.reassign(present, 0)
+	for shard, owner := range rendezvous(shards, hosts(shards)) {
 		require.Equal(t, present[owner].Member, m.owners[shard])
 	}
 	present[3].Leaving = true
-	m.allot(present, 0)
+	m.reassign(present, 0)
 	owners := slices.Sorted(slices.Values(m.owners))
-	require.Len(t, slices.Compact(owners), shards-1, "nobody has none")
+	require.Len(t, slices.Compact(owners), shards-1, "every remaining member should own a shard")
 }
 
-// TestPartitionComesToRest has members come, go and change their minds at random, who see the
-// others late and say late what they have. When nobody comes or goes any more, all soon agree
-// on even shares, and say nothing new.
-func TestPartitionComesToRest(t *testing.T) {
+// TestAssignmentConverges adds and removes members at random, while they observe each other and publish their
+// shards with delays. Once the membership is stable, all members must agree within a few rounds and stop
+// publishing.
+func TestAssignmentConverges(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		p := &Partition{name: "jobs", shards: 1 + rnd.IntN(60)}
 		var members []*partitionMember
-		var entries []memberNote // of the members
+		var entries []memberMeta // what each member has published
 		now := time.Now()
-		look := func(i int) (news bool) {
+		publish := func(i int) (changed bool) {
 			m := members[i]
 			now = now.Add(time.Millisecond)
-			m.describe(now)
+			m.publishShards(now)
 			select {
-			case entries[i] = <-m.notes:
+			case entries[i] = <-m.updates:
 				return true
 			default:
 				return false
@@ -139,22 +145,22 @@ func TestPartitionComesToRest(t *testing.T) {
 			switch i := rnd.IntN(len(members) + 1); {
 			case i == len(members) || rnd.IntN(20) == 0:
 				m := newPartitionMember(p)
-				m.note.Member, m.note.Weight = fmt.Sprint(rnd.IntN(20)), 1+rnd.IntN(2)
-				members, entries = append(members, m), append(entries, m.note)
+				m.meta.Member, m.meta.Weight = fmt.Sprint(rnd.IntN(20)), 1+rnd.IntN(2)
+				members, entries = append(members, m), append(entries, m.meta)
 			case rnd.IntN(10) == 0:
 				members, entries = slices.Delete(members, i, i+1), slices.Delete(entries, i, i+1)
 			case rnd.IntN(2) == 0:
-				members[i].allot(entries, i)
+				members[i].reassign(entries, i)
 			default:
-				look(i)
+				publish(i)
 			}
 		}
 		rounds := 0
-		for news := true; news; rounds++ {
-			news = false
+		for changed := true; changed; rounds++ {
+			changed = false
 			for _, i := range rnd.Perm(len(members)) {
-				members[i].allot(entries, i)
-				news = look(i) || news
+				members[i].reassign(entries, i)
+				changed = publish(i) || changed
 			}
 		}
 		require.LessOrEqual(t, rounds, 5)

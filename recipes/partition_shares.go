@@ -6,25 +6,26 @@ import (
 	"time"
 )
 
-// What a member reads in the entries of all, to work out who owns what, and what it writes into its own.
+// This file computes a member's assignment from the metadata of all members, and publishes the member's own shards.
 
-// maxGone is how many members are remembered who have gone, to get their shards back.
-const maxGone = 50
+// maxDeparted is the number of departed members that are remembered, so that they get their shards back if they
+// rejoin.
+const maxDeparted = 50
 
-// allot works out who owns what, for the member at the given place. Of several of one
-// name the first has the shards.
-func (m *partitionMember) allot(present []memberNote, own int) {
-	var staying []memberNote
+// reassign computes the owner of each shard. own is this member's index in present. If several members have the
+// same name, only the first gets shards.
+func (m *partitionMember) reassign(present []memberMeta, own int) {
+	var staying []memberMeta
 	names := map[string]int{}
-	me, evenly := nobody, true
-	m.others = false
+	me, evenly := noOwner, true
+	m.hasPeers = false
 	for i, n := range present {
 		if n.Leaving {
 			continue
 		}
-		m.others = m.others || i != own
+		m.hasPeers = m.hasPeers || i != own
 		evenly = evenly && n.Even
-		if _, standsBy := names[n.Member]; standsBy {
+		if _, duplicate := names[n.Member]; duplicate {
 			continue
 		}
 		if i == own {
@@ -33,72 +34,72 @@ func (m *partitionMember) allot(present []memberNote, own int) {
 		names[n.Member] = len(staying)
 		staying = append(staying, n)
 	}
-	if len(staying) == 0 { // they all leave, and so does this one
+	if len(staying) == 0 { // all members are leaving, including this one
 		return
 	}
-	m.remember(names)
-	for shard, owner := range m.partition.divide(staying, names, evenly) {
-		_, m.said[shard] = slices.BinarySearch(staying[owner].Has, shard)
+	m.trackDepartures(names)
+	for shard, owner := range m.partition.assignShards(staying, names, evenly) {
+		_, m.published[shard] = slices.BinarySearch(staying[owner].Has, shard)
 		m.owners[shard], m.mine[shard] = staying[owner].Member, owner == me
 	}
 }
 
-// remember notes who has gone, and what they had.
-func (m *partitionMember) remember(names map[string]int) {
-	here := func(name string) bool { _, ok := names[name]; return ok }
+// trackDepartures records the members that have departed and the shards that they owned.
+func (m *partitionMember) trackDepartures(names map[string]int) {
+	present := func(name string) bool { _, ok := names[name]; return ok }
 	for shard, owner := range m.owners {
-		if owner != "" && !here(owner) {
-			m.former[shard] = owner
+		if owner != "" && !present(owner) {
+			m.formerOwners[shard] = owner
 		}
 	}
-	m.gone = slices.DeleteFunc(m.gone, here)
+	m.departed = slices.DeleteFunc(m.departed, present)
 	for name := range m.names {
-		if !here(name) {
-			m.gone = append(m.gone, name)
+		if !present(name) {
+			m.departed = append(m.departed, name)
 		}
 	}
-	m.gone = m.gone[max(0, len(m.gone)-maxGone):]
+	m.departed = m.departed[max(0, len(m.departed)-maxDeparted):]
 	m.names = names
 }
 
-// describe has the member's entry say which shards it has, once that has settled, so that
-// others begin from there when members come and go. A shard that went to another member is
-// kept in it until that one's entry has it. It returns the time after which there may be more
-// to do.
-func (m *partitionMember) describe(now time.Time) time.Duration {
+// publishShards publishes the member's shards once they have differed from the published ones for Settle. Other
+// members use them as the starting point of the next rebalance. A reassigned shard stays in the list until its new
+// owner has published it. publishShards returns the time until it should be called again.
+func (m *partitionMember) publishShards(now time.Time) time.Duration {
 	var has []int
 	for shard, mine := range m.mine {
-		_, had := slices.BinarySearch(m.note.Has, shard)
-		if mine || had && !m.said[shard] {
+		_, had := slices.BinarySearch(m.meta.Has, shard)
+		if mine || had && !m.published[shard] {
 			has = append(has, shard)
 		}
 	}
-	if slices.Equal(has, m.note.Has) {
-		m.changed = time.Time{}
-		return lookAgain
+	if slices.Equal(has, m.meta.Has) {
+		m.changedAt = time.Time{}
+		return maxIdleWait
 	}
-	if m.changed.IsZero() {
-		m.changed = now
+	if m.changedAt.IsZero() {
+		m.changedAt = now
 	}
-	if left := m.changed.Add(m.partition.opts.Settle).Sub(now); left > 0 {
+	if left := m.changedAt.Add(m.partition.opts.Settle).Sub(now); left > 0 {
 		return left
 	}
 	had := map[string][]int{}
 	for _, shard := range has {
-		if former := m.former[shard]; slices.Contains(m.gone, former) {
+		if former := m.formerOwners[shard]; slices.Contains(m.departed, former) {
 			had[former] = append(had[former], shard)
 		}
 	}
-	m.note.Has, m.note.Had = has, had
-	m.say()
-	return lookAgain
+	m.meta.Has, m.meta.Had = has, had
+	m.queueUpdate()
+	return maxIdleWait
 }
 
-// write keeps the member's entry as it is to be. Where that fails, others only lack a hint.
-func (m *partitionMember) write(ctx context.Context) {
+// writeUpdates writes queued metadata to the member's entry. It ignores errors, because the metadata is only a
+// hint.
+func (m *partitionMember) writeUpdates(ctx context.Context) {
 	for {
 		select {
-		case n := <-m.notes:
+		case n := <-m.updates:
 			_ = m.membership.Update(ctx, n)
 		case <-ctx.Done():
 			return
@@ -106,11 +107,11 @@ func (m *partitionMember) write(ctx context.Context) {
 	}
 }
 
-// say has the member's entry say what the note does now.
-func (m *partitionMember) say() {
+// queueUpdate schedules the current metadata to be written.
+func (m *partitionMember) queueUpdate() {
 	select {
-	case <-m.notes: // not yet written, and out of date
+	case <-m.updates: // drop an outdated update that was not written yet
 	default:
 	}
-	m.notes <- m.note
+	m.updates <- m.meta
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// These tests run in virtual time, so that every moment is exact.
+// These tests run in virtual time, so they can assert exact times.
 
 const (
 	shards = 8
@@ -31,22 +31,22 @@ type member struct {
 	err    error
 
 	mu  sync.Mutex
-	log diary
+	log memberLog
 }
 
-// A diary is what has happened to a member.
-type diary struct {
-	begun  []time.Time // when work began
-	told   []time.Time // when it was told to stop
-	causes []error     // why
-	errs   []error     // that OnError was told of
+// A memberLog records what has happened to a member.
+type memberLog struct {
+	started  []time.Time // when each call of the work function started
+	canceled []time.Time // when each call was canceled
+	causes   []error     // why each call was canceled
+	errs     []error     // the errors passed to OnError
 }
 
-func partake(t *testing.T, server *memory.Server, name string, link *memory.Link) *member {
+func startMember(t *testing.T, server *memory.Server, name string, link *memory.Link) *member {
 	t.Helper()
 	m := &member{client: open(t, server, &memory.Options{TTL: ttl, Link: link}), done: make(chan struct{})}
 	p, err := m.client.Partition("p", shards, &recipes.PartitionOptions{Member: name, OnError: func(err error) {
-		m.note(func(log *diary) { log.errs = append(log.errs, err) })
+		m.update(func(log *memberLog) { log.errs = append(log.errs, err) })
 	}})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -54,10 +54,10 @@ func partake(t *testing.T, server *memory.Server, name string, link *memory.Link
 	go func() {
 		defer close(m.done)
 		m.err = p.Run(ctx, func(ctx context.Context, _ *recipes.Shard) error {
-			m.note(func(log *diary) { log.begun = append(log.begun, time.Now()) })
+			m.update(func(log *memberLog) { log.started = append(log.started, time.Now()) })
 			<-ctx.Done()
-			m.note(func(log *diary) {
-				log.told = append(log.told, time.Now())
+			m.update(func(log *memberLog) {
+				log.canceled = append(log.canceled, time.Now())
 				log.causes = append(log.causes, context.Cause(ctx))
 			})
 			return nil
@@ -66,28 +66,28 @@ func partake(t *testing.T, server *memory.Server, name string, link *memory.Link
 	return m
 }
 
-func (m *member) note(f func(log *diary)) {
+func (m *member) update(f func(log *memberLog)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f(&m.log)
 }
 
-// diary is what has happened until now.
-func (m *member) diary() diary {
+// snapshot waits until all goroutines are idle and returns the member's log.
+func (m *member) snapshot() memberLog {
 	synctest.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.log
 }
 
-// owns is how many shards are worked on now.
+// owns returns the number of shards that the member is working on.
 func (m *member) owns() int {
-	log := m.diary()
-	return len(log.begun) - len(log.told)
+	log := m.snapshot()
+	return len(log.started) - len(log.canceled)
 }
 
-// end ends the member and its client.
-func (m *member) end(t *testing.T) {
+// stop stops the member and closes its client.
+func (m *member) stop(t *testing.T) {
 	t.Helper()
 	m.cancel()
 	<-m.done
@@ -95,180 +95,179 @@ func (m *member) end(t *testing.T) {
 	require.NoError(t, m.client.Close())
 }
 
-// TestPartitionSettles has a member that joins and leaves before the others have
-// given anything up, and one that stays.
-func TestPartitionSettles(t *testing.T) {
+// TestPartitionMovesShardsOnlyAfterSettle adds members that leave again within Settle, and then one that stays.
+func TestPartitionMovesShardsOnlyAfterSettle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, start := memory.NewServer(), time.Now()
-		a := partake(t, server, "a", nil)
+		a := startMember(t, server, "a", nil)
 		time.Sleep(settle/2 - 1)
 		require.Zero(t, a.owns())
 		time.Sleep(time.Nanosecond)
-		require.Equal(t, shards, a.owns(), "half of Settle after it has joined")
+		require.Equal(t, shards, a.owns(), "shards should be acquired half of Settle after joining")
 		for range 5 {
-			b := partake(t, server, "b", nil)
+			b := startMember(t, server, "b", nil)
 			time.Sleep(settle - 1)
-			b.end(t)
+			b.stop(t)
 			require.Zero(t, b.owns())
 			require.Equal(t, shards, a.owns())
 		}
 		time.Sleep(10 * settle)
-		require.Empty(t, a.diary().told, "nothing has moved")
+		require.Empty(t, a.snapshot().canceled, "no shard should have moved")
 
 		joined := time.Now()
-		b := partake(t, server, "b", nil)
+		b := startMember(t, server, "b", nil)
 		time.Sleep(settle - 1)
-		require.Empty(t, a.diary().told)
+		require.Empty(t, a.snapshot().canceled)
 		time.Sleep(time.Nanosecond)
-		require.Equal(t, shards, a.owns()+b.owns(), "a shard is handed over without delay")
-		require.NotEmpty(t, b.diary().begun)
-		for i, at := range a.diary().told {
+		require.Equal(t, shards, a.owns()+b.owns(), "a handoff should take no time")
+		require.NotEmpty(t, b.snapshot().started)
+		for i, at := range a.snapshot().canceled {
 			require.Equal(t, joined.Add(settle), at)
-			require.Equal(t, joined.Add(settle), b.diary().begun[i])
-			require.ErrorIs(t, a.diary().causes[i], context.Canceled)
-			require.NotErrorIs(t, a.diary().causes[i], recipes.ErrLost)
+			require.Equal(t, joined.Add(settle), b.snapshot().started[i])
+			require.ErrorIs(t, a.snapshot().causes[i], context.Canceled)
+			require.NotErrorIs(t, a.snapshot().causes[i], recipes.ErrLost)
 		}
-		for _, at := range a.diary().begun {
+		for _, at := range a.snapshot().started {
 			require.Equal(t, start.Add(settle/2), at)
 		}
-		b.end(t)
+		b.stop(t)
 		require.Equal(t, shards, a.owns())
-		a.end(t)
+		a.stop(t)
 		require.Empty(t, server.Left(""))
 	})
 }
 
-// TestPartitionStartsTogether has members that start within half of Settle: each
-// shard goes to its owner at once.
-func TestPartitionStartsTogether(t *testing.T) {
+// TestPartitionStartsWithoutMoves checks that members that join within half of Settle get their final shards
+// immediately.
+func TestPartitionStartsWithoutMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
 		var members []*member
 		for _, name := range []string{"a", "b", "c"} {
-			members = append(members, partake(t, server, name, nil))
+			members = append(members, startMember(t, server, name, nil))
 			time.Sleep(settle / 5)
 		}
 		time.Sleep(10 * settle)
 		total := 0
 		for _, m := range members {
 			total += m.owns()
-			require.Empty(t, m.diary().told)
-			require.NotEmpty(t, m.diary().begun)
+			require.Empty(t, m.snapshot().canceled)
+			require.NotEmpty(t, m.snapshot().started)
 		}
 		require.Equal(t, shards, total)
-		for _, m := range members { // all at once, so that nobody waits for another
+		for _, m := range members { // cancel all first, so that none waits for a successor
 			m.cancel()
 		}
 		began := time.Now()
 		for _, m := range members {
-			m.end(t)
+			m.stop(t)
 		}
 		require.Less(t, time.Since(began), settle/2)
 	})
 }
 
-// TestPartitionShares has as many members as shards: each has one. When some go or come back,
-// nobody else is disturbed, whether it is soon or late.
-func TestPartitionShares(t *testing.T) {
+// TestPartitionMovesOnlyAffectedShards starts as many members as shards, and replaces two at a time. The other
+// members must keep their shards, however long the replacement takes.
+func TestPartitionMovesOnlyAffectedShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
 		var members []*member
 		for i := range shards {
-			members = append(members, partake(t, server, string(rune('a'+i)), nil))
+			members = append(members, startMember(t, server, string(rune('a'+i)), nil))
 		}
-		shares := func() (owned []int, told int) {
+		shares := func() (owned []int, canceled int) {
 			for _, m := range members {
 				owned = append(owned, m.owns())
-				told += len(m.diary().told)
+				canceled += len(m.snapshot().canceled)
 			}
 			slices.Sort(owned)
-			return owned, told
+			return owned, canceled
 		}
 		time.Sleep(10 * settle)
-		for _, away := range []time.Duration{10 * settle, time.Minute, time.Hour} {
+		for _, absence := range []time.Duration{10 * settle, time.Minute, time.Hour} {
 			owned, _ := shares()
 			require.Equal(t, slices.Repeat([]int{1}, shards), owned)
 			gone := members[:2]
 			members = members[2:]
 			_, before := shares()
 			for _, m := range gone {
-				m.end(t)
-				time.Sleep(away)
+				m.stop(t)
+				time.Sleep(absence)
 			}
-			owned, told := shares()
+			owned, canceled := shares()
 			require.Equal(t, []int{1, 1, 1, 1, 2, 2}, owned)
-			require.Equal(t, before, told, "after %s", away)
+			require.Equal(t, before, canceled, "after %s", absence)
 			for _, name := range []string{"x", "y"} {
-				members = append(members, partake(t, server, name+away.String(), nil))
+				members = append(members, startMember(t, server, name+absence.String(), nil))
 			}
 			time.Sleep(10 * settle)
-			_, told = shares()
-			require.Equal(t, before+2, told)
+			_, canceled = shares()
+			require.Equal(t, before+2, canceled)
 		}
 		for _, m := range members {
 			m.cancel()
 		}
 		for _, m := range members {
-			m.end(t)
+			m.stop(t)
 		}
 	})
 }
 
-// TestPartitionLosesFirst cuts a member off: all its work is told at the deadline,
-// and others begin when the margin has passed.
-func TestPartitionLosesFirst(t *testing.T) {
+// TestPartitionCancelsWorkBeforeTakeover disconnects a member. Its work must be canceled at the deadline, one
+// margin before another member takes over.
+func TestPartitionCancelsWorkBeforeTakeover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
-		a := partake(t, server, "a", link)
+		a := startMember(t, server, "a", link)
 		time.Sleep(settle)
 		require.Equal(t, shards, a.owns())
-		b := partake(t, server, "b", nil)
+		b := startMember(t, server, "b", nil)
 		time.Sleep(2 * settle)
 		rest := a.owns()
 		require.Equal(t, shards, rest+b.owns())
-		link.StallReplies() // requests go through, also that to end the session
-		handed := len(a.diary().told)
+		link.StallReplies() // requests still arrive, including the one that closes the session
+		handed := len(a.snapshot().canceled)
 		for a.owns() > 0 {
 			time.Sleep(ttl / 64)
 		}
-		lost := a.diary().told[handed]
-		for i, at := range a.diary().told[handed:] {
-			require.Equal(t, lost, at, "all at the same moment")
-			require.ErrorIs(t, a.diary().causes[handed+i], recipes.ErrLost)
+		lost := a.snapshot().canceled[handed]
+		for i, at := range a.snapshot().canceled[handed:] {
+			require.Equal(t, lost, at, "all work should be canceled at the same time")
+			require.ErrorIs(t, a.snapshot().causes[handed+i], recipes.ErrLost)
 		}
 		for b.owns() < shards {
 			time.Sleep(ttl / 64)
 		}
-		for _, at := range b.diary().begun[shards-rest:] {
-			require.Equal(t, lost.Add(ttl/8), at, "the margin later")
+		for _, at := range b.snapshot().started[shards-rest:] {
+			require.Equal(t, lost.Add(ttl/8), at, "the takeover should follow one margin later")
 		}
 		link.Resume()
 		time.Sleep(10 * settle)
-		require.Equal(t, rest, a.owns(), "it has come back")
+		require.Equal(t, rest, a.owns(), "the member should have rejoined")
 		require.Equal(t, shards, a.owns()+b.owns())
-		require.NotEmpty(t, a.diary().errs)
-		require.ErrorIs(t, a.diary().errs[0], recipes.ErrLost)
-		a.end(t)
-		b.end(t)
+		require.NotEmpty(t, a.snapshot().errs)
+		require.ErrorIs(t, a.snapshot().errs[0], recipes.ErrLost)
+		a.stop(t)
+		b.stop(t)
 	})
 }
 
-// TestPartitionWithoutHeir has a member that joins and then can't take shards: the
-// others keep them. One that ends waits for it for as long as Settle, and not longer.
-func TestPartitionWithoutHeir(t *testing.T) {
+// TestPartitionKeepsShardsWithoutSuccessor checks that shards stay with their owner if the new member cannot
+// acquire them, and that a stopping member waits exactly Settle for such a successor.
+func TestPartitionKeepsShardsWithoutSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
-		a := partake(t, server, "a", nil)
+		a := startMember(t, server, "a", nil)
 		time.Sleep(settle)
-		b := partake(t, server, "b", link)
+		b := startMember(t, server, "b", link)
 		time.Sleep(settle / 4)
-		link.StallBoth() // its membership lasts as long as its session
+		link.StallBoth() // b stays a member until its session expires
 		time.Sleep(5 * settle)
 		require.Equal(t, shards, a.owns())
-		require.Empty(t, a.diary().told)
+		require.Empty(t, a.snapshot().canceled)
 		link.Resume()
 		time.Sleep(2 * settle)
-		require.NotZero(t, b.owns(), "it can take them now")
+		require.NotZero(t, b.owns(), "b should acquire shards after reconnecting")
 		require.Equal(t, shards, a.owns()+b.owns())
 
 		link.StallBoth()
@@ -276,43 +275,42 @@ func TestPartitionWithoutHeir(t *testing.T) {
 		a.cancel()
 		time.Sleep(settle - 1)
 		require.Equal(t, rest, a.owns())
-		a.end(t)
+		a.stop(t)
 		require.Equal(t, settle, time.Since(ending))
 		link.Resume()
 		time.Sleep(settle)
 		require.Equal(t, shards, b.owns())
-		b.end(t)
+		b.stop(t)
 	})
 }
 
-// TestPartitionUnreachable runs while the service is away, and when it is back.
-func TestPartitionUnreachable(t *testing.T) {
+func TestPartitionRetriesWhileUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
 		link.StallBoth()
-		a := partake(t, server, "a", link)
+		a := startMember(t, server, "a", link)
 		time.Sleep(time.Minute)
 		require.Zero(t, a.owns())
-		require.Greater(t, len(a.diary().errs), 5)
-		require.ErrorIs(t, a.diary().errs[0], recipes.ErrUnavailable)
+		require.Greater(t, len(a.snapshot().errs), 5)
+		require.ErrorIs(t, a.snapshot().errs[0], recipes.ErrUnavailable)
 		link.Resume()
 		time.Sleep(10 * settle)
 		require.Equal(t, shards, a.owns())
-		a.end(t)
+		a.stop(t)
 	})
 }
 
-// TestPartitionPauses has work that fails at once, and work that fails after a while.
-func TestPartitionPauses(t *testing.T) {
+// TestPartitionBacksOffFailingWork runs work that fails immediately on one shard, and after a while on the other.
+func TestPartitionBacksOffFailingWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl})
 		defer c.Close()
 		var mu sync.Mutex
-		calls, told := [2]int{}, 0
+		calls, reported := [2]int{}, 0
 		p, err := c.Partition("p", 2, &recipes.PartitionOptions{OnError: func(error) {
 			mu.Lock()
 			defer mu.Unlock()
-			told++
+			reported++
 		}})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(context.Background(), settle/2+time.Hour)
@@ -324,18 +322,16 @@ func TestPartitionPauses(t *testing.T) {
 			if shard.Index() == 1 {
 				time.Sleep(11 * time.Second)
 			}
-			return errors.New("no")
+			return errors.New("work failed")
 		})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, calls[0]+calls[1], told)
-		require.InDelta(t, 3600/7.5, calls[0], 60, "pauses of up to ten seconds")
-		require.InDelta(t, 3600/11.1, calls[1], 3, "after a while the first pause again")
+		require.Equal(t, calls[0]+calls[1], reported)
+		require.InDelta(t, 3600/7.5, calls[0], 60, "the backoff should grow to 10 s")
+		require.InDelta(t, 3600/11.1, calls[1], 3, "the backoff should reset after a long run")
 	})
 }
 
-// TestPartitionGoexit has work that ends its goroutine: the shard is given up, and
-// taken again.
-func TestPartitionGoexit(t *testing.T) {
+func TestPartitionReacquiresShardAfterGoexit(t *testing.T) {
 	c := open(t, memory.NewServer(), nil)
 	defer c.Close()
 	p, err := c.Partition("p", 1, &recipes.PartitionOptions{Settle: 1})

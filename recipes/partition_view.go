@@ -36,7 +36,7 @@ func (p *Partition) Owners(ctx context.Context) ([]ShardOwner, error) {
 	for _, e := range entries {
 		queues[e.Queue.Name] = append(queues[e.Queue.Name], readEntry(e))
 	}
-	owners := p.nobody()
+	owners := p.unownedShards()
 	for name, queue := range queues {
 		owner, ok, err := p.owner(name, queue)
 		if err != nil {
@@ -61,7 +61,7 @@ func (p *Partition) Owners(ctx context.Context) ([]ShardOwner, error) {
 // owner and waiter.
 func (p *Partition) Watch(ctx context.Context) iter.Seq2[ShardOwner, error] {
 	return func(yield func(ShardOwner, error) bool) {
-		shown := p.nobody() // before synced, what is to be shown
+		shown := p.unownedShards() // buffers the initial state until synced
 		synced := false
 		for change, err := range p.client.watchQueues(ctx, p.scope()) {
 			var owner ShardOwner
@@ -99,8 +99,8 @@ func (o ShardOwner) same(other ShardOwner) bool {
 	return o.Token == other.Token && o.Next == other.Next
 }
 
-// nobody is the shards without owners.
-func (p *Partition) nobody() []ShardOwner {
+// unownedShards returns a ShardOwner without an owner for each shard.
+func (p *Partition) unownedShards() []ShardOwner {
 	owners := make([]ShardOwner, p.shards)
 	for shard := range owners {
 		owners[shard].Shard = shard
@@ -108,13 +108,12 @@ func (p *Partition) nobody() []ShardOwner {
 	return owners
 }
 
-// owner reads the queue of a shard. What is no shard of the partition gives ok ==
-// false.
+// owner derives a shard's owner from its wait queue. ok is false if name is not a shard of the partition.
 func (p *Partition) owner(name string, queue []Entry) (owner ShardOwner, ok bool, err error) {
-	shard, ok := p.shardOf(name)
+	shard, ok := p.parseShard(name)
 	owner.Shard = shard
 	for i, e := range queue {
-		n, ours := readMemberNote(e.Published)
+		n, ours := decodeMemberMeta(e.Published)
 		switch {
 		case ours && n.Shards != p.shards:
 			return owner, false, fmt.Errorf("partition %q: %w: the shard count is %d, not %d", p.name, ErrConflict, n.Shards, p.shards)
@@ -139,6 +138,6 @@ type PartitionMember struct {
 // PartitionMemberOf decodes an entry of a partition, which represents a member, a shard's owner or a waiter
 // for a shard. For any other entry, ok is false.
 func PartitionMemberOf(e Entry) (m PartitionMember, ok bool) {
-	n, ok := readMemberNote(e.Published)
+	n, ok := decodeMemberMeta(e.Published)
 	return PartitionMember{Name: n.Member, Shards: n.Shards, Weight: n.Weight, Leaving: n.Leaving}, ok
 }

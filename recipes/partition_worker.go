@@ -11,191 +11,190 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The pauses after work that failed.
+// The bounds of the backoff after the work function fails.
 const (
-	firstWorkPause = 100 * time.Millisecond
-	lastWorkPause  = 10 * time.Second
+	minWorkBackoff = 100 * time.Millisecond
+	maxWorkBackoff = 10 * time.Second
 )
 
-// stopsWithin is the time in which work is expected to stop. While it takes longer, it
-// keeps no other shard from being handed over.
-const stopsWithin = 20 * time.Millisecond
+// expectedStopTime is how long canceled work counts against maxConcurrentMoves. Work that takes longer to stop does
+// not hold up the handoff of other shards.
+const expectedStopTime = 20 * time.Millisecond
 
-// A shardWorker is what a member does with one shard, from before it asks for it until it has
-// given it up.
+// A shardWorker manages one shard for a member, from the request for the shard until its release.
 type shardWorker struct {
 	member *partitionMember
 	shard  int
 
-	ctx    context.Context // ends when the shard is to be given up
+	ctx    context.Context // canceled when the shard must be released
 	cancel context.CancelCauseFunc
-	owned  atomic.Bool   // it has been granted
+	owned  atomic.Bool   // the shard has been acquired
 	idle   atomic.Bool   // the work has stopped
-	done   chan struct{} // closed when it is given up
-	err    error         // set before that: why the member can't go on
+	done   chan struct{} // closed when the worker has finished
+	err    error         // set before done is closed if the member cannot continue
 
-	// Of the member's goroutine:
-	foreign time.Time          // since when the shard is another's; zero while it is assigned to the member
-	heir    string             // whose it is
-	stay    context.CancelFunc // ends the handing over; nil while there is none
+	// Owned by the member's goroutine.
+	reassignedAt  time.Time          // when the shard was assigned to another member; zero if it is not
+	successor     string             // the target of the current handoff
+	cancelHandoff context.CancelFunc // nil unless a handoff is in progress
 }
 
-// run takes the shard, works on it until it is to be given up or is lost, and gives it
-// up when the work has stopped.
+// run acquires the shard, works on it until the worker is canceled or the shard is lost, and then releases it.
 func (w *shardWorker) run() {
 	defer func() {
 		w.cancel(nil)
 		close(w.done)
 		w.member.finished <- w
 	}()
-	hold, err := w.take()
+	hold, err := w.acquire()
 	if err != nil {
 		if w.ctx.Err() == nil {
 			w.err = err
 		}
 		return
 	}
-	defer w.giveUp(hold) // also when the work ends its goroutine
+	defer w.release(hold) // deferred in case the work calls runtime.Goexit
 	w.owned.Store(true)
 	w.serve(hold)
 }
 
-// take waits until the shard is owned. What can pass is tried again, for as long as
-// the membership is there.
-func (w *shardWorker) take() (*Hold, error) {
+// acquire blocks until the member owns the shard. It retries transient errors for as long as the session lasts.
+func (w *shardWorker) acquire() (*Hold, error) {
 	for backoff := (retry.Backoff{}); ; backoff.Pause(w.ctx) {
-		hold, err := w.enter()
-		if err == nil || w.ctx.Err() != nil || !Retryable(err) || w.session().over() {
+		hold, err := w.acquireOnce()
+		if err == nil || w.ctx.Err() != nil || !Retryable(err) || w.session().ended() {
 			return hold, err
 		}
 		w.report(err)
 	}
 }
 
-// enter takes a place in the shard's queue, in the session of the membership, and
-// waits until it is the first. The waiting takes no room from the requests of others.
-func (w *shardWorker) enter() (*Hold, error) {
-	of := w.member.partition
-	lock := &lockable{client: of.client, name: fmt.Sprintf("%s/%d", of.name, w.shard), queue: of.queue(w.shard), lockStyle: &of.client.style}
-	if !w.awaitRoom(w.ctx) {
+// acquireOnce joins the shard's wait queue with the membership's session, and blocks until it is first. It occupies
+// a request slot only while joining.
+func (w *shardWorker) acquireOnce() (*Hold, error) {
+	p := w.member.partition
+	lock := &lockable{
+		client: p.client, name: fmt.Sprintf("%s/%d", p.name, w.shard), queue: p.queue(w.shard),
+		lockConfig: &p.client.defaultConfig,
+	}
+	if !w.acquireSlot(w.ctx) {
 		return nil, w.ctx.Err()
 	}
-	p, err := lock.enterBy(w.ctx, w.session(), w.member.claim.at(time.Now()))
-	<-w.member.room
+	qe, err := lock.enterWithSession(w.ctx, w.session(), w.member.shardTemplate.encode(time.Now()))
+	<-w.member.requestSem
 	if err != nil {
 		return nil, err
 	}
-	if err := p.wait(w.ctx); err != nil {
+	if err := qe.wait(w.ctx); err != nil {
 		return nil, err
 	}
-	return p.grant(w.ctx)
+	return qe.grant(w.ctx)
 }
 
-func (w *shardWorker) session() *session { return w.member.membership.hold.place.session }
+func (w *shardWorker) session() *session { return w.member.membership.hold.entry.session }
 
-// awaitRoom waits until another request may be sent, after which a value has to be taken
-// from room. It reports false when the context ends first.
-func (w *shardWorker) awaitRoom(ctx context.Context) bool {
+// acquireSlot blocks until another request may be sent, and returns false if ctx is done first. The caller must
+// free the slot by receiving from requestSem.
+func (w *shardWorker) acquireSlot(ctx context.Context) bool {
 	select {
-	case w.member.room <- struct{}{}:
+	case w.member.requestSem <- struct{}{}:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// serve has the work done until the shard is to be given up or is lost, and returns
-// when it has stopped.
+// serve runs the work function, retrying on errors, until the worker is canceled or the shard is lost.
 func (w *shardWorker) serve(hold *Hold) {
 	ctx, cancel := context.WithCancelCause(hold.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(w.ctx, func() { cancel(context.Cause(w.ctx)) })()
 	shard := &Shard{index: w.shard, hold: hold}
-	for backoff := (retry.Backoff{First: firstWorkPause, Last: lastWorkPause}); ctx.Err() == nil; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{First: minWorkBackoff, Last: maxWorkBackoff}); ctx.Err() == nil; backoff.Pause(ctx) {
 		began := time.Now()
 		err := w.member.work(ctx, shard)
 		if err == nil {
 			<-ctx.Done()
 			return
 		}
-		if !saysSo(ctx, err) {
+		if !isContextError(ctx, err) {
 			w.report(err)
 		}
-		if time.Since(began) > lastWorkPause {
-			backoff.Reset() // it had worked for a while
+		if time.Since(began) > maxWorkBackoff {
+			backoff.Reset() // the work ran successfully for a while
 		}
 	}
 }
 
-// saysSo reports whether an error only says that the context has ended.
-func saysSo(ctx context.Context, err error) bool {
+// isContextError reports whether err merely reflects that ctx is done.
+func isContextError(ctx context.Context, err error) bool {
 	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
 }
 
-// giveUp releases the shard, once the work has stopped. If the service does not confirm
-// in time that goes on in the background.
-func (w *shardWorker) giveUp(hold *Hold) {
+// release releases the shard after the work has stopped. If the store does not confirm within CloseTimeout, the
+// release continues in the background.
+func (w *shardWorker) release(hold *Hold) {
 	w.idle.Store(true)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), w.member.partition.client.opts.CloseTimeout)
 	defer cancel()
-	if w.awaitRoom(ctx) {
-		defer func() { <-w.member.room }()
+	if w.acquireSlot(ctx) {
+		defer func() { <-w.member.requestSem }()
 	}
 	err := hold.Unlock(ctx)
 	if lost := (*LostError)(nil); errors.As(err, &lost) && lost.Reason == LostBroken {
-		w.report(err) // another may have owned it at the same time
+		w.report(err) // another member may have owned the shard concurrently
 	}
 }
 
-// keep has the member keep the shard.
+// keep cancels any pending handoff, because the shard is assigned to this member.
 func (w *shardWorker) keep() {
-	w.foreign = time.Time{}
-	if w.stay != nil {
-		w.stay()
-		w.stay = nil
+	w.reassignedAt = time.Time{}
+	if w.cancelHandoff != nil {
+		w.cancelHandoff()
+		w.cancelHandoff = nil
 	}
 }
 
-// pass hands the shard over to another member when it has been that one's, or a
-// third's, for long enough. It returns how long that will yet take.
-func (w *shardWorker) pass(heir string, now time.Time) time.Duration {
-	if w.foreign.IsZero() {
-		w.foreign = now
+// handOffWhenSettled starts a handoff to successor once the shard has been assigned to other members for Settle. It
+// returns the time until it should be called again.
+func (w *shardWorker) handOffWhenSettled(successor string, now time.Time) time.Duration {
+	if w.reassignedAt.IsZero() {
+		w.reassignedAt = now
 	}
-	left := w.foreign.Add(w.member.partition.opts.Settle).Sub(now)
+	left := w.reassignedAt.Add(w.member.partition.opts.Settle).Sub(now)
 	switch {
 	case left > 0:
 		return left
-	case w.stay == nil || w.heir != heir:
-		w.handTo(heir, errReassigned)
+	case w.cancelHandoff == nil || w.successor != successor:
+		w.handOff(successor, errReassigned)
 	}
-	return lookAgain
+	return maxIdleWait
 }
 
-// handTo has the work stop, for the cause, when the heir waits for the shard, or
-// anyone for an heir of "". It does not wait for that.
-func (w *shardWorker) handTo(heir string, cause error) {
-	if w.stay != nil {
-		w.stay()
+// handOff starts a goroutine that cancels the work with cause as soon as successor is waiting for the shard. An
+// empty successor matches any member.
+func (w *shardWorker) handOff(successor string, cause error) {
+	if w.cancelHandoff != nil {
+		w.cancelHandoff()
 	}
 	var ctx context.Context
-	ctx, w.stay = context.WithCancel(w.ctx)
-	w.heir = heir
-	// It ends with the worker, or with stay.
-	w.member.handing.Go(func() {
-		if !w.awaited(ctx, heir) {
+	ctx, w.cancelHandoff = context.WithCancel(w.ctx)
+	w.successor = successor
+	// The goroutine exits when the worker finishes or cancelHandoff is called.
+	w.member.background.Go(func() {
+		if !w.awaitSuccessor(ctx, successor) {
 			return
 		}
 		select {
-		case w.member.turns <- struct{}{}:
-			defer func() { <-w.member.turns }()
+		case w.member.moveSem <- struct{}{}:
+			defer func() { <-w.member.moveSem }()
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
 			return
 		}
 		w.cancel(cause)
-		timer := time.NewTimer(stopsWithin)
+		timer := time.NewTimer(expectedStopTime)
 		defer timer.Stop()
 		select {
 		case <-w.done:
@@ -207,22 +206,22 @@ func (w *shardWorker) handTo(heir string, cause error) {
 	})
 }
 
-// awaited returns true when the heir waits for the shard. Until then the shard is
-// better off with its owner. It returns false when the context ends.
-func (w *shardWorker) awaited(ctx context.Context, heir string) bool {
+// awaitSuccessor polls until successor is waiting for the shard, because releasing it sooner would leave it idle.
+// It returns false if ctx is done first.
+func (w *shardWorker) awaitSuccessor(ctx context.Context, successor string) bool {
 	p := w.member.partition
 	q := p.queue(w.shard)
-	if heir == "" {
-		retry.Sleep(ctx, retry.Jitter(retry.First)) // others have only just been told
+	if successor == "" {
+		retry.Sleep(ctx, retry.Jitter(retry.First)) // the other members have only just been notified
 	}
-	for backoff := (retry.Backoff{}); w.awaitRoom(ctx); backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); w.acquireSlot(ctx); backoff.Pause(ctx) {
 		entries, err := p.client.list(ctx, driver.Scope{Space: q.Space, Name: q.Name})
-		<-w.member.room
-		if err != nil && !Retryable(err) { // it may not be known
+		<-w.member.requestSem
+		if err != nil && !Retryable(err) { // the queue cannot be read, so hand off regardless
 			return ctx.Err() == nil
 		}
 		for i, e := range entries {
-			if n, _ := readMemberNote(readEntry(e).Published); i > 0 && (heir == "" || n.Member == heir) {
+			if n, _ := decodeMemberMeta(readEntry(e).Published); i > 0 && (successor == "" || n.Member == successor) {
 				return true
 			}
 		}
@@ -230,7 +229,7 @@ func (w *shardWorker) awaited(ctx context.Context, heir string) bool {
 	return false
 }
 
-// report tells of an error that the member gets over.
+// report passes a recoverable error to OnError.
 func (w *shardWorker) report(err error) {
 	p := w.member.partition
 	p.opts.OnError(withPrefix(fmt.Sprintf("shard %d of partition %q", w.shard, p.name), err))

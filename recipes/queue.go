@@ -14,7 +14,7 @@ import (
 
 const (
 	defaultMaxAttempts = 10
-	// maxItemID is the greatest length of an item's ID, in bytes.
+	// maxItemID is the maximum length of an item's ID, in bytes.
 	maxItemID    = 64
 	maxQueueName = driver.MaxName - len(driver.PartSeparator) - maxItemID
 )
@@ -93,12 +93,12 @@ type Queue[T any] struct {
 	client   *Client
 	name     string
 	opts     QueueOptions
-	template template
-	turn     lockable // the line of workers
+	template metaTemplate
+	dispatch lockable // the lock that idle workers wait on; only its holder waits for items
 
-	mu       sync.Mutex
-	view     *itemView // what the last watch shows; nil before the first, and after it ended
-	unpaused time.Time // when the queue was last seen not to be paused; zero for never
+	mu           sync.Mutex
+	cache        *itemCache // nil while the queue is not being watched
+	lastUnpaused time.Time  // when the queue was last seen unpaused; zero if never
 }
 
 // QueueOptions configures a [Queue]. A nil *QueueOptions selects the defaults.
@@ -122,8 +122,8 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 	q := &Queue[T]{
 		client: c, name: name, opts: QueueOptions{MaxAttempts: defaultMaxAttempts},
 		template: newTemplate(KindQueue, modePausable, c.opts.Owner),
-		turn: lockable{
-			client: c, name: name, lockStyle: &c.style,
+		dispatch: lockable{
+			client: c, name: name, lockConfig: &c.defaultConfig,
 			queue: driver.Queue{Space: driver.SpaceTurn, Name: name},
 		},
 	}
@@ -140,12 +140,12 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 // Name returns the name of the queue.
 func (q *Queue[T]) Name() string { return q.name }
 
-// item is where an item is stored.
-func (q *Queue[T]) item(id string) driver.Queue {
+// itemKey returns the register that stores an item.
+func (q *Queue[T]) itemKey(id string) driver.Queue {
 	return driver.Queue{Space: driver.SpaceItem, Name: q.name + driver.PartSeparator + id}
 }
 
-// scope is all items of the queue, or all claims on them.
+// scope returns a scope that selects all of the queue's items or all of its claims, depending on space.
 func (q *Queue[T]) scope(space string) driver.Scope {
 	return driver.Scope{Space: space, Name: q.name + driver.PartSeparator, Prefix: true}
 }
@@ -176,9 +176,9 @@ func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
 
 func (q *Queue[T]) take(ctx context.Context) (*Item[T], error) {
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
-		item, err := q.grab(ctx)
+		item, err := q.tryClaim(ctx)
 		if item == nil && err == nil {
-			item, err = q.takeTurn(ctx)
+			item, err = q.waitAndClaim(ctx)
 		}
 		var lost *LostError
 		switch {
@@ -192,58 +192,58 @@ func (q *Queue[T]) take(ctx context.Context) (*Item[T], error) {
 	}
 }
 
-// grabTries is how many items a worker tries to claim before it waits in line.
-const grabTries = 3
+// claimAttempts is the number of items that tryClaim tries before the worker waits for the dispatch lock.
+const claimAttempts = 3
 
-// grab claims an item without waiting in line, if there are several by a watch that is there
-// since an earlier Take. It returns nil if others were faster each time.
-func (q *Queue[T]) grab(ctx context.Context) (*Item[T], error) {
-	view := q.watch(false)
-	if view == nil {
+// tryClaim is the fast path of Take. If the cache from an earlier Take shows several available items, it claims one
+// without the dispatch lock. It returns nil if there are too few items or other workers won every race.
+func (q *Queue[T]) tryClaim(ctx context.Context) (*Item[T], error) {
+	cache := q.acquireCache(false)
+	if cache == nil {
 		return nil, nil
 	}
-	defer q.unwatch(view)
-	for range grabTries {
-		id := view.any(time.Now(), q.client.SessionID())
+	defer q.releaseCache(cache)
+	for range claimAttempts {
+		id := cache.pickRandom(time.Now(), q.client.SessionID())
 		if id == "" {
 			break
 		}
-		view.setAside(id)
-		if item, err := q.claim(ctx, view, id); item != nil || err != nil {
+		cache.skip(id)
+		if item, err := q.claim(ctx, cache, id); item != nil || err != nil {
 			return item, err
 		}
 	}
 	return nil, nil
 }
 
-// takeTurn waits in the line of workers, and then for an item. The line keeps
-// workers from running for the same item, and is not what makes a claim exclusive.
-func (q *Queue[T]) takeTurn(ctx context.Context) (*Item[T], error) {
-	turn, err := q.turn.lock(ctx, q.template, false)
+// waitAndClaim acquires the dispatch lock and then waits for an item. The lock only keeps workers from racing for
+// the same item; claims are exclusive without it.
+func (q *Queue[T]) waitAndClaim(ctx context.Context) (*Item[T], error) {
+	dispatch, err := q.dispatch.lock(ctx, q.template, false)
 	if err != nil {
 		return nil, err
 	}
-	defer turn.letGo()
-	view := q.watch(true)
-	defer q.unwatch(view)
+	defer dispatch.unlockAsync()
+	cache := q.acquireCache(true)
+	defer q.releaseCache(cache)
 
-	looking, cancel := context.WithCancel(ctx)
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(turn.ctx, cancel)()
+	defer context.AfterFunc(dispatch.ctx, cancel)()
 	for {
-		q.timePause(looking, view, turn)
-		id, wait, changed, err := view.next(time.Now())
+		q.maintainPause(waitCtx, cache, dispatch)
+		id, wait, changed, err := cache.next(time.Now())
 		if err != nil {
 			return nil, err
 		}
 		if id != "" {
-			view.setAside(id) // until the watch shows what becomes of it
-			item, err := q.claim(looking, view, id)
+			cache.skip(id) // until the watch reports the outcome
+			item, err := q.claim(waitCtx, cache, id)
 			switch {
 			case item != nil:
 				return item, nil
-			case turn.ctx.Err() != nil:
-				return nil, context.Cause(turn.ctx)
+			case dispatch.ctx.Err() != nil:
+				return nil, context.Cause(dispatch.ctx)
 			case err != nil:
 				return nil, err
 			}
@@ -253,82 +253,82 @@ func (q *Queue[T]) takeTurn(ctx context.Context) (*Item[T], error) {
 		select {
 		case <-changed:
 		case <-timer.C:
-		case <-looking.Done():
+		case <-waitCtx.Done():
 		}
 		timer.Stop()
 		switch {
-		case turn.ctx.Err() != nil:
-			return nil, context.Cause(turn.ctx)
+		case dispatch.ctx.Err() != nil:
+			return nil, context.Cause(dispatch.ctx)
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// claim takes an item that the watch shows to be free. It returns nil if it isn't
-// any more, or has become a dead letter.
-func (q *Queue[T]) claim(ctx context.Context, view *itemView, id string) (*Item[T], error) {
-	at := q.item(id)
-	claims := driver.Queue{Space: driver.SpaceClaim, Name: at.Name}
+// claim claims an item that the cache shows as available. It returns nil if the item is no longer available or has
+// become a dead letter.
+func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Item[T], error) {
+	key := q.itemKey(id)
+	claims := driver.Queue{Space: driver.SpaceClaim, Name: key.Name}
 	name := q.name + "/" + id
 	taken, err := q.client.list(ctx, driver.Scope{Space: claims.Space, Name: claims.Name})
 	if err != nil || len(taken) > 0 {
 		return nil, err
 	}
-	// Read after the claims were seen to be gone, and swapped as it was read: a
-	// worker that comes in between makes that fail.
-	entry, rec, err := q.client.readItem(ctx, at)
+	// The item is read after checking that it has no claims, and the swap below expects this version. The swap
+	// therefore fails if another worker claims the item in between.
+	entry, rec, err := q.client.readItem(ctx, key)
 	if err != nil || entry.ID == "" || rec.Dead != "" || rec.Due.After(time.Now()) {
 		return nil, err
 	}
-	lock := &lockable{client: q.client, name: name, queue: claims, lockStyle: &q.client.style}
-	p, err := lock.enter(ctx, q.template.at(time.Now()))
+	lock := &lockable{client: q.client, name: name, queue: claims, lockConfig: &q.client.defaultConfig}
+	qe, err := lock.enter(ctx, q.template.encode(time.Now()))
 	if err != nil {
 		return nil, err
 	}
-	if p.ahead != nil {
-		p.leave()
+	if qe.predecessor != nil {
+		qe.leave()
 		return nil, nil
 	}
-	hold, err := p.grant(ctx)
+	hold, err := qe.grant(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if view.paused() { // since it was chosen
-		hold.letGo()
+	if cache.paused() { // paused after the item was selected
+		hold.unlockAsync()
 		return nil, nil
 	}
 	item := &Item[T]{queue: q, id: id, hold: hold, rec: rec}
-	invalid := decodeValue(rec.Value, &item.Value)
+	decodeErr := decodeValue(rec.Value, &item.Value)
 	switch {
-	case invalid != nil:
-		item.rec.Dead = readable(fmt.Sprintf("the value cannot be decoded as %T: %v", item.Value, invalid))
+	case decodeErr != nil:
+		item.rec.Dead = sanitize(fmt.Sprintf("the value cannot be decoded as %T: %v", item.Value, decodeErr))
 	case rec.Attempts >= q.opts.MaxAttempts:
 		item.rec.Dead = fmt.Sprintf("the worker was lost on attempt %d", rec.Attempts)
 	default:
 		item.rec.Attempts++
 	}
-	item.rec.first(entry)
+	item.rec.keepOrder(entry)
 	item.entry, err = q.client.swapItem(ctx, entry, &item.rec)
 	if err == nil && item.rec.Dead == "" {
 		return item, nil
 	}
-	hold.letGo()
+	hold.unlockAsync()
 	if errors.Is(err, errItemChanged) {
 		err = nil
 	}
 	return nil, err
 }
 
-// letGo unlocks in the background.
-func (h *Hold) letGo() {
-	ended, cancel := context.WithCancel(context.Background())
+// unlockAsync releases the hold in the background.
+func (h *Hold) unlockAsync() {
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = h.Unlock(ended) // it goes on; a hold that was lost needs nothing
+	_ = h.Unlock(canceled) // the release continues regardless, and a lost hold needs none
 }
 
-// idOf is the ID of the item that a driver's queue stands for.
-func idOf(name string) string {
+// itemID extracts the item ID from the name of an item's register or claim queue.
+func itemID(name string) string {
 	_, id, _ := strings.Cut(name, driver.PartSeparator)
 	return id
 }

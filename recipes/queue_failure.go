@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// maxFailures is how many failures of an item are kept, the latest ones.
+	// maxFailures is the number of most recent failures that are stored with an item.
 	maxFailures = 10
-	// maxOutput is the greatest length of a Failure's Output, in bytes.
+	// maxOutput is the maximum length of Failure.Output, in bytes.
 	maxOutput = 2 << 10
 )
 
@@ -34,16 +34,16 @@ type Failure struct {
 //
 //	return item.Fail(ctx, time.Minute, recipes.Failure{Error: err.Error()})
 func (i *Item[T]) Fail(ctx context.Context, delay time.Duration, why Failure) error {
-	return i.giveBack(ctx, delay, &why)
+	return i.requeue(ctx, delay, &why)
 }
 
-// failedIn starts the stored reason of an item that died of a reported failure. The attempt number, ": " and the
+// failedPrefix starts the stored reason of an item that died of a reported failure. The attempt number, ": " and the
 // worker's error follow. The wording must not change: older versions recognize it in order to redact the error.
-const failedIn = "it failed in attempt "
+const failedPrefix = "it failed in attempt "
 
 // deadReason converts a stored reason to the form that ItemInfo.Dead shows: "attempt 2 failed: disk full".
 func deadReason(stored string) string {
-	rest, ok := strings.CutPrefix(stored, failedIn)
+	rest, ok := strings.CutPrefix(stored, failedPrefix)
 	if !ok {
 		return stored
 	}
@@ -65,9 +65,9 @@ func (i ItemInfo) WithoutError() ItemInfo {
 	return i
 }
 
-// stored is the failure as it is kept.
+// stored returns f as it is stored: sanitized, truncated and attributed to the given attempt and worker.
 func (f Failure) stored(attempt int, by Owner) Failure {
-	f.Error, f.Output = readable(strings.TrimSpace(f.Error)), endOf(f.Output, maxOutput)
+	f.Error, f.Output = sanitize(strings.TrimSpace(f.Error)), tail(f.Output, maxOutput)
 	f.Attempt, f.At, f.By = attempt, time.Now().UTC(), by
 	return f
 }
@@ -77,10 +77,10 @@ func withFailure(before []Failure, f Failure) []Failure {
 	return all[max(0, len(all)-maxFailures):]
 }
 
-// endOf is the end of a text, as UTF-8 of up to so many bytes.
-func endOf(text string, limit int) string {
+// tail returns at most the last limit bytes of text, as valid UTF-8.
+func tail(text string, limit int) string {
 	text = text[max(0, len(text)-limit):]
-	for range min(len(text), utf8.UTFMax-1) { // of a character that is cut
+	for range min(len(text), utf8.UTFMax-1) { // skip the rest of a split rune
 		if utf8.RuneStart(text[0]) {
 			break
 		}
@@ -89,8 +89,8 @@ func endOf(text string, limit int) string {
 	return strings.ToValidUTF8(text, "?")
 }
 
-// lastError is what the last failure that was told says in a line, "" without one. A command says what was wrong in the last
-// line that it writes.
+// lastError returns a one-line summary of the last reported failure, or "" if there is none. It includes the last
+// line of the output, because that is where commands usually print their error.
 func (r *itemRecord) lastError() string {
 	if len(r.Failures) == 0 {
 		return ""
@@ -101,5 +101,5 @@ func (r *itemRecord) lastError() string {
 	if line == "" || strings.Contains(last.Error, line) {
 		return last.Error
 	}
-	return readable(strings.TrimPrefix(last.Error+": "+line, ": "))
+	return sanitize(strings.TrimPrefix(last.Error+": "+line, ": "))
 }

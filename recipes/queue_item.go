@@ -24,17 +24,17 @@ type Item[T any] struct {
 
 	queue *Queue[T]
 	id    string
-	hold  *Hold        // of the claim
-	entry driver.Entry // with the attempt counted
+	hold  *Hold        // the claim
+	entry driver.Entry // the item's register, after the attempt was counted
 	rec   itemRecord
 
-	mu       sync.Mutex
-	settled  bool      // Ack, Return or Release has succeeded
-	settling *settling // nil while neither is under way
+	mu      sync.Mutex
+	settled bool        // Ack, Return or Release has succeeded
+	pending *settlement // nil unless one of them is in progress
 }
 
-// A settling is an Ack, Return or Release that is under way. err is set before done is closed.
-type settling struct {
+// A settlement is an in-progress Ack, Return or Release. err is set before done is closed.
+type settlement struct {
 	done chan struct{}
 	err  error
 }
@@ -79,11 +79,11 @@ func (i *Item[T]) Ack(ctx context.Context) error {
 //
 // Return returns [ErrInvalid] if delay is negative. Other errors are those of [Item.Ack].
 func (i *Item[T]) Return(ctx context.Context, delay time.Duration) error {
-	return i.giveBack(ctx, delay, nil)
+	return i.requeue(ctx, delay, nil)
 }
 
-// giveBack gives the item back after an attempt that has failed, and maybe says why.
-func (i *Item[T]) giveBack(ctx context.Context, delay time.Duration, why *Failure) error {
+// requeue implements Return and Fail. failure is nil for Return.
+func (i *Item[T]) requeue(ctx context.Context, delay time.Duration, failure *Failure) error {
 	if delay < 0 {
 		return &InvalidError{Field: "delay", Problem: "must not be negative"}
 	}
@@ -91,16 +91,16 @@ func (i *Item[T]) giveBack(ctx context.Context, delay time.Duration, why *Failur
 		rec := i.rec
 		last := rec.Attempts >= i.queue.opts.MaxAttempts
 		switch {
-		case why != nil:
-			f := why.stored(rec.Attempts, i.queue.client.opts.Owner)
+		case failure != nil:
+			f := failure.stored(rec.Attempts, i.queue.client.opts.Owner)
 			rec.Failures = withFailure(rec.Failures, f)
 			if last {
-				rec.Dead = readable(fmt.Sprintf("%s%d: %s", failedIn, rec.Attempts, f.Error))
+				rec.Dead = sanitize(fmt.Sprintf("%s%d: %s", failedPrefix, rec.Attempts, f.Error))
 			}
 		case last:
 			rec.Dead = fmt.Sprintf("returned by the worker on attempt %d", rec.Attempts)
 		}
-		rec.Due = time.Time{} // without a delay no clock matters
+		rec.Due = time.Time{} // without a delay, delivery must not depend on any clock
 		if delay > 0 {
 			rec.Due = time.Now().UTC().Add(delay)
 		}
@@ -119,18 +119,18 @@ func (i *Item[T]) Release(ctx context.Context) error {
 	})
 }
 
-// settle has the service told what becomes of the item, nil for its removal, and waits for
-// that.
-func (i *Item[T]) settle(ctx context.Context, what string, next func() *itemRecord) error {
-	err := i.told(ctx, next)
+// settle replaces the item with the record that next returns, or deletes it if that is nil, and waits for the
+// result. op names the operation in errors.
+func (i *Item[T]) settle(ctx context.Context, op string, next func() *itemRecord) error {
+	err := i.awaitSettlement(ctx, next)
 	if err != nil {
-		return fmt.Errorf("%s item %s of queue %q: %w", what, i.id, i.queue.name, err)
+		return fmt.Errorf("%s item %s of queue %q: %w", op, i.id, i.queue.name, err)
 	}
 	return nil
 }
 
-func (i *Item[T]) told(ctx context.Context, next func() *itemRecord) error {
-	s, err := i.tell(next)
+func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) error {
+	s, err := i.startSettlement(next)
 	if s == nil {
 		return err
 	}
@@ -149,81 +149,80 @@ func (i *Item[T]) told(ctx context.Context, next func() *itemRecord) error {
 	return s.err
 }
 
-// tell begins to write what becomes of the item, or returns what is under way. It
-// returns neither if there is nothing to do.
-func (i *Item[T]) tell(next func() *itemRecord) (*settling, error) {
+// startSettlement starts writing the item's outcome, or returns the settlement that is already in progress. It
+// returns nil, nil if the item is already settled.
+func (i *Item[T]) startSettlement(next func() *itemRecord) (*settlement, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.settled || i.settling != nil {
-		return i.settling, nil
+	if i.settled || i.pending != nil {
+		return i.pending, nil
 	}
 	if err := i.lost(); err != nil {
 		return nil, err
 	}
-	s, rec := &settling{done: make(chan struct{})}, next()
-	if !i.queue.client.start(func() {
+	s, rec := &settlement{done: make(chan struct{})}, next()
+	if !i.queue.client.spawn(func() {
 		defer close(s.done)
 		s.err = i.write(rec)
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		i.settled, i.settling = s.err == nil, nil
+		i.settled, i.pending = s.err == nil, nil
 	}) {
 		return nil, ErrClosed
 	}
-	i.settling = s
+	i.pending = s
 	return s, nil
 }
 
-// write writes what becomes of the item, and gives up the claim. That its session has
-// ended does not matter while nobody else has claimed the item.
+// write stores the item's outcome and releases the claim. The write succeeds even after the session has ended, as
+// long as no other worker has claimed the item.
 func (i *Item[T]) write(rec *itemRecord) error {
 	c := i.queue.client
-	err := c.insistOnItem(c.ctx, i.entry, rec)
+	err := c.swapItemWithRetry(c.ctx, i.entry, rec)
 	if t := i.hold.traced.Load(); t != nil {
-		t.back.Store(rec != nil)
+		t.returned.Store(rec != nil)
 	}
 	switch {
 	case errors.Is(err, errItemGone):
-		// While the claim is there nobody else has had one, so it was this worker who has
-		// removed the item.
+		// If the claim still exists, no other worker can have had the item, so this worker removed it.
 		lost := i.claimLost()
-		if i.hold.letGo(); lost != nil {
+		if i.hold.unlockAsync(); lost != nil {
 			return fmt.Errorf("%w: %w", lost, errItemGone)
 		}
 	case errors.Is(err, errItemChanged):
-		// While the claim is there, only a Put that replaces the item changes it, which settles the old one.
+		// If the claim still exists, only a Put with Replace can have changed the item, which settles the old
+		// value.
 		if i.claimLost() != nil {
-			i.hold.letGo()
+			i.hold.unlockAsync()
 			return i.hold.lock.lostError(LostUnknown, errItemChanged)
 		}
-		_ = i.hold.Unlock(c.ctx) // as below
+		_ = i.hold.Unlock(c.ctx) // see the default case
 	case err != nil:
 		return err
 	case rec == nil:
-		i.hold.letGo()
-	default: // it can be handed out again once the claim is gone
-		_ = i.hold.Unlock(c.ctx) // a claim that is lost is gone too
+		i.hold.unlockAsync()
+	default: // the item cannot be redelivered until the claim is gone
+		_ = i.hold.Unlock(c.ctx) // a lost claim is gone too
 	}
 	return nil
 }
 
-// claimLost asks the service whether the claim was lost, until it tells or the session has
-// ended.
+// claimLost asks the store whether the claim was lost, and retries until it replies or the session ends.
 func (i *Item[T]) claimLost() error {
-	s := i.hold.place.session
+	s := i.hold.entry.session
 	for backoff := (retry.Backoff{}); ; backoff.Pause(s.ctx) {
 		if err := i.lost(); err != nil {
 			return err
 		}
-		if known, why := i.hold.place.whyMissing(s.ctx); why != nil {
-			return why
+		if known, lost := i.hold.entry.confirmLoss(s.ctx); lost != nil {
+			return lost
 		} else if known {
 			return i.lost()
 		}
 	}
 }
 
-// lost is why the claim was lost, or nil.
+// lost returns the reason that the claim is known to be lost, or nil.
 func (i *Item[T]) lost() error {
 	if i.hold.ctx.Err() == nil {
 		return nil
@@ -231,27 +230,26 @@ func (i *Item[T]) lost() error {
 	if cause := context.Cause(i.hold.ctx); errors.Is(cause, ErrLost) {
 		return cause
 	}
-	return i.hold.lock.lostError(LostUnknown, nil) // let go of after a conflict
+	return i.hold.lock.lostError(LostUnknown, nil) // released after a conflict
 }
 
-// itemRecord is an item as it is stored.
+// itemRecord is the stored form of an item.
 type itemRecord struct {
-	Write    string          `json:"write"` // new for each write, so that a writer recognises its own
-	By       Owner           `json:"by"`    // who put it
-	At       time.Time       `json:"at"`    // when, by the clock of By
+	Write    string          `json:"write"` // unique per write, so that a writer can recognize its own
+	By       Owner           `json:"by"`    // the producer
+	At       time.Time       `json:"at"`    // the time of the Put, by the producer's clock
 	Priority int             `json:"priority,omitempty"`
-	First    uint64          `json:"first,omitempty"` // revision of the put; 0 until it is written again
+	First    uint64          `json:"first,omitempty"` // the revision of the Put; 0 until the item is rewritten
 	Due      time.Time       `json:"due,omitzero"`
 	Attempts int             `json:"attempts,omitempty"`
-	Dead     string          `json:"dead,omitempty"` // why it is a dead letter, or ""
+	Dead     string          `json:"dead,omitempty"` // why the item is a dead letter, or ""
 	Failures []Failure       `json:"failures,omitempty"`
-	After    string          `json:"after,omitempty"` // the claim of the worker that had the item which this one has replaced
+	After    string          `json:"after,omitempty"` // the ID of the claim on the item that this one replaced
 	Value    json.RawMessage `json:"value,omitempty"` // see encode
 }
 
-// encode gives the record a new Write. Its size is not checked: Put has bounded the value, and what
-// is noted when the item is taken makes it larger. Of nil, which stands for no item, there is nothing
-// to store.
+// encode assigns a new Write ID and returns the stored form of r, or nil if r is nil. It does not check the size:
+// Put has already limited the value, and the record must be able to grow as workers update it.
 func (r *itemRecord) encode() []byte {
 	if r == nil {
 		return nil
@@ -263,17 +261,18 @@ func (r *itemRecord) encode() []byte {
 	if err != nil { // strings, numbers and times always encode
 		panic(err)
 	}
-	return withLast(data, "value", r.Value) // which keeps its bytes
+	return appendRawField(data, "value", r.Value) // preserves the value's exact bytes
 }
 
-// first keeps the revision that orders the item, which a write changes.
-func (r *itemRecord) first(entry driver.Entry) {
+// keepOrder saves the revision that determines the item's position, because each write changes the entry's
+// revision.
+func (r *itemRecord) keepOrder(entry driver.Entry) {
 	if r.First == 0 {
 		r.First = entry.Revision
 	}
 }
 
-// info is what the item shows of itself.
+// info returns the public description of the item.
 func (r *itemRecord) info(id string) *ItemInfo {
 	return &ItemInfo{
 		ID: id, Priority: r.Priority, Attempts: r.Attempts, By: r.By, At: r.At, Due: r.Due, Dead: deadReason(r.Dead), first: r.First,
@@ -281,15 +280,15 @@ func (r *itemRecord) info(id string) *ItemInfo {
 	}
 }
 
-// before orders items.
-func (r *itemRecord) before(o *itemRecord) int {
+// compare orders items by descending priority, and then by arrival.
+func (r *itemRecord) compare(o *itemRecord) int {
 	if r.Priority != o.Priority {
 		return cmp.Compare(o.Priority, r.Priority)
 	}
 	return cmp.Compare(r.First, o.First)
 }
 
-// readRecord reads a stored item. One that can't be read, or not be written again, is a dead letter.
+// readRecord decodes a stored item. An item that cannot be decoded or re-encoded is reported as a dead letter.
 func readRecord(entry driver.Entry) itemRecord {
 	var rec itemRecord
 	problem := ""
@@ -299,18 +298,18 @@ func readRecord(entry driver.Entry) itemRecord {
 		problem = "the item " + problem
 	} else if rec.Attempts < 0 {
 		problem = fmt.Sprintf("the attempt count is %d", rec.Attempts)
-	} else if idOf(entry.Queue.Name) == "" {
+	} else if itemID(entry.Queue.Name) == "" {
 		problem = "the ID is missing"
 	}
 	if problem != "" {
-		rec = itemRecord{Dead: readable("not a valid queue item: " + problem), Value: rec.Value}
+		rec = itemRecord{Dead: sanitize("not a valid queue item: " + problem), Value: rec.Value}
 	}
 	rec.Failures = slices.DeleteFunc(rec.Failures, func(f Failure) bool { return strictjson.TimeProblem(f.At) != "" })
-	rec.first(entry)
+	rec.keepOrder(entry)
 	return rec
 }
 
-// An itemState is an item without its value and what was said of it.
+// An itemState is an itemRecord without its value and failures.
 type itemState itemRecord
 
 func (itemState) summary(Object, time.Time) string { return "" }
@@ -321,60 +320,61 @@ func readItemState(e driver.Entry) State {
 	return itemState(rec)
 }
 
-// readItem reads an item; one that does not exist has no ID.
-func (c *Client) readItem(ctx context.Context, at driver.Queue) (driver.Entry, itemRecord, error) {
-	entry, err := c.value(ctx, at)
+// readItem reads an item. If the item does not exist, the returned entry has no ID.
+func (c *Client) readItem(ctx context.Context, key driver.Queue) (driver.Entry, itemRecord, error) {
+	entry, err := c.readValue(ctx, key)
 	if err != nil || entry.ID == "" {
 		return entry, itemRecord{}, err
 	}
 	return entry, readRecord(entry), nil
 }
 
-// errItemChanged says that an item is not as its worker left it.
+// errItemChanged indicates that an item was modified after this worker last read or wrote it.
 var errItemChanged = errors.New("the item was claimed by another worker or removed")
 
-// errItemGone says that an item is not there any more, removed by this worker or by another.
+// errItemGone indicates that an item no longer exists, and that it is unknown which worker removed it.
 var errItemGone = errors.New("the item was removed, possibly by another worker")
 
-// swapItem writes an item, or removes it if next is nil, provided that it is still
-// as old says. If the service does not answer, the outcome is unknown.
+// swapItem replaces an item, or deletes it if next is nil, provided that it still matches old. If the store does
+// not reply, the outcome is unknown.
 func (c *Client) swapItem(ctx context.Context, old driver.Entry, next *itemRecord) (driver.Entry, error) {
 	entry, err := c.swapEncoded(ctx, old, next, next.encode(), false)
-	if errors.Is(err, errItemGone) { // which is all that was wanted
+	if errors.Is(err, errItemGone) { // it does not matter which client removed it
 		err = nil
 	}
 	return entry, err
 }
 
-// insistOnItem is swapItem until the service answers.
-func (c *Client) insistOnItem(ctx context.Context, old driver.Entry, next *itemRecord) error {
+// swapItemWithRetry is like swapItem, but retries until the store replies.
+func (c *Client) swapItemWithRetry(ctx context.Context, old driver.Entry, next *itemRecord) error {
 	data := next.encode()
-	again := false
+	retried := false
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
-		_, err := c.swapEncoded(ctx, old, next, data, again)
+		_, err := c.swapEncoded(ctx, old, next, data, retried)
 		switch {
 		case ctx.Err() != nil && err != nil:
 			return ErrClosed
 		case !errors.Is(err, ErrUnavailable):
 			return err
 		}
-		again = true
+		retried = true
 	}
 }
 
-// swapEncoded writes an item that was encoded. An earlier call may have done so if it is again. A
-// removal of which it is not known who has done it is errItemGone.
-func (c *Client) swapEncoded(ctx context.Context, old driver.Entry, next *itemRecord, data []byte, again bool) (driver.Entry, error) {
-	mine := func(e driver.Entry) bool { return readRecord(e).Write == next.Write }
-	present, err := c.swap(ctx, old, data, mine, again)
-	known := present.Queue != driver.Queue{}
+// swapEncoded is like swapItem, but takes the encoding of next as data. retried indicates that an earlier call may
+// have written the same data. It returns errItemGone if the item was to be deleted and it is unknown which client
+// did so.
+func (c *Client) swapEncoded(ctx context.Context, old driver.Entry, next *itemRecord, data []byte, retried bool) (driver.Entry, error) {
+	isOwn := func(e driver.Entry) bool { return readRecord(e).Write == next.Write }
+	current, err := c.swap(ctx, old, data, isOwn, retried)
+	known := current.Queue != driver.Queue{}
 	switch {
-	case errors.Is(err, errUnsettled) && known && present.ID == "" && next == nil:
-		return present, errItemGone
-	case errors.Is(err, driver.ErrConflict), errors.Is(err, errUnsettled) && known:
+	case errors.Is(err, errOutcomeUnknown) && known && current.ID == "" && next == nil:
+		return current, errItemGone
+	case errors.Is(err, driver.ErrConflict), errors.Is(err, errOutcomeUnknown) && known:
 		return old, errItemChanged
 	case err != nil:
-		return old, c.fault(err)
+		return old, c.mapError(err)
 	}
-	return present, nil
+	return current, nil
 }

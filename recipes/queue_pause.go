@@ -42,17 +42,17 @@ func (p *QueuePause) String() string {
 	return text
 }
 
-// over reports whether the pause has ended by itself at that time of day.
-func (p *QueuePause) over(now time.Time) bool { return !p.Until.IsZero() && !p.Until.After(now) }
+// expired reports whether a timed pause has ended at the given wall-clock time.
+func (p *QueuePause) expired(now time.Time) bool { return !p.Until.IsZero() && !p.Until.After(now) }
 
-// storedPause is a pause as it is stored. It has how long it lasts and not until when, so that
-// those who know when it began need not trust their time of day.
+// storedPause is the stored form of a pause. It records a duration rather than an end time, so that workers that
+// saw the pause start need not trust their wall clocks.
 type storedPause struct {
 	For    time.Duration `json:"for,omitempty"`
 	Reason string        `json:"reason,omitempty"`
 }
 
-// UnmarshalJSON refuses what no queue has stored.
+// UnmarshalJSON rejects values that Pause would not have stored.
 func (p *storedPause) UnmarshalJSON(data []byte) error {
 	type plain storedPause
 	if err := json.Unmarshal(data, (*plain)(p)); err != nil {
@@ -64,16 +64,16 @@ func (p *storedPause) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// pause is where the pause is stored: among the claims, of which workers have a watch in any case,
-// as that of an item without an ID, which there is never.
+// pause returns the register that stores the queue's pause. The register is among the claims, which workers already
+// watch, under the empty item ID, which no item can have.
 func (q *Queue[T]) pause() *Register[storedPause] {
-	at := driver.Queue{Space: driver.SpaceClaim, Name: q.name + driver.PartSeparator}
-	return &Register[storedPause]{client: q.client, name: q.name, queue: at}
+	key := driver.Queue{Space: driver.SpaceClaim, Name: q.name + driver.PartSeparator}
+	return &Register[storedPause]{client: q.client, name: q.name, queue: key}
 }
 
-// isPause reports whether it is where the pause of a queue is stored.
-func isPause(at driver.Queue) bool {
-	return at.Space == driver.SpaceClaim && strings.HasSuffix(at.Name, driver.PartSeparator)
+// isPause reports whether key is the pause register of a queue.
+func isPause(key driver.Queue) bool {
+	return key.Space == driver.SpaceClaim && strings.HasSuffix(key.Name, driver.PartSeparator)
 }
 
 // Pause stops the delivery of items to all workers until [Queue.Resume] is called or the pause expires. Items
@@ -97,7 +97,7 @@ func (q *Queue[T]) Pause(ctx context.Context, opts *PauseOptions) error {
 	if opts.For < 0 {
 		return &InvalidError{Field: "PauseOptions.For", Problem: "must not be negative"}
 	}
-	next := storedPause{opts.For, readable(opts.Reason)}
+	next := storedPause{opts.For, sanitize(opts.Reason)}
 	if err := q.pause().set(ctx, next); err != nil {
 		return fmt.Errorf("pause queue %q: %w", q.name, err)
 	}
@@ -107,14 +107,14 @@ func (q *Queue[T]) Pause(ctx context.Context, opts *PauseOptions) error {
 // Resume ends a pause, and workers continue immediately. It does nothing if the queue is not paused. Its
 // costs and errors are the same as for [Queue.Pause].
 func (q *Queue[T]) Resume(ctx context.Context) error {
-	stored, err := q.client.value(ctx, q.pause().queue) // which need not be readable
+	stored, err := q.client.readValue(ctx, q.pause().queue) // not decoded, so that a malformed pause can be removed
 	if err == nil && stored.ID != "" {
 		if _, err = q.client.store.Swap(ctx, stored, nil); errors.Is(err, driver.ErrConflict) {
-			err = nil // someone else has ended it, or has paused the queue anew since
+			err = nil // another client has resumed the queue or paused it again
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("resume queue %q: %w", q.name, q.client.fault(err))
+		return fmt.Errorf("resume queue %q: %w", q.name, q.client.mapError(err))
 	}
 	return nil
 }
@@ -122,21 +122,21 @@ func (q *Queue[T]) Resume(ctx context.Context) error {
 // Paused returns the queue's current pause, or nil if it is not paused. It costs one read, and returns
 // [ErrUnavailable], [ErrDenied] or [ErrClosed].
 func (q *Queue[T]) Paused(ctx context.Context) (*QueuePause, error) {
-	entry, err := q.client.value(ctx, q.pause().queue)
+	entry, err := q.client.readValue(ctx, q.pause().queue)
 	if err != nil {
 		return nil, fmt.Errorf("check whether queue %q is paused: %w", q.name, err)
 	}
 	if entry.ID == "" {
 		return nil, nil
 	}
-	if p := readPause(entry); !p.over(time.Now()) {
+	if p := readPause(entry); !p.expired(time.Now()) {
 		return p, nil
 	}
 	return nil, nil
 }
 
 func readPause(e driver.Entry) *QueuePause {
-	stored, written, _ := readStored[storedPause](e) // one that can't be read lasts until Resume
+	stored, written, _ := readStored[storedPause](e) // a malformed pause lasts until Resume
 	p := &QueuePause{Written: written, Reason: stored.Reason}
 	if stored.For > 0 {
 		p.Until = written.At.Add(stored.For)
@@ -144,5 +144,5 @@ func readPause(e driver.Entry) *QueuePause {
 	return p
 }
 
-// modePausable is the mode of the entries of workers that heed pauses.
+// modePausable is the mode in the entries of workers that honor pauses.
 const modePausable = "pausable"

@@ -72,8 +72,8 @@ func (q *Queue[T]) Add(ctx context.Context, value T, opts *PutOptions) (PutResul
 	return q.put(ctx, value, opts, true)
 }
 
-// put adds an item, and looks what the queue had instead if that is wanted.
-func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, look bool) (result PutResult, err error) {
+// put implements Put and Add. If describe is true, it also reads any existing item with the same ID.
+func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe bool) (result PutResult, err error) {
 	if opts == nil {
 		opts = &PutOptions{}
 	}
@@ -96,10 +96,10 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, look bool
 	if opts.Replace {
 		result, err = q.replace(ctx, id, rec)
 	} else {
-		result, err = q.insert(ctx, id, rec, look)
+		result, err = q.insert(ctx, id, rec, describe)
 	}
 	if err != nil {
-		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.fault(err))
+		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.mapError(err))
 	}
 	return result, nil
 }
@@ -120,50 +120,50 @@ func (o *PutOptions) id() (string, error) {
 	return rand.Text(), nil
 }
 
-// insert adds an item unless there is one of that ID.
-func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, look bool) (PutResult, error) {
-	result, at := PutResult{ID: id}, q.item(id)
-	present, err := q.client.store.Swap(ctx, driver.Entry{Queue: at}, rec.encode())
+// insert adds an item unless one with the same ID exists.
+func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, describe bool) (PutResult, error) {
+	result, key := PutResult{ID: id}, q.itemKey(id)
+	present, err := q.client.store.Swap(ctx, driver.Entry{Queue: key}, rec.encode())
 	switch {
 	case err == nil:
 		result.Added = true
 		return result, nil
 	case errors.Is(err, driver.ErrConflict):
-	case permanent(err):
+	case isPermanent(err):
 		return result, err
 	default:
-		var unread error
-		if present, unread = q.client.value(ctx, at); unread != nil || present.ID == "" {
+		var readErr error
+		if present, readErr = q.client.readValue(ctx, key); readErr != nil || present.ID == "" {
 			return result, err
 		}
 	}
-	if look && present.Queue == (driver.Queue{}) { // the engine does not know
-		present, _ = q.client.value(ctx, at) // what there was instead is not known then
+	if describe && present.Queue == (driver.Queue{}) { // the driver did not return the conflicting entry
+		present, _ = q.client.readValue(ctx, key) // on error, Found stays nil
 	}
 	if present.ID == "" {
 		return result, nil
 	}
-	if rec.isPutIn(present) {
+	if rec.samePut(present) {
 		result.Added = true
-	} else if look {
-		result.Found, _ = q.look(ctx, present) // as above
+	} else if describe {
+		result.Found, _ = q.itemInfo(ctx, present) // likewise
 	}
 	return result, nil
 }
 
-// replace has the item of that ID be this one, whatever it is now. Whoever has claimed it meanwhile has
-// changed it, so a Swap never takes an item from a worker that was not seen. A worker that is seen keeps
-// its claim, which keeps others from the new item until the old one is done.
+// replace stores rec under id, whether or not the item exists. Claiming an item rewrites it, so the swap fails if
+// an unobserved worker has claimed it. An observed worker keeps its claim, which blocks the new value until the old
+// one is settled.
 func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutResult, error) {
-	result, at := PutResult{ID: id}, q.item(id)
+	result, key := PutResult{ID: id}, q.itemKey(id)
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
-		old, err := q.client.value(ctx, at)
+		old, err := q.client.readValue(ctx, key)
 		if err != nil {
 			return result, err
 		}
 		result.Found, rec.First, rec.After = nil, 0, ""
 		if old.ID != "" {
-			if result.Found, err = q.look(ctx, old); err != nil {
+			if result.Found, err = q.itemInfo(ctx, old); err != nil {
 				return result, err
 			}
 			switch found := result.Found; {
@@ -173,9 +173,9 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 				rec.First = found.first
 			}
 		}
-		present, err := q.client.swap(ctx, old, rec.encode(), rec.isPutIn, false)
-		if errors.Is(err, errUnsettled) && old.ID != "" {
-			if was := readRecord(old); was.isPutIn(present) { // changed by a worker, so this one was not written
+		present, err := q.client.swap(ctx, old, rec.encode(), rec.samePut, false)
+		if errors.Is(err, errOutcomeUnknown) && old.ID != "" {
+			if was := readRecord(old); was.samePut(present) { // a worker rewrote the old value, so this write failed
 				err = driver.ErrConflict
 			}
 		}
@@ -186,23 +186,22 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 	}
 }
 
-// look returns the item of an entry as it is, with its worker.
-func (q *Queue[T]) look(ctx context.Context, e driver.Entry) (*ItemInfo, error) {
+// itemInfo returns the description of the item in e, including its current worker.
+func (q *Queue[T]) itemInfo(ctx context.Context, e driver.Entry) (*ItemInfo, error) {
 	claims, err := q.client.list(ctx, driver.Scope{Space: driver.SpaceClaim, Name: e.Queue.Name})
 	if err != nil {
 		return nil, err
 	}
 	rec := readRecord(e)
-	info := rec.info(idOf(e.Queue.Name))
+	info := rec.info(itemID(e.Queue.Name))
 	if len(claims) > 0 {
-		info.workedOn(readEntry(claims[0]))
+		info.setWorker(readEntry(claims[0]))
 	}
 	return info, nil
 }
 
-// isPutIn reports whether the entry has what the same Put has stored. Workers change an item, but not who has
-// put it and when.
-func (r *itemRecord) isPutIn(e driver.Entry) bool {
+// samePut reports whether e originates from the same Put as r. Workers rewrite items, but never change By or At.
+func (r *itemRecord) samePut(e driver.Entry) bool {
 	if e.ID == "" {
 		return false
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// maxValue is the greatest size of the value of a register or a work item, as JSON. ZooKeeper and
-// etcd take about a megabyte; a register is meant for much less.
+// maxValue is the maximum size of a register's or queue item's value, in bytes of JSON. ZooKeeper and etcd accept
+// about 1 MB, but registers are meant for much smaller values.
 const maxValue = 256 << 10
 
-// A space is one element of a path of the service.
+// A space must be valid as one element of a path in the store.
 const (
-	maxSpace     = 64
-	spaceLetters = "abcdefghijklmnopqrstuvwxyz0123456789-"
+	maxSpace   = 64
+	spaceChars = "abcdefghijklmnopqrstuvwxyz0123456789-"
 )
 
 // A Register is a small, versioned value shared by all processes. Every write changes the version, which
@@ -54,8 +54,8 @@ type Versioned[T any] struct {
 	At time.Time
 }
 
-// envelope is a register's value as it is stored. The ID is new for each write,
-// so that a writer whose reply was lost recognises its own.
+// envelope is the stored form of a register's value. ID is unique per write, so that a writer can recognize its own
+// write after a lost reply.
 type envelope struct {
 	ID    string          `json:"id"`
 	By    Owner           `json:"by"`
@@ -63,7 +63,7 @@ type envelope struct {
 	Value json.RawMessage `json:"value,omitempty"` // see encode
 }
 
-// encode is the envelope as it is stored, with the bytes of the value.
+// encode returns the stored form of e, preserving the exact bytes of its value.
 func (e envelope) encode() []byte {
 	value := e.Value
 	e.Value = nil
@@ -71,7 +71,7 @@ func (e envelope) encode() []byte {
 	if err != nil { // strings and a time always encode
 		panic(err)
 	}
-	return withLast(data, "value", value)
+	return appendRawField(data, "value", value)
 }
 
 // NewRegister returns the register with the given name, without contacting the backend. Names follow the
@@ -88,7 +88,7 @@ func NewRegister[T any](c *Client, name string) (*Register[T], error) {
 // A space is 1 to 64 lowercase letters, digits or hyphens. NewRegisterIn returns [ErrInvalid] if the space or
 // the name is invalid.
 func NewRegisterIn[T any](c *Client, space, name string) (*Register[T], error) {
-	if space == "" || len(space) > maxSpace || strings.Trim(space, spaceLetters) != "" {
+	if space == "" || len(space) > maxSpace || strings.Trim(space, spaceChars) != "" {
 		return nil, &InvalidError{Field: "space", Problem: fmt.Sprintf("must be 1 to %d lowercase letters, digits or hyphens", maxSpace)}
 	}
 	return newRegister[T](c, space, name)
@@ -125,7 +125,7 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 		return present, err
 	}
 	if present.Version != version {
-		return present, fmt.Errorf("%s: %w: the current version is %d, not %d", r.what(), ErrConflict, present.Version, version)
+		return present, fmt.Errorf("%s: %w: the current version is %d, not %d", r.describe(), ErrConflict, present.Version, version)
 	}
 	_, written, err := r.write(ctx, old, value)
 	return written, err
@@ -142,20 +142,20 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 		if err != nil {
 			return known.Versioned, err
 		}
-		next, refused := f(known.Value)
-		if refused != nil {
-			return known.Versioned, refused
+		next, fnErr := f(known.Value)
+		if fnErr != nil {
+			return known.Versioned, fnErr
 		}
-		written, failed := known.Swap(ctx, next)
-		if failed == nil || !errors.Is(failed, ErrConflict) {
-			return written.Versioned, failed
+		written, swapErr := known.Swap(ctx, next)
+		if swapErr == nil || !errors.Is(swapErr, ErrConflict) {
+			return written.Versioned, swapErr
 		}
-		if known = written; !known.Known() { // or else who was first is known, and it is tried at once
+		if known = written; !known.Known() { // if the conflicting value is known, retry immediately
 			backoff.Pause(ctx)
 			known, err = r.Snapshot(ctx)
 		}
 		if ctx.Err() != nil {
-			return known.Versioned, fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.what(), ErrConflict, ctx.Err())
+			return known.Versioned, fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.describe(), ErrConflict, ctx.Err())
 		}
 	}
 }
@@ -168,12 +168,12 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 	case err != nil:
 		return err
 	case present.Version != version:
-		return fmt.Errorf("%s: %w: the current version is %d, not %d", r.what(), ErrConflict, present.Version, version)
+		return fmt.Errorf("%s: %w: the current version is %d, not %d", r.describe(), ErrConflict, present.Version, version)
 	case version == 0:
 		return nil
 	}
 	if _, err := r.client.store.Swap(ctx, old, nil); err != nil {
-		return r.fault("remove", err)
+		return r.wrapError("remove", err)
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] 
 				queue = change.Object.Entries
 			}
 			if change.Kind == WatchLost || change.Kind == ObjectChanged && first {
-				continue // there is no value to speak of before the first WatchSynced
+				continue // the value is incomplete before the first WatchSynced
 			}
 			value, err := r.latest(queue)
 			if !first && value.Version == last && err == nil {
@@ -212,13 +212,13 @@ func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] 
 	}
 }
 
-// read returns the stored entry, or one to begin with, and what it says.
+// read returns the register's entry and its decoded value. For an empty register, the entry has only Queue set.
 func (r *Register[T]) read(ctx context.Context) (driver.Entry, Versioned[T], error) {
 	var none Versioned[T]
 	old := driver.Entry{Queue: r.queue}
-	stored, err := r.client.value(ctx, r.queue)
+	stored, err := r.client.readValue(ctx, r.queue)
 	if err != nil {
-		return old, none, fmt.Errorf("%s: read: %w", r.what(), err)
+		return old, none, fmt.Errorf("%s: read: %w", r.describe(), err)
 	}
 	if stored.ID == "" {
 		return old, none, nil
@@ -227,8 +227,8 @@ func (r *Register[T]) read(ctx context.Context) (driver.Entry, Versioned[T], err
 	return stored, value, err
 }
 
-// latest is the value in a register's queue. On a service where a write is one
-// entry that goes and one that comes, both may show for a moment.
+// latest decodes the newest entry of a register. On stores that implement a write by replacing one entry with
+// another, a watch may briefly show both.
 func (r *Register[T]) latest(queue []Entry) (Versioned[T], error) {
 	if len(queue) == 0 {
 		return Versioned[T]{}, nil
@@ -246,81 +246,84 @@ func (r *Register[T]) decode(entry driver.Entry) (envelope, Versioned[T], error)
 		err = decodeValue(env.Value, &value.Value)
 	}
 	if err != nil {
-		return env, value, r.unreadable(err)
+		return env, value, r.decodeError(err)
 	}
 	return env, value, nil
 }
 
-// unreadable is the error for a value that is not a T: the user's, or what a recipe stores.
-func (r *Register[T]) unreadable(err error) error {
+// decodeError returns the error for a stored value that is not a T. The message depends on whether the value
+// belongs to the application or to a recipe.
+func (r *Register[T]) decodeError(err error) error {
 	const unreadable = "the stored data is malformed; remove the object to start over"
-	switch kind := storedBy(r.queue.Space); kind {
+	switch kind := kindOfSpace(r.queue.Space); kind {
 	case "", KindRegister, KindCounter:
-		return fmt.Errorf("%s: %w: cannot decode the value as %T: %w", r.what(), ErrConflict, *new(T), err)
-	case KindJob, KindLimiter: // whose packages name it
+		return fmt.Errorf("%s: %w: cannot decode the value as %T: %w", r.describe(), ErrConflict, *new(T), err)
+	case KindJob, KindLimiter: // their packages add the object's name
 		return fmt.Errorf("%w: %s: %w", ErrConflict, unreadable, err)
 	default:
 		return fmt.Errorf("%s %q: %w: %s: %w", kind, r.name, ErrConflict, unreadable, err)
 	}
 }
 
-// write swaps the value. It returns what is there then, as far as that is known.
+// write replaces old with value. It returns the resulting state of the register, as far as it is known.
 func (r *Register[T]) write(ctx context.Context, old driver.Entry, value T) (driver.Entry, Versioned[T], error) {
 	var none Versioned[T]
 	env, data, err := r.encode(value, old)
 	if err != nil {
 		return old, none, err
 	}
-	mine := func(e driver.Entry) bool {
+	isOwn := func(e driver.Entry) bool {
 		stored, _, _ := r.decode(e)
 		return stored.ID == env.ID
 	}
-	entry, err := r.client.swap(ctx, old, data, mine, false)
+	entry, err := r.client.swap(ctx, old, data, isOwn, false)
 	if err == nil {
 		return entry, Versioned[T]{Value: value, Version: entry.Revision, By: env.By, At: env.At}, nil
 	}
-	now, known := r.instead(entry)
+	current, known := r.decodeConflict(entry)
 	if !known {
 		entry = driver.Entry{}
 	}
-	return entry, now, r.fault("write", err)
+	return entry, current, r.wrapError("write", err)
 }
 
-// instead is what an engine says is there instead of what was expected, if it does.
-func (r *Register[T]) instead(entry driver.Entry) (now Versioned[T], known bool) {
+// decodeConflict decodes the entry that a failed swap returned. known is false if the driver did not report the
+// entry or it cannot be decoded.
+func (r *Register[T]) decodeConflict(entry driver.Entry) (current Versioned[T], known bool) {
 	if entry.Queue == (driver.Queue{}) || entry.ID == "" {
-		return now, entry.Queue != (driver.Queue{})
+		return current, entry.Queue != (driver.Queue{})
 	}
-	_, now, err := r.decode(entry)
-	return now, err == nil
+	_, current, err := r.decode(entry)
+	return current, err == nil
 }
 
-// set writes a value whatever is there, also if that can't be read.
+// set writes value unconditionally, even if the current value cannot be decoded.
 func (r *Register[T]) set(ctx context.Context, value T) error {
 	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
-		old, err := r.client.value(ctx, r.queue)
+		old, err := r.client.readValue(ctx, r.queue)
 		if err != nil {
-			return fmt.Errorf("%s: read: %w", r.what(), err)
+			return fmt.Errorf("%s: read: %w", r.describe(), err)
 		}
 		_, _, err = r.write(ctx, old, value)
 		switch {
 		case !errors.Is(err, ErrConflict):
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.what(), err, ctx.Err())
+			return fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.describe(), err, ctx.Err())
 		}
 	}
 }
 
-// encode is the value as it is stored in place of another. It may have a problem that the other has: who
-// changes a part of it can't help what is in the rest. What a recipe stores was checked piece by piece.
+// encode returns the stored form of a value that replaces old. It skips the strict JSON check if old already fails
+// it, because a caller that updates one part of a value is not responsible for the rest. It also skips the check
+// for a rawEncoder, whose parts were checked individually.
 func (r *Register[T]) encode(value T, old driver.Entry) (envelope, []byte, error) {
-	encoded, err := encodeAny("value", value, maxValue)
+	encoded, err := encodeLimited("value", value, maxValue)
 	if err != nil {
 		return envelope{}, nil, err
 	}
-	if _, pieces := any(value).(verbatim); !pieces {
-		if problem := strictjson.Problem(encoded); problem != "" && !hasProblem(old) {
+	if _, prechecked := any(value).(rawEncoder); !prechecked {
+		if problem := strictjson.Problem(encoded); problem != "" && !violatesStrictJSON(old) {
 			return envelope{}, nil, &InvalidError{Field: "value", Problem: problem}
 		}
 	}
@@ -328,15 +331,15 @@ func (r *Register[T]) encode(value T, old driver.Entry) (envelope, []byte, error
 	return env, env.encode(), nil
 }
 
-// hasProblem reports whether a stored value is one that would be refused today.
-func hasProblem(stored driver.Entry) bool {
+// violatesStrictJSON reports whether a stored value would be rejected as a new value.
+func violatesStrictJSON(stored driver.Entry) bool {
 	value, _, err := readStored[json.RawMessage](stored)
 	return err == nil && strictjson.Problem(value) != ""
 }
 
-func (r *Register[T]) fault(what string, err error) error {
-	if errors.Is(err, driver.ErrConflict) && !errors.Is(err, errUnsettled) {
-		return fmt.Errorf("%s: %s: %w: %w", r.what(), what, ErrConflict, err)
+func (r *Register[T]) wrapError(op string, err error) error {
+	if errors.Is(err, driver.ErrConflict) && !errors.Is(err, errOutcomeUnknown) {
+		return fmt.Errorf("%s: %s: %w: %w", r.describe(), op, ErrConflict, err)
 	}
-	return fmt.Errorf("%s: %s: %w", r.what(), what, r.client.fault(err))
+	return fmt.Errorf("%s: %s: %w", r.describe(), op, r.client.mapError(err))
 }

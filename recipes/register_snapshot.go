@@ -60,7 +60,7 @@ func (s Snapshot[T]) Delete(ctx context.Context) error {
 		return nil
 	}
 	if _, err := r.client.store.Swap(ctx, s.entry, nil); err != nil {
-		return r.fault("remove", err)
+		return r.wrapError("remove", err)
 	}
 	return nil
 }

@@ -11,10 +11,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestSemaphoreRaisedLimit raises the limit while the first one that waits is cut off. Who
-// comes then is admitted at once, and behind that another one waits, for whoever leaves
-// first.
-func TestSemaphoreRaisedLimit(t *testing.T) {
+// TestRaisedLimitAdmitsLaterWaiters raises the limit while the first waiter is disconnected. The next caller must
+// be admitted immediately, and the one after it as soon as any holder releases.
+func TestRaisedLimitAdmitsLaterWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
 		acquire := func(link *memory.Link) <-chan *recipes.Hold {
@@ -22,14 +21,7 @@ func TestSemaphoreRaisedLimit(t *testing.T) {
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
 			s, err := c.Semaphore("a", 0, nil)
 			require.NoError(t, err)
-			got := make(chan *recipes.Hold, 1)
-			go func() {
-				h, err := s.Lock(context.Background())
-				if err != nil {
-					t.Error(err)
-				}
-				got <- h
-			}()
+			got := lockAsync(t, s)
 			synctest.Wait()
 			return got
 		}
@@ -43,7 +35,7 @@ func TestSemaphoreRaisedLimit(t *testing.T) {
 		second := acquire(link)
 		link.StallReplies()
 		require.NoError(t, s.SetLimit(context.Background(), 3))
-		require.Len(t, acquire(nil), 1, "a permit is free")
+		require.Len(t, acquire(nil), 1, "the free permit should be granted")
 		last := acquire(nil)
 		link.Resume()
 		synctest.Wait()
@@ -51,6 +43,6 @@ func TestSemaphoreRaisedLimit(t *testing.T) {
 		require.Empty(t, last)
 		require.NoError(t, first.Unlock(context.Background()))
 		synctest.Wait()
-		require.Len(t, last, 1, "a permit is free again")
+		require.Len(t, last, 1, "the released permit should be granted")
 	})
 }

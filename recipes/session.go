@@ -10,156 +10,158 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A session is a driver's session under supervision. It renews it, and ends it
-// locally when the deadline passes, with or without word from the service.
+// A session wraps a driver's session. It renews the session, and ends it locally when the deadline passes, even if
+// the store is unreachable.
 //
-// The deadline is: start of the last renewal that succeeded, plus TTL, minus a
-// margin. The service received that renewal later than it was started and keeps
-// the session for at least the TTL from then on, so the deadline is earlier than
-// the moment at which the service can give a lock to someone else. No reply is
-// needed to know it.
+// The deadline is the time at which the last successful renewal was sent, plus the TTL, minus a margin. The store
+// received that renewal after it was sent, and keeps the session for at least the TTL from then on. The deadline
+// therefore passes before the store can grant a lock to another owner, and enforcing it requires no reply.
 type session struct {
 	client *Client
-	drv    supervised
-	queues driver.Line // nil for a lease, which has none, and is a session that ends with its hold
+	drv    sessionDriver
+	queues driver.Line // nil for a lease, which has no wait queue and ends with its hold
 
-	ctx    context.Context // ends with the session; its cause is a *LostError
-	end    context.CancelCauseFunc
-	closed chan error // one value: how closing the driver's session ended
+	ctx         context.Context // canceled with a *LostError when the session ends
+	cancel      context.CancelCauseFunc
+	closeResult chan error // receives the result of closing the driver's session, once
 
-	mu       sync.Mutex
-	deadline time.Time                 // with both clock readings
-	places   map[driver.Queue][]*place // of which the service has an entry, or may have one; nil when lost
-	lost     *LostError
-	inbox    inbox
-	kept     bool // keep has begun, or there is nothing for it to do
+	mu               sync.Mutex
+	deadline         time.Time                      // has both a monotonic and a wall clock reading
+	entries          map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
+	lost             *LostError                     // why the session ended; nil while it is alive
+	inbox            inbox
+	keepaliveStarted bool // keepalive has started, or is not needed
 
-	listening sync.Once
+	inboxOnce sync.Once
 }
 
-// The session's times, as parts of its TTL.
+// A session's intervals are its TTL divided by these constants.
 const (
-	marginPart  = 8  // the deadline is this part of the TTL early
-	renewPart   = 4  // renewals start, and are given up, after this part
-	backoffPart = 20 // a renewal that failed is repeated after this part
+	marginDivisor = 8  // the margin between the deadline and the expiry in the store
+	renewDivisor  = 4  // the interval between renewals, and the timeout of each
+	retryDivisor  = 20 // the delay before a failed renewal is retried
 )
 
-// A supervised is what an engine's session and a lease have in common.
-type supervised interface {
+// A sessionDriver has the methods that a driver.Session and a leaseSession share.
+type sessionDriver interface {
 	driver.Life
 	Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error)
 	Leave(ctx context.Context, own driver.Entry) error
 	Close(ctx context.Context) error
 }
 
-// newSession takes over an engine's session or a lease whose opening began at start.
-func newSession(c *Client, drv supervised, queues driver.Line, start time.Time) *session {
+// newSession takes ownership of a driver's session or a lease. start is when the request for it was sent.
+func newSession(c *Client, drv sessionDriver, queues driver.Line, start time.Time) *session {
 	s := &session{
-		client: c, drv: drv, queues: queues, closed: make(chan error, 1),
-		places: map[driver.Queue][]*place{},
+		client: c, drv: drv, queues: queues, closeResult: make(chan error, 1),
+		entries: map[driver.Queue][]*queueEntry{},
 	}
-	s.ctx, s.end = context.WithCancelCause(context.Background())
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.extendDeadline(start)
 	if queues != nil {
 		s.inbox.notices = map[string]notice{}
-		s.begin()
+		s.startKeepalive()
 	}
 	return s
 }
 
-// begin has keep begin, which ends when the service has confirmed the session's end, or Close has waited for
-// long enough. Of a lease it is called when it has been held for a while, or when it ends and is not released:
-// most are released sooner.
-func (s *session) begin() {
+// startKeepalive starts the keepalive goroutine, at most once. The goroutine exits when the store has confirmed the
+// end of the session, or when Close times out.
+//
+// Most leases are released before they need a renewal. A lease therefore starts the goroutine only after it has
+// been held for a while, or if its session ends without a release.
+func (s *session) startKeepalive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.kept {
-		s.kept = true
-		s.client.wg.Go(s.keep)
+	if !s.keepaliveStarted {
+		s.keepaliveStarted = true
+		s.client.wg.Go(s.keepalive)
 	}
 }
 
-// prompt reports whether requests end with their contexts, so that they can run in any goroutine.
-func (s *session) prompt() bool {
+// cancelsPromptly reports whether the driver's requests return as soon as they are canceled, which makes them safe
+// to run in the caller's goroutine.
+func (s *session) cancelsPromptly() bool {
 	prompt, ok := s.drv.(driver.Prompt)
 	return ok && prompt.Prompt()
 }
 
-func (s *session) margin() time.Duration { return s.drv.TTL() / marginPart }
+// margin returns how long holders have to stop their work after the deadline.
+func (s *session) margin() time.Duration { return s.drv.TTL() / marginDivisor }
 
-// extendDeadline moves the deadline: the session was alive after start.
+// extendDeadline advances the deadline, given that the session was alive at some point after start.
 func (s *session) extendDeadline(start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deadline = start.Add(s.drv.TTL() - s.margin())
 }
 
-// remaining is the time until the deadline by the steady clock, and by the wall clock.
-func (s *session) remaining(now time.Time) (steady, wall time.Duration) {
+// remaining returns the time until the deadline by the monotonic clock and by the wall clock.
+func (s *session) remaining(now time.Time) (monotonic, wall time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.deadline.Sub(now), s.deadline.Round(0).Sub(now.Round(0))
 }
 
-// expire ends the session if its deadline has passed. It reports whether that may be so by the wall
-// clock.
-func (s *session) expire(now time.Time) (doubtful bool) {
-	steady, wall := s.remaining(now)
-	if steady <= 0 {
-		s.lose(&LostError{Reason: LostExpired})
+// checkDeadline ends the session if its deadline has passed by the monotonic clock. It reports whether the deadline
+// has passed by the wall clock, which suggests that the machine was suspended.
+func (s *session) checkDeadline(now time.Time) (wallExpired bool) {
+	monotonic, wall := s.remaining(now)
+	if monotonic <= 0 {
+		s.terminate(&LostError{Reason: LostExpired})
 	}
 	return wall <= 0
 }
 
-// keep renews the session until it ends. It is the session's one goroutine; the
-// renewal itself runs in another, bounded by its own context.
+// keepalive renews the session until it ends, and then closes it in the store. Each renewal runs in a separate
+// goroutine with its own timeout, so a slow request cannot delay the deadline.
 //
-// The steady clock stands still while the machine is suspended. If by the wall clock alone the
-// deadline has passed, either that has happened or the clock was set. The service knows: it is
-// asked at once, and has a margin's time to answer.
-func (s *session) keep() {
+// The monotonic clock stops while the machine is suspended. If the deadline has passed only by the wall clock, then
+// either the machine was suspended or the clock was set. To find out, keepalive renews immediately and allows one
+// margin for the reply.
+func (s *session) keepalive() {
 	ttl := s.drv.TTL()
 	type outcome struct {
 		start time.Time
 		err   error
 	}
 	outcomes := make(chan outcome, 1)
-	renew := time.NewTimer(s.renewIn())
+	renew := time.NewTimer(s.untilRenewal())
 	defer renew.Stop()
 	check := time.NewTimer(0)
 	defer check.Stop()
 	var lastErr error
-	var suspectSince time.Time // since when the clocks disagree; zero while they agree
+	var clockJumpAt time.Time // when the clocks started to disagree; zero while they agree
 	for renewing := false; ; {
 		now := time.Now()
 		left, wall := s.remaining(now)
 		switch {
 		case wall > 0:
-			suspectSince = time.Time{}
-		case suspectSince.IsZero():
-			suspectSince = now
+			clockJumpAt = time.Time{}
+		case clockJumpAt.IsZero():
+			clockJumpAt = now
 			if !renewing {
 				renew.Reset(0)
 			}
 		}
-		if !suspectSince.IsZero() {
-			left = min(left, s.margin()-now.Sub(suspectSince))
+		if !clockJumpAt.IsZero() {
+			left = min(left, s.margin()-now.Sub(clockJumpAt))
 		}
 		if left <= 0 {
-			s.lose(&LostError{Reason: LostExpired, Err: lastErr})
+			s.terminate(&LostError{Reason: LostExpired, Err: lastErr})
 		}
-		check.Reset(min(left, s.margin()/2)) // often enough to notice a suspended machine
+		check.Reset(min(left, s.margin()/2)) // often enough to notice a suspension
 		select {
 		case <-s.ctx.Done():
-			s.dispose()
+			s.closeInStore()
 			return
 		case <-s.drv.Done():
-			s.lose(&LostError{Reason: LostSession})
+			s.terminate(&LostError{Reason: LostSession})
 		case <-check.C:
 		case <-renew.C:
 			renewing = true
 			s.client.wg.Go(func() {
-				ctx, cancel := context.WithTimeout(s.ctx, ttl/renewPart)
+				ctx, cancel := context.WithTimeout(s.ctx, ttl/renewDivisor)
 				defer cancel()
 				start := time.Now()
 				err := s.drv.Renew(ctx)
@@ -172,83 +174,83 @@ func (s *session) keep() {
 			case o.err == nil:
 				s.extendDeadline(o.start)
 				lastErr = nil
-				renew.Reset(time.Until(o.start.Add(ttl / renewPart)))
-				if !suspectSince.IsZero() && o.start.Before(suspectSince) { // it says nothing of what was since
-					renew.Reset(0)
+				renew.Reset(time.Until(o.start.Add(ttl / renewDivisor)))
+				if !clockJumpAt.IsZero() && o.start.Before(clockJumpAt) {
+					renew.Reset(0) // this renewal predates the clock jump, so it proves nothing
 				}
 			case errors.Is(o.err, driver.ErrSessionOver), errors.Is(o.err, driver.ErrClosed):
-				s.lose(&LostError{Reason: LostSession, Err: o.err})
-			case errors.Is(o.err, driver.ErrGone): // of a lease
-				s.lose(&LostError{Reason: LostUnknown, Err: o.err})
+				s.terminate(&LostError{Reason: LostSession, Err: o.err})
+			case errors.Is(o.err, driver.ErrGone): // the lease no longer exists
+				s.terminate(&LostError{Reason: LostUnknown, Err: o.err})
 			default:
-				lastErr = fault(o.err)
-				renew.Reset(ttl / backoffPart)
+				lastErr = mapError(o.err)
+				renew.Reset(ttl / retryDivisor)
 			}
 		}
 	}
 }
 
-// renewIn is the time until a renewal is due, after one that has succeeded.
-func (s *session) renewIn() time.Duration {
-	steady, _ := s.remaining(time.Now())
+// untilRenewal returns the time until the next renewal is due, assuming that the last one succeeded.
+func (s *session) untilRenewal() time.Duration {
+	monotonic, _ := s.remaining(time.Now())
 	ttl := s.drv.TTL()
-	return steady - (ttl - s.margin() - ttl/renewPart)
+	return monotonic - (ttl - s.margin() - ttl/renewDivisor)
 }
 
-// lose ends the session locally: first the contexts of all holds, then the waiting of all who
-// are in a queue. Only the first reason counts.
-func (s *session) lose(why *LostError) {
+// terminate ends the session locally. It cancels the contexts of all holds first, and then wakes all waiters. Only
+// the first call has an effect.
+func (s *session) terminate(cause *LostError) {
 	s.mu.Lock()
 	if s.lost != nil {
 		s.mu.Unlock()
 		return
 	}
-	s.lost = why
-	places := s.places
-	s.places = nil
+	s.lost = cause
+	entries := s.entries
+	s.entries = nil
 	s.mu.Unlock()
 
-	for _, queue := range places {
-		for _, p := range queue {
-			if p.hold != nil { // which does not change any more
-				p.hold.cancel(p.lock.lostError(why.Reason, why.Err))
+	for _, queue := range entries {
+		for _, qe := range queue {
+			if qe.hold != nil { // safe without s.mu: hold never changes once s.lost is set
+				qe.hold.cancel(qe.lock.lostError(cause.Reason, cause.Err))
 			}
 		}
 	}
-	s.end(why)
-	for _, queue := range places {
-		for _, p := range queue {
-			if p.removed != nil {
-				close(p.removed)
+	s.cancel(cause)
+	for _, queue := range entries {
+		for _, qe := range queue {
+			if qe.removed != nil {
+				close(qe.removed)
 			}
-			p.lock.local.vacate(p)
+			qe.lock.local.vacate(qe)
 		}
 	}
-	s.client.opts.Trace.lost(s, places, why)
+	s.client.opts.Trace.lost(s, entries, cause)
 	if lease, ok := s.drv.(*leaseSession); ok {
 		s.endLease(lease)
 	}
 }
 
-// endLease has keep dispose of a lease, unless that has not begun and there is nothing left to do.
+// endLease makes keepalive release the lease. If the lease is already released and keepalive never started, it
+// completes the close without starting a goroutine.
 func (s *session) endLease(lease *leaseSession) {
 	s.mu.Lock()
-	idle := !s.kept && lease.released()
-	s.kept = s.kept || idle
+	idle := !s.keepaliveStarted && lease.isReleased()
+	s.keepaliveStarted = s.keepaliveStarted || idle
 	s.mu.Unlock()
 	if idle {
-		s.closed <- nil
+		s.closeResult <- nil
 	} else {
-		s.begin()
+		s.startKeepalive()
 	}
-	lease.core.ended(s) // which Close waits for until then
+	lease.core.removeSession(s) // last, so that a concurrent Close still waits for the session
 }
 
-// dispose has the service remove what is left of the session: until it confirms
-// or, once the client is closed, for CloseTimeout at most. After an expiry it
-// leaves the holders the margin to end their work, which the service would have
-// left them too.
-func (s *session) dispose() {
+// closeInStore closes the driver's session, which removes its remaining entries. It retries until the store
+// confirms, but for at most CloseTimeout once the client is closed. After an expiry, it first waits for the margin,
+// so that holders have as much time to stop as the store would have given them.
+func (s *session) closeInStore() {
 	if s.reason() == LostExpired {
 		retry.Sleep(s.client.ctx, s.margin())
 	}
@@ -257,18 +259,18 @@ func (s *session) dispose() {
 		ctx, cancel := context.WithTimeout(context.Background(), s.client.opts.CloseTimeout)
 		err = s.drv.Close(ctx)
 		cancel()
-		if err == nil || permanent(err) || s.client.ctx.Err() != nil {
+		if err == nil || isPermanent(err) || s.client.ctx.Err() != nil {
 			break
 		}
 	}
 	if errors.Is(err, driver.ErrSessionOver) {
 		err = nil
 	}
-	s.closed <- err
+	s.closeResult <- err
 }
 
-// over reports whether the session has ended.
-func (s *session) over() bool {
+// ended reports whether the session has ended.
+func (s *session) ended() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lost != nil
@@ -280,14 +282,14 @@ func (s *session) reason() Reason {
 	return s.lost.Reason
 }
 
-// lossError is why the session ended, told of the lock called name.
+// lossError returns the error that the end of the session causes for the named lock, or nil if the session is alive.
 func (s *session) lossError(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lossErrorLocked(name)
 }
 
-// lossErrorLocked is lossError with s.mu held.
+// lossErrorLocked is like lossError, but the caller must hold s.mu.
 func (s *session) lossErrorLocked(name string) error {
 	if s.lost == nil {
 		return nil

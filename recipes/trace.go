@@ -123,23 +123,23 @@ func JoinTraces(traces ...*Trace) *Trace {
 		if t == nil {
 			continue
 		}
-		all.Waiting = both(all.Waiting, t.Waiting)
-		all.Granted = chain(all.Granted, t.Granted)
-		all.GaveUp = both(all.GaveUp, t.GaveUp)
-		all.Released = both(all.Released, t.Released)
-		all.Lost = both(all.Lost, t.Lost)
-		all.TickStarted = chain(all.TickStarted, t.TickStarted)
-		all.TickEnded = both(all.TickEnded, t.TickEnded)
-		all.Decided = both(all.Decided, t.Decided)
-		all.SessionOpened = bothOf(all.SessionOpened, t.SessionOpened)
-		all.SessionRenewed = bothOf(all.SessionRenewed, t.SessionRenewed)
-		all.SessionEnded = bothOf(all.SessionEnded, t.SessionEnded)
-		all.Requested = both(all.Requested, t.Requested)
+		all.Waiting = joinHooks(all.Waiting, t.Waiting)
+		all.Granted = chainHooks(all.Granted, t.Granted)
+		all.GaveUp = joinHooks(all.GaveUp, t.GaveUp)
+		all.Released = joinHooks(all.Released, t.Released)
+		all.Lost = joinHooks(all.Lost, t.Lost)
+		all.TickStarted = chainHooks(all.TickStarted, t.TickStarted)
+		all.TickEnded = joinHooks(all.TickEnded, t.TickEnded)
+		all.Decided = joinHooks(all.Decided, t.Decided)
+		all.SessionOpened = joinSessionHooks(all.SessionOpened, t.SessionOpened)
+		all.SessionRenewed = joinSessionHooks(all.SessionRenewed, t.SessionRenewed)
+		all.SessionEnded = joinSessionHooks(all.SessionEnded, t.SessionEnded)
+		all.Requested = joinHooks(all.Requested, t.Requested)
 	}
 	return &all
 }
 
-func both[I any](a, b func(context.Context, I)) func(context.Context, I) {
+func joinHooks[I any](a, b func(context.Context, I)) func(context.Context, I) {
 	switch {
 	case a == nil:
 		return b
@@ -152,7 +152,7 @@ func both[I any](a, b func(context.Context, I)) func(context.Context, I) {
 	}
 }
 
-func bothOf[I any](a, b func(I)) func(I) {
+func joinSessionHooks[I any](a, b func(I)) func(I) {
 	switch {
 	case a == nil:
 		return b
@@ -165,7 +165,7 @@ func bothOf[I any](a, b func(I)) func(I) {
 	}
 }
 
-func chain[I any](a, b func(context.Context, I) context.Context) func(context.Context, I) context.Context {
+func chainHooks[I any](a, b func(context.Context, I) context.Context) func(context.Context, I) context.Context {
 	switch {
 	case a == nil:
 		return b

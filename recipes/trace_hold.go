@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// Where a client's Trace hears of waits and holds.
+// This file reports waits and holds to a client's Trace.
 
-// traced takes a lock, and tells of that.
-func (l *lockable) traced(ctx context.Context, kind Kind, take func(ctx context.Context) (*Hold, error)) (*Hold, error) {
+// traced calls acquire, and reports the wait and its outcome to the client's Trace.
+func (l *lockable) traced(ctx context.Context, kind Kind, acquire func(ctx context.Context) (*Hold, error)) (*Hold, error) {
 	t := l.client.opts.Trace
 	if t == nil {
-		return take(ctx)
+		return acquire(ctx)
 	}
 	if l.kind != "" {
 		kind = l.kind
 	}
 	w := t.wait(ctx, HoldInfo{Engine: l.client.Engine(), Kind: kind, Name: l.name, Owner: l.owner})
-	hold, err := take(ctx)
+	hold, err := acquire(ctx)
 	if err != nil {
 		w.gaveUp(err)
 		return nil, err
@@ -29,59 +29,59 @@ func (l *lockable) traced(ctx context.Context, kind Kind, take func(ctx context.
 	return hold, nil
 }
 
-// A tracedWait is a call that waits for a hold.
+// A tracedWait is a wait that has been reported to Trace.Waiting.
 type tracedWait struct {
 	trace *Trace
 	ctx   context.Context
 	info  HoldInfo
-	began time.Time
+	start time.Time
 }
 
 func (t *Trace) wait(ctx context.Context, info HoldInfo) tracedWait {
 	if t.Waiting != nil {
 		t.Waiting(ctx, info)
 	}
-	return tracedWait{trace: t, ctx: ctx, info: info, began: time.Now()}
+	return tracedWait{trace: t, ctx: ctx, info: info, start: time.Now()}
 }
 
 func (w *tracedWait) gaveUp(err error) {
 	if w.trace.GaveUp != nil {
-		w.info.Waited, w.info.Err = time.Since(w.began), err
+		w.info.Waited, w.info.Err = time.Since(w.start), err
 		w.trace.GaveUp(w.ctx, w.info)
 	}
 }
 
-// granted tells of a hold that nobody else knows yet.
+// granted reports the grant of h. It must be called before h is returned to the caller.
 func (w *tracedWait) granted(h *Hold) {
-	w.info.Waited, w.info.Token = time.Since(w.began), h.token
+	w.info.Waited, w.info.Token = time.Since(w.start), h.token
 	values := w.ctx
 	if w.trace.Granted != nil {
 		values = w.trace.Granted(w.ctx, w.info)
 	}
 	h.traced.Store(&tracedHold{trace: w.trace, info: w.info, values: values})
-	if h.ctx.Err() != nil { // since before that was stored
-		h.tellEnd()
+	if h.ctx.Err() != nil { // the hold ended before the Store above, so its end was not reported
+		h.traceEnd()
 	}
 }
 
-// A tracedHold is a hold whose end is to be told.
+// A tracedHold holds the state needed to report the end of a hold.
 type tracedHold struct {
-	trace  *Trace
-	info   HoldInfo
-	values context.Context // that the hold's context has
-	back   atomic.Bool     // see HoldInfo.Returned
-	once   sync.Once
+	trace    *Trace
+	info     HoldInfo
+	values   context.Context // provides the values of the hold's context
+	returned atomic.Bool     // see HoldInfo.Returned
+	once     sync.Once
 }
 
-// tellEnd tells of a hold whose context has ended, once.
-func (h *Hold) tellEnd() {
+// traceEnd reports the release or loss of a hold whose context has been canceled. It reports at most once.
+func (h *Hold) traceEnd() {
 	t := h.traced.Load()
 	if t == nil {
 		return
 	}
 	t.once.Do(func() {
 		info := t.info
-		info.Held, info.Returned = time.Since(h.granted), t.back.Load()
+		info.Held, info.Returned = time.Since(h.granted), t.returned.Load()
 		call := t.trace.Released
 		if cause := context.Cause(h.ctx); errors.Is(cause, ErrLost) {
 			call, info.Err = t.trace.Lost, cause

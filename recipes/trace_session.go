@@ -7,7 +7,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Where a client's Trace hears of sessions. A nil Trace does not.
+// This file reports session events to a client's Trace. The methods do nothing on a nil *Trace.
 
 func (t *Trace) opened(c *Client, life driver.Life, start time.Time) {
 	if t != nil && t.SessionOpened != nil {
@@ -16,34 +16,34 @@ func (t *Trace) opened(c *Client, life driver.Life, start time.Time) {
 }
 
 func (t *Trace) renewed(s *session, start time.Time, err error) {
-	if t == nil || t.SessionRenewed == nil || errors.Is(err, errLeaving) || err != nil && s.ctx.Err() != nil {
+	if t == nil || t.SessionRenewed == nil || errors.Is(err, errReleasing) || err != nil && s.ctx.Err() != nil {
 		return
 	}
-	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.drv.TTL(), Took: time.Since(start), Err: fault(err)}
+	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.drv.TTL(), Took: time.Since(start), Err: mapError(err)}
 	if lease, ok := s.drv.(*leaseSession); ok {
-		info.Lease = lease.present().Name
+		info.Lease = lease.current().Name
 	}
 	t.SessionRenewed(info)
 }
 
-// lost tells of the end of a session, and of the holds that ended with it.
-func (t *Trace) lost(s *session, places map[driver.Queue][]*place, why *LostError) {
+// lost reports the end of a session and of all its holds.
+func (t *Trace) lost(s *session, entries map[driver.Queue][]*queueEntry, cause *LostError) {
 	if t == nil {
 		return
 	}
-	for _, queue := range places {
-		for _, p := range queue {
-			if p.hold != nil {
-				p.hold.tellEnd()
+	for _, queue := range entries {
+		for _, qe := range queue {
+			if qe.hold != nil {
+				qe.hold.traceEnd()
 			}
 		}
 	}
-	if t.SessionEnded == nil || s.queues == nil { // a lease is a hold
+	if t.SessionEnded == nil || s.queues == nil { // a lease is reported only as a hold
 		return
 	}
 	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.drv.TTL()}
-	if why.Reason != LostClosed {
-		info.Err = why
+	if cause.Reason != LostClosed {
+		info.Err = cause
 	}
 	t.SessionEnded(info)
 }

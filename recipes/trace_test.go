@@ -10,8 +10,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestOptionsCompare keeps ClientOptions a type whose values can be compared.
-func TestOptionsCompare(t *testing.T) {
+func TestClientOptionsAreComparable(t *testing.T) {
 	a := recipes.ClientOptions{Trace: &recipes.Trace{}}
 	b := a
 	require.True(t, a == b)
@@ -44,14 +43,13 @@ func TestJoinTraces(t *testing.T) {
 
 type testKey string
 
-// BenchmarkTrace is a lock that is taken and released without a trace, which is not to cost an allocation more
-// than before there were any, and with one that does nothing.
+// BenchmarkTrace measures a lock and unlock without a trace, which must add no allocations, and with a no-op trace.
 func BenchmarkTrace(b *testing.B) {
-	told := &recipes.Trace{
+	noop := &recipes.Trace{
 		Waiting: func(context.Context, recipes.HoldInfo) {},
 		Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context { return ctx },
 	}
-	for name, trace := range map[string]*recipes.Trace{"none": nil, "some": told} {
+	for name, trace := range map[string]*recipes.Trace{"none": nil, "some": noop} {
 		b.Run(name, func(b *testing.B) {
 			c, err := memory.Open(memory.NewServer(), &memory.Options{Client: recipes.ClientOptions{Trace: trace}})
 			require.NoError(b, err)

@@ -31,8 +31,8 @@ func (f Filter) validate() error {
 	return validateName(f.Name)
 }
 
-// spaces are where the kinds are stored.
-func spaces(kinds []Kind) []space {
+// spacesOf returns the spaces in which objects of the given kinds are stored.
+func spacesOf(kinds []Kind) []space {
 	var all []space
 	for _, kind := range kinds {
 		for _, s := range kind.spaces() {
@@ -44,7 +44,7 @@ func spaces(kinds []Kind) []space {
 	return all
 }
 
-// scope covers what is selected of a space, or with the zero value of all.
+// scope returns a scope that covers the selected objects in s. The zero space stands for all spaces.
 func (f Filter) scope(s space) driver.Scope {
 	switch {
 	case f.Name == "":
@@ -55,8 +55,8 @@ func (f Filter) scope(s space) driver.Scope {
 	return driver.Scope{Space: s.name, Name: f.Name}
 }
 
-// has reports whether the object is selected. Its name is known to have the prefix.
-func (f Filter) has(o Object) bool {
+// matches reports whether f selects o. It does not check Prefix, which the scope already enforces.
+func (f Filter) matches(o Object) bool {
 	if f.Name != "" && o.Name != f.Name {
 		return false
 	}
@@ -78,28 +78,28 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	if err := filter.validate(); err != nil {
 		return nil, err
 	}
-	within := spaces(filter.Kinds)
+	spaces := spacesOf(filter.Kinds)
 	switch {
-	case within != nil:
+	case spaces != nil:
 	case filter.Name == "":
-		within = []space{{}}
-	default: // of a name there is little, whatever else there is
-		within = spaces(Kinds())
+		spaces = []space{{}}
+	default: // one small read per space avoids reading all names with this prefix
+		spaces = spacesOf(Kinds())
 	}
-	p := newPicture(partOf, filter)
-	p.whole = true
-	p.apply(driver.Event{Type: driver.Reset})
-	for _, s := range within {
+	cache := newObjectCache(locateObject, filter)
+	cache.keepSource = true
+	cache.apply(driver.Event{Type: driver.Reset})
+	for _, s := range spaces {
 		entries, err := c.list(ctx, filter.scope(s))
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)
 		}
 		for _, e := range entries {
-			p.apply(driver.Event{Type: driver.Put, Entry: e})
+			cache.apply(driver.Event{Type: driver.Put, Entry: e})
 		}
 	}
-	p.apply(driver.Event{Type: driver.Synced})
-	return p.objects(), nil
+	cache.apply(driver.Event{Type: driver.Synced})
+	return cache.objects(), nil
 }
 
 // Inspect returns the state of the named lock, of any kind, without acquiring it. The result has no entries
@@ -115,34 +115,34 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	if err != nil {
 		return Object{}, fmt.Errorf("inspect lock %q: %w", name, err)
 	}
-	lock := &lockModel{whole: true}
+	lock := &lockModel{keepSource: true}
 	for _, e := range entries {
 		lock.put(e, "")
 	}
-	return lock.look(name), nil
+	return lock.snapshot(name), nil
 }
 
 // Waiters returns the waiters behind an exclusive hold, in order. It is intended for recipes in other
 // packages. On ZooKeeper it is cheaper than [Client.Inspect], but may miss waiters that arrived after this
 // client acquired the lock. On lease stores it always returns nil. Errors are those of Client.Inspect.
 func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
-	if h.place.session.queues == nil {
+	if h.entry.session.queues == nil {
 		return nil, nil
 	}
-	own, scope := h.place.own(), h.lock.scope()
+	own, scope := h.entry.snapshot(), h.lock.scope()
 	scope.Behind = own.ID
 	entries, err := h.lock.client.list(ctx, scope)
 	if err != nil {
-		return nil, fmt.Errorf("inspect %s: %w", h.lock.what(), err)
+		return nil, fmt.Errorf("inspect %s: %w", h.lock.describe(), err)
 	}
-	lock := &lockModel{whole: true}
+	lock := &lockModel{keepSource: true}
 	lock.put(own, "")
 	for _, e := range entries {
 		if e.Revision > own.Revision {
 			lock.put(e, "")
 		}
 	}
-	return lock.look(h.lock.name).Waiters(), nil
+	return lock.snapshot(h.lock.name).Waiters(), nil
 }
 
 // Lock returns the state of the named lock. Despite its name, it does not acquire the lock.
@@ -157,9 +157,9 @@ func (c *Client) list(ctx context.Context, scope driver.Scope) ([]driver.Entry, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	entries, err := c.view.List(ctx, scope)
+	entries, err := c.reader.List(ctx, scope)
 	if err != nil && c.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
-	return entries, fault(err)
+	return entries, mapError(err)
 }

@@ -13,12 +13,11 @@ import (
 // characters from "-_.~:@+,=".
 type Kind string
 
-// maxKind is the greatest length of a kind, in bytes.
+// maxKind is the maximum length of a Kind, in bytes.
 const maxKind = 64
 
-// plain reports whether the kind is a word as it should be. Other programs may write
-// others.
-func (k Kind) plain() bool {
+// valid reports whether k has the documented syntax. Other programs may write invalid kinds.
+func (k Kind) valid() bool {
 	return k != "" && len(k) <= maxKind && driver.Escape(string(k)) == string(k)
 }
 
@@ -44,77 +43,79 @@ const (
 	KindLimiter       Kind = "limiter" // see package ratelimit
 )
 
-// A family is what all objects have in common that share their names. To have a new recipe
-// listed, watched and removed, describe it here.
+// A family describes the kinds of objects that share a namespace. Adding a recipe to families makes Objects, Watch
+// and Remove support it.
 type family struct {
-	kind   Kind
-	more   []Kind  // beside kind, which then stands for them all
-	spaces []space // where its parts are stored
-	model  func() model
-	holder Role                // of those who have what they came for
-	busy   func(Object) string // is Object.Summary where nothing is stored beside the entries
-	free   string              // is the same where there are no entries; "" for "gone"
+	kind          Kind
+	subkinds      []Kind  // if set, kind is the generic kind that matches all of these
+	spaces        []space // where the object's parts are stored
+	newModel      func() model
+	holder        Role                // the role of entries that are not waiting
+	activeSummary func(Object) string // Object.Summary for an object with entries but no state
+	emptySummary  string              // Object.Summary for an object with neither; defaults to "gone"
 }
 
-// A space is one in which parts of objects are stored.
+// A space describes a driver space that stores parts of a family's objects.
 type space struct {
 	name   string
-	values bool // it has what is stored, and not those who take part
-	parts  bool // an object can have several queues there
-	only   Kind // it is of that kind alone; "" for all of the family
+	values bool // the space contains stored state rather than participants
+	parts  bool // an object can have several queues in the space
+	only   Kind // the only kind that uses the space; "" for the whole family
 }
 
-// families are in the order in which people see them.
+// families lists all families in display order.
 var families = []*family{
 	{
-		kind: KindLock, more: []Kind{KindMutex, KindRWMutex, KindSemaphore, KindElection, KindJob},
+		kind: KindLock, subkinds: []Kind{KindMutex, KindRWMutex, KindSemaphore, KindElection, KindJob},
 		spaces: []space{
 			{name: driver.SpaceLock},
 			{name: driver.SpaceLimit, values: true, only: KindSemaphore},
 			{name: driver.SpaceJob, values: true, only: KindJob},
 		},
-		model: func() model { return &lockModel{} }, holder: RoleHolder, busy: Object.held, free: "free",
+		newModel: func() model { return &lockModel{} }, holder: RoleHolder, activeSummary: Object.lockSummary, emptySummary: "free",
 	},
 	{
 		kind: KindGroup, spaces: []space{{name: driver.SpaceGroup}},
-		model: func() model { return &groupModel{} }, holder: RoleMember,
-		busy: func(o Object) string { return count(len(o.Entries), "member") }, free: "0 members",
+		newModel: func() model { return &groupModel{} }, holder: RoleMember,
+		activeSummary: func(o Object) string { return pluralize(len(o.Entries), "member") }, emptySummary: "0 members",
 	},
 	{
 		kind: KindPartition, spaces: []space{{name: driver.SpacePartition}, {name: driver.SpaceShard, parts: true}},
-		model: func() model { return &partitionModel{shards: map[string]*queue{}} }, holder: RoleMember, busy: Object.divided,
+		newModel: func() model { return &partitionModel{shards: map[string]*entryList{}} },
+		holder:   RoleMember, activeSummary: Object.partitionSummary,
 	},
 	{
 		kind: KindQueue,
 		spaces: []space{
 			{name: driver.SpaceItem, values: true, parts: true}, {name: driver.SpaceClaim, parts: true}, {name: driver.SpaceTurn},
 		},
-		model: func() model { return newQueueModel() }, holder: RoleWorker, busy: Object.running,
+		newModel: func() model { return newQueueModel() }, holder: RoleWorker, activeSummary: Object.runningSummary,
 	},
-	register(KindRegister, driver.SpaceRegister, readRegisterState),
-	register(KindCounter, driver.SpaceCounter, readRegisterState),
-	register(KindLatch, driver.SpaceLatch, readLatchState),
-	register(KindBarrier, driver.SpaceBarrier, readBarrierState),
+	registerFamily(KindRegister, driver.SpaceRegister, readRegisterState),
+	registerFamily(KindCounter, driver.SpaceCounter, readRegisterState),
+	registerFamily(KindLatch, driver.SpaceLatch, readLatchState),
+	registerFamily(KindBarrier, driver.SpaceBarrier, readBarrierState),
 	{
 		kind: KindDoubleBarrier, spaces: []space{{name: driver.SpaceDoubleBarrier}, {name: driver.SpaceRound, values: true}},
-		model: func() model { return &roundModel{} }, holder: RoleInside,
-		busy: func(o Object) string { return fmt.Sprintf("%d in the current round", o.Holding) },
+		newModel: func() model { return &roundModel{} }, holder: RoleInside,
+		activeSummary: func(o Object) string { return fmt.Sprintf("%d in the current round", o.Holding) },
 	},
 	{
 		kind: KindOnce, spaces: []space{{name: driver.SpaceOnce, parts: true}, {name: driver.SpaceResult, values: true}},
-		model: func() model { return &onceModel{keys: map[string]*queue{}} }, holder: RoleWorker, busy: Object.running,
+		newModel: func() model { return &onceModel{keys: map[string]*entryList{}} },
+		holder:   RoleWorker, activeSummary: Object.runningSummary,
 	},
 	{
 		kind: KindLimiter, spaces: []space{{name: driver.SpaceRate, values: true}, {name: driver.SpaceRefused, values: true}},
-		model: func() model { return &limiterModel{} },
+		newModel: func() model { return &limiterModel{} },
 	},
 }
 
-// register describes a family whose objects are each one value.
-func register(kind Kind, name string, read func(driver.Entry) State) *family {
+// registerFamily returns a family whose objects each consist of one register.
+func registerFamily(kind Kind, name string, read func(driver.Entry) State) *family {
 	return &family{
 		kind: kind, spaces: []space{{name: name, values: true}},
-		model: func() model { return &valueModel{kind: kind, read: read} },
+		newModel: func() model { return &valueModel{kind: kind, read: read} },
 	}
 }
 
@@ -123,13 +124,12 @@ func register(kind Kind, name string, read func(driver.Entry) State) *family {
 func Kinds() []Kind {
 	var kinds []Kind
 	for _, f := range families {
-		kinds = append(append(kinds, f.kind), f.more...)
+		kinds = append(append(kinds, f.kind), f.subkinds...)
 	}
 	return kinds
 }
 
-// family describes the objects that share their names with the kind. Kinds that are not known
-// are of locks.
+// family returns the family of k. Unknown kinds are kinds of locks.
 func (k Kind) family() *family {
 	for _, f := range families {
 		if f.kind == k {
@@ -143,24 +143,24 @@ func (k Kind) family() *family {
 // any other kind. A name identifies at most one object in each family.
 func (k Kind) Family() Kind { return k.family().kind }
 
-// spaces are where the parts of objects of the kind are stored.
+// spaces returns the spaces in which objects of kind k are stored.
 func (k Kind) spaces() []space {
 	f := k.family()
 	return slices.DeleteFunc(slices.Clone(f.spaces), func(s space) bool { return s.only != "" && s.only != k && k != f.kind })
 }
 
-// An objectKey names an object among all of a client's.
+// An objectKey uniquely identifies an object within a backend.
 type objectKey struct {
 	family *family
 	name   string
 }
 
-// A locator says which object a queue of the service is a part of, and which part.
-// Of a queue that is nobody's to see it returns no object.
+// A locator maps a queue in the store to the object that it belongs to and the name of the part. ok is false if the
+// queue belongs to no visible object.
 type locator func(q driver.Queue) (key objectKey, part string, ok bool)
 
-// storedBy is the kind whose recipe keeps its values in a space, "" if that is not known.
-func storedBy(name string) Kind {
+// kindOfSpace returns the kind that stores its state in the named space, or "" if there is none.
+func kindOfSpace(name string) Kind {
 	for _, f := range families {
 		for _, s := range f.spaces {
 			if s.name == name && s.values {
@@ -171,13 +171,13 @@ func storedBy(name string) Kind {
 	return ""
 }
 
-// partOf is the locator of objects as people know them.
-func partOf(q driver.Queue) (objectKey, string, bool) {
+// locateObject is the locator for the objects that Objects and Watch return.
+func locateObject(q driver.Queue) (objectKey, string, bool) {
 	for _, f := range families {
 		for _, s := range f.spaces {
 			switch {
 			case s.name != q.Space:
-			case !s.parts: // other programs' names can have anything
+			case !s.parts: // do not split: another program's name may contain the separator
 				return objectKey{f, q.Name}, "", true
 			default:
 				name, part, found := strings.Cut(q.Name, driver.PartSeparator)
@@ -188,12 +188,16 @@ func partOf(q driver.Queue) (objectKey, string, bool) {
 	return objectKey{}, "", false
 }
 
-// itself is the locator that takes each queue for an object of its own.
-func itself(q driver.Queue) (objectKey, string, bool) { return objectKey{anyQueue, q.Name}, "", true }
+// locateQueue is a locator that treats each queue as a separate object.
+func locateQueue(q driver.Queue) (objectKey, string, bool) {
+	return objectKey{rawQueueFamily, q.Name}, "", true
+}
 
-var anyQueue = &family{model: func() model { return &lockModel{alone: true, whole: true} }}
+var rawQueueFamily = &family{newModel: func() model { return &lockModel{queueOnly: true, keepSource: true} }}
 
-// eachItem is itself for work items, so that their values are not kept.
-func eachItem(q driver.Queue) (objectKey, string, bool) { return objectKey{anyItem, q.Name}, "", true }
+// locateItem is like locateQueue, but for work items. Its model discards the items' values.
+func locateItem(q driver.Queue) (objectKey, string, bool) {
+	return objectKey{itemFamily, q.Name}, "", true
+}
 
-var anyItem = register("item", driver.SpaceItem, readItemState)
+var itemFamily = registerFamily("item", driver.SpaceItem, readItemState)

@@ -7,28 +7,27 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A lockModel is that of a lock: a queue, and the limit if it is a semaphore's, or what
-// is remembered if it is a job's.
+// A lockModel models a lock: its wait queue, plus the limit of a semaphore or the state of a job.
 type lockModel struct {
-	alone bool // it is a queue by itself, whatever its space
-	whole bool // its entries have their source
-	queue queue
-	limit cell[State]
-	job   cell[State]
+	queueOnly  bool // treat all entries as the wait queue, whatever their space
+	keepSource bool // keep each entry's driver.Entry
+	queue      entryList
+	limit      registerCell[State]
+	job        registerCell[State]
 
-	turns []turn    // of the holders, in their order
-	freed time.Time // when the lock was seen to become free, if it is
+	holders []holderTime // one per holder, in order
+	freedAt time.Time    // when the lock was seen to become free; zero while it is held
 }
 
-// A turn is an entry's, at holding the lock.
-type turn struct {
-	token uint64    // of the entry
-	began time.Time // when it was seen to become a holder; zero if that was not seen
+// A holderTime records when an entry became a holder.
+type holderTime struct {
+	token   uint64    // identifies the entry
+	granted time.Time // zero if the grant was not observed
 }
 
 func (m *lockModel) put(e driver.Entry, _ string) {
 	switch {
-	case m.alone:
+	case m.queueOnly:
 		m.queue.put(m.read(e))
 	case e.Queue.Space == driver.SpaceLimit:
 		m.limit.put(e, readSemaphoreState(e))
@@ -40,8 +39,8 @@ func (m *lockModel) put(e driver.Entry, _ string) {
 }
 
 func (m *lockModel) read(e driver.Entry) Entry {
-	if !m.whole {
-		return keepEntry(e)
+	if !m.keepSource {
+		return internEntry(e)
 	}
 	entry := readEntry(e)
 	entry.source = &source{e}
@@ -50,7 +49,7 @@ func (m *lockModel) read(e driver.Entry) Entry {
 
 func (m *lockModel) remove(q driver.Queue, _ string, id string) {
 	switch {
-	case m.alone:
+	case m.queueOnly:
 		m.queue.remove(id)
 	case q.Space == driver.SpaceLimit:
 		m.limit.remove(id)
@@ -61,48 +60,49 @@ func (m *lockModel) remove(q driver.Queue, _ string, id string) {
 	}
 }
 
-// turn notes who holds the lock now, and since when if that was seen to change.
-func (m *lockModel) turn(now time.Time) {
-	holders := m.queue.entries[:holdersOf(m.queue.entries)]
+// updateHolders recomputes the holders, and records now as the grant time of any new ones.
+func (m *lockModel) updateHolders(now time.Time) {
+	holders := m.queue.entries[:countHolders(m.queue.entries)]
 	same := 0
-	for same < min(len(m.turns), len(holders)) && m.turns[same].token == holders[same].Token {
+	for same < min(len(m.holders), len(holders)) && m.holders[same].token == holders[same].Token {
 		same++
 	}
-	before := slices.Clone(m.turns[same:])
-	m.turns = m.turns[:same]
+	before := slices.Clone(m.holders[same:])
+	m.holders = m.holders[:same]
 	for _, e := range holders[same:] {
 		for len(before) > 0 && before[0].token < e.Token {
 			before = before[1:]
 		}
-		t := turn{e.Token, now}
+		t := holderTime{e.Token, now}
 		if len(before) > 0 && before[0].token == e.Token {
 			t = before[0]
 		}
-		m.turns = append(m.turns, t)
+		m.holders = append(m.holders, t)
 	}
 	if len(holders) > 0 {
-		m.freed = time.Time{}
-	} else if m.freed.IsZero() {
-		m.freed = now
+		m.freedAt = time.Time{}
+	} else if m.freedAt.IsZero() {
+		m.freedAt = now
 	}
 }
 
-// succeed takes over what an earlier picture knows, for turn to find those who hold the lock still.
-func (m *lockModel) succeed(earlier model) {
+// inherit copies the observed times from the model that m replaces after a resync. updateHolders then keeps those
+// of the entries that still hold the lock.
+func (m *lockModel) inherit(earlier model) {
 	if lock, ok := earlier.(*lockModel); ok {
-		m.turns, m.freed = lock.turns, lock.freed
+		m.holders, m.freedAt = lock.holders, lock.freedAt
 	}
 }
 
-func (m *lockModel) look(name string) Object {
-	o := Object{Name: name, Entries: m.queue.lend(), HeldSince: m.freed, State: m.limit.latest()}
-	o.Kind, o.Holding = m.kind(), holdersOf(o.Entries)
+func (m *lockModel) snapshot(name string) Object {
+	o := Object{Name: name, Entries: m.queue.share(), HeldSince: m.freedAt, State: m.limit.latest()}
+	o.Kind, o.Holding = m.kind(), countHolders(o.Entries)
 	if o.Holding > 0 {
 		o.HoldingSince = make([]time.Time, o.Holding)
 	}
 	for i := range o.HoldingSince {
-		if i < len(m.turns) {
-			o.HoldingSince[i] = m.turns[i].began
+		if i < len(m.holders) {
+			o.HoldingSince[i] = m.holders[i].granted
 		}
 		if o.HoldingSince[i].IsZero() {
 			o.HoldingSince[i] = o.Entries[i].Since
@@ -121,11 +121,12 @@ func (m *lockModel) empty() bool {
 	return len(m.queue.entries) == 0 && m.limit.empty() && m.job.empty()
 }
 
-// kind is that of the first entry, unless that says what a lock can't be.
+// kind returns the kind of the first entry, if that is a valid kind of lock. Without entries, it derives the kind
+// from the stored state.
 func (m *lockModel) kind() Kind {
 	switch {
 	case len(m.queue.entries) > 0:
-		if kind := m.queue.entries[0].Kind; kind.plain() && kind.Family() == KindLock {
+		if kind := m.queue.entries[0].Kind; kind.valid() && kind.Family() == KindLock {
 			return kind
 		}
 	case !m.job.empty():
@@ -136,21 +137,22 @@ func (m *lockModel) kind() Kind {
 	return KindLock
 }
 
-// holdersOf is how many of a lock's entries hold it.
-func holdersOf(queue []Entry) int {
+// countHolders returns the number of entries at the head of a wait queue that hold the lock.
+func countHolders(queue []Entry) int {
 	if len(queue) > 0 && queue[0].Permits > 0 {
 		holding, _ := admitted(queue)
 		return max(1, holding)
 	}
-	return sharing(queue)
+	return countSharedHolders(queue)
 }
 
-func (e Entry) shares() bool { return e.Shared }
+func (e Entry) isShared() bool { return e.Shared }
 
-// sharing is how many of a queue without permits hold the lock: the first, and those behind that share it.
-func sharing[T interface{ shares() bool }](queue []T) int {
+// countSharedHolders is countHolders for a lock without permits. The first entry holds the lock. If it is shared,
+// so do the shared entries directly behind it.
+func countSharedHolders[T interface{ isShared() bool }](queue []T) int {
 	n := min(1, len(queue))
-	for n > 0 && n < len(queue) && queue[n-1].shares() && queue[n].shares() {
+	for n > 0 && n < len(queue) && queue[n-1].isShared() && queue[n].isShared() {
 		n++
 	}
 	return n

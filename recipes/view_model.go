@@ -9,29 +9,28 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A model puts an object together from its parts, as a list or a watch tells of them.
-// A recipe for which none of these fits has one of its own, see family.
+// A model assembles an object from the entries that a listing or a watch reports. Each family selects its model.
 type model interface {
-	// put takes in an entry that is new or has changed. part is what partOf says.
+	// put adds or updates an entry. part is the name that the locator returned.
 	put(e driver.Entry, part string)
-	// remove takes in that an entry is gone.
+	// remove deletes an entry.
 	remove(q driver.Queue, part, id string)
-	// look returns the object as it is now, which does not change any more.
-	look(name string) Object
-	// empty reports whether no part is known. Parts come and go in any order, so an
-	// object that is not there yet, or not any more, may have some.
+	// snapshot returns the current object. Later changes to the model do not affect the result.
+	snapshot(name string) Object
+	// empty reports whether the model has no parts. Parts arrive and disappear in any order, so a model can be
+	// nonempty while its object is gone.
 	empty() bool
 }
 
-// A queue is the picture of one queue, kept in order.
-type queue = sorted[Entry]
+// An entryList mirrors one queue, in order.
+type entryList = sortedList[Entry]
 
-func (e Entry) place() (id string, order uint64) { return e.ID, e.Token }
+func (e Entry) sortKey() (id string, order uint64) { return e.ID, e.Token }
 
-// A cell is the picture of a register: what was made of its value. Where a write is
-// one entry that goes and one that comes, both may show for a moment.
-type cell[T any] struct {
-	values *sorted[cellValue[T]] // nil if there never was one, as with most locks
+// A registerCell mirrors the decoded value of a register. On stores that implement a write by replacing one entry
+// with another, it may briefly contain both.
+type registerCell[T any] struct {
+	values *sortedList[cellValue[T]] // allocated on demand, because most locks never have a value
 }
 
 type cellValue[T any] struct {
@@ -40,33 +39,32 @@ type cellValue[T any] struct {
 	value    T
 }
 
-func (v cellValue[T]) place() (id string, order uint64) { return v.id, v.revision }
+func (v cellValue[T]) sortKey() (id string, order uint64) { return v.id, v.revision }
 
-func (c *cell[T]) put(e driver.Entry, value T) {
+func (c *registerCell[T]) put(e driver.Entry, value T) {
 	if c.values == nil {
-		c.values = &sorted[cellValue[T]]{}
+		c.values = &sortedList[cellValue[T]]{}
 	}
 	c.values.put(cellValue[T]{e.ID, e.Revision, value})
 }
 
-func (c *cell[T]) remove(id string) {
+func (c *registerCell[T]) remove(id string) {
 	if c.values != nil {
 		c.values.remove(id)
 	}
 }
 
-// latest is the present value, the zero value if there is none.
-func (c *cell[T]) latest() (value T) {
+// latest returns the current value, or the zero value if there is none.
+func (c *registerCell[T]) latest() (value T) {
 	if !c.empty() {
 		value = c.values.entries[len(c.values.entries)-1].value
 	}
 	return value
 }
 
-func (c *cell[T]) empty() bool { return c.values == nil || len(c.values.entries) == 0 }
+func (c *registerCell[T]) empty() bool { return c.values == nil || len(c.values.entries) == 0 }
 
-// readStored reads a register's value into a value of the recipe's. One that can't be read
-// is zero.
+// readStored decodes a register's entry. On error, value is the zero value.
 func readStored[T any](e driver.Entry) (value T, written Written, err error) {
 	var env envelope
 	written.Version = e.Revision
@@ -80,7 +78,8 @@ func readStored[T any](e driver.Entry) (value T, written Written, err error) {
 	return value, written, err
 }
 
-// readState makes the state of a recipe. What can't be read is shown as the value that it is.
+// readState decodes the stored state of a recipe. Malformed state is returned as a RegisterState with the raw
+// value.
 func readState[T any](e driver.Entry, state func(Written, T) State) State {
 	value, written, err := readStored[T](e)
 	if err != nil {
@@ -91,7 +90,7 @@ func readState[T any](e driver.Entry, state func(Written, T) State) State {
 
 func readRegisterState(e driver.Entry) State {
 	value, written, _ := readStored[json.RawMessage](e)
-	return RegisterState{Written: written, Value: shortest(value)}
+	return RegisterState{Written: written, Value: compactJSON(value)}
 }
 
 func readLatchState(e driver.Entry) State {
@@ -105,12 +104,12 @@ func readBarrierState(e driver.Entry) State {
 
 func readJobState(e driver.Entry) State {
 	record, written, _ := readStored[json.RawMessage](e)
-	return JobState{written, shortest(record)}
+	return JobState{written, compactJSON(record)}
 }
 
 func readLimiterState(e driver.Entry) State {
 	record, written, _ := readStored[json.RawMessage](e)
-	return LimiterState{Written: written, Record: shortest(record)}
+	return LimiterState{Written: written, Record: compactJSON(record)}
 }
 
 func readSemaphoreState(e driver.Entry) State {
@@ -130,30 +129,30 @@ func readOnceState(e driver.Entry) State {
 	})
 }
 
-// A valueModel is that of a register.
+// A valueModel models an object that consists of one register.
 type valueModel struct {
 	kind Kind
 	read func(e driver.Entry) State
-	cell cell[State]
+	cell registerCell[State]
 }
 
 func (m *valueModel) put(e driver.Entry, _ string)               { m.cell.put(e, m.read(e)) }
 func (m *valueModel) remove(_ driver.Queue, _ string, id string) { m.cell.remove(id) }
-func (m *valueModel) look(name string) Object {
+func (m *valueModel) snapshot(name string) Object {
 	return Object{Kind: m.kind, Name: name, State: m.cell.latest()}
 }
 func (m *valueModel) empty() bool { return m.cell.empty() }
 
-// A limiterModel is that of a limiter. It is there as long as its record is.
+// A limiterModel models a rate limiter, which exists as long as its record does.
 type limiterModel struct {
-	record  cell[State]
-	refused cell[json.RawMessage]
+	record  registerCell[State]
+	refused registerCell[json.RawMessage]
 }
 
 func (m *limiterModel) put(e driver.Entry, _ string) {
 	if e.Queue.Space == driver.SpaceRefused {
 		refused, _, _ := readStored[json.RawMessage](e)
-		m.refused.put(e, shortest(refused))
+		m.refused.put(e, compactJSON(refused))
 	} else {
 		m.record.put(e, readLimiterState(e))
 	}
@@ -167,7 +166,7 @@ func (m *limiterModel) remove(q driver.Queue, _ string, id string) {
 	}
 }
 
-func (m *limiterModel) look(name string) Object {
+func (m *limiterModel) snapshot(name string) Object {
 	o := Object{Kind: KindLimiter, Name: name, State: m.record.latest()}
 	if s, ok := o.State.(LimiterState); ok {
 		s.Refused = m.refused.latest()
@@ -178,25 +177,25 @@ func (m *limiterModel) look(name string) Object {
 
 func (m *limiterModel) empty() bool { return m.record.empty() && m.refused.empty() }
 
-// A groupModel is that of a group: whoever is there is a member.
-type groupModel struct{ members queue }
+// A groupModel models a group. Every entry is a member.
+type groupModel struct{ members entryList }
 
-func (m *groupModel) put(e driver.Entry, _ string)               { m.members.put(keepEntry(e)) }
+func (m *groupModel) put(e driver.Entry, _ string)               { m.members.put(internEntry(e)) }
 func (m *groupModel) remove(_ driver.Queue, _ string, id string) { m.members.remove(id) }
-func (m *groupModel) look(name string) Object {
-	members := m.members.lend()
+func (m *groupModel) snapshot(name string) Object {
+	members := m.members.share()
 	return Object{Kind: KindGroup, Name: name, Entries: members, Holding: len(members)}
 }
 func (m *groupModel) empty() bool { return len(m.members.entries) == 0 }
 
-// A partitionModel is that of a partition: its members, and a queue for each shard.
+// A partitionModel models a partition: its members, and a wait queue for each shard.
 type partitionModel struct {
-	members queue
-	shards  map[string]*queue
+	members entryList
+	shards  map[string]*entryList
 }
 
 func (m *partitionModel) put(e driver.Entry, part string) {
-	entry := keepEntry(e)
+	entry := internEntry(e)
 	if e.Queue.Space == driver.SpacePartition {
 		m.members.put(entry)
 		return
@@ -213,11 +212,11 @@ func (m *partitionModel) remove(q driver.Queue, part, id string) {
 	}
 }
 
-// look has the members first, and then who owns each shard.
-func (m *partitionModel) look(name string) Object {
+// snapshot lists the members first, then the shard owners, and then the waiters.
+func (m *partitionModel) snapshot(name string) Object {
 	owners, waiting := firstOfEach(m.shards)
 	slices.SortFunc(owners, func(a, b Entry) int {
-		return cmp.Or(cmp.Compare(len(a.Part), len(b.Part)), cmp.Compare(a.Part, b.Part)) // they are numbers
+		return cmp.Or(cmp.Compare(len(a.Part), len(b.Part)), cmp.Compare(a.Part, b.Part)) // numeric order
 	})
 	o := Object{Kind: KindPartition, Name: name, Entries: slices.Concat(m.members.entries, owners, waiting)}
 	o.Holding = len(o.Entries) - len(waiting)
@@ -226,9 +225,8 @@ func (m *partitionModel) look(name string) Object {
 
 func (m *partitionModel) empty() bool { return len(m.members.entries) == 0 && len(m.shards) == 0 }
 
-// firstOfEach divides the entries of several queues: who is the first, and who waits
-// behind, each by their tokens.
-func firstOfEach(queues map[string]*queue) (first, waiting []Entry) {
+// firstOfEach returns the first entry of each queue and all remaining entries, both sorted by fencing token.
+func firstOfEach(queues map[string]*entryList) (first, waiting []Entry) {
 	for _, q := range queues {
 		first = append(first, q.entries[0])
 		waiting = append(waiting, q.entries[1:]...)
@@ -238,14 +236,14 @@ func firstOfEach(queues map[string]*queue) (first, waiting []Entry) {
 	return first, waiting
 }
 
-// A roundModel is that of a double barrier.
+// A roundModel models a double barrier.
 type roundModel struct {
-	queue  queue
-	rounds cell[*storedRounds]
+	queue  entryList
+	rounds registerCell[*storedRounds]
 }
 
 type storedRounds struct {
-	members, quit map[string]bool // as sets, for the many who may be there
+	members, quit map[string]bool // sets, because a round can have many members
 	state         State
 }
 
@@ -260,7 +258,7 @@ func (m *roundModel) put(e driver.Entry, _ string) {
 	if e.Queue.Space == driver.SpaceRound {
 		m.rounds.put(e, readRounds(e))
 	} else {
-		m.queue.put(keepEntry(e))
+		m.queue.put(internEntry(e))
 	}
 }
 
@@ -272,8 +270,8 @@ func (m *roundModel) remove(q driver.Queue, _ string, id string) {
 	}
 }
 
-// look leaves out those who have given up and are about to leave.
-func (m *roundModel) look(name string) Object {
+// snapshot omits entries that have withdrawn but are not removed yet.
+func (m *roundModel) snapshot(name string) Object {
 	o := Object{Kind: KindDoubleBarrier, Name: name}
 	var round storedRounds
 	if s := m.rounds.latest(); s != nil {
@@ -295,10 +293,10 @@ func (m *roundModel) look(name string) Object {
 
 func (m *roundModel) empty() bool { return len(m.queue.entries) == 0 && m.rounds.empty() }
 
-// A onceModel is that of a Once: a queue for each key, and the results.
+// A onceModel models a Once: a wait queue for each key, and the results.
 type onceModel struct {
-	keys    map[string]*queue
-	results cell[State]
+	keys    map[string]*entryList
+	results registerCell[State]
 }
 
 func (m *onceModel) put(e driver.Entry, part string) {
@@ -306,7 +304,7 @@ func (m *onceModel) put(e driver.Entry, part string) {
 		m.results.put(e, readOnceState(e))
 		return
 	}
-	entry := keepEntry(e)
+	entry := internEntry(e)
 	entry.Part = part
 	putInto(m.keys, part, entry)
 }
@@ -319,7 +317,7 @@ func (m *onceModel) remove(q driver.Queue, part, id string) {
 	}
 }
 
-func (m *onceModel) look(name string) Object {
+func (m *onceModel) snapshot(name string) Object {
 	running, waiting := firstOfEach(m.keys)
 	return Object{
 		Kind: KindOnce, Name: name, State: m.results.latest(),
@@ -331,17 +329,17 @@ func (m *onceModel) empty() bool { return len(m.keys) == 0 && m.results.empty() 
 
 func byToken(a, b Entry) int { return cmp.Compare(a.Token, b.Token) }
 
-// putInto adds an entry to one of several queues, which are never empty.
-func putInto(queues map[string]*queue, part string, entry Entry) {
+// putInto adds an entry to the queue for part. Together with removeFrom, it keeps empty queues out of the map.
+func putInto(queues map[string]*entryList, part string, entry Entry) {
 	q := queues[part]
 	if q == nil {
-		q = &queue{}
+		q = &entryList{}
 		queues[part] = q
 	}
 	q.put(entry)
 }
 
-func removeFrom(queues map[string]*queue, part, id string) {
+func removeFrom(queues map[string]*entryList, part, id string) {
 	if q := queues[part]; q != nil {
 		if q.remove(id); len(q.entries) == 0 {
 			delete(queues, part)

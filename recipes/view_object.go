@@ -83,50 +83,50 @@ type Entry struct {
 	// Value is the raw content of an entry that another program wrote. It is set only if Kind is "".
 	Value []byte
 
-	pausable bool  // it is of a worker that heeds pauses
-	quota    terms // of a semaphore's entry
-	*source        // for recipes that go on with the entry; nil otherwise, as there can be very many
+	pausable  bool      // the entry belongs to a worker that honors pauses
+	admission admission // set only for semaphores
+	*source             // set only if a recipe needs it, to save memory
 }
 
-// terms are what a semaphore's entry says beside how many permits it takes, see quota.
-type terms struct {
+// admission holds the fields of permitInfo that Entry does not export.
+type admission struct {
 	Limit   int
 	Granted bool
 }
 
-// A source is an entry as the service has it.
+// A source holds the driver entry that an Entry was decoded from.
 type source struct{ stored driver.Entry }
 
-// readEntry reads what the service has of an entry.
+// readEntry decodes a driver entry.
 func readEntry(e driver.Entry) Entry {
-	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: token(e)}
-	if n, ok := readNote(e.Value); ok {
-		entry.Kind, entry.Owner = n.Kind, n.Owner
-		if strictjson.TimeProblem(n.Since) == "" {
-			entry.Since = n.Since
+	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e)}
+	if meta, ok := decodeMeta(e.Value); ok {
+		entry.Kind, entry.Owner = meta.Kind, meta.Owner
+		if strictjson.TimeProblem(meta.Since) == "" {
+			entry.Since = meta.Since
 		}
-		entry.Shared, entry.Published = n.Mode == modeShared, shortest(n.Published)
-		entry.Permits, entry.quota = n.Permits, terms{n.Limit, n.Granted}
-		entry.pausable = n.Mode == modePausable
+		entry.Shared, entry.Published = meta.Mode == modeShared, compactJSON(meta.Published)
+		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
+		entry.pausable = meta.Mode == modePausable
 	} else {
 		entry.Value = e.Value
 	}
 	return entry
 }
 
-// A party is who makes entries: mostly a few processes make very many.
-type party struct {
+// An identity describes the creator of an entry. Typically a few processes create very many entries.
+type identity struct {
 	Kind    Kind
 	Session string
 	Owner   Owner
 }
 
-// keepEntry is readEntry for entries that are kept as long as they exist. They share the texts that many have.
-func keepEntry(e driver.Entry) Entry {
+// internEntry is like readEntry, but for long-lived entries. It interns the strings that many entries share.
+func internEntry(e driver.Entry) Entry {
 	entry := readEntry(e)
-	shared := unique.Make(party{entry.Kind, entry.Session, entry.Owner}).Value()
+	shared := unique.Make(identity{entry.Kind, entry.Session, entry.Owner}).Value()
 	entry.Kind, entry.Session, entry.Owner = shared.Kind, shared.Session, shared.Owner
-	entry.ID = strings.Clone(entry.ID) // it can be a part of a longer text
+	entry.ID = strings.Clone(entry.ID) // the ID may be a substring of a much longer key
 	return entry
 }
 
@@ -137,7 +137,7 @@ func (e Entry) Equal(other Entry) bool {
 		bytes.Equal(e.Published, other.Published) && bytes.Equal(e.Value, other.Value)
 }
 
-// who names the owner, as far as it can be read.
+// who returns a description of the entry's owner.
 func (e Entry) who() string {
 	if e.Kind == "" {
 		return foreignOwner
@@ -177,22 +177,21 @@ func (o Object) Summary(now time.Time) string {
 	case o.State != nil:
 		return o.State.summary(o, now)
 	case len(o.Entries) == 0:
-		return cmp.Or(f.free, "gone")
+		return cmp.Or(f.emptySummary, "gone")
 	}
-	return f.busy(o)
+	return f.activeSummary(o)
 }
 
-// held says who holds a lock.
-func (o Object) held() string {
+func (o Object) lockSummary() string {
 	verb := "held by "
 	if o.Entries[0].Shared {
 		verb = "shared by "
 	}
-	return verb + o.others()
+	return verb + o.describeHolders()
 }
 
-// others names the first entry and counts the other holders.
-func (o Object) others() string {
+// describeHolders names the first holder and counts the others.
+func (o Object) describeHolders() string {
 	who := o.Entries[0].who()
 	if o.Holding > 1 {
 		who += fmt.Sprintf(" and %d more", o.Holding-1)
@@ -200,21 +199,19 @@ func (o Object) others() string {
 	return who
 }
 
-// divided counts the members of a partition, and the shards that they own.
-func (o Object) divided() string {
+func (o Object) partitionSummary() string {
 	members := 0
 	for _, e := range o.Holders() {
 		if e.Part == "" {
 			members++
 		}
 	}
-	return fmt.Sprintf("%s, %s owned", count(members, "member"), count(o.Holding-members, "shard"))
+	return fmt.Sprintf("%s, %s owned", pluralize(members, "member"), pluralize(o.Holding-members, "shard"))
 }
 
-// running counts those who work.
-func (o Object) running() string { return fmt.Sprintf("%d running", o.Holding) }
+func (o Object) runningSummary() string { return fmt.Sprintf("%d running", o.Holding) }
 
-func count(n int, noun string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

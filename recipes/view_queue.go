@@ -7,60 +7,59 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A queueModel is that of a work queue: its items, the claims on them, the line of workers, and
-// whether it is paused. What it keeps of an item does not have the value.
+// A queueModel models a work queue: its items without their values, the claims, the idle workers and the pause.
 type queueModel struct {
-	stored map[string]*cell[*ItemInfo] // by ID, without the workers
-	claims map[string]*queue           // by ID
-	line   queue
-	pause  cell[*QueuePause]
+	stored      map[string]*registerCell[*ItemInfo] // by item ID, without workers
+	claims      map[string]*entryList               // by item ID
+	idleWorkers entryList
+	pause       registerCell[*QueuePause]
 
-	// The items as they were last put together, by ID and in order. What was handed
-	// out of the order is not changed any more.
+	// The items combined with their workers, by ID and in delivery order. If shared is set, a snapshot refers to
+	// ordered, so it must be copied before it is modified.
 	items   map[string]*ItemInfo
 	ordered []*ItemInfo
-	lent    bool
+	shared  bool
 }
 
 func newQueueModel() *queueModel {
-	return &queueModel{stored: map[string]*cell[*ItemInfo]{}, claims: map[string]*queue{}, items: map[string]*ItemInfo{}}
+	return &queueModel{stored: map[string]*registerCell[*ItemInfo]{}, claims: map[string]*entryList{}, items: map[string]*ItemInfo{}}
 }
 
 func (m *queueModel) put(e driver.Entry, id string) {
 	switch {
 	case e.Queue.Space == driver.SpaceTurn:
-		m.line.put(keepEntry(e))
+		m.idleWorkers.put(internEntry(e))
 		return
 	case isPause(e.Queue):
 		m.pause.put(e, readPause(e))
 		return
 	case e.Queue.Space == driver.SpaceClaim:
-		entry := keepEntry(e)
+		entry := internEntry(e)
 		entry.Part = id
 		putInto(m.claims, id, entry)
 	default:
 		rec := readRecord(e)
-		m.item(e, id, &rec)
+		m.putItem(e, id, &rec)
 		return
 	}
-	m.arrange(id)
+	m.reindex(id)
 }
 
-// item takes in the entry of an item as it was read.
-func (m *queueModel) item(e driver.Entry, id string, rec *itemRecord) {
+// putItem adds or updates an item that the caller has already decoded.
+func (m *queueModel) putItem(e driver.Entry, id string, rec *itemRecord) {
 	c := m.stored[id]
 	if c == nil {
-		c = &cell[*ItemInfo]{}
+		c = &registerCell[*ItemInfo]{}
 		m.stored[id] = c
 	}
 	c.put(e, rec.info(id))
-	m.arrange(id)
+	m.reindex(id)
 }
 
 func (m *queueModel) remove(q driver.Queue, part, id string) {
 	switch {
 	case q.Space == driver.SpaceTurn:
-		m.line.remove(id)
+		m.idleWorkers.remove(id)
 		return
 	case isPause(q):
 		m.pause.remove(id)
@@ -74,13 +73,13 @@ func (m *queueModel) remove(q driver.Queue, part, id string) {
 			}
 		}
 	}
-	m.arrange(part)
+	m.reindex(part)
 }
 
-// arrange puts an item together anew, in its place.
-func (m *queueModel) arrange(id string) {
-	if m.lent {
-		m.ordered, m.lent = slices.Clone(m.ordered), false
+// reindex rebuilds an item from its record and its claim, and moves it to its position in ordered.
+func (m *queueModel) reindex(id string) {
+	if m.shared {
+		m.ordered, m.shared = slices.Clone(m.ordered), false
 	}
 	if old := m.items[id]; old != nil {
 		i, _ := slices.BinarySearchFunc(m.ordered, old, (*ItemInfo).compare)
@@ -93,14 +92,14 @@ func (m *queueModel) arrange(id string) {
 	}
 	item := *stored.latest()
 	if claims := m.claims[id]; claims != nil {
-		item.workedOn(claims.entries[0])
+		item.setWorker(claims.entries[0])
 	}
 	i, _ := slices.BinarySearchFunc(m.ordered, &item, (*ItemInfo).compare)
 	m.ordered = slices.Insert(m.ordered, i, &item)
 	m.items[id] = &item
 }
 
-func (m *queueModel) look(name string) Object {
+func (m *queueModel) snapshot(name string) Object {
 	o := Object{Kind: KindQueue, Name: name}
 	for _, item := range m.ordered {
 		if item.Worker != nil {
@@ -108,19 +107,19 @@ func (m *queueModel) look(name string) Object {
 		}
 	}
 	o.Holding = len(o.Entries)
-	o.Entries = append(o.Entries, m.line.entries...)
+	o.Entries = append(o.Entries, m.idleWorkers.entries...)
 	pause := m.paused(o.Entries)
 	if len(m.ordered) > 0 || len(o.Entries) > 0 || pause != nil {
-		m.lent = true
+		m.shared = true
 		o.State = QueueState{Items: m.ordered[:len(m.ordered):len(m.ordered)], Pause: pause}
 	}
 	return o
 }
 
-// paused is the present pause with those of the workers that don't heed it, or nil.
+// paused returns the current pause, including the workers that ignore it, or nil.
 func (m *queueModel) paused(workers []Entry) *QueuePause {
 	stored := m.pause.latest()
-	if stored == nil || stored.over(time.Now()) {
+	if stored == nil || stored.expired(time.Now()) {
 		return nil
 	}
 	pause := *stored
@@ -133,5 +132,5 @@ func (m *queueModel) paused(workers []Entry) *QueuePause {
 }
 
 func (m *queueModel) empty() bool {
-	return len(m.stored) == 0 && len(m.claims) == 0 && len(m.line.entries) == 0 && m.pause.empty()
+	return len(m.stored) == 0 && len(m.claims) == 0 && len(m.idleWorkers.entries) == 0 && m.pause.empty()
 }

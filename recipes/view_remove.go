@@ -28,16 +28,16 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) { // what has changed, or may be gone, is seen then
-		values, err := c.stored(ctx, kind, name)
+	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) { // after a failed delete, list the values again
+		values, err := c.storedValues(ctx, kind, name)
 		if err != nil {
 			return fmt.Errorf("remove %s %q: %w", kind, name, err)
 		}
 		settled := true
 		for _, value := range values {
 			_, err := c.store.Swap(ctx, value, nil)
-			if permanent(err) {
-				return fmt.Errorf("remove %s %q: %w", kind, name, fault(err))
+			if isPermanent(err) {
+				return fmt.Errorf("remove %s %q: %w", kind, name, mapError(err))
 			}
 			settled = settled && err == nil
 		}
@@ -47,8 +47,8 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	}
 }
 
-// stored lists the values of an object, and fails if someone takes part in it.
-func (c *Client) stored(ctx context.Context, kind Kind, name string) ([]driver.Entry, error) {
+// storedValues returns the register entries of an object. It fails if the object has participants.
+func (c *Client) storedValues(ctx context.Context, kind Kind, name string) ([]driver.Entry, error) {
 	var values []driver.Entry
 	for _, space := range kind.spaces() {
 		entries, err := c.list(ctx, Filter{Name: name}.scope(space))
@@ -56,8 +56,8 @@ func (c *Client) stored(ctx context.Context, kind Kind, name string) ([]driver.E
 			return nil, err
 		}
 		for _, e := range entries {
-			if object, _, _ := partOf(e.Queue); object.name != name {
-				continue // it only begins like this one
+			if object, _, _ := locateObject(e.Queue); object.name != name {
+				continue // another object whose name has this prefix
 			}
 			if !space.values && !isPause(e.Queue) {
 				return nil, fmt.Errorf("%w: in use by %s", ErrConflict, readEntry(e).who())

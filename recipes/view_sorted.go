@@ -5,29 +5,30 @@ import (
 	"slices"
 )
 
-// sorted has entries in order, each ID once. The slices that it hands out stay as they are: entries are
-// added behind the end of what was handed out, and whatever else changes is copied first, once.
-type sorted[T interface {
-	place() (id string, order uint64)
+// A sortedList is an ordered list of entries with unique IDs. It is copy-on-write: a slice that share has returned
+// never changes. Appending and removing the first entry need no copy, and any other change copies the list once.
+type sortedList[T interface {
+	sortKey() (id string, order uint64)
 }] struct {
 	entries []T
-	lent    bool              // entries were handed out
-	orders  map[string]uint64 // by ID, once there are so many that a search takes long
+	shared  bool              // share has returned entries
+	orders  map[string]uint64 // sort order by ID; nil until there are more than indexThreshold entries
 }
 
-// indexed is from how many entries on there is an index: programs that don't clean up leave thousands.
-const indexed = 32
+// indexThreshold is the length above which a sortedList maintains an index. Programs that fail to clean up can
+// leave thousands of entries.
+const indexThreshold = 32
 
 // put adds an entry in order, or replaces the one with its ID.
-func (s *sorted[T]) put(entry T) {
-	id, order := entry.place()
+func (s *sortedList[T]) put(entry T) {
+	id, order := entry.sortKey()
 	if i := s.find(id); i >= 0 {
 		if orderOf(s.entries[i]) == order {
 			s.unshare()
 			s.entries[i] = entry
 			return
 		}
-		s.remove(id) // another program has used it again
+		s.remove(id) // another program has reused the ID
 	}
 	i := len(s.entries)
 	for i > 0 && orderOf(s.entries[i-1]) > order {
@@ -40,17 +41,17 @@ func (s *sorted[T]) put(entry T) {
 	switch {
 	case s.orders != nil:
 		s.orders[id] = order
-	case len(s.entries) > indexed:
-		s.orders = make(map[string]uint64, 2*indexed)
+	case len(s.entries) > indexThreshold:
+		s.orders = make(map[string]uint64, 2*indexThreshold)
 		for _, e := range s.entries {
-			id, order := e.place()
+			id, order := e.sortKey()
 			s.orders[id] = order
 		}
 	}
 }
 
 // find returns the index of an entry, or -1.
-func (s *sorted[T]) find(id string) int {
+func (s *sortedList[T]) find(id string) int {
 	from := 0
 	if s.orders != nil {
 		order, ok := s.orders[id]
@@ -60,20 +61,20 @@ func (s *sorted[T]) find(id string) int {
 		from, _ = slices.BinarySearchFunc(s.entries, order, func(e T, order uint64) int { return cmp.Compare(orderOf(e), order) })
 	}
 	for i := from; i < len(s.entries); i++ {
-		if other, _ := s.entries[i].place(); other == id {
+		if other, _ := s.entries[i].sortKey(); other == id {
 			return i
 		}
 	}
 	return -1
 }
 
-func (s *sorted[T]) remove(id string) {
+func (s *sortedList[T]) remove(id string) {
 	i := s.find(id)
 	switch {
 	case i < 0:
 		return
 	case len(s.entries) == 1:
-		*s = sorted[T]{}
+		*s = sortedList[T]{}
 	case i == 0:
 		s.entries = s.entries[1:]
 	default:
@@ -83,21 +84,21 @@ func (s *sorted[T]) remove(id string) {
 	delete(s.orders, id)
 }
 
-func (s *sorted[T]) unshare() {
-	if s.lent {
-		s.entries, s.lent = slices.Clone(s.entries), false
+func (s *sortedList[T]) unshare() {
+	if s.shared {
+		s.entries, s.shared = slices.Clone(s.entries), false
 	}
 }
 
-// lend hands the entries out.
-func (s *sorted[T]) lend() []T {
-	s.lent = true
+// share returns the entries. The caller must not modify them.
+func (s *sortedList[T]) share() []T {
+	s.shared = true
 	return s.entries[:len(s.entries):len(s.entries)]
 }
 
 func orderOf[T interface {
-	place() (id string, order uint64)
+	sortKey() (id string, order uint64)
 }](entry T) uint64 {
-	_, order := entry.place()
+	_, order := entry.sortKey()
 	return order
 }

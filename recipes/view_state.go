@@ -11,7 +11,7 @@ import (
 
 // A State is the persistent data of an [Object], as opposed to its entries.
 type State interface {
-	// summary says it in a few words.
+	// summary implements Object.Summary.
 	summary(o Object, now time.Time) string
 }
 
@@ -94,7 +94,7 @@ type QueueState struct {
 }
 
 // Paused reports whether the queue is paused at time now, taking the expiry of a timed pause into account.
-func (s QueueState) Paused(now time.Time) bool { return s.Pause != nil && !s.Pause.over(now) }
+func (s QueueState) Paused(now time.Time) bool { return s.Pause != nil && !s.Pause.expired(now) }
 
 // An ItemInfo describes a queue item without its value. Its contents were written by other processes.
 type ItemInfo struct {
@@ -115,12 +115,12 @@ type ItemInfo struct {
 	LastError string
 
 	first uint64 // orders items of the same priority
-	claim string // of Worker
-	after string // the claim of who had an item that this one has replaced
+	claim string // the ID of Worker's claim
+	after string // the ID of the claim on the item that this one replaced
 }
 
-// workedOn takes in who has a claim on the item.
-func (i *ItemInfo) workedOn(by Entry) {
+// setWorker records the claim on the item.
+func (i *ItemInfo) setWorker(by Entry) {
 	i.Worker, i.claim, i.Follows = &by.Owner, by.ID, by.ID == i.after
 }
 
@@ -148,7 +148,7 @@ func (i *ItemInfo) State(now time.Time) ItemState {
 	return ItemReady
 }
 
-// compare orders items: the dead last, otherwise as they are handed out.
+// compare orders items by delivery order, with dead letters last.
 func (i *ItemInfo) compare(o *ItemInfo) int {
 	if dead := i.Dead != ""; dead != (o.Dead != "") {
 		if dead {
@@ -170,7 +170,7 @@ func (s QueueState) Count(now time.Time) map[ItemState]int {
 
 func (s SemaphoreState) summary(o Object, _ time.Time) string {
 	if len(o.Entries) > 0 && o.Entries[0].Permits == 0 {
-		return o.held() // a mutex of the same name, say, which keeps everybody out
+		return o.lockSummary() // an exclusive holder, such as a mutex of the same name
 	}
 	taken := 0
 	for _, e := range o.Holders() {
@@ -178,7 +178,7 @@ func (s SemaphoreState) summary(o Object, _ time.Time) string {
 	}
 	text := fmt.Sprintf("%d of %d permits held", taken, s.Limit)
 	if taken > 0 {
-		text += " by " + o.others()
+		text += " by " + o.describeHolders()
 	}
 	return text
 }
@@ -187,19 +187,19 @@ func (s JobState) summary(o Object, _ time.Time) string {
 	if len(o.Entries) == 0 {
 		return "not running"
 	}
-	return o.held()
+	return o.lockSummary()
 }
 
 func (s LimiterState) summary(Object, time.Time) string { return "last written by " + s.By.String() }
 
-// maxSummary is how many characters of a value are in a summary.
+// maxSummary is the maximum number of characters of a value that a summary includes.
 const maxSummary = 60
 
 func (s RegisterState) summary(o Object, _ time.Time) string {
 	family := o.Kind.Family()
 	switch {
 	case family == KindLock && len(o.Entries) > 0:
-		return o.held()
+		return o.lockSummary()
 	case s.Hidden:
 		return "value hidden"
 	case s.Value == nil:

@@ -15,16 +15,16 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// script is a service whose watch reports what a test says.
-type script struct {
+// scriptedStore is a store whose watch replays a fixed list of events.
+type scriptedStore struct {
 	driver.Store
 	events []driver.Event
 }
 
-func (s *script) Engine() string { return "script" }
-func (s *script) Close() error   { return nil }
+func (s *scriptedStore) Engine() string { return "script" }
+func (s *scriptedStore) Close() error   { return nil }
 
-func (s *script) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Event)) error {
+func (s *scriptedStore) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Event)) error {
 	for _, ev := range s.events {
 		sink(ev)
 	}
@@ -32,11 +32,11 @@ func (s *script) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Eve
 	return ctx.Err()
 }
 
-// shown are the objects that a watch of the events ends up with, in lines.
-func shown(t *testing.T, events []driver.Event) string {
+// watchResult returns the objects that a watch reports after the given events, one per line.
+func watchResult(t *testing.T, events []driver.Event) string {
 	t.Helper()
-	end := putOf(driver.SpaceCounter, "~end", "v", 1<<20, "{}")
-	c, err := recipes.NewClient(&script{events: append(events, end)}, nil)
+	end := putEvent(driver.SpaceCounter, "~end", "v", 1<<20, "{}")
+	c, err := recipes.NewClient(&scriptedStore{events: append(events, end)}, nil)
 	require.NoError(t, err)
 	defer c.Close()
 	objects := map[string]string{}
@@ -44,7 +44,7 @@ func shown(t *testing.T, events []driver.Event) string {
 		require.NoError(t, err)
 		o := change.Object
 		if o.Name == "~end" {
-			break // of the events; objects that changed with it are reported before
+			break // the sentinel sorts last, so all other changes have been reported
 		}
 		if change.Kind == recipes.ObjectChanged {
 			objects[o.Key()] = fmt.Sprintf("%s %s: %s", o.Kind, o.Name, o.Summary(time.Now()))
@@ -63,52 +63,52 @@ func shown(t *testing.T, events []driver.Event) string {
 	return strings.Join(lines, "\n")
 }
 
-func putOf(space, name, id string, revision uint64, value string) driver.Event {
+func putEvent(space, name, id string, revision uint64, value string) driver.Event {
 	return driver.Event{Type: driver.Put, Entry: driver.Entry{
 		Queue: driver.Queue{Space: space, Name: name}, ID: id, Revision: revision, Version: revision, Value: []byte(value),
 	}}
 }
 
-func removalOf(ev driver.Event) driver.Event {
+func deleteEvent(ev driver.Event) driver.Event {
 	return driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: ev.Entry.Queue, ID: ev.Entry.ID}}
 }
 
-// TestPartsInAnyOrder has the parts of objects come in any order, as they do from
-// queues that are watched one by one, and go again.
-func TestPartsInAnyOrder(t *testing.T) {
+// TestPartsArriveInAnyOrder adds and removes the parts of objects in random order, as happens when a driver watches
+// each queue separately.
+func TestPartsArriveInAnyOrder(t *testing.T) {
 	t.Parallel()
-	const note = `{"kind":%q,"program":"p","since":"2026-03-01T12:00:00Z"}`
+	const meta = `{"kind":%q,"program":"p","since":"2026-03-01T12:00:00Z"}`
 	stored := func(value string) string {
 		return fmt.Sprintf(`{"id":"x","by":{"program":"p"},"at":"2026-03-01T12:00:00Z","value":%s}`, value)
 	}
-	worker, runner := fmt.Sprintf(note, "queue"), fmt.Sprintf(note, "once")
+	worker, runner := fmt.Sprintf(meta, "queue"), fmt.Sprintf(meta, "once")
 	for want, parts := range map[string][]driver.Event{
 		"queue q: 1 ready, 1 taken worker 1 c; waiter  t;": {
-			putOf(driver.SpaceItem, "q\x001", "v1", 5, `{"priority":1,"value":1}`),
-			putOf(driver.SpaceItem, "q\x002", "v2", 6, `{"value":2}`),
-			putOf(driver.SpaceClaim, "q\x001", "c", 7, worker), putOf(driver.SpaceTurn, "q", "t", 8, worker),
+			putEvent(driver.SpaceItem, "q\x001", "v1", 5, `{"priority":1,"value":1}`),
+			putEvent(driver.SpaceItem, "q\x002", "v2", 6, `{"value":2}`),
+			putEvent(driver.SpaceClaim, "q\x001", "c", 7, worker), putEvent(driver.SpaceTurn, "q", "t", 8, worker),
 		},
 		"once o: 1 running, 2 results stored worker k a; waiter k b;": {
-			putOf(driver.SpaceOnce, "o\x00k", "a", 5, runner), putOf(driver.SpaceOnce, "o\x00k", "b", 6, runner),
-			putOf(driver.SpaceResult, "o", "v", 7, stored(`[{"key":"i","value":1},{"key":"j","value":2}]`)),
+			putEvent(driver.SpaceOnce, "o\x00k", "a", 5, runner), putEvent(driver.SpaceOnce, "o\x00k", "b", 6, runner),
+			putEvent(driver.SpaceResult, "o", "v", 7, stored(`[{"key":"i","value":1},{"key":"j","value":2}]`)),
 		},
 		"double-barrier d: round 4, 1 of 2 participants still working inside  b; waiter  c;": {
-			putOf(driver.SpaceRound, "d", "v", 9, stored(`{"count":2,"number":4,"members":["a","b"],"quit":["e"]}`)),
-			putOf(driver.SpaceDoubleBarrier, "d", "b", 6, worker), putOf(driver.SpaceDoubleBarrier, "d", "c", 7, worker),
-			putOf(driver.SpaceDoubleBarrier, "d", "e", 8, worker),
+			putEvent(driver.SpaceRound, "d", "v", 9, stored(`{"count":2,"number":4,"members":["a","b"],"quit":["e"]}`)),
+			putEvent(driver.SpaceDoubleBarrier, "d", "b", 6, worker), putEvent(driver.SpaceDoubleBarrier, "d", "c", 7, worker),
+			putEvent(driver.SpaceDoubleBarrier, "d", "e", 8, worker),
 		},
 		"semaphore s: 2 of 2 permits held by p and 1 more holder  a; holder  b;": {
-			putOf(driver.SpaceLimit, "s", "v", 5, stored("2")),
-			putOf(driver.SpaceLock, "s", "a", 6, `{"kind":"semaphore","permits":1,"limit":2,"program":"p","since":"2026-03-01T12:00:00Z"}`),
-			putOf(driver.SpaceLock, "s", "b", 7, `{"kind":"semaphore","permits":1,"limit":2,"program":"p","since":"2026-03-01T12:00:00Z"}`),
+			putEvent(driver.SpaceLimit, "s", "v", 5, stored("2")),
+			putEvent(driver.SpaceLock, "s", "a", 6, `{"kind":"semaphore","permits":1,"limit":2,"program":"p","since":"2026-03-01T12:00:00Z"}`),
+			putEvent(driver.SpaceLock, "s", "b", 7, `{"kind":"semaphore","permits":1,"limit":2,"program":"p","since":"2026-03-01T12:00:00Z"}`),
 		},
 		"job j: held by p holder  a; waiter  b;": {
-			putOf(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`)),
-			putOf(driver.SpaceLock, "j", "a", 6, `{"kind":"job","program":"p"}`), putOf(driver.SpaceLock, "j", "b", 7, `{"kind":"job","program":"p"}`),
+			putEvent(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`)),
+			putEvent(driver.SpaceLock, "j", "a", 6, `{"kind":"job","program":"p"}`), putEvent(driver.SpaceLock, "j", "b", 7, `{"kind":"job","program":"p"}`),
 		},
-		"job j: not running": {putOf(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`))},
+		"job j: not running": {putEvent(driver.SpaceJob, "j", "v", 5, stored(`{"schedule":"@every 1m0s"}`))},
 		"register r: 3": {
-			putOf(driver.SpaceRegister, "r", "v2", 6, stored("2")), putOf(driver.SpaceRegister, "r", "v3", 7, stored("3")),
+			putEvent(driver.SpaceRegister, "r", "v2", 6, stored("2")), putEvent(driver.SpaceRegister, "r", "v3", 7, stored("3")),
 		},
 	} {
 		random := rand.New(rand.NewPCG(1, uint64(len(want))))
@@ -118,43 +118,42 @@ func TestPartsInAnyOrder(t *testing.T) {
 		for range 20 {
 			shuffle(parts)
 			events := append([]driver.Event{{Type: driver.Reset}, {Type: driver.Synced}}, parts...)
-			require.Equal(t, want, shown(t, events))
+			require.Equal(t, want, watchResult(t, events))
 			shuffle(parts)
 			for _, part := range parts {
-				events = append(events, removalOf(part))
+				events = append(events, deleteEvent(part))
 			}
-			require.Empty(t, shown(t, events))
+			require.Empty(t, watchResult(t, events))
 		}
 	}
 }
 
-// TestStrangeParts has what other programs may leave where recipes keep theirs.
-func TestStrangeParts(t *testing.T) {
+// TestWatchToleratesForeignEntries reports data that other programs may write to the recipes' spaces.
+func TestWatchToleratesForeignEntries(t *testing.T) {
 	t.Parallel()
 	odd := `{"kind":"queue","program":"p"}`
-	require.Equal(t, "lock l: held by p holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l", "a", 5, odd)}))
-	require.Equal(t, "lock l: held by another program holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l", "a", 5, "10.0.0.9")}))
-	require.Equal(t, "register r: unreadable value", shown(t, []driver.Event{putOf(driver.SpaceRegister, "r", "a", 5, "{")}))
-	require.Equal(t, "queue q: 1 dead", shown(t, []driver.Event{putOf(driver.SpaceItem, "q\x001", "a", 5, "?")}))
-	require.Equal(t, "lock l\x00: held by p holder  a;", shown(t, []driver.Event{putOf(driver.SpaceLock, "l\x00", "a", 5, odd)}))
+	require.Equal(t, "lock l: held by p holder  a;", watchResult(t, []driver.Event{putEvent(driver.SpaceLock, "l", "a", 5, odd)}))
+	require.Equal(t, "lock l: held by another program holder  a;", watchResult(t, []driver.Event{putEvent(driver.SpaceLock, "l", "a", 5, "10.0.0.9")}))
+	require.Equal(t, "register r: unreadable value", watchResult(t, []driver.Event{putEvent(driver.SpaceRegister, "r", "a", 5, "{")}))
+	require.Equal(t, "queue q: 1 dead", watchResult(t, []driver.Event{putEvent(driver.SpaceItem, "q\x001", "a", 5, "?")}))
+	require.Equal(t, "lock l\x00: held by p holder  a;", watchResult(t, []driver.Event{putEvent(driver.SpaceLock, "l\x00", "a", 5, odd)}))
 	for _, kind := range []string{"two words", "\\u202e", strings.Repeat("x", 65), "ü"} {
-		ev := putOf(driver.SpaceLock, "l", "a", 5, fmt.Sprintf(`{"kind":"%s","program":"p"}`, kind))
-		require.Equal(t, "lock l: held by p holder  a;", shown(t, []driver.Event{ev}))
+		ev := putEvent(driver.SpaceLock, "l", "a", 5, fmt.Sprintf(`{"kind":"%s","program":"p"}`, kind))
+		require.Equal(t, "lock l: held by p holder  a;", watchResult(t, []driver.Event{ev}))
 	}
-	for _, nobodys := range []driver.Event{
-		putOf(driver.SpaceItem, "q", "a", 5, `{"value":1}`),
-		putOf(driver.SpaceInbox, "session", "a", 5, odd), putOf("another", "x", "a", 5, odd),
+	for _, ignored := range []driver.Event{
+		putEvent(driver.SpaceItem, "q", "a", 5, `{"value":1}`),
+		putEvent(driver.SpaceInbox, "session", "a", 5, odd), putEvent("another", "x", "a", 5, odd),
 		{Type: driver.Put, Entry: driver.Entry{Queue: driver.Queue{Raw: "/raw"}, ID: "a", Value: []byte(odd)}},
 	} {
-		require.Empty(t, shown(t, []driver.Event{nobodys}))
+		require.Empty(t, watchResult(t, []driver.Event{ignored}))
 	}
 }
 
-// TestItemsWithoutValues looks for the values of work items in what is shown of them.
-func TestItemsWithoutValues(t *testing.T) {
+func TestWatchOmitsItemValues(t *testing.T) {
 	t.Parallel()
-	c, err := recipes.NewClient(&script{events: []driver.Event{
-		putOf(driver.SpaceItem, "q\x001", "v", 5, `{"value":"secret"}`), {Type: driver.Synced},
+	c, err := recipes.NewClient(&scriptedStore{events: []driver.Event{
+		putEvent(driver.SpaceItem, "q\x001", "v", 5, `{"value":"secret"}`), {Type: driver.Synced},
 	}}, nil)
 	require.NoError(t, err)
 	defer c.Close()
@@ -168,7 +167,7 @@ func TestItemsWithoutValues(t *testing.T) {
 	}
 }
 
-func TestKinds(t *testing.T) {
+func TestEveryKindHasAFamily(t *testing.T) {
 	t.Parallel()
 	for _, kind := range recipes.Kinds() {
 		family := kind.Family()

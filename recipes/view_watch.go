@@ -54,11 +54,11 @@ func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, err
 			yield(Change{}, err)
 			return
 		}
-		within := space{}
-		if all := spaces(filter.Kinds); len(all) == 1 {
-			within = all[0]
+		target := space{}
+		if all := spacesOf(filter.Kinds); len(all) == 1 {
+			target = all[0]
 		}
-		for change, err := range c.show(ctx, filter.scope(within), newPicture(partOf, filter)) {
+		for change, err := range c.watchInto(ctx, filter.scope(target), newObjectCache(locateObject, filter)) {
 			if !yield(change, err) {
 				return
 			}
@@ -66,28 +66,27 @@ func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, err
 	}
 }
 
-// watchQueues watches the queues in scope, whatever recipe they are of, each as an object by
-// itself. It yields and ends as Watch does.
+// watchQueues is like Watch, but reports each queue in scope as a separate object, whatever its recipe.
 func (c *Client) watchQueues(ctx context.Context, scope driver.Scope) iter.Seq2[Change, error] {
-	return c.show(ctx, scope, newPicture(itself, Filter{}))
+	return c.watchInto(ctx, scope, newObjectCache(locateQueue, Filter{}))
 }
 
-// show yields what is new in a picture of the scope.
-func (c *Client) show(ctx context.Context, scope driver.Scope, p *picture) iter.Seq2[Change, error] {
+// watchInto feeds a watch of scope into cache, and yields the resulting changes.
+func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objectCache) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(c.ctx, cancel)()
 
 		ended := make(chan error, 1)
-		if !c.start(func() { ended <- c.view.Watch(ctx, scope, p.apply) }) {
+		if !c.spawn(func() { ended <- c.reader.Watch(ctx, scope, cache.apply) }) {
 			yield(Change{}, ErrClosed)
 			return
 		}
 		for {
 			select {
-			case <-p.wake:
-				for _, change := range p.take() {
+			case <-cache.wake:
+				for _, change := range cache.drain() {
 					if !yield(change, nil) {
 						return
 					}
@@ -97,7 +96,7 @@ func (c *Client) show(ctx context.Context, scope driver.Scope, p *picture) iter.
 				case c.ctx.Err() != nil:
 					yield(Change{}, ErrClosed)
 				case ctx.Err() == nil || errors.Is(err, driver.ErrDenied):
-					yield(Change{}, fmt.Errorf("watch: %w", fault(err)))
+					yield(Change{}, fmt.Errorf("watch: %w", mapError(err)))
 				}
 				return
 			}
@@ -105,168 +104,169 @@ func (c *Client) show(ctx context.Context, scope driver.Scope, p *picture) iter.
 	}
 }
 
-// A picture is what a watch has seen. The driver applies events on one side, the
-// consumer takes what has changed since it last asked on the other.
-type picture struct {
-	wake   chan struct{} // has a value when there is something to take
-	locate locator
-	filter Filter
-	whole  bool // locks are as Client.Inspect shows them
+// An objectCache holds the objects that a watch has reported, and decouples the driver from the consumer. The
+// driver applies events, and the consumer drains the changes since its last call.
+type objectCache struct {
+	wake       chan struct{} // signaled when there are changes to drain
+	locate     locator
+	filter     Filter
+	keepSource bool // see lockModel.keepSource
 
 	mu     sync.Mutex
-	live   map[objectKey]*sight
-	next   map[objectKey]*sight // being filled, between Reset and Synced
-	dirty  []objectKey          // to report, each once
-	synced bool                 // to be reported
-	lost   error                // to be reported
+	live   map[objectKey]*cacheEntry
+	next   map[objectKey]*cacheEntry // replaces live at Synced; nil except between Reset and Synced
+	dirty  []objectKey               // the objects to report, without duplicates
+	synced bool                      // WatchSynced is pending
+	lost   error                     // WatchLost is pending
 }
 
-// A sight is what a picture has of an object.
-type sight struct {
+// A cacheEntry is one object in an objectCache.
+type cacheEntry struct {
 	model
-	shown Kind // as reported last; "" if that was as gone, or not at all
-	dirty bool // it is among those to report
+	reported Kind // the kind last reported; "" if the object was not reported or was gone
+	dirty    bool // the object is in objectCache.dirty
 }
 
-func newPicture(locate locator, filter Filter) *picture {
-	return &picture{
+func newObjectCache(locate locator, filter Filter) *objectCache {
+	return &objectCache{
 		wake: make(chan struct{}, 1), locate: locate, filter: filter,
-		live: map[objectKey]*sight{},
+		live: map[objectKey]*cacheEntry{},
 	}
 }
 
-func (p *picture) apply(ev driver.Event) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (c *objectCache) apply(ev driver.Event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	switch ev.Type {
 	case driver.Reset:
-		p.next = make(map[objectKey]*sight, len(p.live))
+		c.next = make(map[objectKey]*cacheEntry, len(c.live))
 	case driver.Put, driver.Delete:
-		p.change(ev)
+		c.applyChange(ev)
 	case driver.Synced:
-		p.adopt()
-		p.synced, p.lost = true, nil
+		c.finishResync()
+		c.synced, c.lost = true, nil
 	case driver.Lost:
-		p.synced, p.lost = false, ev.Err
+		c.synced, c.lost = false, ev.Err
 	}
-	if p.synced || p.lost != nil || len(p.dirty) > 0 {
+	if c.synced || c.lost != nil || len(c.dirty) > 0 {
 		select {
-		case p.wake <- struct{}{}:
+		case c.wake <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// change takes in an entry, or its end.
-func (p *picture) change(ev driver.Event) {
+// applyChange handles a Put or Delete event. The caller must hold c.mu.
+func (c *objectCache) applyChange(ev driver.Event) {
 	q := ev.Entry.Queue
-	key, part, ok := p.locate(q)
+	key, part, ok := c.locate(q)
 	if !ok {
 		return
 	}
-	sights := p.live
-	if p.next != nil {
-		sights = p.next
+	objects := c.live
+	if c.next != nil {
+		objects = c.next
 	}
-	s := sights[key]
-	if s == nil {
-		s = &sight{model: key.family.model()}
-		if lock, ok := s.model.(*lockModel); ok {
-			lock.whole = lock.whole || p.whole
+	e := objects[key]
+	if e == nil {
+		e = &cacheEntry{model: key.family.newModel()}
+		if lock, ok := e.model.(*lockModel); ok {
+			lock.keepSource = lock.keepSource || c.keepSource
 		}
-		sights[key] = s
+		objects[key] = e
 	}
 	if ev.Type == driver.Put {
-		s.put(ev.Entry, part)
+		e.put(ev.Entry, part)
 	} else {
-		s.remove(q, part, ev.Entry.ID)
+		e.remove(q, part, ev.Entry.ID)
 	}
-	if p.next == nil { // it has changed now
-		if lock, ok := s.model.(*lockModel); ok {
-			lock.turn(time.Now())
+	if c.next == nil { // a live change rather than part of a snapshot
+		if lock, ok := e.model.(*lockModel); ok {
+			lock.updateHolders(time.Now())
 		}
-		if !s.dirty {
-			s.dirty, p.dirty = true, append(p.dirty, key)
+		if !e.dirty {
+			e.dirty, c.dirty = true, append(c.dirty, key)
 		}
 	}
 }
 
-// adopt makes the picture filled since Reset the live one. What was known of a
-// holder that is still first stays known.
-func (p *picture) adopt() {
-	if p.next == nil {
+// finishResync replaces the live objects with those received since Reset. Entries that still hold a lock keep their
+// observed grant times. The caller must hold c.mu.
+func (c *objectCache) finishResync() {
+	if c.next == nil {
 		return
 	}
-	for key, old := range p.live {
-		s := p.next[key]
-		if s == nil { // it is gone
-			s = &sight{model: key.family.model()}
-			p.next[key] = s
+	for key, old := range c.live {
+		e := c.next[key]
+		if e == nil { // removed during the resync
+			e = &cacheEntry{model: key.family.newModel()}
+			c.next[key] = e
 		}
-		s.shown = old.shown
-		if lock, ok := s.model.(*lockModel); ok {
-			lock.succeed(old.model)
-		}
-	}
-	p.dirty = make([]objectKey, 0, len(p.next))
-	for key, s := range p.next {
-		s.dirty, p.dirty = true, append(p.dirty, key)
-		if lock, ok := s.model.(*lockModel); ok {
-			lock.turn(time.Time{})
+		e.reported = old.reported
+		if lock, ok := e.model.(*lockModel); ok {
+			lock.inherit(old.model)
 		}
 	}
-	p.live, p.next = p.next, nil
+	c.dirty = make([]objectKey, 0, len(c.next))
+	for key, e := range c.next {
+		e.dirty, c.dirty = true, append(c.dirty, key)
+		if lock, ok := e.model.(*lockModel); ok {
+			lock.updateHolders(time.Time{})
+		}
+	}
+	c.live, c.next = c.next, nil
 }
 
-// take returns what there is to report, objects in order.
-func (p *picture) take() []Change {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	changes := make([]Change, 0, len(p.dirty)+1)
-	for _, key := range p.dirty {
-		if o, ok := p.report(key); ok {
+// drain returns and clears the pending changes, with the objects in sorted order.
+func (c *objectCache) drain() []Change {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	changes := make([]Change, 0, len(c.dirty)+1)
+	for _, key := range c.dirty {
+		if o, ok := c.report(key); ok {
 			changes = append(changes, Change{Kind: ObjectChanged, Object: o})
 		}
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return compareObjects(a.Object, b.Object) })
-	p.dirty = nil
-	if p.synced {
+	c.dirty = nil
+	if c.synced {
 		changes = append(changes, Change{Kind: WatchSynced})
 	}
-	if p.lost != nil {
-		changes = append(changes, Change{Kind: WatchLost, Err: fault(p.lost)})
+	if c.lost != nil {
+		changes = append(changes, Change{Kind: WatchLost, Err: mapError(c.lost)})
 	}
-	p.synced, p.lost = false, nil
+	c.synced, c.lost = false, nil
 	return changes
 }
 
-// report returns an object as it is now, unless that is of no interest to whoever
-// filters.
-func (p *picture) report(key objectKey) (o Object, ok bool) {
-	s := p.live[key]
-	before := s.shown
-	s.shown, s.dirty = "", false
-	o = s.look(key.name)
-	if s.empty() {
-		delete(p.live, key)
+// report returns the current state of an object and marks it as reported. ok is false if the filter excludes the
+// object and it was not reported before. The caller must hold c.mu.
+func (c *objectCache) report(key objectKey) (o Object, ok bool) {
+	e := c.live[key]
+	before := e.reported
+	e.reported, e.dirty = "", false
+	o = e.snapshot(key.name)
+	if e.empty() {
+		delete(c.live, key)
 	}
 	if o.Gone() {
 		o.Kind = cmp.Or(before, o.Kind)
 	}
 	switch {
-	case !p.filter.has(o):
+	case !c.filter.matches(o):
 		return Object{Kind: before, Name: key.name}, before != ""
 	case !o.Gone():
-		s.shown = o.Kind
+		e.reported = o.Kind
 	}
 	return o, true
 }
 
-// objects returns the objects that exist, of a picture that was listed, in order.
-func (p *picture) objects() []Object {
+// objects returns the existing objects that match the filter, in sorted order. It does not lock c.mu, so it is only
+// for a cache that was filled from a listing.
+func (c *objectCache) objects() []Object {
 	objects := []Object{}
-	for key, s := range p.live {
-		if o := s.look(key.name); p.filter.has(o) && !o.Gone() {
+	for key, e := range c.live {
+		if o := e.snapshot(key.name); c.filter.matches(o) && !o.Gone() {
 			objects = append(objects, o)
 		}
 	}

@@ -217,7 +217,7 @@ func (q Queue) IsRegister() bool {
 	switch q.Space {
 	case SpaceLock, SpaceGroup, SpaceOnce, SpaceTurn, SpaceInbox, SpaceDoubleBarrier, SpacePartition, SpaceShard:
 		return false
-	case SpaceClaim: // that of an item without an ID has the pause
+	case SpaceClaim: // the claim with an empty item ID stores the queue's pause
 		return strings.HasSuffix(q.Name, PartSeparator)
 	}
 	return true
@@ -310,6 +310,6 @@ type Event struct {
 
 	// Only a Journal sets the following fields.
 	Position    Position // for Reset: the position of the entries that follow; for Reached: the position reached
-	Late        bool     // for Put and Delete: the change is replayed from an unwatched period; for Reached: more replay follows
+	Late        bool     // for Put and Delete: replayed from an unwatched period; for Reached: more replay follows
 	SessionOver bool     // for Delete: the entry was removed because its session ended
 }

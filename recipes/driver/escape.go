@@ -21,7 +21,7 @@ func Escape(name string) string {
 	dots := strings.Trim(name, ".") == ""
 	for i := range len(name) {
 		c := name[i]
-		if !plain(c) || dots && i == 0 {
+		if !isUnreserved(c) || dots && i == 0 {
 			b.Write([]byte{'%', upperhex[c>>4], upperhex[c&15]})
 			continue
 		}
@@ -64,7 +64,7 @@ func Unescape(element string) (string, error) {
 	return name, nil
 }
 
-func plain(c byte) bool {
+func isUnreserved(c byte) bool {
 	switch {
 	case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
 		return true

@@ -28,7 +28,7 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-func TestUnescapeRefuses(t *testing.T) {
+func TestUnescapeRejectsNonCanonical(t *testing.T) {
 	for _, element := range []string{"", "%", "%2", "%2f", "%41", "%zz", "a/b", "a b", ".", "..", "ü"} {
 		_, err := Unescape(element)
 		require.Error(t, err, "%q", element)
@@ -52,14 +52,14 @@ func FuzzEscape(f *testing.F) {
 		}
 		require.NoError(t, err)
 		require.Equal(t, name, got)
-		require.Equal(t, name == other, element == Escape(other), "names and elements are one to one")
+		require.Equal(t, name == other, element == Escape(other), "Escape is injective")
 		if strings.Trim(name, ".") != "" {
-			require.True(t, strings.HasPrefix(Escape(name+other), element), "a prefix stays one")
+			require.True(t, strings.HasPrefix(Escape(name+other), element), "Escape preserves prefixes")
 		}
 	})
 }
 
-// FuzzUnescape has anything for a path element. What stands for a name is what the name is written as.
+// FuzzUnescape checks that Unescape accepts only the canonical encoding of a valid name.
 func FuzzUnescape(f *testing.F) {
 	for _, element := range []string{"jobs%2Fdaily", "%2E.", "..", "%2f", "%", "a%00b", "ü", strings.Repeat("%41", MaxName+1)} {
 		f.Add(element)
@@ -77,7 +77,7 @@ func FuzzUnescape(f *testing.F) {
 	})
 }
 
-func TestScope(t *testing.T) {
+func TestScopeHas(t *testing.T) {
 	q := Queue{Space: SpaceLock, Name: "a/b"}
 	require.True(t, Scope{Space: SpaceLock, Name: "a/b"}.Has(q))
 	require.True(t, Scope{Space: SpaceLock, Name: "a", Prefix: true}.Has(q))

@@ -12,11 +12,11 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// These tests run in virtual time, so that every moment is exact.
+// These tests run in virtual time, so they can assert exact times.
 
 const ttl = 16 * time.Second
 
-func TestDeadline(t *testing.T) {
+func TestHoldIsLostAtDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
@@ -28,19 +28,19 @@ func TestDeadline(t *testing.T) {
 		time.Sleep(ttl/4 + time.Nanosecond)
 		require.Equal(t, start.Add(ttl/4+ttl*7/8), hold.Deadline(), "renewed after a quarter of the TTL")
 
-		link.StallReplies() // from here on renewals reach the server, and prove nothing
+		link.StallReplies() // renewals still reach the server, but are never confirmed
 		last := hold.Deadline()
 		<-hold.Context().Done()
 		require.Equal(t, last, time.Now(), "lost at the deadline, to the nanosecond")
 		var lost *recipes.LostError
 		require.ErrorAs(t, context.Cause(hold.Context()), &lost)
 		require.Equal(t, recipes.LostExpired, lost.Reason)
-		require.ErrorIs(t, lost, recipes.ErrUnavailable, "and what the last renewal said")
+		require.ErrorIs(t, lost, recipes.ErrUnavailable, "the loss should wrap the last renewal's error")
 		link.Resume()
 	})
 }
 
-func TestHoldersKeepTheMargin(t *testing.T) {
+func TestExpiredSessionClosesAfterMargin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
 		a := open(t, server, &memory.Options{TTL: ttl, Link: link})
@@ -48,17 +48,17 @@ func TestHoldersKeepTheMargin(t *testing.T) {
 		b := open(t, server, &memory.Options{TTL: ttl})
 		defer b.Close()
 		hold := lock(t, a, "a")
-		link.StallReplies() // requests go through, also that to end the session
+		link.StallReplies() // requests still arrive, including the one that closes the session
 		<-hold.Context().Done()
 		ended := time.Now()
 		next := lock(t, b, "a")
-		require.Equal(t, ttl/8, time.Since(ended), "the session is ended when the margin has passed")
+		require.Equal(t, ttl/8, time.Since(ended), "the session should be closed one margin after the deadline")
 		require.NoError(t, next.Unlock(context.Background()))
 		link.Resume()
 	})
 }
 
-func TestFailedRenewalIsRepeated(t *testing.T) {
+func TestFailedRenewalIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
@@ -77,7 +77,7 @@ func TestFailedRenewalIsRepeated(t *testing.T) {
 	})
 }
 
-func TestUnreachable(t *testing.T) {
+func TestLockTimesOutWhenUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
@@ -105,9 +105,8 @@ func TestUnreachable(t *testing.T) {
 	})
 }
 
-// TestLostWhileEntering ends the session locally while the request to enter has
-// no reply.
-func TestLostWhileEntering(t *testing.T) {
+// TestSessionLostWhileEntering lets the deadline pass while the request to join the wait queue has no reply.
+func TestSessionLostWhileEntering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
 		c := open(t, server, &memory.Options{TTL: ttl, Link: link})
@@ -137,6 +136,6 @@ func TestCloseIsBounded(t *testing.T) {
 		require.Equal(t, 5*time.Second, time.Since(start), "CloseTimeout")
 		require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
 		time.Sleep(ttl)
-		require.Empty(t, server.Left(""), "what was left went with the TTL")
+		require.Empty(t, server.Left(""), "the remaining entries should expire with the TTL")
 	})
 }

@@ -17,64 +17,65 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// another is a program that writes whatever it likes.
-type another struct {
+// A foreignWriter stands for another program that writes arbitrary data to the backend.
+type foreignWriter struct {
 	t       testing.TB
 	store   driver.Store
 	session driver.Session
 }
 
-// beside returns a client, and another program that uses the same service.
-func beside(t *testing.T) (*recipes.Client, another) {
+// openWithForeignWriter returns a client and a foreignWriter for the same backend. Both are closed when the test
+// ends.
+func openWithForeignWriter(t *testing.T) (*recipes.Client, foreignWriter) {
 	t.Helper()
 	server := memory.NewServer()
 	store, err := memory.NewStore(server, nil)
 	require.NoError(t, err)
 	session, err := store.Connect(t.Context())
 	require.NoError(t, err)
-	return open(t, server, nil), another{t, store, session}
+	c := open(t, server, nil)
+	t.Cleanup(func() {
+		c.Close()
+		require.NoError(t, session.Close(context.Background()))
+	})
+	return c, foreignWriter{t, store, session}
 }
 
-// puts stores a value that belongs to nobody.
-func (a another) puts(space, name, value string) {
-	a.t.Helper()
-	_, err := a.store.Swap(a.t.Context(), driver.Entry{Queue: driver.Queue{Space: space, Name: name}}, []byte(value))
-	require.NoError(a.t, err)
+// put creates a register with the given raw value.
+func (w foreignWriter) put(space, name, value string) {
+	w.t.Helper()
+	_, err := w.store.Swap(w.t.Context(), driver.Entry{Queue: driver.Queue{Space: space, Name: name}}, []byte(value))
+	require.NoError(w.t, err)
 }
 
-// enters makes an entry for as long as the session lasts.
-func (a another) enters(space, name, value string) {
-	a.t.Helper()
-	_, _, err := a.session.Enter(a.t.Context(), driver.Queue{Space: space, Name: name}, []byte(value))
-	require.NoError(a.t, err)
+// enter adds a queue entry with the given raw value.
+func (w foreignWriter) enter(space, name, value string) {
+	w.t.Helper()
+	_, _, err := w.session.Enter(w.t.Context(), driver.Queue{Space: space, Name: name}, []byte(value))
+	require.NoError(w.t, err)
 }
-
-func (a another) close() { require.NoError(a.t, a.session.Close(a.t.Context())) }
 
 func nested(levels int) string { return strings.Repeat("[", levels) + strings.Repeat("]", levels) }
 
-// levels is how deep a value is nested.
-func levels(value any) int {
+// depth returns the nesting depth of a decoded JSON value.
+func depth(value any) int {
 	deepest := -1
 	switch v := value.(type) {
 	case []any:
 		for _, part := range v {
-			deepest = max(deepest, levels(part))
+			deepest = max(deepest, depth(part))
 		}
 	case map[string]any:
 		for _, part := range v {
-			deepest = max(deepest, levels(part))
+			deepest = max(deepest, depth(part))
 		}
 	}
 	return deepest + 1
 }
 
-// TestForeignItems has workers pass over what is no item, and take the others.
-func TestForeignItems(t *testing.T) {
+func TestMalformedItemsBecomeDeadLetters(t *testing.T) {
 	t.Parallel()
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	for id, item := range map[string]struct{ value, why string }{
 		"zone":     {`{"write":"x","at":"2026-03-01T12:00:00+24:00","value":7}`, "invalid UTC offset"},
 		"year":     {`{"write":"x","at":"9999-12-31T23:59:59-01:00","value":7}`, "year 10000"},
@@ -86,7 +87,7 @@ func TestForeignItems(t *testing.T) {
 		"":         {`{"write":"x","value":7}`, "ID is missing"},
 	} {
 		name := "q-" + id
-		other.puts(driver.SpaceItem, name+"\x00"+id, item.value)
+		other.put(driver.SpaceItem, name+"\x00"+id, item.value)
 		q, err := recipes.NewQueue[int](c, name, nil)
 		require.NoError(t, err)
 		dead, err := q.DeadLetters(t.Context())
@@ -102,21 +103,19 @@ func TestForeignItems(t *testing.T) {
 		require.NoError(t, err, id)
 		require.Equal(t, 1, good.Value)
 		require.NoError(t, good.Ack(t.Context()))
-		if id != "" { // or else Client.Remove removes it with the queue
+		if id != "" { // an item without an ID can be removed only with Client.Remove
 			require.ErrorIs(t, q.Revive(t.Context(), id), recipes.ErrConflict)
 			require.NoError(t, q.Remove(t.Context(), id))
 		}
 	}
 }
 
-// TestOldItem has a worker take, return and finish an item that would be refused today.
-func TestOldItem(t *testing.T) {
+// TestLegacyItemIsDelivered processes an existing item whose value Put would reject.
+func TestLegacyItemIsDelivered(t *testing.T) {
 	t.Parallel()
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	value := "[\"caf\xe9\"," + nested(300) + "]"
-	other.puts(driver.SpaceItem, "q\x00old", `{"write":"x","at":"2026-03-01T12:00:00Z","value":`+value+"}")
+	other.put(driver.SpaceItem, "q\x00old", `{"write":"x","at":"2026-03-01T12:00:00Z","value":`+value+"}")
 	q, err := recipes.NewQueue[json.RawMessage](c, "q", &recipes.QueueOptions{MaxAttempts: 2})
 	require.NoError(t, err)
 	for range 2 {
@@ -134,13 +133,11 @@ func TestOldItem(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// TestValuesForEveryReader refuses new values that others can't read, and lets those who have such values
-// go on.
-func TestValuesForEveryReader(t *testing.T) {
+// TestStrictJSONAppliesOnlyToNewValues checks that values that strict parsers reject cannot be created, but can
+// still be updated if they exist.
+func TestStrictJSONAppliesOnlyToNewValues(t *testing.T) {
 	t.Parallel()
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	r, err := recipes.NewRegister[[]json.RawMessage](c, "new")
 	require.NoError(t, err)
 	for value, why := range map[string]string{"\"caf\xe9\"": "not valid UTF-8 at byte 5", nested(200): "nested 201 levels deep"} {
@@ -153,7 +150,7 @@ func TestValuesForEveryReader(t *testing.T) {
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 
 		name := fmt.Sprint("old-", len(why))
-		other.puts(driver.SpaceRegister, name, `{"id":"x","value":[`+value+`]}`)
+		other.put(driver.SpaceRegister, name, `{"id":"x","value":[`+value+`]}`)
 		old, err := recipes.NewRegister[[]json.RawMessage](c, name)
 		require.NoError(t, err)
 		for range 2 {
@@ -167,13 +164,11 @@ func TestValuesForEveryReader(t *testing.T) {
 	}
 }
 
-// TestForeignEntriesInLists has one list of all that other programs may leave: every reader of JSON takes
-// it, and what is good is shown beside what is not.
-func TestForeignEntriesInLists(t *testing.T) {
+// TestObjectsToleratesMalformedData fills every space with malformed data. All objects must still encode as strict
+// JSON, and the valid object must be listed too.
+func TestObjectsToleratesMalformedData(t *testing.T) {
 	t.Parallel()
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	bad := "{\"caf\xe9\":[1e999," + nested(300) + "]}"
 	const time10000 = `"9999-12-31T23:59:59-01:00"`
 	spaces := []string{
@@ -186,7 +181,7 @@ func TestForeignEntriesInLists(t *testing.T) {
 	}
 	for _, space := range spaces {
 		for i, value := range values {
-			other.puts(space, fmt.Sprint(i), value)
+			other.put(space, fmt.Sprint(i), value)
 		}
 	}
 	entry := `{"kind":"caf` + "\xe9" + `","program":"` + "\xff" + `","since":` + time10000 + `,"published":` + bad + `,"permits":-9,"limit":-9}`
@@ -199,7 +194,7 @@ func TestForeignEntriesInLists(t *testing.T) {
 			part = "\x00" + part
 		}
 		for i, value := range append(values, entry) {
-			other.enters(space, fmt.Sprint(i)+part, value)
+			other.enter(space, fmt.Sprint(i)+part, value)
 		}
 	}
 	g, err := c.Group("good")
@@ -220,30 +215,28 @@ func TestForeignEntriesInLists(t *testing.T) {
 		require.True(t, utf8.Valid(line), "%s %q", o.Kind, o.Name)
 		var all any
 		require.NoError(t, json.Unmarshal(line, &all), "%s %q", o.Kind, o.Name)
-		require.Less(t, levels(all), 250, "%s %q", o.Kind, o.Name)
+		require.Less(t, depth(all), 250, "%s %q", o.Kind, o.Name)
 	}
 	require.True(t, seen)
 	require.NoError(t, m.Leave(t.Context()))
 }
 
-// TestBadEntriesAmongThousands has a few entries that nobody can read, of each kind that others may leave, in a
-// long list: all others are listed, watched and taken.
-func TestBadEntriesAmongThousands(t *testing.T) {
+// TestMalformedEntriesDoNotHideOthers checks that thousands of valid entries can be listed, watched and taken
+// despite a few malformed ones.
+func TestMalformedEntriesDoNotHideOthers(t *testing.T) {
 	t.Parallel()
 	const good = 2000
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	bad := []string{"\xff", `{"write":"x","at":"2026-03-01T12:00:00+24:00","value":7}`, `{"write":"x","at":"9999-12-31T23:59:59-01:00","value":7}`, nested(20_000)}
-	puts := func(name, value string) {
-		other.puts(driver.SpaceRegister, name, value)
-		other.puts(driver.SpaceItem, "q\x00"+name, value)
+	put := func(name, value string) {
+		other.put(driver.SpaceRegister, name, value)
+		other.put(driver.SpaceItem, "q\x00"+name, value)
 	}
 	for i := range good {
 		if i < len(bad) {
-			puts(fmt.Sprint("bad-", i), bad[i])
+			put(fmt.Sprint("bad-", i), bad[i])
 		}
-		puts(fmt.Sprint(i), fmt.Sprintf(`{"id":"x","write":"x","at":"2026-03-01T12:00:00Z","value":%d}`, i))
+		put(fmt.Sprint(i), fmt.Sprintf(`{"id":"x","write":"x","at":"2026-03-01T12:00:00Z","value":%d}`, i))
 	}
 	readable := func(o recipes.Object) int {
 		line, err := json.Marshal(o)
@@ -281,13 +274,11 @@ func TestBadEntriesAmongThousands(t *testing.T) {
 	}
 }
 
-// TestUnreadableState has what another program has left under the names of recipes: who uses them is told
-// what to do, and can begin anew.
-func TestUnreadableState(t *testing.T) {
+// TestMalformedStateCanBeRemoved checks that the error for malformed state explains how to recover, and that the
+// advice works.
+func TestMalformedStateCanBeRemoved(t *testing.T) {
 	t.Parallel()
-	c, other := beside(t)
-	defer other.close()
-	defer c.Close()
+	c, other := openWithForeignWriter(t)
 	for _, bad := range []string{"\xff", `{"id":"x","value":{"total":1,"left":2,"count":-1}}`, `{"id":"x","value":9000000000000000000}`} {
 		for space, use := range map[string]struct {
 			kind recipes.Kind
@@ -318,7 +309,7 @@ func TestUnreadableState(t *testing.T) {
 				return err
 			}},
 		} {
-			other.puts(space, "a", bad)
+			other.put(space, "a", bad)
 			err := use.call()
 			require.ErrorIs(t, err, recipes.ErrConflict)
 			require.ErrorContains(t, err, fmt.Sprintf(`%s "a"`, use.kind))
@@ -328,18 +319,18 @@ func TestUnreadableState(t *testing.T) {
 			require.NoError(t, c.Remove(t.Context(), use.kind, "a"))
 		}
 
-		// What is set whatever it was needs no help.
-		other.puts(driver.SpaceLimit, "b", bad)
+		// Unconditional writes replace malformed state without a Remove.
+		other.put(driver.SpaceLimit, "b", bad)
 		s, err := c.Semaphore("b", 0, nil)
 		require.NoError(t, err)
 		require.NoError(t, s.SetLimit(t.Context(), 3))
 		require.NoError(t, c.Remove(t.Context(), recipes.KindSemaphore, "b"))
-		other.puts(driver.SpaceClaim, "q\x00", bad)
+		other.put(driver.SpaceClaim, "q\x00", bad)
 		q, err := recipes.NewQueue[int](c, "q", nil)
 		require.NoError(t, err)
 		require.NoError(t, q.Pause(t.Context(), nil))
 		require.NoError(t, q.Resume(t.Context()))
-		other.puts(driver.SpaceClaim, "q\x00", bad)
+		other.put(driver.SpaceClaim, "q\x00", bad)
 		require.NoError(t, q.Resume(t.Context()))
 		paused, err := q.Paused(t.Context())
 		require.NoError(t, err)
@@ -347,8 +338,8 @@ func TestUnreadableState(t *testing.T) {
 	}
 }
 
-// FuzzEntries has another program leave something under one name of each recipe. Everybody who looks is
-// shown it in a form that can be read, and what is good beside it.
+// FuzzEntries stores arbitrary data in each recipe's space. Listings must remain strict JSON, and a valid queue
+// item must still be delivered.
 func FuzzEntries(f *testing.F) {
 	for _, value := range realEntries(f) {
 		f.Add(value)
@@ -359,21 +350,19 @@ func FuzzEntries(f *testing.F) {
 		if len(value) > 64<<10 {
 			return
 		}
-		c, other := beside(t)
-		defer other.close()
-		defer c.Close()
+		c, other := openWithForeignWriter(t)
 		for _, space := range []string{
 			driver.SpaceRegister, driver.SpaceLimit, driver.SpaceLatch, driver.SpaceBarrier, driver.SpaceResult, driver.SpaceJob,
 			driver.SpaceRate, driver.SpaceRefused, driver.SpaceRound,
 		} {
-			other.puts(space, "a", string(value))
+			other.put(space, "a", string(value))
 		}
-		other.puts(driver.SpaceItem, "a\x00bad", string(value))
-		other.puts(driver.SpaceClaim, "b\x00", string(value))
+		other.put(driver.SpaceItem, "a\x00bad", string(value))
+		other.put(driver.SpaceClaim, "b\x00", string(value))
 		for _, space := range []string{driver.SpaceLock, driver.SpaceGroup, driver.SpacePartition, driver.SpaceDoubleBarrier} {
-			other.enters(space, "a", string(value))
+			other.enter(space, "a", string(value))
 		}
-		other.enters(driver.SpaceShard, "a\x000", string(value))
+		other.enter(driver.SpaceShard, "a\x000", string(value))
 
 		q, err := recipes.NewQueue[any](c, "a", nil)
 		require.NoError(t, err)
@@ -394,12 +383,12 @@ func FuzzEntries(f *testing.F) {
 			require.True(t, utf8.Valid(line))
 			var all any
 			require.NoError(t, json.Unmarshal(line, &all))
-			require.Less(t, levels(all), 250)
+			require.Less(t, depth(all), 250)
 		}
 	})
 }
 
-// realEntries are the values that recipes store.
+// realEntries returns values that the recipes actually store, to seed the fuzzer.
 func realEntries(f *testing.F) (values [][]byte) {
 	server := memory.NewServer()
 	c, err := memory.Open(server, nil)

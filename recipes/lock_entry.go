@@ -1,0 +1,152 @@
+package recipes
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// This file contains the accessors for the state that a session shares with its queue entries. All of that state is
+// guarded by session.mu.
+
+// track registers qe with the session, before the request that creates the entry is sent. It returns false if the
+// session has ended.
+func (s *session) track(qe *queueEntry) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lost != nil {
+		return false
+	}
+	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
+	return true
+}
+
+// confirm records the entry that the store returned for qe, and applies any break notice that arrived first.
+func (s *session) confirm(qe *queueEntry, entry driver.Entry) {
+	if qe.lock.queue.Space == driver.SpaceLock && s.queues != nil { // only locks receive notices
+		s.watchInbox()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	qe.stored = entry
+	for _, n := range s.inbox.notices {
+		if n.Kind == noticeBreak && n.targets(entry) {
+			qe.broken = n.lostError()
+		}
+	}
+}
+
+// pendingRemovals returns a channel for each entry of q that the session is currently removing. Each channel is
+// closed when its entry is gone.
+func (s *session) pendingRemovals(q driver.Queue) (removals []chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, qe := range s.entries[q] {
+		if qe.removed != nil {
+			removals = append(removals, qe.removed)
+		}
+	}
+	return removals
+}
+
+// untrack unregisters qe once its entry is gone, and ends its turn in the local queue.
+func (s *session) untrack(qe *queueEntry) {
+	s.mu.Lock()
+	queue := qe.lock.queue
+	if i := slices.Index(s.entries[queue], qe); i >= 0 {
+		s.entries[queue] = slices.Delete(s.entries[queue], i, i+1)
+		if qe.removed != nil {
+			close(qe.removed)
+		}
+	}
+	if len(s.entries[queue]) == 0 {
+		delete(s.entries, queue)
+	}
+	s.mu.Unlock()
+	qe.lock.local.vacate(qe)
+}
+
+// snapshot returns the entry as the store last confirmed it.
+func (qe *queueEntry) snapshot() driver.Entry {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	return qe.stored
+}
+
+// lossError returns the reason that the entry was lost, or nil.
+func (qe *queueEntry) lossError() error {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	return qe.lossErrorLocked()
+}
+
+// lossErrorLocked is like lossError, but the caller must hold session.mu.
+func (qe *queueEntry) lossErrorLocked() error {
+	if qe.broken != nil {
+		return qe.broken
+	}
+	return qe.lock.annotate(qe.session.lossErrorLocked(qe.lock.name))
+}
+
+// setWake arranges for cancel to be called when the entry is broken.
+func (qe *queueEntry) setWake(cancel context.CancelFunc) {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	qe.wake = cancel
+	if qe.broken != nil {
+		cancel()
+	}
+}
+
+// markRemoving records that the entry is about to be removed. It returns false if the removal has already started
+// or the entry is gone.
+func (qe *queueEntry) markRemoving() bool {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	if qe.removed != nil || !slices.Contains(qe.session.entries[qe.lock.queue], qe) {
+		return false
+	}
+	qe.removed = make(chan struct{})
+	return true
+}
+
+// stale reports whether a previously granted entry is unsafe to reuse. That is the case if it is lost, or if the
+// machine may have been suspended past the deadline and no renewal has succeeded since.
+func (qe *queueEntry) stale() bool {
+	if !qe.wasGranted() {
+		return false
+	}
+	wallExpired := qe.session.checkDeadline(time.Now())
+	return wallExpired || qe.lossError() != nil
+}
+
+// wasGranted reports whether the entry has had a hold, which implies that it has no predecessor.
+func (qe *queueEntry) wasGranted() bool {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	return qe.holdCount > 0
+}
+
+// reclaim detaches the entry from h so that it can be granted again. It returns false if the entry cannot be
+// reused.
+func (qe *queueEntry) reclaim(h *Hold) bool {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	if qe.noReuse || qe.holdCount >= maxHoldsPerEntry || qe.lossErrorLocked() != nil {
+		return false
+	}
+	qe.hold = nil
+	if h.maxHoldTimer != nil {
+		h.maxHoldTimer.Stop()
+	}
+	return true
+}
+
+// disableReuse makes the current hold the entry's last.
+func (qe *queueEntry) disableReuse() {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	qe.noReuse = true
+}

@@ -1,0 +1,151 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A QueuedItem is a read-only view of a queue item. Its contents were written by other processes.
+type QueuedItem[T any] struct {
+	ItemInfo
+	Value T               // the zero value if the stored value cannot be decoded as a T
+	Raw   json.RawMessage // the stored JSON, repaired where strict parsers would reject it
+	// Failures holds the last 10 failures that workers reported, oldest first.
+	Failures []Failure
+}
+
+// List returns the waiting and claimed items, in the order in which they would be delivered if all were due.
+// It costs two reads, which fetch the whole queue. It returns [ErrUnavailable], [ErrDenied], [ErrClosed] or
+// the context's error.
+func (q *Queue[T]) List(ctx context.Context) ([]QueuedItem[T], error) { return q.list(ctx, false) }
+
+// DeadLetters returns the items that are no longer delivered. They stay in the queue until [Queue.Revive] or
+// [Queue.Remove] is called. The order, costs and errors are the same as for [Queue.List].
+func (q *Queue[T]) DeadLetters(ctx context.Context) ([]QueuedItem[T], error) {
+	return q.list(ctx, true)
+}
+
+// Len returns the number of items that [Queue.List] would return. It has the same costs and errors.
+func (q *Queue[T]) Len(ctx context.Context) (int, error) {
+	items, err := q.List(ctx)
+	return len(items), err
+}
+
+func (q *Queue[T]) list(ctx context.Context, dead bool) ([]QueuedItem[T], error) {
+	items, err := q.read(ctx, q.scope(driver.SpaceItem), q.scope(driver.SpaceClaim))
+	if err != nil {
+		return nil, fmt.Errorf("list queue %q: %w", q.name, err)
+	}
+	return slices.DeleteFunc(items, func(item QueuedItem[T]) bool { return (item.Dead != "") != dead }), nil
+}
+
+// Item returns the item or dead letter with the given ID. It costs two small reads. It returns [ErrConflict]
+// if there is no such item, and otherwise the errors of [Queue.List].
+func (q *Queue[T]) Item(ctx context.Context, id string) (QueuedItem[T], error) {
+	var none QueuedItem[T]
+	if problem := textProblem(id, maxItemID); problem != "" || id == "" {
+		return none, &InvalidError{Field: "id", Problem: cmp.Or(problem, "is empty")}
+	}
+	name := q.itemKey(id).Name
+	items, err := q.read(ctx, driver.Scope{Space: driver.SpaceItem, Name: name}, driver.Scope{Space: driver.SpaceClaim, Name: name})
+	if err == nil && len(items) == 0 {
+		err = fmt.Errorf("%w: no such item", ErrConflict)
+	}
+	if err != nil {
+		return none, fmt.Errorf("read item %s of queue %q: %w", id, q.name, err)
+	}
+	return items[0], nil
+}
+
+// read returns the items in the first scope, with their workers from the claims in the second.
+func (q *Queue[T]) read(ctx context.Context, items, claimed driver.Scope) ([]QueuedItem[T], error) {
+	entries, err := q.client.list(ctx, items)
+	if err != nil {
+		return nil, err
+	}
+	claims, err := q.client.list(ctx, claimed)
+	if err != nil {
+		return nil, err
+	}
+	m, records := newQueueModel(), map[string]itemRecord{}
+	for _, e := range entries {
+		rec, id := readRecord(e), itemID(e.Queue.Name)
+		m.putItem(e, id, &rec)
+		records[id] = rec // a write can briefly show two entries; the later one is current
+	}
+	for _, e := range claims {
+		m.put(e, itemID(e.Queue.Name))
+	}
+	found := make([]QueuedItem[T], 0, len(m.ordered))
+	for _, info := range m.ordered {
+		rec := records[info.ID]
+		item := QueuedItem[T]{ItemInfo: *info, Raw: strictjson.Repair(rec.Value), Failures: rec.Failures}
+		if decodeValue(rec.Value, &item.Value) != nil {
+			item.Value = *new(T)
+		}
+		found = append(found, item)
+	}
+	return found, nil
+}
+
+// Revive requeues a dead letter at its original position and resets its attempt count. It returns
+// [ErrConflict] if there is no dead letter with the given ID, and otherwise the errors of [Item.Ack].
+func (q *Queue[T]) Revive(ctx context.Context, id string) error {
+	return q.updateUnclaimed(ctx, "revive item %s in queue %q: %w", id, func(rec *itemRecord) (*itemRecord, error) {
+		switch {
+		case rec.Dead == "":
+			return nil, fmt.Errorf("%w: no such dead letter", ErrConflict)
+		case rec.Write == "": // the stored item is malformed
+			return nil, fmt.Errorf("%w: %s", ErrConflict, deadReason(rec.Dead))
+		}
+		rec.Dead, rec.Attempts, rec.Due = "", 0, time.Time{}
+		return rec, nil
+	})
+}
+
+// Remove deletes a waiting item or a dead letter. It returns [ErrConflict] if the item does not exist or is
+// claimed by a worker, and otherwise the errors of [Item.Ack].
+func (q *Queue[T]) Remove(ctx context.Context, id string) error {
+	return q.updateUnclaimed(ctx, "remove item %s from queue %q: %w", id, func(*itemRecord) (*itemRecord, error) { return nil, nil })
+}
+
+// updateUnclaimed replaces an unclaimed item with the record that next returns, or deletes it if that is nil.
+// format is the format of the error, with verbs for the ID, the queue's name and the cause.
+func (q *Queue[T]) updateUnclaimed(ctx context.Context, format, id string, next func(*itemRecord) (*itemRecord, error)) error {
+	if problem := textProblem(id, maxItemID); problem != "" || id == "" {
+		return &InvalidError{Field: "id", Problem: cmp.Or(problem, "is empty")}
+	}
+	key := q.itemKey(id)
+	entry, rec, err := q.client.readItem(ctx, key)
+	if err == nil && entry.ID == "" {
+		err = fmt.Errorf("%w: no such item", ErrConflict)
+	}
+	if err == nil && rec.Dead == "" { // a later claim rewrites the item, which fails the swap
+		var claims []driver.Entry
+		if claims, err = q.client.list(ctx, driver.Scope{Space: driver.SpaceClaim, Name: key.Name}); len(claims) > 0 {
+			err = fmt.Errorf("%w: the item is claimed by %s", ErrConflict, readEntry(claims[0]).who())
+		}
+	}
+	var written *itemRecord
+	if err == nil {
+		written, err = next(&rec)
+	}
+	if err == nil {
+		_, err = q.client.swapItem(ctx, entry, written)
+	}
+	if errors.Is(err, errItemChanged) {
+		err = fmt.Errorf("%w: another client changed the item first", ErrConflict)
+	}
+	if err != nil {
+		return fmt.Errorf(format, id, q.name, err)
+	}
+	return nil
+}
