@@ -19,9 +19,9 @@ import (
 func TestContentionLongerThanTheTimeoutRefusesNothing(t *testing.T) {
 	for _, mode := range []Mode{Leased, Exact} {
 		synctest.Test(t, func(t *testing.T) {
-			begun := time.Now()
+			start := time.Now()
 			var wg sync.WaitGroup
-			for _, l := range fleet(t, memory.NewServer(), 1, 32, 10*time.Millisecond, Config{Rate: PerSecond(1), Burst: 64, Mode: mode}) {
+			for _, l := range newFleet(t, memory.NewServer(), 1, 32, 10*time.Millisecond, Config{Rate: PerSecond(1), Burst: 64, Mode: mode}) {
 				wg.Go(func() {
 					d, err := l.Allow(t.Context(), "ann")
 					assert.NoError(t, err)
@@ -29,13 +29,13 @@ func TestContentionLongerThanTheTimeoutRefusesNothing(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			require.Greater(t, time.Since(begun), defaultTimeout)
+			require.Greater(t, time.Since(start), defaultTimeout)
 		})
 	}
 }
 
 func TestQuietKeyUsesTheStoreAgainAfterAnOutage(t *testing.T) {
-	testCounted(t, &Options{Config: Config{Rate: PerSecond(10)}}, func(t *testing.T, _ *recipes.Client, l *Limiter, store *counted) {
+	withCountingStore(t, &Options{Config: Config{Rate: PerSecond(10)}}, func(t *testing.T, _ *recipes.Client, l *Limiter, store *countingStore) {
 		store.down.Store(true)
 		for range 2 {
 			d, err := l.Allow(t.Context(), "ann")
@@ -50,9 +50,9 @@ func TestQuietKeyUsesTheStoreAgainAfterAnOutage(t *testing.T) {
 	})
 }
 
-func TestAllowIsAdmittedBesideWaitersWhileTokensLast(t *testing.T) {
+func TestAllowIsAdmittedAlongsideWaitersWhileTokensLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limiters := fleet(t, memory.NewServer(), 1, 2, time.Millisecond, Config{Rate: PerSecond(100), Burst: 20})
+		limiters := newFleet(t, memory.NewServer(), 1, 2, time.Millisecond, Config{Rate: PerSecond(100), Burst: 20})
 		for i := range 200 {
 			var wg sync.WaitGroup
 			for _, use := range []func(context.Context, string) (Decision, error){limiters[i%2].Wait, limiters[i/2%2].Allow} {
@@ -86,7 +86,7 @@ func TestNoProcessStarves(t *testing.T) {
 				defer cancel()
 				var admitted [processes]int64
 				var wg sync.WaitGroup
-				for i, l := range fleet(t, memory.NewServer(), 1, processes, 2*time.Millisecond, config) {
+				for i, l := range newFleet(t, memory.NewServer(), 1, processes, 2*time.Millisecond, config) {
 					use, rnd := l.Allow, rand.New(rand.NewPCG(1, uint64(i)))
 					if i < waiters {
 						use = l.Wait
@@ -119,7 +119,7 @@ func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
 	for _, config := range []Config{{Rate: PerSecond(1), Burst: 5}, {Rate: Rate{5, 3 * time.Second}, Policy: Window}, {Rate: PerSecond(50), Burst: 50}} {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(1, 1))
-			limiters := fleet(t, memory.NewServer(), 1, 3, 2*time.Millisecond, config)
+			limiters := newFleet(t, memory.NewServer(), 1, 3, 2*time.Millisecond, config)
 			for range 300 {
 				l, key := limiters[rnd.IntN(3)], fmt.Sprint(rnd.IntN(50))
 				for range 1 + rnd.IntN(8) {
@@ -136,11 +136,11 @@ func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
 	}
 }
 
-// TestLargeWaiterIsServedBesideSmallCalls has other processes take each token as soon as it arrives.
-func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
+// Other processes compete with the waiter by taking each token as soon as it arrives.
+func TestLargeWaiterIsNotStarvedBySmallCalls(t *testing.T) {
 	for _, mode := range []Mode{Leased, Exact} {
 		synctest.Test(t, func(t *testing.T) {
-			limiters := fleet(t, memory.NewServer(), 1, 4, 2*time.Millisecond, Config{Rate: PerSecond(40), Burst: 20, Mode: mode})
+			limiters := newFleet(t, memory.NewServer(), 1, 4, 2*time.Millisecond, Config{Rate: PerSecond(40), Burst: 20, Mode: mode})
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
 			defer wg.Wait()
@@ -155,11 +155,11 @@ func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
 			}
 			for range 10 {
 				time.Sleep(2 * time.Second)
-				begun := time.Now()
+				start := time.Now()
 				limited, stop := context.WithTimeout(ctx, 3*time.Second)
 				_, err := limiters[0].WaitN(limited, "", 8)
 				stop()
-				require.NoError(t, err, "%s, after %v", mode, time.Since(begun))
+				require.NoError(t, err, "%s, after %v", mode, time.Since(start))
 			}
 		})
 	}
@@ -167,7 +167,7 @@ func TestLargeWaiterIsServedBesideSmallCalls(t *testing.T) {
 
 func TestRetryAfterOfALargeRequestCountsOnlyTheShortfall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limiters := fleet(t, memory.NewServer(), 1, 3, time.Millisecond, Config{Rate: Rate{600, time.Hour}, Burst: 600})
+		limiters := newFleet(t, memory.NewServer(), 1, 3, time.Millisecond, Config{Rate: Rate{600, time.Hour}, Burst: 600})
 		for i := range 301 {
 			d, err := limiters[i%3].Allow(t.Context(), "")
 			require.NoError(t, err)
@@ -191,7 +191,7 @@ func TestRetryAfterOfALargeRequestCountsOnlyTheShortfall(t *testing.T) {
 
 func TestCloseReportsRefusedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := fleet(t, memory.NewServer(), 1, 1, 0, Config{Rate: Rate{1, time.Hour}})[0]
+		l := newFleet(t, memory.NewServer(), 1, 1, 0, Config{Rate: Rate{1, time.Hour}})[0]
 		for range 4 {
 			_, err := l.Allow(t.Context(), "ann")
 			require.NoError(t, err)

@@ -7,7 +7,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// BenchmarkAllow is what most decisions cost: the tokens are here.
+// BenchmarkAllow measures the fast path, in which the lease covers the request.
 func BenchmarkAllow(b *testing.B) {
 	for _, key := range []string{"", "tenant"} {
 		b.Run("key="+key, func(b *testing.B) {

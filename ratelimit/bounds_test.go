@@ -63,7 +63,7 @@ func simulate(t *testing.T, seeds int, test func(*simulation)) {
 				config := simulatedLimits[seed%uint64(len(simulatedLimits))]
 				config.Mode = []Mode{Leased, Leased, Exact}[rnd.IntN(3)]
 				var err error
-				s.config, err = config.complete()
+				s.config, err = config.withDefaults()
 				require.NoError(t, err)
 				test(s)
 			})
@@ -92,9 +92,9 @@ func (s *simulation) process() simulatedProcess {
 	store, err := memory.NewStore(s.server, nil)
 	require.NoError(s.t, err)
 	if !s.timestamps {
-		store = silent{store}
+		store = noTimestampStore{store}
 	}
-	client, err := recipes.NewClient(newFar(store, s.rnd.Uint64(), s.latency), nil)
+	client, err := recipes.NewClient(newSlowStore(store, s.rnd.Uint64(), s.latency), nil)
 	require.NoError(s.t, err)
 	l, err := New(client, "api", &Options{Config: s.config, Strict: s.strict})
 	require.NoError(s.t, err)
@@ -152,8 +152,8 @@ func TestOverloadNeverExceedsTheLimit(t *testing.T) {
 	})
 }
 
-// TestRetryAfterIsHonest has a lone client exhaust its budget, keep asking for a while, and then wait as instructed.
-func TestRetryAfterIsHonest(t *testing.T) {
+// A lone client exhausts its budget, keeps sending requests for a while, and then waits for RetryAfter.
+func TestClientIsAdmittedAfterRetryAfter(t *testing.T) {
 	simulate(t, soak.Or(33, 110), func(s *simulation) {
 		var fleet []simulatedProcess
 		for range []int{1, 2, 3, 8}[s.rnd.IntN(4)] {
@@ -172,11 +172,11 @@ func TestRetryAfterIsHonest(t *testing.T) {
 					n = min(n+1, s.config.Limit())
 				}
 			}
-			refill := s.config.Rate.lasts(n)
+			refill := s.config.Rate.durationFor(n)
 			if s.config.Policy == Window {
 				refill = s.config.Rate.Per
 			}
-			require.LessOrEqual(s.t, d.RetryAfter, refill+2*s.config.lease(), "%v; %d tokens", s, n)
+			require.LessOrEqual(s.t, d.RetryAfter, refill+2*s.config.leaseTTL(), "%v; %d tokens", s, n)
 			time.Sleep(d.RetryAfter)
 			server := fleet[s.rnd.IntN(len(fleet))]
 			if s.rnd.IntN(4) == 0 {
@@ -192,7 +192,7 @@ func TestOverloadAdmitsWhatTheIdealLimiterDoes(t *testing.T) {
 	simulate(t, soak.Or(11, 33), func(s *simulation) {
 		s.latency = min(s.latency, s.limit().Interval()/10)
 		if s.config.Policy == Window { // a leased window loses about a period per window
-			s.config.Period = min(max(s.config.Rate.Per/200, leastPeriod), defaultPeriod)
+			s.config.Period = min(max(s.config.Rate.Per/200, minPeriod), defaultPeriod)
 		}
 		offered := s.limit()
 		offered.Tokens *= 1.3

@@ -9,36 +9,36 @@ import (
 	"time"
 )
 
-// A bucket is one key's budget, as this process uses it. Allow does the first of these that applies:
+// A bucket is this process's handle on one key's budget. Allow does the first of these that applies:
 //
-//  1. Spend a leased token. This is one atomic operation, and all that most calls on a busy key do. When few tokens are
-//     left, a round renews the lease in the background.
+//  1. Spend a leased token. This is one atomic operation, and most calls on a busy key need nothing more. When few
+//     tokens are left, a round renews the lease in the background.
 //  2. Refuse locally, if the store has just run short of tokens (grant.go).
-//  3. Have the store decide (calls.go).
+//  3. Wait for a round to decide the call against the stored record (calls.go).
 //
 // Wait queues instead, and rounds repeat until there are enough tokens (reservation.go). While the store is
 // unreachable, Options.OnUnavailable decides (unavailable.go).
 type bucket struct {
 	l    *Limiter
 	key  string
-	name string // of the key's register
+	name string // the name of the key's register
 
 	tokens      tokens               // leased by this process
 	usage       usage                // sizes the lease
-	view        atomic.Pointer[view] // of the record
+	view        atomic.Pointer[view] // a summary of the last record seen
 	rounds      rounds               // schedules requests to the store
-	syncer      syncer               // makes them
-	asked       atomic.Int64         // the moment of the last request that the lease did not cover
+	syncer      syncer               // performs those requests
+	requestedAt atomic.Int64         // the moment of the last request that the lease did not cover
 	denied      atomic.Int64         // tokens refused since the last write
 	admitted    atomic.Int64         // tokens admitted without the store since the last write
 	refused     atomic.Int64         // tokens refused and not yet published; see refused.go
 	prunedAfter atomic.Int64         // the record needs no pruning unless the key is used at this moment or later
 
-	mu    sync.Mutex
-	ended bool
-	line  []*Reservation // waiters, in order
-	calls []*call        // Allow calls that wait for a round
-	local localRate      // for while the store is unreachable
+	mu      sync.Mutex
+	closed  bool           // the key was evicted or the limiter was closed
+	waiters []*Reservation // in FIFO order
+	calls   []*call        // Allow calls that wait for a round
+	decay   decayBucket    // used by the Decay policy while the store is unreachable
 }
 
 // Allow is shorthand for [Limiter.AllowN] with one token.
@@ -56,8 +56,8 @@ func (l *Limiter) Allow(ctx context.Context, key string) (Decision, error) {
 // [Options.OnUnavailable] and [Decision.Degraded].
 func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, err error) {
 	if l.trace != nil {
-		begun := time.Now()
-		defer func() { l.trace.tell(ctx, key, n, time.Since(begun), d, err) }()
+		start := time.Now()
+		defer func() { l.trace.report(ctx, key, n, time.Since(start), d, err) }()
 	}
 	for {
 		b, err := l.bucket(key)
@@ -70,7 +70,7 @@ func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, 
 		if left, now, ok := b.spend(n); ok {
 			return b.view.Load().decision(true, left, now), nil
 		}
-		if d, err := b.ask(ctx, n); !errors.Is(err, errForgotten) {
+		if d, err := b.allowSlow(ctx, n); !errors.Is(err, errEvicted) {
 			if err == nil && !d.OK {
 				b.refused.Add(n)
 			}
@@ -82,52 +82,52 @@ func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, 
 // spend spends leased tokens, and renews the lease before they run out.
 func (b *bucket) spend(n int64) (left, now int64, ok bool) {
 	left, now, ok = b.tokens.spend(n, b.l.start)
-	if ok && b.rounds.due(left, now) {
-		b.rounds.begin()
+	if ok && b.rounds.renewalDue(left, now) {
+		b.rounds.start()
 	}
 	return left, now, ok
 }
 
-// ask decides a request that the lease does not cover.
-func (b *bucket) ask(ctx context.Context, n int64) (Decision, error) {
+// allowSlow decides a request that the lease does not cover.
+func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 	v, now := b.view.Load(), b.l.now()
-	b.asked.Store(now)
-	lasting := b.rounds.lasting()
+	b.requestedAt.Store(now)
+	permErr := b.rounds.permanentError()
 	switch {
 	case b.l.ctx.Err() != nil:
 		return Decision{}, b.l.errClosed()
-	case lasting != nil:
-		return Decision{}, lasting
-	case v.known && n > v.config.Limit() && now-v.seen < int64(tendEvery):
+	case permErr != nil:
+		return Decision{}, permErr
+	case v.known && n > v.config.Limit() && now-v.seenAt < int64(maintenanceInterval):
 		d := v.decision(false, b.tokens.free.Load(), now)
 		d.RetryAfter = Never
 		return d, nil
 	}
-	b.usage.miss(n)
+	b.usage.recordMiss(n)
 	switch {
 	case b.rounds.unreachable(now):
 		if now >= b.rounds.next.Load() {
-			b.rounds.begin() // a probe, for which no caller waits
+			b.rounds.start() // probe the store without blocking the caller
 		}
-		return b.decideAlone(n), nil
-	case b.holdsOff(n, now):
+		return b.decideDegraded(n), nil
+	case b.refusesLocally(n, now):
 		return b.refuse(n), nil
 	}
-	return b.decide(ctx, n)
+	return b.awaitDecision(ctx, n)
 }
 
-// holdsOff reports whether calls are refused locally: the store has just run short for this process or for its waiters,
-// who come first.
-func (b *bucket) holdsOff(n, now int64) bool {
-	if b.tokens.inLine.Load() && now < b.rounds.next.Load() {
+// refusesLocally reports whether a call for n tokens is refused without contacting the store, because the store has
+// just run short for this process or for its waiters, which take priority.
+func (b *bucket) refusesLocally(n, now int64) bool {
+	if b.tokens.hasWaiters.Load() && now < b.rounds.next.Load() {
 		return true
 	}
 	// A local refusal assumes that the store's tokens are gone, which would overstate the wait of a large request.
 	v := b.view.Load()
-	return now < b.rounds.holdOff.Load() && (v.free == 0 || v.config.Rate.lasts(n) <= v.config.lease())
+	return now < b.rounds.holdOffUntil.Load() && (v.free == 0 || v.config.Rate.durationFor(n) <= v.config.leaseTTL())
 }
 
-// refuse refuses a call without asking the store.
+// refuse refuses a call without contacting the store.
 func (b *bucket) refuse(n int64) Decision {
 	b.denied.Add(n)
 	v, now := b.view.Load(), b.l.now()
@@ -172,14 +172,14 @@ func (l *Limiter) ReserveN(ctx context.Context, key string, n int64) (*Reservati
 	if l.trace == nil {
 		return l.reserve(ctx, key, n)
 	}
-	begun := time.Now()
+	start := time.Now()
 	r, err := l.reserve(ctx, key, n)
 	if err != nil {
-		l.trace.tell(ctx, key, n, time.Since(begun), Decision{}, err)
+		l.trace.report(ctx, key, n, time.Since(start), Decision{}, err)
 		return nil, err
 	}
-	r.settle = new(func(d Decision, err error) {
-		l.trace.tell(ctx, key, n, r.waited(begun), d, err)
+	r.trace = new(func(d Decision, err error) {
+		l.trace.report(ctx, key, n, r.waited(start), d, err)
 	})
 	return r, nil
 }
@@ -194,16 +194,16 @@ func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservatio
 			return nil, err
 		}
 		r, err := b.reserve(ctx, n)
-		if !errors.Is(err, errForgotten) {
+		if !errors.Is(err, errEvicted) {
 			return r, err
 		}
 	}
 }
 
-// reserve takes tokens that are here, or has the caller wait in line for some.
+// reserve queues a reservation for n tokens, and grants it immediately if the lease covers it.
 func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 	if v := b.view.Load(); !v.known || n > v.config.Limit() {
-		if err := b.learnLimit(ctx); err != nil {
+		if err := b.loadLimit(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -213,38 +213,38 @@ func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 	r := &Reservation{b: b, n: n, ready: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ended {
-		return nil, b.errEnded()
+	if b.closed {
+		return nil, b.errClosed()
 	}
 	now := b.l.now()
-	b.asked.Store(now)
+	b.requestedAt.Store(now)
 	b.tokens.expire(now)
-	if err := b.rounds.lasting(); err != nil && (len(b.line) > 0 || b.tokens.free.Load() < n) {
+	if err := b.rounds.permanentError(); err != nil && (len(b.waiters) > 0 || b.tokens.free.Load() < n) {
 		return nil, err
 	}
-	b.line = append(b.line, r)
-	if b.serve(); !r.granted {
-		b.usage.miss(n)
+	b.waiters = append(b.waiters, r)
+	if b.serveWaiters(); !r.granted {
+		b.usage.recordMiss(n)
 	}
 	b.rounds.schedule()
-	if b.rounds.due(b.tokens.free.Load(), b.l.now()) {
-		b.rounds.beginLocked()
+	if b.rounds.renewalDue(b.tokens.free.Load(), b.l.now()) {
+		b.rounds.startLocked()
 	}
-	b.l.tendToIt()
+	b.l.startMaintenance()
 	return r, nil
 }
 
-// learnLimit reads the stored configuration, waiting no longer than Options.Timeout.
-func (b *bucket) learnLimit(ctx context.Context) error {
-	if err := b.rounds.lasting(); err != nil {
+// loadLimit reads the stored configuration, waiting no longer than Options.Timeout.
+func (b *bucket) loadLimit(ctx context.Context) error {
+	if err := b.rounds.permanentError(); err != nil {
 		return err
 	}
-	b.asked.Store(b.l.now())
-	b.l.tendToIt()
-	r := b.rounds.begin()
+	b.requestedAt.Store(b.l.now())
+	b.l.startMaintenance()
+	r := b.rounds.start()
 	select {
 	case <-r.done:
-		if !temporary(r.err) {
+		if !isTemporary(r.err) {
 			return r.err
 		}
 	case <-time.After(b.l.opts.Timeout):

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// This file is the token arithmetic of a record. Leased tokens occupy the budget until they are reported as spent, so
-// free + out, the most that can be spent at any instant, never exceeds the capacity and grows at most at the rate.
+// This file contains a record's token arithmetic. Leased tokens occupy the budget until they are reported as spent, so
+// free + leased, the most that can be spent at any instant, never exceeds the capacity and grows at most at the rate.
 
-// never is the wait for more tokens than the limit holds.
+// never is the wait time of a request that exceeds the limit.
 const never = time.Duration(math.MaxInt64)
 
-// out is the number of leased tokens that have not been reported as spent.
-func (s *record) out() int64 {
+// leased returns the number of leased tokens that have not been reported as spent.
+func (s *record) leased() int64 {
 	var n int64
 	for _, p := range s.Procs {
 		n += p.Out
@@ -20,19 +20,19 @@ func (s *record) out() int64 {
 	return n
 }
 
-// free is the number of tokens available in the store.
+// free returns the number of tokens available in the store.
 func (s *record) free() int64 {
 	if s.Policy == Bucket {
 		return s.Level
 	}
-	return max(s.capacity()-s.out()-s.logged(), 0)
+	return max(s.capacity()-s.leased()-s.logged(), 0)
 }
 
-// full reports whether the refill is stalled until leased tokens are reported as spent.
-func (s *record) full() bool { return s.free()+s.out() >= s.capacity() }
+// atCapacity reports whether the refill is stalled until leased tokens are reported as spent.
+func (s *record) atCapacity() bool { return s.free()+s.leased() >= s.capacity() }
 
-// whole reports whether the record is equivalent to a new one, so that it can be removed.
-func (s *record) whole() bool {
+// pristine reports whether the record is equivalent to a new one, so that it can be removed.
+func (s *record) pristine() bool {
 	return len(s.Procs) == 0 && len(s.Log) == 0 && s.free() >= s.Limit()
 }
 
@@ -42,7 +42,7 @@ func (s *record) advance(to int64) {
 		return
 	}
 	if s.Policy == Bucket {
-		n, part := s.Rate.minted(to-s.T, s.Part)
+		n, part := s.Rate.tokensIn(to-s.T, s.Part)
 		if room := s.room(); n >= room { // the overflow is lost, including the fraction
 			n, part = room, 0
 		}
@@ -53,18 +53,18 @@ func (s *record) advance(to int64) {
 	s.trimLog()
 }
 
-// room is the number of tokens that a bucket can still gain.
-func (s *record) room() int64 { return max(min(s.capacity()-s.out(), s.Burst)-s.Level, 0) }
+// room returns the number of tokens that a bucket can still gain.
+func (s *record) room() int64 { return max(min(s.capacity()-s.leased(), s.Burst)-s.Level, 0) }
 
-// take removes n free tokens. The caller then spends them or adds them to a lease.
-func (s *record) take(n int64) {
+// debit removes n free tokens. The caller then spends them or adds them to a lease.
+func (s *record) debit(n int64) {
 	if s.Policy == Bucket {
 		s.Level -= n
 	}
 }
 
-// giveBack returns n unspent tokens that were removed from a lease.
-func (s *record) giveBack(n int64) {
+// refund adds back n unspent tokens that were removed from a lease.
+func (s *record) refund(n int64) {
 	if s.Policy == Bucket {
 		s.Level = min(s.Level+n, s.Burst)
 	}
@@ -86,8 +86,8 @@ func (s *record) spend(n, at int64) {
 		s.trimLog()
 		return
 	}
-	behind, _ := s.Rate.minted(s.Lag, int64(s.Rate.Per)-1) // rounded up
-	if s.Lag > 0 && behind > s.capacity()-(s.Level+s.out()+n) {
+	behind, _ := s.Rate.tokensIn(s.Lag, int64(s.Rate.Per)-1) // rounded up
+	if s.Lag > 0 && behind > s.capacity()-(s.Level+s.leased()+n) {
 		s.rebase()
 	}
 }
@@ -95,8 +95,8 @@ func (s *record) spend(n, at int64) {
 // rebase starts a new base, in which the current T is exact by definition.
 func (s *record) rebase() { s.Base, s.Lag, s.Epoch = s.Base+1, 0, 0 }
 
-// comes is the time until n tokens are free, if none are taken and no lease blocks the refill.
-func (s *record) comes(n int64) time.Duration {
+// timeUntilFree returns the time until n tokens are free, if none are taken and no lease blocks the refill.
+func (s *record) timeUntilFree(n int64) time.Duration {
 	if n > s.Limit() {
 		return never
 	}
@@ -105,7 +105,7 @@ func (s *record) comes(n int64) time.Duration {
 		return 0
 	}
 	if s.Policy == Bucket {
-		return max(s.Rate.lasts(missing)-s.sinceLastToken(), 0)
+		return max(s.Rate.durationFor(missing)-s.sinceLastToken(), 0)
 	}
 	for _, e := range s.Log {
 		if missing -= e.tokens(); missing <= 0 {
@@ -115,16 +115,16 @@ func (s *record) comes(n int64) time.Duration {
 	return s.Rate.Per
 }
 
-// sinceLastToken is the time that a bucket has accumulated toward its next token.
+// sinceLastToken returns the time that a bucket has accumulated toward its next token.
 func (s *record) sinceLastToken() time.Duration { return time.Duration(s.Part / s.Rate.Tokens) }
 
 // configure changes the limit. Existing leases remain, and a change of policy carries the spent tokens over.
 func (s *record) configure(c Config, own bool) {
 	if c.Policy != s.Policy {
-		spent := max(s.Limit()-s.free()-s.out(), 0)
+		spent := max(s.Limit()-s.free()-s.leased(), 0)
 		s.Level, s.Part, s.Log = 0, 0, nil
 		if c.Policy == Bucket {
-			s.Level = max(c.Burst-spent-s.out(), 0)
+			s.Level = max(c.Burst-spent-s.leased(), 0)
 		} else if spent > 0 {
 			s.log(spent, s.T)
 		}

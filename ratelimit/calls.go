@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A call is an Allow that waits for a round. All calls that wait at the same time share one commit.
+// A call is an Allow request that waits for a round. Concurrent calls share one commit.
 type call struct {
 	n        int64
 	done     chan struct{} // closed when the fields below are set
@@ -22,43 +22,43 @@ func (c *call) finish(d Decision, err error) {
 	close(c.done)
 }
 
-// decide has the store decide a call.
-func (b *bucket) decide(ctx context.Context, n int64) (Decision, error) {
+// awaitDecision queues a call for n tokens and waits for a round to decide it.
+func (b *bucket) awaitDecision(ctx context.Context, n int64) (Decision, error) {
 	c := newCall(n)
 	b.mu.Lock()
-	if b.ended {
+	if b.closed {
 		defer b.mu.Unlock()
-		return Decision{}, b.errEnded()
+		return Decision{}, b.errClosed()
 	}
 	b.calls = append(b.calls, c)
 	if b.rounds.running.Load() == nil {
-		if b.serveCalls(); len(b.calls) > 0 { // a round may have ended since the caller looked
-			b.rounds.beginLocked()
+		if b.serveCalls(); len(b.calls) > 0 { // a round may have finished since the caller checked
+			b.rounds.startLocked()
 		}
 	}
 	b.mu.Unlock()
-	b.l.tendToIt()
+	b.l.startMaintenance()
 
 	var timeout <-chan time.Time
-	if b.rounds.away.Load() { // the round may take longer than a decision waits
+	if b.rounds.storeDown.Load() { // the round's grace period may exceed Options.Timeout
 		timeout = time.After(b.l.opts.Timeout)
 	}
 	select {
 	case <-c.done:
 	case <-timeout:
-		if b.withdraw(c) {
-			return b.decideAlone(n), nil
+		if b.removeCall(c) {
+			return b.decideDegraded(n), nil
 		}
 	case <-ctx.Done():
-		if b.withdraw(c) { // a commit in flight may still spend its tokens
+		if b.removeCall(c) { // a commit in flight may still spend its tokens
 			return Decision{}, fmt.Errorf("limiter %q: %w", b.name, context.Cause(ctx))
 		}
 	}
 	return c.decision, c.err
 }
 
-// withdraw removes a call, and reports false if it has been answered.
-func (b *bucket) withdraw(c *call) bool {
+// removeCall removes a pending call. It reports false if the call has already been decided.
+func (b *bucket) removeCall(c *call) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	i := slices.Index(b.calls, c)
@@ -68,15 +68,15 @@ func (b *bucket) withdraw(c *call) bool {
 	return i >= 0
 }
 
-// serveCalls answers the calls that need no round, from the lease or with a local refusal. It is called with the mutex,
-// between rounds.
+// serveCalls decides the calls that need no round, from the lease or with a local refusal. b.mu must be held, and no
+// round may be running.
 func (b *bucket) serveCalls() {
 	b.calls = slices.DeleteFunc(b.calls, func(c *call) bool {
 		left, now, ok := b.tokens.spend(c.n, b.l.start)
 		switch {
 		case ok:
 			c.finish(b.view.Load().decision(true, left, now), nil)
-		case b.holdsOff(c.n, now):
+		case b.refusesLocally(c.n, now):
 			c.finish(b.refuse(c.n), nil)
 		default:
 			return false
@@ -89,7 +89,7 @@ func (b *bucket) serveCalls() {
 func (b *bucket) pending() (calls []*call, first, all int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for i, r := range b.line {
+	for i, r := range b.waiters {
 		if i == 0 {
 			first = r.n
 		}
@@ -98,8 +98,8 @@ func (b *bucket) pending() (calls []*call, first, all int64) {
 	return slices.Clone(b.calls), first, all
 }
 
-// answer passes an attempt's decisions to those of its calls that still wait.
-func (b *bucket) answer(a *attempt) {
+// deliver passes an attempt's decisions to those of its calls that are still waiting.
+func (b *bucket) deliver(a *attempt) {
 	if len(a.calls) == 0 {
 		return
 	}
@@ -117,7 +117,7 @@ func (b *bucket) answer(a *attempt) {
 		}
 		d := v.decision(ok, b.tokens.free.Load(), now)
 		if !ok {
-			d.RetryAfter = max(a.record.comes(c.n), time.Millisecond)
+			d.RetryAfter = max(a.record.timeUntilFree(c.n), time.Millisecond)
 			if len(a.record.Procs) > 0 {
 				d.RetryAfter = min(v.retryAfter(c.n, now), v.afterLeases(c.n, d.RetryAfter))
 			}

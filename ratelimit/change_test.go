@@ -11,10 +11,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-func TestWaiterOnAKeyFollowsItsLimiter(t *testing.T) {
+func TestWaiterOnKeySeesLimiterConfigChange(t *testing.T) {
 	for burst, want := range map[int64]error{5: nil, 2: ErrTooMany} {
 		synctest.Test(t, func(t *testing.T) {
-			l := fleet(t, memory.NewServer(), 1, 1, time.Millisecond, Config{Rate: Rate{1, time.Hour}, Burst: 5})[0]
+			l := newFleet(t, memory.NewServer(), 1, 1, time.Millisecond, Config{Rate: Rate{1, time.Hour}, Burst: 5})[0]
 			_, err := l.WaitN(t.Context(), "ann", 5)
 			require.NoError(t, err)
 			r, err := l.ReserveN(t.Context(), "ann", 5)
@@ -34,7 +34,7 @@ func TestChangeOfPolicyCarriesSpentTokensOver(t *testing.T) {
 	bucket, window := Config{Rate: Rate{100, 24 * time.Hour}, Burst: 100}, Config{Rate: Rate{100, 24 * time.Hour}, Policy: Window}
 	for from, to := range map[Config]Config{bucket: window, window: bucket} {
 		synctest.Test(t, func(t *testing.T) {
-			client := fleet(t, memory.NewServer(), 1, 1, 0, from)[0].client
+			client := newFleet(t, memory.NewServer(), 1, 1, 0, from)[0].client
 			take := func(config Config, n int64) bool {
 				_, err := Set(t.Context(), client, "api", config)
 				require.NoError(t, err)

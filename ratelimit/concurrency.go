@@ -21,11 +21,11 @@ type Concurrency struct {
 	// the difference. Set it before first use.
 	OnChange func(key string, limit int)
 
-	client *recipes.Client
-	name   string
-	limit  int
-	told   *sync.Map // the limits that OnChange was told
-	trace  *tracer   // nil for none
+	client   *recipes.Client
+	name     string
+	limit    int
+	notified *sync.Map // the set of limits already passed to OnChange
+	trace    *tracer   // nil if tracing is off
 }
 
 // NewConcurrency returns a Concurrency that allows up to limit concurrent operations per key. The name
@@ -42,16 +42,16 @@ func NewConcurrency(c *recipes.Client, name string, limit int) (*Concurrency, er
 	if err != nil {
 		return nil, fmt.Errorf("concurrency limit: %w", err)
 	}
-	return &Concurrency{client: c, name: name, limit: limit, told: &sync.Map{}, trace: newTracer(c, name)}, nil
+	return &Concurrency{client: c, name: name, limit: limit, notified: &sync.Map{}, trace: newTracer(c, name)}, nil
 }
 
 // TryAcquire acquires one of a key's permits without waiting. Use the returned hold to release the permit;
 // the hold's context is canceled if the permit is lost. If no permit is free, the hold and the error are nil
 // and the decision is a rejection. Other errors are those of [recipes.Semaphore.TryAcquire].
 func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold, Decision, error) {
-	begun := time.Now()
+	start := time.Now()
 	var d Decision
-	hold, err := l.take(key, func(s *recipes.Semaphore) (*recipes.Hold, error) {
+	hold, err := l.acquire(key, func(s *recipes.Semaphore) (*recipes.Hold, error) {
 		hold, err := s.TryAcquire(ctx, 1)
 		d = Decision{OK: err == nil, Limit: int64(s.LastLimit())}
 		return hold, err
@@ -59,41 +59,41 @@ func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold
 	if errors.Is(err, recipes.ErrHeld) {
 		hold, err = nil, nil
 	}
-	l.trace.tell(ctx, key, 1, time.Since(begun), d, err)
+	l.trace.report(ctx, key, 1, time.Since(start), d, err)
 	return hold, d, err
 }
 
 // Acquire blocks until it acquires one of a key's permits. All processes share one wait queue. It returns the
 // errors of [recipes.Semaphore.Acquire].
 func (l *Concurrency) Acquire(ctx context.Context, key string) (*recipes.Hold, error) {
-	begun := time.Now()
-	hold, err := l.take(key, func(s *recipes.Semaphore) (*recipes.Hold, error) { return s.Acquire(ctx, 1) })
-	l.trace.tell(ctx, key, 1, time.Since(begun), Decision{OK: err == nil}, err)
+	start := time.Now()
+	hold, err := l.acquire(key, func(s *recipes.Semaphore) (*recipes.Hold, error) { return s.Acquire(ctx, 1) })
+	l.trace.report(ctx, key, 1, time.Since(start), Decision{OK: err == nil}, err)
 	return hold, err
 }
 
-// take goes by the limit that is stored. Only if there is none it asks for its own, unless
-// another process has stored one by then.
-func (l *Concurrency) take(key string, take func(*recipes.Semaphore) (*recipes.Hold, error)) (hold *recipes.Hold, err error) {
+// acquire calls f with the key's semaphore. It tries the stored limit (0) first. If none is stored, it tries to store
+// its own, and falls back to the stored limit if another process wins that race.
+func (l *Concurrency) acquire(key string, f func(*recipes.Semaphore) (*recipes.Hold, error)) (hold *recipes.Hold, err error) {
 	for _, limit := range []int{0, l.limit, 0} {
 		var s *recipes.Semaphore
 		if s, err = l.client.Semaphore(registerName(l.name, key), limit, nil); err != nil {
 			break
 		}
-		if hold, err = take(s); !errors.Is(err, recipes.ErrConflict) {
-			l.tell(key, s.LastLimit())
+		if hold, err = f(s); !errors.Is(err, recipes.ErrConflict) {
+			l.notifyChange(key, s.LastLimit())
 			break
 		}
 	}
 	return hold, err
 }
 
-// tell calls OnChange if the limit in force is another than the caller's, and not told yet.
-func (l *Concurrency) tell(key string, limit int) {
+// notifyChange calls OnChange if the stored limit differs from l.limit and has not been reported yet.
+func (l *Concurrency) notifyChange(key string, limit int) {
 	if l.OnChange == nil || l.limit == 0 || limit == 0 || limit == l.limit {
 		return
 	}
-	if _, told := l.told.LoadOrStore(limit, true); !told {
+	if _, seen := l.notified.LoadOrStore(limit, true); !seen {
 		l.OnChange(key, limit)
 	}
 }

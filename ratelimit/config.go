@@ -15,13 +15,13 @@ import (
 
 // The bounds of a Config.
 const (
-	mostTokens = 1_000_000_000_000
-	leastPer   = time.Millisecond
-	mostPer    = 366 * 24 * time.Hour
+	maxTokens = 1_000_000_000_000
+	minPer    = time.Millisecond
+	maxPer    = 366 * 24 * time.Hour
 
 	defaultPeriod = time.Second
-	leastPeriod   = 10 * time.Millisecond
-	mostPeriod    = 10 * time.Second
+	minPeriod     = 10 * time.Millisecond
+	maxPeriod     = 10 * time.Second
 )
 
 // A Rate is a number of tokens per interval. Both are integers, so no rounding error accumulates over time.
@@ -33,13 +33,13 @@ type Rate struct {
 // PerSecond returns a rate of n tokens per second.
 func PerSecond(n int64) Rate { return Rate{n, time.Second} }
 
-// unitWords are units of time by which people know rates, beside those of time.ParseDuration.
-var unitWords = map[string]string{
+// unitAliases maps the additional unit names that ParseRate accepts to those of time.ParseDuration.
+var unitAliases = map[string]string{
 	"sec": "s", "second": "s", "min": "m", "minute": "m", "hour": "h", "d": "24h", "day": "24h",
 }
 
-// maxRate is the greatest length of a rate as text, in bytes.
-const maxRate = 100
+// maxRateLen is the maximum length of ParseRate's input, in bytes.
+const maxRateLen = 100
 
 // ParseRate parses a rate such as "100/s", "5/10m" or "1000/1h30m". It also accepts unit names, as in
 // "5/min", "5/hour" and "5/day", and spaces around the slash. It returns [recipes.ErrInvalid] if the rate is
@@ -48,8 +48,8 @@ func ParseRate(text string) (Rate, error) {
 	bad := func(problem string) (Rate, error) {
 		return Rate{}, &recipes.InvalidError{Field: "rate", Problem: fmt.Sprintf("%q %s", text, problem)}
 	}
-	if len(text) > maxRate {
-		return Rate{}, invalid("rate", fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), maxRate))
+	if len(text) > maxRateLen {
+		return Rate{}, invalid("rate", fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), maxRateLen))
 	}
 	tokens, per, ok := strings.Cut(text, "/")
 	if !ok {
@@ -63,7 +63,7 @@ func ParseRate(text string) (Rate, error) {
 	case err != nil:
 		return bad("must start with a whole number of tokens")
 	}
-	if unit, ok := unitWords[per]; ok {
+	if unit, ok := unitAliases[per]; ok {
 		per = unit
 	}
 	if per != "" && strings.Trim(per, "0123456789.") == per {
@@ -90,19 +90,20 @@ func (r Rate) String() string {
 	return strconv.FormatInt(r.Tokens, 10) + "/" + per
 }
 
+// problem describes why the rate is out of range, or returns "" if it is valid.
 func (r Rate) problem() string {
 	switch {
-	case r.Tokens < 1 || r.Tokens > mostTokens:
+	case r.Tokens < 1 || r.Tokens > maxTokens:
 		return fmt.Sprintf("has %d tokens; must have between 1 and 10^12", r.Tokens)
-	case r.Per < leastPer || r.Per > mostPer:
+	case r.Per < minPer || r.Per > maxPer:
 		return fmt.Sprintf("has an interval of %v; must be between 1ms and 366 days", r.Per)
 	}
 	return ""
 }
 
-// minted is how many whole tokens come in so much time, and what is left of the next one
-// in units of 1/Per of a token. part is what was left before.
-func (r Rate) minted(d, part int64) (tokens, rest int64) {
+// tokensIn returns the number of whole tokens that accrue in d nanoseconds, and the remaining fraction of a token. part
+// is the fraction carried over from before. Fractions are in units of 1/Per.
+func (r Rate) tokensIn(d, part int64) (tokens, rest int64) {
 	if d <= 0 {
 		return 0, part
 	}
@@ -119,8 +120,8 @@ func (r Rate) minted(d, part int64) (tokens, rest int64) {
 	return int64(quo), int64(rem)
 }
 
-// lasts is how long n tokens take to come, rounded up.
-func (r Rate) lasts(n int64) time.Duration {
+// durationFor returns the time it takes to accrue n tokens, rounded up.
+func (r Rate) durationFor(n int64) time.Duration {
 	if n <= 0 {
 		return 0
 	}
@@ -138,7 +139,7 @@ func (r Rate) lasts(n int64) time.Duration {
 	return time.Duration(quo)
 }
 
-// perSecond is the rate as a number, for estimates.
+// perSecond returns the approximate rate in tokens per second. Use it only for estimates.
 func (r Rate) perSecond() float64 { return float64(r.Tokens) / r.Per.Seconds() }
 
 // A Policy selects the rate-limiting algorithm.
@@ -197,12 +198,12 @@ type Config struct {
 
 // Validate returns [recipes.ErrInvalid] if a field is out of range.
 func (c Config) Validate() error {
-	_, err := c.complete()
+	_, err := c.withDefaults()
 	return err
 }
 
-// complete fills in the defaults.
-func (c Config) complete() (Config, error) {
+// withDefaults fills in the defaults and validates the result.
+func (c Config) withDefaults() (Config, error) {
 	if problem := c.Rate.problem(); problem != "" {
 		return c, invalid("Config.Rate", problem)
 	}
@@ -219,12 +220,12 @@ func (c Config) complete() (Config, error) {
 		return c, invalid("Config.Policy", fmt.Sprintf("is %q; must be bucket or window", c.Policy))
 	case c.Mode != Leased && c.Mode != Exact:
 		return c, invalid("Config.Mode", fmt.Sprintf("is %q; must be leased or exact", c.Mode))
-	case c.Burst < 0 || c.Burst > mostTokens:
+	case c.Burst < 0 || c.Burst > maxTokens:
 		return c, invalid("Config.Burst", fmt.Sprintf("is %d; must be between 1 and 10^12", c.Burst))
-	case c.Slack < 0 || c.Slack > mostTokens:
+	case c.Slack < 0 || c.Slack > maxTokens:
 		return c, invalid("Config.Slack", fmt.Sprintf("is %d; must be between 0 and 10^12", c.Slack))
-	case c.Period < leastPeriod || c.Period > mostPeriod:
-		return c, invalid("Config.Period", fmt.Sprintf("is %v; must be between %v and %v", c.Period, leastPeriod, mostPeriod))
+	case c.Period < minPeriod || c.Period > maxPeriod:
+		return c, invalid("Config.Period", fmt.Sprintf("is %v; must be between %v and %v", c.Period, minPeriod, maxPeriod))
 	}
 	return c, nil
 }
@@ -236,38 +237,38 @@ func (c Config) Limit() int64 {
 	case c.Policy == Window:
 		return c.Rate.Tokens
 	case c.Burst == 0 && c.Rate.Per > 0:
-		return min(max(1, int64(c.Rate.perSecond())), mostTokens)
+		return min(max(1, int64(c.Rate.perSecond())), maxTokens)
 	}
 	return c.Burst
 }
 
-// capacity is how many tokens can be there and out at once.
+// capacity returns the upper bound on the sum of free and leased tokens.
 func (c Config) capacity() int64 { return c.Limit() + c.Slack }
 
-// shortest is the shortest time for which tokens are taken: about a round trip.
-const shortest = 5 * time.Millisecond
+// minInterval is the lower bound on the effective period and on a waiter's polling interval: about one round trip.
+const minInterval = 5 * time.Millisecond
 
-// period is for how long a process takes tokens. What is out occupies the bucket until
-// its process says that it is spent, so a third of the capacity is taken at a time.
+// period returns the effective period. Leased tokens occupy the bucket until they are reported as spent, so the period
+// is shortened until one period's tokens fit in a third of the capacity.
 func (c Config) period() time.Duration {
 	fits := float64(c.capacity()) / (3 * c.Rate.perSecond()) * float64(time.Second)
 	if fits >= float64(c.Period) {
 		return c.Period
 	}
-	return max(time.Duration(fits), shortest)
+	return max(time.Duration(fits), minInterval)
 }
 
-// lease is how long tokens that were taken can be spent.
-func (c Config) lease() time.Duration { return max(3*c.period(), time.Second) }
+// leaseTTL returns how long leased tokens remain valid.
+func (c Config) leaseTTL() time.Duration { return max(3*c.period(), time.Second) }
 
 func invalid(field, problem string) error {
 	return &recipes.InvalidError{Field: field, Problem: problem}
 }
 
-func orDefault[T comparable](value, otherwise T) T {
+func orDefault[T comparable](value, fallback T) T {
 	var zero T
 	if value == zero {
-		return otherwise
+		return fallback
 	}
 	return value
 }

@@ -33,13 +33,13 @@ func TestParseRate(t *testing.T) {
 }
 
 func TestConfigDefaults(t *testing.T) {
-	c, err := Config{Rate: PerSecond(100)}.complete()
+	c, err := Config{Rate: PerSecond(100)}.withDefaults()
 	require.NoError(t, err)
 	require.Equal(t, Config{Rate: PerSecond(100), Burst: 100, Policy: Bucket, Mode: Leased, Period: time.Second}, c)
-	c, err = Config{Rate: Rate{1, time.Hour}}.complete()
+	c, err = Config{Rate: Rate{1, time.Hour}}.withDefaults()
 	require.NoError(t, err)
 	require.EqualValues(t, 1, c.Burst)
-	c, err = Config{Rate: Rate{17, time.Minute}, Policy: Window}.complete()
+	c, err = Config{Rate: Rate{17, time.Minute}, Policy: Window}.withDefaults()
 	require.NoError(t, err)
 	require.EqualValues(t, 0, c.Burst)
 	require.EqualValues(t, 17, c.Limit())
@@ -62,12 +62,11 @@ func TestConfigInvalid(t *testing.T) {
 	require.Error(t, Config{Rate: PerSecond(1), Burst: 5, Policy: Window}.Validate())
 }
 
-// TestMinted compares with numbers that have no bounds.
-func TestMinted(t *testing.T) {
+func TestTokensInMatchesBigInt(t *testing.T) {
 	for range 100_000 {
-		r := Rate{1 + rand.Int64N(1<<rand.IntN(40)), leastPer + time.Duration(rand.Int64N(1<<rand.IntN(54)))}
+		r := Rate{1 + rand.Int64N(1<<rand.IntN(40)), minPer + time.Duration(rand.Int64N(1<<rand.IntN(54)))}
 		d, part := rand.Int64N(1<<rand.IntN(62)), rand.Int64N(int64(r.Per))
-		n, rest := r.minted(d, part)
+		n, rest := r.tokensIn(d, part)
 		total := new(big.Int).Mul(big.NewInt(r.Tokens), big.NewInt(d))
 		total.Add(total, big.NewInt(part))
 		whole, left := new(big.Int).DivMod(total, big.NewInt(int64(r.Per)), new(big.Int))
@@ -80,31 +79,30 @@ func TestMinted(t *testing.T) {
 	}
 }
 
-// TestMintedInParts mints in many steps what one step mints.
-func TestMintedInParts(t *testing.T) {
+func TestTokensInAccumulatesWithoutRoundingError(t *testing.T) {
 	for range 1000 {
-		r := Rate{1 + rand.Int64N(1000), leastPer + time.Duration(rand.Int64N(1e9))}
+		r := Rate{1 + rand.Int64N(1000), minPer + time.Duration(rand.Int64N(1e9))}
 		var passed, tokens, part int64
 		for range 100 {
 			d := rand.Int64N(1e8)
 			var n int64
-			n, part = r.minted(d, part)
+			n, part = r.tokensIn(d, part)
 			passed, tokens = passed+d, tokens+n
 		}
-		n, rest := r.minted(passed, 0)
+		n, rest := r.tokensIn(passed, 0)
 		require.Equal(t, n, tokens)
 		require.Equal(t, rest, part)
 	}
 }
 
-func TestLasts(t *testing.T) {
+func TestDurationForIsInverseOfTokensIn(t *testing.T) {
 	for range 100_000 {
-		r := Rate{1 + rand.Int64N(1e6), leastPer + time.Duration(rand.Int64N(1e12))}
+		r := Rate{1 + rand.Int64N(1e6), minPer + time.Duration(rand.Int64N(1e12))}
 		n := 1 + rand.Int64N(1e6)
-		d := r.lasts(n)
-		enough, _ := r.minted(int64(d), 0)
+		d := r.durationFor(n)
+		enough, _ := r.tokensIn(int64(d), 0)
 		require.GreaterOrEqual(t, enough, n)
-		less, _ := r.minted(int64(d)-1, 0)
+		less, _ := r.tokensIn(int64(d)-1, 0)
 		require.Less(t, less, n)
 	}
 }

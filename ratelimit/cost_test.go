@@ -15,15 +15,14 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// counted is a store that counts requests, each of which takes a millisecond, and refuses all
-// while it is down.
-type counted struct {
+// A countingStore counts requests and delays each by a millisecond. While it is down, all requests fail.
+type countingStore struct {
 	driver.Store
 	down     atomic.Bool
 	requests atomic.Int64
 }
 
-func (c *counted) request() error {
+func (c *countingStore) request() error {
 	c.requests.Add(1)
 	time.Sleep(time.Millisecond)
 	if c.down.Load() {
@@ -32,25 +31,25 @@ func (c *counted) request() error {
 	return nil
 }
 
-func (c *counted) List(ctx context.Context, s driver.Scope) ([]driver.Entry, error) {
+func (c *countingStore) List(ctx context.Context, s driver.Scope) ([]driver.Entry, error) {
 	if err := c.request(); err != nil {
 		return nil, err
 	}
 	return c.Store.List(ctx, s)
 }
 
-func (c *counted) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+func (c *countingStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	if err := c.request(); err != nil {
 		return driver.Entry{}, err
 	}
 	return c.Store.Swap(ctx, old, value)
 }
 
-func testCounted(t *testing.T, o *Options, test func(t *testing.T, c *recipes.Client, l *Limiter, store *counted)) {
+func withCountingStore(t *testing.T, o *Options, test func(t *testing.T, c *recipes.Client, l *Limiter, store *countingStore)) {
 	synctest.Test(t, func(t *testing.T) {
 		inner, err := memory.NewStore(memory.NewServer(), nil)
 		require.NoError(t, err)
-		store := &counted{Store: inner}
+		store := &countingStore{Store: inner}
 		client, err := recipes.NewClient(store, nil)
 		require.NoError(t, err)
 		l, err := New(client, "api", o)
@@ -61,12 +60,11 @@ func testCounted(t *testing.T, o *Options, test func(t *testing.T, c *recipes.Cl
 	})
 }
 
-// TestCostOfWaitingWhileAway has a call wait while the service refuses requests: it is asked
-// about once a second, however often the line is looked at.
-func TestCostOfWaitingWhileAway(t *testing.T) {
+// While the store is down, a waiter causes about one request per second, however often the queue is checked.
+func TestWaiterBacksOffDuringOutage(t *testing.T) {
 	for _, policy := range []Unavailable{FailClosed, Decay} {
 		o := &Options{Config: Config{Rate: PerSecond(2), Burst: 100}, OnUnavailable: policy}
-		testCounted(t, o, func(t *testing.T, _ *recipes.Client, l *Limiter, store *counted) {
+		withCountingStore(t, o, func(t *testing.T, _ *recipes.Client, l *Limiter, store *countingStore) {
 			_, err := l.WaitN(t.Context(), "", 100)
 			require.NoError(t, err)
 			store.down.Store(true)
@@ -81,10 +79,10 @@ func TestCostOfWaitingWhileAway(t *testing.T) {
 	}
 }
 
-// TestCostAfterChangeToExact has a limiter with tokens become exact: it gives them back, once.
+// After a change to Exact mode, the limiter returns its lease once and then only polls its configuration.
 func TestCostAfterChangeToExact(t *testing.T) {
 	config := Config{Rate: PerSecond(100), Burst: 100}
-	testCounted(t, &Options{Config: config}, func(t *testing.T, c *recipes.Client, l *Limiter, store *counted) {
+	withCountingStore(t, &Options{Config: config}, func(t *testing.T, c *recipes.Client, l *Limiter, store *countingStore) {
 		_, err := l.Allow(t.Context(), "")
 		require.NoError(t, err)
 		config.Mode = Exact
@@ -93,6 +91,6 @@ func TestCostAfterChangeToExact(t *testing.T) {
 		time.Sleep(time.Second)
 		before := store.requests.Load()
 		time.Sleep(5 * time.Second)
-		require.Less(t, store.requests.Load()-before, int64(25), "four a second, for the configuration")
+		require.Less(t, store.requests.Load()-before, int64(25), "expected only four configuration reads per second")
 	})
 }

@@ -54,7 +54,7 @@ func (d Decision) Err() error {
 	return fmt.Errorf("%w: retry after %v", ErrRefused, d.RetryAfter)
 }
 
-// A tooManyError is an ErrTooMany, and an InvalidError for who looks for that.
+// A tooManyError matches both ErrTooMany and *recipes.InvalidError.
 type tooManyError struct{ recipes.InvalidError }
 
 func (e *tooManyError) Unwrap() []error { return []error{ErrTooMany, &e.InvalidError} }

@@ -87,10 +87,10 @@ func TestWallClocksAreTrustedAgainAfterSkew(t *testing.T) {
 		require.True(s.t, wrong.Allow(1))
 		require.True(s.t, state(wrong).ClockSkew)
 		wrong.Stop(false)
-		for i, begun := 0, time.Now(); time.Since(begun) < 2*skewedFor; i++ {
+		for i, start := 0, time.Now(); time.Since(start) < 2*skewCooldown; i++ {
 			time.Sleep(200 * time.Millisecond)
-			if ok := fleet[i%3].Allow(1); time.Since(begun) > skewedFor+time.Minute {
-				require.True(s.t, ok, "after %v", time.Since(begun))
+			if ok := fleet[i%3].Allow(1); time.Since(start) > skewCooldown+time.Minute {
+				require.True(s.t, ok, "after %v", time.Since(start))
 			}
 		}
 		require.False(s.t, state(fleet[0]).ClockSkew)

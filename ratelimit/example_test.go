@@ -83,13 +83,13 @@ func ExampleLimiter_Wait() {
 		log.Fatal(err)
 	}
 	defer limiter.Close(ctx)
-	begun := time.Now()
+	start := time.Now()
 	for range 20 {
 		if _, err := limiter.Wait(ctx, "ann"); err != nil {
 			log.Fatal(err)
 		}
 	}
-	fmt.Println(time.Since(begun) >= 200*time.Millisecond)
+	fmt.Println(time.Since(start) >= 200*time.Millisecond)
 	// Output: true
 }
 

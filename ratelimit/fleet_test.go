@@ -20,47 +20,57 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// far is a link of random delays.
-type far struct {
+// A slowStore adds a random delay to each request and each reply.
+type slowStore struct {
 	driver.Store
-	most time.Duration
+	maxDelay time.Duration
 
 	mu  sync.Mutex
 	rnd *rand.Rand
 }
 
-func newFar(store driver.Store, seed uint64, most time.Duration) *far {
-	return &far{Store: store, most: most, rnd: rand.New(rand.NewPCG(seed, 1))}
+func newSlowStore(store driver.Store, seed uint64, maxDelay time.Duration) *slowStore {
+	return &slowStore{Store: store, maxDelay: maxDelay, rnd: rand.New(rand.NewPCG(seed, 1))}
 }
 
-func (f *far) pause() {
-	if f.most > 0 {
-		f.mu.Lock()
-		d := time.Duration(f.rnd.Int64N(int64(f.most)))
-		f.mu.Unlock()
+func (s *slowStore) delay() {
+	if s.maxDelay > 0 {
+		s.mu.Lock()
+		d := time.Duration(s.rnd.Int64N(int64(s.maxDelay)))
+		s.mu.Unlock()
 		time.Sleep(d)
 	}
 }
 
-func (f *far) List(ctx context.Context, s driver.Scope) ([]driver.Entry, error) {
-	f.pause()
-	defer f.pause()
-	return f.Store.List(ctx, s)
+func (s *slowStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	s.delay()
+	defer s.delay()
+	return s.Store.List(ctx, scope)
 }
 
-func (f *far) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	f.pause()
-	defer f.pause()
-	return f.Store.Swap(ctx, old, value)
+func (s *slowStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+	s.delay()
+	defer s.delay()
+	return s.Store.Swap(ctx, old, value)
 }
 
-// fleet is limiters in virtual time, each with a link of its own.
-func fleet(t *testing.T, server *memory.Server, seed uint64, n int, delay time.Duration, c Config) []*Limiter {
+// newClient returns a client of server. link may be nil.
+func newClient(t *testing.T, server *memory.Server, link *memory.Link) *recipes.Client {
+	t.Helper()
+	store, err := memory.NewStore(server, &memory.Options{Link: link})
+	require.NoError(t, err)
+	client, err := recipes.NewClient(store, nil)
+	require.NoError(t, err)
+	return client
+}
+
+// newFleet returns n limiters, each with its own client and slowStore. They are closed when the test ends.
+func newFleet(t *testing.T, server *memory.Server, seed uint64, n int, delay time.Duration, c Config) []*Limiter {
 	var fleet []*Limiter
 	for i := range n {
 		store, err := memory.NewStore(server, nil)
 		require.NoError(t, err)
-		client, err := recipes.NewClient(newFar(store, seed+uint64(i), delay), nil)
+		client, err := recipes.NewClient(newSlowStore(store, seed+uint64(i), delay), nil)
 		require.NoError(t, err)
 		l, err := New(client, "api", &Options{Config: c})
 		require.NoError(t, err)
@@ -73,11 +83,11 @@ func fleet(t *testing.T, server *memory.Server, seed uint64, n int, delay time.D
 	return fleet
 }
 
-// TestUse has processes that ask for more than there is: all of it is used, and no more.
-func TestUse(t *testing.T) {
+// Under overload, the processes use nearly the whole rate without exceeding it.
+func TestOverloadUsesWholeRate(t *testing.T) {
 	for name, tc := range map[string]struct {
-		config Config
-		least  float64
+		config   Config
+		minUsage float64
 	}{
 		"million": {Config{Rate: PerSecond(1_000_000), Burst: 1_000_000, Slack: 2_000_000, Period: time.Second}, 0.99},
 		"strict":  {Config{Rate: PerSecond(5_000), Burst: 5_000}, 0.98},
@@ -86,28 +96,28 @@ func TestUse(t *testing.T) {
 		for _, processes := range []int{1, 3, 8} {
 			t.Run(fmt.Sprintf("%s/%d", name, processes), func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { testUse(t, tc.config, tc.least, processes) })
+				synctest.Test(t, func(t *testing.T) { testUtilization(t, tc.config, tc.minUsage, processes) })
 			})
 		}
 	}
 }
 
-func testUse(t *testing.T, config Config, least float64, processes int) {
+func testUtilization(t *testing.T, config Config, minUsage float64, processes int) {
 	seed := rand.Uint64()
 	server := memory.NewServer()
-	limiters := fleet(t, server, seed, processes, 4*time.Millisecond, config)
-	begun := time.Now()
+	limiters := newFleet(t, server, seed, processes, 4*time.Millisecond, config)
+	start := time.Now()
 	var spent []spending
 	due := make([]float64, processes)
 	share := config.Rate.perSecond() / float64(processes) / 1000
 	measured, commits := int64(0), 0
-	warm, whole := 5*time.Second, soak.Or(25*time.Second, 65*time.Second)
+	warmup, duration := 5*time.Second, soak.Or(25*time.Second, 65*time.Second)
 	done := make(chan struct{}, processes)
 	results := make([][]spending, processes)
 	for i, l := range limiters {
 		go func() {
-			for time.Since(begun) < whole {
-				if due[i] = min(due[i]+1.3*share, 20*share+1); time.Since(begun) < warm {
+			for time.Since(start) < duration {
+				if due[i] = min(due[i]+1.3*share, 20*share+1); time.Since(start) < warmup {
 					due[i] += share
 				}
 				n := int64(0)
@@ -122,13 +132,13 @@ func testUse(t *testing.T, config Config, least float64, processes int) {
 					}
 					n += step
 				}
-				results[i] = append(results[i], spending{int64(time.Since(begun)), n})
+				results[i] = append(results[i], spending{int64(time.Since(start)), n})
 				time.Sleep(time.Millisecond)
 			}
 			done <- struct{}{}
 		}()
 	}
-	time.Sleep(warm)
+	time.Sleep(warmup)
 	commits = server.Counts().Commits
 	for range limiters {
 		<-done
@@ -136,43 +146,42 @@ func testUse(t *testing.T, config Config, least float64, processes int) {
 	commits = server.Counts().Commits - commits
 	for _, r := range results {
 		for _, s := range r {
-			if spent = append(spent, s); s.at >= int64(warm) {
+			if spent = append(spent, s); s.at >= int64(warmup) {
 				measured += s.n
 			}
 		}
 	}
-	c, err := config.complete()
+	c, err := config.withDefaults()
 	require.NoError(t, err)
-	used := float64(measured) / (c.Rate.perSecond() * (whole - warm).Seconds())
+	used := float64(measured) / (c.Rate.perSecond() * (duration - warmup).Seconds())
 	last := limiters[0].base.syncer.replica.known.Value
 	t.Logf("%d processes, seed %d: used %.4f, %d commits, base %d, level %d", processes, seed, used, commits, last.Base, last.Level)
 	require.LessOrEqual(t, overshoot(spent, c), float64(c.Slack)+1e-6)
-	// What has come in the last period is handed out in the next.
-	edge := c.period().Seconds() / (whole - warm).Seconds()
-	assert.GreaterOrEqual(t, used, least-edge)
-	require.Less(t, float64(commits), 2*float64(processes)*(whole-warm).Seconds()/c.period().Seconds()+2)
+	// Tokens that accrue in the last period would only be granted in the next.
+	edge := c.period().Seconds() / (duration - warmup).Seconds()
+	assert.GreaterOrEqual(t, used, minUsage-edge)
+	require.Less(t, float64(commits), 2*float64(processes)*(duration-warmup).Seconds()/c.period().Seconds()+2)
 }
 
-// forgetful is a link that loses replies to writes.
-type forgetful struct {
-	*far
+// A lossyStore loses a quarter of the replies to successful writes.
+type lossyStore struct {
+	*slowStore
 	lost atomic.Int64
 }
 
-func (f *forgetful) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	entry, err := f.far.Swap(ctx, old, value)
-	f.mu.Lock()
-	fine := err != nil || f.rnd.IntN(4) > 0
-	f.mu.Unlock()
-	if fine {
+func (s *lossyStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+	entry, err := s.slowStore.Swap(ctx, old, value)
+	s.mu.Lock()
+	delivered := err != nil || s.rnd.IntN(4) > 0
+	s.mu.Unlock()
+	if delivered {
 		return entry, err
 	}
-	f.lost.Add(1)
+	s.lost.Add(1)
 	return driver.Entry{}, errors.New("the reply is lost")
 }
 
-// TestExactCountWithLostReplies has processes decide by the store, which forgets to tell them.
-// Each token is spent once, whatever was written after the write without a reply.
+// Each token is spent exactly once, even if other processes write after a write whose reply was lost.
 func TestExactCountWithLostReplies(t *testing.T) {
 	const burst = 300
 	for range 20 {
@@ -184,7 +193,7 @@ func TestExactCountWithLostReplies(t *testing.T) {
 			for i := range 4 {
 				store, err := memory.NewStore(server, nil)
 				require.NoError(t, err)
-				link := &forgetful{far: newFar(store, seed+uint64(i), 8*time.Millisecond)}
+				link := &lossyStore{slowStore: newSlowStore(store, seed+uint64(i), 8*time.Millisecond)}
 				client, err := recipes.NewClient(link, nil)
 				require.NoError(t, err)
 				l, err := New(client, "api", &Options{

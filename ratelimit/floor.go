@@ -2,18 +2,19 @@ package ratelimit
 
 // A floor is a process's own lower bound on a bucket's level. It recovers the refill that the clock loses.
 //
-// Every new base loses the time that its version spent in flight. On a slow, contended store nearly every write starts a
-// base, so logical time almost stops. But the process knows how long ago it saw the previous version, and the counters
-// show how many tokens were taken since. At worst they were all taken just now, after the bucket had overflowed:
+// Every new base loses the time that its version spent in flight. On a slow, contended store nearly every write starts
+// a base, so logical time almost stops. But the process knows how long ago it saw the previous version, and the
+// counters show how many tokens were taken since. At worst they were all taken just now, after the bucket had
+// overflowed:
 //
 //	level ≥ min(previous level + refill, capacity) - taken
 type floor struct {
-	born   string
-	config Config
-	moment int64 // of the previous version
+	incarnation string
+	config      Config
+	moment      int64 // when the previous version was observed
 
 	level, part int64 // as in a record
-	most        int64 // the level at which the bucket overflows, given its leases
+	maxLevel    int64 // the level at which the bucket overflows, given its leases
 	taken       int64 // the record's total of spent and leased tokens
 }
 
@@ -21,25 +22,25 @@ type floor struct {
 func (f *floor) observe(s *record, moment int64) {
 	level, part := f.at(s, moment)
 	*f = floor{
-		born: s.Born, config: s.Config, moment: moment,
-		level: level, part: part, most: s.Level + s.room(), taken: s.Admitted + s.out(),
+		incarnation: s.Incarnation, config: s.Config, moment: moment,
+		level: level, part: part, maxLevel: s.Level + s.room(), taken: s.Admitted + s.leased(),
 	}
 }
 
-// at returns the level that the record has at the given moment, at least.
+// at returns a lower bound on the record's level at the given moment.
 func (f *floor) at(s *record, moment int64) (level, part int64) {
-	if s.Policy != Bucket || f.born != s.Born || f.config != s.Config {
+	if s.Policy != Bucket || f.incarnation != s.Incarnation || f.config != s.Config {
 		return s.Level, s.Part
 	}
-	level, part = s.Rate.minted(max(moment-f.moment, 0), f.part)
-	if level >= f.most-f.level {
-		level, part = f.most, 0
+	level, part = s.Rate.tokensIn(max(moment-f.moment, 0), f.part)
+	if level >= f.maxLevel-f.level {
+		level, part = f.maxLevel, 0
 	} else {
 		level += f.level
 	}
-	level -= s.Admitted + s.out() - f.taken
-	if most := s.Level + s.room(); level >= most {
-		level, part = most, 0
+	level -= s.Admitted + s.leased() - f.taken
+	if maxLevel := s.Level + s.room(); level >= maxLevel {
+		level, part = maxLevel, 0
 	}
 	if level < s.Level || level == s.Level && part < s.Part {
 		return s.Level, s.Part
@@ -53,7 +54,7 @@ func (s *record) raise(level int64) {
 	if level <= s.Level {
 		return
 	}
-	skipped := int64(s.comes(level))
+	skipped := int64(s.timeUntilFree(level))
 	for id, p := range s.Procs {
 		p.Until += skipped
 		s.Procs[id] = p

@@ -5,117 +5,118 @@ import (
 	"time"
 )
 
-// This file decides who gets a record's tokens: first the process's waiters, then its Allow calls, and last its lease.
+// This file allocates a record's tokens: first to the process's waiters, then to its Allow calls, and last to its
+// lease.
 //
 // Until the store runs short, calls are limited only by the free tokens, and leases only by leaseBudget. That gives the
 // lower bound. A shortage makes the key scarce for a while: leases then follow fair shares, and busy processes refuse
 // locally between rounds.
 
-// maxWait is the longest that a waiter goes without asking the store: the limit may have changed.
+// maxWait is the maximum interval at which a waiter polls the store, because the limit may have changed.
 const maxWait = time.Second
 
 func (s *record) scarce() bool { return s.Scarce > s.T }
 
-func (s *record) markScarce() { s.Scarce = s.T + int64(s.lease()) }
+func (s *record) markScarce() { s.Scarce = s.T + int64(s.leaseTTL()) }
 
-// grant serves a take whose report has been applied.
-func (s *record) grant(t take) grant {
-	if t.denied > 0 && !t.degraded || t.need > s.free() {
+// grant serves an update whose report has already been applied.
+func (s *record) grant(u update) grant {
+	if u.denied > 0 && !u.degraded || u.need > s.free() {
 		s.markScarce()
 	}
-	own, listed := s.Procs[t.id]
-	if !s.needsEntry(t) || !listed && len(s.Procs) >= maxProcs {
-		delete(s.Procs, t.id)
-		return s.grantWithoutLease(t)
+	own, listed := s.Procs[u.id]
+	if !s.needsEntry(u) || !listed && len(s.Procs) >= maxProcs {
+		delete(s.Procs, u.id)
+		return s.grantWithoutLease(u)
 	}
 	if !listed {
 		own.At = s.T - int64(s.period())
 	}
-	own.Who, own.Demand, own.Need, own.Seq, own.Degraded = t.who, max(t.demand, 1), t.need, t.seq, t.degraded
-	s.Procs[t.id] = own
+	own.Who, own.Demand, own.Need, own.Seq, own.Degraded = u.owner, max(u.demand, 1), u.need, u.seq, u.degraded
+	s.Procs[u.id] = own
 	shares := s.shares()
-	g := grant{share: shares[t.id]}
+	g := grant{share: shares[u.id]}
 
-	s.grantWaiters(t, &g, shares)
-	unmet := max(t.need-g.tokens, 0)
-	spent, refused := s.grantCalls(t, &g, shares)
-	if t.lease > 0 && unmet == 0 {
-		s.grantLease(t, &g, shares, spent, refused > 0)
+	s.grantWaiters(u, &g, shares)
+	unmet := max(u.need-g.tokens, 0)
+	spent, refused := s.grantCalls(u, &g, shares)
+	if u.lease > 0 && unmet == 0 {
+		s.grantLease(u, &g, shares, spent, refused > 0)
 	} else if unmet > 0 {
-		g.wait = s.waitFor(t, unmet, shares)
+		g.wait = s.waitFor(u, unmet, shares)
 	}
 
 	if s.Lag == unknown {
 		s.rebase()
 	}
-	own = s.Procs[t.id]
-	own.Until = s.T + s.Lag + int64(s.lease()) // catching up on the lag must not shorten the lease
+	own = s.Procs[u.id]
+	own.Until = s.T + s.Lag + int64(s.leaseTTL()) // catching up on the lag must not shorten the lease
 	own.Grant, own.Need, own.Waiting = g.tokens, max(unmet, refused), unmet > 0
 	own.T, own.Base, own.Lag = s.T, s.Base, s.Lag
 	if g.tokens+spent > 0 && unmet == 0 { // a waiter keeps its priority until its request is complete
 		own.At = s.T
 	}
-	s.Procs[t.id] = own
+	s.Procs[u.id] = own
 	return g
 }
 
 // needsEntry reports whether a process must be listed: it holds or wants a lease, or it is being refused while listed
 // processes divide the rate, and must be counted in their shares.
-func (s *record) needsEntry(t take) bool {
-	if t.unspent+t.need+t.lease > 0 {
+func (s *record) needsEntry(u update) bool {
+	if u.unspent+u.need+u.lease > 0 {
 		return true
 	}
 	others := len(s.Procs)
-	if _, listed := s.Procs[t.id]; listed {
+	if _, listed := s.Procs[u.id]; listed {
 		others--
 	}
-	return others > 0 && s.scarce() && (t.denied > 0 || len(t.calls) > 0 && t.calls[0] > s.free())
+	return others > 0 && s.scarce() && (u.denied > 0 || len(u.calls) > 0 && u.calls[0] > s.free())
 }
 
 // grantWithoutLease serves a process that needs no entry, or for which the record has no room.
-func (s *record) grantWithoutLease(t take) grant {
+func (s *record) grantWithoutLease(u update) grant {
 	g := grant{share: s.Rate.perSecond() / float64(len(s.Procs)+1)}
-	if t.need <= s.free() { // counts as spent now, and can't be returned
-		g.tokens = t.need
-		s.take(t.need)
-		s.spend(t.need, s.T)
+	if u.need <= s.free() { // counts as spent now, and can't be returned
+		g.tokens = u.need
+		s.debit(u.need)
+		s.spend(u.need, s.T)
 	} else {
-		g.wait = min(max(s.comes(t.need), shortest), maxWait)
+		g.wait = min(max(s.timeUntilFree(u.need), minInterval), maxWait)
 	}
-	s.grantCalls(t, &g, s.shares())
+	s.grantCalls(u, &g, s.shares())
 	return g
 }
 
 // lend adds n free tokens to the process's lease.
 func (s *record) lend(id string, g *grant, n int64) {
 	own := s.Procs[id]
-	s.take(n)
+	s.debit(n)
 	own.Out += n
 	g.tokens += n
 	s.Procs[id] = own
 }
 
 // grantWaiters leases tokens for the process's waiters. A large request collects them over several rounds.
-func (s *record) grantWaiters(t take, g *grant, shares map[string]float64) {
-	free, want := s.free(), t.queued
+func (s *record) grantWaiters(u update, g *grant, shares map[string]float64) {
+	free, want := s.free(), u.queued
 	if s.scarce() { // a long queue must not crowd out other processes
-		want = t.need
+		want = u.need
 	}
-	if t.need > free && s.full() && !s.hasMost(t.id) {
-		g.yield = t.unspent > 0
+	if u.need > free && s.atCapacity() && !s.hasLargestLease(u.id) {
+		g.yield = u.unspent > 0
 		return
 	}
-	if !s.full() { // otherwise those for whom tokens are reserved may be waiting for this request to complete
-		free = max(free-s.reserved(t.id, shares, true), 0)
+	if !s.atCapacity() { // at capacity, the processes with reserved tokens may be waiting for this request to complete
+		free = max(free-s.reserved(u.id, shares, true), 0)
 	}
-	s.lend(t.id, g, min(want, free))
+	s.lend(u.id, g, min(want, free))
 }
 
 // grantCalls decides calls in order, after waiters. It returns the tokens spent and the size of the last refused call.
-func (s *record) grantCalls(t take, g *grant, shares map[string]float64) (spent, refused int64) {
-	free := s.free() - max(t.queued-g.tokens, 0) - s.reserved(t.id, shares, false)
-	g.calls = make([]bool, len(t.calls))
-	for i, n := range t.calls {
+func (s *record) grantCalls(u update, g *grant, shares map[string]float64) (spent, refused int64) {
+	free := s.free() - max(u.queued-g.tokens, 0) - s.reserved(u.id, shares, false)
+	g.calls = make([]bool, len(u.calls))
+	for i, n := range u.calls {
 		if n > free-spent {
 			s.Denied += n
 			if n <= s.Limit() {
@@ -127,28 +128,28 @@ func (s *record) grantCalls(t take, g *grant, shares map[string]float64) (spent,
 		g.calls[i] = true
 		spent += n
 	}
-	s.take(spent)
+	s.debit(spent)
 	s.spend(spent, s.T)
 	return spent, refused
 }
 
-// grantLease leases tokens for future calls. spent is what the take's calls have already received.
-func (s *record) grantLease(t take, g *grant, shares map[string]float64, spent int64, refused bool) {
-	own, free := s.Procs[t.id], s.free()
+// grantLease leases tokens for future calls. spent is the number of tokens that the update's calls have received.
+func (s *record) grantLease(u update, g *grant, shares map[string]float64, spent int64, refused bool) {
+	own, free := s.Procs[u.id], s.free()
 	portion := math.Ceil(float64(s.leaseBudget()) * float64(own.Demand) / s.totalDemand())
-	want, allowed := min(t.lease, int64(portion))-t.unspent, s.leaseBudget()-s.out()
-	if min(want, allowed) > free { // otherwise the process would drain each trickle of tokens with a commit
+	want, allowed := min(u.lease, int64(portion))-u.unspent, s.leaseBudget()-s.leased()
+	if min(want, allowed) > free { // otherwise the process would spend a commit on each trickle of tokens
 		s.markScarce()
 	}
 	if s.scarce() {
-		want = int64(math.Ceil(float64(t.lease)*g.share/float64(own.Demand))) - own.Out
-		due := max(s.accrued(own, g.share)-float64(spent+g.tokens), float64(free)-s.accruedToOthers(t.id, shares))
+		want = int64(math.Ceil(float64(u.lease)*g.share/float64(own.Demand))) - own.Out
+		due := max(s.accrued(own, g.share)-float64(spent+g.tokens), float64(free)-s.accruedToOthers(u.id, shares))
 		// The rest of the capacity stays open to the refill, so that a refused client finds tokens on any server.
-		allowed = min(int64(due), min(s.capacity()*2/3, s.capacity()-t.unit)-s.out())
+		allowed = min(int64(due), min(s.capacity()*2/3, s.capacity()-u.unit)-s.leased())
 	}
 	n := max(min(want, allowed, free), 0)
-	if own.Out+n >= t.unit {
-		s.lend(t.id, g, n)
+	if own.Out+n >= u.unit {
+		s.lend(u.id, g, n)
 	}
 	if s.scarce() && (n < want || refused) {
 		g.holdOff = s.holdOff()
@@ -156,12 +157,12 @@ func (s *record) grantLease(t take, g *grant, shares map[string]float64, spent i
 	}
 }
 
-// leaseBudget is how many tokens all leases may hold together while the key is not scarce.
+// leaseBudget returns how many tokens all leases may hold together while the key is not scarce.
 //
 // A client within half the rate and half the burst never has more than Burst/2 tokens missing from an ideal bucket.
 // Leases of H tokens in total cost at most 2H more: H for spending that is reported late, and H for unspent tokens.
-// With H = Burst/4, that client always finds its tokens in the store. Slack absorbs the late reports, but unspent tokens
-// still come out of the burst. A window leaves a margin for its merged log.
+// With H = Burst/4, that client always finds its tokens in the store. Slack absorbs the late reports, but unspent
+// tokens still come out of the burst. A window leaves a margin for its merged log.
 //
 // A client that has exceeded half the rate by a whole burst is outside the lower bound. Its leases may take half the
 // capacity, which saves commits.
@@ -175,25 +176,25 @@ func (s *record) leaseBudget() int64 {
 	return min(s.Burst/4+s.Slack/2, s.Burst*2/5)
 }
 
-// holdOff is how long a busy process that received less than it wanted leaves the store alone: just under a period, but
-// not so long that a small bucket overflows.
+// holdOff returns how long a busy process that received less than it requested avoids the store: just under a period,
+// but not so long that a small bucket overflows.
 func (s *record) holdOff() time.Duration {
 	d := s.maxHoldOff()
 	if room := s.room(); s.Policy == Bucket && room > 0 {
-		d = min(d, s.Rate.lasts(room)-s.sinceLastToken())
+		d = min(d, s.Rate.durationFor(room)-s.sinceLastToken())
 	}
 	return d
 }
 
 func (c Config) maxHoldOff() time.Duration { return c.period() * 9 / 10 }
 
-// waitFor is how long a process whose first waiter lacks tokens waits before it asks again.
-func (s *record) waitFor(t take, missing int64, shares map[string]float64) time.Duration {
-	wait := min(s.comes(missing+s.free()), maxWait)
+// waitFor returns how long a process whose first waiter lacks tokens should wait before its next round.
+func (s *record) waitFor(u update, missing int64, shares map[string]float64) time.Duration {
+	wait := min(s.timeUntilFree(missing+s.free()), maxWait)
 	if s.Policy == Bucket { // the other processes take their shares of the refill
 		rate, rest := s.Rate.perSecond(), s.Rate.perSecond()
 		for id, share := range shares {
-			if id != t.id {
+			if id != u.id {
 				rest -= share
 			}
 		}
@@ -201,11 +202,11 @@ func (s *record) waitFor(t take, missing int64, shares map[string]float64) time.
 		slowdown *= min(float64(s.Burst-1)/4, 1) // a small bucket would overflow between the waiters' requests
 		wait = time.Duration(float64(wait) * max(slowdown, 1))
 	}
-	if s.Procs[t.id].Out > 0 { // renew before the collected tokens expire
-		wait = min(wait, s.lease()*2/5)
+	if s.Procs[u.id].Out > 0 { // renew before the collected tokens expire
+		wait = min(wait, s.leaseTTL()*2/5)
 	}
-	if t.lease > 0 || s.full() {
+	if u.lease > 0 || s.atCapacity() {
 		wait = max(wait, s.holdOff())
 	}
-	return min(max(wait, shortest), maxWait)
+	return min(max(wait, minInterval), maxWait)
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// bucket is the bucket of a key, which is made when the key is used first.
+// bucket returns the key's bucket, creating it on first use.
 func (l *Limiter) bucket(key string) (*bucket, error) {
 	if key == "" {
 		return l.base, nil
@@ -23,21 +23,21 @@ func (l *Limiter) bucket(key string) (*bucket, error) {
 	if b, ok := l.buckets.Load(key); ok {
 		return b.(*bucket), nil
 	}
-	if l.count >= l.opts.MaxKeys {
-		l.forget()
+	if l.keyCount >= l.opts.MaxKeys {
+		l.evict()
 	}
 	b, err := l.newBucket(key)
 	if err != nil {
 		return nil, err
 	}
 	l.buckets.Store(key, b)
-	l.count++
+	l.keyCount++
 	return b, nil
 }
 
 func (l *Limiter) newBucket(key string) (*bucket, error) {
 	name := registerName(l.name, key)
-	reg, err := register(l.client, name)
+	reg, err := openRegister(l.client, name)
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +48,8 @@ func (l *Limiter) newBucket(key string) (*bucket, error) {
 	return b, nil
 }
 
-// all are the buckets.
-func (l *Limiter) all() []*bucket {
+// allBuckets returns all buckets, starting with l.base.
+func (l *Limiter) allBuckets() []*bucket {
 	all := []*bucket{l.base}
 	l.buckets.Range(func(_, b any) bool {
 		all = append(all, b.(*bucket))
@@ -58,98 +58,97 @@ func (l *Limiter) all() []*bucket {
 	return all
 }
 
-// forget forgets the keys that were not used for longest: a sixteenth of them at a time,
-// as it has to look at all. Keys that someone waits for, or has reserved tokens of, stay.
-// Called with the mutex.
-func (l *Limiter) forget() {
-	all := l.all()[1:]
-	slices.SortFunc(all, func(a, b *bucket) int { return int(min(max(a.used()-b.used(), -1), 1)) })
-	most := max(len(all)/16, 1)
+// evict drops the least recently used keys. It has to scan all keys, so it drops a sixteenth of them at a time. It
+// skips keys that have waiters, pending calls or reserved tokens. l.mu must be held.
+func (l *Limiter) evict() {
+	all := l.allBuckets()[1:]
+	slices.SortFunc(all, func(a, b *bucket) int { return int(min(max(a.lastUsed()-b.lastUsed(), -1), 1)) })
+	remaining := max(len(all)/16, 1)
 	for _, b := range all {
-		if !b.endIfUnused() {
+		if !b.closeIfIdle() {
 			continue
 		}
 		l.buckets.Delete(b.key)
-		l.count--
-		l.launch(b.retire)
-		if most--; most == 0 {
+		l.keyCount--
+		l.spawnLocked(b.releaseEvicted)
+		if remaining--; remaining == 0 {
 			return
 		}
 	}
 }
 
-// errForgotten says that a key was forgotten, and that its bucket has to be made anew.
-var errForgotten = errors.New("the key was evicted")
+// errEvicted means that the key was evicted, so the caller must retry with a new bucket.
+var errEvicted = errors.New("the key was evicted")
 
-// errEnded is the error for callers of a bucket that has ended.
-func (b *bucket) errEnded() error {
+// errClosed returns the error for a call on a closed bucket.
+func (b *bucket) errClosed() error {
 	if b.l.ctx.Err() == nil {
-		return errForgotten
+		return errEvicted
 	}
 	return b.l.errClosed()
 }
 
-// used is when the bucket was used last.
-func (b *bucket) used() int64 { return max(b.tokens.spentAt.Load(), b.asked.Load()) }
+// lastUsed returns the moment at which the bucket was last used.
+func (b *bucket) lastUsed() int64 { return max(b.tokens.spentAt.Load(), b.requestedAt.Load()) }
 
-// endIfUnused ends a bucket in which nobody waits or has reserved anything, and reports whether it
-// did. It may be called with the limiter's mutex, which who has the bucket's may wait for: so a
-// bucket that is just being used stays.
-func (b *bucket) endIfUnused() bool {
+// closeIfIdle closes the bucket unless it has waiters, pending calls or reserved tokens, and reports whether it did.
+// The caller may hold l.mu, which is normally acquired after b.mu, so closeIfIdle avoids a deadlock by treating a
+// locked bucket as busy.
+func (b *bucket) closeIfIdle() bool {
 	if !b.mu.TryLock() {
 		return false
 	}
 	defer b.mu.Unlock()
-	if len(b.line) > 0 || len(b.calls) > 0 || b.tokens.holding() {
+	if len(b.waiters) > 0 || len(b.calls) > 0 || b.tokens.hasReserved() {
 		return false
 	}
-	b.endLocked()
+	b.closeLocked()
 	return true
 }
 
-// end is for Close: nothing begins any more, and all that waits ends.
-func (b *bucket) end() {
+// close prevents further rounds and fails all waiters and pending calls.
+func (b *bucket) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.endLocked()
+	b.closeLocked()
 }
 
-func (b *bucket) endLocked() {
-	b.ended = true
+func (b *bucket) closeLocked() {
+	b.closed = true
 	b.rounds.stop()
-	for _, r := range b.line {
-		r.finish(b.errEnded())
+	for _, r := range b.waiters {
+		r.finish(b.errClosed())
 	}
 	for _, c := range b.calls {
-		c.finish(Decision{}, b.errEnded())
+		c.finish(Decision{}, b.errClosed())
 	}
-	b.line, b.calls = nil, nil
-	b.tokens.inLine.Store(false)
+	b.waiters, b.calls = nil, nil
+	b.tokens.hasWaiters.Store(false)
 }
 
-// retire gives back what is left in a bucket that has ended, after its last round.
-func (b *bucket) retire() {
+// releaseEvicted waits for a closed bucket's last round, and then returns its remaining tokens.
+func (b *bucket) releaseEvicted() {
 	if r := b.rounds.running.Load(); r != nil {
 		<-r.done
 	}
-	if b.holds() || b.unreported() {
-		_ = b.giveAllBack(b.l.ctx) // otherwise it is void when its lease is over
+	if b.hasLease() || b.hasUnreported() {
+		_ = b.releaseAll(b.l.ctx) // on failure, the tokens expire with the lease
 	}
 }
 
-// holds reports whether there may be tokens to give back.
-func (b *bucket) holds() bool { return b.syncer.outstanding.Load() || b.tokens.free.Load() > 0 }
+// hasLease reports whether the process may have tokens to return.
+func (b *bucket) hasLease() bool { return b.syncer.outstanding.Load() || b.tokens.free.Load() > 0 }
 
-// unreported reports whether refusals are missing from the record's counter, and could be written.
-func (b *bucket) unreported() bool {
-	return b.denied.Load() > 0 && !b.rounds.away.Load() && b.rounds.failed.Load() == nil
+// hasUnreported reports whether refusals are missing from the record's counter and can currently be written.
+func (b *bucket) hasUnreported() bool {
+	return b.denied.Load() > 0 && !b.rounds.storeDown.Load() && b.rounds.permErr.Load() == nil
 }
 
-// giveAllBack is for when no round runs, and none begins any more.
-func (b *bucket) giveAllBack(ctx context.Context) error {
-	if b.holds() {
-		return b.syncer.round(ctx, giveBack, b.l.opts.Timeout)
+// releaseAll returns the lease and writes the counters. The bucket must be closed and have no running round.
+func (b *bucket) releaseAll(ctx context.Context) error {
+	if b.hasLease() {
+		return b.syncer.run(ctx, releaseLease, b.l.opts.Timeout)
 	}
-	_ = b.syncer.round(ctx, giveBack, b.l.opts.Timeout) // only counters are lost
+	_ = b.syncer.run(ctx, releaseLease, b.l.opts.Timeout) // only counters are lost
 	return nil
 }

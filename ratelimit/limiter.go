@@ -31,44 +31,44 @@ type Limiter struct {
 	client *recipes.Client
 	name   string
 	opts   Options
-	who    string
-	start  time.Time        // moments are counted from here
-	wall   func() time.Time // replaces the wall clock; nil for the system's
-	trace  *tracer          // nil for none
+	owner  string
+	start  time.Time        // the origin of all moments
+	wall   func() time.Time // overrides the wall clock if not nil
+	trace  *tracer          // nil if tracing is off
 
 	storeOffset atomic.Int64 // the store's Unix time minus the moment; 0 if unknown
 
-	base    *bucket  // of the key ""
-	buckets sync.Map // *bucket by key, without base
+	base    *bucket  // the bucket of the key ""
+	buckets sync.Map // key → *bucket, excluding base
 
-	ctx   context.Context // ends with Close
-	stop  context.CancelFunc
-	wg    sync.WaitGroup
-	awake atomic.Bool // tend runs
+	ctx         context.Context // canceled by Close
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	maintaining atomic.Bool // the maintain goroutine is running
 
-	mu     sync.Mutex
-	count  int           // of buckets
-	told   chan struct{} // closed when Options.OnChange has returned that was called last; nil before
-	closed bool
+	mu       sync.Mutex
+	keyCount int           // the number of entries in buckets
+	notified chan struct{} // closed when the latest OnChange call returns; nil before the first
+	closed   bool
 
-	over     chan struct{} // closed when closeErr is set
-	closeErr error
+	closeDone chan struct{} // closed when closeErr is set
+	closeErr  error
 }
 
 // New returns the limiter with the given name, which must be 1 to 440 bytes long and otherwise follows the
 // rules of [recipes.Client.Mutex]. It sends no requests. It returns [recipes.ErrInvalid] if the name or an
 // option is invalid.
 func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
-	o, err := opts.complete()
+	o, err := opts.withDefaults()
 	if err == nil {
 		err = checkName(name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("limiter %q: %w", name, err)
 	}
-	l := &Limiter{client: c, name: name, opts: o, who: c.Owner().String(), start: time.Now(), wall: o.Clock, over: make(chan struct{})}
+	l := &Limiter{client: c, name: name, opts: o, owner: c.Owner().String(), start: time.Now(), wall: o.Clock, closeDone: make(chan struct{})}
 	l.trace = newTracer(c, name)
-	l.ctx, l.stop = context.WithCancel(context.Background())
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	if l.base, err = l.newBucket(""); err != nil {
 		return nil, err
 	}
@@ -78,39 +78,38 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 // Name returns the name of the limiter.
 func (l *Limiter) Name() string { return l.name }
 
-// now is the present moment.
+// now returns the current moment: the nanoseconds since l.start on the monotonic clock.
 func (l *Limiter) now() int64 { return int64(time.Since(l.start)) }
 
 const (
-	// hashed begins what stands for a key that goes by its hash.
-	hashed = "sha256:"
-	// maxName is the greatest length of a limiter's name, in bytes: behind it there is room for
-	// any key.
-	maxName = driver.MaxName - len("/"+hashed) - 2*sha256.Size
+	// hashPrefix marks a key that was replaced by its hash.
+	hashPrefix = "sha256:"
+	// maxNameLen is the maximum length of a limiter's name, in bytes. It leaves room for a hashed key.
+	maxNameLen = driver.MaxName - len("/"+hashPrefix) - 2*sha256.Size
 )
 
-// checkName refuses a name that is too long for a limiter with keys.
+// checkName rejects a name that is too long to be combined with every key.
 func checkName(name string) error {
-	if len(name) > maxName {
-		return invalid("name", fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxName))
+	if len(name) > maxNameLen {
+		return invalid("name", fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxNameLen))
 	}
 	return nil
 }
 
-// registerName is where a key's budget is stored. A key that can't be part of a name,
-// perhaps because someone sent it, goes by its hash.
+// registerName returns the name of the register that stores a key's budget. Keys may be untrusted input, so a key that
+// is not valid in a name is replaced by its hash.
 func registerName(name, key string) string {
 	if key == "" {
 		return name
 	}
 	if len(name)+1+len(key) > driver.MaxName || !utf8.ValidString(key) || slices.ContainsFunc([]rune(key), unicode.IsControl) {
 		sum := sha256.Sum256([]byte(key))
-		key = hashed + hex.EncodeToString(sum[:])
+		key = hashPrefix + hex.EncodeToString(sum[:])
 	}
 	return name + "/" + key
 }
 
-func register(c *recipes.Client, name string) (*recipes.Register[record], error) {
+func openRegister(c *recipes.Client, name string) (*recipes.Register[record], error) {
 	r, err := recipes.NewRegisterIn[record](c, driver.SpaceRate, name)
 	if err != nil {
 		return nil, fmt.Errorf("limiter: %w", err)
@@ -118,15 +117,15 @@ func register(c *recipes.Client, name string) (*recipes.Register[record], error)
 	return r, nil
 }
 
-// run runs f in a goroutine that Close waits for, unless the limiter is closed.
-func (l *Limiter) run(f func()) bool {
+// spawn runs f in a goroutine that Close waits for. If the limiter is closed, it does nothing and reports false.
+func (l *Limiter) spawn(f func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.launch(f)
+	return l.spawnLocked(f)
 }
 
-// launch is run for who has the mutex.
-func (l *Limiter) launch(f func()) bool {
+// spawnLocked is like spawn, but l.mu must be held.
+func (l *Limiter) spawnLocked(f func()) bool {
 	if l.closed {
 		return false
 	}
@@ -147,11 +146,11 @@ func (l *Limiter) Close(ctx context.Context) error {
 	l.mu.Unlock()
 	if first {
 		l.closeErr = l.close(ctx)
-		close(l.over)
+		close(l.closeDone)
 		return l.closeErr
 	}
 	select {
-	case <-l.over:
+	case <-l.closeDone:
 		return l.closeErr
 	case <-ctx.Done():
 		return fmt.Errorf("limiter %q: close: %w", l.name, context.Cause(ctx))
@@ -159,21 +158,21 @@ func (l *Limiter) Close(ctx context.Context) error {
 }
 
 func (l *Limiter) close(ctx context.Context) error {
-	l.stop()
+	l.cancel()
 	l.wg.Wait()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var failed error
-	room := make(chan struct{}, 16)
-	for _, b := range l.all() {
-		b.end()
-		if !b.holds() && !b.unreported() {
+	sem := make(chan struct{}, 16)
+	for _, b := range l.allBuckets() {
+		b.close()
+		if !b.hasLease() && !b.hasUnreported() {
 			continue
 		}
-		room <- struct{}{}
+		sem <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-room }()
-			if err := b.giveAllBack(ctx); err != nil {
+			defer func() { <-sem }()
+			if err := b.releaseAll(ctx); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				failed = err
@@ -184,7 +183,7 @@ func (l *Limiter) close(ctx context.Context) error {
 	if failed != nil {
 		return fmt.Errorf("limiter %q: return unspent tokens: %w", l.name, failed)
 	}
-	l.noteRefused(ctx, slices.DeleteFunc(l.all(), func(b *bucket) bool { return b.rounds.away.Load() }))
+	l.flushRefused(ctx, slices.DeleteFunc(l.allBuckets(), func(b *bucket) bool { return b.rounds.storeDown.Load() }))
 	return nil
 }
 

@@ -11,20 +11,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A sea is a register, and processes that use it over links with random delays, in a
-// time that only the test knows. They run the arithmetic alone.
-type sea struct {
-	t       testing.TB
-	rnd     *rand.Rand
-	now     int64
-	events  []event
-	version int
-	value   *record
-	config  Config
-	spent   []spending
-	procs   int
-	slow    int64 // the longest delay
-	cycle   int64 // from one rush to the next
+// A model is a discrete-event simulation of one register and the processes that update it over links with random
+// delays. It exercises only the record's arithmetic, and no process can read the true time.
+type model struct {
+	t        testing.TB
+	rnd      *rand.Rand
+	now      int64
+	events   []event
+	version  int
+	value    *record
+	config   Config
+	spent    []spending
+	procs    int
+	maxDelay int64 // the maximum one-way delay
+	cycle    int64 // the interval between rushes
 }
 
 type event struct {
@@ -34,178 +34,178 @@ type event struct {
 
 type spending struct{ at, n int64 }
 
-func (s *sea) after(d int64, do func()) { s.events = append(s.events, event{s.now + d, do}) }
+func (m *model) after(d int64, do func()) { m.events = append(m.events, event{m.now + d, do}) }
 
-func (s *sea) run(until int64) {
-	for len(s.events) > 0 {
+func (m *model) run(until int64) {
+	for len(m.events) > 0 {
 		i := 0
-		for j := range s.events {
-			if s.events[j].at < s.events[i].at {
+		for j := range m.events {
+			if m.events[j].at < m.events[i].at {
 				i = j
 			}
 		}
-		e := s.events[i]
-		s.events = slices.Delete(s.events, i, i+1)
+		e := m.events[i]
+		m.events = slices.Delete(m.events, i, i+1)
 		if e.at > until {
 			return
 		}
-		s.now = e.at
+		m.now = e.at
 		e.do()
 	}
 }
 
-func (s *sea) delay() int64 { return s.rnd.Int64N(s.slow + 1) }
+func (m *model) delay() int64 { return m.rnd.Int64N(m.maxDelay + 1) }
 
-// A swimmer is a process. Its clock is off by a constant.
-type swimmer struct {
-	s       *sea
-	id      string
-	skew    int64
-	clock   clock
-	known   *record
-	version int
-	seq     uint64
-	unspent int64
-	stop    int64 // by its clock
-	spentAt int64
-	gone    bool
-	cut     bool
-	greed   float64
+// A modelProcess is a simulated process. Its clock has a constant offset.
+type modelProcess struct {
+	model       *model
+	id          string
+	skew        int64
+	clock       clock
+	known       *record
+	version     int
+	seq         uint64
+	unspent     int64
+	expiresAt   int64 // when its tokens expire, on its own clock
+	spentAt     int64
+	crashed     bool
+	partitioned bool
+	greed       float64
 }
 
-func (s *sea) join() {
-	s.procs++
-	p := &swimmer{s: s, id: fmt.Sprint(s.procs), skew: s.rnd.Int64N(1e12), greed: s.rnd.Float64(), clock: clock{sent: unknown}}
-	s.after(s.delay(), p.read)
-	s.after(1, p.live)
+func (m *model) join() {
+	m.procs++
+	p := &modelProcess{model: m, id: fmt.Sprint(m.procs), skew: m.rnd.Int64N(1e12), greed: m.rnd.Float64(), clock: clock{sent: unknown}}
+	m.after(m.delay(), p.read)
+	m.after(1, p.step)
 }
 
-func (p *swimmer) local() int64 { return p.s.now + p.skew }
+func (p *modelProcess) local() int64 { return p.model.now + p.skew }
 
-// rush reports whether it is a time in which all spend what they can.
-func (s *sea) rush() bool { return s.now%s.cycle < s.cycle/4 }
+// rush reports whether all processes are currently spending as much as they can.
+func (m *model) rush() bool { return m.now%m.cycle < m.cycle/4 }
 
-// live spends: all in a rush, otherwise now and then, and often just before the tokens are
-// void.
-func (p *swimmer) live() {
-	s := p.s
-	if p.gone {
+// step spends tokens and schedules the next step. The process spends everything during a rush. Otherwise it spends
+// occasionally, and often just before its tokens expire.
+func (p *modelProcess) step() {
+	m := p.model
+	if p.crashed {
 		return
 	}
-	left := p.stop - p.local()
+	left := p.expiresAt - p.local()
 	if p.unspent > 0 && left > 0 {
 		n := int64(0)
-		switch x := s.rnd.Float64(); {
-		case s.rush(), left == 1, x < p.greed/10:
+		switch x := m.rnd.Float64(); {
+		case m.rush(), left == 1, x < p.greed/10:
 			n = p.unspent
 		case x < 0.2:
-			n = s.rnd.Int64N(p.unspent + 1)
+			n = m.rnd.Int64N(p.unspent + 1)
 		}
 		if n > 0 {
 			p.unspent -= n
 			p.spentAt = p.local()
-			s.spent = append(s.spent, spending{s.now, n})
+			m.spent = append(m.spent, spending{m.now, n})
 		}
 	}
-	wait := s.rnd.Int64N(int64(20 * time.Millisecond))
-	if s.rush() {
-		wait = s.rnd.Int64N(int64(time.Millisecond))
+	wait := m.rnd.Int64N(int64(20 * time.Millisecond))
+	if m.rush() {
+		wait = m.rnd.Int64N(int64(time.Millisecond))
 	}
-	switch x := s.rnd.IntN(3000); {
-	case x == 0: // a crash, and another in its place
-		p.gone = true
-		s.join()
+	switch x := m.rnd.IntN(3000); {
+	case x == 0: // crash, and start a replacement
+		p.crashed = true
+		m.join()
 		return
-	case x == 1 && !p.cut: // it is cut off, and spends what it has in the last moment
-		p.cut = true
-		s.join()
+	case x == 1 && !p.partitioned: // get partitioned, and spend the lease at the last moment
+		p.partitioned = true
+		m.join()
 	case x < 10:
-		wait = s.rnd.Int64N(int64(3 * time.Second)) // a pause
+		wait = m.rnd.Int64N(int64(3 * time.Second)) // pause
 	}
-	if p.cut {
+	if p.partitioned {
 		if left <= 1 {
 			return
 		}
 		wait = left - 1
 	}
-	s.after(wait, p.live)
+	m.after(wait, p.step)
 }
 
-// read asks for the value.
-func (p *swimmer) read() {
-	s := p.s
-	s.after(s.delay(), func() {
-		value, version := s.value.clone(), s.version
-		s.after(s.delay(), func() {
-			if p.gone || p.cut {
+// read fetches the record, and then writes.
+func (p *modelProcess) read() {
+	m := p.model
+	m.after(m.delay(), func() {
+		value, version := m.value.clone(), m.version
+		m.after(m.delay(), func() {
+			if p.crashed || p.partitioned {
 				return
 			}
 			p.known, p.version = value, version
 			p.clock.observe(value, p.local())
-			s.after(s.rnd.Int64N(int64(time.Millisecond)), p.write)
+			m.after(m.rnd.Int64N(int64(time.Millisecond)), p.write)
 		})
 	})
 }
 
-// write takes tokens.
-func (p *swimmer) write() {
-	s := p.s
-	if p.gone || p.cut {
+// write applies a random update with compare-and-swap, and then reads again.
+func (p *modelProcess) write() {
+	m := p.model
+	if p.crashed || p.partitioned {
 		return
 	}
 	moment := p.local()
-	if moment >= p.stop {
+	if moment >= p.expiresAt {
 		p.unspent = 0
 	}
 	next := p.known.clone()
 	p.seq++
-	t := take{
-		id: p.id, seq: p.seq, unspent: p.unspent, spentAt: min(p.spentAt, moment), need: s.rnd.Int64N(1 + s.rnd.Int64N(s.config.capacity())),
-		demand: s.rnd.Int64N(int64(3*s.config.Rate.perSecond()) + 1), lease: s.rnd.Int64N(s.config.capacity()),
+	u := update{
+		id: p.id, seq: p.seq, unspent: p.unspent, spentAt: min(p.spentAt, moment), need: m.rnd.Int64N(1 + m.rnd.Int64N(m.config.capacity())),
+		demand: m.rnd.Int64N(int64(3*m.config.Rate.perSecond()) + 1), lease: m.rnd.Int64N(m.config.capacity()),
 	}
-	t.queued = t.need
-	switch s.rnd.IntN(20) {
-	case 0: // leaves
-		t = take{id: t.id, seq: t.seq, back: p.unspent, spentAt: t.spentAt}
+	u.queued = u.need
+	switch m.rnd.IntN(20) {
+	case 0: // release the lease
+		u = update{id: u.id, seq: u.seq, returned: p.unspent, spentAt: u.spentAt}
 		p.unspent = 0
 	case 1:
-		t.back = s.rnd.Int64N(p.unspent + 1)
-		p.unspent -= t.back
-		t.unspent -= t.back
+		u.returned = m.rnd.Int64N(p.unspent + 1)
+		p.unspent -= u.returned
+		u.unspent -= u.returned
 	}
-	g := next.apply(t, &p.clock, moment)
+	g := next.apply(u, &p.clock, moment)
 	version := p.version
-	lostReply := s.rnd.IntN(50) == 0
-	s.after(s.delay(), func() {
-		ok := s.version == version
+	lostReply := m.rnd.IntN(50) == 0
+	m.after(m.delay(), func() {
+		ok := m.version == version
 		if ok {
-			s.version++
-			s.value = next.clone()
+			m.version++
+			m.value = next.clone()
 		}
-		s.after(s.delay(), func() {
-			if p.gone || p.cut {
+		m.after(m.delay(), func() {
+			if p.crashed || p.partitioned {
 				return
 			}
-			pause := s.rnd.Int64N(int64(s.config.period()))
-			if s.rush() {
-				pause = s.rnd.Int64N(int64(5 * time.Millisecond))
+			pause := m.rnd.Int64N(int64(m.config.period()))
+			if m.rush() {
+				pause = m.rnd.Int64N(int64(5 * time.Millisecond))
 			}
 			switch {
 			case !ok, lostReply: // the tokens are never spent
-				s.after(pause/8, p.read)
+				m.after(pause/8, p.read)
 				return
 			case g.lost:
 				p.unspent = 0
 			}
 			p.clock.wrote(next, moment, p.local())
 			p.unspent += g.tokens
-			p.stop = moment + int64(next.lease())*19/20
-			s.after(pause, p.read)
+			p.expiresAt = moment + int64(next.leaseTTL())*19/20
+			m.after(pause, p.read)
 		})
 	})
 }
 
-// overshoot is by how much the tokens spent exceed limit and rate in the worst window.
+// overshoot returns how far the spent tokens exceed the limit in the worst interval.
 func overshoot(spent []spending, c Config) float64 {
 	slices.SortStableFunc(spent, func(a, b spending) int { return cmp.Compare(a.at, b.at) })
 	if c.Policy == Window {
@@ -228,9 +228,8 @@ func overshoot(spent []spending, c Config) float64 {
 	return worst - float64(c.Burst)
 }
 
-// TestEveryWindow has processes come, hoard, spend, pause and crash at random, and looks at
-// every window of what they spent.
-func TestEveryWindow(t *testing.T) {
+// Processes join, hoard, spend, pause and crash at random. The upper bound must hold for every interval.
+func TestModelKeepsUpperBound(t *testing.T) {
 	seeds := 300
 	if testing.Short() {
 		seeds = 30
@@ -238,36 +237,36 @@ func TestEveryWindow(t *testing.T) {
 	for _, policy := range []Policy{Bucket, Window} {
 		t.Run(string(policy), func(t *testing.T) {
 			t.Parallel()
-			var used float64 // the sum of the parts of what was allowed
+			var used float64 // the sum, over all seeds, of the fraction of the limit that was spent
 			for range seeds {
 				seed := rand.Uint64()
 				rnd := rand.New(rand.NewPCG(seed, 1))
-				c := Config{Rate: Rate{1 + rnd.Int64N(3000), leastPer + time.Duration(rnd.Int64N(int64(2*time.Second)))}, Policy: policy}
+				c := Config{Rate: Rate{1 + rnd.Int64N(3000), minPer + time.Duration(rnd.Int64N(int64(2*time.Second)))}, Policy: policy}
 				if policy == Bucket {
 					c.Burst = 1 + rnd.Int64N(int64(2*c.Rate.perSecond())+3)
 				}
 				if rnd.IntN(3) == 0 {
 					c.Slack = rnd.Int64N(2000)
 				}
-				c, err := c.complete()
+				c, err := c.withDefaults()
 				require.NoError(t, err)
-				s := &sea{t: t, rnd: rnd, config: c, value: newRecord(c, "a"), slow: rnd.Int64N(int64(100 * time.Millisecond)),
+				m := &model{t: t, rnd: rnd, config: c, value: newRecord(c, "a"), maxDelay: rnd.Int64N(int64(100 * time.Millisecond)),
 					cycle: int64(time.Second) + rnd.Int64N(int64(5*time.Second))}
-				s.value.Lag = 0
+				m.value.Lag = 0
 				for range 1 + rnd.IntN(6) {
-					s.join()
+					m.join()
 				}
-				s.run(int64(30 * time.Second))
-				over := overshoot(s.spent, c)
+				m.run(int64(30 * time.Second))
+				over := overshoot(m.spent, c)
 				require.LessOrEqual(t, over, float64(c.Slack)+1e-6, "seed %d: %+v", seed, c)
 				var spent float64
-				for _, e := range s.spent {
+				for _, e := range m.spent {
 					spent += float64(e.n)
 				}
 				used += spent / (float64(c.Limit()) + 30*c.Rate.perSecond())
 			}
 			t.Logf("spent %.1f %%, on average", 100*used/float64(seeds))
-			require.Greater(t, used/float64(seeds), 0.1, "the processes have spent something")
+			require.Greater(t, used/float64(seeds), 0.1, "too few tokens were spent for the test to be meaningful")
 		})
 	}
 }

@@ -74,7 +74,7 @@ type Options struct {
 	OnChange func(key string, c Config)
 }
 
-func (o *Options) complete() (Options, error) {
+func (o *Options) withDefaults() (Options, error) {
 	var opts Options
 	if o != nil {
 		opts = *o
@@ -97,6 +97,6 @@ func (o *Options) complete() (Options, error) {
 		return opts, nil
 	}
 	var err error
-	opts.Config, err = opts.Config.complete()
+	opts.Config, err = opts.Config.withDefaults()
 	return opts, err
 }

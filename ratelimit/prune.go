@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// pruneAtOnce is how many keys are seen to at the same time.
-	pruneAtOnce = 16
-	// mostPassed bounds a time that is computed with.
-	mostPassed = 100 * 366 * 24 * time.Hour
+	// pruneConcurrency is the number of keys that Prune removes concurrently.
+	pruneConcurrency = 16
+	// maxElapsed caps the age of a record, to prevent overflow.
+	maxElapsed = 100 * 366 * 24 * time.Hour
 )
 
 // Prune deletes the stored state of the named limiter's idle keys. A key is idle if its budget has been full for
@@ -42,31 +42,31 @@ func Prune(ctx context.Context, c *recipes.Client, name string, unused time.Dura
 	if err := checkName(name); err != nil {
 		return 0, err
 	}
-	r, err := register(c, name)
+	r, err := openRegister(c, name)
 	if err != nil {
 		return 0, err
 	}
 	base, err := r.Snapshot(ctx)
-	if err = native(base, err); err != nil {
+	if err = checkRecord(base, err); err != nil {
 		return 0, fmt.Errorf("limiter %q: prune: %w", name, err)
 	}
 	keys, err := c.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Prefix: name + "/"})
 	if err != nil {
 		return 0, fmt.Errorf("limiter %q: prune: %w", name, err)
 	}
-	p := pruning{client: c, name: name, base: base.Value.Config, unused: unused}
+	p := pruner{client: c, name: name, base: base.Value.Config, unused: unused}
 	p.ctx, p.fail = context.WithCancelCause(ctx)
 	defer p.fail(nil)
-	room := make(chan struct{}, pruneAtOnce)
+	sem := make(chan struct{}, pruneConcurrency)
 	var wg sync.WaitGroup
 	for _, key := range keys {
-		if !p.done(key.State) || p.ctx.Err() != nil {
+		if !p.isCandidate(key.State) || p.ctx.Err() != nil {
 			continue
 		}
-		room <- struct{}{}
+		sem <- struct{}{}
 		wg.Go(func() {
 			p.remove(key.Name)
-			<-room
+			<-sem
 		})
 	}
 	wg.Wait()
@@ -76,49 +76,49 @@ func Prune(ctx context.Context, c *recipes.Client, name string, unused time.Dura
 	return p.removed, nil
 }
 
-// A pruning is one call of Prune.
-type pruning struct {
+// A pruner holds the state of one call to Prune.
+type pruner struct {
 	client *recipes.Client
 	name   string
-	base   Config // of the limiter, if it is there
+	base   Config // the limiter's configuration; zero if none is stored
 	unused time.Duration
-	ctx    context.Context // of the removing; it ends with the first failure
+	ctx    context.Context // canceled by the first failed removal
 	fail   context.CancelCauseFunc
 
 	mu      sync.Mutex
 	removed int
 }
 
-// done reports whether a key looks as if nobody needed it, as it was listed.
-func (p *pruning) done(state recipes.State) bool {
+// isCandidate reports whether a key's listed state is prunable.
+func (p *pruner) isCandidate(state recipes.State) bool {
 	stored, ok := state.(recipes.LimiterState)
 	if !ok {
 		return false
 	}
 	var s record
-	return json.Unmarshal(stored.Record, &s) == nil && p.needless(&s, stored.At)
+	return json.Unmarshal(stored.Record, &s) == nil && p.prunable(&s, stored.At)
 }
 
-// needless reports whether a record that was written at that moment says nothing any more.
-// It changes the record.
-func (p *pruning) needless(s *record, written time.Time) bool {
+// prunable reports whether a record that was last written at the given time has been pristine for at least p.unused. It
+// modifies the record.
+func (p *pruner) prunable(s *record, written time.Time) bool {
 	since := time.Since(written)
-	if s.Of != p.name || s.Own || s.Rate.problem() != "" || since < p.unused {
+	if s.Parent != p.name || s.Own || s.Rate.problem() != "" || since < p.unused {
 		return false
 	}
 	if p.base.Rate != (Rate{}) && p.base != s.Config {
 		s.configure(p.base, false)
 	}
-	to := s.T + int64(min(since-p.unused, mostPassed))
+	to := s.T + int64(min(since-p.unused, maxElapsed))
 	s.expire(to)
 	s.advance(to)
-	return s.whole()
+	return s.pristine()
 }
 
-// remove removes a key if it is still so.
-func (p *pruning) remove(name string) {
+// remove rereads a key, and deletes it if it is still prunable.
+func (p *pruner) remove(name string) {
 	err := func() error {
-		r, err := register(p.client, name)
+		r, err := openRegister(p.client, name)
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (p *pruning) remove(name string) {
 		if err != nil {
 			return err
 		}
-		if s := snap.Value.clone(); snap.Version == 0 || !p.needless(s, snap.At) {
+		if s := snap.Value.clone(); snap.Version == 0 || !p.prunable(s, snap.At) {
 			return nil
 		}
 		if err := snap.Delete(p.ctx); err != nil {

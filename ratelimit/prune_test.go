@@ -12,31 +12,31 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestPrunedWhenWhole says when a key goes whose tokens were all spent, by a process that has
-// crashed: when the last of them is there again, and then the key was left alone for a minute.
-func TestPrunedWhenWhole(t *testing.T) {
+// A process spends all of a key's tokens and crashes. Prune must remove the key once its budget has been full for a
+// minute, and no earlier.
+func TestPruneWaitsUntilKeyHasRefilled(t *testing.T) {
 	const unused = time.Minute
 	for name, tc := range map[string]struct {
 		config Config
-		later  Config        // what is set after the key was used
-		after  time.Duration // at the earliest
-		within time.Duration // of that, for what may still have been spent
+		later  Config        // stored after the key was used
+		after  time.Duration // the minimum time to refill
+		within time.Duration // the allowance for leased tokens that may have been spent
 	}{
-		"bucket":             {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
-		"exact":              {config: Config{Rate: Rate{1, time.Second}, Burst: 30, Mode: Exact}, after: 30 * time.Second, within: time.Second},
-		"slack":              {config: Config{Rate: Rate{1, time.Second}, Burst: 30, Slack: 20}, after: 30 * time.Second, within: 4 * time.Second},
-		"window with slack":  {config: Config{Rate: Rate{30, time.Minute}, Policy: Window, Slack: 30}, after: time.Minute, within: 10 * time.Second},
-		"window":             {config: Config{Rate: Rate{30, time.Minute}, Policy: Window}, after: time.Minute, within: 10 * time.Second},
-		"more is set later":  {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 50}, after: 50 * time.Second, within: 4 * time.Second},
-		"a higher rate is":   {config: Config{Rate: Rate{1, time.Hour}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
-		"a lower rate is":    {config: Config{Rate: Rate{30, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
-		"less is set later":  {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 5}, after: 5 * time.Second, within: 4 * time.Second},
-		"a bucket, a window": {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{30, time.Minute}, Policy: Window}, after: time.Minute, within: 10 * time.Second},
+		"bucket":            {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
+		"exact":             {config: Config{Rate: Rate{1, time.Second}, Burst: 30, Mode: Exact}, after: 30 * time.Second, within: time.Second},
+		"slack":             {config: Config{Rate: Rate{1, time.Second}, Burst: 30, Slack: 20}, after: 30 * time.Second, within: 4 * time.Second},
+		"window with slack": {config: Config{Rate: Rate{30, time.Minute}, Policy: Window, Slack: 30}, after: time.Minute, within: 10 * time.Second},
+		"window":            {config: Config{Rate: Rate{30, time.Minute}, Policy: Window}, after: time.Minute, within: 10 * time.Second},
+		"burst raised":      {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 50}, after: 50 * time.Second, within: 4 * time.Second},
+		"rate raised":       {config: Config{Rate: Rate{1, time.Hour}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
+		"rate lowered":      {config: Config{Rate: Rate{30, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 30}, after: 30 * time.Second, within: 4 * time.Second},
+		"burst lowered":     {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{1, time.Second}, Burst: 5}, after: 5 * time.Second, within: 4 * time.Second},
+		"bucket to window":  {config: Config{Rate: Rate{1, time.Second}, Burst: 30}, later: Config{Rate: Rate{30, time.Minute}, Policy: Window}, after: time.Minute, within: 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server := memory.NewServer()
-				client, crashing := connected(t, server, nil), connected(t, server, nil)
+				client, crashing := newClient(t, server, nil), newClient(t, server, nil)
 				l, err := New(crashing, "api", &Options{Config: tc.config})
 				require.NoError(t, err)
 				d, err := l.AllowN(t.Context(), "ann", 30)
@@ -44,7 +44,7 @@ func TestPrunedWhenWhole(t *testing.T) {
 				require.True(t, d.OK)
 				spent := time.Now()
 				require.NoError(t, crashing.Close())
-				_ = l.Close(context.Background()) // it can't give back
+				_ = l.Close(context.Background()) // fails to return its lease
 				if tc.later.Rate != (Rate{}) {
 					_, err := Set(t.Context(), client, "api", tc.later)
 					require.NoError(t, err)
@@ -65,11 +65,11 @@ func TestPrunedWhenWhole(t *testing.T) {
 	}
 }
 
-// TestPrunedKeyIsMadeAnew has a process use a key that was removed while it was cut off.
-func TestPrunedKeyIsMadeAnew(t *testing.T) {
+// The key is pruned while the process that uses it is partitioned.
+func TestPrunedKeyIsRecreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
-		client, using := connected(t, server, nil), connected(t, server, link)
+		client, using := newClient(t, server, nil), newClient(t, server, link)
 		l, err := New(using, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 30}})
 		require.NoError(t, err)
 		take := func(n int64) bool {
@@ -87,7 +87,7 @@ func TestPrunedKeyIsMadeAnew(t *testing.T) {
 		for resumed := time.Now(); !take(30); time.Sleep(10 * time.Millisecond) {
 			require.Less(t, time.Since(resumed), 5*time.Second)
 		}
-		require.False(t, take(1), "no more than there were")
+		require.False(t, take(1), "the recreated key should have only one burst")
 
 		link.StallBoth()
 		time.Sleep(10 * time.Second)
@@ -98,16 +98,16 @@ func TestPrunedKeyIsMadeAnew(t *testing.T) {
 		require.NoError(t, l.Close(t.Context()))
 		s, err := Inspect(t.Context(), client, KeyName("api", "ann"))
 		require.NoError(t, err)
-		require.False(t, s.Set, "closing makes nothing anew")
+		require.False(t, s.Set, "Close should not recreate the key")
 		require.NoError(t, using.Close())
 		require.NoError(t, client.Close())
 	})
 }
 
-// TestPruneOfNestedLimiters has a limiter whose name begins as another's keys do.
-func TestPruneOfNestedLimiters(t *testing.T) {
+// The name of one limiter looks like a key of another.
+func TestPruneSkipsNestedLimiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := connected(t, memory.NewServer(), nil)
+		client := newClient(t, memory.NewServer(), nil)
 		_, err := Set(t.Context(), client, "shop", Config{Rate: PerSecond(1000)})
 		require.NoError(t, err)
 		_, err = Set(t.Context(), client, "shop/logins", Config{Rate: Rate{5, time.Hour}, Burst: 100})
@@ -126,20 +126,19 @@ func TestPruneOfNestedLimiters(t *testing.T) {
 		require.Equal(t, 2, removed)
 		d, err = Take(t.Context(), client, "shop/logins", "bob", 1, nil)
 		require.NoError(t, err)
-		require.False(t, d.OK, "its tokens are not there again")
+		require.False(t, d.OK, "pruning the outer limiter should not refill this key")
 		require.NoError(t, client.Close())
 	})
 }
 
-// TestKeysAreRemovedByWhoUsedThem has a process use keys and leave them alone.
-func TestKeysAreRemovedByWhoUsedThem(t *testing.T) {
+func TestLimiterRemovesItsIdleKeys(t *testing.T) {
 	for _, config := range []Config{
 		{Rate: PerSecond(1), Burst: 30}, {Rate: PerSecond(1), Burst: 30, Slack: 10}, {Rate: PerSecond(1), Burst: 30, Mode: Exact},
 		{Rate: Rate{30, time.Minute}, Policy: Window}, {Rate: Rate{30, time.Minute}, Policy: Window, Slack: 10},
 		{Rate: Rate{30, time.Minute}, Policy: Window, Mode: Exact},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			client := connected(t, memory.NewServer(), nil)
+			client := newClient(t, memory.NewServer(), nil)
 			l, err := New(client, "api", &Options{Config: config})
 			require.NoError(t, err)
 			d, err := l.AllowN(t.Context(), "ann", 30)
@@ -155,10 +154,9 @@ func TestKeysAreRemovedByWhoUsedThem(t *testing.T) {
 	}
 }
 
-// TestKeySetAlone has a key that was set, of a limiter that was not.
-func TestKeySetAlone(t *testing.T) {
+func TestConfiguredKeyWorksWithoutLimiterConfig(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := connected(t, memory.NewServer(), nil)
+		client := newClient(t, memory.NewServer(), nil)
 		_, err := Set(t.Context(), client, KeyName("api", "ann"), Config{Rate: PerSecond(10), Burst: 3})
 		require.NoError(t, err)
 		d, err := Take(t.Context(), client, "api", "ann", 3, nil)
@@ -179,17 +177,8 @@ func TestKeySetAlone(t *testing.T) {
 	})
 }
 
-func connected(t *testing.T, server *memory.Server, link *memory.Link) *recipes.Client {
-	t.Helper()
-	store, err := memory.NewStore(server, &memory.Options{Link: link})
-	require.NoError(t, err)
-	client, err := recipes.NewClient(store, nil)
-	require.NoError(t, err)
-	return client
-}
-
 func TestPruneInvalid(t *testing.T) {
-	client := connected(t, memory.NewServer(), nil)
+	client := newClient(t, memory.NewServer(), nil)
 	for name, unused := range map[string]time.Duration{"": 0, "a\nb": 0, "api": -1} {
 		_, err := Prune(t.Context(), client, name, unused)
 		require.ErrorIs(t, err, recipes.ErrInvalid, name)

@@ -14,17 +14,17 @@ type record struct {
 	Config
 	// Own reports that the configuration was set for this key rather than inherited from its limiter.
 	Own bool `json:"own,omitempty"`
-	// Of is the limiter that this key belongs to, if any.
-	Of string `json:"of,omitempty"`
-	// Born distinguishes this record from earlier ones that were removed from the same register.
-	Born string `json:"born"`
+	// Parent is the name of the limiter that this key belongs to, if any.
+	Parent string `json:"of,omitempty"`
+	// Incarnation distinguishes this record from earlier ones that were removed from the same register.
+	Incarnation string `json:"born"`
 
 	// T is the logical time, Base counts its restarts, and Lag bounds how far it is behind. See clock.
 	T    int64  `json:"t"`
 	Base uint64 `json:"base,omitempty"`
 	Lag  int64  `json:"lag,omitempty"`
-	// Epoch is the Unix time, in nanoseconds, of logical time 0 in this base; 0 if there is none. No epoch is set before
-	// the logical time Skewed, because wall clocks were found to disagree. See epoch.go.
+	// Epoch is the Unix time, in nanoseconds, of logical time 0 in this base; 0 if there is none. No epoch is set
+	// before the logical time Skewed, because wall clocks were found to disagree. See epoch.go.
 	Epoch  int64 `json:"epoch,omitempty"`
 	Skewed int64 `json:"skewed,omitempty"`
 
@@ -58,24 +58,24 @@ type mark struct {
 // A proc is a process's entry in a record.
 type proc struct {
 	Who string `json:"who,omitempty"` // for display
-	// Out is the number of leased tokens that it has not reported as spent. The lease expires at Until.
+	// Out is the number of leased tokens that the process has not reported as spent. The lease expires at Until.
 	Out   int64 `json:"out"`
 	Until int64 `json:"until"`
-	// At is when it last received tokens.
+	// At is the logical time at which the process last received tokens.
 	At int64 `json:"at"`
-	// Demand is its usage in tokens per second. Need is what it lacks for one request, and Waiting reports that the
-	// request is still waiting.
+	// Demand is the process's usage in tokens per second. Need is the number of tokens that it lacks for one request,
+	// and Waiting reports whether that request is still waiting.
 	Demand  int64 `json:"demand"`
 	Need    int64 `json:"need,omitempty"`
 	Waiting bool  `json:"waiting,omitempty"`
-	// Seq numbers its writes, and Grant is what the last one leased.
+	// Seq numbers the process's writes, and Grant is the number of tokens that the last write leased.
 	Seq   uint64 `json:"seq"`
 	Grant int64  `json:"grant,omitempty"`
-	// T, Base and Lag are those of the last version that it wrote.
+	// T, Base and Lag are those of the last version that the process wrote.
 	T    int64  `json:"t"`
 	Base uint64 `json:"base,omitempty"`
 	Lag  int64  `json:"lag,omitempty"`
-	// Degraded reports that it recently decided without the store.
+	// Degraded reports whether the process recently made decisions without the store.
 	Degraded bool `json:"degraded,omitempty"`
 }
 
@@ -88,14 +88,14 @@ const (
 
 // Bounds on stored values. They are far above real use, and keep every sum from overflowing.
 const (
-	mostTime   = 1 << 61 // logical time, in nanoseconds
-	mostCount  = 1 << 50 // tokens
-	mostSlots  = 4 * slotsPerWindow
-	mostListed = 4 * maxProcs
+	maxTime        = 1 << 61 // logical time, in nanoseconds
+	maxCount       = 1 << 50 // tokens
+	maxSlots       = 4 * slotsPerWindow
+	maxStoredProcs = 4 * maxProcs
 )
 
-func newRecord(c Config, born string) *record {
-	s := &record{Config: c, Born: born, Lag: unknown}
+func newRecord(c Config, incarnation string) *record {
+	s := &record{Config: c, Incarnation: incarnation, Lag: unknown}
 	if c.Policy == Bucket {
 		s.Level = c.Burst
 	}
@@ -116,21 +116,21 @@ func (s *record) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
 		return err
 	}
-	if c, err := s.complete(); err != nil {
+	if c, err := s.withDefaults(); err != nil {
 		return err
 	} else if c != s.Config {
 		return errors.New("incomplete configuration")
 	}
-	if len(s.Slots) > mostSlots || len(s.Log) > 4*maxLog || len(s.Procs) > mostListed {
+	if len(s.Slots) > maxSlots || len(s.Log) > 4*maxLog || len(s.Procs) > maxStoredProcs {
 		return fmt.Errorf("record too large: %d slots, %d log entries and %d processes", len(s.Slots), len(s.Log), len(s.Procs))
 	}
 	for id, p := range s.Procs {
-		p.Need, p.Demand = min(p.Need, mostCount), min(p.Demand, mostCount) // callers may ask for any amount
+		p.Need, p.Demand = min(p.Need, maxCount), min(p.Demand, maxCount) // callers may ask for any amount
 		s.Procs[id] = p
 	}
 	for _, b := range s.bounds() {
-		if b.value < b.least || b.value > b.most {
-			return fmt.Errorf("field %q is %d; must be between %d and %d", b.field, b.value, b.least, b.most)
+		if b.value < b.lo || b.value > b.hi {
+			return fmt.Errorf("field %q is %d; must be between %d and %d", b.field, b.value, b.lo, b.hi)
 		}
 	}
 	if len(s.Log) == 0 {
@@ -141,27 +141,27 @@ func (s *record) UnmarshalJSON(data []byte) error {
 
 // A bound is the valid range of a field.
 type bound struct {
-	field              string
-	value, least, most int64
+	field         string
+	value, lo, hi int64
 }
 
 func (s *record) bounds() []bound {
 	all := []bound{
-		{"t", s.T, 0, mostTime}, {"lag", s.Lag, unknown, mostTime}, {"part", s.Part, 0, int64(mostPer)}, {"level", s.Level, 0, mostCount},
+		{"t", s.T, 0, maxTime}, {"lag", s.Lag, unknown, maxTime}, {"part", s.Part, 0, int64(maxPer)}, {"level", s.Level, 0, maxCount},
 	}
 	for _, slot := range s.Slots {
-		all = append(all, bound{"slot", slot.At, 0, 2 * mostTime / s.slotLength()}, bound{"spent", slot.Spent, 0, mostCount})
+		all = append(all, bound{"slot", slot.At, 0, 2 * maxTime / s.slotLength()}, bound{"spent", slot.Spent, 0, maxCount})
 	}
 	earliest := int64(0)
 	for _, e := range s.Log {
-		all = append(all, bound{"log", e.at(), earliest, 2*mostTime + int64(mostPer)}, bound{"spent", e.tokens(), 0, mostCount})
+		all = append(all, bound{"log", e.at(), earliest, 2*maxTime + int64(maxPer)}, bound{"spent", e.tokens(), 0, maxCount})
 		earliest = e.at()
 	}
 	for _, p := range s.Procs {
 		all = append(
-			all, bound{"t", p.T, 0, mostTime}, bound{"lag", p.Lag, unknown, mostTime}, bound{"at", p.At, -int64(mostPeriod), mostTime},
-			bound{"until", p.Until, 0, 3 * mostTime}, bound{"out", p.Out, 0, mostCount}, bound{"need", p.Need, 0, mostCount},
-			bound{"demand", p.Demand, 0, mostCount}, bound{"grant", p.Grant, 0, mostCount},
+			all, bound{"t", p.T, 0, maxTime}, bound{"lag", p.Lag, unknown, maxTime}, bound{"at", p.At, -int64(maxPeriod), maxTime},
+			bound{"until", p.Until, 0, 3 * maxTime}, bound{"out", p.Out, 0, maxCount}, bound{"need", p.Need, 0, maxCount},
+			bound{"demand", p.Demand, 0, maxCount}, bound{"grant", p.Grant, 0, maxCount},
 		)
 	}
 	return all

@@ -11,8 +11,7 @@ import (
 const storedRecord = `{"rate":{"tokens":100,"per":1000000000},"burst":100,"policy":"bucket","mode":"leased","period":1000000000,"born":"x","t":5,` +
 	`"lag":-1,"level":60,"procs":{"a":{"out":40,"until":1000,"at":5,"demand":40,"seq":1,"grant":40,"t":5,"lag":-1}}}`
 
-// TestImpossibleRecords has what no limiter has stored.
-func TestImpossibleRecords(t *testing.T) {
+func TestUnmarshalRejectsInvalidRecords(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, json.Unmarshal([]byte(storedRecord), &record{}))
 	for field, bad := range map[string]any{
@@ -28,8 +27,8 @@ func TestImpossibleRecords(t *testing.T) {
 	}
 }
 
-// FuzzRecord has any record: it is refused, or a process can take tokens of it, never more than there can be,
-// and what is stored then can be read again.
+// FuzzRecord checks that any record that decodes grants no more than its capacity, and can be encoded and decoded again
+// after an update.
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte(storedRecord), int64(time.Second))
 	f.Add([]byte(`{"rate":{"tokens":5,"per":60000000000},"policy":"window","mode":"exact","period":1000000000,"born":"x","t":9,"slots":[{"at":0,"spent":3}]}`), int64(1))
@@ -40,7 +39,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		c := clock{sent: unknown}
 		c.observe(&s, moment)
-		g := s.apply(take{id: "me", seq: 1, need: 1, demand: 10}, &c, moment+1)
+		g := s.apply(update{id: "me", seq: 1, need: 1, demand: 10}, &c, moment+1)
 		require.GreaterOrEqual(t, g.tokens, int64(0))
 		require.LessOrEqual(t, g.tokens, s.capacity())
 		stored, err := json.Marshal(s)
@@ -49,7 +48,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// FuzzParseRate reads any text: it is refused, or what it says is read the same again.
+// FuzzParseRate checks that any rate that parses is valid and survives a round trip through String.
 func FuzzParseRate(f *testing.F) {
 	for _, seed := range []string{"100/s", "5/10m", "1000/1h30m", "5 / day", "1/", "/s", "9999999999999/s", "1/1e9s", "1/1.5s"} {
 		f.Add(seed)

@@ -14,17 +14,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Which keys of a limiter are refused most is in a register beside its record, so that to write it costs no token, and no
-// process that decides has to read it. It is for people: what can't be written is forgotten.
+// The list of a limiter's most-refused keys has its own register, so that writing it costs no tokens and decisions
+// never have to read it. The list is only informational, so counts that can't be written are dropped.
 
 const (
-	// noteEvery is how often a process notes what it has refused, and noteIdle is when it does so earlier, as nobody uses the
-	// limiter any more.
-	noteEvery = 10 * time.Second
-	noteIdle  = 2 * time.Second
-	// mostRefused is how many keys are kept that were refused most lately, and how many that were since they came in.
-	mostRefused = 10
-	// refusedSlot is how long the times are by which refusals are counted. Lately is the present one and the one before.
+	// A process flushes its refusal counts every flushInterval, or sooner once the limiter has been idle for
+	// flushAfterIdle.
+	flushInterval  = 10 * time.Second
+	flushAfterIdle = 2 * time.Second
+	// topKeys is the number of keys kept in each of two rankings: by recent refusals and by total refusals.
+	topKeys = 10
+	// refusedSlot is the interval in which refusals are counted. The current and the previous slot count as recent.
 	refusedSlot = 5 * time.Minute
 )
 
@@ -36,8 +36,8 @@ type Refused struct {
 	// Tokens is the number of tokens rejected since the key entered the list of most-rejected keys.
 	Tokens int64
 
-	slot        int64 // the latest in which it was refused
-	now, before int64 // tokens in that one, and in the one before
+	slot              int64 // the latest slot with a refusal
+	current, previous int64 // tokens refused in that slot and in the one before it
 }
 
 // Lately returns the number of tokens rejected in the five to ten minutes before now. The period varies because
@@ -45,27 +45,27 @@ type Refused struct {
 func (r Refused) Lately(now time.Time) int64 {
 	switch slot := slotOf(now); {
 	case r.slot >= slot:
-		return r.now + r.before
+		return r.current + r.previous
 	case r.slot == slot-1:
-		return r.now
+		return r.current
 	}
 	return 0
 }
 
 func slotOf(t time.Time) int64 { return t.Unix() / int64(refusedSlot/time.Second) }
 
-// refuse counts more tokens.
-func (r *Refused) refuse(n, slot int64) {
+// add counts n tokens as refused in the given slot.
+func (r *Refused) add(n, slot int64) {
 	if slot > r.slot {
 		if slot > r.slot+1 {
-			r.now = 0
+			r.current = 0
 		}
-		r.slot, r.before, r.now = slot, r.now, 0
+		r.slot, r.previous, r.current = slot, r.current, 0
 	}
-	r.now, r.Tokens = min(r.now+n, mostCount), min(r.Tokens+n, mostCount)
+	r.current, r.Tokens = min(r.current+n, maxCount), min(r.Tokens+n, maxCount)
 }
 
-// storedRefused is a Refused as it is stored.
+// storedRefused is the JSON form of a Refused.
 type storedRefused struct {
 	Key    string `json:"key"`
 	Tokens int64  `json:"tokens"`
@@ -76,7 +76,7 @@ type storedRefused struct {
 
 // MarshalJSON implements json.Marshaler.
 func (r Refused) MarshalJSON() ([]byte, error) {
-	return json.Marshal(storedRefused{r.Key, r.Tokens, r.slot, r.now, r.before})
+	return json.Marshal(storedRefused{r.Key, r.Tokens, r.slot, r.current, r.previous})
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -85,19 +85,19 @@ func (r *Refused) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return err
 	}
-	bounded := func(n int64) int64 { return min(max(n, 0), mostCount) }
+	bounded := func(n int64) int64 { return min(max(n, 0), maxCount) }
 	*r = Refused{s.Key, bounded(s.Tokens), bounded(s.Slot), bounded(s.Now), bounded(s.Before)}
 	return nil
 }
 
-// most returns those of all that were refused most lately or since they came in, the ones of lately in front.
-func most(all []Refused, now time.Time) []Refused {
+// keepTop returns the top keys by recent refusals, followed by any other top keys by total refusals.
+func keepTop(all []Refused, now time.Time) []Refused {
 	byTokens := func(a, b Refused) int { return cmp.Or(cmp.Compare(b.Tokens, a.Tokens), strings.Compare(a.Key, b.Key)) }
 	slices.SortFunc(all, byTokens)
-	often := slices.Clone(all[:min(mostRefused, len(all))])
+	topByTotal := slices.Clone(all[:min(topKeys, len(all))])
 	slices.SortStableFunc(all, func(a, b Refused) int { return cmp.Compare(b.Lately(now), a.Lately(now)) })
-	kept := slices.Clone(all[:min(mostRefused, len(all))])
-	for _, r := range often {
+	kept := slices.Clone(all[:min(topKeys, len(all))])
+	for _, r := range topByTotal {
 		if !slices.ContainsFunc(kept, func(other Refused) bool { return other.Key == r.Key }) {
 			kept = append(kept, r)
 		}
@@ -105,8 +105,8 @@ func most(all []Refused, now time.Time) []Refused {
 	return kept
 }
 
-// refusedOf reads what is stored of a limiter's refusals. What can't be read is none.
-func refusedOf(stored json.RawMessage) []Refused {
+// decodeRefused decodes a limiter's stored refusal counts. It treats malformed data as an empty list.
+func decodeRefused(stored json.RawMessage) []Refused {
 	var all []Refused
 	if json.Unmarshal(stored, &all) != nil {
 		return nil
@@ -134,10 +134,10 @@ func TopRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused,
 //
 // NoteRefused costs one read and one commit, and returns the errors of [recipes.Register.Update].
 func NoteRefused(ctx context.Context, c *recipes.Client, name, key string, n int64) error {
-	return noteRefused(ctx, c, name, map[string]int64{key: n})
+	return addRefused(ctx, c, name, map[string]int64{key: n})
 }
 
-func noteRefused(ctx context.Context, c *recipes.Client, name string, tokens map[string]int64) error {
+func addRefused(ctx context.Context, c *recipes.Client, name string, tokens map[string]int64) error {
 	r, err := recipes.NewRegisterIn[[]Refused](c, driver.SpaceRefused, name)
 	if err != nil {
 		return fmt.Errorf("limiter: %w", err)
@@ -151,15 +151,15 @@ func noteRefused(ctx context.Context, c *recipes.Client, name string, tokens map
 			if at < 0 {
 				at, all = len(all), append(all, Refused{Key: key})
 			}
-			all[at].refuse(n, slotOf(now))
+			all[at].add(n, slotOf(now))
 		}
-		return most(all, now), nil
+		return keepTop(all, now), nil
 	})
 	return err
 }
 
-// forgetRefused removes what was noted.
-func forgetRefused(ctx context.Context, c *recipes.Client, name string) error {
+// deleteRefused deletes a limiter's refusal counts.
+func deleteRefused(ctx context.Context, c *recipes.Client, name string) error {
 	r, err := recipes.NewRegisterIn[json.RawMessage](c, driver.SpaceRefused, name)
 	if err != nil {
 		return err
@@ -168,17 +168,17 @@ func forgetRefused(ctx context.Context, c *recipes.Client, name string) error {
 	if err != nil || snap.Version == 0 {
 		return err
 	}
-	if err := snap.Delete(ctx); !errors.Is(err, recipes.ErrConflict) { // or somebody uses it again
+	if err := snap.Delete(ctx); !errors.Is(err, recipes.ErrConflict) { // on a conflict, the limiter is in use again
 		return err
 	}
 	return nil
 }
 
-// noteRefused notes what this process has refused since the last time, of the keys of which that was most.
-func (l *Limiter) noteRefused(ctx context.Context, all []*bucket) {
+// flushRefused stores the refusals since the last flush, for the most-refused of the given buckets.
+func (l *Limiter) flushRefused(ctx context.Context, all []*bucket) {
 	type count struct {
-		of *bucket
-		n  int64
+		bucket *bucket
+		n      int64
 	}
 	var counts []count
 	for _, b := range all {
@@ -190,12 +190,12 @@ func (l *Limiter) noteRefused(ctx context.Context, all []*bucket) {
 		return
 	}
 	slices.SortFunc(counts, func(a, b count) int { return cmp.Compare(b.n, a.n) })
-	counts = counts[:min(2*mostRefused, len(counts))]
+	counts = counts[:min(2*topKeys, len(counts))]
 	tokens := map[string]int64{}
 	for _, c := range counts {
-		tokens[c.of.key] = c.n
+		tokens[c.bucket.key] = c.n
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	defer cancel()
-	_ = noteRefused(ctx, l.client, l.name, tokens)
+	_ = addRefused(ctx, l.client, l.name, tokens)
 }

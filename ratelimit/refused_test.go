@@ -12,10 +12,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestRefusedKeys has a limiter refuse some keys more often than others, and single decisions beside it.
-func TestRefusedKeys(t *testing.T) {
+func TestTopRefusedRanksKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := connected(t, memory.NewServer(), nil)
+		client := newClient(t, memory.NewServer(), nil)
 		l, err := New(client, "logins", &Options{Config: Config{Rate: Rate{1, time.Hour}, Burst: 1}})
 		require.NoError(t, err)
 		for i := range 30 {
@@ -28,36 +27,36 @@ func TestRefusedKeys(t *testing.T) {
 		require.NoError(t, err)
 		_, err = l.AllowN(t.Context(), "bad\nkey", 1000)
 		require.NoError(t, err)
-		time.Sleep(3 * time.Second) // nobody uses it any more
-		seen := func() (keys []string, all []Refused) {
+		time.Sleep(3 * time.Second) // an idle limiter flushes its counts
+		list := func() (keys []string, all []Refused) {
 			objects, err := client.Objects(t.Context(), recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Name: "logins"})
 			require.NoError(t, err)
 			require.Len(t, objects, 1)
 			s, err := StateOf(objects[0])
 			require.NoError(t, err)
-			looked, err := TopRefused(t.Context(), client, "logins")
+			top, err := TopRefused(t.Context(), client, "logins")
 			require.NoError(t, err)
-			require.Equal(t, looked, s.Refused)
+			require.Equal(t, top, s.Refused)
 			for _, r := range s.Refused {
 				keys = append(keys, fmt.Sprint(r.Key, " ", r.Tokens, " ", r.Lately(time.Now())))
 			}
 			return keys, s.Refused
 		}
-		keys, all := seen()
-		require.Len(t, all, mostRefused)
+		keys, all := list()
+		require.Len(t, all, topKeys)
 		require.Regexp(t, "^sha256:[0-9a-f]{64} 1000 1000$", keys[0])
 		require.Equal(t, []string{"user-29 30 30", "user-28 29 29"}, keys[1:3])
 
-		// One that comes late is seen, and those from before are not forgotten.
+		// A newly refused key ranks first, and older keys keep their totals.
 		time.Sleep(3 * refusedSlot)
 		require.NoError(t, NoteRefused(t.Context(), client, "logins", "late", 2))
 		require.NoError(t, NoteRefused(t.Context(), client, "logins", "", 1))
-		keys, _ = seen()
+		keys, _ = list()
 		require.Equal(t, []string{"late 2 2", " 1 1"}, keys[:2])
 		require.Contains(t, keys, "user-29 30 0")
 		time.Sleep(refusedSlot)
 		require.NoError(t, NoteRefused(t.Context(), client, "logins", "late", 3))
-		keys, _ = seen()
+		keys, _ = list()
 		require.Equal(t, "late 5 5", keys[0])
 
 		require.NoError(t, Remove(t.Context(), client, "logins"))

@@ -12,54 +12,54 @@ import (
 // A replica is the process's copy of a key's record, with its estimate of the record's logical time. Only the current
 // round uses it.
 type replica struct {
-	l     *Limiter
-	reg   *recipes.Register[record] // safe for all goroutines
-	known recipes.Snapshot[record]  // the latest version
-	seen  int64                     // the moment when it was received
-	own   uint64                    // the version that this process wrote last
-	alone bool                      // the last read found that version, so known is probably current
+	l          *Limiter
+	reg        *recipes.Register[record] // safe for concurrent use
+	known      recipes.Snapshot[record]  // the latest version
+	receivedAt int64                     // the moment when it was received
+	ownVersion uint64                    // the version that this process wrote last
+	soleWriter bool                      // the last read found that version, so known is probably current
 
 	conflict   *recipes.Snapshot[record] // the current version, if a failed write returned it
 	conflictAt int64                     // the moment of that reply
 
 	clock  clock
 	trust  trust
-	moment int64 // at the last call to now
-	wall   int64 // the Unix time then; 0 before the first call
+	moment int64 // the result of the last call to now
+	wall   int64 // the Unix time of that call, in nanoseconds; 0 before the first call
 
 	skewed   int64 // the record's Skewed, as last seen
 	skewedAt int64 // the moment when that value was first seen
 
-	met       bool                     // the age of the first version has been estimated
-	first     recipes.Snapshot[record] // the version to estimate, until then
+	ageKnown  bool                     // the age of the first version has been estimated
+	first     recipes.Snapshot[record] // the first version, kept until ageKnown is set
 	rewritten bool                     // the last write reset the record's age without advancing its time
 }
 
-// read gets the current version. If there is none, it makes a record for the next replace to store.
+// read fetches the current version. If there is none, it creates a record for the next replace to store.
 func (r *replica) read(ctx context.Context, config func(context.Context) (Config, error)) error {
 	snap, received, err := r.get(ctx)
-	if err = native(snap, err); err != nil {
+	if err = checkRecord(snap, err); err != nil {
 		return err
 	}
-	r.alone = r.own != 0 && snap.Version == r.own
+	r.soleWriter = r.ownVersion != 0 && snap.Version == r.ownVersion
 	if snap.Version == 0 {
 		c, err := config(ctx)
 		if err != nil {
 			return err
 		}
 		snap.Value = *newRecord(c, rand.Text()[:8])
-		r.clock.begin(&snap.Value, received)
-		r.met, r.trust = true, trusted
+		r.clock.reset(&snap.Value, received)
+		r.ageKnown, r.trust = true, trusted
 	} else {
-		if r.met && !r.clock.follows(&snap.Value) {
+		if r.ageKnown && !r.clock.tracks(&snap.Value) {
 			r.checkBase(&snap.Value)
 		}
 		r.clock.observe(&snap.Value, received)
 	}
-	if r.met = r.met || r.l.opts.Strict; !r.met {
+	if r.ageKnown = r.ageKnown || r.l.opts.Strict; !r.ageKnown {
 		r.first = snap
 	}
-	r.known, r.seen = snap, received
+	r.known, r.receivedAt = snap, received
 	return nil
 }
 
@@ -76,8 +76,8 @@ func (r *replica) get(ctx context.Context) (snap recipes.Snapshot[record], recei
 // errForeign means that another program uses the register.
 var errForeign = errors.New("the stored value is not a rate limiter")
 
-// native returns the error of a read, or errForeign if the value is not a limiter's record.
-func native(snap recipes.Snapshot[record], err error) error {
+// checkRecord returns the error of a read, or errForeign if the value is not a limiter's record.
+func checkRecord(snap recipes.Snapshot[record], err error) error {
 	switch {
 	case errors.Is(err, recipes.ErrConflict):
 		return fmt.Errorf("%w: %w", errForeign, err)
@@ -93,7 +93,7 @@ func (r *replica) replace(ctx context.Context, s *record, moment int64) error {
 	snap, err := r.known.Swap(ctx, *s)
 	received := r.l.now()
 	if err != nil {
-		r.alone = false // the next read shows who wrote
+		r.soleWriter = false // the next read shows which process wrote
 		if errors.Is(err, recipes.ErrConflict) && snap.Known() {
 			r.conflict, r.conflictAt = &snap, received
 		}
@@ -102,16 +102,16 @@ func (r *replica) replace(ctx context.Context, s *record, moment int64) error {
 	if !snap.Stored.IsZero() {
 		r.l.storeOffset.Store(snap.Stored.UnixNano() - received)
 	}
-	if !r.clock.follows(s) {
+	if !r.clock.tracks(s) {
 		r.trust = trusted
 	}
 	r.clock.wrote(s, moment, received)
-	r.known, r.seen, r.own, r.rewritten = snap, received, snap.Version, false
+	r.known, r.receivedAt, r.ownVersion, r.rewritten = snap, received, snap.Version, false
 	return nil
 }
 
 // remove deletes the record, unless another process has written since it was read.
 func (r *replica) remove(ctx context.Context) error {
-	r.alone = false
+	r.soleWriter = false
 	return r.known.Delete(ctx)
 }

@@ -16,15 +16,16 @@ type Reservation struct {
 	n     int64
 	ready chan struct{} // closed when granted or err is set
 
-	granted    bool   // with all below, under b.mu
-	over       bool   // waited for, or cancelled
-	generation uint64 // of the tokens
-	degraded   bool   // there are none: it was admitted without the store
+	// Guarded by b.mu.
+	granted    bool
+	finished   bool   // spent, failed or canceled
+	generation uint64 // the generation of the reserved tokens
+	degraded   bool   // admitted without the store, so no tokens are reserved
 	err        error
-	came       time.Time // when the tokens were there; zero before
+	readyAt    time.Time // when the tokens were granted; zero until then
 
-	settled sync.Once
-	settle  *func(d Decision, err error) // reports to a Trace, nil for none; a pointer keeps Reservation comparable
+	traceOnce sync.Once
+	trace     *func(d Decision, err error) // nil if tracing is off; a pointer keeps Reservation comparable
 }
 
 // Ready returns a channel that is closed when the tokens are available or the reservation has failed.
@@ -39,11 +40,11 @@ func (r *Reservation) Delay() time.Duration {
 	b := r.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.granted || r.over {
+	if r.granted || r.finished {
 		return 0
 	}
 	ahead := int64(0)
-	for _, o := range b.line {
+	for _, o := range b.waiters {
 		if ahead += o.n; o == r {
 			break
 		}
@@ -61,35 +62,35 @@ func (r *Reservation) Delay() time.Duration {
 // is done first, the reservation remains valid: call Wait again or call [Reservation.Cancel].
 func (r *Reservation) Wait(ctx context.Context) (Decision, error) {
 	d, err := r.wait(ctx)
-	if err == nil || ctx.Err() == nil { // otherwise the claim may stand
-		r.tell(d, err)
+	if err == nil || ctx.Err() == nil { // otherwise the reservation may still be valid
+		r.report(d, err)
 	}
 	return d, err
 }
 
-// waitOrCancel is Wait for a caller that does not wait again.
+// waitOrCancel is like Wait, but cancels the reservation if the wait fails.
 func (r *Reservation) waitOrCancel(ctx context.Context) (Decision, error) {
-	defer r.Cancel() // which does nothing after wait has returned nil
+	defer r.Cancel() // a no-op after a successful wait
 	d, err := r.wait(ctx)
-	r.tell(d, err)
+	r.report(d, err)
 	return d, err
 }
 
-// tell tells a Trace what has become of the reservation, once.
-func (r *Reservation) tell(d Decision, err error) {
-	if r.settle != nil {
-		r.settled.Do(func() { (*r.settle)(d, err) })
+// report passes the reservation's outcome to the Trace, at most once.
+func (r *Reservation) report(d Decision, err error) {
+	if r.trace != nil {
+		r.traceOnce.Do(func() { (*r.trace)(d, err) })
 	}
 }
 
-// waited is how long it has taken until the tokens were there, or until now.
-func (r *Reservation) waited(begun time.Time) time.Duration {
+// waited returns the time from start until the tokens were granted, or until now if they have not been.
+func (r *Reservation) waited(start time.Time) time.Duration {
 	r.b.mu.Lock()
 	defer r.b.mu.Unlock()
-	if r.came.IsZero() {
-		return time.Since(begun)
+	if r.readyAt.IsZero() {
+		return time.Since(start)
 	}
-	return r.came.Sub(begun)
+	return r.readyAt.Sub(start)
 }
 
 func (r *Reservation) wait(ctx context.Context) (Decision, error) {
@@ -99,24 +100,23 @@ func (r *Reservation) wait(ctx context.Context) (Decision, error) {
 		case <-ready:
 		case <-ctx.Done():
 			select {
-			case <-ready: // both
+			case <-ready: // prefer success if both are ready
 			default:
-				return Decision{}, r.b.rounds.unfinished(ctx, fmt.Sprintf("waiting for %d tokens", r.n))
+				return Decision{}, r.b.rounds.waitError(ctx, fmt.Sprintf("waiting for %d tokens", r.n))
 			}
 		}
-		d, done, err := r.take()
+		d, done, err := r.trySpend()
 		switch {
-		case errors.Is(err, errForgotten):
-			return r.anew(ctx)
+		case errors.Is(err, errEvicted):
+			return r.reserveAgain(ctx)
 		case done:
 			return d, err
 		}
 	}
 }
 
-// anew waits for other tokens when those that were there became void, and the limiter has
-// forgotten the key since.
-func (r *Reservation) anew(ctx context.Context) (Decision, error) {
+// reserveAgain waits for new tokens on a new bucket, after the reserved tokens expired and the key was evicted.
+func (r *Reservation) reserveAgain(ctx context.Context) (Decision, error) {
 	other, err := r.b.l.reserve(ctx, r.b.key, r.n)
 	if err != nil {
 		return Decision{}, err
@@ -125,34 +125,35 @@ func (r *Reservation) anew(ctx context.Context) (Decision, error) {
 	if err == nil {
 		r.b.mu.Lock()
 		defer r.b.mu.Unlock()
-		r.over, r.came = true, time.Now()
+		r.finished, r.readyAt = true, time.Now()
 	}
 	return d, err
 }
 
-// take spends the tokens of a reservation that is ready. It returns false if they are void.
-func (r *Reservation) take() (Decision, bool, error) {
+// trySpend spends the tokens of a ready reservation. If they have expired, it requeues the reservation at the front and
+// reports false.
+func (r *Reservation) trySpend() (Decision, bool, error) {
 	b := r.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case r.err != nil:
 		return Decision{}, true, r.err
-	case !r.granted && !r.over: // another call to Wait has found the tokens void, and is in line again
+	case !r.granted && !r.finished: // a concurrent Wait has already requeued the reservation
 		return Decision{}, false, nil
 	}
 	now := b.l.now()
-	if !r.over && !r.degraded && !b.tokens.spendHeld(r.n, r.generation, now) {
-		if b.ended {
-			return Decision{}, true, b.errEnded()
+	if !r.finished && !r.degraded && !b.tokens.spendReserved(r.n, r.generation, now) {
+		if b.closed {
+			return Decision{}, true, b.errClosed()
 		}
 		r.granted, r.ready = false, make(chan struct{})
-		b.line = slices.Insert(b.line, 0, r)
-		b.serve()
+		b.waiters = slices.Insert(b.waiters, 0, r)
+		b.serveWaiters()
 		b.rounds.schedule()
 		return Decision{}, false, nil
 	}
-	r.over = true
+	r.finished = true
 	if b.tokens.free.Load() == 0 {
 		b.rounds.reportWithin(b.view.Load().config.period() / 8)
 		b.rounds.schedule()
@@ -167,59 +168,58 @@ func (r *Reservation) take() (Decision, bool, error) {
 // reservation is already canceled.
 func (r *Reservation) Cancel() {
 	if err := r.cancel(); err != nil {
-		r.tell(Decision{}, err)
+		r.report(Decision{}, err)
 	}
 }
 
-// cancel returns why the tokens were not spent, or nil if they were.
+// cancel cancels the reservation and returns its error, or nil if its tokens were already spent.
 func (r *Reservation) cancel() error {
 	b := r.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.over {
+	if r.finished {
 		return r.err
 	}
-	if i := slices.Index(b.line, r); i >= 0 {
-		b.line = slices.Delete(b.line, i, i+1)
+	if i := slices.Index(b.waiters, r); i >= 0 {
+		b.waiters = slices.Delete(b.waiters, i, i+1)
 		close(r.ready)
 	} else if !r.degraded {
-		b.tokens.freeHeld(r.n, r.generation, b.l.now())
+		b.tokens.unreserve(r.n, r.generation, b.l.now())
 	}
-	r.over, r.err = true, fmt.Errorf("limiter %q: the reservation was canceled", b.name)
-	b.serve() // what is here may be enough for the next
+	r.finished, r.err = true, fmt.Errorf("limiter %q: the reservation was canceled", b.name)
+	b.serveWaiters() // the next waiter may now have enough tokens
 	return r.err
 }
 
-// serve gives who is in line what is here. Called with the mutex.
-func (b *bucket) serve() {
+// serveWaiters grants leased tokens to waiters in FIFO order. b.mu must be held.
+func (b *bucket) serveWaiters() {
 	b.tokens.expire(b.l.now())
-	for len(b.line) > 0 && b.serveFirst(b.line[0]) {
-		b.line = b.line[1:]
+	for len(b.waiters) > 0 && b.serveWaiter(b.waiters[0]) {
+		b.waiters = b.waiters[1:]
 	}
-	b.tokens.inLine.Store(len(b.line) > 0)
+	b.tokens.hasWaiters.Store(len(b.waiters) > 0)
 }
 
-// serveFirst gives who is first in line its tokens, or an error. It returns false if it has to go
-// on waiting.
-func (b *bucket) serveFirst(r *Reservation) (served bool) {
+// serveWaiter grants or fails the first waiter's reservation. It reports false if the waiter must keep waiting.
+func (b *bucket) serveWaiter(r *Reservation) (served bool) {
 	if v := b.view.Load(); v.known && r.n > v.config.Limit() {
 		r.finish(b.errTooMany(v))
 		return true
 	}
-	if r.generation, r.granted = b.tokens.hold(r.n); !r.granted && b.rounds.away.Load() && b.admitAlone(r.n) {
+	if r.generation, r.granted = b.tokens.reserve(r.n); !r.granted && b.rounds.storeDown.Load() && b.admitDegraded(r.n) {
 		r.granted, r.degraded = true, true
 		b.admitted.Add(r.n)
 	}
 	if r.granted {
-		r.came = time.Now()
-		b.asked.Store(b.l.now()) // or else the tokens might go back at once, as nobody has used the key lately
+		r.readyAt = time.Now()
+		b.requestedAt.Store(b.l.now()) // otherwise the key could look idle, and its tokens be returned at once
 		close(r.ready)
 	}
 	return r.granted
 }
 
-// finish ends a reservation that can't be granted. Called with the mutex.
+// finish fails a reservation that can't be granted. b.mu must be held.
 func (r *Reservation) finish(err error) {
-	r.err, r.over = err, true
+	r.err, r.finished = err, true
 	close(r.ready)
 }

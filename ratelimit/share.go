@@ -30,8 +30,8 @@ func (s *record) totalDemand() float64 {
 	return sum
 }
 
-// accrued is a process's share of the refill since it last received tokens. It is capped at two periods, unless one
-// request needs more.
+// accrued returns a process's share of the refill since it last received tokens. It is capped at two periods, unless
+// one request needs more.
 func (s *record) accrued(p proc, share float64) float64 {
 	return min(share*time.Duration(s.T-p.At).Seconds(), max(2*share*s.period().Seconds(), float64(p.Need)))
 }
@@ -46,9 +46,9 @@ func (s *record) accruedToOthers(id string, shares map[string]float64) float64 {
 	return sum
 }
 
-// reserved is the number of free tokens that a process must leave to those that have gone without for longer. Otherwise
-// the most frequent caller would take every token. A refused call may never come back, so its claim delays only waiters.
-// At most half the limit is reserved, which keeps the bucket from overflowing.
+// reserved returns the number of free tokens that a process must leave to processes that were served less recently.
+// Otherwise the most frequent caller would take every token. A refused call may never be retried, so its claim delays
+// only waiters. At most half the limit is reserved, which keeps the bucket from overflowing.
 func (s *record) reserved(id string, shares map[string]float64, forWaiter bool) int64 {
 	served := s.T - int64(s.period())
 	if own, listed := s.Procs[id]; listed {
@@ -63,9 +63,9 @@ func (s *record) reserved(id string, shares map[string]float64, forWaiter bool) 
 	return min(int64(sum), s.Limit()/2)
 }
 
-// hasMost reports whether a process has collected the most tokens among those with a waiter. When partial grants fill
-// the bucket, only that process keeps its tokens; otherwise none might ever complete its request.
-func (s *record) hasMost(id string) bool {
+// hasLargestLease reports whether a process has collected the most tokens among those with a waiter. When partial
+// grants fill the bucket, only that process keeps its tokens; otherwise none might ever complete its request.
+func (s *record) hasLargestLease(id string) bool {
 	own := s.Procs[id]
 	for other, p := range s.Procs {
 		if other != id && p.Need > 0 && cmp.Or(cmp.Compare(p.Out, own.Out), cmp.Compare(id, other)) > 0 {

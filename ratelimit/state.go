@@ -77,7 +77,7 @@ func KeyName(name, key string) string { return registerName(name, key) }
 // not a rate limiter. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed]
 // or the context's error.
 func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
-	r, err := register(c, name)
+	r, err := openRegister(c, name)
 	if err != nil {
 		return State{}, err
 	}
@@ -100,7 +100,7 @@ func StateOf(o recipes.Object) (State, error) {
 		return State{}, fmt.Errorf("limiter %q: %w: the stored state is malformed", o.Name, recipes.ErrConflict)
 	}
 	state := newState(&s, stored.Written)
-	state.Refused = refusedOf(stored.Refused)
+	state.Refused = decodeRefused(stored.Refused)
 	return state, nil
 }
 
@@ -159,16 +159,16 @@ func Summary(o recipes.Object) string {
 // Set returns [recipes.ErrInvalid] if the name or configuration is invalid, and otherwise the errors of
 // [recipes.Register.Update].
 func Set(ctx context.Context, c *recipes.Client, name string, config Config) (State, error) {
-	config, err := config.complete()
+	config, err := config.withDefaults()
 	if err != nil {
 		return State{}, fmt.Errorf("limiter %q: %w", name, err)
 	}
-	r, err := register(c, name)
+	r, err := openRegister(c, name)
 	if err != nil {
 		return State{}, err
 	}
 	v, err := r.Update(ctx, func(s record) (record, error) {
-		if s.Born == "" {
+		if s.Incarnation == "" {
 			s = *newRecord(config, rand.Text()[:8])
 			s.Lag = 0
 		}
@@ -186,7 +186,7 @@ func Set(ctx context.Context, c *recipes.Client, name string, config Config) (St
 // limiter recreate it with a full burst. Removing a limiter that does not exist is not an error. Remove
 // returns [recipes.ErrConflict] if the stored value is malformed.
 func Remove(ctx context.Context, c *recipes.Client, name string) error {
-	r, err := register(c, name)
+	r, err := openRegister(c, name)
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 		}
 		err = snap.Delete(ctx)
 		if err == nil {
-			return forgetRefused(ctx, c, name)
+			return deleteRefused(ctx, c, name)
 		}
 		if !errors.Is(err, recipes.ErrConflict) || ctx.Err() != nil {
 			return err
@@ -214,8 +214,8 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 // Take returns [ErrUnset] if no configuration is stored and opts does not provide one, and
 // [recipes.ErrUnavailable] if the backend is unreachable.
 func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opts *Options) (d Decision, err error) {
-	begun := time.Now()
-	defer func() { newTracer(c, name).tell(ctx, key, n, time.Since(begun), d, err) }()
+	start := time.Now()
+	defer func() { newTracer(c, name).report(ctx, key, n, time.Since(start), d, err) }()
 	o := Options{}
 	if opts != nil {
 		o = *opts
@@ -228,7 +228,7 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 		return Decision{}, invalid("n", fmt.Sprintf("is %d; must be at least 1", n))
 	}
 	defer func() {
-		l.stop()
+		l.cancel()
 		l.wg.Wait() // for Options.OnChange
 	}()
 	b, err := l.bucket(key)
@@ -237,7 +237,7 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	}
 	one := newCall(n)
 	b.calls = []*call{one}
-	if err := b.syncer.round(ctx, takeTokens, 0); err != nil {
+	if err := b.syncer.run(ctx, takeTokens, 0); err != nil {
 		return Decision{}, err
 	}
 	return one.decision, one.err

@@ -23,8 +23,8 @@ func TestStrictKeepsRefillingOnASlowStore(t *testing.T) {
 		duration  = 20 * time.Second
 	)
 	for name, tc := range map[string]struct {
-		config Config
-		least  float64 // the fraction of the rate that is used
+		config   Config
+		minUsage float64 // the fraction of the rate that is used
 	}{
 		"leased": {Config{Rate: PerSecond(40), Burst: 20}, 0.85},
 		"exact":  {Config{Rate: PerSecond(40), Burst: 20, Mode: Exact}, 0.85},
@@ -33,16 +33,16 @@ func TestStrictKeepsRefillingOnASlowStore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				config, err := tc.config.complete()
+				config, err := tc.config.withDefaults()
 				require.NoError(t, err)
 				s := &simulation{
 					t: t, rnd: rand.New(rand.NewPCG(0, 1)), server: memory.NewServer(), config: config, latency: latency, strict: true,
 				}
-				begun, spent := time.Now(), make([]int64, processes)
+				start, spent := time.Now(), make([]int64, processes)
 				var wg sync.WaitGroup
 				for i := range processes {
 					l, rnd := s.process().Limiter, rand.New(rand.NewPCG(uint64(i), 2))
-					wg.Go(func() { spent[i] = pollAndWait(t, l, rnd, begun.Add(duration)) })
+					wg.Go(func() { spent[i] = pollAndWait(t, l, rnd, start.Add(duration)) })
 				}
 				wg.Wait()
 				var total int64
@@ -50,8 +50,8 @@ func TestStrictKeepsRefillingOnASlowStore(t *testing.T) {
 					total += n
 				}
 				rate := config.Rate.perSecond()
-				require.Greater(t, float64(total), tc.least*rate*duration.Seconds())
-				require.LessOrEqual(t, float64(total), float64(config.Limit())+rate*time.Since(begun).Seconds())
+				require.Greater(t, float64(total), tc.minUsage*rate*duration.Seconds())
+				require.LessOrEqual(t, float64(total), float64(config.Limit())+rate*time.Since(start).Seconds())
 			})
 		})
 	}

@@ -6,53 +6,51 @@ import (
 	"time"
 )
 
-// tokens are those of a key that this process has taken and not spent yet. After a time they are
-// void: this process stops spending them before others count them as lost. Nothing here asks the
-// service, or waits for it.
+// tokens holds the unspent tokens that this process has leased for a key. They expire here before other processes
+// consider the lease expired. No method contacts the store or waits for it.
 //
-// Allow spends free tokens. A Reservation holds its own, as it may still give them back.
+// Allow spends free tokens. A Reservation's tokens are set aside as reserved, because it can still be canceled.
 type tokens struct {
-	free      atomic.Int64 // those that any call can spend
-	until     atomic.Int64 // moment from which all are void; written before the tokens are added
-	untilWall atomic.Int64 // the same by the wall clock, for machines that were suspended
-	spentAt   atomic.Int64 // moment when some were spent last, to a millisecond
-	inLine    atomic.Bool  // somebody waits in line for tokens, and comes first
+	free          atomic.Int64 // available to any call
+	expiresAt     atomic.Int64 // the moment at which all tokens expire; written before tokens are added
+	expiresAtWall atomic.Int64 // the same as a Unix time, in case the machine is suspended
+	spentAt       atomic.Int64 // the moment of the last spend, to within spentAtResolution
+	hasWaiters    atomic.Bool  // waiters are queued, and take priority
 
 	mu         sync.Mutex
-	held       int64  // those of reservations
-	counted    int64  // of free and held, those that the record counts as spent already; they are spent last
-	back       int64  // to be given back with the next write
-	generation uint64 // counts how often all became void
+	reserved   int64  // set aside for reservations
+	charged    int64  // free or reserved tokens that the record already counts as spent; used last
+	returning  int64  // to be returned by the next write
+	generation uint64 // incremented whenever all tokens are invalidated
 }
 
-// spentStep is how exact tokens.spentAt is.
-const spentStep = int64(time.Millisecond)
+const spentAtResolution = int64(time.Millisecond)
 
-// spend takes n tokens that are free. It is all that most decisions do: no lock, no allocation,
-// no request. It returns what is left, and the moment, which counts from start.
+// spend takes n free tokens. It is the fast path: no lock, no allocation and no request. It returns the number of
+// tokens left and the current moment, measured from start.
 func (t *tokens) spend(n int64, start time.Time) (left, now int64, ok bool) {
 	for {
-		until := t.until.Load() // before free, so that what is taken lasts at least until then
+		expiresAt := t.expiresAt.Load() // load before free, so that the tokens taken are valid at least this long
 		have := t.free.Load()
-		if have < n || t.inLine.Load() {
+		if have < n || t.hasWaiters.Load() {
 			return have, int64(time.Since(start)), false
 		}
 		clock := time.Now()
 		now := int64(clock.Sub(start))
-		if now-t.spentAt.Load() > spentStep {
-			t.spentAt.Store(now) // before the tokens are gone: a report goes by what is left, and by this
+		if now-t.spentAt.Load() > spentAtResolution {
+			t.spentAt.Store(now) // store before free changes: report derives spending from both
 		}
 		if !t.free.CompareAndSwap(have, have-n) {
 			continue
 		}
-		if now < until && clock.UnixNano() < t.untilWall.Load() {
+		if now < expiresAt && clock.UnixNano() < t.expiresAtWall.Load() {
 			return have - n, now, true
 		}
 		t.expire(now)
 	}
 }
 
-// expire drops all tokens if they are void.
+// expire drops all tokens if they have expired.
 func (t *tokens) expire(now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,12 +58,12 @@ func (t *tokens) expire(now int64) {
 }
 
 func (t *tokens) expireLocked(now int64) {
-	if now >= t.until.Load() || time.Now().UnixNano() >= t.untilWall.Load() {
+	if now >= t.expiresAt.Load() || time.Now().UnixNano() >= t.expiresAtWall.Load() {
 		t.dropLocked()
 	}
 }
 
-// drop drops all tokens, as others have counted them as lost.
+// drop discards all tokens, because other processes have already expired the lease.
 func (t *tokens) drop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,12 +72,12 @@ func (t *tokens) drop() {
 
 func (t *tokens) dropLocked() {
 	t.free.Store(0)
-	t.held, t.back, t.counted = 0, 0, 0
+	t.reserved, t.returning, t.charged = 0, 0, 0
 	t.generation++
 }
 
-// hold takes n free tokens for a reservation. They are void when the generation is another.
-func (t *tokens) hold(n int64) (generation uint64, ok bool) {
+// reserve sets n free tokens aside for a reservation. They remain valid until the generation changes.
+func (t *tokens) reserve(n int64) (generation uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for {
@@ -88,102 +86,101 @@ func (t *tokens) hold(n int64) (generation uint64, ok bool) {
 			return 0, false
 		}
 		if t.free.CompareAndSwap(have, have-n) {
-			t.held += n
+			t.reserved += n
 			return t.generation, true
 		}
 	}
 }
 
-// spendHeld spends tokens that are held, unless they are void.
-func (t *tokens) spendHeld(n int64, generation uint64, now int64) (ok bool) {
+// spendReserved spends n reserved tokens. It reports false if they are no longer valid.
+func (t *tokens) spendReserved(n int64, generation uint64, now int64) (ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expireLocked(now)
 	if generation != t.generation {
 		return false
 	}
-	t.held -= n
+	t.reserved -= n
 	t.spentAt.Store(max(t.spentAt.Load(), now))
 	return true
 }
 
-// freeHeld puts held tokens back among the free ones, unless they are void.
-func (t *tokens) freeHeld(n int64, generation uint64, now int64) {
+// unreserve frees n reserved tokens, if they are still valid.
+func (t *tokens) unreserve(n int64, generation uint64, now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expireLocked(now)
 	if generation == t.generation {
-		t.held -= n
+		t.reserved -= n
 		t.free.Add(n)
 	}
 }
 
-// holding reports whether a reservation has tokens.
-func (t *tokens) holding() bool {
+func (t *tokens) hasReserved() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.held > 0
+	return t.reserved > 0
 }
 
-// keep has the next write give back what is free beyond n.
-func (t *tokens) keep(n int64) {
+// trim marks the free tokens beyond n to be returned by the next write.
+func (t *tokens) trim(n int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.keepLocked(n)
+	t.trimLocked(n)
 }
 
-func (t *tokens) keepLocked(n int64) {
-	t.counted = min(t.counted, t.free.Load()+t.held)
+func (t *tokens) trimLocked(n int64) {
+	t.charged = min(t.charged, t.free.Load()+t.reserved)
 	for {
 		have := t.free.Load()
 		if have <= n {
 			return
 		}
 		if t.free.CompareAndSwap(have, n) {
-			counted := min(t.counted, have-n)
-			t.counted -= counted
-			t.back += have - n - counted
+			charged := min(t.charged, have-n)
+			t.charged -= charged
+			t.returning += have - n - charged
 			return
 		}
 	}
 }
 
-// keepNone has the next write give back all, also what is held.
-func (t *tokens) keepNone() {
+// returnAll marks all tokens, including reserved ones, to be returned by the next write.
+func (t *tokens) returnAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.keepLocked(0)
-	t.back += max(t.held-t.counted, 0)
-	t.held, t.counted = 0, 0
+	t.trimLocked(0)
+	t.returning += max(t.reserved-t.charged, 0)
+	t.reserved, t.charged = 0, 0
 	t.generation++
 }
 
-// report is what the next write says of earlier tokens: how many are unspent, how many go back,
-// and when some were spent last.
-func (t *tokens) report(now int64) (unspent, back, spentAt int64) {
+// report returns the values for the next write: the numbers of tokens kept and returned, and an upper bound on the
+// moment of the last spend.
+func (t *tokens) report(now int64) (unspent, returned, spentAt int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	have := t.free.Load() + t.held
-	t.counted = min(t.counted, have)
-	return have - t.counted, t.back, min(t.spentAt.Load()+spentStep, now)
+	have := t.free.Load() + t.reserved
+	t.charged = min(t.charged, have)
+	return have - t.charged, t.returning, min(t.spentAt.Load()+spentAtResolution, now)
 }
 
-// gaveBack notes that a write has given n tokens back.
-func (t *tokens) gaveBack(n int64) {
+// confirmReturned records that a write has returned n tokens.
+func (t *tokens) confirmReturned(n int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.back -= min(n, t.back)
+	t.returning -= min(n, t.returning)
 }
 
-// add adds n tokens that were taken, and extends the time of all. counted says that the record
-// counts these as spent already.
-func (t *tokens) add(n, until, untilWall int64, counted bool) {
+// add adds n granted tokens and extends the expiry of all tokens. charged reports whether the record already counts the
+// new tokens as spent.
+func (t *tokens) add(n, expiresAt, expiresAtWall int64, charged bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.until.Store(until)
-	t.untilWall.Store(untilWall)
-	if counted {
-		t.counted += n
+	t.expiresAt.Store(expiresAt)
+	t.expiresAtWall.Store(expiresAtWall)
+	if charged {
+		t.charged += n
 	}
 	t.free.Add(n)
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A tracer tells a client's Trace of the decisions of a limiter.
+// A tracer reports a limiter's decisions to the client's Trace.
 type tracer struct {
 	client  *recipes.Client
 	name    string
 	decided func(ctx context.Context, info recipes.DecisionInfo)
 }
 
-// newTracer is nil if nobody wants to know.
+// newTracer returns nil if the client does not trace decisions.
 func newTracer(c *recipes.Client, name string) *tracer {
 	t := c.Trace()
 	if t == nil || t.Decided == nil {
@@ -23,8 +23,8 @@ func newTracer(c *recipes.Client, name string) *tracer {
 	return &tracer{client: c, name: name, decided: t.Decided}
 }
 
-// tell tells what became of a call for n tokens of a key.
-func (t *tracer) tell(ctx context.Context, key string, n int64, waited time.Duration, d Decision, err error) {
+// report traces the outcome of a request for n tokens. It does nothing on a nil tracer.
+func (t *tracer) report(ctx context.Context, key string, n int64, waited time.Duration, d Decision, err error) {
 	if t == nil {
 		return
 	}

@@ -5,27 +5,27 @@ import (
 	"time"
 )
 
-// decaying is the time in which what was a process's part goes over to an even part, but
-// for a third.
-const decaying = 10 * time.Second
+// decayTimeConstant controls how fast the Decay policy moves a process's share toward an equal split. After this time,
+// about a third (1/e) of the difference remains.
+const decayTimeConstant = 10 * time.Second
 
-// A localRate is a bucket of this process's own, for when the store is away.
-type localRate struct {
-	since  int64 // moment when the store was missed first
-	filled int64
-	tokens float64
+// A decayBucket is the process-local token bucket that the Decay policy uses while the store is unreachable.
+type decayBucket struct {
+	since      int64 // the moment of the outage's first decision
+	refilledAt int64
+	tokens     float64
 }
 
-// decideAlone decides without the store.
-func (b *bucket) decideAlone(n int64) Decision {
+// decideDegraded decides a request without the store.
+func (b *bucket) decideDegraded(n int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.decideAloneLocked(n)
+	return b.decideDegradedLocked(n)
 }
 
-// decideAloneLocked is decideAlone for who has the mutex.
-func (b *bucket) decideAloneLocked(n int64) Decision {
-	ok := (len(b.line) == 0 || b.l.opts.OnUnavailable == FailOpen) && b.admitAlone(n) // who waits comes first
+// decideDegradedLocked is like decideDegraded, but b.mu must be held.
+func (b *bucket) decideDegradedLocked(n int64) Decision {
+	ok := (len(b.waiters) == 0 || b.l.opts.OnUnavailable == FailOpen) && b.admitDegraded(n) // waiters take priority
 	d := b.view.Load().decision(ok, 0, b.l.now())
 	d.Degraded = true
 	if ok {
@@ -38,25 +38,25 @@ func (b *bucket) decideAloneLocked(n int64) Decision {
 	return d
 }
 
-// admitAlone decides by Options.OnUnavailable. Called with the mutex.
-func (b *bucket) admitAlone(n int64) bool {
+// admitDegraded reports whether Options.OnUnavailable admits a request for n tokens. b.mu must be held.
+func (b *bucket) admitDegraded(n int64) bool {
 	v, now := b.view.Load(), b.l.now()
 	switch {
 	case b.l.opts.OnUnavailable == FailOpen:
 		return true
-	case b.l.opts.OnUnavailable == FailClosed, !v.known || v.even == 0:
+	case b.l.opts.OnUnavailable == FailClosed, !v.known || v.evenShare == 0:
 		return false
 	}
-	r := &b.local
+	r := &b.decay
 	if r.since == 0 {
-		r.since, r.filled = now, now
+		r.since, r.refilledAt = now, now
 	}
-	away := time.Duration(now - r.since).Seconds()
-	rate := v.even + (v.share-v.even)*math.Exp(-away/decaying.Seconds())
-	// A second's tokens are kept, and what a larger call needs, while it asks again.
-	most := max(rate, 1, float64(min(n, v.config.Limit())))
-	r.tokens = max(r.tokens, min(r.tokens+rate*time.Duration(now-r.filled).Seconds(), most))
-	r.filled = now
+	outage := time.Duration(now - r.since).Seconds()
+	rate := v.evenShare + (v.share-v.evenShare)*math.Exp(-outage/decayTimeConstant.Seconds())
+	// The bucket holds one second's worth of tokens, or enough for a larger request that keeps retrying.
+	size := max(rate, 1, float64(min(n, v.config.Limit())))
+	r.tokens = max(r.tokens, min(r.tokens+rate*time.Duration(now-r.refilledAt).Seconds(), size))
+	r.refilledAt = now
 	if r.tokens < float64(n) {
 		return false
 	}

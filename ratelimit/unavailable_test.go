@@ -8,28 +8,24 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestDecayAdmitsLargeCalls has calls, while the store is away, that need more tokens than
-// come in a second: they are admitted as those come, and who waits comes first.
+// During an outage, requests for more than one second's worth of tokens are admitted as tokens accrue, and waiters take
+// priority.
 func TestDecayAdmitsLargeCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
-		store, err := memory.NewStore(memory.NewServer(), &memory.Options{Link: link})
-		require.NoError(t, err)
-		client, err := recipes.NewClient(store, nil)
-		require.NoError(t, err)
+		client := newClient(t, memory.NewServer(), link)
 		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(2), Burst: 10}, OnUnavailable: Decay})
 		require.NoError(t, err)
 		_, err = l.WaitN(t.Context(), "", 10)
 		require.NoError(t, err)
 		link.StallBoth()
-		begun, spent := time.Now(), int64(0)
-		until := func(n int64) {
+		start, spent := time.Now(), int64(0)
+		pollUntilAdmitted := func(n int64) {
 			for ok := false; !ok; time.Sleep(10 * time.Millisecond) {
-				require.Less(t, time.Since(begun), time.Minute)
+				require.Less(t, time.Since(start), time.Minute)
 				d, err := l.AllowN(t.Context(), "", n)
 				require.NoError(t, err)
 				ok = d.OK
@@ -37,7 +33,7 @@ func TestDecayAdmitsLargeCalls(t *testing.T) {
 			spent += n
 		}
 		for range 2 {
-			until(8)
+			pollUntilAdmitted(8)
 			done := make(chan error, 1)
 			r, err := l.ReserveN(t.Context(), "", 6)
 			require.NoError(t, err)
@@ -45,16 +41,16 @@ func TestDecayAdmitsLargeCalls(t *testing.T) {
 				_, err := r.Wait(t.Context())
 				done <- err
 			}()
-			until(1)
+			pollUntilAdmitted(1)
 			select {
 			case <-r.Ready():
 			default:
-				t.Error("who waits comes first")
+				t.Error("Allow was admitted ahead of a waiter")
 			}
 			require.NoError(t, <-done)
 			spent += 6
 		}
-		require.LessOrEqual(t, float64(spent), 2*time.Since(begun).Seconds()+10)
+		require.LessOrEqual(t, float64(spent), 2*time.Since(start).Seconds()+10)
 		link.Resume()
 		require.NoError(t, l.Close(context.Background()))
 		require.NoError(t, client.Close())

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// busyCalls is the number of calls per period from which a lease saves commits.
+	// busyCalls is the number of calls per period at which a lease starts to save commits.
 	busyCalls = 4
 	// floodCalls replaces busyCalls where the refill is too slow for that many calls. It keeps a short burst, such as
 	// a page load, from stranding the tokens of a small budget in one process.
@@ -16,21 +16,21 @@ const (
 	contendedGrowth = 3
 )
 
-// usage measures how many tokens a process has been asked for during the last period. It does not extrapolate from a
-// shorter time, so a lease is proportional to what the process has demonstrably used.
+// usage measures how many tokens callers requested from this process during the last period. It does not extrapolate
+// from a shorter time, so a lease is proportional to actual use.
 type usage struct {
 	missed atomic.Int64 // tokens requested since the last measurement that the lease did not cover
 	unit   atomic.Int64 // the size of the last such request
 
 	// Only the current round uses these.
-	recent float64 // tokens in the last period
-	at     int64   // the moment of the last measurement
-	had    int64   // free tokens then, plus those leased for future calls since
+	recent   float64 // tokens in the last period
+	at       int64   // the moment of the last measurement
+	lastFree int64   // free tokens then, plus those leased for future calls since
 }
 
-// miss counts a request that the lease did not cover.
-func (u *usage) miss(n int64) {
-	u.missed.Add(min(n, mostTokens))
+// recordMiss counts a request that the lease did not cover.
+func (u *usage) recordMiss(n int64) {
+	u.missed.Add(min(n, maxTokens))
 	if u.unit.Load() != n {
 		u.unit.Store(n)
 	}
@@ -38,7 +38,7 @@ func (u *usage) miss(n int64) {
 
 // measure updates the estimate. free is what is left of the lease, and idle the time since the last request.
 func (u *usage) measure(moment, free int64, idle, period time.Duration) {
-	used := float64(max(u.had-free, 0) + u.missed.Swap(0))
+	used := float64(max(u.lastFree-free, 0) + u.missed.Swap(0))
 	switch periods := float64(moment-u.at) / float64(period); {
 	case idle > period:
 		u.recent = 0
@@ -47,16 +47,16 @@ func (u *usage) measure(moment, free int64, idle, period time.Duration) {
 	default:
 		u.recent = used + u.recent*(1-periods)
 	}
-	u.at, u.had = moment, free
+	u.at, u.lastFree = moment, free
 }
 
-// blocked excludes the time since the last measurement, during which callers waited for the store. Otherwise a slow
+// skipBlocked excludes the time since the last measurement, during which callers waited for the store. Otherwise a slow
 // store would make them look idle, their leases would shrink, and the store would get slower still.
-func (u *usage) blocked(moment int64) { u.at = moment }
+func (u *usage) skipBlocked(moment int64) { u.at = moment }
 
-// lease returns how many tokens to hold for the next period and the lead time, or 0 if the key is quiet. perPeriod is
-// the expected usage.
-func (u *usage) lease(c Config, perPeriod float64, lead time.Duration, contended bool) int64 {
+// leaseSize returns how many tokens to hold for the next period and the lead time, or 0 if the key is quiet. perPeriod
+// is the expected usage.
+func (u *usage) leaseSize(c Config, perPeriod float64, lead time.Duration, contended bool) int64 {
 	unit := float64(max(u.unit.Load(), 1))
 	threshold := busyCalls * unit
 	if c.Rate.perSecond()*c.period().Seconds() < threshold {
@@ -67,5 +67,5 @@ func (u *usage) lease(c Config, perPeriod float64, lead time.Duration, contended
 	if c.Mode == Exact || perPeriod < threshold {
 		return 0
 	}
-	return int64(min(math.Ceil(1.05*perPeriod*float64(c.period()+lead)/float64(c.period())), mostCount))
+	return int64(min(math.Ceil(1.05*perPeriod*float64(c.period()+lead)/float64(c.period())), maxCount))
 }

@@ -9,16 +9,16 @@ import (
 // A view is an immutable summary of the last record that a bucket saw. Decisions read it without a lock.
 type view struct {
 	config Config
-	known  bool  // a record was seen; otherwise config is that of the options
-	seen   int64 // the moment of the record
+	known  bool  // a record was seen; otherwise config comes from Options
+	seenAt int64 // the moment that the record describes
 
-	free, out int64         // tokens in the store and in leases
-	phase     time.Duration // of a bucket: the time accumulated toward its next token
-	expiries  []expiry      // of a window, in order
+	free, leased int64         // tokens in the store and in leases
+	phase        time.Duration // for a bucket: the time accumulated toward its next token
+	expiries     []expiry      // for a window, in order
 
-	share float64       // this process's fair share, in tokens per second
-	even  float64       // the share if all were equal
-	trip  time.Duration // the average duration of a round
+	share     float64       // this process's fair share, in tokens per second
+	evenShare float64       // the share if all were equal
+	roundTime time.Duration // the average duration of a round
 }
 
 // An expiry is a moment at which tokens leave a window.
@@ -27,18 +27,18 @@ type expiry struct {
 	total int64 // the tokens that leave by then
 }
 
-// saw updates the view from a record.
-func (b *bucket) saw(s *record, share float64, moment int64, trip time.Duration) {
+// observe updates the view from a record.
+func (b *bucket) observe(s *record, share float64, moment int64, roundTime time.Duration) {
 	next := view{
-		config: s.Config, known: true, seen: moment, free: s.free(), out: s.out(), phase: s.sinceLastToken(),
-		share: share, even: s.Rate.perSecond() / float64(max(len(s.Procs), 1)), trip: trip,
+		config: s.Config, known: true, seenAt: moment, free: s.free(), leased: s.leased(), phase: s.sinceLastToken(),
+		share: share, evenShare: s.Rate.perSecond() / float64(max(len(s.Procs), 1)), roundTime: roundTime,
 	}
 	total := int64(0)
 	for _, e := range s.Log {
 		total += e.tokens()
 		next.expiries = append(next.expiries, expiry{e.at() + int64(s.Rate.Per) - s.T + moment, total})
 	}
-	b.see(func(v *view) { *v = next })
+	b.updateView(func(v *view) { *v = next })
 }
 
 // decision describes the budget at the moment now. leased is the number of tokens that this process holds.
@@ -47,14 +47,14 @@ func (v *view) decision(ok bool, leased, now int64) Decision {
 	free := v.free
 	if v.config.Policy == Bucket && v.known {
 		// An estimate is not worth a 128-bit division.
-		free += int64(min(float64(now-v.seen)*float64(v.config.Rate.Tokens)/float64(v.config.Rate.Per), mostTokens))
+		free += int64(min(float64(now-v.seenAt)*float64(v.config.Rate.Tokens)/float64(v.config.Rate.Per), maxTokens))
 	}
 	d.Remaining = max(min(leased+max(free, 0), d.Limit), 0)
 	switch missing := d.Limit - d.Remaining; {
 	case missing <= 0 || v.config.Rate.Tokens <= 0:
 	case v.config.Policy == Window:
 		d.ResetAfter = v.config.Rate.Per // if the tokens were spent since, or are leased
-		if at, ok := v.expired(missing, v.seen); ok {
+		if at, ok := v.expiryOf(missing, v.seenAt); ok {
 			d.ResetAfter = time.Duration(max(at-now, 0))
 		}
 	default:
@@ -63,8 +63,9 @@ func (v *view) decision(ok bool, leased, now int64) Decision {
 	return d
 }
 
-// expired returns the moment by which n tokens will have left a window after the moment from, if the log has that many.
-func (v *view) expired(n, from int64) (at int64, ok bool) {
+// expiryOf returns the moment by which n tokens will have left a window after the moment from, if the log has that
+// many.
+func (v *view) expiryOf(n, from int64) (at int64, ok bool) {
 	if i := sort.Search(len(v.expiries), func(i int) bool { return v.expiries[i].at > from }); i > 0 {
 		n += v.expiries[i-1].total
 	}
@@ -75,7 +76,8 @@ func (v *view) expired(n, from int64) (at int64, ok bool) {
 	return v.expiries[i].at, true
 }
 
-// retryAfter is the wait after which any process will admit a lone client's request for n tokens, on a key with leases.
+// retryAfter returns the wait after which any process will admit a lone client's request for n tokens, on a key with
+// leases.
 //
 // The view may be a period old, so the tokens that have arrived until now may be gone. Other processes may also
 // refuse locally, or lease tokens ahead, for another period; and they return unused leases before those expire.
@@ -85,51 +87,51 @@ func (v *view) retryAfter(n, now int64) time.Duration {
 		return Never
 	}
 	if v.blocked(n) {
-		return v.afterLeases(n, c.Rate.lasts(n))
+		return v.afterLeases(n, c.Rate.durationFor(n))
 	}
-	return min(v.refills(n, now, v.settled()), v.afterLeases(n, v.refills(n, now, 0)))
+	return min(v.refillTime(n, now, v.settleTime()), v.afterLeases(n, v.refillTime(n, now, 0)))
 }
 
-// settled is the time after which no process refuses locally or leases ahead, once the requests have stopped.
-func (v *view) settled() time.Duration { return v.config.period()*11/10 + 2*v.trip }
+// settleTime returns the time after which no process refuses locally or leases ahead, once requests have stopped.
+func (v *view) settleTime() time.Duration { return v.config.period()*11/10 + 2*v.roundTime }
 
 // blocked reports whether leases keep a bucket from refilling to n tokens.
 func (v *view) blocked(n int64) bool {
-	return v.config.Policy == Bucket && v.out+n > v.config.capacity()
+	return v.config.Policy == Bucket && v.leased+n > v.config.capacity()
 }
 
-// afterLeases extends the time in which a request's missing tokens are refilled until all leases have been returned.
+// afterLeases extends a request's refill time to allow for all leases to be returned.
 func (v *view) afterLeases(n int64, refill time.Duration) time.Duration {
-	returned := v.settled() + v.config.lease()
+	returned := v.settleTime() + v.config.leaseTTL()
 	if v.blocked(n) {
 		return min(refill, never-1-returned) + returned
 	}
 	return max(refill, returned)
 }
 
-// refills is the time from now until n more tokens have arrived, not counting those that arrive within skip.
-func (v *view) refills(n, now int64, skip time.Duration) time.Duration {
+// refillTime returns the time from now until n more tokens have arrived, not counting those that arrive within skip.
+func (v *view) refillTime(n, now int64, skip time.Duration) time.Duration {
 	c := v.config
 	if c.Policy == Window {
-		if at, ok := v.expired(n, now+int64(skip)); ok {
+		if at, ok := v.expiryOf(n, now+int64(skip)); ok {
 			return time.Duration(at - now)
 		}
-		return skip + c.lease() + c.Rate.Per
+		return skip + c.leaseTTL() + c.Rate.Per
 	}
-	head := max(v.phase+time.Duration(now-v.seen), 0)
-	skipped, _ := c.Rate.minted(int64(head+skip), 0)
-	return max(c.Rate.lasts(n+min(skipped, mostCount))-head, skip)
+	head := max(v.phase+time.Duration(now-v.seenAt), 0)
+	skipped, _ := c.Rate.tokensIn(int64(head+skip), 0)
+	return max(c.Rate.durationFor(n+min(skipped, maxCount))-head, skip)
 }
 
-// whole is the time from the record's moment until all tokens are available, if none are taken.
-func (v *view) whole() time.Duration {
+// timeUntilFull returns the time from v.seenAt until all tokens are available, if none are taken.
+func (v *view) timeUntilFull() time.Duration {
 	if v.config.Policy == Bucket {
-		return v.config.Rate.lasts(v.config.Limit() - v.free)
+		return v.config.Rate.durationFor(v.config.Limit() - v.free)
 	}
 	if len(v.expiries) == 0 {
 		return 0
 	}
-	return time.Duration(v.expiries[len(v.expiries)-1].at - v.seen)
+	return time.Duration(v.expiries[len(v.expiries)-1].at - v.seenAt)
 }
 
 // nanoseconds converts an estimate to a duration, saturating at the longest one.

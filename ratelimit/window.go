@@ -15,7 +15,7 @@ type spend [2]int64
 func (e spend) at() int64     { return e[0] }
 func (e spend) tokens() int64 { return e[1] }
 
-// logged is the number of tokens in the window.
+// logged returns the number of tokens in the window.
 func (s *record) logged() int64 {
 	var n int64
 	for _, e := range s.Log {
@@ -73,7 +73,7 @@ func (s *record) summarize() {
 	for _, e := range s.Log {
 		at := max(e.at()-1, 0) / s.slotLength() // the inverse of restoreLog
 		last := len(slots) - 1
-		if last < 0 || slots[last].At < at && len(slots) < 2*slotsPerWindow { // leaves room for the slots that they add
+		if last < 0 || slots[last].At < at && len(slots) < 2*slotsPerWindow { // older releases may add slots
 			slots = append(slots, slot{at, e.tokens()})
 		} else {
 			slots[last] = slot{at, slots[last].Spent + e.tokens()}

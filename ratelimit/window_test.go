@@ -11,7 +11,7 @@ import (
 
 // busyWindow returns a window of a minute with one token spent at each of n random times.
 func busyWindow(t *testing.T, n int) (*record, []int64) {
-	config, err := Config{Rate: Rate{10_000, time.Minute}, Policy: Window}.complete()
+	config, err := Config{Rate: Rate{10_000, time.Minute}, Policy: Window}.withDefaults()
 	require.NoError(t, err)
 	s, rnd := newRecord(config, "x"), rand.New(rand.NewPCG(1, 1))
 	var times []int64

@@ -57,7 +57,7 @@ type Options struct {
 // safe for concurrent use.
 type Limit struct {
 	limiter *ratelimit.Limiter
-	o       Options
+	opts    Options
 }
 
 // New returns a Limit with the given options. It returns recipes.ErrInvalid if limiter is nil.
@@ -67,7 +67,7 @@ func New(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 	}
 	l := &Limit{limiter: limiter}
 	if opts != nil {
-		l.o = *opts
+		l.opts = *opts
 	}
 	return l, nil
 }
@@ -75,12 +75,12 @@ func New(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 // Unary returns an interceptor that limits unary calls, except health checks. If key is nil, all
 // calls share the limiter's own budget. Use [New] to change which calls are exempt.
 func Unary(limiter *ratelimit.Limiter, key KeyFunc) grpc.UnaryServerInterceptor {
-	return (&Limit{limiter: limiter, o: Options{Key: key}}).Unary()
+	return (&Limit{limiter: limiter, opts: Options{Key: key}}).Unary()
 }
 
 // Stream is like [Unary], but limits the creation of streams.
 func Stream(limiter *ratelimit.Limiter, key KeyFunc) grpc.StreamServerInterceptor {
-	return (&Limit{limiter: limiter, o: Options{Key: key}}).Stream()
+	return (&Limit{limiter: limiter, opts: Options{Key: key}}).Stream()
 }
 
 // Unary returns an interceptor that limits unary calls.
@@ -113,10 +113,10 @@ func (l *Limit) Stream() grpc.StreamServerInterceptor {
 }
 
 func (l *Limit) exempt(ctx context.Context, method string) bool {
-	if !l.o.LimitHealthChecks && strings.HasPrefix(method, healthService) {
+	if !l.opts.LimitHealthChecks && strings.HasPrefix(method, healthService) {
 		return true
 	}
-	return l.o.Exempt != nil && l.o.Exempt(ctx, method)
+	return l.opts.Exempt != nil && l.opts.Exempt(ctx, method)
 }
 
 // admit returns a nil error if the call may proceed. Otherwise it returns the call's status and,
@@ -126,8 +126,8 @@ func (l *Limit) admit(ctx context.Context, method string) (metadata.MD, error) {
 		return nil, nil
 	}
 	key := ""
-	if l.o.Key != nil {
-		key = l.o.Key(ctx, method)
+	if l.opts.Key != nil {
+		key = l.opts.Key(ctx, method)
 	}
 	d, err := l.limiter.Allow(ctx, key)
 	switch {

@@ -134,8 +134,7 @@ func (c caller) probe(want codes.Code) {
 	c.expect(healthpb.Health_Watch_FullMethodName, want)
 }
 
-// TestServer limits unary calls and streams, with a separate budget for each method.
-func TestServer(t *testing.T) {
+func TestEachMethodHasItsOwnBudget(t *testing.T) {
 	t.Parallel()
 	l, _ := newLimiter(t)
 	byMethod := func(_ context.Context, method string) string { return method }

@@ -47,40 +47,40 @@ type Options struct {
 // safe for concurrent use.
 type Limit struct {
 	limiter *ratelimit.Limiter
-	o       Options
+	opts    Options
 }
 
-const policyLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./"
+const policyChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./"
 
 // NewLimit returns a Limit, for frameworks that have their own handler type. It returns
 // recipes.ErrInvalid if limiter is nil or Options.Policy is invalid.
 func NewLimit(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 	l := &Limit{limiter: limiter}
 	if opts != nil {
-		l.o = *opts
+		l.opts = *opts
 	}
 	if limiter == nil {
 		return nil, &recipes.InvalidError{Field: "limiter", Problem: "is nil"}
 	}
-	if strings.Trim(l.o.Policy, policyLetters) != "" {
+	if strings.Trim(l.opts.Policy, policyChars) != "" {
 		return nil, &recipes.InvalidError{Field: "Options.Policy", Problem: "may contain only letters, digits and -_./"}
 	}
-	if l.o.Policy == "" {
-		l.o.Policy = strings.Map(func(r rune) rune {
-			if strings.ContainsRune(policyLetters, r) {
+	if l.opts.Policy == "" {
+		l.opts.Policy = strings.Map(func(r rune) rune {
+			if strings.ContainsRune(policyChars, r) {
 				return r
 			}
 			return '-'
 		}, limiter.Name())
 	}
-	if l.o.Key == nil {
-		l.o.Key = ByAddress
+	if l.opts.Key == nil {
+		l.opts.Key = ByAddress
 	}
-	if l.o.Tokens == nil {
-		l.o.Tokens = func(*http.Request) int64 { return 1 }
+	if l.opts.Tokens == nil {
+		l.opts.Tokens = func(*http.Request) int64 { return 1 }
 	}
-	if l.o.Refuse == nil {
-		l.o.Refuse = Problem
+	if l.opts.Refuse == nil {
+		l.opts.Refuse = Problem
 	}
 	return l, nil
 }
@@ -102,17 +102,17 @@ func New(next http.Handler, limiter *ratelimit.Limiter, opts *Options) (http.Han
 // Admit reports whether a request may proceed, and sets the rate-limit headers unless the request
 // is exempt. If Admit returns false, it has already written the response.
 func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
-	if l.o.Exempt != nil && l.o.Exempt(r) {
+	if l.opts.Exempt != nil && l.opts.Exempt(r) {
 		return true
 	}
-	n := l.o.Tokens(r)
+	n := l.opts.Tokens(r)
 	if n <= 0 {
 		return true
 	}
-	d, err := l.limiter.AllowN(r.Context(), l.o.Key(r), n)
+	d, err := l.limiter.AllowN(r.Context(), l.opts.Key(r), n)
 	if err != nil {
-		if l.o.OnError != nil {
-			l.o.OnError(r, err)
+		if l.opts.OnError != nil {
+			l.opts.OnError(r, err)
 		}
 		// Respond even if the context is done: after a server-side deadline, the client is still waiting.
 		writeProblem(w, problem{Title: "Service unavailable", Status: http.StatusServiceUnavailable, Detail: "The rate limit can't be checked."})
@@ -120,7 +120,7 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 	}
 	l.SetHeader(w.Header(), d)
 	if !d.OK {
-		l.o.Refuse(w, r, d)
+		l.opts.Refuse(w, r, d)
 	}
 	return d.OK
 }
@@ -129,8 +129,8 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 // Retry-After if the request was rejected and a retry can succeed.
 func (l *Limit) SetHeader(h http.Header, d ratelimit.Decision) {
 	// Add instead of Set: the headers list every policy that applies to the request.
-	h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.o.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
-	h.Add("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", l.o.Policy, d.Remaining, seconds(d.ResetAfter)))
+	h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.opts.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
+	h.Add("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", l.opts.Policy, d.Remaining, seconds(d.ResetAfter)))
 	if !d.OK && d.RetryAfter != ratelimit.Never {
 		h.Set("Retry-After", strconv.FormatInt(max(seconds(d.RetryAfter), 1), 10))
 	}

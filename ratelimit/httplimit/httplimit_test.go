@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func limiter(t testing.TB, c ratelimit.Config) *ratelimit.Limiter {
+func newLimiter(t testing.TB, c ratelimit.Config) *ratelimit.Limiter {
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
 	l, err := ratelimit.New(client, "my api", &ratelimit.Options{Config: c})
@@ -48,7 +48,7 @@ func serve(t testing.TB, h http.Handler, from, path string) *httptest.ResponseRe
 func TestHandler(t *testing.T) {
 	served := 0
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ })
-	h, err := httplimit.New(next, limiter(t, hourly), nil)
+	h, err := httplimit.New(next, newLimiter(t, hourly), nil)
 	require.NoError(t, err)
 	for i := range 2 {
 		w := serve(t, h, "10.0.0.1:1000", "/")
@@ -68,14 +68,14 @@ func TestHandler(t *testing.T) {
 	require.EqualValues(t, 429, problem["status"])
 	require.Equal(t, "https://iana.org/assignments/http-problem-types#quota-exceeded", problem["type"])
 	require.Equal(t, []any{"my-api"}, problem["violated-policies"])
-	require.Equal(t, http.StatusOK, serve(t, h, "10.0.0.2:1", "/").Code, "another address has its own")
+	require.Equal(t, http.StatusOK, serve(t, h, "10.0.0.2:1", "/").Code, "each address should have its own budget")
 }
 
-// TestWindow checks that Retry-After lasts until the spent tokens leave the window.
-func TestWindow(t *testing.T) {
+// Retry-After must last until the spent tokens leave the window.
+func TestRetryAfterCoversWindow(t *testing.T) {
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		c := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 2, Per: time.Hour}, Policy: ratelimit.Window, Mode: mode}
-		h, err := httplimit.New(http.NotFoundHandler(), limiter(t, c), nil)
+		h, err := httplimit.New(http.NotFoundHandler(), newLimiter(t, c), nil)
 		require.NoError(t, err)
 		for range 2 {
 			require.Equal(t, http.StatusNotFound, serve(t, h, "a:1", "/").Code)
@@ -93,12 +93,12 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// TestTwoPolicies nests two limiters. The outer one admits a request that the inner one refuses.
-func TestTwoPolicies(t *testing.T) {
-	inner, err := httplimit.New(http.NotFoundHandler(), limiter(t, hourly), &httplimit.Options{Policy: "inner"})
+// The outer limiter admits a request that the inner one refuses.
+func TestNestedLimitersReportViolatedPolicy(t *testing.T) {
+	inner, err := httplimit.New(http.NotFoundHandler(), newLimiter(t, hourly), &httplimit.Options{Policy: "inner"})
 	require.NoError(t, err)
 	wide := ratelimit.Config{Rate: ratelimit.PerSecond(1000), Burst: 1000}
-	outer, err := httplimit.New(inner, limiter(t, wide), &httplimit.Options{Policy: "outer"})
+	outer, err := httplimit.New(inner, newLimiter(t, wide), &httplimit.Options{Policy: "outer"})
 	require.NoError(t, err)
 	for range 2 {
 		require.Equal(t, http.StatusNotFound, serve(t, outer, "a:1", "/").Code)
@@ -129,7 +129,7 @@ func TestOptions(t *testing.T) {
 			httplimit.Problem(w, r, d)
 		},
 	}
-	l := limiter(t, hourly)
+	l := newLimiter(t, hourly)
 	h, err := httplimit.New(http.NotFoundHandler(), l, o)
 	require.NoError(t, err)
 	require.Equal(t, http.StatusNotFound, serve(t, h, "a:1", "/").Code)
@@ -139,7 +139,7 @@ func TestOptions(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, serve(t, h, "b:1", "/free").Code)
 	w = serve(t, h, "b:1", "/much")
 	require.Equal(t, http.StatusTooManyRequests, w.Code)
-	require.Empty(t, w.Header().Get("Retry-After"), "no waiting helps")
+	require.Empty(t, w.Header().Get("Retry-After"), "a retry cannot succeed")
 	require.ErrorIs(t, refused, ratelimit.ErrTooMany)
 	require.NoError(t, l.Close(t.Context()))
 	require.Equal(t, http.StatusServiceUnavailable, serve(t, h, "b:1", "/").Code)
@@ -150,8 +150,8 @@ func TestOptions(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// TestDeadline lets a request's context expire while the limiter waits for the store.
-func TestDeadline(t *testing.T) {
+// The request's context expires while the limiter waits for the store.
+func TestExpiredContextReturns503(t *testing.T) {
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler was called") })
 	link := &memory.Link{}
 	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})

@@ -13,217 +13,214 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// testEveryWindow has processes spend what they get, and looks at every window of it.
-func testEveryWindow(t *testing.T, w *suite.World) {
+// testUpperBound checks the upper bound for every interval while several processes overload the limiter.
+func testUpperBound(t *testing.T, w *suite.World) {
 	const burst = 1500
 	rate := ratelimit.PerSecond(3000)
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	var limiters []*ratelimit.Limiter
 	for range 4 {
-		limiters = append(limiters, c.join(options(rate, burst)))
+		limiters = append(limiters, f.join(options(rate, burst)))
 	}
-	running := c.until(3*time.Second, 2*burst)
-	all(limiters, func(i int, l *ratelimit.Limiter) {
+	running := f.until(3*time.Second, 2*burst)
+	concurrently(limiters, func(i int, l *ratelimit.Limiter) {
 		for round := 0; running(); round++ {
-			c.spend(l, 40)
+			f.spend(l, 40)
 			pause := time.Millisecond
-			if i == 0 && round%50 == 0 { // one of them hoards now and then
+			if i == 0 && round%50 == 0 { // one process occasionally hoards its lease
 				pause = 300 * time.Millisecond
 			}
-			time.Sleep(pause) // the work that is limited
+			time.Sleep(pause) // simulate work
 		}
 	})
-	require.LessOrEqual(t, c.overshoot(burst, rate), 0.0)
-	require.Greater(t, c.total(), int64(2*burst), "what comes is used too")
+	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
+	require.Greater(t, f.total(), int64(2*burst), "refilled tokens should be spent too")
 }
 
-// testHoardThenBurst has one process keep tokens while the bucket fills again: it does not
-// get fuller than it is big.
+// testHoardThenBurst checks that tokens held during a refill don't let spending exceed the burst.
 func testHoardThenBurst(t *testing.T, w *suite.World) {
 	const burst = 400
 	rate := ratelimit.PerSecond(400)
-	c := newCrowd(t, w)
-	a, b := c.join(options(rate, burst)), c.join(options(rate, burst))
+	f := newFleet(t, w)
+	a, b := f.join(options(rate, burst)), f.join(options(rate, burst))
 	for range 5 {
-		c.spend(a, 1) // takes a part, and hoards it
-		c.spend(b, 1)
-		time.Sleep(700 * time.Millisecond) // the bucket would fill
-		all([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) { c.spend(l, 2*burst) })
+		f.spend(a, 1) // lease some tokens and hoard them
+		f.spend(b, 1)
+		time.Sleep(700 * time.Millisecond) // long enough to refill the bucket
+		concurrently([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) { f.spend(l, 2*burst) })
 	}
-	require.LessOrEqual(t, c.overshoot(burst, rate), 0.0)
-	require.Greater(t, c.total(), int64(burst))
+	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
+	require.Greater(t, f.total(), int64(burst))
 }
 
-// testCrashLosesTokens has processes go without giving back: what they had is never spent
-// by another, and does not fill the bucket for ever.
+// testCrashLosesTokens checks that no other process spends a crashed process's tokens, and that those tokens don't
+// block the refill forever.
 func testCrashLosesTokens(t *testing.T, w *suite.World) {
 	const burst = 100
 	rate := ratelimit.PerSecond(100)
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := options(rate, burst)
-	o.Timeout = 300 * time.Millisecond // so that the close of who is cut off ends soon
-	a, link := c.linked(o)
-	c.drain(a, 10)
+	o.Timeout = 300 * time.Millisecond // keeps Close short for the partitioned process
+	a, link := f.joinWithLink(o)
+	f.drain(a, 10)
 	link.StallBoth()
-	b := c.join(options(rate, burst))
+	b := f.join(options(rate, burst))
 	testwait.Eventually(t, "the bucket to be full again", func() bool {
-		d := c.allow(b, burst)
+		d := f.allow(b, burst)
 		return d.OK
 	})
-	require.LessOrEqual(t, c.overshoot(burst, rate), 0.0)
+	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
 }
 
-// testCutOff has a process spend what it has while it is cut off, until that is void.
-func testCutOff(t *testing.T, w *suite.World) {
+// testPartition checks the upper bound while a partitioned process spends its lease until it expires.
+func testPartition(t *testing.T, w *suite.World) {
 	const burst = 300
 	rate := ratelimit.PerSecond(300)
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := options(rate, burst)
 	o.Timeout = 100 * time.Millisecond
-	a, link := c.linked(o)
-	b := c.join(options(rate, burst))
-	running := c.until(4*time.Second, burst)
-	all([]*ratelimit.Limiter{a, b}, func(i int, l *ratelimit.Limiter) {
+	a, link := f.joinWithLink(o)
+	b := f.join(options(rate, burst))
+	running := f.until(4*time.Second, burst)
+	concurrently([]*ratelimit.Limiter{a, b}, func(i int, l *ratelimit.Limiter) {
 		for round := 0; running(); round++ {
 			if i == 0 && round == 20 {
 				link.StallBoth()
 			}
-			c.spend(l, 5)
-			time.Sleep(10 * time.Millisecond) // the work that is limited
+			f.spend(l, 5)
+			time.Sleep(10 * time.Millisecond) // simulate work
 		}
 	})
 	link.Resume()
-	require.LessOrEqual(t, c.overshoot(burst, rate), 0.0)
-	require.Greater(t, c.total(), int64(burst))
+	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
+	require.Greater(t, f.total(), int64(burst))
 }
 
-func testCloseGivesBack(t *testing.T, w *suite.World) {
+func testCloseReturnsTokens(t *testing.T, w *suite.World) {
 	const burst = 90
-	c := newCrowd(t, w)
-	a, b := c.join(options(hourly, burst)), c.join(options(hourly, burst))
-	n := c.spend(a, 7)
+	f := newFleet(t, w)
+	a, b := f.join(options(noRefill, burst)), f.join(options(noRefill, burst))
+	n := f.spend(a, 7)
 	require.EqualValues(t, 7, n)
-	c.close(a)
-	c.drain(b, burst-7)
-	c.refuses(b)
-	s := c.look(w.Client(t, recipetest.Options{}))
+	f.close(a)
+	f.drain(b, burst-7)
+	f.requireRefused(b)
+	s := f.inspect(w.Client(t, recipetest.Options{}))
 	require.Zero(t, s.Level)
-	require.EqualValues(t, burst, c.total())
-	c.close(b)
-	s = c.look(w.Client(t, recipetest.Options{}))
+	require.EqualValues(t, burst, f.total())
+	f.close(b)
+	s = f.inspect(w.Client(t, recipetest.Options{}))
 	require.Empty(t, s.Processes)
 	require.EqualValues(t, burst, s.Admitted)
 }
 
-func testIdleGivesBack(t *testing.T, w *suite.World) {
+func testIdleReturnsTokens(t *testing.T, w *suite.World) {
 	const burst = 90
-	c := newCrowd(t, w)
-	a := c.join(options(hourly, burst))
-	c.spend(a, 1)
+	f := newFleet(t, w)
+	a := f.join(options(noRefill, burst))
+	f.spend(a, 1)
 	client := w.Client(t, recipetest.Options{})
-	testwait.Eventually(t, "what is unspent to be back", func() bool {
-		s := c.look(client)
+	testwait.Eventually(t, "the unspent tokens to be returned", func() bool {
+		s := f.inspect(client)
 		return len(s.Processes) == 0 && s.Level == burst-1
 	})
-	n := c.spend(a, 1)
-	require.EqualValues(t, 1, n, "and it can be had again")
+	n := f.spend(a, 1)
+	require.EqualValues(t, 1, n, "returned tokens should be available")
 }
 
-// testAllTokensAreUsed has processes share a bucket that is not refilled: each token is
-// spent, once.
+// testAllTokensAreUsed checks that processes sharing a bucket without refill spend each token exactly once.
 func testAllTokensAreUsed(t *testing.T, w *suite.World) {
 	const burst = 500
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	var limiters []*ratelimit.Limiter
 	for range 4 {
-		limiters = append(limiters, c.join(options(hourly, burst)))
+		limiters = append(limiters, f.join(options(noRefill, burst)))
 	}
-	all(limiters, func(_ int, l *ratelimit.Limiter) { c.spend(l, burst) })
+	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, burst) })
 	for _, l := range limiters[1:] {
-		c.close(l)
+		f.close(l)
 	}
-	c.drain(limiters[0], burst-c.total())
-	c.refuses(limiters[0])
-	require.EqualValues(t, burst, c.total())
+	f.drain(limiters[0], burst-f.total())
+	f.requireRefused(limiters[0])
+	require.EqualValues(t, burst, f.total())
 }
 
-// testExactCount has processes decide by the store: no more, no less.
+// testExactCount checks that Exact mode admits exactly the burst.
 func testExactCount(t *testing.T, w *suite.World) {
 	const burst = 60
-	c := newCrowd(t, w)
-	o := options(hourly, burst)
+	f := newFleet(t, w)
+	o := options(noRefill, burst)
 	o.Config.Mode = ratelimit.Exact
 	var limiters []*ratelimit.Limiter
 	for range 4 {
-		limiters = append(limiters, c.join(o), c.with(w.Client(t, recipetest.Options{}), o))
+		limiters = append(limiters, f.join(o), f.joinWithClient(w.Client(t, recipetest.Options{}), o))
 	}
-	all(limiters, func(_ int, l *ratelimit.Limiter) { c.spend(l, burst) })
-	require.EqualValues(t, burst, c.total())
-	s := c.look(w.Client(t, recipetest.Options{}))
+	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, burst) })
+	require.EqualValues(t, burst, f.total())
+	s := f.inspect(w.Client(t, recipetest.Options{}))
 	require.EqualValues(t, burst, s.Admitted)
 	require.Zero(t, s.Out())
 }
 
 func testWindow(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := &ratelimit.Options{
 		Config:  ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Hour}, Policy: ratelimit.Window},
 		Timeout: testwait.Patience,
 	}
-	a, b := c.join(o), c.join(o)
-	all([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) { c.spend(l, 30) })
-	c.close(a)
-	c.drain(b, 17-c.total())
-	d := c.allow(b, 1)
+	a, b := f.join(o), f.join(o)
+	concurrently([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) { f.spend(l, 30) })
+	f.close(a)
+	f.drain(b, 17-f.total())
+	d := f.allow(b, 1)
 	require.False(t, d.OK)
 	require.EqualValues(t, 17, d.Limit)
 
-	short := c.join(&ratelimit.Options{Timeout: testwait.Patience})
+	short := f.join(&ratelimit.Options{Timeout: testwait.Patience})
 	_, err := ratelimit.Set(context.Background(), w.Client(t, recipetest.Options{}), name,
 		ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Second}, Policy: ratelimit.Window})
 	require.NoError(t, err)
-	c.ledger = nil
-	for running := c.until(4*time.Second, 17); running(); time.Sleep(5 * time.Millisecond) {
-		c.spend(short, 20)
+	f.ledger = nil
+	for running := f.until(4*time.Second, 17); running(); time.Sleep(5 * time.Millisecond) {
+		f.spend(short, 20)
 	}
-	for i, first := range c.ledger {
+	for i, first := range f.ledger {
 		sum := int64(0)
-		for _, s := range c.ledger[i:] {
+		for _, s := range f.ledger[i:] {
 			if s.to-first.from < time.Second {
 				sum += s.n
 			}
 		}
-		require.LessOrEqual(t, sum, int64(17), "in any second")
+		require.LessOrEqual(t, sum, int64(17), "tokens spent within one second")
 	}
-	require.Greater(t, c.total(), int64(17), "what leaves the window comes again")
+	require.Greater(t, f.total(), int64(17), "tokens that leave the window should become available")
 }
 
-// testQuietIsNotStarved has a process that needs little beside others that take all they
-// get: it gets what it needs.
+// testQuietIsNotStarved checks that a process with low demand gets its tokens while others overload the limiter.
 func testQuietIsNotStarved(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	rate := ratelimit.PerSecond(300)
 	ctx, stop := context.WithCancel(context.Background())
 	var greedy []*ratelimit.Limiter
 	for range 3 {
-		greedy = append(greedy, c.join(options(rate, 300)))
+		greedy = append(greedy, f.join(options(rate, 300)))
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		all(greedy, func(_ int, l *ratelimit.Limiter) {
+		concurrently(greedy, func(_ int, l *ratelimit.Limiter) {
 			for ctx.Err() == nil {
-				c.spend(l, 1000)
-				time.Sleep(time.Millisecond) // the work that is limited
+				f.spend(l, 1000)
+				time.Sleep(time.Millisecond) // simulate work
 			}
 		})
 	}()
 	defer func() {
 		stop()
-		testwait.Await(t, done, "the others to end")
+		testwait.Await(t, done, "the greedy processes to stop")
 	}()
-	testwait.Eventually(t, "the bucket to be empty", func() bool { return c.total() > 300 })
-	quiet := c.join(options(rate, 300))
+	testwait.Eventually(t, "the bucket to be empty", func() bool { return f.total() > 300 })
+	quiet := f.join(options(rate, 300))
 	for range 5 {
 		_, err := quiet.Wait(testwait.Within(t), "")
 		require.NoError(t, err)

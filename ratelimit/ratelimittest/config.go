@@ -24,120 +24,119 @@ func set(t testing.TB, client *recipes.Client, name string, config ratelimit.Con
 	require.NoError(t, err)
 }
 
-// testRateChanges changes the limit while it is used, up and down: processes follow, and
-// what they had of the old one is not spent.
+// testRateChanges lowers and raises the limit under load. Processes must apply the new limit, and must not spend the
+// tokens that they leased under the old one.
 func testRateChanges(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
-	a, b := c.join(options(ratelimit.PerSecond(100_000), 100_000)), c.join(options(ratelimit.PerSecond(100_000), 100_000))
+	a, b := f.join(options(ratelimit.PerSecond(100_000), 100_000)), f.join(options(ratelimit.PerSecond(100_000), 100_000))
 	both := []*ratelimit.Limiter{a, b}
 	use := func(d time.Duration) {
 		until := time.Now().Add(d)
-		all(both, func(_ int, l *ratelimit.Limiter) {
+		concurrently(both, func(_ int, l *ratelimit.Limiter) {
 			for time.Now().Before(until) {
-				c.spend(l, 100)
-				time.Sleep(time.Millisecond) // the work that is limited
+				f.spend(l, 100)
+				time.Sleep(time.Millisecond) // simulate work
 			}
 		})
 	}
 	use(300 * time.Millisecond)
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 10})
-	testwait.Eventually(t, "the new limit to be known to both", func() bool {
+	testwait.Eventually(t, "both processes to apply the new limit", func() bool {
 		use(50 * time.Millisecond)
-		return c.allow(a, 1).Limit == 10 && c.allow(b, 1).Limit == 10
+		return f.allow(a, 1).Limit == 10 && f.allow(b, 1).Limit == 10
 	})
-	use(500 * time.Millisecond) // the one that was first to know gives back
-	before, begun := c.total(), time.Now()
+	use(500 * time.Millisecond) // let the processes return their excess tokens
+	before, start := f.total(), time.Now()
 	use(time.Second)
-	require.LessOrEqual(t, float64(c.total()-before), 20+10*time.Since(begun).Seconds())
+	require.LessOrEqual(t, float64(f.total()-before), 20+10*time.Since(start).Seconds())
 
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(50_000), Burst: 50_000})
 	changed := time.Now()
-	before = c.total()
+	before = f.total()
 	testwait.Eventually(t, "the new rate to be used", func() bool {
 		use(50 * time.Millisecond)
-		return c.total()-before > 1000
+		return f.total()-before > 1000
 	})
 	t.Logf("a higher rate is used after %v", time.Since(changed))
 	for _, l := range both {
-		testwait.Eventually(t, "the new limit to be known", func() bool { return c.allow(l, 1).Limit == 50_000 })
+		testwait.Eventually(t, "the process to apply the new limit", func() bool { return f.allow(l, 1).Limit == 50_000 })
 	}
 }
 
-// testModeChanges goes over from leases to exact decisions and back.
+// testModeChanges switches from Leased to Exact mode and back.
 func testModeChanges(t *testing.T, w *suite.World) {
 	const burst = 200
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
-	a, b := c.join(options(hourly, burst)), c.join(options(hourly, burst))
-	c.spend(a, 10)
-	c.spend(b, 10)
-	set(t, client, name, ratelimit.Config{Rate: hourly, Burst: burst, Mode: ratelimit.Exact})
-	testwait.Eventually(t, "leases to be given back", func() bool {
-		c.spend(a, 1)
-		c.spend(b, 1)
-		return c.look(client).Out() == 0
+	a, b := f.join(options(noRefill, burst)), f.join(options(noRefill, burst))
+	f.spend(a, 10)
+	f.spend(b, 10)
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: burst, Mode: ratelimit.Exact})
+	testwait.Eventually(t, "leases to be returned", func() bool {
+		f.spend(a, 1)
+		f.spend(b, 1)
+		return f.inspect(client).Out() == 0
 	})
-	before := c.look(client).Admitted
-	n := c.spend(a, 5)
-	require.Equal(t, before+n, c.look(client).Admitted)
-	set(t, client, name, ratelimit.Config{Rate: hourly, Burst: burst, Policy: ratelimit.Bucket})
-	testwait.Eventually(t, "leases again", func() bool {
-		c.spend(a, 1)
-		return c.look(client).Out() > 0 || c.total() >= burst
+	before := f.inspect(client).Admitted
+	n := f.spend(a, 5)
+	require.Equal(t, before+n, f.inspect(client).Admitted)
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: burst, Policy: ratelimit.Bucket})
+	testwait.Eventually(t, "leasing to resume", func() bool {
+		f.spend(a, 1)
+		return f.inspect(client).Out() > 0 || f.total() >= burst
 	})
-	c.close(a)
-	c.drain(b, burst-c.total())
-	c.refuses(b)
+	f.close(a)
+	f.drain(b, burst-f.total())
+	f.requireRefused(b)
 }
 
-// testStoredConfigCounts has a process want something else than is stored: it follows what
-// is stored, and is told.
-func testStoredConfigCounts(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
-	a := c.join(options(hourly, 5))
-	require.True(t, c.allow(a, 1).OK)
+// testStoredConfigWins checks that the stored configuration overrides Options.Config, and that OnChange reports it.
+func testStoredConfigWins(t *testing.T, w *suite.World) {
+	f := newFleet(t, w)
+	a := f.join(options(noRefill, 5))
+	require.True(t, f.allow(a, 1).OK)
 	o := options(ratelimit.PerSecond(1000), 1000)
 	var mu sync.Mutex
-	var told []ratelimit.Config
+	var changes []ratelimit.Config
 	o.OnChange = func(key string, config ratelimit.Config) {
 		mu.Lock()
 		defer mu.Unlock()
 		if key != "" {
 			t.Errorf("key %q", key)
 		}
-		told = append(told, config)
+		changes = append(changes, config)
 	}
-	b := c.join(o)
-	d := c.allow(b, 1)
+	b := f.join(o)
+	d := f.allow(b, 1)
 	require.EqualValues(t, 5, d.Limit)
-	require.Equal(t, hourly, d.Rate)
-	set(t, w.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: hourly, Burst: 7})
-	testwait.Eventually(t, "the change to be told", func() bool {
-		c.allow(b, 1)
+	require.Equal(t, noRefill, d.Rate)
+	set(t, w.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: noRefill, Burst: 7})
+	testwait.Eventually(t, "OnChange to be called", func() bool {
+		f.allow(b, 1)
 		mu.Lock()
 		defer mu.Unlock()
-		return len(told) == 2
+		return len(changes) == 2
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	require.EqualValues(t, 5, told[0].Burst)
-	require.EqualValues(t, 7, told[1].Burst)
+	require.EqualValues(t, 5, changes[0].Burst)
+	require.EqualValues(t, 7, changes[1].Burst)
 
-	keysOnly := options(hourly, 9)
-	tells := make(chan string, 2)
-	keysOnly.OnChange = func(key string, config ratelimit.Config) { tells <- fmt.Sprint(key, config.Burst) }
-	_, err := c.join(keysOnly).Allow(testwait.Within(t), "ann")
+	keysOnly := options(noRefill, 9)
+	keyChanges := make(chan string, 2)
+	keysOnly.OnChange = func(key string, config ratelimit.Config) { keyChanges <- fmt.Sprint(key, config.Burst) }
+	_, err := f.join(keysOnly).Allow(testwait.Within(t), "ann")
 	require.NoError(t, err)
-	require.Equal(t, "7", <-tells)
-	require.Equal(t, "ann7", <-tells)
+	require.Equal(t, "7", <-keyChanges)
+	require.Equal(t, "ann7", <-keyChanges)
 }
 
-// testKeys has keys with budgets of their own, and configurations that follow.
+// testKeys checks that each key has its own budget and inherits the limiter's configuration.
 func testKeys(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
-	l := c.join(options(hourly, 3))
+	l := f.join(options(noRefill, 3))
 	ctx := testwait.Within(t)
 	keys := []string{"ann", "bob/x", "ünï", "\x00\x1f", strings.Repeat("long", 200), "\xff"}
 	for _, key := range keys {
@@ -152,28 +151,28 @@ func testKeys(t *testing.T, w *suite.World) {
 	require.True(t, s.Set)
 	require.Equal(t, "api/ann", ratelimit.KeyName(name, "ann"))
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(1000), Burst: 50})
-	testwait.Eventually(t, "a key to follow its limiter", func() bool {
+	testwait.Eventually(t, "a key to inherit the new configuration", func() bool {
 		d, err := l.AllowN(ctx, "ann", 5)
 		require.NoError(t, err)
 		return d.OK && d.Limit == 50
 	})
 }
 
-// testKeysAreForgotten has more keys than are remembered: those that are forgotten give
-// back what they have, and nothing is left of who is whole again.
-func testKeysAreForgotten(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+// testKeysAreEvicted uses more than MaxKeys keys. Evicted keys must return their tokens, and a key whose budget is full
+// again must be deleted.
+func testKeysAreEvicted(t *testing.T, w *suite.World) {
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
 	o := options(ratelimit.PerSecond(1000), 30)
 	o.MaxKeys = 4
-	l := c.join(o)
+	l := f.join(o)
 	ctx := testwait.Within(t)
 	for i := range 12 {
 		d, err := l.Allow(ctx, fmt.Sprint(i))
 		require.NoError(t, err)
 		require.True(t, d.OK)
 	}
-	testwait.Eventually(t, "tokens of forgotten keys to be back", func() bool {
+	testwait.Eventually(t, "evicted keys to return their tokens", func() bool {
 		for i := range 8 {
 			s, err := ratelimit.Inspect(ctx, client, fmt.Sprint(name, "/", i))
 			require.NoError(t, err)
@@ -183,21 +182,21 @@ func testKeysAreForgotten(t *testing.T, w *suite.World) {
 		}
 		return true
 	})
-	testwait.Eventually(t, "a whole key to be removed", func() bool {
+	testwait.Eventually(t, "a refilled key to be removed", func() bool {
 		s, err := ratelimit.Inspect(ctx, client, name+"/11")
 		require.NoError(t, err)
 		return !s.Set
 	})
 	d, err := l.Allow(ctx, "11")
 	require.NoError(t, err)
-	require.True(t, d.OK, "and it can be used again")
+	require.True(t, d.OK, "a removed key should be usable again")
 }
 
-// testPruneKeys has a process crash that has used keys. What is stored of them is removed
-// when their tokens are there again; other keys and limiters stay.
+// testPruneKeys checks that Prune removes a crashed process's keys once they have refilled, and leaves explicitly
+// configured keys and other limiters alone.
 func testPruneKeys(t *testing.T, w *suite.World) {
 	config := ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 30}
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
 	ctx := testwait.Within(t)
 	prune := func(unused time.Duration) int {
@@ -213,51 +212,50 @@ func testPruneKeys(t *testing.T, w *suite.World) {
 		}
 		return names
 	}
-	require.Zero(t, prune(0), "nothing is there")
+	require.Zero(t, prune(0), "there are no keys yet")
 
 	crashing := w.Open(t, recipetest.Options{})
-	crashed := c.with(crashing, options(config.Rate, config.Burst))
+	crashed := f.joinWithClient(crashing, options(config.Rate, config.Burst))
 	for i := range 40 {
 		d, err := crashed.AllowN(ctx, fmt.Sprint(i), config.Burst)
 		require.NoError(t, err)
 		require.True(t, d.OK)
 	}
-	_, err := crashed.Allow(ctx, "by hand")
+	_, err := crashed.Allow(ctx, "explicit")
 	require.NoError(t, err)
-	require.NoError(t, crashing.Close()) // before the limiter: it can't give back
-	set(t, client, name+"/by hand", config)
+	require.NoError(t, crashing.Close()) // before the limiter, so that it can't return its leases
+	set(t, client, name+"/explicit", config)
 	set(t, client, name+"/unused", config)
 	set(t, client, name+"2/x", config)
-	require.Zero(t, prune(time.Hour), "they were used in the last hour")
+	require.Zero(t, prune(time.Hour), "the keys were used in the last hour")
 
-	removed, stay := 0, []string{name, name + "/by hand", name + "/unused", name + "2/x"}
+	removed, stay := 0, []string{name, name + "/explicit", name + "/unused", name + "2/x"}
 	testwait.Eventually(t, "all keys to be removed", func() bool {
 		removed += prune(0)
 		return slices.Equal(stay, stored())
 	})
-	require.Positive(t, removed) // on a slow service the process has removed some by itself
-	require.Zero(t, prune(0), "nothing more goes")
+	require.Positive(t, removed) // with a slow store, the process may have removed some keys itself
+	require.Zero(t, prune(0), "no prunable keys should remain")
 }
 
-// testKeysInUseStay has calls wait for a key's tokens, and others use more keys than are
-// remembered.
+// testKeysInUseStay checks that a key with a pending reservation is not evicted.
 func testKeysInUseStay(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := options(ratelimit.PerSecond(20), 10)
 	o.MaxKeys = 2
-	l := c.join(o)
+	l := f.join(o)
 	ctx := testwait.Within(t)
 	_, err := l.WaitN(ctx, "ann", 10)
 	require.NoError(t, err)
 	r, err := l.ReserveN(ctx, "ann", 10)
 	require.NoError(t, err)
-	for i, waits := 0, true; waits; i++ {
+	for i, waiting := 0, true; waiting; i++ {
 		d, err := l.Allow(ctx, fmt.Sprint(i))
 		require.NoError(t, err)
 		require.True(t, d.OK)
 		select {
 		case <-r.Ready():
-			waits = false
+			waiting = false
 		default:
 		}
 	}
@@ -268,13 +266,13 @@ func testKeysInUseStay(t *testing.T, w *suite.World) {
 	require.True(t, d.OK)
 }
 
-// testKeySetByHand has a key that does not follow its limiter.
-func testKeySetByHand(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+// testKeyOverride checks that a key's own configuration overrides its limiter's until it is removed.
+func testKeyOverride(t *testing.T, w *suite.World) {
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
-	set(t, client, name, ratelimit.Config{Rate: hourly, Burst: 2})
-	set(t, client, name+"/vip", ratelimit.Config{Rate: hourly, Burst: 40})
-	l := c.join(&ratelimit.Options{Timeout: testwait.Patience})
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 2})
+	set(t, client, name+"/vip", ratelimit.Config{Rate: noRefill, Burst: 40})
+	l := f.join(&ratelimit.Options{Timeout: testwait.Patience})
 	ctx := testwait.Within(t)
 	for key, want := range map[string]int64{"vip": 40, "ann": 2} {
 		d, err := l.Allow(ctx, key)
@@ -282,7 +280,7 @@ func testKeySetByHand(t *testing.T, w *suite.World) {
 		require.Equal(t, want, d.Limit)
 	}
 	require.NoError(t, ratelimit.Remove(ctx, client, name+"/vip"))
-	testwait.Eventually(t, "the key to follow again", func() bool {
+	testwait.Eventually(t, "the key to inherit the limiter's configuration again", func() bool {
 		d, err := l.Allow(ctx, "vip")
 		require.NoError(t, err)
 		return d.Limit == 2
@@ -294,11 +292,11 @@ func testTake(t *testing.T, w *suite.World) {
 	ctx := testwait.Within(t)
 	_, err := ratelimit.Take(ctx, client, name, "", 1, nil)
 	require.ErrorIs(t, err, ratelimit.ErrUnset)
-	set(t, client, name, ratelimit.Config{Rate: hourly, Burst: 10})
-	c := newCrowd(t, w)
-	l := c.join(options(hourly, 10))
-	c.spend(l, 1) // has some out, which are not to be had
-	c.close(l)
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 10})
+	f := newFleet(t, w)
+	l := f.join(options(noRefill, 10))
+	f.spend(l, 1) // Close must return anything else that this leases
+	f.close(l)
 	taken := int64(1)
 	for _, n := range []int64{4, 3, 2} {
 		d, err := ratelimit.Take(ctx, client, name, "", n, nil)
@@ -322,22 +320,22 @@ func testTake(t *testing.T, w *suite.World) {
 	for _, ok := range []bool{true, true, false} {
 		d, err = ratelimit.Take(ctx, client, name, "ann", 5, nil)
 		require.NoError(t, err)
-		require.Equal(t, ok, d.OK, "a key's budget is its own")
+		require.Equal(t, ok, d.OK, "each key should have its own budget")
 	}
 	require.Zero(t, d.Remaining)
 }
 
-func testLook(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+func testInspect(t *testing.T, w *suite.World) {
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
 	ctx := testwait.Within(t)
 	s, err := ratelimit.Inspect(ctx, client, name)
 	require.NoError(t, err)
 	require.False(t, s.Set)
-	l := c.with(w.Client(t, recipetest.Options{Label: "first"}), options(ratelimit.PerSecond(100), 100))
+	l := f.joinWithClient(w.Client(t, recipetest.Options{Label: "first"}), options(ratelimit.PerSecond(100), 100))
 	testwait.Eventually(t, "a process with tokens", func() bool {
-		c.spend(l, 1)
-		s = c.look(client)
+		f.spend(l, 1)
+		s = f.inspect(client)
 		return len(s.Processes) == 1 && s.Out() > 0
 	})
 	require.Contains(t, s.Processes[0].Who, "first")
@@ -371,7 +369,7 @@ func testConcurrency(t *testing.T, w *suite.World) {
 	require.False(t, d.OK)
 	other, d, err := b.TryAcquire(ctx, "bob")
 	require.NoError(t, err)
-	require.True(t, d.OK, "a key has permits of its own")
+	require.True(t, d.OK, "each key should have its own permits")
 	require.NoError(t, first.Unlock(ctx))
 	third, err := b.Acquire(ctx, "ann")
 	require.NoError(t, err)
@@ -383,9 +381,9 @@ func testConcurrency(t *testing.T, w *suite.World) {
 }
 
 func testUnset(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	client := w.Client(t, recipetest.Options{})
-	l := c.join(&ratelimit.Options{Timeout: testwait.Patience, OnUnavailable: ratelimit.FailOpen})
+	l := f.join(&ratelimit.Options{Timeout: testwait.Patience, OnUnavailable: ratelimit.FailOpen})
 	ctx := testwait.Within(t)
 	for _, key := range []string{"", "ann"} {
 		for range 3 {
@@ -395,18 +393,18 @@ func testUnset(t *testing.T, w *suite.World) {
 			require.ErrorIs(t, err, ratelimit.ErrUnset)
 		}
 	}
-	set(t, client, name, ratelimit.Config{Rate: hourly, Burst: 2})
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 2})
 	for _, key := range []string{"", "ann"} {
-		testwait.Eventually(t, "a limit that was set since", func() bool {
+		testwait.Eventually(t, "the new limit to be applied", func() bool {
 			d, err := l.Allow(ctx, key)
 			return err == nil && d.OK
 		})
 	}
 }
 
-// testForeign has a register in the place of a limiter's that is not one. That is an error for
-// as long as it is so, and not an outage.
-func testForeign(t *testing.T, w *suite.World) {
+// testForeignValue stores something other than a limiter in a limiter's register. Calls must fail for as long as the
+// value is there, rather than treat it as an outage.
+func testForeignValue(t *testing.T, w *suite.World) {
 	client := w.Client(t, recipetest.Options{})
 	for i, value := range []any{"text", map[string]any{"rate": map[string]any{"tokens": 0, "per": 0}}} {
 		other := fmt.Sprint("foreign-", i)
@@ -414,7 +412,7 @@ func testForeign(t *testing.T, w *suite.World) {
 		require.NoError(t, err)
 		_, err = r.CompareAndSwap(testwait.Within(t), 0, value)
 		require.NoError(t, err)
-		o := options(hourly, 5)
+		o := options(noRefill, 5)
 		o.OnUnavailable = ratelimit.FailOpen
 		l, err := ratelimit.New(client, other, o)
 		require.NoError(t, err)
@@ -428,7 +426,7 @@ func testForeign(t *testing.T, w *suite.World) {
 		}
 		require.NoError(t, l.Close(testwait.Within(t)))
 	}
-	l := newCrowd(t, w).join(options(hourly, 5))
+	l := newFleet(t, w).join(options(noRefill, 5))
 	_, err := l.WaitN(testwait.Within(t), "", 5)
 	require.NoError(t, err)
 	waiter, err := l.Reserve(testwait.Within(t), "")
@@ -445,7 +443,7 @@ func testForeign(t *testing.T, w *suite.World) {
 	snap, err := r.Snapshot(testwait.Within(t))
 	require.NoError(t, err)
 	require.NoError(t, snap.Delete(testwait.Within(t)))
-	testwait.Eventually(t, "the limiter to be made anew", func() bool {
+	testwait.Eventually(t, "the limiter to be recreated", func() bool {
 		d, err := l.Allow(testwait.Within(t), "")
 		return err == nil && d.OK
 	})
@@ -456,7 +454,7 @@ func testInvalid(t *testing.T, w *suite.World) {
 	ctx := context.Background()
 	for field, o := range map[string]*ratelimit.Options{
 		"Config.Rate":           {Config: ratelimit.Config{Burst: 1}},
-		"Config.Burst":          {Config: ratelimit.Config{Rate: hourly, Burst: -1}},
+		"Config.Burst":          {Config: ratelimit.Config{Rate: noRefill, Burst: -1}},
 		"Options.Timeout":       {Timeout: -1},
 		"Options.MaxKeys":       {MaxKeys: -1},
 		"Options.OnUnavailable": {OnUnavailable: 9},
@@ -470,26 +468,26 @@ func testInvalid(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = ratelimit.Set(ctx, client, name, ratelimit.Config{})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	l := newCrowd(t, w).join(options(hourly, 5))
+	l := newFleet(t, w).join(options(noRefill, 5))
 	for _, n := range []int64{0, -1} {
 		_, err = l.AllowN(ctx, "", n)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		_, err = l.WaitN(ctx, "", n)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
-	asksTooMuch(t, l, 6)
+	requireTooMany(t, l, 6)
 	window := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 3, Per: time.Hour}, Policy: ratelimit.Window}
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		window.Mode = mode
 		l, err := ratelimit.New(client, fmt.Sprint(name, "-", mode), &ratelimit.Options{Config: window, Timeout: testwait.Patience})
 		require.NoError(t, err)
-		asksTooMuch(t, l, 4)
+		requireTooMany(t, l, 4)
 		require.NoError(t, l.Close(testwait.Within(t)))
 	}
 }
 
-// asksTooMuch asks for more tokens than there can be, in all ways.
-func asksTooMuch(t *testing.T, l *ratelimit.Limiter, n int64) {
+// requireTooMany checks that WaitN and AllowN reject n tokens as exceeding the capacity, and that n-1 are admitted.
+func requireTooMany(t *testing.T, l *ratelimit.Limiter, n int64) {
 	_, err := l.WaitN(testwait.Within(t), "", n)
 	require.ErrorIs(t, err, ratelimit.ErrTooMany)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -506,9 +504,9 @@ func asksTooMuch(t *testing.T, l *ratelimit.Limiter, n int64) {
 }
 
 func testClosed(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
-	l := c.join(options(hourly, 5))
-	c.drain(l, 5)
+	f := newFleet(t, w)
+	l := f.join(options(noRefill, 5))
+	f.drain(l, 5)
 	done := make(chan error, 1)
 	r, err := l.ReserveN(testwait.Within(t), "", 2)
 	require.NoError(t, err)
@@ -516,8 +514,8 @@ func testClosed(t *testing.T, w *suite.World) {
 		_, err := r.Wait(testwait.Within(t))
 		done <- err
 	}()
-	c.close(l)
-	c.close(l)
+	f.close(l)
+	f.close(l)
 	require.ErrorIs(t, <-done, recipes.ErrClosed)
 	for _, key := range []string{"", "ann"} {
 		_, err = l.Allow(testwait.Within(t), key)

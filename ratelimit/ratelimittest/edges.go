@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
@@ -16,15 +17,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// testClosedTwice closes a limiter that can't give back, from two sides.
-func testClosedTwice(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
-	o := options(hourly, 5)
+// testConcurrentClose checks that all calls to Close return the same error when tokens can't be returned.
+func testConcurrentClose(t *testing.T, w *suite.World) {
+	f := newFleet(t, w)
+	o := options(noRefill, 5)
 	o.Timeout = 500 * time.Millisecond
-	l, link := c.linked(o)
+	l, link := f.joinWithLink(o)
 	r, err := l.Reserve(testwait.Within(t), "")
 	require.NoError(t, err)
-	testwait.Await(t, r.Ready(), "a token to return")
+	testwait.Await(t, r.Ready(), "the reservation to be ready")
 	link.StallBoth()
 	errs := make(chan error)
 	for range 2 {
@@ -36,7 +37,7 @@ func testClosedTwice(t *testing.T, w *suite.World) {
 	require.Equal(t, first, l.Close(testwait.Within(t)))
 }
 
-// testConcurrencyChanges changes the limit of a key: all follow, whatever they were made with.
+// testConcurrencyChanges checks that a change to a key's stored limit overrides the limit passed to NewConcurrency.
 func testConcurrencyChanges(t *testing.T, w *suite.World) {
 	ctx := testwait.Within(t)
 	client := w.Client(t, recipetest.Options{})
@@ -54,10 +55,10 @@ func testConcurrencyChanges(t *testing.T, w *suite.World) {
 		require.Equal(t, limit, d.Limit)
 		return hold
 	}
-	var told []string
-	two.OnChange = func(key string, limit int) { told = append(told, fmt.Sprint(key, limit)) }
+	var changes []string
+	two.OnChange = func(key string, limit int) { changes = append(changes, fmt.Sprint(key, limit)) }
 	holds := []*recipes.Hold{try(two, true, 2)}
-	require.Empty(t, told)
+	require.Empty(t, changes)
 	permits, err := client.Semaphore(ratelimit.KeyName(name, "ann"), 0, nil)
 	require.NoError(t, err)
 	require.NoError(t, permits.SetLimit(ctx, 1))
@@ -65,7 +66,7 @@ func testConcurrencyChanges(t *testing.T, w *suite.World) {
 	require.NoError(t, permits.SetLimit(ctx, 3))
 	hold, err := two.Acquire(ctx, "ann")
 	require.NoError(t, err)
-	require.Equal(t, []string{"ann1", "ann3"}, told)
+	require.Equal(t, []string{"ann1", "ann3"}, changes)
 	holds = append(holds, hold, try(stored, true, 3))
 	try(stored, false, 3)
 	for _, hold := range holds {
@@ -73,34 +74,34 @@ func testConcurrencyChanges(t *testing.T, w *suite.World) {
 	}
 }
 
-// testOnChangeUsesTheLimiter has a process that is told of a change use the limiter at once.
+// testOnChangeUsesTheLimiter checks that OnChange can call the limiter without deadlocking.
 func testOnChangeUsesTheLimiter(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
-	c.allow(c.join(options(hourly, 5)), 1)
+	f := newFleet(t, w)
+	f.allow(f.join(options(noRefill, 5)), 1)
 	var l *ratelimit.Limiter
 	done := make(chan struct{})
-	o := options(hourly, 9)
+	o := options(noRefill, 9)
 	o.OnChange = func(string, ratelimit.Config) {
 		defer close(done)
 		r, err := l.Reserve(testwait.Within(t), "")
-		if c.fine(err) {
+		if assert.NoError(t, err) {
 			r.Cancel()
 		}
-		_, err = l.AllowN(testwait.Within(t), "", 5) // asks the store
-		c.fine(err)
+		_, err = l.AllowN(testwait.Within(t), "", 5) // needs a round
+		assert.NoError(t, err)
 	}
-	l = c.join(o)
-	c.allow(l, 1)
-	testwait.Await(t, done, "the use to end")
+	l = f.join(o)
+	f.allow(l, 1)
+	testwait.Await(t, done, "OnChange to return")
 }
 
-// testLongNames has names and keys of all lengths: a name that is taken is good for all keys.
+// testLongNames checks that the longest valid name works with keys of any length, and that a longer name is rejected.
 func testLongNames(t *testing.T, w *suite.World) {
 	const longest = 440
 	ctx := testwait.Within(t)
 	client := w.Client(t, recipetest.Options{})
 	long := strings.Repeat("n", longest)
-	l, err := ratelimit.New(client, long, options(hourly, 5))
+	l, err := ratelimit.New(client, long, options(noRefill, 5))
 	require.NoError(t, err)
 	permits, err := ratelimit.NewConcurrency(client, long, 1)
 	require.NoError(t, err)
@@ -118,7 +119,7 @@ func testLongNames(t *testing.T, w *suite.World) {
 	require.NoError(t, err)
 
 	longer := long + "n"
-	_, err = ratelimit.New(client, longer, options(hourly, 5))
+	_, err = ratelimit.New(client, longer, options(noRefill, 5))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = ratelimit.NewConcurrency(client, longer, 1)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -126,15 +127,15 @@ func testLongNames(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testLongTimes has tokens that take longer to come than a time.Duration can say.
-func testLongTimes(t *testing.T, w *suite.World) {
+// testLongDurations checks that refill times beyond the range of time.Duration don't overflow.
+func testLongDurations(t *testing.T, w *suite.World) {
 	const century = 100 * 365 * 24 * time.Hour
-	c := newCrowd(t, w)
-	l := c.join(options(hourly, 1_000_000))
-	d := c.allow(l, 200_000)
+	f := newFleet(t, w)
+	l := f.join(options(noRefill, 1_000_000))
+	d := f.allow(l, 200_000)
 	require.True(t, d.OK)
 	require.Greater(t, d.ResetAfter, century)
-	require.True(t, c.allow(l, 700_000).OK)
+	require.True(t, f.allow(l, 700_000).OK)
 	r, err := l.ReserveN(context.Background(), "", 500_000)
 	require.NoError(t, err)
 	require.Greater(t, r.Delay(), century)

@@ -23,14 +23,14 @@ var modes = []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact}
 
 // testPageLoad sends simultaneous requests, far below the limit, to new and existing keys.
 func testPageLoad(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := options(ratelimit.Rate{Tokens: 1000, Per: time.Hour}, 1000)
-	fleet := []*ratelimit.Limiter{c.join(o), c.join(o), c.join(o)}
+	limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o)}
 	for page := range 6 {
 		var wg sync.WaitGroup
 		for i := range 6 {
 			wg.Go(func() {
-				d, err := fleet[i%(1+page%3)].Allow(testwait.Within(t), fmt.Sprint(page/2))
+				d, err := limiters[i%(1+page%3)].Allow(testwait.Within(t), fmt.Sprint(page/2))
 				assert.NoError(t, err)
 				assert.True(t, d.OK, "page %d", page)
 			})
@@ -42,14 +42,14 @@ func testPageLoad(t *testing.T, w *suite.World) {
 // testRoundRobinRefills spreads a slow client over several processes, for several times the burst.
 func testRoundRobinRefills(t *testing.T, w *suite.World) {
 	for _, mode := range modes {
-		c := newCrowd(t, w)
+		f := newFleet(t, w)
 		o := options(ratelimit.PerSecond(100), 4)
 		o.Config.Mode = mode
-		fleet := []*ratelimit.Limiter{c.join(o), c.join(o), c.join(o), c.join(o), c.join(o)}
+		limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o), f.join(o), f.join(o)}
 		key := string(mode)
 		set(t, w.Client(t, recipetest.Options{}), ratelimit.KeyName(name, key), o.Config)
 		for i := range 20 {
-			d, err := fleet[i%len(fleet)].Allow(testwait.Within(t), key)
+			d, err := limiters[i%len(limiters)].Allow(testwait.Within(t), key)
 			require.NoError(t, err)
 			require.True(t, d.OK, "%s, request %d", mode, i)
 			time.Sleep(20 * time.Millisecond) // the client's pace
@@ -57,19 +57,19 @@ func testRoundRobinRefills(t *testing.T, w *suite.World) {
 	}
 }
 
-// testRetryAfter has a refused client wait as instructed, and then try another process.
+// testRetryAfter checks that a refused client that waits for RetryAfter is admitted by another process.
 func testRetryAfter(t *testing.T, w *suite.World) {
-	c := newCrowd(t, w)
+	f := newFleet(t, w)
 	o := options(ratelimit.PerSecond(2), 2)
-	fleet := []*ratelimit.Limiter{c.join(o), c.join(o)}
+	limiters := []*ratelimit.Limiter{f.join(o), f.join(o)}
 	for i := range 4 {
 		var d ratelimit.Decision
 		testwait.Eventually(t, "a refusal", func() bool {
-			d = c.allow(fleet[i%2], 1)
+			d = f.allow(limiters[i%2], 1)
 			return !d.OK
 		})
 		time.Sleep(d.RetryAfter)
-		require.True(t, c.allow(fleet[(i+1)%2], 1).OK, "after %v", d.RetryAfter)
+		require.True(t, f.allow(limiters[(i+1)%2], 1).OK, "after %v", d.RetryAfter)
 	}
 }
 
@@ -110,7 +110,7 @@ func testGeneratedTraces(t *testing.T, w *suite.World) {
 	}
 }
 
-// A process is a limiter with a client of its own.
+// A process is a limiter with its own client.
 type process struct {
 	t       *testing.T
 	client  *recipes.Client

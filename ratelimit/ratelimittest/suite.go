@@ -9,13 +9,13 @@ import (
 
 // Run runs the suite. It calls start once, and all tests share the returned server.
 func Run(t *testing.T, start func(t testing.TB) recipetest.Server) {
-	suite.Run(t, start, alone, tests)
+	suite.Run(t, start, serialTests, tests)
 }
 
 // Names returns the names of all tests in the suite.
-func Names() []string { return suite.Names(alone, tests) }
+func Names() []string { return suite.Names(serialTests, tests) }
 
-var alone = []suite.Test{
+var serialTests = []suite.Test{
 	{Name: "CostLeased", Run: testCostLeased},
 	{Name: "CostExact", Run: testCostExact},
 	{Name: "Restart", Run: testRestart},
@@ -23,22 +23,22 @@ var alone = []suite.Test{
 }
 
 var tests = []suite.Test{
-	{Name: "EveryWindow", Run: testEveryWindow},
+	{Name: "UpperBound", Run: testUpperBound},
 	{Name: "PageLoad", Run: testPageLoad},
 	{Name: "RoundRobinRefills", Run: testRoundRobinRefills},
 	{Name: "RetryAfter", Run: testRetryAfter},
 	{Name: "HoardThenBurst", Run: testHoardThenBurst},
 	{Name: "CrashLosesTokens", Run: testCrashLosesTokens},
-	{Name: "CutOff", Run: testCutOff},
-	{Name: "CloseGivesBack", Run: testCloseGivesBack},
-	{Name: "IdleGivesBack", Run: testIdleGivesBack},
+	{Name: "Partition", Run: testPartition},
+	{Name: "CloseReturnsTokens", Run: testCloseReturnsTokens},
+	{Name: "IdleReturnsTokens", Run: testIdleReturnsTokens},
 	{Name: "AllTokensAreUsed", Run: testAllTokensAreUsed},
 	{Name: "ExactCount", Run: testExactCount},
 	{Name: "Window", Run: testWindow},
 	{Name: "QuietIsNotStarved", Run: testQuietIsNotStarved},
-	{Name: "LargeNeeds", Run: testLargeNeeds},
+	{Name: "LargeRequests", Run: testLargeRequests},
 	{Name: "WaitInOrder", Run: testWaitInOrder},
-	{Name: "ExactBesideALine", Run: testExactBesideALine},
+	{Name: "ExactWithWaiters", Run: testExactWithWaiters},
 	{Name: "ReserveAndCancel", Run: testReserveAndCancel},
 	{Name: "ColdStart", Run: testColdStart},
 	{Name: "OutageClosed", Run: testOutageClosed},
@@ -49,22 +49,22 @@ var tests = []suite.Test{
 	{Name: "LostReplies", Run: testLostReplies},
 	{Name: "RateChanges", Run: testRateChanges},
 	{Name: "ModeChanges", Run: testModeChanges},
-	{Name: "StoredConfigCounts", Run: testStoredConfigCounts},
+	{Name: "StoredConfigWins", Run: testStoredConfigWins},
 	{Name: "Keys", Run: testKeys},
-	{Name: "KeysAreForgotten", Run: testKeysAreForgotten},
+	{Name: "KeysAreEvicted", Run: testKeysAreEvicted},
 	{Name: "KeysInUseStay", Run: testKeysInUseStay},
 	{Name: "PruneKeys", Run: testPruneKeys},
-	{Name: "KeySetByHand", Run: testKeySetByHand},
+	{Name: "KeyOverride", Run: testKeyOverride},
 	{Name: "Take", Run: testTake},
-	{Name: "Look", Run: testLook},
+	{Name: "Inspect", Run: testInspect},
 	{Name: "Concurrency", Run: testConcurrency},
 	{Name: "Unset", Run: testUnset},
-	{Name: "Foreign", Run: testForeign},
+	{Name: "ForeignValue", Run: testForeignValue},
 	{Name: "Invalid", Run: testInvalid},
 	{Name: "Closed", Run: testClosed},
-	{Name: "ClosedTwice", Run: testClosedTwice},
+	{Name: "ConcurrentClose", Run: testConcurrentClose},
 	{Name: "ConcurrencyChanges", Run: testConcurrencyChanges},
 	{Name: "OnChangeUsesTheLimiter", Run: testOnChangeUsesTheLimiter},
 	{Name: "LongNames", Run: testLongNames},
-	{Name: "LongTimes", Run: testLongTimes},
+	{Name: "LongDurations", Run: testLongDurations},
 }

@@ -17,57 +17,59 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// A crew is processes in virtual time that use limiters in all ways, over links that are
-// slow, stall, are cut and lose replies; and that come and go.
-type crew struct {
-	t      *testing.T
-	server *memory.Server
-	config Config
-	begun  time.Time
-	until  time.Duration
+// A workload records the tokens that simulated processes spend. Its runProcess method simulates processes that start
+// and stop, and that use every kind of request over links that are slow, stall, disconnect and lose replies.
+type workload struct {
+	t        *testing.T
+	server   *memory.Server
+	config   Config
+	start    time.Time
+	duration time.Duration
 
 	mu    sync.Mutex
 	spent []ratetrace.Result
 	wg    sync.WaitGroup
 }
 
-// note records tokens that were spent just now.
-func (c *crew) note(n int64) { c.noteSince(time.Now(), n) }
+// recordSpend records tokens that were spent just now.
+func (w *workload) recordSpend(n int64) { w.recordSpendSince(time.Now(), n) }
 
-// noteSince records tokens that were spent during a call.
-func (c *crew) noteSince(called time.Time, n int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.spent = append(c.spent, ratetrace.Result{Request: ratetrace.Request{N: n}, Sent: called.Sub(c.begun), Answered: time.Since(c.begun), OK: true})
+// recordSpendSince records tokens that were spent at some point during a call.
+func (w *workload) recordSpendSince(called time.Time, n int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.spent = append(w.spent, ratetrace.Result{Request: ratetrace.Request{N: n}, Sent: called.Sub(w.start), Answered: time.Since(w.start), OK: true})
 }
 
-func (c *crew) overshoot(config Config) float64 { return ratetrace.Overshoot(c.spent, idealOf(config)) }
+func (w *workload) overshoot(config Config) float64 {
+	return ratetrace.Overshoot(w.spent, idealOf(config))
+}
 
-func (c *crew) total() (n int64) {
-	for _, r := range c.spent {
+func (w *workload) total() (n int64) {
+	for _, r := range w.spent {
 		n += r.N
 	}
 	return n
 }
 
-func (c *crew) over() bool { return time.Since(c.begun) >= c.until }
+func (w *workload) done() bool { return time.Since(w.start) >= w.duration }
 
-// member uses limiters, one after the other.
-func (c *crew) member(rnd *rand.Rand) {
-	for !c.over() {
+// runProcess repeatedly starts a limiter, uses it under faults and closes it, until the workload is done.
+func (w *workload) runProcess(rnd *rand.Rand) {
+	for !w.done() {
 		link := &memory.Link{}
-		store, err := memory.NewStore(c.server, &memory.Options{Link: link})
-		require.NoError(c.t, err)
-		client, err := recipes.NewClient(newFar(store, rnd.Uint64(), 8*time.Millisecond), nil)
-		require.NoError(c.t, err)
-		l, err := New(client, "api", &Options{Config: c.config})
-		require.NoError(c.t, err)
+		store, err := memory.NewStore(w.server, &memory.Options{Link: link})
+		require.NoError(w.t, err)
+		client, err := recipes.NewClient(newSlowStore(store, rnd.Uint64(), 8*time.Millisecond), nil)
+		require.NoError(w.t, err)
+		l, err := New(client, "api", &Options{Config: w.config})
+		require.NoError(w.t, err)
 		for range 100 + rnd.IntN(300) {
-			if c.over() {
+			if w.done() {
 				break
 			}
-			c.disturb(rnd, link)
-			c.use(rnd, l)
+			w.injectFault(rnd, link)
+			w.request(rnd, l)
 			pause := time.Duration(rnd.Int64N(int64(30 * time.Millisecond)))
 			if rnd.IntN(40) == 0 {
 				pause = time.Duration(rnd.Int64N(int64(3 * time.Second)))
@@ -77,13 +79,13 @@ func (c *crew) member(rnd *rand.Rand) {
 		if rnd.IntN(2) == 0 {
 			link.Resume()
 		}
-		_ = l.Close(context.Background()) // it may be cut off
+		_ = l.Close(context.Background()) // the link may be stalled
 		link.Resume()
 		_ = client.Close()
 	}
 }
 
-func (c *crew) disturb(rnd *rand.Rand, link *memory.Link) {
+func (w *workload) injectFault(rnd *rand.Rand, link *memory.Link) {
 	switch rnd.IntN(60) {
 	case 0:
 		link.StallBoth()
@@ -98,31 +100,31 @@ func (c *crew) disturb(rnd *rand.Rand, link *memory.Link) {
 	}
 }
 
-// use spends in one of several ways.
-func (c *crew) use(rnd *rand.Rand, l *Limiter) {
+// request spends tokens in a randomly chosen way.
+func (w *workload) request(rnd *rand.Rand, l *Limiter) {
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
-	n := 1 + rnd.Int64N(max(c.config.Burst/8, 1))
+	n := 1 + rnd.Int64N(max(w.config.Burst/8, 1))
 	switch rnd.IntN(4) {
-	case 0: // all that is to be had
+	case 0: // drain the budget
 		for range 1000 {
 			called := time.Now()
 			d, err := l.AllowN(ctx, "", n)
 			if err != nil || !d.OK {
 				return
 			}
-			c.noteSince(called, n)
+			w.recordSpendSince(called, n)
 		}
 	case 1:
 		called := time.Now()
 		if d, err := l.AllowN(ctx, "", n); err == nil && d.OK {
-			c.noteSince(called, n)
+			w.recordSpendSince(called, n)
 		}
 	case 2:
 		if d, err := l.WaitN(ctx, "", n); err == nil && d.OK {
-			c.note(n)
+			w.recordSpend(n)
 		}
-	case 3: // a reservation that may not be needed
+	case 3: // a reservation that may be canceled
 		r, err := l.ReserveN(ctx, "", n)
 		if err != nil {
 			return
@@ -136,30 +138,29 @@ func (c *crew) use(rnd *rand.Rand, l *Limiter) {
 			bounded, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 			defer cancel()
 			if _, err := r.Wait(bounded); err == nil {
-				c.note(n)
+				w.recordSpend(n)
 			}
 		}
 		r.Cancel()
 	}
 }
 
-// TestForgottenKeys has processes that remember one key use three, in turn and at the same
-// time: whatever a key that is forgotten still gives back, its budget is not exceeded, and who
-// waits is not disturbed.
-func TestForgottenKeys(t *testing.T) {
+// Processes with room for one key use three keys concurrently. The tokens that evicted keys return must not push a
+// budget over its limit, and eviction must not fail waiters.
+func TestEvictionKeepsUpperBound(t *testing.T) {
 	for range 10 {
 		seed := rand.Uint64()
 		synctest.Test(t, func(t *testing.T) {
-			config, err := Config{Rate: PerSecond(200), Burst: 60}.complete()
+			config, err := Config{Rate: PerSecond(200), Burst: 60}.withDefaults()
 			require.NoError(t, err)
 			server := memory.NewServer()
 			keys := []string{"ann", "bob", "eve"}
-			crews := map[string]*crew{}
+			workloads := map[string]*workload{}
 			for _, key := range keys {
-				crews[key] = &crew{t: t, begun: time.Now()}
+				workloads[key] = &workload{t: t, start: time.Now()}
 			}
 			var wg sync.WaitGroup
-			for _, l := range fleet(t, server, seed, 2, 8*time.Millisecond, config) {
+			for _, l := range newFleet(t, server, seed, 2, 8*time.Millisecond, config) {
 				l.opts.MaxKeys = 1
 				for i := range 3 {
 					rnd := rand.New(rand.NewPCG(seed, uint64(i)))
@@ -173,7 +174,7 @@ func TestForgottenKeys(t *testing.T) {
 							called := time.Now()
 							d, err := use(t.Context(), key, n)
 							if assert.NoError(t, err, "seed %d", seed) && d.OK {
-								crews[key].noteSince(called, n)
+								workloads[key].recordSpendSince(called, n)
 							}
 							time.Sleep(time.Duration(rnd.Int64N(int64(30 * time.Millisecond))))
 						}
@@ -181,16 +182,16 @@ func TestForgottenKeys(t *testing.T) {
 				}
 			}
 			wg.Wait()
-			for key, c := range crews {
-				require.LessOrEqual(t, c.overshoot(config), 1e-6, "seed %d, key %s", seed, key)
-				require.NotEmpty(t, c.spent)
+			for key, w := range workloads {
+				require.LessOrEqual(t, w.overshoot(config), 1e-6, "seed %d, key %s", seed, key)
+				require.NotEmpty(t, w.spent)
 			}
 		})
 	}
 }
 
-// TestCrew checks the upper bound on every interval, under faults.
-func TestCrew(t *testing.T) {
+// The upper bound must hold for every interval.
+func TestUpperBoundHoldsUnderFaults(t *testing.T) {
 	seeds := soak.Or(8, 25)
 	if testing.Short() {
 		seeds = 2
@@ -201,17 +202,17 @@ func TestCrew(t *testing.T) {
 				seed := rand.Uint64()
 				synctest.Test(t, func(t *testing.T) {
 					rnd := rand.New(rand.NewPCG(seed, 0))
-					config, err := Config{Rate: Rate{50 + rnd.Int64N(500), time.Second}, Burst: 1 + rnd.Int64N(500), Mode: mode}.complete()
+					config, err := Config{Rate: Rate{50 + rnd.Int64N(500), time.Second}, Burst: 1 + rnd.Int64N(500), Mode: mode}.withDefaults()
 					require.NoError(t, err)
-					c := &crew{t: t, server: memory.NewServer(), config: config, begun: time.Now(), until: 60 * time.Second}
+					w := &workload{t: t, server: memory.NewServer(), config: config, start: time.Now(), duration: 60 * time.Second}
 					for i := range 1 + rnd.IntN(4) {
-						c.wg.Go(func() { c.member(rand.New(rand.NewPCG(seed, uint64(i+1)))) })
+						w.wg.Go(func() { w.runProcess(rand.New(rand.NewPCG(seed, uint64(i+1)))) })
 					}
-					c.wg.Wait()
-					total := c.total()
+					w.wg.Wait()
+					total := w.total()
 					allowed := config.Burst + int64(config.Rate.perSecond()*60)
 					t.Logf("seed %d: %v burst %d: spent %d of %d", seed, config.Rate, config.Burst, total, allowed)
-					require.LessOrEqual(t, c.overshoot(config), 1e-6, "seed %d", seed)
+					require.LessOrEqual(t, w.overshoot(config), 1e-6, "seed %d", seed)
 					require.LessOrEqual(t, total, allowed)
 					require.Positive(t, total, "seed %d", seed)
 				})
@@ -220,11 +221,10 @@ func TestCrew(t *testing.T) {
 	}
 }
 
-// TestReservationOfAForgottenKey has tokens that are reserved become void, and their key be
-// forgotten, before anybody waits for them.
-func TestReservationOfAForgottenKey(t *testing.T) {
+// The reserved tokens expire and the key is evicted before Wait is called.
+func TestReservationSurvivesEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := connected(t, memory.NewServer(), nil)
+		client := newClient(t, memory.NewServer(), nil)
 		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 10}, MaxKeys: 1})
 		require.NoError(t, err)
 		r, err := l.ReserveN(t.Context(), "ann", 10)
@@ -233,32 +233,30 @@ func TestReservationOfAForgottenKey(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		_, err = l.Allow(t.Context(), "bob")
 		require.NoError(t, err)
-		for range 2 { // waiting again takes no more
+		for range 2 { // the second Wait takes no more tokens
 			d, err := r.Wait(t.Context())
 			require.NoError(t, err)
 			require.True(t, d.OK)
 		}
 		d, err := l.Allow(t.Context(), "ann")
 		require.NoError(t, err)
-		require.False(t, d.OK, "they are spent")
+		require.False(t, d.OK, "the reservation should have spent all tokens")
 		require.NoError(t, l.Close(t.Context()))
 		require.NoError(t, client.Close())
 	})
 }
 
-// TestVoidTokensForTwo has two calls wait for a reservation whose tokens became void: it is in line
-// once.
-func TestVoidTokensForTwo(t *testing.T) {
+func TestExpiredReservationIsRequeuedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := connected(t, memory.NewServer(), nil)
+		client := newClient(t, memory.NewServer(), nil)
 		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 10}})
 		require.NoError(t, err)
 		r, err := l.ReserveN(t.Context(), "", 10)
 		require.NoError(t, err)
 		<-r.Ready()
 		time.Sleep(10 * time.Second)
-		for range 2 { // both have seen it ready
-			_, done, err := r.take()
+		for range 2 { // simulate two Wait calls that both saw the reservation ready
+			_, done, err := r.trySpend()
 			require.NoError(t, err)
 			require.False(t, done)
 		}

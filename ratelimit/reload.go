@@ -1,0 +1,100 @@
+package ratelimit
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// The stored configuration is authoritative and can change at any time. Every round picks up changes, and refreshConfig
+// polls for them between rounds.
+
+// initialConfig returns the configuration for a record that does not exist yet. A key inherits its limiter's.
+func (b *bucket) initialConfig(ctx context.Context) (Config, error) {
+	if b.key != "" {
+		return b.l.base.loadConfig(ctx)
+	}
+	if b.l.opts.Config.Rate == (Rate{}) {
+		return Config{}, ErrUnset
+	}
+	return b.l.opts.Config, nil
+}
+
+// loadConfig reads the stored configuration, first storing the initial one if there is none. Unlike the syncer's
+// methods, it is safe for concurrent use.
+func (b *bucket) loadConfig(ctx context.Context) (Config, error) {
+	reg := b.syncer.replica.reg
+	for {
+		snap, err := reg.Snapshot(ctx)
+		if err = checkRecord(snap, err); err != nil {
+			return Config{}, err
+		}
+		if snap.Version == 0 {
+			config, err := b.initialConfig(ctx)
+			if err != nil {
+				return config, err
+			}
+			snap, err = snap.Swap(ctx, *newRecord(config, rand.Text()[:8]))
+			if errors.Is(err, recipes.ErrConflict) {
+				continue
+			}
+			if err != nil {
+				return config, err
+			}
+		}
+		config := snap.Value.Config
+		b.updateView(func(v *view) { v.config, v.known = config, true })
+		return config, nil
+	}
+}
+
+// refreshConfig polls the limiter's stored configuration. After a change, it makes each key return the tokens that
+// exceed its new share.
+func (l *Limiter) refreshConfig() {
+	ctx, cancel := context.WithTimeout(l.ctx, l.opts.Timeout)
+	defer cancel()
+	if !l.base.view.Load().known {
+		return // no round has read it yet
+	}
+	snap, err := l.base.syncer.replica.reg.Snapshot(ctx)
+	if checkRecord(snap, err) != nil || snap.Version == 0 || snap.Value.Config == l.base.view.Load().config {
+		return // a later round surfaces any error
+	}
+	l.base.updateView(func(v *view) { v.config = snap.Value.Config })
+	for _, b := range l.allBuckets() {
+		if b.hasLease() {
+			b.rounds.next.Store(l.now())
+			b.rounds.holdOffUntil.Store(0)
+			b.rounds.request(resizeLease)
+		}
+	}
+}
+
+// updateView modifies the view and reports a configuration change to Options.OnChange. The caller may hold b.mu.
+func (b *bucket) updateView(change func(*view)) {
+	b.l.mu.Lock()
+	defer b.l.mu.Unlock()
+	old := b.view.Load()
+	v := *old
+	change(&v)
+	b.view.Store(&v)
+	if v.config != old.config && b.l.opts.OnChange != nil {
+		b.l.notifyChange(b.key, v.config)
+	}
+}
+
+// notifyChange calls Options.OnChange after all earlier calls have returned. It uses a separate goroutine because the
+// callback may use the limiter. l.mu must be held.
+func (l *Limiter) notifyChange(key string, c Config) {
+	prev, done := l.notified, make(chan struct{})
+	l.notified = done
+	l.spawnLocked(func() {
+		defer close(done)
+		if prev != nil {
+			<-prev
+		}
+		l.opts.OnChange(key, c)
+	})
+}
