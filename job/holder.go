@@ -12,327 +12,324 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// errChanged says that another has written the state, so that it has to be looked at
-// again.
+// errChanged means that another process wrote the job's state, so the next step must be planned again.
 var errChanged = errors.New("another process changed the job's state")
 
-// A leader holds the job's lock, and runs its ticks. One goroutine does everything.
-type leader struct {
+// A holder runs a job's ticks during one hold of its lock. Only the goroutine that called Run modifies it.
+type holder struct {
 	*runner
-	outer   context.Context // of Run
-	hold    *recipes.Hold
-	known   recipes.Versioned[record] // the state as it was read or written last
-	began   time.Time                 // the last run, by the clock; zero if none is to be remembered
-	decided time.Duration             // when the last step was, by the steady time of the clock
+	runCtx    context.Context // the context passed to Run
+	hold      *recipes.Hold
+	known     recipes.Versioned[record] // the state as last read or written
+	lastStart time.Time                 // when the last run started, for MinHold; zero if MinHold does not apply
+	plannedAt time.Duration             // the monotonic time at which the last step was planned
 }
 
-// lead runs ticks until the context ends, which it does with the lock, or until the
-// lock is to go to another.
-func (l *leader) lead(ctx context.Context) error {
-	if err := l.load(ctx); err != nil {
+// runTicks runs ticks until ctx is done, which includes losing the lock. It returns nil if the lock should be handed
+// over.
+func (h *holder) runTicks(ctx context.Context) error {
+	if err := h.load(ctx); err != nil {
 		return err
 	}
-	if err := l.catchUp(); err != nil {
+	if err := h.recordLate(); err != nil {
 		return err
 	}
-	l.tell(Event{Kind: Holding, Token: l.hold.Token(), Next: l.plan.upcoming(l.known.Value, l.now())})
+	h.emit(Event{Kind: Holding, Token: h.hold.Token(), Next: h.plan.upcoming(h.known.Value, h.now())})
 	for {
-		if l.asked() {
+		if h.releaseRequested() {
 			return nil
 		}
-		if err := l.over(ctx); err != nil {
+		if err := h.stopCause(ctx); err != nil {
 			return err
 		}
-		before := l.known.Value
-		l.decided = l.clock.Steady()
-		s := l.plan.step(before, l.now(), l.self())
+		before := h.known.Value
+		h.plannedAt = h.clock.Monotonic()
+		s := h.plan.step(before, h.now(), h.self())
 		if s.write == nil {
-			if l.wait(ctx, s.wait) {
+			if h.wait(ctx, s.wait) {
 				return nil
 			}
 			continue
 		}
-		switch err := l.write(*s.write); {
+		switch err := h.write(*s.write); {
 		case errors.Is(err, errChanged):
 			continue
 		case err != nil:
 			return err
 		}
-		l.tell(s.events...)
+		h.emit(s.events...)
 		if s.run == nil {
 			continue
 		}
-		if err := l.over(ctx); err != nil {
-			return l.withdraw(err, before)
+		if err := h.stopCause(ctx); err != nil {
+			return h.withdraw(err, before)
 		}
-		if err := l.perform(*s.run); err != nil || l.rotate && l.othersWait(ctx) {
+		if err := h.perform(*s.run); err != nil || h.rotate && h.hasWaiters(ctx) {
 			return err
 		}
 	}
 }
 
-// over is why the time to run ticks is over, nil if it is not. The context of Run is
-// looked at too, because the one that ends with it does so a moment later.
-func (l *leader) over(ctx context.Context) error {
+// stopCause returns the reason to stop running ticks, or nil. It also checks Run's context, because ctx is canceled
+// asynchronously after that context.
+func (h *holder) stopCause(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return context.Cause(l.outer)
+	return context.Cause(h.runCtx)
 }
 
-// now is the time of day, as it is stored.
-func (l *leader) now() time.Time { return l.clock.Now().Round(0).UTC() }
+// now returns the wall-clock time in its stored form: in UTC, without a monotonic reading.
+func (h *holder) now() time.Time { return h.clock.Now().Round(0).UTC() }
 
-// self is what attempts say of this process.
-func (l *leader) self() Attempt {
-	return Attempt{Token: l.hold.Token(), Session: l.hold.SessionID(), By: l.hold.Owner()}
+// self returns an Attempt with only the fields that identify this process and its hold.
+func (h *holder) self() Attempt {
+	return Attempt{Token: h.hold.Token(), Session: h.hold.SessionID(), By: h.hold.Owner()}
 }
 
-// asked tells that someone asks for the lock, if so.
-func (l *leader) asked() bool {
+// releaseRequested reports whether a release request is pending, and emits its event.
+func (h *holder) releaseRequested() bool {
 	select {
-	case request := <-l.hold.Asked():
-		l.tell(Event{Kind: Asked, Request: request})
+	case request := <-h.hold.Asked():
+		h.emit(Event{Kind: Asked, Request: request})
 		return true
 	default:
 		return false
 	}
 }
 
-// wait waits until a moment, by the clock, zero for ever. It may return early. It
-// reports whether someone asks for the lock.
-func (l *leader) wait(ctx context.Context, until time.Time) (asked bool) {
-	come, stop := l.clock.Until(until)
+// wait blocks until the given wall-clock time, or indefinitely if that is zero. It may return early. It reports whether
+// a release request arrived.
+func (h *holder) wait(ctx context.Context, until time.Time) (releaseRequested bool) {
+	fired, stop := h.clock.Until(until)
 	defer stop()
 	select {
-	case <-come:
+	case <-fired:
 	case <-ctx.Done():
-	case request := <-l.hold.Asked():
-		l.tell(Event{Kind: Asked, Request: request})
+	case request := <-h.hold.Asked():
+		h.emit(Event{Kind: Asked, Request: request})
 		return true
 	}
 	return false
 }
 
-// othersWait reports whether another process could run the next tick. If the service
-// does not say, this one does.
-func (l *leader) othersWait(ctx context.Context) bool {
-	line, err := l.client.Inspect(ctx, l.name)
-	return err == nil && len(line.Waiters()) > 0
+// hasWaiters reports whether another process is waiting for the lock. It reports false on an error, so that this
+// process keeps running ticks.
+func (h *holder) hasWaiters(ctx context.Context) bool {
+	lock, err := h.client.Inspect(ctx, h.name)
+	return err == nil && len(lock.Waiters()) > 0
 }
 
-// load reads the state, for as long as the context lets it.
-func (l *leader) load(ctx context.Context) error {
+// load reads the state, retrying until ctx is done. It returns a LostError if a newer holder has written the state.
+func (h *holder) load(ctx context.Context) error {
 	for {
-		v, err := l.state.Get(ctx)
+		v, err := h.state.Get(ctx)
 		switch {
-		case err == nil && v.Value.Token > l.hold.Token():
-			return &recipes.LostError{Name: l.name, Reason: recipes.LostUnknown, Err: fmt.Errorf(
+		case err == nil && v.Value.Token > h.hold.Token():
+			return &recipes.LostError{Name: h.name, Reason: recipes.LostUnknown, Err: fmt.Errorf(
 				"a holder with the newer fencing token %d wrote the job's state (if this persists, the backend was restored from a backup; reset the job)",
 				v.Value.Token)}
 		case err == nil:
-			l.known = v
+			h.known = v
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case !recipes.Retryable(err):
-			return fmt.Errorf("job %q: %w", l.name, err)
+			return fmt.Errorf("job %q: %w", h.name, err)
 		}
-		l.tell(trouble(err))
-		retry.Sleep(ctx, retry.Jitter(retryPause))
+		h.emit(errorEvent(err))
+		retry.Sleep(ctx, retry.Jitter(retryDelay))
 	}
 }
 
-// write replaces the state that is known. It returns errChanged, with the present
-// state known, if another has replaced it. It repeats what got no answer, for as long
-// as the lock is held: a write that was done after all is recognised by its number.
-// When Run is to end it goes on for a while, so that its outcome is known.
-func (l *leader) write(next record) error {
-	ctx, cancel := outlasting(l.hold.Context(), l.outer, settleTimeout, func() error { return context.DeadlineExceeded })
+// write replaces the known state with compare-and-swap. If another process wrote first, write reloads the state and
+// returns errChanged. It retries unanswered requests while the lock is held, and uses record.Write to recognize a write
+// that was applied although its reply was lost. After Run's context is done, it continues for shutdownTimeout so that
+// the outcome is known.
+func (h *holder) write(next record) error {
+	ctx, cancel := withGracePeriod(h.hold.Context(), h.runCtx, shutdownTimeout, func() error { return context.DeadlineExceeded })
 	defer cancel()
-	next.Token, next.Write = l.hold.Token(), l.known.Value.Write+1
+	next.Token, next.Write = h.hold.Token(), h.known.Value.Write+1
 	for {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		v, err := l.state.CompareAndSwap(ctx, l.known.Version, next)
+		v, err := h.state.CompareAndSwap(ctx, h.known.Version, next)
 		switch {
 		case err == nil:
-			l.known = v
+			h.known = v
 			return nil
 		case errors.Is(err, recipes.ErrConflict):
-			if err := l.load(ctx); err != nil {
+			if err := h.load(ctx); err != nil {
 				return err
 			}
-			if l.known.Value.Token == next.Token && l.known.Value.Write == next.Write {
+			if h.known.Value.Token == next.Token && h.known.Value.Write == next.Write {
 				return nil
 			}
 			return errChanged
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case !recipes.Retryable(err):
-			return fmt.Errorf("job %q: %w", l.name, err)
+			return fmt.Errorf("job %q: %w", h.name, err)
 		}
-		l.tell(trouble(err))
-		retry.Sleep(ctx, retry.Jitter(retryPause))
+		h.emit(errorEvent(err))
+		retry.Sleep(ctx, retry.Jitter(retryDelay))
 	}
 }
 
-// withdraw takes back the start of an attempt whose work was not started, because Run
-// was to end meanwhile. If the lock was lost, the next holder finds the attempt.
-func (l *leader) withdraw(why error, before record) error {
-	if err := l.write(before); err != nil && !errors.Is(err, errChanged) {
-		return oneline.Join(why, err)
+// withdraw undoes the claim of an attempt that never started because Run's context was canceled in the meantime. If the
+// lock was lost instead, the next holder finds the attempt and abandons it.
+func (h *holder) withdraw(cause error, before record) error {
+	if err := h.write(before); err != nil && !errors.Is(err, errChanged) {
+		return oneline.Join(cause, err)
 	}
-	return why
+	return cause
 }
 
-// perform runs the work of an attempt that is recorded as started, and records its
-// outcome, also when the work panics.
-func (l *leader) perform(a Attempt) (err error) {
-	l.began = l.clock.Now()
-	l.tell(Event{Kind: Started, Attempt: a})
+// perform calls the work function for a claimed attempt and records the outcome, even if the function panics.
+func (h *holder) perform(a Attempt) (err error) {
+	h.lastStart = h.clock.Now()
+	h.emit(Event{Kind: Started, Attempt: a})
 	outcome := errExited
-	ctx, cancel := l.working()
-	stop := l.watch(a)
+	ctx, cancel := h.workContext()
+	stop := h.watchOverrun(a)
 	defer func() {
 		stop()
 		cancel()
-		err = l.finish(a, outcome)
+		err = h.finish(a, outcome)
 	}()
-	ctx, ended := l.traceTick(ctx, a)
+	ctx, ended := h.traceTick(ctx, a)
 	defer func() {
 		if p := recover(); p != nil {
-			outcome = panicked(p)
-			defer panic(p) // which shows the stack of the first one too
+			outcome = panicError(p)
+			defer panic(p) // the traceback includes the original panic
 		}
 		ended(outcome)
 	}()
-	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, hold: l.hold}
-	outcome = l.work(ctx, run)
-	outcome = explained(ctx, outcome)
+	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, hold: h.hold}
+	outcome = h.work(ctx, run)
+	outcome = outcomeWithCause(ctx, outcome)
 	return nil
 }
 
-// working is the context of the work for one tick.
-func (l *leader) working() (context.Context, context.CancelFunc) {
-	ctx, cancel := outlasting(l.hold.Context(), l.outer, l.toEnd, func() error { return context.Cause(l.outer) })
-	if l.maxRun == 0 {
+// workContext returns the context for one run, which applies Options.Finish and Options.MaxRun.
+func (h *holder) workContext() (context.Context, context.CancelFunc) {
+	ctx, cancel := withGracePeriod(h.hold.Context(), h.runCtx, h.finishGrace, func() error { return context.Cause(h.runCtx) })
+	if h.maxRun == 0 {
 		return ctx, cancel
 	}
-	limited, stop := context.WithTimeoutCause(ctx, l.maxRun, fmt.Errorf("%w (%v)", ErrMaxRun, l.maxRun))
+	limited, stop := context.WithTimeoutCause(ctx, h.maxRun, fmt.Errorf("%w (%v)", ErrMaxRun, h.maxRun))
 	return limited, func() {
 		stop()
 		cancel()
 	}
 }
 
-// explained is the outcome of work that had ctx, in view of why that has ended.
-func explained(ctx context.Context, outcome error) error {
+// outcomeWithCause combines the work function's result with the reason that its context was canceled, if any.
+func outcomeWithCause(ctx context.Context, outcome error) error {
 	cause := context.Cause(ctx)
-	switch late := errors.Is(cause, ErrMaxRun); {
-	case late && errors.Is(outcome, ErrMaxRun):
+	switch timedOut := errors.Is(cause, ErrMaxRun); {
+	case timedOut && errors.Is(outcome, ErrMaxRun):
 		return outcome
-	case late && (outcome == nil || outcome == ctx.Err()): //nolint:errorlint // one that is wrapped says more
+	case timedOut && (outcome == nil || outcome == ctx.Err()): //nolint:errorlint // a wrapped error has details to keep
 		return cause
-	case late:
+	case timedOut:
 		return fmt.Errorf("%w: %w", cause, outcome)
 	case cause != nil && errors.Is(outcome, ctx.Err()):
-		return because(ctx, outcome) // such as a loss, or a signal
+		return joinCause(ctx, outcome) // such as a lost lock or a signal
 	}
 	return outcome
 }
 
-// watch tells if the next tick comes before stop is called.
-func (l *leader) watch(a Attempt) (stop func()) {
-	next := l.plan.schedule.next(later(a.Tick, a.Started))
-	if l.overrun == nil || next.IsZero() {
+// watchOverrun calls Options.Overrun if the next tick comes due before stop is called.
+func (h *holder) watchOverrun(a Attempt) (stop func()) {
+	next := h.plan.schedule.next(later(a.Tick, a.Started))
+	if h.overrun == nil || next.IsZero() {
 		return func() {}
 	}
-	end := make(chan struct{})
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for l.now().Before(next) {
-			come, stop := l.clock.Until(next)
+	done := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for h.now().Before(next) {
+			fired, stop := h.clock.Until(next)
 			select {
-			case <-come:
+			case <-fired:
 				stop()
-			case <-end:
+			case <-done:
 				stop()
 				return
 			}
 		}
-		l.overrun(Event{Kind: Overrun, Name: l.name, Attempt: a, Next: next})
+		h.overrun(Event{Kind: Overrun, Name: h.name, Attempt: a, Next: next})
 	})
 	return func() {
-		close(end)
-		watching.Wait()
+		close(done)
+		wg.Wait()
 	}
 }
 
-// finish records how an attempt ended, if the lock is still held.
-func (l *leader) finish(a Attempt, outcome error) error {
-	ended := a.Started.Add(l.clock.Steady() - l.decided) // by the same clock, also if that was set since
-	next, event := l.plan.end(l.known.Value, a, outcome, ended)
+// finish records an attempt's outcome, if the lock is still held.
+func (h *holder) finish(a Attempt, outcome error) error {
+	ended := a.Started.Add(h.clock.Monotonic() - h.plannedAt) // unaffected by wall-clock changes
+	next, event := h.plan.end(h.known.Value, a, outcome, ended)
 	if errors.Is(outcome, errPanicked) || errors.Is(outcome, errExited) {
-		l.began = time.Time{} // the panic is not kept waiting
+		h.lastStart = time.Time{} // don't delay the panic for MinHold
 	}
-	held := l.hold.Context().Err() == nil
-	err := l.write(next)
+	held := h.hold.Context().Err() == nil
+	err := h.write(next)
 	switch {
 	case err == nil:
-		l.tell(event)
+		h.emit(event)
 		return nil
 	case held && outcome == nil:
-		l.done = &event.Attempt
+		h.unrecorded = &event.Attempt
 	}
-	l.tell(Event{Kind: Unrecorded, Attempt: event.Attempt, Err: err})
+	h.emit(Event{Kind: Unrecorded, Attempt: event.Attempt, Err: err})
 	if errors.Is(err, errChanged) {
 		return nil
 	}
 	return err
 }
 
-// catchUp records an attempt of this process that completed in time and could not be
-// recorded before the lock was lost. It is left alone if another process has decided
-// about the tick since.
-func (l *leader) catchUp() error {
-	a := l.done
-	l.done = nil
-	if a == nil || !a.same(l.known.Value.Current) || l.known.Value.Current.Outcome != Running {
+// recordLate records an attempt that completed during this process's previous hold, but whose outcome could not be
+// written before the lock was lost. It does nothing if another process has handled the tick since.
+func (h *holder) recordLate() error {
+	a := h.unrecorded
+	h.unrecorded = nil
+	if a == nil || !a.same(h.known.Value.Current) || h.known.Value.Current.Outcome != Running {
 		return nil
 	}
-	switch err := l.write(l.known.Value.settle(*a)); {
+	switch err := h.write(h.known.Value.settle(*a)); {
 	case errors.Is(err, errChanged):
 		return nil
 	case err != nil:
 		return err
 	}
-	l.tell(Event{Kind: Ended, Attempt: *a})
+	h.emit(Event{Kind: Ended, Attempt: *a})
 	return nil
 }
 
-// release gives the lock up, once the shortest time to hold it has passed.
-func (l *leader) release() error {
-	lost := l.hold.Context()
-	for l.minHold > 0 && !l.began.IsZero() && lost.Err() == nil && l.clock.Now().Sub(l.began) < l.minHold {
-		come, stop := l.clock.Until(l.began.Add(l.minHold))
+// release waits for Options.MinHold to elapse, and then releases the lock.
+func (h *holder) release() error {
+	holdCtx := h.hold.Context()
+	for h.minHold > 0 && !h.lastStart.IsZero() && holdCtx.Err() == nil && h.clock.Now().Sub(h.lastStart) < h.minHold {
+		fired, stop := h.clock.Until(h.lastStart.Add(h.minHold))
 		select {
-		case <-come:
-		case <-lost.Done():
+		case <-fired:
+		case <-holdCtx.Done():
 		}
 		stop()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.outer), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(h.runCtx), shutdownTimeout)
 	defer cancel()
-	return l.hold.Unlock(ctx)
+	return h.hold.Unlock(ctx)
 }
 
-// outlasting is ctx for as long as outer goes on, and for d longer. Then it ends with why.
-func outlasting(ctx, outer context.Context, d time.Duration, why func() error) (context.Context, context.CancelFunc) {
+// withGracePeriod returns a child of ctx that is also canceled d after outer is done, with the result of cause.
+func withGracePeriod(ctx, outer context.Context, d time.Duration, cause func() error) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(outer, func() {
-		timer := time.AfterFunc(d, func() { cancel(why()) })
+		timer := time.AfterFunc(d, func() { cancel(cause()) })
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	})
 	return ctx, func() {

@@ -12,12 +12,12 @@ import (
 const (
 	defaultMaxMissed   = 10
 	defaultMaxAttempts = 3
-	mostAttempts       = 1000
+	attemptsLimit      = 1000
 	defaultGrace       = time.Minute
-	defaultPause       = 10 * time.Second
+	defaultRetryPause  = 10 * time.Second
 
-	// maxText is the greatest length of an expression and of an error, in bytes.
-	maxText = 256
+	// maxTextLen is the maximum length of a cron expression or a stored error, in bytes.
+	maxTextLen = 256
 )
 
 // Delivery determines whether a tick is retried when its run does not complete.
@@ -122,6 +122,7 @@ func (o Options) Validate() error {
 	return err
 }
 
+// plan validates the options and fills in the defaults.
 func (o Options) plan() (*plan, error) {
 	s, err := newSchedule(o)
 	switch {
@@ -131,8 +132,8 @@ func (o Options) plan() (*plan, error) {
 		return nil, invalid("Delivery", fmt.Sprintf("is %d; must be AtMostOnce or AtLeastOnce", o.Delivery))
 	case o.Missed < 0 || o.Missed > RunEach:
 		return nil, invalid("Missed", fmt.Sprintf("is %d; must be SkipMissed, RunOnce or RunEach", o.Missed))
-	case o.MaxAttempts < 0 || o.MaxAttempts > mostAttempts:
-		return nil, invalid("MaxAttempts", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxAttempts, mostAttempts))
+	case o.MaxAttempts < 0 || o.MaxAttempts > attemptsLimit:
+		return nil, invalid("MaxAttempts", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxAttempts, attemptsLimit))
 	case o.MaxMissed < 0 || o.MaxMissed > maxDue:
 		return nil, invalid("MaxMissed", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxMissed, maxDue))
 	case o.RetryPause < 0:
@@ -150,14 +151,14 @@ func (o Options) plan() (*plan, error) {
 		schedule: s, delivery: orDefault(o.Delivery, AtMostOnce), missed: orDefault(o.Missed, SkipMissed),
 		maxMissed:   orDefault(o.MaxMissed, defaultMaxMissed),
 		maxAttempts: orDefault(o.MaxAttempts, defaultMaxAttempts),
-		grace:       orDefault(o.Grace, defaultGrace), pause: orDefault(o.RetryPause, defaultPause),
+		grace:       orDefault(o.Grace, defaultGrace), retryPause: orDefault(o.RetryPause, defaultRetryPause),
 	}, nil
 }
 
-func orDefault[T comparable](value, otherwise T) T {
+func orDefault[T comparable](value, fallback T) T {
 	var zero T
 	if value == zero {
-		return otherwise
+		return fallback
 	}
 	return value
 }
@@ -166,17 +167,17 @@ func orDefault[T comparable](value, otherwise T) T {
 // requests until it is used, does not need to be closed, and is safe for concurrent use. Each call to
 // [Job.Run] joins the wait queue separately.
 type Job struct {
-	client  *recipes.Client
-	name    string
-	plan    *plan
-	mutex   *recipes.Mutex
-	state   *recipes.Register[record]
-	minHold time.Duration
-	maxRun  time.Duration // 0: no limit
-	toEnd   time.Duration // that work has when Run is to end
-	rotate  bool
-	notify  func(Event)
-	overrun func(Event)
+	client      *recipes.Client
+	name        string
+	plan        *plan
+	mutex       *recipes.Mutex
+	state       *recipes.Register[record]
+	minHold     time.Duration
+	maxRun      time.Duration // 0 means no limit
+	finishGrace time.Duration // Options.Finish
+	rotate      bool
+	notify      func(Event)
+	overrun     func(Event)
 }
 
 // New returns the job with the given name, which follows the rules of [recipes.Client.Mutex]. It sends no
@@ -195,7 +196,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	if err != nil {
 		return nil, fmt.Errorf("job: %w", err)
 	}
-	state, err := register(c, name)
+	state, err := openRegister(c, name)
 	if err != nil {
 		return nil, err
 	}
@@ -204,12 +205,12 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	}
 	return &Job{
 		client: c, name: name, plan: p, mutex: mutex, state: state,
-		minHold: o.MinHold, maxRun: o.MaxRun, toEnd: o.Finish, rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
+		minHold: o.MinHold, maxRun: o.MaxRun, finishGrace: o.Finish, rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
 	}, nil
 }
 
-// register is the register in which a job is remembered.
-func register(c *recipes.Client, name string) (*recipes.Register[record], error) {
+// openRegister returns the register that stores the named job's state.
+func openRegister(c *recipes.Client, name string) (*recipes.Register[record], error) {
 	state, err := recipes.NewRegisterIn[record](c, driver.SpaceJob, name)
 	if err != nil {
 		return nil, fmt.Errorf("job: %w", err)

@@ -10,9 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A story is what is stored of a job that ticks every minute, as a plan goes on with
-// it.
-type story struct {
+// A scenario drives a plan against an in-memory record. By default, the job runs every minute.
+type scenario struct {
 	t    *testing.T
 	plan *plan
 	r    record
@@ -22,33 +21,33 @@ type story struct {
 
 var midnight = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
-func tell(t *testing.T, o Options) *story {
+func newScenario(t *testing.T, o Options) *scenario {
 	t.Helper()
 	if o.Every == 0 && o.Cron == "" {
 		o.Every = time.Minute
 	}
 	p, err := o.plan()
 	require.NoError(t, err)
-	s := &story{t: t, plan: p, now: midnight, self: Attempt{Token: 1}}
+	s := &scenario{t: t, plan: p, now: midnight, self: Attempt{Token: 1}}
 	s.at(0)
-	require.Equal(t, []string{"write"}, s.steps(), "the first look records when it began")
+	require.Equal(t, []string{"write"}, s.steps(), "the first step should store the schedule")
 	return s
 }
 
-// at sets the clock to so many seconds after midnight.
-func (s *story) at(seconds float64) *story {
+// at sets the clock to the given number of seconds after midnight.
+func (s *scenario) at(seconds float64) *scenario {
 	s.now = midnight.Add(time.Duration(seconds * float64(time.Second)))
 	return s
 }
 
-// successor is another process that takes over.
-func (s *story) successor() *story {
+// failover simulates another process acquiring the lock.
+func (s *scenario) failover() *scenario {
 	s.self.Token++
 	return s
 }
 
-// steps goes on until there is something to run or to wait for, and says what was done.
-func (s *story) steps() (done []string) {
+// steps applies steps until the plan runs an attempt or waits, and returns their descriptions.
+func (s *scenario) steps() (done []string) {
 	s.t.Helper()
 	for len(done) < 10 {
 		step := s.plan.step(s.r, s.now, s.self)
@@ -58,7 +57,7 @@ func (s *story) steps() (done []string) {
 			}
 			return done
 		}
-		require.False(s.t, step.write.Settled.Before(s.r.Settled), "settled goes back")
+		require.False(s.t, step.write.Settled.Before(s.r.Settled), "Settled moved backward")
 		s.r = *step.write
 		for _, e := range step.events {
 			switch e.Kind {
@@ -78,18 +77,18 @@ func (s *story) steps() (done []string) {
 			done = append(done, "write")
 		}
 	}
-	s.t.Fatalf("it does not come to an end: %v", done)
+	s.t.Fatalf("too many steps: %v", done)
 	return nil
 }
 
-func (s *story) expect(want ...string) *story {
+func (s *scenario) expect(want ...string) *scenario {
 	s.t.Helper()
 	require.Equal(s.t, want, s.steps())
 	return s
 }
 
-// ends ends what runs.
-func (s *story) ends(err error) *story {
+// finish ends the current attempt with err.
+func (s *scenario) finish(err error) *scenario {
 	s.t.Helper()
 	require.NotNil(s.t, s.r.Current)
 	s.r, _ = s.plan.end(s.r, *s.r.Current, err, s.now)
@@ -98,132 +97,129 @@ func (s *story) ends(err error) *story {
 
 var errWork = errors.New("work failed")
 
-func TestTicks(t *testing.T) {
+func TestPlanRunsEachTickOnce(t *testing.T) {
 	t.Parallel()
 	for _, delivery := range []Delivery{AtMostOnce, AtLeastOnce} {
-		s := tell(t, Options{Delivery: delivery}).expect("wait 60")
+		s := newScenario(t, Options{Delivery: delivery}).expect("wait 60")
 		s.at(59.999).expect("wait 60")
 		s.at(60.001).expect("run 60 attempt 1 missed 0")
-		require.Equal(t, delivery == AtMostOnce, !s.r.Settled.Before(midnight.Add(time.Minute)), "recorded before, or after")
-		s.at(61).ends(nil).expect("wait 120")
+		require.Equal(t, delivery == AtMostOnce, !s.r.Settled.Before(midnight.Add(time.Minute)), "only AtMostOnce should settle a tick before its run")
+		s.at(61).finish(nil).expect("wait 120")
 		require.Equal(t, midnight.Add(time.Minute), s.r.Completed)
 		require.Equal(t, Completed, s.r.Last.Outcome)
-		s.successor().expect("wait 120")
+		s.failover().expect("wait 120")
 		s.at(119).expect("wait 120")
 	}
 }
 
-func TestFailure(t *testing.T) {
+func TestPlanRetriesFailedRuns(t *testing.T) {
 	t.Parallel()
-	s := tell(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(61).ends(errWork)
+	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(61).finish(errWork)
 	s.expect("wait 120")
 	require.Equal(t, Failed, s.r.Last.Outcome)
 	require.Equal(t, errWork.Error(), s.r.Last.Error)
 	require.Zero(t, s.r.Completed)
 
-	s = tell(t, Options{Delivery: AtLeastOnce, RetryPause: 5 * time.Second})
-	s.at(60).expect("run 60 attempt 1 missed 0").at(61).ends(errWork)
-	s.expect("wait 66").at(65).successor().expect("wait 66").at(66).expect("run 60 attempt 2 missed 0")
-	s.at(67).ends(errWork).at(72).expect("run 60 attempt 3 missed 0").at(73).ends(errWork)
+	s = newScenario(t, Options{Delivery: AtLeastOnce, RetryPause: 5 * time.Second})
+	s.at(60).expect("run 60 attempt 1 missed 0").at(61).finish(errWork)
+	s.expect("wait 66").at(65).failover().expect("wait 66").at(66).expect("run 60 attempt 2 missed 0")
+	s.at(67).finish(errWork).at(72).expect("run 60 attempt 3 missed 0").at(73).finish(errWork)
 	s.expect("wait 120")
 	require.Equal(t, midnight.Add(time.Minute), s.r.Settled)
 	require.Nil(t, s.r.Current)
 
-	s = tell(t, Options{Delivery: AtLeastOnce})
-	s.at(60).expect("run 60 attempt 1 missed 0").at(100).ends(errWork)
-	s.at(99).expect("run 60 attempt 2 missed 0") // by a clock that is behind
+	s = newScenario(t, Options{Delivery: AtLeastOnce})
+	s.at(60).expect("run 60 attempt 1 missed 0").at(100).finish(errWork)
+	s.at(99).expect("run 60 attempt 2 missed 0") // the clock is behind the failure time
 	s.plan.maxAttempts = 1
-	s.ends(errWork).expect("wait 120")
+	s.finish(errWork).expect("wait 120")
 	s.plan.maxAttempts = 2
-	s.at(120).expect("run 120 attempt 1 missed 0").ends(errWork)
+	s.at(120).expect("run 120 attempt 1 missed 0").finish(errWork)
 	s.plan.maxAttempts = 1
 	s.at(130).expect("write")
 	s.expect("wait 180")
 }
 
-func TestCrash(t *testing.T) {
+func TestPlanAbandonsCrashedRuns(t *testing.T) {
 	t.Parallel()
-	s := tell(t, Options{}).at(60).expect("run 60 attempt 1 missed 0")
-	s.successor().at(75).expect("abandoned 60 again false")
+	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0")
+	s.failover().at(75).expect("abandoned 60 again false")
 	s.expect("wait 120")
 	require.Equal(t, Abandoned, s.r.Last.Outcome)
 
-	s = tell(t, Options{Delivery: AtLeastOnce, MaxAttempts: 2}).at(60).expect("run 60 attempt 1 missed 0")
-	s.successor().at(75).expect("abandoned 60 again true", "run 60 attempt 2 missed 0")
-	s.successor().at(3000).expect("abandoned 60 again false", "skip 48 to 2940", "run 3000 attempt 1 missed 0")
+	s = newScenario(t, Options{Delivery: AtLeastOnce, MaxAttempts: 2}).at(60).expect("run 60 attempt 1 missed 0")
+	s.failover().at(75).expect("abandoned 60 again true", "run 60 attempt 2 missed 0")
+	s.failover().at(3000).expect("abandoned 60 again false", "skip 48 to 2940", "run 3000 attempt 1 missed 0")
 
-	s = tell(t, Options{}).at(60).expect("run 60 attempt 1 missed 0")
-	s.plan.delivery = AtLeastOnce // by the next, but the tick was to run once
-	s.successor().at(75).expect("abandoned 60 again false")
+	s = newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0")
+	s.plan.delivery = AtLeastOnce // the successor's option, but the tick was claimed with AtMostOnce
+	s.failover().at(75).expect("abandoned 60 again false")
 }
 
-func TestMissed(t *testing.T) {
+func TestPlanAppliesMissedPolicy(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		o    Options
 		at   float64
 		want []string
 	}{
-		"late by less than the grace": {Options{}, 119, []string{"run 60 attempt 1 missed 0"}},
-		"several, the last in time":   {Options{}, 301, []string{"skip 4 to 240", "run 300 attempt 1 missed 0"}},
-		"late by more":                {Options{Grace: 10 * time.Second}, 311, []string{"skip 5 to 300"}},
-		"once":                        {Options{Missed: RunOnce, Grace: time.Second}, 311, []string{"run 300 attempt 1 missed 4"}},
-		"once, only one":              {Options{Missed: RunOnce}, 61, []string{"run 60 attempt 1 missed 0"}},
-		"each":                        {Options{Missed: RunEach}, 311, []string{"run 60 attempt 1 missed 0"}},
-		"each, too many":              {Options{Missed: RunEach, MaxMissed: 2}, 311, []string{"skip 3 to 180", "run 240 attempt 1 missed 0"}},
-		"a year":                      {Options{Missed: RunOnce}, 365 * 24 * 3600, []string{"run 3.1536e+07 attempt 1 missed 999"}},
+		"late within Grace":       {Options{}, 119, []string{"run 60 attempt 1 missed 0"}},
+		"latest within Grace":     {Options{}, 301, []string{"skip 4 to 240", "run 300 attempt 1 missed 0"}},
+		"late beyond Grace":       {Options{Grace: 10 * time.Second}, 311, []string{"skip 5 to 300"}},
+		"RunOnce":                 {Options{Missed: RunOnce, Grace: time.Second}, 311, []string{"run 300 attempt 1 missed 4"}},
+		"RunOnce, one tick":       {Options{Missed: RunOnce}, 61, []string{"run 60 attempt 1 missed 0"}},
+		"RunEach":                 {Options{Missed: RunEach}, 311, []string{"run 60 attempt 1 missed 0"}},
+		"RunEach, over MaxMissed": {Options{Missed: RunEach, MaxMissed: 2}, 311, []string{"skip 3 to 180", "run 240 attempt 1 missed 0"}},
+		"RunOnce after a year":    {Options{Missed: RunOnce}, 365 * 24 * 3600, []string{"run 3.1536e+07 attempt 1 missed 999"}},
 	} {
-		s := tell(t, c.o).at(c.at)
+		s := newScenario(t, c.o).at(c.at)
 		require.Equal(t, c.want, s.steps(), name)
 	}
-	s := tell(t, Options{Missed: RunEach, MaxMissed: 3}).at(195).expect("run 60 attempt 1 missed 0")
-	s.at(196).ends(nil).expect("run 120 attempt 1 missed 0").at(197).ends(nil)
-	s.expect("run 180 attempt 1 missed 0").at(301).ends(nil)
-	s.expect("run 240 attempt 1 missed 0").ends(nil).expect("run 300 attempt 1 missed 0").ends(nil).expect("wait 360")
+	s := newScenario(t, Options{Missed: RunEach, MaxMissed: 3}).at(195).expect("run 60 attempt 1 missed 0")
+	s.at(196).finish(nil).expect("run 120 attempt 1 missed 0").at(197).finish(nil)
+	s.expect("run 180 attempt 1 missed 0").at(301).finish(nil)
+	s.expect("run 240 attempt 1 missed 0").finish(nil).expect("run 300 attempt 1 missed 0").finish(nil).expect("wait 360")
 }
 
-// TestLongWork has work take longer than the time between ticks.
-func TestLongWork(t *testing.T) {
+func TestPlanHandlesTicksDuringLongRun(t *testing.T) {
 	t.Parallel()
-	s := tell(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(185).ends(nil)
+	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(185).finish(nil)
 	s.expect("skip 2 to 180")
 	s.expect("wait 240")
-	s = tell(t, Options{Missed: RunOnce}).at(60).expect("run 60 attempt 1 missed 0").at(185).ends(nil)
-	s.expect("run 180 attempt 1 missed 1").at(186).ends(nil).expect("wait 240")
-	s = tell(t, Options{Delivery: AtLeastOnce}).at(60).expect("run 60 attempt 1 missed 0").at(125).ends(errWork)
-	s.at(135).expect("run 60 attempt 2 missed 0").at(136).ends(nil)
+	s = newScenario(t, Options{Missed: RunOnce}).at(60).expect("run 60 attempt 1 missed 0").at(185).finish(nil)
+	s.expect("run 180 attempt 1 missed 1").at(186).finish(nil).expect("wait 240")
+	s = newScenario(t, Options{Delivery: AtLeastOnce}).at(60).expect("run 60 attempt 1 missed 0").at(125).finish(errWork)
+	s.at(135).expect("run 60 attempt 2 missed 0").at(136).finish(nil)
 	s.expect("skip 1 to 120")
 	s.expect("wait 180")
 }
 
-// TestClocks has processes disagree about the time.
-func TestClocks(t *testing.T) {
+func TestPlanToleratesClockSkew(t *testing.T) {
 	t.Parallel()
-	s := tell(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").ends(nil)
-	s.successor().at(55).expect("wait 120").at(60).expect("wait 120") // whose clock is behind
-	s.at(120).expect("run 120 attempt 1 missed 0").ends(nil)
-	s.at(-3600).expect("wait 180") // set back
-	s.successor().at(300).expect("skip 2 to 240", "run 300 attempt 1 missed 0").ends(nil)
+	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").finish(nil)
+	s.failover().at(55).expect("wait 120").at(60).expect("wait 120") // the successor's clock is behind
+	s.at(120).expect("run 120 attempt 1 missed 0").finish(nil)
+	s.at(-3600).expect("wait 180") // the clock is set back
+	s.failover().at(300).expect("skip 2 to 240", "run 300 attempt 1 missed 0").finish(nil)
 }
 
-func TestScheduleChange(t *testing.T) {
+func TestPlanFinishesTickBeforeScheduleChange(t *testing.T) {
 	t.Parallel()
-	s := tell(t, Options{Cron: "@daily", Missed: RunEach, Delivery: AtLeastOnce})
+	s := newScenario(t, Options{Cron: "@daily", Missed: RunEach, Delivery: AtLeastOnce})
 	s.at(86400).expect("run 86400 attempt 1 missed 0")
 	changed, err := Options{Every: time.Minute, Missed: RunEach, Delivery: AtLeastOnce}.plan()
 	require.NoError(t, err)
 	s.plan = changed
-	s.successor().at(86430)
+	s.failover().at(86430)
 	s.expect("abandoned 86400 again true", "run 86400 attempt 2 missed 0")
-	s.at(86440).ends(nil).expect("write")
+	s.at(86440).finish(nil).expect("write")
 	s.expect("wait 86460")
 	require.Equal(t, "@every 1m0s", s.r.Schedule)
 }
 
-// TestAnyStory has processes with clocks of their own take over, crash, fail and
-// succeed at random. Whatever happens, a tick is not started more often than allowed,
-// and no tick comes before one that was settled.
-func TestAnyStory(t *testing.T) {
+// Processes with skewed clocks take over, crash, fail and succeed at random. No tick may start more often than allowed,
+// or after it was settled.
+func TestPlanInvariantsHoldInRandomScenarios(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -231,7 +227,7 @@ func TestAnyStory(t *testing.T) {
 			Delivery: Delivery(1 + random.IntN(2)), Missed: Missed(1 + random.IntN(3)), MaxAttempts: 1 + random.IntN(3),
 			Grace: time.Duration(random.IntN(100)) * time.Second, MaxMissed: 1 + random.IntN(4),
 		}
-		s := tell(t, o)
+		s := newScenario(t, o)
 		starts := map[time.Time]int{}
 		var passed, skew float64
 		for range 200 {
@@ -245,14 +241,14 @@ func TestAnyStory(t *testing.T) {
 				require.True(t, step.wait.After(s.now))
 				if random.IntN(10) == 0 {
 					skew = random.Float64()*40 - 20
-					s.successor()
+					s.failover()
 				}
 				continue
 			}
 			require.False(t, step.write.Settled.Before(s.r.Settled))
 			if a := step.run; a != nil {
 				require.True(t, a.Tick.After(s.r.Settled), "seed %d: %v was settled", seed, a.Tick)
-				require.False(t, a.Attempt == 1 && a.Tick.After(s.now), "a tick of the future")
+				require.False(t, a.Attempt == 1 && a.Tick.After(s.now), "a future tick was started")
 				starts[a.Tick]++
 				require.Equal(t, starts[a.Tick], a.Attempt)
 			}
@@ -261,14 +257,14 @@ func TestAnyStory(t *testing.T) {
 				continue
 			}
 			switch random.IntN(4) {
-			case 0: // it crashes
+			case 0: // crash
 				skew = random.Float64()*40 - 20
-				s.successor()
+				s.failover()
 			case 1:
-				s.at(passed + skew).ends(errWork)
+				s.at(passed + skew).finish(errWork)
 			default:
 				passed += random.Float64() * 100
-				s.at(passed + skew).ends(nil)
+				s.at(passed + skew).finish(nil)
 			}
 		}
 		for tick, n := range starts {

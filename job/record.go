@@ -11,31 +11,30 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// record is what is stored of a job, in one register.
+// A record is a job's stored state. It occupies one register.
 type record struct {
-	// Schedule is the text of the schedule that the rest is about.
+	// Schedule is the text of the schedule that the other fields refer to.
 	Schedule string `json:"schedule"`
-	// Settled is a moment up to which no tick is run any more: each was run, or is not
-	// going to be. It never goes back.
+	// Settled is the time up to which no tick will start again: each has run or was skipped. It never decreases.
 	Settled time.Time `json:"settled"`
-	// Completed is the latest tick whose work has returned nil.
+	// Completed is the latest tick whose work function returned nil.
 	Completed time.Time `json:"completed,omitzero"`
-	// Current is the tick that has begun and needs an end: it runs, it is to be run
-	// again, or its process has died. nil otherwise.
+	// Current is the attempt for a tick that has started but is unfinished: it is running, it will be retried, or its
+	// process died. It is nil if there is no such tick.
 	Current *Attempt `json:"current,omitempty"`
-	// Last is the attempt that ended last.
+	// Last is the attempt that ended most recently.
 	Last *Attempt `json:"last,omitempty"`
 
-	// Token is the fencing token of who wrote this. Write counts the writes, so that a
-	// writer whose reply was lost recognises its own.
+	// Token is the fencing token of the last writer. Write counts the writes, so that a writer whose reply was lost can
+	// recognize its own write.
 	Token uint64 `json:"token,string"`
 	Write uint64 `json:"write"`
 }
 
-// The ticks that a schedule can have: of Every they are counted in nanoseconds since 1970.
+// The range of valid ticks. Ticks for Every are computed in int64 nanoseconds since the Unix epoch.
 var (
-	firstTick = time.Unix(0, 0)
-	lastTick  = time.Unix(0, math.MaxInt64).Add(-horizon)
+	minTick = time.Unix(0, 0)
+	maxTick = time.Unix(0, math.MaxInt64).Add(-horizon)
 )
 
 // UnmarshalJSON rejects values that no job writes.
@@ -44,7 +43,7 @@ func (r *record) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*plain)(r)); err != nil {
 		return err
 	}
-	if r.Schedule == "" { // nothing depends on the rest
+	if r.Schedule == "" { // the other fields are meaningless without a schedule
 		*r = record{Token: r.Token, Write: r.Write}
 		return nil
 	}
@@ -60,12 +59,12 @@ func (r *record) UnmarshalJSON(data []byte) error {
 		if problem := cmp.Or(strictjson.TimeProblem(a.Started), strictjson.TimeProblem(a.Ended)); problem != "" {
 			return fmt.Errorf("an attempt %s", problem)
 		}
-		if a.Attempt < 1 || a.Attempt > mostAttempts || a.Missed < 0 || a.Missed > maxDue {
+		if a.Attempt < 1 || a.Attempt > attemptsLimit || a.Missed < 0 || a.Missed > maxDue {
 			return fmt.Errorf("attempt number %d or missed tick count %d is out of range", a.Attempt, a.Missed)
 		}
 	}
 	for _, tick := range ticks {
-		if tick.Before(firstTick) || tick.After(lastTick) || strictjson.TimeProblem(tick) != "" {
+		if tick.Before(minTick) || tick.After(maxTick) || strictjson.TimeProblem(tick) != "" {
 			return fmt.Errorf("tick %v is out of range", tick)
 		}
 	}
@@ -108,12 +107,12 @@ type Attempt struct {
 	Error string `json:"error,omitempty"`
 }
 
-// same reports whether two are one attempt, whatever is known of its end.
+// same reports whether a and b describe the same attempt, regardless of their outcomes.
 func (a *Attempt) same(b *Attempt) bool {
 	return a != nil && b != nil && a.Token == b.Token && a.Attempt == b.Attempt && a.Tick.Equal(b.Tick)
 }
 
-// settle ends the tick of an attempt for good.
+// settle returns the record with a as the final attempt for its tick.
 func (r record) settle(a Attempt) record {
 	r.Current, r.Last = nil, &a
 	r.Settled = later(r.Settled, a.Tick)

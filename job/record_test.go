@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestImpossibleRecords has what no job has stored: some would have had it count ticks for ever.
-func TestImpossibleRecords(t *testing.T) {
+// Some of these records would make a job count ticks forever.
+func TestUnmarshalRejectsInvalidRecords(t *testing.T) {
 	t.Parallel()
 	const good = `{"schedule":"@every 1s","settled":"2026-03-01T12:00:00Z"`
 	require.NoError(t, json.Unmarshal([]byte(good+"}"), &record{}))
@@ -22,7 +22,7 @@ func TestImpossibleRecords(t *testing.T) {
 	}
 }
 
-// FuzzRecord has any record: it is refused, or what follows from it can be stored, and read again.
+// FuzzRecord checks that for any record that decodes, the next few steps write records that decode too.
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte(`{"schedule":"@every 1m0s","settled":"2026-03-01T12:00:00Z","completed":"2026-03-01T12:00:00Z","last":{"tick":"2026-03-01T12:00:00Z",` +
 		`"attempt":1,"token":"4096","session":"s","by":{"program":"app"},"started":"2026-03-01T12:00:00Z","ended":"2026-03-01T12:00:01Z","outcome":"completed"},"token":"4096","write":2}`))
@@ -33,7 +33,7 @@ func FuzzRecord(f *testing.F) {
 		if json.Unmarshal(data, &r) != nil {
 			return
 		}
-		s, err := readSchedule(r.Schedule)
+		s, err := parseSchedule(r.Schedule)
 		if err != nil {
 			return
 		}

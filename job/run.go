@@ -12,12 +12,11 @@ import (
 )
 
 const (
-	// retryPause is the time before something is repeated that the service did not
-	// answer, or that was lost.
-	retryPause = time.Second
-	// settleTimeout bounds what is left to do when Run is to end: to record the outcome,
-	// and to have the service confirm the release, which goes on in the background.
-	settleTimeout = 5 * time.Second
+	// retryDelay is the delay before retrying after a failed request or a lost lock.
+	retryDelay = time.Second
+	// shutdownTimeout bounds each step that remains after Run's context is done: recording the outcome, and waiting for
+	// the store to confirm the release. An unconfirmed release continues in the background.
+	shutdownTimeout = 5 * time.Second
 )
 
 // ErrMaxRun is the error of a run that exceeded [Options.MaxRun]. It is also the cause with which the run's
@@ -72,54 +71,53 @@ func (j *Job) Run(ctx context.Context, work func(ctx context.Context, run *Run) 
 	}
 	r := &runner{Job: j, work: work, clock: clock.From(ctx)}
 	for {
-		err := r.turn(ctx)
+		err := r.lockAndRun(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return because(ctx, err)
+			return joinCause(ctx, err)
 		case err == nil:
-			continue // it was asked to let others go first
+			continue // the lock was handed over; rejoin the wait queue
 		case !recipes.Retryable(err):
 			return err
 		}
-		r.tell(trouble(err))
-		retry.Sleep(ctx, retry.Jitter(retryPause))
+		r.emit(errorEvent(err))
+		retry.Sleep(ctx, retry.Jitter(retryDelay))
 	}
 }
 
-// A runner is one call to Run.
+// A runner holds the state of one call to Run.
 type runner struct {
 	*Job
 	work  func(ctx context.Context, run *Run) error
 	clock clock.Clock
-	// done is an attempt that has completed while the lock was held, and could not be
-	// recorded as such before it was lost; nil for none.
-	done *Attempt
-	told EventKind // last
+	// unrecorded is an attempt that completed while the lock was held, but whose outcome could not be written before
+	// the lock was lost. It is nil if there is none.
+	unrecorded *Attempt
+	lastKind   EventKind // the kind of the previous event
 }
 
-// tell tells of events, but only once in a row that the service can't be reached.
-func (r *runner) tell(events ...Event) {
+// emit passes events to Options.Notify, suppressing consecutive Unreachable events.
+func (r *runner) emit(events ...Event) {
 	for _, e := range events {
 		e.Name = r.name
-		if e.Kind != Unreachable || r.told != Unreachable {
+		if e.Kind != Unreachable || r.lastKind != Unreachable {
 			r.notify(e)
 		}
-		r.told = e.Kind
+		r.lastKind = e.Kind
 	}
 }
 
-// turn waits in line and runs ticks, until the lock is lost, or given up. Nothing of
-// the work runs any more then.
-func (r *runner) turn(ctx context.Context) (err error) {
+// lockAndRun acquires the lock and runs ticks until the lock is lost or released. No work is running when it returns.
+func (r *runner) lockAndRun(ctx context.Context) (err error) {
 	hold, err := r.mutex.Lock(ctx)
 	if err != nil {
 		return err
 	}
-	l := &leader{runner: r, outer: ctx, hold: hold}
+	h := &holder{runner: r, runCtx: ctx, hold: hold}
 	defer func() {
-		released := l.release()
+		released := h.release()
 		if ctx.Err() == nil && errors.Is(released, context.DeadlineExceeded) {
-			released = nil // it goes on in the background, and so does Run
+			released = nil // the release continues in the background, so Run can continue too
 		}
 		if !errors.Is(err, recipes.ErrLost) {
 			err = oneline.Join(err, released)
@@ -128,19 +126,19 @@ func (r *runner) turn(ctx context.Context) (err error) {
 	work, cancel := context.WithCancelCause(hold.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
-	return l.lead(work)
+	return h.runTicks(work)
 }
 
-// trouble is the event of an error that can pass.
-func trouble(err error) Event {
+// errorEvent returns the event for a retryable error.
+func errorEvent(err error) Event {
 	if errors.Is(err, recipes.ErrLost) {
 		return Event{Kind: Lost, Err: err}
 	}
 	return Event{Kind: Unreachable, Err: err}
 }
 
-// because adds why the context ended, unless the error says so.
-func because(ctx context.Context, err error) error {
+// joinCause adds the context's cause to err, unless err already matches it.
+func joinCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); !errors.Is(err, cause) {
 		return oneline.Join(err, cause)
 	}

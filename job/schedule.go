@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	leastEvery = time.Second
-	mostEvery  = 366 * 24 * time.Hour
+	minEvery = time.Second
+	maxEvery = 366 * 24 * time.Hour
 
-	// horizon is how far ahead a tick is looked for, by the library too.
+	// horizon is how far ahead to search for a tick. The cron library also stops after five years.
 	horizon = 5 * 366 * 24 * time.Hour
 
 	everyPrefix  = "@every "
@@ -23,19 +23,18 @@ const (
 	zonePrefixTZ = "TZ="
 )
 
-// A schedule says when the ticks of a job are: a function of the time alone, so that
-// all processes agree.
+// A schedule determines a job's ticks. They depend only on the time, so all processes agree on them.
 type schedule struct {
-	text string // as it is stored; readSchedule is its inverse
+	text string // the stored form, which parseSchedule accepts
 
-	every time.Duration // between ticks, 0 for a cron expression
+	every time.Duration // the interval between ticks; 0 for a cron expression
 
-	spec  cron.SpecSchedule
-	loc   *time.Location
-	named bool // the expression names hours, instead of allowing all
+	spec       cron.SpecSchedule
+	loc        *time.Location
+	fixedHours bool // the expression matches only some hours
 }
 
-// newSchedule makes the schedule of the options.
+// newSchedule returns the schedule that the options specify.
 func newSchedule(o Options) (schedule, error) {
 	switch {
 	case o.Every != 0 && o.Cron != "":
@@ -46,30 +45,29 @@ func newSchedule(o Options) (schedule, error) {
 		return schedule{}, invalid("Location", "cannot be combined with Every, because an interval has no time zone")
 	case o.Every != 0:
 		return everySchedule("Every", o.Every)
-	case len(o.Cron) > maxText: // what is stored can be longer, by the zone
-		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", maxText))
+	case len(o.Cron) > maxTextLen: // the stored text can be longer, because it includes the time zone
+		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", maxTextLen))
 	}
 	return cronSchedule(o.Cron, o.Location)
 }
 
-// readSchedule makes the schedule that a text stands for.
-func readSchedule(text string) (schedule, error) {
-	if len(text) > 2*maxText { // by the zone
-		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", 2*maxText))
+// parseSchedule parses the stored form of a schedule.
+func parseSchedule(text string) (schedule, error) {
+	if len(text) > 2*maxTextLen { // allow for the time zone prefix
+		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", 2*maxTextLen))
 	}
 	return cronSchedule(text, nil)
 }
 
 func everySchedule(field string, every time.Duration) (schedule, error) {
-	if every < leastEvery || every > mostEvery {
-		return schedule{}, invalid(field, fmt.Sprintf("is %v; must be between %v and 366 days", every, leastEvery))
+	if every < minEvery || every > maxEvery {
+		return schedule{}, invalid(field, fmt.Sprintf("is %v; must be between %v and 366 days", every, minEvery))
 	}
 	return schedule{text: everyPrefix + every.String(), every: every}, nil
 }
 
-// cronSchedule reads an expression. The library is given only what it is known to
-// read well: it panics at a zone without an expression, takes an empty list for
-// one that never matches, and has another notion of "@every".
+// cronSchedule parses a cron expression. It handles the cases that the cron library gets wrong: the library panics on a
+// time zone without an expression, treats an empty list as one that never matches, and defines "@every" differently.
 func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 	fields := strings.Fields(expression)
 	zone := ""
@@ -117,7 +115,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 	const allHours = 1<<24 - 1
 	s := schedule{
 		text: zonePrefix + loc.String() + " " + strings.Join(fields, " "),
-		spec: *spec, loc: loc, named: spec.Hour&allHours != allHours,
+		spec: *spec, loc: loc, fixedHours: spec.Hour&allHours != allHours,
 	}
 	if s.next(time.Unix(0, 0)).IsZero() {
 		return schedule{}, invalid("Cron", fmt.Sprintf("%q never matches any date", expression))
@@ -125,7 +123,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 	return s, nil
 }
 
-// location is the zone that a schedule is read in.
+// location returns a schedule's time zone, given the name in its expression and Options.Location.
 func location(name string, loc *time.Location) (*time.Location, error) {
 	switch {
 	case name == "" && loc == nil:
@@ -146,7 +144,7 @@ func location(name string, loc *time.Location) (*time.Location, error) {
 	return known, nil
 }
 
-// fieldProblem says what is wrong with the fields that the library would not see.
+// fieldProblem describes an error in the fields that the cron library would not detect, or returns "".
 func fieldProblem(fields []string) string {
 	if len(fields) == 0 {
 		return "is empty"
@@ -166,11 +164,10 @@ func fieldProblem(fields []string) string {
 	return ""
 }
 
-// next returns the first tick after a moment, or zero if there is none for five
-// years.
+// next returns the first tick after the given time, or zero if there is none within five years.
 func (s schedule) next(after time.Time) time.Time {
 	if s.every == 0 {
-		return s.nextByClock(after)
+		return s.nextCron(after)
 	}
 	at, every := after.UnixNano(), s.every.Nanoseconds()
 	n := at / every
@@ -180,20 +177,19 @@ func (s schedule) next(after time.Time) time.Time {
 	return time.Unix(0, (n+1)*every).UTC()
 }
 
-// nextByClock finds the next tick of a cron expression. It asks the library for
-// ticks in zones whose offset never changes, and puts these together itself where
-// the clock is changed: for an expression that names hours, the hour that is left
-// out is counted on from the hour before, and the hour that comes twice counts once.
-// One that allows all hours goes by the time that passes.
-func (s schedule) nextByClock(after time.Time) time.Time {
-	zone := after.In(s.loc)
-	if begin, _ := zone.ZoneBounds(); !begin.IsZero() {
-		zone = begin.Add(-1) // ticks that the last change left out may still be to come
+// nextCron returns the next tick of a cron expression. It calls the cron library only with fixed-offset zones, and
+// handles daylight saving transitions itself. If the expression specifies hours, a tick in a skipped hour uses the
+// offset from before the transition, and a tick in a repeated hour occurs once. An expression that matches every hour
+// follows elapsed time.
+func (s schedule) nextCron(after time.Time) time.Time {
+	cursor := after.In(s.loc)
+	if begin, _ := cursor.ZoneBounds(); !begin.IsZero() {
+		cursor = begin.Add(-1) // ticks that the last transition shifted may still be ahead
 	}
 	var best time.Time
-	for limit := after.Add(horizon); zone.Before(limit); {
-		from, until := s.span(zone)
-		_, offset := zone.Zone()
+	for limit := after.Add(horizon); cursor.Before(limit); {
+		from, until := s.span(cursor)
+		_, offset := cursor.Zone()
 		spec := s.spec
 		spec.Location = time.FixedZone("", offset)
 		if from.Before(after) {
@@ -203,11 +199,11 @@ func (s schedule) nextByClock(after time.Time) time.Time {
 		if !tick.IsZero() && (until.IsZero() || tick.Before(until)) && (best.IsZero() || tick.Before(best)) {
 			best = tick
 		}
-		_, end := zone.ZoneBounds()
+		_, end := cursor.ZoneBounds()
 		if end.IsZero() || !best.IsZero() && best.Before(end) {
 			break
 		}
-		zone = end
+		cursor = end
 	}
 	if best.IsZero() {
 		return best
@@ -215,28 +211,27 @@ func (s schedule) nextByClock(after time.Time) time.Time {
 	return best.UTC()
 }
 
-// span is the time in which ticks are read by the offset that holds at a moment:
-// after from, before until, which is zero if that never ends.
-func (s schedule) span(zone time.Time) (from, until time.Time) {
-	_, offset := zone.Zone()
-	begin, end := zone.ZoneBounds()
+// span returns the open interval in which ticks use the UTC offset that is in effect at t. until is zero if the
+// interval never ends.
+func (s schedule) span(t time.Time) (from, until time.Time) {
+	_, offset := t.Zone()
+	begin, end := t.ZoneBounds()
 	if !begin.IsZero() {
 		from = begin.Add(-1)
-		if _, before := from.Zone(); s.named && offset < before {
+		if _, before := from.Zone(); s.fixedHours && offset < before {
 			from = from.Add(time.Duration(before-offset) * time.Second)
 		}
 	}
 	if !end.IsZero() {
 		until = end
-		if _, then := end.Zone(); s.named && then > offset {
-			until = end.Add(time.Duration(then-offset) * time.Second)
+		if _, after := end.Zone(); s.fixedHours && after > offset {
+			until = end.Add(time.Duration(after-offset) * time.Second)
 		}
 	}
 	return from, until
 }
 
-// recent returns the ticks after a moment up to now, in order: the latest of them,
-// if they are more than the limit.
+// recent returns the ticks in (after, now], in order. If there are more than limit, it returns the latest ones.
 func (s schedule) recent(after, now time.Time, limit int) []time.Time {
 	for window := time.Second; ; window *= 2 {
 		from := now.Add(-window)

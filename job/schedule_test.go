@@ -11,21 +11,21 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func at(t testing.TB, text string) time.Time {
+func parseTime(t testing.TB, text string) time.Time {
 	t.Helper()
-	moment, err := time.Parse(time.RFC3339, text)
+	when, err := time.Parse(time.RFC3339, text)
 	require.NoError(t, err)
-	return moment.UTC()
+	return when.UTC()
 }
 
-func cronAt(t testing.TB, expression string) schedule {
+func mustCron(t testing.TB, expression string) schedule {
 	t.Helper()
 	s, err := newSchedule(Options{Cron: expression})
 	require.NoError(t, err)
 	return s
 }
 
-// ticks are the first ticks after a moment, as the clock of the zone shows them.
+// ticks returns the first n ticks after the given time, formatted in the schedule's time zone.
 func ticks(t testing.TB, s schedule, after string, n int) []string {
 	t.Helper()
 	loc := s.loc
@@ -33,17 +33,17 @@ func ticks(t testing.TB, s schedule, after string, n int) []string {
 		loc = time.UTC
 	}
 	var out []string
-	for moment := at(t, after); len(out) < n; {
-		next := s.next(moment)
-		require.True(t, next.After(moment))
-		require.Equal(t, next, s.next(next.Add(-1)), "it depends on the moment alone")
-		moment = next
+	for when := parseTime(t, after); len(out) < n; {
+		next := s.next(when)
+		require.True(t, next.After(when))
+		require.Equal(t, next, s.next(next.Add(-1)), "the tick should not depend on where the search starts")
+		when = next
 		out = append(out, next.In(loc).Format("02 15:04:05 -0700"))
 	}
 	return out
 }
 
-func TestEvery(t *testing.T) {
+func TestEveryAlignsToUnixEpoch(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		every       time.Duration
@@ -55,21 +55,21 @@ func TestEvery(t *testing.T) {
 		{7 * time.Minute, "1970-01-01T00:00:00Z", "1970-01-01T00:07:00Z"},
 		{7 * time.Minute, "1969-12-31T23:59:00Z", "1970-01-01T00:00:00Z"},
 		{7 * time.Minute, "1969-12-31T23:51:00Z", "1969-12-31T23:53:00Z"},
-		{7 * 24 * time.Hour, "2026-03-01T12:00:00Z", "2026-03-05T00:00:00Z"}, // 1970 began on a Thursday
+		{7 * 24 * time.Hour, "2026-03-01T12:00:00Z", "2026-03-05T00:00:00Z"}, // January 1, 1970 was a Thursday
 		{1500 * time.Millisecond, "1970-01-01T00:00:01Z", "1970-01-01T00:00:01.5Z"},
 	} {
 		s, err := newSchedule(Options{Every: c.every})
 		require.NoError(t, err)
-		require.Equal(t, at(t, c.next), s.next(at(t, c.after)), "%v after %v", c.every, c.after)
-		same := cronAt(t, "@every "+c.every.String())
+		require.Equal(t, parseTime(t, c.next), s.next(parseTime(t, c.after)), "%v after %v", c.every, c.after)
+		same := mustCron(t, "@every "+c.every.String())
 		require.Equal(t, s, same)
-		read, err := readSchedule(s.text)
+		read, err := parseSchedule(s.text)
 		require.NoError(t, err)
 		require.Equal(t, s, read)
 	}
 }
 
-func TestCron(t *testing.T) {
+func TestCronNextTickAndStoredForm(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ expression, next, text string }{
 		{"0 3 * * *", "2026-03-02T03:00:00Z", "CRON_TZ=UTC 0 3 * * *"},
@@ -84,10 +84,10 @@ func TestCron(t *testing.T) {
 		{"CRON_TZ=Europe/Berlin 0 3 * * *", "2026-03-02T02:00:00Z", "CRON_TZ=Europe/Berlin 0 3 * * *"},
 		{"TZ=Asia/Kolkata 0 3 * * *", "2026-03-01T21:30:00Z", "CRON_TZ=Asia/Kolkata 0 3 * * *"},
 	} {
-		s := cronAt(t, c.expression)
-		require.Equal(t, at(t, c.next), s.next(at(t, "2026-03-01T12:00:00Z")), c.expression)
+		s := mustCron(t, c.expression)
+		require.Equal(t, parseTime(t, c.next), s.next(parseTime(t, "2026-03-01T12:00:00Z")), c.expression)
 		require.Equal(t, c.text, s.text)
-		read, err := readSchedule(s.text)
+		read, err := parseSchedule(s.text)
 		require.NoError(t, err)
 		require.Equal(t, s.text, read.text)
 	}
@@ -95,7 +95,7 @@ func TestCron(t *testing.T) {
 	require.NoError(t, err)
 	s, err := newSchedule(Options{Cron: "0 3 * * *", Location: berlin})
 	require.NoError(t, err)
-	require.Equal(t, cronAt(t, "CRON_TZ=Europe/Berlin 0 3 * * *").text, s.text)
+	require.Equal(t, mustCron(t, "CRON_TZ=Europe/Berlin 0 3 * * *").text, s.text)
 }
 
 func TestInvalidSchedules(t *testing.T) {
@@ -124,74 +124,71 @@ func TestInvalidSchedules(t *testing.T) {
 			require.ErrorIs(t, err, recipes.ErrInvalid, "%+v", o)
 			invalid := (*recipes.InvalidError)(nil)
 			require.ErrorAs(t, err, &invalid)
-			if field != "Cron" || !strings.HasPrefix(o.Cron, "@every") { // the interval's own limits
+			if field != "Cron" || !strings.HasPrefix(o.Cron, "@every") { // some of these errors name another field
 				require.Equal(t, "Options."+field, invalid.Field, "%+v: %v", o, err)
 			}
 		}
 	}
 }
 
-// TestDaylightSaving reads schedules where clocks are changed. Ones that name hours run
-// once: an hour that is left out is counted on from the hour before, of one that comes
-// twice the first counts. Ones for every hour go by the time that passes.
-func TestDaylightSaving(t *testing.T) {
+// See nextCron for the rules.
+func TestTicksAtDaylightSavingTransitions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, expression, after string
 		want                    []string
 	}{
-		{"hour left out", "CRON_TZ=Europe/Berlin 30 2 * * *", "2026-03-28T00:00:00Z",
+		{"skipped hour", "CRON_TZ=Europe/Berlin 30 2 * * *", "2026-03-28T00:00:00Z",
 			[]string{"28 02:30:00 +0100", "29 03:30:00 +0200", "30 02:30:00 +0200"}},
-		{"both in one", "CRON_TZ=Europe/Berlin 30 2,3 * * *", "2026-03-28T12:00:00Z",
+		{"shifted tick coincides with another", "CRON_TZ=Europe/Berlin 30 2,3 * * *", "2026-03-28T12:00:00Z",
 			[]string{"29 03:30:00 +0200", "30 02:30:00 +0200", "30 03:30:00 +0200"}},
-		{"in between", "CRON_TZ=Europe/Berlin 10,40 2,3 * * *", "2026-03-28T12:00:00Z",
+		{"several shifted ticks coincide", "CRON_TZ=Europe/Berlin 10,40 2,3 * * *", "2026-03-28T12:00:00Z",
 			[]string{"29 03:10:00 +0200", "29 03:40:00 +0200", "30 02:10:00 +0200"}},
-		{"after the hour left out", "CRON_TZ=Europe/Berlin 0 3 * * *", "2026-03-28T12:00:00Z",
+		{"after the skipped hour", "CRON_TZ=Europe/Berlin 0 3 * * *", "2026-03-28T12:00:00Z",
 			[]string{"29 03:00:00 +0200", "30 03:00:00 +0200"}},
-		{"minutes of the hour left out", "CRON_TZ=Europe/Berlin */20 2 * * *", "2026-03-28T12:00:00Z",
+		{"several ticks in the skipped hour", "CRON_TZ=Europe/Berlin */20 2 * * *", "2026-03-28T12:00:00Z",
 			[]string{"29 03:00:00 +0200", "29 03:20:00 +0200", "29 03:40:00 +0200", "30 02:00:00 +0200"}},
-		{"hour that comes twice", "CRON_TZ=Europe/Berlin 30 2 * * *", "2026-10-24T12:00:00Z",
+		{"repeated hour", "CRON_TZ=Europe/Berlin 30 2 * * *", "2026-10-24T12:00:00Z",
 			[]string{"25 02:30:00 +0200", "26 02:30:00 +0100"}},
-		{"its end", "CRON_TZ=Europe/Berlin 0 3 * * *", "2026-10-24T12:00:00Z",
+		{"after the repeated hour", "CRON_TZ=Europe/Berlin 0 3 * * *", "2026-10-24T12:00:00Z",
 			[]string{"25 03:00:00 +0100", "26 03:00:00 +0100"}},
-		{"every hour, left out", "CRON_TZ=Europe/Berlin 30 * * * *", "2026-03-29T00:00:00Z",
+		{"hourly, skipped hour", "CRON_TZ=Europe/Berlin 30 * * * *", "2026-03-29T00:00:00Z",
 			[]string{"29 01:30:00 +0100", "29 03:30:00 +0200", "29 04:30:00 +0200"}},
-		{"every hour, twice", "CRON_TZ=Europe/Berlin 30 * * * *", "2026-10-25T00:00:00Z",
+		{"hourly, repeated hour", "CRON_TZ=Europe/Berlin 30 * * * *", "2026-10-25T00:00:00Z",
 			[]string{"25 02:30:00 +0200", "25 02:30:00 +0100", "25 03:30:00 +0100"}},
-		{"midnight left out", "CRON_TZ=America/Santiago @daily", "2026-09-05T12:00:00Z",
+		{"skipped midnight", "CRON_TZ=America/Santiago @daily", "2026-09-05T12:00:00Z",
 			[]string{"06 01:00:00 -0300", "07 00:00:00 -0300"}},
-		{"midnight twice", "CRON_TZ=America/Havana 30 0 * * *", "2026-10-31T12:00:00Z",
+		{"repeated midnight", "CRON_TZ=America/Havana 30 0 * * *", "2026-10-31T12:00:00Z",
 			[]string{"01 00:30:00 -0400", "02 00:30:00 -0500"}},
-		{"half an hour left out", "CRON_TZ=Australia/Lord_Howe 15 2 * * *", "2026-10-03T00:00:00Z",
+		{"skipped half hour", "CRON_TZ=Australia/Lord_Howe 15 2 * * *", "2026-10-03T00:00:00Z",
 			[]string{"04 02:45:00 +1100", "05 02:15:00 +1100"}},
-		{"half an hour twice", "CRON_TZ=Australia/Lord_Howe 0 2 * * *", "2026-04-04T00:00:00Z",
+		{"repeated half hour", "CRON_TZ=Australia/Lord_Howe 0 2 * * *", "2026-04-04T00:00:00Z",
 			[]string{"05 02:00:00 +1030", "06 02:00:00 +1030"}},
-		{"a day left out", "CRON_TZ=Pacific/Apia 0 12 * * *", "2011-12-29T12:00:00Z",
+		{"skipped day", "CRON_TZ=Pacific/Apia 0 12 * * *", "2011-12-29T12:00:00Z",
 			[]string{"29 12:00:00 -1000", "31 12:00:00 +1400", "01 12:00:00 +1400"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			require.Equal(t, c.want, ticks(t, cronAt(t, c.expression), c.after, len(c.want)))
+			require.Equal(t, c.want, ticks(t, mustCron(t, c.expression), c.after, len(c.want)))
 		})
 	}
 }
 
-// TestLibraryAtTheChange shows what the library does by itself, for which it is not
-// asked.
-func TestLibraryAtTheChange(t *testing.T) {
+// This documents the behavior of the cron library that schedule works around.
+func TestCronLibraryQuirks(t *testing.T) {
 	t.Parallel()
 	s, err := cron.ParseStandard("CRON_TZ=Europe/Berlin 30 2 * * *")
 	require.NoError(t, err)
-	require.Equal(t, at(t, "2026-03-30T00:30:00Z"), s.Next(at(t, "2026-03-28T12:00:00Z")), "a day without a tick")
-	first := s.Next(at(t, "2026-10-24T12:00:00Z"))
-	require.Equal(t, first.Add(time.Hour), s.Next(first), "a day with two")
+	require.Equal(t, parseTime(t, "2026-03-30T00:30:00Z"), s.Next(parseTime(t, "2026-03-28T12:00:00Z")), "the library skips the tick")
+	first := s.Next(parseTime(t, "2026-10-24T12:00:00Z"))
+	require.Equal(t, first.Add(time.Hour), s.Next(first), "the library repeats the tick")
 	require.Panics(t, func() { _, _ = cron.ParseStandard("CRON_TZ=Europe/Berlin") })
 }
 
-func TestRecent(t *testing.T) {
+func TestRecentReturnsLatestTicks(t *testing.T) {
 	t.Parallel()
-	now := at(t, "2026-03-01T12:00:00Z")
-	minutely, nightly, yearly := cronAt(t, "* * * * *"), cronAt(t, "0 3 * * *"), cronAt(t, "@yearly")
+	now := parseTime(t, "2026-03-01T12:00:00Z")
+	minutely, nightly, yearly := mustCron(t, "* * * * *"), mustCron(t, "0 3 * * *"), mustCron(t, "@yearly")
 	for _, c := range []struct {
 		s           schedule
 		after       time.Time
@@ -206,7 +203,7 @@ func TestRecent(t *testing.T) {
 		{nightly, now.AddDate(-2, 0, 0), 10, 10},
 		{yearly, now.AddDate(-3, 0, 0), 10, 3},
 		{yearly, now.AddDate(-30, 0, 0), 10, 10},
-		{cronAt(t, "* * 3 * * *"), now.AddDate(0, 0, -1), 1000, 1000},
+		{mustCron(t, "* * 3 * * *"), now.AddDate(0, 0, -1), 1000, 1000},
 	} {
 		got := c.s.recent(c.after, now, c.limit)
 		require.Len(t, got, c.want, "%s since %v", c.s.text, c.after)
@@ -217,25 +214,23 @@ func TestRecent(t *testing.T) {
 			}
 		}
 		if n := len(got); n > 0 {
-			require.True(t, c.s.next(got[n-1]).After(now), "the latest is among them")
+			require.True(t, c.s.next(got[n-1]).After(now), "the latest tick should be included")
 		}
 	}
 }
 
-// TestLongestExpression has an expression as long as it may be: what is stored is longer, and
-// is read again.
-func TestLongestExpression(t *testing.T) {
+// The stored form of a maximum-length expression is longer still, because of its time zone.
+func TestLongestExpressionRoundTrips(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("1,", 122) + "1 * * * *"
-	s, err := newSchedule(Options{Cron: long + strings.Repeat(" ", maxText-len(long))})
+	s, err := newSchedule(Options{Cron: long + strings.Repeat(" ", maxTextLen-len(long))})
 	require.NoError(t, err)
-	again, err := readSchedule(zonePrefix + "America/Argentina/ComodRivadavia " + strings.TrimPrefix(s.text, zonePrefix+"UTC "))
+	again, err := parseSchedule(zonePrefix + "America/Argentina/ComodRivadavia " + strings.TrimPrefix(s.text, zonePrefix+"UTC "))
 	require.NoError(t, err)
 	require.Equal(t, s.spec.Minute, again.spec.Minute)
 }
 
-// FuzzSchedule reads any text: it is refused, or its ticks grow and it is read the same
-// again.
+// FuzzSchedule checks that any valid expression yields increasing ticks, and that its stored form yields the same ones.
 func FuzzSchedule(f *testing.F) {
 	for _, seed := range []string{
 		"0 3 * * *", "TZ=0", "CRON_TZ=Europe/Berlin 30 2 * * 1-5", "@every 1m", "@daily", "*/5 * * * * *", ", * * * *", "1-2-3/4/5 * * * *",
@@ -248,17 +243,17 @@ func FuzzSchedule(f *testing.F) {
 			require.ErrorIs(t, err, recipes.ErrInvalid)
 			return
 		}
-		again, err := readSchedule(s.text)
+		again, err := parseSchedule(s.text)
 		require.NoError(t, err)
-		moment := time.Unix(seconds%(1<<33), 0)
+		when := time.Unix(seconds%(1<<33), 0)
 		for range 3 {
-			next := s.next(moment)
+			next := s.next(when)
 			if next.IsZero() {
 				return
 			}
-			require.True(t, next.After(moment))
-			require.Equal(t, next, again.next(moment))
-			moment = next
+			require.True(t, next.After(when))
+			require.Equal(t, next, again.next(when))
+			when = next
 		}
 	})
 }

@@ -47,7 +47,7 @@ type State struct {
 // not a job's state. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or
 // the context's error.
 func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error) {
-	stored, err := register(c, name)
+	stored, err := openRegister(c, name)
 	if err != nil {
 		return State{}, err
 	}
@@ -55,11 +55,11 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	if err != nil {
 		return State{}, fmt.Errorf("job %q: %w", name, err)
 	}
-	line, err := c.Inspect(ctx, name)
+	lock, err := c.Inspect(ctx, name)
 	if err != nil {
 		return State{}, fmt.Errorf("job %q: %w", name, err)
 	}
-	return newState(v.Value, line)
+	return newState(v.Value, lock)
 }
 
 // StateOf returns the state of a job that [recipes.Client] has listed or watched. It returns
@@ -74,21 +74,21 @@ func StateOf(o recipes.Object) (State, error) {
 	return newState(r, o)
 }
 
-// newState is what the record and the line of a job tell.
-func newState(r record, line recipes.Object) (State, error) {
+// newState builds a State from a job's record and its lock.
+func newState(r record, lock recipes.Object) (State, error) {
 	s := State{
-		Schedule: r.Schedule, Completed: r.Completed, Last: r.Last, Current: r.Current, Waiting: len(line.Waiters()),
+		Schedule: r.Schedule, Completed: r.Completed, Last: r.Last, Current: r.Current, Waiting: len(lock.Waiters()),
 	}
-	if holders := line.Holders(); len(holders) > 0 {
+	if holders := lock.Holders(); len(holders) > 0 {
 		s.Holder = &holders[0]
 		s.Running = r.Current != nil && r.Current.Outcome == Running && r.Current.Session == s.Holder.Session
 	}
 	if r.Schedule == "" {
 		return s, nil
 	}
-	schedule, err := readSchedule(r.Schedule)
+	schedule, err := parseSchedule(r.Schedule)
 	if err != nil {
-		return s, fmt.Errorf("job %q: %w: invalid stored schedule: %w", line.Name, recipes.ErrConflict, err)
+		return s, fmt.Errorf("job %q: %w: invalid stored schedule: %w", lock.Name, recipes.ErrConflict, err)
 	}
 	settled := r.Settled
 	if r.Current != nil {
@@ -101,7 +101,7 @@ func newState(r record, line recipes.Object) (State, error) {
 	return s, nil
 }
 
-// resetReason is what a holder is told.
+// resetReason is the reason in the release request that Reset sends.
 const resetReason = "the job was reset"
 
 // Reset clears the state of the named job, so that it starts over with the next tick after the current time.
@@ -118,18 +118,18 @@ func Reset(ctx context.Context, c *recipes.Client, name string) error {
 	}
 	_, err = stored.Update(ctx, func(old json.RawMessage) (json.RawMessage, error) {
 		if old == nil {
-			return nil, errNothing
+			return nil, errNoChange
 		}
 		var r record
-		if err := json.Unmarshal(old, &r); err != nil { // another program's: whoever holds the job next says the schedule
+		if err := json.Unmarshal(old, &r); err != nil { // a foreign value; the next holder stores the schedule
 			r = record{}
 		} else if r.Schedule == "" {
-			return nil, errNothing
+			return nil, errNoChange
 		}
 		return json.Marshal(record{Schedule: r.Schedule, Settled: clock.From(ctx).Now().Round(0).UTC(), Write: r.Write + 1})
 	})
 	switch {
-	case errors.Is(err, errNothing):
+	case errors.Is(err, errNoChange):
 		return nil
 	case err != nil:
 		return fmt.Errorf("job %q: reset: %w", name, err)
@@ -140,5 +140,5 @@ func Reset(ctx context.Context, c *recipes.Client, name string) error {
 	return nil
 }
 
-// errNothing ends an update that has nothing to do.
-var errNothing = errors.New("nothing to do")
+// errNoChange aborts an update that has nothing to write.
+var errNoChange = errors.New("nothing to do")

@@ -14,20 +14,20 @@ import (
 func (e Event) String() string { return termtext.Escape(e.text()) }
 
 func (e Event) text() string {
-	tick := fmt.Sprintf("job %q: tick %s", e.Name, exactly(e.Attempt.Tick))
+	tick := fmt.Sprintf("job %q: tick %s", e.Name, formatTick(e.Attempt.Tick))
 	switch e.Kind {
 	case Holding:
 		next := "no upcoming ticks"
 		if !e.Next.IsZero() {
-			next = "next tick " + exactly(e.Next)
+			next = "next tick " + formatTick(e.Next)
 		}
 		return fmt.Sprintf("running job %q with fencing token %d, %s", e.Name, e.Token, next)
 	case Started:
 		return fmt.Sprintf("%s started, attempt %d", tick, e.Attempt.Attempt)
 	case Overrun:
-		return fmt.Sprintf("%s has been running since %s and is blocking the next tick, %s", tick, moment(e.Attempt.Started), exactly(e.Next))
+		return fmt.Sprintf("%s has been running since %s and is blocking the next tick, %s", tick, formatTime(e.Attempt.Started), formatTick(e.Next))
 	case Ended:
-		return tick + " " + e.end()
+		return tick + " " + e.outcomeText()
 	case Unrecorded:
 		return fmt.Sprintf("%s: could not record the outcome: %v", tick, e.Err)
 	case Skipped:
@@ -35,7 +35,7 @@ func (e Event) text() string {
 		if e.Skipped != 1 {
 			ticks = fmt.Sprintf("%d ticks", e.Skipped)
 		}
-		return fmt.Sprintf("job %q: skipped %s, most recently %s", e.Name, ticks, exactly(e.Tick))
+		return fmt.Sprintf("job %q: skipped %s, most recently %s", e.Name, ticks, formatTick(e.Tick))
 	case Asked:
 		return fmt.Sprintf("%s requested release of job %q: %s", e.Request.By, e.Name, e.Request.Why)
 	case Lost:
@@ -46,8 +46,8 @@ func (e Event) text() string {
 	return fmt.Sprintf("job %q: %v", e.Name, e.Kind)
 }
 
-// end says how an attempt has ended, and what follows.
-func (e Event) end() string {
+// outcomeText describes how the event's attempt ended, and whether it will be retried.
+func (e Event) outcomeText() string {
 	text := string(e.Attempt.Outcome)
 	switch e.Attempt.Outcome {
 	case Abandoned:
@@ -73,7 +73,7 @@ func (e Event) LogValue() slog.Value {
 	case Holding:
 		attrs = append(attrs, slog.Uint64("token", e.Token))
 	case Started, Overrun, Ended, Unrecorded:
-		attrs = append(attrs, e.Attempt.attempted()...)
+		attrs = append(attrs, e.Attempt.baseAttrs()...)
 	case Skipped:
 		attrs = append(attrs, slog.Int("skipped", e.Skipped), slog.Time("tick", e.Tick))
 	case Asked:
@@ -94,9 +94,9 @@ func (e Event) LogValue() slog.Value {
 // String returns a one-line description of the attempt, including its owner and outcome. Text written by
 // other processes is escaped.
 func (a Attempt) String() string {
-	text := fmt.Sprintf("tick %s, attempt %d, by %s: ", exactly(a.Tick), a.Attempt, a.By)
+	text := fmt.Sprintf("tick %s, attempt %d, by %s: ", formatTick(a.Tick), a.Attempt, a.By)
 	if a.Outcome == Running {
-		return termtext.Escape(text + "started " + moment(a.Started))
+		return termtext.Escape(text + "started " + formatTime(a.Started))
 	}
 	text += string(a.Outcome)
 	if !a.Ended.IsZero() {
@@ -110,7 +110,7 @@ func (a Attempt) String() string {
 
 // LogValue implements [slog.LogValuer].
 func (a Attempt) LogValue() slog.Value {
-	attrs := append(a.attempted(), slog.Time("started", a.Started))
+	attrs := append(a.baseAttrs(), slog.Time("started", a.Started))
 	if a.Outcome != Running {
 		attrs = append(attrs, slog.String("outcome", termtext.Escape(string(a.Outcome))))
 	}
@@ -120,8 +120,8 @@ func (a Attempt) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// attempted are the attributes of an attempt that don't change.
-func (a Attempt) attempted() []slog.Attr {
+// baseAttrs returns the attributes of an attempt that are fixed when it starts.
+func (a Attempt) baseAttrs() []slog.Attr {
 	attrs := []slog.Attr{slog.Time("tick", a.Tick), slog.Int("attempt", a.Attempt)}
 	if a.Missed > 0 {
 		attrs = append(attrs, slog.Int("missed", a.Missed))
@@ -137,11 +137,11 @@ func (s State) String() string { return termtext.Escape(s.summary()) }
 func (s State) LogValue() slog.Value {
 	attrs := []slog.Attr{slog.String("schedule", termtext.Escape(s.Schedule)), slog.Bool("running", s.Running), slog.Int("waiting", s.Waiting)}
 	for _, t := range []struct {
-		key    string
-		moment time.Time
+		key   string
+		value time.Time
 	}{{"completed", s.Completed}, {"next", s.Next}} {
-		if !t.moment.IsZero() {
-			attrs = append(attrs, slog.Time(t.key, t.moment))
+		if !t.value.IsZero() {
+			attrs = append(attrs, slog.Time(t.key, t.value))
 		}
 	}
 	if s.Current != nil {
@@ -170,23 +170,23 @@ func (s State) summary() string {
 	var parts []string
 	switch c := s.Current; {
 	case s.Running:
-		parts = append(parts, fmt.Sprintf("running tick %s on %s", moment(c.Tick), c.By.Host))
+		parts = append(parts, fmt.Sprintf("running tick %s on %s", formatTime(c.Tick), c.By.Host))
 	case c != nil:
-		parts = append(parts, fmt.Sprintf("tick %s unfinished after attempt %d", moment(c.Tick), c.Attempt))
+		parts = append(parts, fmt.Sprintf("tick %s unfinished after attempt %d", formatTime(c.Tick), c.Attempt))
 	case s.Last != nil:
-		parts = append(parts, fmt.Sprintf("tick %s %s", moment(s.Last.Tick), s.Last.Outcome))
+		parts = append(parts, fmt.Sprintf("tick %s %s", formatTime(s.Last.Tick), s.Last.Outcome))
 	}
 	switch {
 	case s.Holder == nil:
 		parts = append(parts, "no active process")
 	case !s.Next.IsZero():
-		parts = append(parts, "next tick "+moment(s.Next))
+		parts = append(parts, "next tick "+formatTime(s.Next))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// moment is a time for people.
-func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+// formatTime formats a time for display.
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// exactly is a tick, which may have a fraction of a second.
-func exactly(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }
+// formatTick is like formatTime, but keeps any fraction of a second.
+func formatTick(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }

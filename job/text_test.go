@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// logged is what a log line has of a value.
+// logged returns the attributes that slog writes for value.
 func logged(value any) string {
 	var b bytes.Buffer
 	slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
@@ -25,8 +25,8 @@ func logged(value any) string {
 	return b.String()
 }
 
-// TestTexts has texts of other processes, which can't forge a line of a log.
-func TestTexts(t *testing.T) {
+// Text from other processes must not be able to forge a log line.
+func TestStringAndLogValueEscapeUntrustedText(t *testing.T) {
 	t.Parallel()
 	tick := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 	by := recipes.Owner{Program: "p\x1b[2J", Host: "h"}

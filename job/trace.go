@@ -6,17 +6,17 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// traceTick tells the client's Trace that the work for a tick starts. It returns the context for the
-// work, and what tells how that has ended.
-func (l *leader) traceTick(ctx context.Context, a Attempt) (work context.Context, ended func(outcome error)) {
-	t := l.client.Trace()
+// traceTick reports the start of a run to the client's Trace. It returns the context for the run, and a function that
+// reports its end.
+func (h *holder) traceTick(ctx context.Context, a Attempt) (work context.Context, ended func(outcome error)) {
+	t := h.client.Trace()
 	if t == nil {
 		return ctx, func(error) {}
 	}
 	info := recipes.TickInfo{
-		Engine: l.client.Engine(), Name: l.name, Tick: a.Tick, Attempt: a.Attempt, Owner: a.By, Token: a.Token,
+		Engine: h.client.Engine(), Name: h.name, Tick: a.Tick, Attempt: a.Attempt, Owner: a.By, Token: a.Token,
 	}
-	begun := l.clock.Steady()
+	start := h.clock.Monotonic()
 	if t.TickStarted != nil {
 		ctx = withValues(ctx, t.TickStarted(ctx, info))
 	}
@@ -24,26 +24,26 @@ func (l *leader) traceTick(ctx context.Context, a Attempt) (work context.Context
 		if t.TickEnded == nil {
 			return
 		}
-		info.Took, info.Err = l.clock.Steady()-begun, outcome
-		if lost := l.hold.Context(); outcome == nil && lost.Err() != nil { // nobody takes that for done
-			info.Err = context.Cause(lost)
+		info.Took, info.Err = h.clock.Monotonic()-start, outcome
+		if holdCtx := h.hold.Context(); outcome == nil && holdCtx.Err() != nil { // success after a loss does not count
+			info.Err = context.Cause(holdCtx)
 		}
 		t.TickEnded(ctx, info)
 	}
 }
 
-// withValues is ctx with the values of another context, which does not end it.
+// withValues returns ctx with the values of another context. Canceling that context does not cancel the result.
 func withValues(ctx, values context.Context) context.Context {
-	return &valued{Context: ctx, values: context.WithoutCancel(values)}
+	return &valuesContext{Context: ctx, values: context.WithoutCancel(values)}
 }
 
-type valued struct {
+type valuesContext struct {
 	context.Context
 	values context.Context
 }
 
-// Value finds what is ctx's alone too, such as the cause of its end.
-func (v *valued) Value(key any) any {
+// Value falls back to the embedded context, which context.Cause relies on.
+func (v *valuesContext) Value(key any) any {
 	if value := v.values.Value(key); value != nil {
 		return value
 	}

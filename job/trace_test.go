@@ -14,9 +14,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestTrace has work end in every way: a Trace hears of each start and each end once, and why the
-// work has failed.
-func TestTrace(t *testing.T) {
+// However a run ends, the Trace receives one start and one end, with the reason for any failure.
+func TestTraceReportsEachRunOnce(t *testing.T) {
 	failure := errors.New("no disk")
 	type span struct{}
 	for name, tc := range map[string]struct {
@@ -62,7 +61,7 @@ func TestTrace(t *testing.T) {
 					TickStarted: func(ctx context.Context, tick recipes.TickInfo) context.Context {
 						started = append(started, tick)
 						ctx, cancel := context.WithCancel(context.WithValue(ctx, span{}, tick.Tick))
-						cancel() // which is not the end of the work's
+						cancel() // must not cancel the run
 						return ctx
 					},
 					TickEnded: func(ctx context.Context, tick recipes.TickInfo) {

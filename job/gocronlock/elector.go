@@ -16,7 +16,7 @@ var ErrNotLeader = errors.New("not the leader")
 // while [Elector.Run] is running. It is safe for concurrent use.
 type Elector struct {
 	election *election.Election
-	lead     atomic.Pointer[election.Lead] // the last one
+	lead     atomic.Pointer[election.Lead] // the most recent term, which may have ended
 }
 
 // NewElector returns an Elector that campaigns in e. It sends no requests.
@@ -37,7 +37,7 @@ func (e *Elector) Run(ctx context.Context) error {
 
 // Lead returns the current term of leadership, or nil if this process is not the leader.
 func (e *Elector) Lead() *election.Lead {
-	// After a pause of the process, a tick can come before the timer that ends the context.
+	// After a process pause, a tick can fire before the timer that cancels the context, so check the deadline too.
 	if lead := e.lead.Load(); lead != nil && lead.Context().Err() == nil && time.Now().Before(lead.Deadline()) {
 		return lead
 	}

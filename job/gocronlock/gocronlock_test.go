@@ -33,10 +33,10 @@ func dial(t *testing.T, server *etcdtest.Server) *recipes.Client {
 	return client
 }
 
-// schedule runs a job called "report" very often.
-func schedule(t *testing.T, by gocron.SchedulerOption, task func(context.Context), opts ...gocron.JobOption) gocron.Scheduler {
+// schedule starts a scheduler that runs a job named "report" every 20 ms.
+func schedule(t *testing.T, coordination gocron.SchedulerOption, task func(context.Context), opts ...gocron.JobOption) gocron.Scheduler {
 	t.Helper()
-	s, err := gocron.NewScheduler(by)
+	s, err := gocron.NewScheduler(coordination)
 	require.NoError(t, err)
 	_, err = s.NewJob(gocron.DurationJob(20*time.Millisecond), gocron.NewTask(task), append(opts, gocron.WithName("report"))...)
 	require.NoError(t, err)
@@ -79,7 +79,7 @@ func TestLocker(t *testing.T) {
 				}()
 			}
 			testwait.Eventually(t, "three runs", func() bool { return runs.Load() >= 3 && refusals.Load() > 0 })
-			require.GreaterOrEqual(t, time.Since(start), time.Second, "each has kept the others out for MinHold")
+			require.GreaterOrEqual(t, time.Since(start), time.Second, "each run should hold the lock for MinHold")
 		})
 	}
 }
@@ -101,17 +101,17 @@ func TestElector(t *testing.T) {
 			require.ErrorIs(t, <-ended, context.Canceled)
 		})
 	}
-	works := func(runs *atomic.Int64) {
+	waitForRuns := func(runs *atomic.Int64) {
 		before := runs.Load()
 		testwait.Eventually(t, "runs", func() bool { return runs.Load() > before+5 })
 	}
 	var firstRuns, secondRuns atomic.Int64
 	first, leave := join(&firstRuns)
 	defer leave()
-	works(&firstRuns)
+	waitForRuns(&firstRuns)
 	_, leave = join(&secondRuns)
 	defer leave()
-	works(&firstRuns)
+	waitForRuns(&firstRuns)
 	require.Zero(t, secondRuns.Load())
 
 	operator := dial(t, server)
@@ -121,8 +121,8 @@ func TestElector(t *testing.T) {
 		return len(seen.Entries) == 2
 	})
 	require.NoError(t, operator.Break(t.Context(), "cron", seen.Entries[0], "test"))
-	works(&secondRuns)
+	waitForRuns(&secondRuns)
 	require.ErrorIs(t, first.IsLeader(t.Context()), gocronlock.ErrNotLeader)
 	leave()
-	works(&firstRuns)
+	waitForRuns(&firstRuns)
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// releaseTimeout bounds the wait for a release, which goes on in the background. gocron sets no limit.
+// releaseTimeout bounds the wait for a release, because gocron sets no deadline. The release then continues in the
+// background.
 const releaseTimeout = 5 * time.Second
 
 // Options configure a [Locker]. A nil *Options selects all defaults.
@@ -37,7 +38,7 @@ type Locker struct {
 	prefix  string
 	minHold time.Duration
 	mutex   mutexFunc
-	holds   sync.Map // of the jobs that run, by name
+	holds   sync.Map // job name → *recipes.Hold, for running jobs
 }
 
 type mutexFunc func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error)
@@ -59,7 +60,7 @@ func NewLockerOnLeases(client *recipes.LeaseClient, opts *Options) (*Locker, err
 func newLocker(opts *Options, mutex mutexFunc) (*Locker, error) {
 	opts = cmp.Or(opts, &Options{})
 	l := &Locker{prefix: cmp.Or(opts.Prefix, "gocron/"), minHold: cmp.Or(opts.MinHold, 500*time.Millisecond), mutex: mutex}
-	if _, err := mutex(l.prefix, l.minHold); err != nil { // later, gocron would skip every run without a word
+	if _, err := mutex(l.prefix, l.minHold); err != nil { // validate now, or gocron would silently skip every run
 		return nil, err
 	}
 	return l, nil
@@ -96,7 +97,7 @@ type lock struct {
 }
 
 func (l lock) Unlock(ctx context.Context) error {
-	l.locker.holds.CompareAndDelete(l.job, l.hold) // after a loss, the next run may have begun
+	l.locker.holds.CompareAndDelete(l.job, l.hold) // if the lock was lost, the next run may have replaced the entry
 	ctx, cancel := context.WithTimeout(ctx, l.locker.minHold+releaseTimeout)
 	defer cancel()
 	return l.hold.Unlock(ctx)

@@ -18,21 +18,21 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// name is that of every job of the suite; each test has a root of its own.
+// name is the name of every job in the suite. Each test has its own root.
 const name = "jobs/1"
 
-// beginning is when a test begins, half a minute from the ticks around it, so that
-// clocks may differ by that.
-var beginning = time.Date(2026, 3, 1, 12, 0, 30, 0, time.UTC)
+// startTime is the fake time at which each test starts. It is halfway between two ticks, which leaves room for 30
+// seconds of clock skew.
+var startTime = time.Date(2026, 3, 1, 12, 0, 30, 0, time.UTC)
 
-// tick is the nth tick of a job that ticks every minute.
+// tick returns the nth tick of a job that runs every minute.
 func tick(n int) time.Time {
-	return beginning.Truncate(time.Minute).Add(time.Duration(n) * time.Minute)
+	return startTime.Truncate(time.Minute).Add(time.Duration(n) * time.Minute)
 }
 
-type work func(ctx context.Context, run *job.Run) error
+type workFunc func(ctx context.Context, run *job.Run) error
 
-// A fleet is the processes that run one job, in a time of their own.
+// A fleet is a set of processes that run one job in fake time.
 type fleet struct {
 	t    *testing.T
 	w    *suite.World
@@ -42,12 +42,12 @@ type fleet struct {
 	twoHolders bool
 
 	mu      sync.Mutex
-	started []start
-	working map[*process]context.Context
+	history []call
+	running map[*process]context.Context
 }
 
-// A start is one call of the work.
-type start struct {
+// A call records one call of the work function.
+type call struct {
 	by      string
 	tick    time.Time
 	attempt int
@@ -56,40 +56,40 @@ type start struct {
 }
 
 func newFleet(t *testing.T, w *suite.World) *fleet {
-	return &fleet{t: t, w: w, time: clock.NewFake(beginning), working: map[*process]context.Context{}}
+	return &fleet{t: t, w: w, time: clock.NewFake(startTime), running: map[*process]context.Context{}}
 }
 
-// A process is one of the fleet.
+// A process is one member of a fleet.
 type process struct {
-	fleet  *fleet
-	label  string
-	client *recipes.Client
-	job    *job.Job
-	clock  *clock.Hand
-	cancel context.CancelFunc
-	done   chan struct{} // closed when Run has returned
-	err    error         // what it returned
-	panics any           // or what it panicked with
+	fleet      *fleet
+	label      string
+	client     *recipes.Client
+	job        *job.Job
+	clock      *clock.FakeClock
+	cancel     context.CancelFunc
+	done       chan struct{} // closed when Run has returned
+	err        error         // the result of Run
+	panicValue any           // the value that Run panicked with, if any
 
 	mu     sync.Mutex
 	events []job.Event
 }
 
-// start starts a process, with a client of its own.
-func (f *fleet) start(label string, o job.Options, does work) *process {
+// start starts a process with its own client.
+func (f *fleet) start(label string, o job.Options, work workFunc) *process {
 	f.t.Helper()
-	return f.startWith(f.w.Client(f.t, recipetest.Options{Label: label}), label, 0, o, does)
+	return f.startWith(f.w.Client(f.t, recipetest.Options{Label: label}), label, 0, o, work)
 }
 
-// startWith starts a process whose clock is ahead. Without other options the job ticks
-// every minute; without does its work is done at once.
-func (f *fleet) startWith(c *recipes.Client, label string, ahead time.Duration, o job.Options, does work) *process {
+// startWith starts a process with the given client and clock skew. The schedule defaults to every minute, and a nil
+// work function returns immediately.
+func (f *fleet) startWith(c *recipes.Client, label string, skew time.Duration, o job.Options, work workFunc) *process {
 	f.t.Helper()
-	p := &process{fleet: f, label: label, client: c, clock: f.time.Clock(ahead), done: make(chan struct{})}
+	p := &process{fleet: f, label: label, client: c, clock: f.time.Clock(skew), done: make(chan struct{})}
 	if o.Every == 0 && o.Cron == "" {
 		o.Every = time.Minute
 	}
-	o.Notify, o.Overrun = p.notice, p.notice
+	o.Notify, o.Overrun = p.onEvent, p.onEvent
 	var err error
 	p.job, err = job.New(c, name, &o)
 	require.NoError(f.t, err)
@@ -97,69 +97,69 @@ func (f *fleet) startWith(c *recipes.Client, label string, ahead time.Duration, 
 	p.cancel = cancel
 	go func() {
 		defer close(p.done)
-		defer func() { p.panics = recover() }()
+		defer func() { p.panicValue = recover() }()
 		p.err = p.job.Run(clock.With(ctx, p.clock), func(ctx context.Context, run *job.Run) error {
 			f.enter(ctx, p, run)
-			if does == nil {
+			if work == nil {
 				return nil
 			}
-			return does(ctx, run)
+			return work(ctx, run)
 		})
 	}()
 	f.t.Cleanup(func() {
 		p.cancel()
-		f.minutes(24 * 60) // whatever it waits for
+		f.advanceMinutes(24 * 60) // fire any timer that the process is waiting for
 		p.stop()
 	})
 	return p
 }
 
-// enter records a start, and fails the test if another run is in progress with a live context.
+// enter records a call, and fails the test if another run is in progress with a live context.
 func (f *fleet) enter(ctx context.Context, p *process, run *job.Run) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for other, ctx := range f.working {
+	for other, ctx := range f.running {
 		if ctx.Err() == nil && !f.twoHolders {
-			f.t.Errorf("%s starts while %s works", p.label, other.label)
+			f.t.Errorf("%s started a run while %s was still running", p.label, other.label)
 		}
 	}
-	f.working[p] = ctx
+	f.running[p] = ctx
 	if owner := run.Owner(); owner.Label != p.label || run.Name() != name || !run.Deadline().After(time.Now()) {
-		f.t.Errorf("%s runs %q as %v until %v", p.label, run.Name(), owner, run.Deadline())
+		f.t.Errorf("%s: unexpected run: name %q, owner %v, deadline %v", p.label, run.Name(), owner, run.Deadline())
 	}
-	f.started = append(f.started, start{p.label, run.Tick, run.Attempt, run.Missed, run.Token})
+	f.history = append(f.history, call{p.label, run.Tick, run.Attempt, run.Missed, run.Token})
 }
 
 func (f *fleet) leave(p *process) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.working, p)
+	delete(f.running, p)
 }
 
-// starts are the calls of the work so far.
-func (f *fleet) starts() []start {
+// calls returns the calls of the work function so far.
+func (f *fleet) calls() []call {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.started)
+	return slices.Clone(f.history)
 }
 
-// ran waits until the work has been called n times, and its outcomes are recorded.
-func (f *fleet) ran(n int) {
+// waitRuns waits until the work function has been called exactly n times and all outcomes are recorded.
+func (f *fleet) waitRuns(n int) {
 	f.t.Helper()
-	testwait.Eventually(f.t, fmt.Sprintf("%d starts", n), func() bool {
+	testwait.Eventually(f.t, fmt.Sprintf("%d runs", n), func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return len(f.started) >= n && len(f.working) == 0
+		return len(f.history) >= n && len(f.running) == 0
 	})
-	require.Len(f.t, f.starts(), n)
+	require.Len(f.t, f.calls(), n)
 }
 
-// expect checks who ran what: "label tick", and the attempt if it is not the first.
+// expect waits for the given runs and checks them. Each has the form "LABEL TICK [attempt N] [missed N]".
 func (f *fleet) expect(want ...string) {
 	f.t.Helper()
-	f.ran(len(want))
+	f.waitRuns(len(want))
 	var got []string
-	for _, s := range f.starts() {
+	for _, s := range f.calls() {
 		text := fmt.Sprintf("%s %d", s.by, int(s.tick.Sub(tick(0))/time.Minute))
 		if s.attempt != 1 {
 			text += fmt.Sprintf(" attempt %d", s.attempt)
@@ -172,18 +172,18 @@ func (f *fleet) expect(want ...string) {
 	require.Equal(f.t, want, got)
 }
 
-// minutes has time pass.
-func (f *fleet) minutes(n float64) { f.time.Advance(time.Duration(n * float64(time.Minute))) }
+// advanceMinutes advances the fake time by n minutes.
+func (f *fleet) advanceMinutes(n float64) { f.time.Advance(time.Duration(n * float64(time.Minute))) }
 
-// stop ends Run, and waits for that.
+// stop cancels Run and waits for it to return.
 func (p *process) stop() {
 	p.cancel()
 	testwait.Await(p.fleet.t, p.done, "Run of "+p.label+" to return")
 }
 
-// notice notes an event. Work counts as ended when its outcome was recorded: time that passes before
-// that is taken for the work's.
-func (p *process) notice(e job.Event) {
+// onEvent records an event. A run counts as finished only once its outcome is recorded, because time that passes before
+// then is added to the run's duration.
+func (p *process) onEvent(e job.Event) {
 	if e.Kind == job.Ended || e.Kind == job.Unrecorded {
 		p.fleet.leave(p)
 	}
@@ -192,11 +192,11 @@ func (p *process) notice(e job.Event) {
 	p.events = append(p.events, e)
 }
 
-// saw waits until the process was told of n events of a kind, and returns them.
-func (p *process) saw(kind job.EventKind, n int) []job.Event {
+// waitEvents waits until the process has received at least n events of a kind, and returns them.
+func (p *process) waitEvents(kind job.EventKind, n int) []job.Event {
 	p.fleet.t.Helper()
 	var found []job.Event
-	testwait.Eventually(p.fleet.t, fmt.Sprintf("%v, %d times, by %s", kind, n, p.label), func() bool {
+	testwait.Eventually(p.fleet.t, fmt.Sprintf("%d %v events on %s", n, kind, p.label), func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		found = nil
@@ -210,23 +210,23 @@ func (p *process) saw(kind job.EventKind, n int) []job.Event {
 	return found
 }
 
-// last is the latest event of a kind.
-func (p *process) last(kind job.EventKind) job.Event {
+// lastEvent waits for an event of a kind, and returns the latest one.
+func (p *process) lastEvent(kind job.EventKind) job.Event {
 	p.fleet.t.Helper()
-	all := p.saw(kind, 1)
-	return all[len(all)-1]
+	procs := p.waitEvents(kind, 1)
+	return procs[len(procs)-1]
 }
 
-// holds waits until the process holds the job for the nth time, and looks for ticks.
-func (p *process) holds(n int) *process {
+// waitHolding waits until the process has acquired the lock for the nth time and the job's schedule is stored.
+func (p *process) waitHolding(n int) *process {
 	p.fleet.t.Helper()
-	p.saw(job.Holding, n)
+	p.waitEvents(job.Holding, n)
 	testwait.Eventually(p.fleet.t, "the state to be recorded", func() bool { return p.state().Schedule != "" })
 	return p
 }
 
-// waits waits until the line of the job has n entries.
-func (p *process) waits(n int) *process {
+// waitQueued waits until the job's wait queue has n entries.
+func (p *process) waitQueued(n int) *process {
 	p.fleet.t.Helper()
 	suite.Queued(p.fleet.t, p.client, name, n)
 	return p
@@ -239,8 +239,8 @@ func (p *process) state() job.State {
 	return s
 }
 
-// expire ends the session of the process as the service does when its TTL has passed,
-// but before it has: the process hears of it right after others can hold the lock.
+// expire makes the store expire the process's session before its TTL has passed. The process therefore learns of the
+// loss only after another process can acquire the lock, so its run is exempt from the overlap check.
 func (p *process) expire() {
 	p.fleet.t.Helper()
 	p.fleet.leave(p)

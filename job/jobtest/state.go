@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -29,19 +28,19 @@ func testState(t *testing.T, w *suite.World) {
 	a := f.start("a", job.Options{Missed: job.RunOnce}, func(context.Context, *job.Run) error {
 		<-proceed
 		return nil
-	}).holds(1)
+	}).waitHolding(1)
 	require.Equal(t, name, a.job.Name())
-	require.Equal(t, tick(1), a.last(job.Holding).Next)
-	f.start("b", job.Options{Missed: job.RunOnce}, nil).waits(2)
+	require.Equal(t, tick(1), a.lastEvent(job.Holding).Next)
+	f.start("b", job.Options{Missed: job.RunOnce}, nil).waitQueued(2)
 	s = a.state()
 	require.Equal(t, "@every 1m0s", s.Schedule)
 	require.Equal(t, tick(1), s.Next)
 	require.Equal(t, 1, s.Waiting)
-	require.Equal(t, a.last(job.Holding).Token>>10, s.Holder.Token>>10)
+	require.Equal(t, a.lastEvent(job.Holding).Token>>10, s.Holder.Token>>10)
 	require.False(t, s.Running)
 	require.True(t, s.Last == nil && s.Current == nil && s.Completed.IsZero())
-	f.minutes(2)
-	a.saw(job.Started, 1)
+	f.advanceMinutes(2)
+	a.waitEvents(job.Started, 1)
 	s, err = job.Inspect(testwait.Within(t), observer, name)
 	require.NoError(t, err)
 	require.True(t, s.Running)
@@ -49,68 +48,66 @@ func testState(t *testing.T, w *suite.World) {
 	require.Equal(t, 1, s.Current.Missed)
 	require.Equal(t, 1, s.Current.Attempt)
 	require.Equal(t, a.client.SessionID(), s.Current.Session)
-	require.Equal(t, beginning.Add(2*time.Minute), s.Current.Started)
-	require.Equal(t, a.last(job.Started).Attempt, *s.Current)
+	require.Equal(t, startTime.Add(2*time.Minute), s.Current.Started)
+	require.Equal(t, a.lastEvent(job.Started).Attempt, *s.Current)
 	require.Equal(t, tick(3), s.Next)
 	seen, err := observer.Objects(testwait.Within(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}})
 	require.NoError(t, err)
 	require.Len(t, seen, 1)
 	listed, err := job.StateOf(seen[0])
 	require.NoError(t, err)
-	require.Equal(t, s, listed, "a list shows the same")
+	require.Equal(t, s, listed, "StateOf should match Inspect")
 	require.Equal(t, "running tick "+tick(2).Format(time.RFC3339)+" on "+s.Current.By.Host+", next tick "+tick(3).Format(time.RFC3339), job.Summary(seen[0]))
 	close(proceed)
-	require.Equal(t, job.Completed, a.last(job.Ended).Attempt.Outcome)
+	require.Equal(t, job.Completed, a.lastEvent(job.Ended).Attempt.Outcome)
 	s = a.state()
 	require.False(t, s.Running)
 	require.Nil(t, s.Current)
 	require.Equal(t, tick(2), s.Completed)
-	require.Equal(t, a.last(job.Ended).Attempt, *s.Last)
+	require.Equal(t, a.lastEvent(job.Ended).Attempt, *s.Last)
 	require.Equal(t, tick(3), s.Next)
 }
 
-// testReset has a clock that is a year ahead record a tick of the future, which blocks
-// the job until it is reset.
+// testReset records a future tick with a clock that is a year ahead, which blocks the job until it is reset.
 func testReset(t *testing.T, w *suite.World) {
 	f := newFleet(t, w)
 	ctx := clock.With(testwait.Within(t), f.time.Clock(0))
 	observer := w.Client(t, recipetest.Options{})
-	require.NoError(t, job.Reset(ctx, observer, name), "there is nothing to reset")
-	a := f.start("a", job.Options{}, nil).holds(1)
-	a.clock.Set(365 * 24 * time.Hour)
-	a.saw(job.Ended, 1)
-	a.clock.Set(0)
-	f.ran(1)
-	f.minutes(1)
+	require.NoError(t, job.Reset(ctx, observer, name), "resetting an unused job should succeed")
+	a := f.start("a", job.Options{}, nil).waitHolding(1)
+	a.clock.SetSkew(365 * 24 * time.Hour)
+	a.waitEvents(job.Ended, 1)
+	a.clock.SetSkew(0)
+	f.waitRuns(1)
+	f.advanceMinutes(1)
 	suite.Entered(t, a.client)
-	f.ran(1)
+	f.waitRuns(1)
 	require.NoError(t, job.Reset(ctx, observer, name))
-	require.Contains(t, a.last(job.Asked).Request.Why, "reset")
-	a.holds(2)
+	require.Contains(t, a.lastEvent(job.Asked).Request.Why, "reset")
+	a.waitHolding(2)
 	s := a.state()
 	require.Equal(t, tick(2), s.Next)
 	require.True(t, s.Last == nil && s.Completed.IsZero())
-	f.minutes(1)
-	f.ran(2)
-	require.Equal(t, tick(2), f.starts()[1].tick)
+	f.advanceMinutes(1)
+	f.waitRuns(2)
+	require.Equal(t, tick(2), f.calls()[1].tick)
 }
 
-// testLaterToken has the state say that a later holder has written it, as after the
-// service was restored from another one's backup.
-func testLaterToken(t *testing.T, w *suite.World) {
+// testNewerToken stores a state with a larger fencing token than any holder's, as after a restore from another
+// backend's backup. The job must not run until it is reset.
+func testNewerToken(t *testing.T, w *suite.World) {
 	f := newFleet(t, w)
 	c := w.Client(t, recipetest.Options{})
 	stored, err := recipes.NewRegisterIn[json.RawMessage](c, driver.SpaceJob, name)
 	require.NoError(t, err)
-	old := json.RawMessage(`{"schedule":"@every 1m0s","settled":"2026-03-01T12:00:00Z","token":"9223372036854775807","write":"0"}`)
-	old = json.RawMessage(strings.Replace(string(old), `"write":"0"`, `"write":0`, 1))
+	old := json.RawMessage(`{"schedule":"@every 1m0s","settled":"2026-03-01T12:00:00Z","token":"9223372036854775807","write":0}`)
 	_, err = stored.CompareAndSwap(testwait.Within(t), 0, old)
 	require.NoError(t, err)
 	a := f.start("a", job.Options{}, nil)
-	require.Contains(t, a.last(job.Lost).Err.Error(), "reset the job")
+	require.Contains(t, a.lastEvent(job.Lost).Err.Error(), "reset the job")
 	require.NoError(t, job.Reset(clock.With(testwait.Within(t), f.time.Clock(0)), c, name))
-	a.holds(1)
-	f.minutes(1)
+	a.waitHolding(1)
+	f.advanceMinutes(1)
 	f.expect("a 1")
 }
 
@@ -157,8 +154,8 @@ func testInvalid(t *testing.T, w *suite.World) {
 	require.NoError(t, err)
 	_, err = stored.CompareAndSwap(ctx, 0, "something else")
 	require.NoError(t, err)
-	nothing := func(context.Context, *job.Run) error { return nil }
-	require.ErrorIs(t, j.Run(ctx, nothing), recipes.ErrConflict)
+	noop := func(context.Context, *job.Run) error { return nil }
+	require.ErrorIs(t, j.Run(ctx, noop), recipes.ErrConflict)
 	_, err = j.State(ctx)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	suite.Queued(t, c, name, 0)
@@ -170,18 +167,18 @@ func testClosed(t *testing.T, w *suite.World) {
 	require.NoError(t, err)
 	mutex, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	nothing := func(context.Context, *job.Run) error { return nil }
+	noop := func(context.Context, *job.Run) error { return nil }
 	require.ErrorIs(t, mutex.Do(testwait.Within(t), func(ctx context.Context, _ *recipes.Hold) error {
-		return j.Run(ctx, nothing)
-	}), recipes.ErrDeadlock, "it would wait for itself")
+		return j.Run(ctx, noop)
+	}), recipes.ErrDeadlock, "Run would wait for its caller's own lock")
 	ended, cancel := context.WithCancelCause(context.Background())
 	upgrade := errors.New("upgrade")
 	cancel(upgrade)
-	err = j.Run(ended, nothing)
+	err = j.Run(ended, noop)
 	require.ErrorIs(t, err, upgrade)
 	require.NotContains(t, err.Error(), "\n")
 	require.NoError(t, c.Close())
-	require.ErrorIs(t, j.Run(testwait.Within(t), nothing), recipes.ErrClosed)
+	require.ErrorIs(t, j.Run(testwait.Within(t), noop), recipes.ErrClosed)
 	_, err = j.State(testwait.Within(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
 }

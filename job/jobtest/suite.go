@@ -9,13 +9,13 @@ import (
 
 // Run runs the suite. It calls start once, and all tests share the returned server.
 func Run(t *testing.T, limits Limits, start func(t testing.TB) recipetest.Server) {
-	suite.Run(t, start, alone(limits), tests)
+	suite.Run(t, start, serialTests(limits), tests)
 }
 
 // Names returns the names of all tests in the suite.
-func Names() []string { return suite.Names(alone(Limits{}), tests) }
+func Names() []string { return suite.Names(serialTests(Limits{}), tests) }
 
-func alone(limits Limits) []suite.Test {
+func serialTests(limits Limits) []suite.Test {
 	return []suite.Test{
 		{Name: "Cost", Run: func(t *testing.T, w *suite.World) { testCost(t, w, limits) }},
 	}
@@ -39,18 +39,18 @@ var tests = []suite.Test{
 	{Name: "Missed", Run: testMissed},
 	{Name: "LongWork", Run: testLongWork},
 	{Name: "ScheduleChange", Run: testScheduleChange},
-	{Name: "LossComesFirst", Run: testLossComesFirst},
+	{Name: "LossPrecedesTakeover", Run: testLossPrecedesTakeover},
 	{Name: "LateRecord", Run: testLateRecord},
 	{Name: "LostReplies", Run: testLostReplies},
 	{Name: "WaiterExpires", Run: testWaiterExpires},
-	{Name: "RemovedByHand", Run: testRemovedByHand},
+	{Name: "EntryDeleted", Run: testEntryDeleted},
 	{Name: "Broken", Run: testBroken},
-	{Name: "Asked", Run: testAsked},
+	{Name: "ReleaseRequest", Run: testReleaseRequest},
 	{Name: "Shutdown", Run: testShutdown},
 	{Name: "ShutdownAtTheTick", Run: testShutdownAtTheTick},
 	{Name: "State", Run: testState},
 	{Name: "Reset", Run: testReset},
-	{Name: "LaterToken", Run: testLaterToken},
+	{Name: "NewerToken", Run: testNewerToken},
 	{Name: "Invalid", Run: testInvalid},
 	{Name: "Closed", Run: testClosed},
 }

@@ -1,4 +1,4 @@
-// Package clock is the time of day as package job sees it, which tests replace.
+// Package clock abstracts the wall clock and the monotonic clock for package job, so that tests can replace them.
 package clock
 
 import (
@@ -7,70 +7,70 @@ import (
 	"time"
 )
 
-// lookAgain is how often the clock is looked at while a moment is waited for: it may be
-// set meanwhile, or stand still with the machine.
-const lookAgain = 10 * time.Second
+// pollInterval is the longest wait before the wall clock is checked again. Timers don't notice when the clock is set or
+// the machine is suspended.
+const pollInterval = 10 * time.Second
 
-// A Clock tells the time of day, and wakes at it.
+// A Clock provides the current time and timers that follow the wall clock.
 type Clock interface {
 	Now() time.Time
-	// Steady is the time since some moment, and passes evenly also when the clock is set.
-	Steady() time.Duration
-	// Until returns a channel that receives when a moment has come, or earlier; of the
-	// zero moment nobody knows when. Call stop to free what that takes.
-	Until(moment time.Time) (come <-chan time.Time, stop func())
+	// Monotonic returns the time since an arbitrary origin. Setting the wall clock does not affect it.
+	Monotonic() time.Duration
+	// Until returns a channel that receives a value at the deadline or earlier, so the caller must check the time
+	// again. A zero deadline never arrives. Call stop to release the timer.
+	Until(deadline time.Time) (fired <-chan time.Time, stop func())
 }
 
 type key struct{}
 
-// With returns a context that has a clock.
+// With returns a context that carries c.
 func With(ctx context.Context, c Clock) context.Context { return context.WithValue(ctx, key{}, c) }
 
-// From is the context's clock, or else the machine's.
+// From returns the context's clock, or the system clock if it has none.
 func From(ctx context.Context) Clock {
 	if c, ok := ctx.Value(key{}).(Clock); ok {
 		return c
 	}
-	return machine{}
+	return systemClock{}
 }
 
-type machine struct{}
+type systemClock struct{}
 
-// began has a reading of the machine's monotonic clock.
-var began = time.Now()
+// origin is the zero point of the system clock's monotonic time.
+var origin = time.Now()
 
-func (machine) Now() time.Time { return time.Now() }
+func (systemClock) Now() time.Time { return time.Now() }
 
-func (machine) Steady() time.Duration { return time.Since(began) }
+func (systemClock) Monotonic() time.Duration { return time.Since(origin) }
 
-func (machine) Until(moment time.Time) (<-chan time.Time, func()) {
-	d := lookAgain
-	if !moment.IsZero() {
-		d = min(d, time.Until(moment))
+func (systemClock) Until(deadline time.Time) (<-chan time.Time, func()) {
+	d := pollInterval
+	if !deadline.IsZero() {
+		d = min(d, time.Until(deadline))
 	}
 	t := time.NewTimer(d)
 	return t.C, func() { t.Stop() }
 }
 
-// A Fake is time that passes when it is told to, for several clocks that need not
-// agree. Its methods, and those of its clocks, may be called at the same time.
+// A Fake is a manually advanced time source for several clocks, each of which can have its own skew. A Fake and its
+// clocks are safe for concurrent use.
 type Fake struct {
-	mu       sync.Mutex
-	now      time.Time
-	sleepers map[chan time.Time]sleeper
+	mu     sync.Mutex
+	now    time.Time
+	timers map[chan time.Time]timer
 }
 
-type sleeper struct {
-	hand   *Hand
-	moment time.Time
+type timer struct {
+	clock    *FakeClock
+	deadline time.Time
 }
 
-// NewFake makes a time that begins with a moment.
+// NewFake returns a Fake that starts at now.
 func NewFake(now time.Time) *Fake {
-	return &Fake{now: now, sleepers: map[chan time.Time]sleeper{}}
+	return &Fake{now: now, timers: map[chan time.Time]timer{}}
 }
 
-// Advance has time pass.
+// Advance moves the time forward by d.
 func (f *Fake) Advance(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -78,66 +78,66 @@ func (f *Fake) Advance(d time.Duration) {
 	f.wake()
 }
 
-// wake wakes those whose moment has come.
+// wake fires the timers that are due. f.mu must be held.
 func (f *Fake) wake() {
-	for c, s := range f.sleepers {
-		if now := f.now.Add(s.hand.ahead); !s.moment.After(now) {
+	for c, s := range f.timers {
+		if now := f.now.Add(s.clock.skew); !s.deadline.After(now) {
 			c <- now
-			delete(f.sleepers, c)
+			delete(f.timers, c)
 		}
 	}
 }
 
-// Waiting is how many wait for a moment.
+// Waiting returns the number of pending timers.
 func (f *Fake) Waiting() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.sleepers)
+	return len(f.timers)
 }
 
-// Clock makes a clock that is ahead of the time, or behind it.
-func (f *Fake) Clock(ahead time.Duration) *Hand { return &Hand{fake: f, ahead: ahead} }
+// Clock returns a clock that is ahead of the Fake's time by skew, which may be negative.
+func (f *Fake) Clock(skew time.Duration) *FakeClock { return &FakeClock{fake: f, skew: skew} }
 
-// A Hand is one clock of a Fake.
-type Hand struct {
-	fake  *Fake
-	ahead time.Duration // under fake.mu
+// A FakeClock is a Clock that follows a Fake with an adjustable skew.
+type FakeClock struct {
+	fake *Fake
+	skew time.Duration // guarded by fake.mu
 }
 
-// Set sets the clock ahead, or back.
-func (h *Hand) Set(ahead time.Duration) {
-	h.fake.mu.Lock()
-	defer h.fake.mu.Unlock()
-	h.ahead = ahead
-	h.fake.wake()
+// SetSkew sets how far the clock is ahead of the Fake's time.
+func (c *FakeClock) SetSkew(skew time.Duration) {
+	c.fake.mu.Lock()
+	defer c.fake.mu.Unlock()
+	c.skew = skew
+	c.fake.wake()
 }
 
 // Now implements Clock.
-func (h *Hand) Now() time.Time {
-	h.fake.mu.Lock()
-	defer h.fake.mu.Unlock()
-	return h.fake.now.Add(h.ahead)
+func (c *FakeClock) Now() time.Time {
+	c.fake.mu.Lock()
+	defer c.fake.mu.Unlock()
+	return c.fake.now.Add(c.skew)
 }
 
-// Steady implements Clock.
-func (h *Hand) Steady() time.Duration {
-	h.fake.mu.Lock()
-	defer h.fake.mu.Unlock()
-	return h.fake.now.Sub(time.Unix(0, 0))
+// Monotonic implements Clock.
+func (c *FakeClock) Monotonic() time.Duration {
+	c.fake.mu.Lock()
+	defer c.fake.mu.Unlock()
+	return c.fake.now.Sub(time.Unix(0, 0))
 }
 
 // Until implements Clock.
-func (h *Hand) Until(moment time.Time) (<-chan time.Time, func()) {
-	f, c := h.fake, make(chan time.Time, 1)
+func (c *FakeClock) Until(deadline time.Time) (<-chan time.Time, func()) {
+	f, ch := c.fake, make(chan time.Time, 1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !moment.IsZero() {
-		f.sleepers[c] = sleeper{h, moment}
+	if !deadline.IsZero() {
+		f.timers[ch] = timer{c, deadline}
 		f.wake()
 	}
-	return c, func() {
+	return ch, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.sleepers, c)
+		delete(f.timers, ch)
 	}
 }
