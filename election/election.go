@@ -13,11 +13,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// retryPause is the time before a read is repeated that the service did not answer.
-const retryPause = 100 * time.Millisecond
+// retryDelay is the delay before retrying a failed read.
+const retryDelay = 100 * time.Millisecond
 
-// maxValue is the greatest size of a proclaimed value, in bytes.
-const maxValue = 8 << 10
+// maxValueLen is the maximum size of a proclaimed value, in bytes.
+const maxValueLen = 8 << 10
 
 // ErrNoLeader is returned by [Election.Leader] when the election currently has no leader.
 var ErrNoLeader = errors.New("no leader")
@@ -49,12 +49,12 @@ type Election struct {
 
 // mutex is the lock that the leader holds.
 type mutex interface {
-	LockBy(ctx context.Context, take func(lock lockFunc) (*recipes.Hold, error)) (*recipes.Hold, error)
+	LockBy(ctx context.Context, acquire func(lock lockFunc) (*recipes.Hold, error)) (*recipes.Hold, error)
 }
 
 type lockFunc = func(ctx context.Context) (*recipes.Hold, error)
 
-// client is what an election needs of a client, besides the lock.
+// client is the subset of recipes.Client and recipes.LeaseClient that an election uses for reads.
 type client interface {
 	Inspect(ctx context.Context, name string) (recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
@@ -110,15 +110,15 @@ type Leader struct {
 	Since time.Time
 }
 
-// candidacy is what a candidate's entry publishes.
+// A candidacy is the data that a candidate publishes in its queue entry.
 type candidacy struct {
-	Priority int      `json:"priority,omitempty"`
-	Lead     *leading `json:"lead,omitempty"` // once it has been elected
+	Priority int         `json:"priority,omitempty"`
+	Lead     *leadership `json:"lead,omitempty"` // nil until the candidate is elected
 }
 
-// leading is what a leader's entry publishes. Term is there because an entry can
-// look older to others than to who made it.
-type leading struct {
+// leadership is the part of a candidacy that marks the leader. It includes the term, because the fencing token that
+// other processes derive from an entry can be smaller than the one that its holder has.
+type leadership struct {
 	Term  uint64    `json:"term,string"`
 	Value string    `json:"value"`
 	Since time.Time `json:"since"`
@@ -168,6 +168,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Lead, error) {
 	return lead, err
 }
 
+// campaign acquires the lock, yielding to waiters with a higher priority, and then publishes the election.
 func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*Lead, error) {
 	for {
 		hold, err := lock(ctx)
@@ -177,7 +178,7 @@ func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*
 		outranked, err := e.outranked(ctx, hold)
 		switch {
 		case err != nil:
-		case outranked: // step behind them
+		case outranked: // move to the back of the wait queue
 			if err := hold.Unlock(ctx); err != nil {
 				return nil, fmt.Errorf("election %q: yield to a higher-priority candidate: %w", e.name, err)
 			}
@@ -188,13 +189,13 @@ func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*
 				return lead, nil
 			}
 		}
-		_ = hold.Unlock(ended()) // goes on in the background
+		_ = hold.Unlock(canceledContext()) // release in the background
 		return nil, fmt.Errorf("election %q: not elected: %w", e.name, err)
 	}
 }
 
-// outranked reports whether a candidate of a higher priority waits. It rides out
-// failures of the service for as long as the hold lasts.
+// outranked reports whether a candidate with a higher priority is waiting. It retries temporary errors until the hold
+// ends or ctx is done.
 func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, error) {
 	for {
 		waiters, err := hold.Waiters(ctx)
@@ -208,22 +209,23 @@ func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, err
 		case ctx.Err() != nil || !recipes.Retryable(err):
 			return false, err
 		}
-		retry.Sleep(ctx, retryPause)
+		retry.Sleep(ctx, retryDelay)
 	}
 }
 
 func checkValue(value string) error {
 	switch {
-	case len(value) > maxValue:
-		return &recipes.InvalidError{Field: "value", Problem: fmt.Sprintf("is %d bytes long; the maximum is %d", len(value), maxValue)}
+	case len(value) > maxValueLen:
+		return &recipes.InvalidError{Field: "value", Problem: fmt.Sprintf("is %d bytes long; the maximum is %d", len(value), maxValueLen)}
 	case !utf8.ValidString(value):
 		return &recipes.InvalidError{Field: "value", Problem: "is not valid UTF-8"}
 	}
 	return nil
 }
 
-// ended is a context for what is to go on in the background.
-func ended() context.Context {
+// canceledContext returns a context that is already canceled. With it, Unlock returns immediately and releases the lock
+// in the background.
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx

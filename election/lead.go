@@ -19,11 +19,11 @@ type Lead struct {
 	hold     *recipes.Hold
 	since    time.Time
 
-	ctx    context.Context // ends with the hold's, or when the lead is given up
+	ctx    context.Context // canceled when the hold ends or the leader resigns
 	cancel context.CancelCauseFunc
 
 	mu        sync.Mutex
-	working   int
+	working   int // the number of running functions started with Go
 	resigning bool
 	drained   chan struct{} // closed when resigning and no work is left
 }
@@ -82,11 +82,11 @@ func (l *Lead) Proclaim(ctx context.Context, value string) error {
 	return nil
 }
 
-// publish writes into the entry that it leads.
+// publish marks the queue entry as the leader's, with the given value.
 func (l *Lead) publish(ctx context.Context, value string) error {
 	return l.hold.Publish(ctx, candidacy{
 		Priority: l.election.priority,
-		Lead:     &leading{Term: l.Term(), Value: value, Since: l.since},
+		Lead:     &leadership{Term: l.Term(), Value: value, Since: l.since},
 	})
 }
 
@@ -99,26 +99,27 @@ func (l *Lead) Go(f func(ctx context.Context)) bool {
 		return false
 	}
 	l.working++
-	go func() { // ends with f, which is the caller's
-		defer l.finish()
+	go func() { // the caller is responsible for making f return
+		defer l.workDone()
 		f(l.ctx)
 	}()
 	return true
 }
 
-// finish ends one piece of work. The last one gives the lead up, if that waits.
-func (l *Lead) finish() {
+// workDone records that a function started with Go has returned. If the leader is resigning, the last one releases the
+// lock.
+func (l *Lead) workDone() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.working--
 	if l.resigning && l.working == 0 {
 		close(l.drained)
-		_ = l.hold.Unlock(ended()) // goes on in the background
+		_ = l.hold.Unlock(canceledContext()) // release in the background
 	}
 }
 
-// stop ends the context and has the lead given up when no work is left.
-func (l *Lead) stop(cause error) {
+// startDrain cancels the context and prevents new work. l.drained is closed once no work is running.
+func (l *Lead) startDrain(cause error) {
 	l.cancel(cause)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,7 +138,7 @@ func (l *Lead) stop(cause error) {
 // [recipes.ErrLost] if leadership was already lost. If ctx is done first, Resign returns the context's error
 // and the resignation continues in the background.
 func (l *Lead) Resign(ctx context.Context) error {
-	l.stop(ErrResigned)
+	l.startDrain(ErrResigned)
 	select {
 	case <-l.drained:
 	default:

@@ -2,7 +2,6 @@ package election_test
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -16,8 +15,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// onLeases is a candidate on a store of leases.
-func onLeases(t *testing.T, server *memory.LeaseServer, link *memory.Link) *election.Election {
+// newLeaseElection returns an election with its own client of a lease store.
+func newLeaseElection(t *testing.T, server *memory.LeaseServer, link *memory.Link) *election.Election {
 	t.Helper()
 	c, err := memory.OpenLeases(server, &memory.LeaseOptions{
 		Link: link, Lease: recipes.LeaseOptions{TTL: time.Second, Poll: 10 * time.Millisecond},
@@ -29,9 +28,9 @@ func onLeases(t *testing.T, server *memory.LeaseServer, link *memory.Link) *elec
 	return e
 }
 
-func TestOnLeases(t *testing.T) {
+func TestFailoverOnLeaseStore(t *testing.T) {
 	server, link := &memory.LeaseServer{}, &memory.Link{}
-	a, b, observer := onLeases(t, server, link), onLeases(t, server, nil), onLeases(t, server, nil)
+	a, b, observer := newLeaseElection(t, server, link), newLeaseElection(t, server, nil), newLeaseElection(t, server, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := observer.Leader(ctx)
@@ -50,7 +49,7 @@ func TestOnLeases(t *testing.T) {
 	})
 	defer observing.Wait()
 	defer stop()
-	sees := func(s election.State, value string) {
+	waitForView := func(s election.State, value string) {
 		t.Helper()
 		for {
 			select {
@@ -59,22 +58,22 @@ func TestOnLeases(t *testing.T) {
 					return
 				}
 			case <-ctx.Done():
-				t.Fatalf("%v with value %q is not seen", s, value)
+				t.Fatalf("timed out waiting for view %v with value %q", s, value)
 			}
 		}
 	}
-	sees(election.Vacant, "")
+	waitForView(election.Vacant, "")
 
 	first, err := a.Campaign(ctx, "one")
 	require.NoError(t, err)
-	sees(election.Led, "one")
+	waitForView(election.Led, "one")
 	require.NoError(t, first.Proclaim(ctx, "two"))
-	sees(election.Led, "two")
+	waitForView(election.Led, "two")
 	leader, err := observer.Leader(ctx)
 	require.NoError(t, err)
 	require.Equal(t, first.Term(), leader.Term)
 
-	// The leader is cut off: it knows, before the other is elected.
+	// A partitioned leader detects the loss before the next one is elected.
 	next := make(chan *election.Lead, 1)
 	var elected time.Time
 	var campaign sync.WaitGroup
@@ -90,22 +89,21 @@ func TestOnLeases(t *testing.T) {
 	lost := testwait.Lost(first.Context(), first.Deadline)
 	second := <-next
 	campaign.Wait()
-	require.True(t, elected.After(lost), "two leaders")
+	require.True(t, elected.After(lost), "the next leader was elected before the first detected its loss")
 	link.Resume()
 	require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
 	require.Greater(t, second.Term(), first.Term())
-	sees(election.Led, "three")
+	waitForView(election.Led, "three")
 	require.ErrorIs(t, first.Resign(ctx), recipes.ErrLost)
 	require.NoError(t, second.Resign(ctx))
-	sees(election.Vacant, "")
+	waitForView(election.Vacant, "")
 }
 
-// TestTraceOnLeases has a leader work in the context that a Trace has made.
-func TestTraceOnLeases(t *testing.T) {
+func TestWorkInheritsTraceContextOnLeaseStore(t *testing.T) {
 	type span struct{}
-	var heard recipetest.Heard
+	var events recipetest.Heard
 	c, err := memory.OpenLeases(&memory.LeaseServer{}, &memory.LeaseOptions{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{
-		Trace: recipes.JoinTraces(heard.Trace(), &recipes.Trace{
+		Trace: recipes.JoinTraces(events.Trace(), &recipes.Trace{
 			Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
 				return context.WithValue(ctx, span{}, 1)
 			},
@@ -119,20 +117,20 @@ func TestTraceOnLeases(t *testing.T) {
 		require.Equal(t, 1, ctx.Value(span{}))
 		require.True(t, lead.Go(func(ctx context.Context) {
 			if ctx.Value(span{}) != 1 {
-				t.Error("work aside is without the value")
+				t.Error("the context passed by Go lacks the Trace's value")
 			}
 		}))
 		return nil
 	}, nil))
-	heard.Expect(t, "waiting: election leader", "granted: election leader", "released: election leader (span of leader)")
+	events.Expect(t, "waiting: election leader", "granted: election leader", "released: election leader (span of leader)")
 }
 
-func TestOnLeasesInvalid(t *testing.T) {
+func TestNewOnLeasesRejectsInvalidInput(t *testing.T) {
 	c, err := memory.OpenLeases(&memory.LeaseServer{}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	_, err = election.NewOnLeases(c, "", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = election.NewOnLeases(c, "a", &election.Options{Priority: 1})
-	require.True(t, errors.Is(err, recipes.ErrInvalid))
+	require.ErrorIs(t, err, recipes.ErrInvalid)
 }

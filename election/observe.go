@@ -55,9 +55,9 @@ type View struct {
 func (e *Election) Observe(ctx context.Context) iter.Seq2[View, error] {
 	return func(yield func(View, error) bool) {
 		o := observer{yield: yield}
-		now := View{State: Vacant}
+		current := View{State: Vacant}
 		filter := recipes.Filter{Kinds: []recipes.Kind{recipes.KindElection}, Name: e.name}
-		live := false // now is what the service says
+		synced := false // current reflects the store's state
 		for change, err := range e.client.Watch(ctx, filter) {
 			if err != nil {
 				yield(View{}, fmt.Errorf("election %q: %w", e.name, err))
@@ -65,33 +65,33 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[View, error] {
 			}
 			switch change.Kind {
 			case recipes.ObjectChanged:
-				now = View{State: Vacant}
+				current = View{State: Vacant}
 				if leader, ok := LeaderOf(change.Object); ok {
-					now = View{State: Led, Leader: leader}
+					current = View{State: Led, Leader: leader}
 				}
 			case recipes.WatchSynced:
-				live = true
+				synced = true
 			case recipes.WatchLost:
-				live = false
-				if !o.show(View{State: Unknown, Err: change.Err}) {
+				synced = false
+				if !o.emit(View{State: Unknown, Err: change.Err}) {
 					return
 				}
 			}
-			if live && !o.show(now) {
+			if synced && !o.emit(current) {
 				return
 			}
 		}
 	}
 }
 
-// An observer yields views that differ from the one before.
+// An observer yields views. It drops duplicates, and inserts Vacant between two leaders.
 type observer struct {
 	yield func(View, error) bool
 	last  View
 }
 
-// show reports false when the consumer wants no more.
-func (o *observer) show(v View) bool {
+// emit yields v if it differs from the last view. It reports false if the consumer has stopped iterating.
+func (o *observer) emit(v View) bool {
 	last := o.last
 	if v.State == last.State && v.Leader == last.Leader {
 		return true

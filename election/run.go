@@ -13,8 +13,7 @@ import (
 
 const (
 	defaultPause = time.Second
-	// resignTimeout bounds the wait for the service to confirm that a lead was given
-	// up. It goes on in the background after that.
+	// resignTimeout bounds the wait for the store to confirm a resignation, which then continues in the background.
 	resignTimeout = 5 * time.Second
 )
 
@@ -84,10 +83,10 @@ func Run(ctx context.Context, e *Election, lead func(ctx context.Context, lead *
 		})
 	}
 	for {
-		again, err := e.lead(ctx, o.Value, lead)
+		again, err := e.runTerm(ctx, o.Value, lead)
 		switch {
 		case ctx.Err() != nil && (o.Again || err != nil):
-			return because(ctx, err)
+			return joinCause(ctx, err)
 		case !o.Again, !again:
 			return err
 		}
@@ -95,28 +94,28 @@ func Run(ctx context.Context, e *Election, lead func(ctx context.Context, lead *
 	}
 }
 
-// lead campaigns and leads once. It reports whether doing so again makes sense.
-func (e *Election) lead(ctx context.Context, value string, work func(context.Context, *Lead) error) (again bool, err error) {
+// runTerm campaigns and leads for one term. It reports whether the caller may campaign again.
+func (e *Election) runTerm(ctx context.Context, value string, work func(context.Context, *Lead) error) (again bool, err error) {
 	l, err := e.Campaign(ctx, value)
 	if err != nil {
 		return recipes.Retryable(err), err
 	}
 	defer context.AfterFunc(ctx, func() { l.cancel(context.Cause(ctx)) })()
 	defer func() {
-		l.stop(ErrResigned)
+		l.startDrain(ErrResigned)
 		<-l.drained
 		release, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
 		defer cancel()
-		resigned := l.Resign(release)
-		lost := errors.Is(resigned, recipes.ErrLost)
-		again = lost && recipes.Retryable(resigned) || !lost && err == nil
-		err = oneline.Join(err, resigned)
+		resignErr := l.Resign(release)
+		lost := errors.Is(resignErr, recipes.ErrLost)
+		again = lost && recipes.Retryable(resignErr) || !lost && err == nil
+		err = oneline.Join(err, resignErr)
 	}()
 	return false, work(l.ctx, l)
 }
 
-// because adds why the context ended, unless the error says so.
-func because(ctx context.Context, err error) error {
+// joinCause adds the context's cause to err, unless err already matches it.
+func joinCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); !errors.Is(err, cause) {
 		return oneline.Join(err, cause)
 	}

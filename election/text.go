@@ -8,8 +8,8 @@ import (
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
-// maxText is how much of a text of another process is worth a place in a log, in columns.
-const maxText = 80
+// maxTextWidth is the width, in columns, to which text from other processes is truncated.
+const maxTextWidth = 80
 
 // String returns a description such as
 //
@@ -17,9 +17,9 @@ const maxText = 80
 //
 // Text written by other processes is escaped, and truncated if it is long.
 func (l Leader) String() string {
-	text := fmt.Sprintf("%s in term %d", plain(l.Owner.String()), l.Term)
+	text := fmt.Sprintf("%s in term %d", sanitize(l.Owner.String()), l.Term)
 	if l.Value != "" {
-		text += ", with value " + plain(strconv.Quote(l.Value))
+		text += ", with value " + sanitize(strconv.Quote(l.Value))
 	}
 	return text
 }
@@ -28,9 +28,9 @@ func (l Leader) String() string {
 func (l Leader) LogValue() slog.Value { return slog.GroupValue(l.attributes()...) }
 
 func (l Leader) attributes() []slog.Attr {
-	attributes := []slog.Attr{slog.String("leader", plain(l.Owner.String())), slog.Uint64("term", l.Term)}
+	attributes := []slog.Attr{slog.String("leader", sanitize(l.Owner.String())), slog.Uint64("term", l.Term)}
 	if l.Value != "" {
-		attributes = append(attributes, slog.String("value", plain(l.Value)))
+		attributes = append(attributes, slog.String("value", sanitize(l.Value)))
 	}
 	return attributes
 }
@@ -60,5 +60,5 @@ func (v View) LogValue() slog.Value {
 	return slog.GroupValue(attributes...)
 }
 
-// plain escapes a text and cuts a long one.
-func plain(text string) string { return termtext.Clip(termtext.Escape(text), maxText) }
+// sanitize escapes and truncates untrusted text.
+func sanitize(text string) string { return termtext.Clip(termtext.Escape(text), maxTextWidth) }

@@ -12,8 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestViewsInLogs has texts of other processes in a log, where they do no harm.
-func TestViewsInLogs(t *testing.T) {
+func TestStringAndLogValueSanitizeUntrustedText(t *testing.T) {
 	t.Parallel()
 	leader := election.Leader{Term: 7, Value: "10.0.0.7:80", Owner: recipes.Owner{Program: "main", Host: "db-1", PID: 4}, Session: "s"}
 	hostile := election.Leader{Term: 8, Value: "\x1b[2J\u202e\nlevel=ERROR" + strings.Repeat("x", 8000), Owner: recipes.Owner{Program: "a\nb"}}
@@ -44,7 +43,7 @@ func TestViewsInLogs(t *testing.T) {
 	require.Contains(t, view.String(), `led by a\nb in term 8, with value "\x1b[2J\u202e\nlevel=ERROR`)
 }
 
-// logged is a value as a program's log has it.
+// logged returns the attributes that slog writes for value.
 func logged(value any) string {
 	var b strings.Builder
 	slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {

@@ -53,7 +53,7 @@ func WithoutValue(o recipes.Object) recipes.Object {
 		}
 		c.Lead.Value = ""
 		o.Entries = slices.Clone(o.Entries)
-		o.Entries[i].Published, _ = json.Marshal(c) // it was read from JSON
+		o.Entries[i].Published, _ = json.Marshal(c) // cannot fail: c was decoded from JSON
 	}
 	return o
 }
@@ -87,6 +87,8 @@ func Summary(o recipes.Object) string {
 	return fmt.Sprintf("led by %s, %q", leader.Owner, leader.Value)
 }
 
+// readCandidacy decodes what an entry has published. It returns the zero value for a malformed entry or one that is not
+// a candidate's.
 func readCandidacy(entry recipes.Entry) candidacy {
 	var c candidacy
 	if entry.Kind != recipes.KindElection || json.Unmarshal(entry.Published, &c) != nil {

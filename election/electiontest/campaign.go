@@ -17,15 +17,14 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// testOneLeader has candidates lead in turns and check that they are alone, and
-// that terms grow.
+// testOneLeader checks that competing candidates lead one at a time, with increasing terms.
 func testOneLeader(t *testing.T, w *suite.World) {
 	const candidates, turns = 5, 6
 	var leading atomic.Int32
 	var last atomic.Uint64
 	var wg sync.WaitGroup
 	for range candidates {
-		_, e := candidate(t, w, "")
+		_, e := newCandidate(t, w, "")
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
@@ -41,7 +40,7 @@ func testOneLeader(t *testing.T, w *suite.World) {
 				}
 				leader, err := e.Leader(context.Background())
 				if err != nil || leader.Term != lead.Term() {
-					t.Errorf("term %d leads, but %+v is seen, with error %v", lead.Term(), leader, err)
+					t.Errorf("during term %d, Leader returned %+v, %v", lead.Term(), leader, err)
 				}
 				leading.Add(-1)
 				if err := lead.Resign(context.Background()); err != nil {
@@ -53,12 +52,12 @@ func testOneLeader(t *testing.T, w *suite.World) {
 	wg.Wait()
 }
 
-// testCost counts what uncontended leads cost: entering, showing that one leads, and
-// leaving; and one read of the line, for priorities.
+// testCost checks the cost of an uncontended term: three commits to join the wait queue, publish the election and
+// leave, and one read of the queue to compare priorities.
 func testCost(t *testing.T, w *suite.World) {
 	const cycles = 20
-	_, e := candidate(t, w, "")
-	resign(t, elect(t, e, "")) // opens the session, makes what stays
+	_, e := newCandidate(t, w, "")
+	resign(t, elect(t, e, "")) // warm up: open the session and create any persistent nodes
 	before := w.Server.Cost(t)
 	for range cycles {
 		resign(t, elect(t, e, "x"))
@@ -66,7 +65,7 @@ func testCost(t *testing.T, w *suite.World) {
 	cost := w.Server.Cost(t).Sub(before)
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
 	require.Equal(t, 3*cycles, cost.Commits, "commits")
-	const once = 3 // the session may begin to watch its inbox only now
+	const once = 3 // the session may start watching its inbox during the measurement
 	require.LessOrEqual(t, cost.Reads, cycles+once, "reads")
 	require.LessOrEqual(t, cost.Watches, once, "watches")
 	require.Zero(t, cost.Events, "events")
@@ -74,8 +73,8 @@ func testCost(t *testing.T, w *suite.World) {
 
 func testResign(t *testing.T, w *suite.World) {
 	ctx := testwait.Within(t)
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	_, err := a.Leader(ctx)
 	require.ErrorIs(t, err, election.ErrNoLeader)
 	first := elect(t, a, "at a")
@@ -91,7 +90,7 @@ func testResign(t *testing.T, w *suite.World) {
 	require.WithinDuration(t, time.Now(), leader.Since, testwait.Patience)
 	require.True(t, first.Deadline().After(time.Now()))
 
-	next := campaignAside(ctx, b, "at b")
+	next := startCampaign(ctx, b, "at b")
 	suite.Queued(t, ca, name, 2)
 	require.NoError(t, first.Proclaim(ctx, "still a"))
 	leader, err = b.Leader(ctx)
@@ -105,10 +104,10 @@ func testResign(t *testing.T, w *suite.World) {
 	require.True(t, ok)
 	require.Equal(t, leader, seen)
 	require.Equal(t, `led by `+leader.Owner.String()+`, "still a"`, election.Summary(locks[0]))
-	line := election.Candidates(locks[0])
-	require.Len(t, line, 2)
-	require.True(t, line[0].Leads)
-	require.False(t, line[1].Leads)
+	candidates := election.Candidates(locks[0])
+	require.Len(t, candidates, 2)
+	require.True(t, candidates[0].Leads)
+	require.False(t, candidates[1].Leads)
 
 	require.True(t, next.waiting())
 	asked := make(chan error, 1)
@@ -117,15 +116,15 @@ func testResign(t *testing.T, w *suite.World) {
 	case request := <-first.Asked():
 		require.Equal(t, "a new version", request.Why)
 	case <-ctx.Done():
-		t.Fatal("the leader was not asked")
+		t.Fatal("the leader did not receive the release request")
 	}
-	require.NoError(t, first.Context().Err(), "asking takes nothing")
+	require.NoError(t, first.Context().Err(), "a release request should not end the term")
 	resign(t, first)
 	resign(t, first)
 	require.NoError(t, <-asked)
 	require.ErrorIs(t, context.Cause(first.Context()), election.ErrResigned)
 	require.ErrorIs(t, first.Proclaim(ctx, "late"), election.ErrResigned)
-	require.False(t, first.Go(func(context.Context) { t.Error("it has resigned") }))
+	require.False(t, first.Go(func(context.Context) { t.Error("Go ran a function after Resign") }))
 	require.NoError(t, next.wait(t).err)
 	require.Greater(t, next.lead.Term(), first.Term())
 	leader, err = a.Leader(ctx)
@@ -137,26 +136,26 @@ func testResign(t *testing.T, w *suite.World) {
 }
 
 func testExpiredLeader(t *testing.T, w *suite.World) {
-	var heard recipetest.Heard
-	ca := w.Client(t, recipetest.Options{Label: "a", Trace: heard.Trace()})
-	a := elections(t, ca, nil)
-	cb, b := candidate(t, w, "b")
+	var events recipetest.Heard
+	ca := w.Client(t, recipetest.Options{Label: "a", Trace: events.Trace()})
+	a := newElection(t, ca, nil)
+	cb, b := newCandidate(t, w, "b")
 	first := elect(t, a, "")
-	heard.Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1")
-	next := campaignAside(testwait.Within(t), b, "")
+	events.Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1")
+	next := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, cb, name, 2)
 	w.Server.Expire(t, ca.SessionID())
-	testwait.Await(t, first.Context().Done(), "the leader to learn that its session is over")
+	testwait.Await(t, first.Context().Done(), "the leader to detect that its session expired")
 	require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
 	require.NoError(t, next.wait(t).err)
 	require.ErrorIs(t, first.Proclaim(testwait.Within(t), "late"), recipes.ErrLost)
 	require.ErrorIs(t, first.Resign(testwait.Within(t)), recipes.ErrLost)
-	heard.Expect(t, "lost: election e/1: lost (span of e/1)", "session ended: lost")
+	events.Expect(t, "lost: election e/1: lost (span of e/1)", "session ended: lost")
 	require.NoError(t, next.lead.Context().Err())
 	leader, err := a.Leader(testwait.Within(t))
 	require.NoError(t, err)
 	require.Equal(t, next.lead.Term(), leader.Term)
-	again := campaignAside(testwait.Within(t), a, "") // the client goes on with a new session
+	again := startCampaign(testwait.Within(t), a, "") // the client opens a new session
 	suite.Queued(t, cb, name, 2)
 	resign(t, next.lead)
 	require.NoError(t, again.wait(t).err)
@@ -164,29 +163,28 @@ func testExpiredLeader(t *testing.T, w *suite.World) {
 	resign(t, again.lead)
 }
 
-// testLossComesFirst stalls leaders' links: each knows that it has lost the lead
-// before another is elected.
-func testLossComesFirst(t *testing.T, w *suite.World) {
+// testLossPrecedesTakeover stalls the leader's link. The leader must detect the loss before the next one is elected.
+func testLossPrecedesTakeover(t *testing.T, w *suite.World) {
 	link := w.Server.Link(t)
-	a := elections(t, w.Client(t, recipetest.Options{TTL: suite.ShortTTL, Link: link}), nil)
-	cb, b := candidate(t, w, "b")
+	a := newElection(t, w.Client(t, recipetest.Options{TTL: suite.ShortTTL, Link: link}), nil)
+	cb, b := newCandidate(t, w, "b")
 	first := elect(t, a, "")
-	next := campaignAside(testwait.Within(t), b, "")
+	next := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, cb, name, 2)
 	link.StallBoth()
 	lost := testwait.Lost(first.Context(), first.Deadline)
 	require.NoError(t, next.wait(t).err)
-	require.True(t, next.at.After(lost), "another was elected before")
+	require.True(t, next.returnedAt.After(lost), "the next leader was elected before the first detected its loss")
 	link.Resume()
 	require.ErrorIs(t, first.Resign(testwait.Within(t)), recipes.ErrLost)
 	resign(t, next.lead)
 }
 
 func testExpiredCandidate(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	cb, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	cb, b := newCandidate(t, w, "b")
 	lead := elect(t, a, "")
-	waiter := campaignAside(testwait.Within(t), b, "")
+	waiter := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, ca, name, 2)
 	suite.Entered(t, cb)
 	w.Server.Expire(t, cb.SessionID())
@@ -196,15 +194,15 @@ func testExpiredCandidate(t *testing.T, w *suite.World) {
 	resign(t, lead)
 }
 
-// testExpiredBeforeElection ends a candidate's session while it can't hear of that,
-// and then its turn comes.
+// testExpiredBeforeElection expires a partitioned candidate's session, and then the leader resigns. The candidate must
+// not consider itself elected when it reconnects.
 func testExpiredBeforeElection(t *testing.T, w *suite.World) {
 	link := w.Server.Link(t)
-	ca, a := candidate(t, w, "a")
+	ca, a := newCandidate(t, w, "a")
 	cb := w.Client(t, recipetest.Options{Link: link})
-	b := elections(t, cb, nil)
+	b := newElection(t, cb, nil)
 	lead := elect(t, a, "")
-	waiter := campaignAside(testwait.Within(t), b, "")
+	waiter := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, ca, name, 2)
 	suite.Entered(t, cb)
 	id := cb.SessionID()
@@ -220,12 +218,12 @@ func testExpiredBeforeElection(t *testing.T, w *suite.World) {
 	resign(t, elect(t, b, ""))
 }
 
-// testRemovedByHand deletes the entry of a leader, whose session lives on.
-func testRemovedByHand(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+// testEntryDeleted deletes the leader's entry directly in the store, while its session stays alive.
+func testEntryDeleted(t *testing.T, w *suite.World) {
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	first := elect(t, a, "")
-	next := campaignAside(testwait.Within(t), b, "b")
+	next := startCampaign(testwait.Within(t), b, "b")
 	suite.Queued(t, ca, name, 2)
 	w.Server.Remove(t, w.Root, name)
 	require.NoError(t, next.wait(t).err)
@@ -237,19 +235,19 @@ func testRemovedByHand(t *testing.T, w *suite.World) {
 	resign(t, next.lead)
 }
 
-func testCancelledCampaign(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	cb, b := candidate(t, w, "b")
+func testCanceledCampaign(t *testing.T, w *suite.World) {
+	ca, a := newCandidate(t, w, "a")
+	cb, b := newCandidate(t, w, "b")
 	lead := elect(t, a, "")
 	ctx, cancel := context.WithCancel(testwait.Within(t))
-	waiter := campaignAside(ctx, b, "")
+	waiter := startCampaign(ctx, b, "")
 	suite.Queued(t, ca, name, 2)
 	suite.Entered(t, cb)
 	cancel()
 	require.ErrorIs(t, waiter.wait(t).err, context.Canceled)
 	require.Nil(t, waiter.lead)
 	suite.Queued(t, ca, name, 1)
-	if err := lead.Resign(ctx); err != nil { // it goes on in the background
+	if err := lead.Resign(ctx); err != nil { // the resignation continues in the background
 		require.ErrorIs(t, err, context.Canceled)
 	}
 	suite.Queued(t, ca, name, 0)
@@ -268,8 +266,8 @@ func testCancelledCampaign(t *testing.T, w *suite.World) {
 
 func testLostReplies(t *testing.T, w *suite.World) {
 	link := w.Server.Link(t)
-	a := elections(t, w.Client(t, recipetest.Options{Link: link}), nil)
-	_, observer := candidate(t, w, "")
+	a := newElection(t, w.Client(t, recipetest.Options{Link: link}), nil)
+	_, observer := newCandidate(t, w, "")
 	resign(t, elect(t, a, "")) // opens the session
 	var last uint64
 	for _, value := range []string{"1", "2", "3"} {
@@ -289,15 +287,14 @@ func testLostReplies(t *testing.T, w *suite.World) {
 	}
 }
 
-// testFailuresWhileWaiting breaks the link of a candidate around the moment at which
-// its turn comes: it is elected all the same.
+// testFailuresWhileWaiting breaks a candidate's link just as the leader resigns. The candidate must still be elected.
 func testFailuresWhileWaiting(t *testing.T, w *suite.World) {
 	link := w.Server.Link(t)
-	ca, a := candidate(t, w, "a")
-	b := elections(t, w.Client(t, recipetest.Options{Link: link}), nil)
+	ca, a := newCandidate(t, w, "a")
+	b := newElection(t, w.Client(t, recipetest.Options{Link: link}), nil)
 	for i := range 6 {
 		lead := elect(t, a, "")
-		next := campaignAside(testwait.Within(t), b, "")
+		next := startCampaign(testwait.Within(t), b, "")
 		suite.Queued(t, ca, name, 2)
 		if i%2 == 0 {
 			link.Cut()
@@ -312,12 +309,12 @@ func testFailuresWhileWaiting(t *testing.T, w *suite.World) {
 	}
 }
 
-// testDrain resigns while work goes on: nobody else is elected before it has ended.
+// testDrain checks that no other candidate is elected until a resigning leader's work has returned.
 func testDrain(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	lead := elect(t, a, "")
-	next := campaignAside(testwait.Within(t), b, "")
+	next := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, ca, name, 2)
 	var working atomic.Int32
 	stop := make(chan struct{})
@@ -331,30 +328,30 @@ func testDrain(t *testing.T, w *suite.World) {
 	}
 	resigned := make(chan error, 1)
 	go func() { resigned <- lead.Resign(testwait.Within(t)) }()
-	testwait.Await(t, lead.Context().Done(), "the work to be told")
+	testwait.Await(t, lead.Context().Done(), "the leader's context to be canceled")
 	leader, err := b.Leader(testwait.Within(t))
 	require.NoError(t, err)
-	require.Equal(t, lead.Term(), leader.Term, "it keeps the lead while it drains")
+	require.Equal(t, lead.Term(), leader.Term, "the leader should remain elected while it drains")
 	suite.Entered(t, ca)
 	require.True(t, next.waiting())
 	close(stop)
 	require.NoError(t, next.wait(t).err)
-	require.Zero(t, working.Load(), "the work had ended")
+	require.Zero(t, working.Load(), "the work should have returned before the next election")
 	require.NoError(t, <-resigned)
 	resign(t, next.lead)
 }
 
-// testDrainInTheBackground resigns without waiting for the work.
+// testDrainInTheBackground checks that a resignation completes even if Resign returns before the work does.
 func testDrainInTheBackground(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	lead := elect(t, a, "")
 	stop := make(chan struct{})
 	require.True(t, lead.Go(func(context.Context) { <-stop }))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	require.ErrorIs(t, lead.Resign(ctx), context.Canceled)
-	next := campaignAside(testwait.Within(t), b, "")
+	next := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, ca, name, 2)
 	require.True(t, next.waiting())
 	close(stop)
@@ -363,17 +360,17 @@ func testDrainInTheBackground(t *testing.T, w *suite.World) {
 	resign(t, next.lead)
 }
 
-// testSameProcess has candidates share a client.
+// testSameProcess checks candidates that share a client.
 func testSameProcess(t *testing.T, w *suite.World) {
-	c, a := candidate(t, w, "a")
-	b := elections(t, c, &election.Options{Label: "b"})
+	c, a := newCandidate(t, w, "a")
+	b := newElection(t, c, &election.Options{Label: "b"})
 	first := elect(t, a, "")
 	_, err := a.Campaign(first.Context(), "")
 	require.ErrorIs(t, err, recipes.ErrDeadlock)
-	next, another := campaignAside(testwait.Within(t), b, ""), campaignAside(testwait.Within(t), b, "")
+	next, another := startCampaign(testwait.Within(t), b, ""), startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, c, name, 3)
 	resign(t, first)
-	testwait.Eventually(t, "one of two", func() bool { return next.waiting() != another.waiting() })
+	testwait.Eventually(t, "one of the two candidates to be elected", func() bool { return next.waiting() != another.waiting() })
 	if next.waiting() {
 		next, another = another, next
 	}
@@ -389,15 +386,15 @@ func testSameProcess(t *testing.T, w *suite.World) {
 
 func testPriority(t *testing.T, w *suite.World) {
 	c := w.Client(t, recipetest.Options{})
-	lead := elect(t, elections(t, c, &election.Options{Priority: -1}), "leads already")
+	lead := elect(t, newElection(t, c, &election.Options{Priority: -1}), "leads already")
 	var waiting []*campaign
-	var heard [4]recipetest.Heard
+	var events [4]recipetest.Heard
 	for i, priority := range []int{0, 0, 5, 2} {
-		e := elections(t, w.Client(t, recipetest.Options{Trace: heard[i].Trace()}), &election.Options{Priority: priority})
-		waiting = append(waiting, campaignAside(testwait.Within(t), e, ""))
+		e := newElection(t, w.Client(t, recipetest.Options{Trace: events[i].Trace()}), &election.Options{Priority: priority})
+		waiting = append(waiting, startCampaign(testwait.Within(t), e, ""))
 		suite.Queued(t, c, name, i+2)
 	}
-	require.NoError(t, lead.Context().Err(), "no leader is deposed")
+	require.NoError(t, lead.Context().Err(), "a higher priority should not preempt the leader")
 	last := lead
 	for _, i := range []int{2, 3} {
 		resign(t, last)
@@ -406,7 +403,7 @@ func testPriority(t *testing.T, w *suite.World) {
 	}
 	require.True(t, waiting[0].waiting() && waiting[1].waiting())
 	resign(t, last)
-	testwait.Eventually(t, "one of two equals", func() bool { return waiting[0].waiting() != waiting[1].waiting() })
+	testwait.Eventually(t, "one of the two remaining candidates to be elected", func() bool { return waiting[0].waiting() != waiting[1].waiting() })
 	for _, i := range []int{0, 1, 0} {
 		if !waiting[i].waiting() {
 			require.NoError(t, waiting[i].err)
@@ -415,8 +412,8 @@ func testPriority(t *testing.T, w *suite.World) {
 		}
 	}
 	suite.Queued(t, c, name, 0)
-	for i := range 2 { // who had the lock, and stepped back, did not lead
-		heard[i].Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1", "released: election e/1 (span of e/1)")
+	for i := range 2 { // acquiring the lock only to yield it is not traced as a term
+		events[i].Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1", "released: election e/1 (span of e/1)")
 	}
 }
 
@@ -424,7 +421,7 @@ func testInvalid(t *testing.T, w *suite.World) {
 	c := w.Client(t, recipetest.Options{})
 	_, err := election.New(c, "", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	e := elections(t, c, nil)
+	e := newElection(t, c, nil)
 	require.Equal(t, name, e.Name())
 	for _, value := range []string{"\xff", strings.Repeat("x", 9<<10)} {
 		_, err = e.Campaign(testwait.Within(t), value)

@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// An observer follows an election in the background.
+// An observer records an election's views in the background.
 type observer struct {
 	mu    sync.Mutex
 	views []election.View
@@ -27,7 +27,7 @@ func observe(t testing.TB, e *election.Election) *observer {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(func() {
 		cancel()
-		testwait.Await(t, o.done, "the observer to end with its context")
+		testwait.Await(t, o.done, "the observer to stop")
 		require.NoError(t, o.err)
 	})
 	go func() {
@@ -45,14 +45,14 @@ func (o *observer) add(view election.View, err error) {
 	o.views, o.err = append(o.views, view), err
 }
 
-// all returns what was observed so far.
+// all returns the views observed so far.
 func (o *observer) all() []election.View {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.views[:len(o.views):len(o.views)]
 }
 
-// last is what was observed last.
+// last returns the most recent view.
 func (o *observer) last() election.View {
 	views := o.all()
 	if len(views) == 0 {
@@ -61,8 +61,8 @@ func (o *observer) last() election.View {
 	return views[len(views)-1]
 }
 
-// tell describes views, such as "vacant, led by a: x".
-func tell(views ...election.View) string {
+// describe formats views as in "vacant, led by a: x".
+func describe(views ...election.View) string {
 	text := ""
 	for _, v := range views {
 		if text != "" {
@@ -76,86 +76,87 @@ func tell(views ...election.View) string {
 	return text
 }
 
-// shows waits until that is what was observed last.
-func (o *observer) shows(t testing.TB, want string) {
+// waitFor waits until the description of the most recent view is want.
+func (o *observer) waitFor(t testing.TB, want string) {
 	t.Helper()
-	testwait.Eventually(t, "the observer to show "+want, func() bool { return tell(o.last()) == want })
+	testwait.Eventually(t, "the observer to show "+want, func() bool { return describe(o.last()) == want })
 }
 
 func testObserve(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	cb, b := candidate(t, w, "b")
-	_, e := candidate(t, w, "")
+	ca, a := newCandidate(t, w, "a")
+	cb, b := newCandidate(t, w, "b")
+	_, e := newCandidate(t, w, "")
 	o := observe(t, e)
-	o.shows(t, "vacant")
+	o.waitFor(t, "vacant")
 	first := elect(t, a, "1")
-	o.shows(t, "led by a: 1")
+	o.waitFor(t, "led by a: 1")
 	require.Equal(t, first.Term(), o.last().Leader.Term)
-	next := campaignAside(testwait.Within(t), b, "3")
+	next := startCampaign(testwait.Within(t), b, "3")
 	suite.Queued(t, ca, name, 2)
 	require.NoError(t, first.Proclaim(testwait.Within(t), "2"))
-	o.shows(t, "led by a: 2")
-	_, another := candidate(t, w, "")
+	o.waitFor(t, "led by a: 2")
+	_, another := newCandidate(t, w, "")
 	late := observe(t, another)
-	late.shows(t, "led by a: 2")
+	late.waitFor(t, "led by a: 2")
 	resign(t, first)
 	require.NoError(t, next.wait(t).err)
-	o.shows(t, "led by b: 3")
-	late.shows(t, "led by b: 3") // or it might be told of what comes next instead
+	o.waitFor(t, "led by b: 3")
+	late.waitFor(t, "led by b: 3") // wait, or the observer might skip this state
 	require.Equal(t, next.lead.Term(), o.last().Leader.Term)
 	require.Equal(t, next.lead.SessionID(), o.last().Leader.Session)
 	w.Server.Expire(t, cb.SessionID())
-	o.shows(t, "vacant")
-	late.shows(t, "vacant")
-	require.Equal(t, "vacant, led by a: 1, led by a: 2, vacant, led by b: 3, vacant", tell(o.all()...))
-	require.Equal(t, "led by a: 2, vacant, led by b: 3, vacant", tell(late.all()...))
+	o.waitFor(t, "vacant")
+	late.waitFor(t, "vacant")
+	require.Equal(t, "vacant, led by a: 1, led by a: 2, vacant, led by b: 3, vacant", describe(o.all()...))
+	require.Equal(t, "led by a: 2, vacant, led by b: 3, vacant", describe(late.all()...))
 }
 
-// testObserveUngranted has entries that are first in line and lead nothing.
+// testObserveUngranted checks that an entry at the front of the wait queue is not reported as the leader unless it is a
+// candidate that has confirmed its election.
 func testObserveUngranted(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	cb, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	cb, b := newCandidate(t, w, "b")
 	o := observe(t, b)
-	o.shows(t, "vacant")
+	o.waitFor(t, "vacant")
 	m, err := ca.Mutex(name, nil)
 	require.NoError(t, err)
 	hold, err := m.Lock(testwait.Within(t))
 	require.NoError(t, err)
 	require.NoError(t, hold.Publish(testwait.Within(t), map[string]any{"lead": map[string]string{"term": "1", "value": "no"}}))
 	link := w.Server.Link(t)
-	stalled := elections(t, w.Client(t, recipetest.Options{Link: link, Label: "stalled"}), nil)
-	campaign := campaignAside(testwait.Within(t), stalled, "stalled")
+	stalled := newElection(t, w.Client(t, recipetest.Options{Link: link, Label: "stalled"}), nil)
+	campaign := startCampaign(testwait.Within(t), stalled, "stalled")
 	suite.Queued(t, cb, name, 2)
-	link.StallBoth() // its entry will be first, and it can't learn of that
+	link.StallBoth() // the candidate can't learn that it has reached the front
 	require.NoError(t, hold.Unlock(testwait.Within(t)))
 	suite.Queued(t, cb, name, 1)
 	_, err = a.Leader(testwait.Within(t))
 	require.ErrorIs(t, err, election.ErrNoLeader)
-	require.Equal(t, "vacant", tell(o.all()...))
+	require.Equal(t, "vacant", describe(o.all()...))
 	link.Resume()
 	require.NoError(t, campaign.wait(t).err)
-	o.shows(t, "led by stalled: stalled")
-	require.Equal(t, "vacant, led by stalled: stalled", tell(o.all()...))
+	o.waitFor(t, "led by stalled: stalled")
+	require.Equal(t, "vacant, led by stalled: stalled", describe(o.all()...))
 	resign(t, campaign.lead)
-	o.shows(t, "vacant")
+	o.waitFor(t, "vacant")
 }
 
-// testObserveThroughCut changes leaders while observers can't hear of it: what they
-// show once the service is reached is what is.
-func testObserveThroughCut(t *testing.T, w *suite.World) {
+// testObserveAfterDisconnect changes the leader while an observer is disconnected. After reconnecting, the observer
+// must report the current state.
+func testObserveAfterDisconnect(t *testing.T, w *suite.World) {
 	link := w.Server.Link(t)
-	_, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
-	o := observe(t, elections(t, w.Client(t, recipetest.Options{Link: link}), nil))
+	_, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
+	o := observe(t, newElection(t, w.Client(t, recipetest.Options{Link: link}), nil))
 	last := ""
 	for i, e := range []*election.Election{a, b, a} {
 		lead := elect(t, e, fmt.Sprint(i))
 		leader, err := e.Leader(testwait.Within(t))
 		require.NoError(t, err)
-		last = tell(election.View{State: election.Led, Leader: leader})
-		o.shows(t, last)
+		last = describe(election.View{State: election.Led, Leader: leader})
+		o.waitFor(t, last)
 		link.StallReplies()
-		require.NoError(t, lead.Proclaim(testwait.Within(t), "unheard of"))
+		require.NoError(t, lead.Proclaim(testwait.Within(t), "unobserved"))
 		resign(t, lead)
 		between := elect(t, e, "between")
 		link.Cut()
@@ -164,33 +165,33 @@ func testObserveThroughCut(t *testing.T, w *suite.World) {
 		if i == 2 {
 			break
 		}
-		o.shows(t, "vacant")
+		o.waitFor(t, "vacant")
 	}
-	o.shows(t, "vacant")
+	o.waitFor(t, "vacant")
 	var term uint64
 	for i, view := range o.all() {
 		if view.State != election.Led {
 			continue
 		}
-		require.GreaterOrEqual(t, view.Leader.Term, term, "a leader of the past in %s", tell(o.all()...))
+		require.GreaterOrEqual(t, view.Leader.Term, term, "stale leader in %s", describe(o.all()...))
 		if view.Leader.Term > term && i > 0 {
-			require.NotEqual(t, election.Led, o.all()[i-1].State, "two leaders in a row in %s", tell(o.all()...))
+			require.NotEqual(t, election.Led, o.all()[i-1].State, "two leaders in a row in %s", describe(o.all()...))
 		}
 		term = view.Leader.Term
 	}
 }
 
-// testObserveManyChanges has leaders come and go faster than observers look: terms
-// never go back, there is no leader between two, and the final state is shown.
+// testObserveManyChanges changes the leader faster than an observer can follow. Terms must never decrease, Vacant must
+// separate any two leaders, and the final state must be reported.
 func testObserveManyChanges(t *testing.T, w *suite.World) {
 	const candidates, turns = 3, 8
-	_, e := candidate(t, w, "")
+	_, e := newCandidate(t, w, "")
 	o := observe(t, e)
 	granted := map[uint64]bool{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for range candidates {
-		_, e := candidate(t, w, "")
+		_, e := newCandidate(t, w, "")
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
@@ -213,7 +214,7 @@ func testObserveManyChanges(t *testing.T, w *suite.World) {
 	wg.Wait()
 	last := elect(t, e, "last")
 	granted[last.Term()] = true
-	o.shows(t, "led by : last")
+	o.waitFor(t, "led by : last")
 	views := o.all()
 	var term uint64
 	for i, view := range views {
@@ -228,8 +229,8 @@ func testObserveManyChanges(t *testing.T, w *suite.World) {
 		term = view.Leader.Term
 	}
 	resign(t, last)
-	o.shows(t, "vacant")
+	o.waitFor(t, "vacant")
 	lock, err := w.Client(t, recipetest.Options{}).Inspect(testwait.Within(t), name)
 	require.NoError(t, err)
-	require.Empty(t, lock.Entries, "nothing is left")
+	require.Empty(t, lock.Entries, "no entries should remain")
 }

@@ -15,8 +15,8 @@ import (
 )
 
 func testRun(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	failure := errors.New("work failed")
 	for _, want := range []error{nil, failure} {
 		err := election.Run(testwait.Within(t), a, func(ctx context.Context, lead *election.Lead) error {
@@ -39,11 +39,11 @@ func testRun(t *testing.T, w *suite.World) {
 	stopping := errors.New("stopping")
 	err := election.Run(ctx, a, func(ctx context.Context, _ *election.Lead) error {
 		cancel(stopping)
-		testwait.Await(t, ctx.Done(), "the work to be told")
+		testwait.Await(t, ctx.Done(), "the work's context to be canceled")
 		require.ErrorIs(t, context.Cause(ctx), stopping)
 		return nil
 	}, nil)
-	require.NoError(t, err, "the work has ended as it should")
+	require.NoError(t, err, "Run should return nil after a clean shutdown")
 	lead := elect(t, b, "")
 	waiting, stop := context.WithTimeout(testwait.Within(t), 20*time.Millisecond)
 	defer stop()
@@ -52,9 +52,9 @@ func testRun(t *testing.T, w *suite.World) {
 	resign(t, lead)
 }
 
-// testRunAgain loses the lead, gives it up, and leads again each time.
+// testRunAgain checks that Run campaigns again after losing leadership and after the work returns nil.
 func testRunAgain(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
+	ca, a := newCandidate(t, w, "a")
 	ctx, cancel := context.WithCancel(testwait.Within(t))
 	var terms []uint64
 	var views []election.View
@@ -67,13 +67,13 @@ func testRunAgain(t *testing.T, w *suite.World) {
 		switch len(terms) {
 		case 1:
 			w.Server.Expire(t, ca.SessionID())
-			testwait.Await(t, ctx.Done(), "the lead to be lost")
+			testwait.Await(t, ctx.Done(), "leadership to be lost")
 			return ctx.Err()
 		case 2:
 			return nil
 		case 3:
 			w.Server.Remove(t, w.Root, name)
-			return nil // without knowing
+			return nil // the leader has not noticed the removal
 		}
 		cancel()
 		return nil
@@ -82,7 +82,7 @@ func testRunAgain(t *testing.T, w *suite.World) {
 	require.Len(t, terms, 4)
 	require.IsIncreasing(t, terms)
 	for _, v := range views {
-		require.True(t, v.State != election.Led || v.Leader.Value == "x", tell(views...))
+		require.True(t, v.State != election.Led || v.Leader.Value == "x", describe(views...))
 	}
 	failure := errors.New("work failed")
 	err = election.Run(testwait.Within(t), a, func(context.Context, *election.Lead) error { return failure }, options)
@@ -90,11 +90,11 @@ func testRunAgain(t *testing.T, w *suite.World) {
 	suite.Queued(t, ca, name, 0)
 }
 
-// testRunDrains ends the context of Run: nobody else is elected before the work and
-// what it has started have ended.
+// testRunDrains cancels Run's context. No other candidate may be elected until the work and the goroutines that it
+// started have returned.
 func testRunDrains(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
-	_, b := candidate(t, w, "b")
+	ca, a := newCandidate(t, w, "a")
+	_, b := newCandidate(t, w, "b")
 	ctx, cancel := context.WithCancel(testwait.Within(t))
 	leading, returned, stop := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	ended := make(chan error, 1)
@@ -107,11 +107,11 @@ func testRunDrains(t *testing.T, w *suite.World) {
 			return nil
 		}, nil)
 	}()
-	testwait.Await(t, leading, "the lead")
-	next := campaignAside(testwait.Within(t), b, "")
+	testwait.Await(t, leading, "the election")
+	next := startCampaign(testwait.Within(t), b, "")
 	suite.Queued(t, ca, name, 2)
 	cancel()
-	testwait.Await(t, returned, "the work to be told")
+	testwait.Await(t, returned, "the work's context to be canceled")
 	suite.Entered(t, ca)
 	require.True(t, next.waiting())
 	close(stop)
@@ -121,14 +121,14 @@ func testRunDrains(t *testing.T, w *suite.World) {
 }
 
 func testRunLost(t *testing.T, w *suite.World) {
-	ca, a := candidate(t, w, "a")
+	ca, a := newCandidate(t, w, "a")
 	err := election.Run(testwait.Within(t), a, func(ctx context.Context, _ *election.Lead) error {
 		w.Server.Expire(t, ca.SessionID())
-		testwait.Await(t, ctx.Done(), "the lead to be lost")
+		testwait.Await(t, ctx.Done(), "leadership to be lost")
 		require.ErrorIs(t, context.Cause(ctx), recipes.ErrLost)
 		return nil
 	}, nil)
-	require.ErrorIs(t, err, recipes.ErrLost, "although the work did not say so")
+	require.ErrorIs(t, err, recipes.ErrLost, "Run should report the loss even if the work returns nil")
 	require.NoError(t, ca.Close())
 	work := func(context.Context, *election.Lead) error { return nil }
 	require.ErrorIs(t, election.Run(testwait.Within(t), a, work, &election.RunOptions{Again: true}), recipes.ErrClosed)

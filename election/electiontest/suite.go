@@ -14,28 +14,28 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// name is that of every election of the suite; each test has a root of its own.
+// name is the name of every election in the suite. Each test has its own root.
 const name = "e/1"
 
 // Run runs the suite. It calls start once, and all tests share the returned server.
 func Run(t *testing.T, start func(t testing.TB) recipetest.Server) {
-	suite.Run(t, start, alone, tests)
+	suite.Run(t, start, serialTests, tests)
 }
 
 // Names returns the names of all tests in the suite.
-func Names() []string { return suite.Names(alone, tests) }
+func Names() []string { return suite.Names(serialTests, tests) }
 
-var alone = []suite.Test{{Name: "Cost", Run: testCost}}
+var serialTests = []suite.Test{{Name: "Cost", Run: testCost}}
 
 var tests = []suite.Test{
 	{Name: "OneLeader", Run: testOneLeader},
 	{Name: "Resign", Run: testResign},
 	{Name: "ExpiredLeader", Run: testExpiredLeader},
-	{Name: "LossComesFirst", Run: testLossComesFirst},
+	{Name: "LossPrecedesTakeover", Run: testLossPrecedesTakeover},
 	{Name: "ExpiredCandidate", Run: testExpiredCandidate},
 	{Name: "ExpiredBeforeElection", Run: testExpiredBeforeElection},
-	{Name: "RemovedByHand", Run: testRemovedByHand},
-	{Name: "CancelledCampaign", Run: testCancelledCampaign},
+	{Name: "EntryDeleted", Run: testEntryDeleted},
+	{Name: "CanceledCampaign", Run: testCanceledCampaign},
 	{Name: "LostReplies", Run: testLostReplies},
 	{Name: "FailuresWhileWaiting", Run: testFailuresWhileWaiting},
 	{Name: "Drain", Run: testDrain},
@@ -45,7 +45,7 @@ var tests = []suite.Test{
 	{Name: "Invalid", Run: testInvalid},
 	{Name: "Observe", Run: testObserve},
 	{Name: "ObserveUngranted", Run: testObserveUngranted},
-	{Name: "ObserveThroughCut", Run: testObserveThroughCut},
+	{Name: "ObserveAfterDisconnect", Run: testObserveAfterDisconnect},
 	{Name: "ObserveManyChanges", Run: testObserveManyChanges},
 	{Name: "Run", Run: testRun},
 	{Name: "RunAgain", Run: testRunAgain},
@@ -53,18 +53,18 @@ var tests = []suite.Test{
 	{Name: "RunLost", Run: testRunLost},
 }
 
-func elections(t testing.TB, c *recipes.Client, o *election.Options) *election.Election {
+func newElection(t testing.TB, c *recipes.Client, o *election.Options) *election.Election {
 	t.Helper()
 	e, err := election.New(c, name, o)
 	require.NoError(t, err)
 	return e
 }
 
-// candidate is an election with a client of its own.
-func candidate(t testing.TB, w *suite.World, label string) (*recipes.Client, *election.Election) {
+// newCandidate returns a new client and its handle on the election.
+func newCandidate(t testing.TB, w *suite.World, label string) (*recipes.Client, *election.Election) {
 	t.Helper()
 	c := w.Client(t, recipetest.Options{Label: label})
-	return c, elections(t, c, nil)
+	return c, newElection(t, c, nil)
 }
 
 func elect(t testing.TB, e *election.Election, value string) *election.Lead {
@@ -79,20 +79,20 @@ func resign(t testing.TB, lead *election.Lead) {
 	require.NoError(t, lead.Resign(testwait.Within(t)))
 }
 
-// campaign is a call to Campaign that runs while the test goes on.
+// A campaign is a call to Campaign that runs in the background.
 type campaign struct {
-	lead *election.Lead
-	err  error
-	at   time.Time // of the return
-	done chan struct{}
+	lead       *election.Lead
+	err        error
+	returnedAt time.Time // when Campaign returned
+	done       chan struct{}
 }
 
-func campaignAside(ctx context.Context, e *election.Election, value string) *campaign {
+func startCampaign(ctx context.Context, e *election.Election, value string) *campaign {
 	c := &campaign{done: make(chan struct{})}
 	go func() {
 		defer close(c.done)
 		c.lead, c.err = e.Campaign(ctx, value)
-		c.at = time.Now()
+		c.returnedAt = time.Now()
 	}()
 	return c
 }
