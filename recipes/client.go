@@ -310,7 +310,7 @@ func (c *Client) connect(call *connectCall) {
 	c.connecting = nil
 	closed := c.closed
 	if err == nil {
-		call.session = newSession(c, drv, drv, start)
+		call.session = startStoreSession(c, drv, start)
 		if !closed {
 			c.current = call.session
 		}

@@ -282,7 +282,7 @@ func (c *leaseCore) notifyRelease(name string) {
 // startSession returns a session for a lease that was requested at start. If the client is closed, the session has
 // already ended. The caller must be running under Client.spawn or Client.runInline.
 func (c *leaseCore) startSession(lease *leaseSession, start time.Time) *session {
-	s := newSession(c.client, lease, nil, start)
+	s := newSession(c.client, lease, start)
 	c.mu.Lock()
 	closed := c.sessions == nil
 	if !closed {

@@ -112,6 +112,9 @@ func (qe *queueEntry) create(value []byte) error {
 	s, name := qe.session, qe.lock.name
 	entry, ahead, err := s.queues.Enter(s.ctx, qe.lock.queue, value)
 	if err == nil {
+		if qe.lock.queue.Space == driver.SpaceLock { // only locks receive notices
+			s.watchInbox()
+		}
 		s.confirm(qe, entry)
 		qe.predecessor = ahead
 		if entry.Revision <= maxRevision {
@@ -154,48 +157,56 @@ func (qe *queueEntry) wait(ctx context.Context) error {
 	})
 }
 
-// keepWaiting calls step until it returns true, and retries transient errors with backoff. On error, it leaves the
-// queue. However, if ctx is done and another goroutine is waiting in the local queue, that goroutine takes over the
-// entry and its position.
+// keepWaiting calls step until it returns true, and retries transient errors with backoff. If it returns an error,
+// the caller no longer owns the entry.
 func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Context) (done bool, err error)) error {
-	s := qe.session
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	defer context.AfterFunc(qe.session.ctx, cancel)()
 	qe.setWake(cancel)
 
 	for backoff := (retry.Backoff{}); ; {
 		done, err := step(waitCtx)
-		waitErr := qe.lossError()
-		switch {
-		case waitErr != nil:
-		case err == nil && done:
-			return nil
-		case err == nil:
-			backoff.Reset()
-			continue
-		case errors.Is(err, driver.ErrSessionOver):
-			s.terminate(&LostError{Reason: LostSession, Err: err})
-			waitErr = qe.lossError()
-		case errors.Is(err, driver.ErrGone):
-			if _, waitErr = qe.confirmLoss(waitCtx); waitErr != nil { // nil if the entry may still exist
-				s.untrack(qe)
-				return waitErr
-			}
-		case ctx.Err() != nil:
-			waitErr = qe.heldError(ctx.Err())
-			if qe.lock.local.handOff(qe) {
-				return waitErr
-			}
-		case isPermanent(err):
-			waitErr = fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
-		}
-		if waitErr != nil {
+		if lost := qe.lossError(); lost != nil {
 			qe.leave()
-			return waitErr
+			return lost
 		}
-		backoff.Pause(waitCtx)
+		if err != nil {
+			if fatal := qe.abandonIfFatal(ctx, waitCtx, err); fatal != nil {
+				return fatal
+			}
+			backoff.Pause(waitCtx)
+			continue
+		}
+		if done {
+			return nil
+		}
+		backoff.Reset()
 	}
+}
+
+// abandonIfFatal returns nil if a wait that failed with err should be retried. Otherwise, it disposes of the entry
+// and returns the error for the caller. ctx is the caller's context, and waitCtx is also canceled by a loss.
+func (qe *queueEntry) abandonIfFatal(ctx, waitCtx context.Context, err error) (fatal error) {
+	switch {
+	case errors.Is(err, driver.ErrSessionOver):
+		qe.session.terminate(&LostError{Reason: LostSession, Err: err})
+		fatal = qe.lossError()
+		qe.leave()
+	case errors.Is(err, driver.ErrGone):
+		if _, fatal = qe.confirmLoss(waitCtx); fatal != nil { // nil if the entry may still exist
+			qe.session.untrack(qe)
+		}
+	case ctx.Err() != nil:
+		fatal = qe.heldError(ctx.Err())
+		if !qe.lock.local.handOff(qe) { // a goroutine in the local queue can take over the entry and its position
+			qe.leave()
+		}
+	case isPermanent(err):
+		fatal = fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
+		qe.leave()
+	}
+	return fatal
 }
 
 // grant creates a hold for an entry that has no predecessor, provided that the session's deadline has not passed.

@@ -25,9 +25,6 @@ func (s *session) track(qe *queueEntry) bool {
 
 // confirm records the entry that the store returned for qe, and applies any break notice that arrived first.
 func (s *session) confirm(qe *queueEntry, entry driver.Entry) {
-	if qe.lock.queue.Space == driver.SpaceLock && s.queues != nil { // only locks receive notices
-		s.watchInbox()
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	qe.stored = entry

@@ -216,7 +216,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 			return
 		}
 		after := h.lock.minHold - time.Since(h.granted)
-		if h.entry.session.cancelsPromptly() && after <= 0 && ctx.Err() == nil {
+		if h.entry.session.drv.Prompt() && after <= 0 && ctx.Err() == nil {
 			inline = h.beginRelease(errReleaseCause)
 		} else {
 			h.end(errReleaseCause, after)
@@ -328,11 +328,9 @@ func (h *Hold) removeAfter(cause error, after time.Duration, retried bool) {
 	}
 }
 
-// finishRelease records the result of Unlock. A lease's session ends with its hold.
+// finishRelease records the result of Unlock.
 func (h *Hold) finishRelease(err error) {
 	h.err = err
 	close(h.released)
-	if s := h.entry.session; s.queues == nil {
-		s.terminate(&LostError{Reason: LostClosed})
-	}
+	h.entry.session.drv.holdReleased(h.entry.session)
 }

@@ -19,20 +19,19 @@ import (
 type session struct {
 	client *Client
 	drv    sessionDriver
-	queues driver.Line // nil for a lease, which has no wait queue and ends with its hold
+	queues driver.Line // nil if the store has no wait queues
 
 	ctx         context.Context // canceled with a *LostError when the session ends
 	cancel      context.CancelCauseFunc
 	closeResult chan error // receives the result of closing the driver's session, once
 
-	mu               sync.Mutex
-	deadline         time.Time                      // has both a monotonic and a wall clock reading
-	entries          map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
-	lost             *LostError                     // why the session ended; nil while it is alive
-	inbox            inbox
-	keepaliveStarted bool // keepalive has started, or is not needed
+	mu       sync.Mutex
+	deadline time.Time                      // has both a monotonic and a wall clock reading
+	entries  map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
+	lost     *LostError                     // why the session ended; nil while it is alive
+	inbox    inbox
 
-	inboxOnce sync.Once
+	keepaliveOnce, inboxOnce sync.Once
 }
 
 // A session's intervals are its TTL divided by these constants.
@@ -42,48 +41,52 @@ const (
 	retryDivisor  = 20 // the delay before a failed renewal is retried
 )
 
-// A sessionDriver has the methods that a driver.Session and a leaseSession share.
+// A sessionDriver is the store's side of a session: a storeSession or a leaseSession.
 type sessionDriver interface {
 	driver.Life
+	driver.Prompt
 	Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error)
 	Leave(ctx context.Context, own driver.Entry) error
 	Close(ctx context.Context) error
+
+	// holdReleased is called after the release of each hold of s.
+	holdReleased(s *session)
+	// sessionEnded is called once, after s has ended locally.
+	sessionEnded(s *session)
 }
 
-// newSession takes ownership of a driver's session or a lease. start is when the request for it was sent.
-func newSession(c *Client, drv sessionDriver, queues driver.Line, start time.Time) *session {
-	s := &session{
-		client: c, drv: drv, queues: queues, closeResult: make(chan error, 1),
-		entries: map[driver.Queue][]*queueEntry{},
-	}
+// A storeSession is a session on a coordination store. It outlives its holds, and keepalive closes it.
+type storeSession struct{ driver.Session }
+
+func (storeSession) holdReleased(*session) {}
+func (storeSession) sessionEnded(*session) {}
+
+func (s storeSession) Prompt() bool {
+	prompt, ok := s.Session.(driver.Prompt)
+	return ok && prompt.Prompt()
+}
+
+// newSession takes ownership of drv. start is when the request that opened it was sent. The caller must arrange for
+// startKeepalive to be called.
+func newSession(c *Client, drv sessionDriver, start time.Time) *session {
+	s := &session{client: c, drv: drv, closeResult: make(chan error, 1), entries: map[driver.Queue][]*queueEntry{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.extendDeadline(start)
-	if queues != nil {
-		s.inbox.notices = map[string]notice{}
-		s.startKeepalive()
-	}
+	return s
+}
+
+// startStoreSession takes ownership of a driver's session and starts renewing it.
+func startStoreSession(c *Client, drv driver.Session, start time.Time) *session {
+	s := newSession(c, storeSession{drv}, start)
+	s.queues, s.inbox.notices = drv, map[string]notice{}
+	s.startKeepalive()
 	return s
 }
 
 // startKeepalive starts the keepalive goroutine, at most once. The goroutine exits when the store has confirmed the
 // end of the session, or when Close times out.
-//
-// Most leases are released before they need a renewal. A lease therefore starts the goroutine only after it has
-// been held for a while, or if its session ends without a release.
 func (s *session) startKeepalive() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.keepaliveStarted {
-		s.keepaliveStarted = true
-		s.client.wg.Go(s.keepalive)
-	}
-}
-
-// cancelsPromptly reports whether the driver's requests return as soon as they are canceled, which makes them safe
-// to run in the caller's goroutine.
-func (s *session) cancelsPromptly() bool {
-	prompt, ok := s.drv.(driver.Prompt)
-	return ok && prompt.Prompt()
+	s.keepaliveOnce.Do(func() { s.client.wg.Go(s.keepalive) })
 }
 
 // margin returns how long holders have to stop their work after the deadline.
@@ -180,7 +183,7 @@ func (s *session) keepalive() {
 				}
 			case errors.Is(o.err, driver.ErrSessionOver), errors.Is(o.err, driver.ErrClosed):
 				s.terminate(&LostError{Reason: LostSession, Err: o.err})
-			case errors.Is(o.err, driver.ErrGone): // the lease no longer exists
+			case errors.Is(o.err, driver.ErrGone): // the store cannot determine why
 				s.terminate(&LostError{Reason: LostUnknown, Err: o.err})
 			default:
 				lastErr = mapError(o.err)
@@ -227,24 +230,7 @@ func (s *session) terminate(cause *LostError) {
 		}
 	}
 	s.client.opts.Trace.lost(s, entries, cause)
-	if lease, ok := s.drv.(*leaseSession); ok {
-		s.endLease(lease)
-	}
-}
-
-// endLease makes keepalive release the lease. If the lease is already released and keepalive never started, it
-// completes the close without starting a goroutine.
-func (s *session) endLease(lease *leaseSession) {
-	s.mu.Lock()
-	idle := !s.keepaliveStarted && lease.isReleased()
-	s.keepaliveStarted = s.keepaliveStarted || idle
-	s.mu.Unlock()
-	if idle {
-		s.closeResult <- nil
-	} else {
-		s.startKeepalive()
-	}
-	lease.core.removeSession(s) // last, so that a concurrent Close still waits for the session
+	s.drv.sessionEnded(s)
 }
 
 // closeInStore closes the driver's session, which removes its remaining entries. It retries until the store

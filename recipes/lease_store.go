@@ -1,0 +1,157 @@
+package recipes
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A leaseStore is a storeReader that presents each lease as a queue with one entry.
+type leaseStore struct {
+	leaser   driver.Leaser
+	interval time.Duration // polling interval
+	timeout  time.Duration // per request
+}
+
+func (s *leaseStore) Engine() string { return s.leaser.Engine() }
+
+func (s *leaseStore) Close() error { return s.leaser.Close() }
+
+func (s *leaseStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	if scope.Space != "" && scope.Space != driver.SpaceLock {
+		return nil, nil
+	}
+	leases, err := s.leaser.List(ctx, scope)
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]driver.Entry, len(leases))
+	for i, l := range leases {
+		entries[i] = entryOfLease(l)
+	}
+	return entries, nil
+}
+
+// maxLeaseValue exceeds the size of any lease value that this package writes.
+const maxLeaseValue = 2 * maxPublished
+
+// entryOfLease converts a lease to an entry. It sanitizes the fields, because another program may have written
+// them.
+func entryOfLease(l driver.Lease) driver.Entry {
+	id := sanitizeID(l.ID, maxText)
+	e := driver.Entry{
+		Queue: driver.Queue{Space: driver.SpaceLock, Name: sanitizeID(l.Name, driver.MaxName)}, ID: id, Session: id,
+		Token: l.Token, Value: l.Value, Created: strictjson.Time(l.Created),
+	}
+	if len(e.Value) > maxLeaseValue {
+		e.Value = e.Value[:maxLeaseValue]
+	}
+	return e
+}
+
+// sanitizeID returns text unchanged if it is printable and at most limit bytes long. Otherwise it returns a
+// sanitized prefix followed by a hash of the whole text, so that distinct IDs remain distinct.
+func sanitizeID(text string, limit int) string {
+	if textProblem(text, limit) == "" {
+		return text
+	}
+	const prefixLen = 40
+	sum := sha256.Sum256([]byte(text))
+	return fmt.Sprintf("%s…%x", sanitize(text[:min(len(text), prefixLen)]), sum[:8])
+}
+
+// leaseOf is the inverse of entryOfLease. If sanitizeID may have changed the ID, it looks up the original in the
+// store.
+func (c *leaseCore) leaseOf(ctx context.Context, name string, entry Entry) (driver.Lease, error) {
+	lease := driver.Lease{Name: name, ID: entry.ID, Token: entry.Token}
+	if !strings.Contains(entry.ID, "…") {
+		return lease, nil
+	}
+	leases, err := c.leaser.List(ctx, driver.Scope{Name: name})
+	for _, l := range leases {
+		if sanitizeID(l.ID, maxText) == entry.ID {
+			lease.ID = l.ID
+		}
+	}
+	return lease, err
+}
+
+// Watch polls the store.
+func (s *leaseStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	return s.poll(ctx, scope, sink, func() {})
+}
+
+// Follow is like Watch, but reports Reached after each poll. It marks every change as late, because the change
+// happened at some point since the previous poll. It does not support positions.
+func (s *leaseStore) Follow(ctx context.Context, scope driver.Scope, _ driver.Position, sink func(driver.Event)) error {
+	return s.poll(ctx, scope, func(ev driver.Event) {
+		ev.Late = true
+		sink(ev)
+	}, func() { sink(driver.Event{Type: driver.Reached}) })
+}
+
+// poll lists the leases periodically and reports the changes to sink. It calls polled after each successful
+// listing.
+func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
+	var known map[string]driver.Entry // by lock name; nil before the first listing
+	lost := false
+	for {
+		attempt, cancel := context.WithTimeout(ctx, max(s.interval, s.timeout))
+		entries, err := s.List(attempt, scope)
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil && isPermanent(err):
+			return err
+		case err != nil:
+			lost = true
+			sink(driver.Event{Type: driver.Lost, Err: err})
+		default:
+			known = emitChanges(sink, known, entries, lost)
+			lost = false
+			polled()
+		}
+		retry.Sleep(ctx, s.interval)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// emitChanges reports the differences between known and entries to sink, and returns the new state. If reset is
+// true or known is nil, it reports a full snapshot instead.
+func emitChanges(sink func(driver.Event), known map[string]driver.Entry, entries []driver.Entry, reset bool) map[string]driver.Entry {
+	reset = reset || known == nil
+	if reset {
+		known = nil
+		sink(driver.Event{Type: driver.Reset})
+	}
+	current := make(map[string]driver.Entry, len(entries))
+	for _, e := range entries {
+		current[e.Queue.Name] = e
+		before, ok := known[e.Queue.Name]
+		if ok && before.ID != e.ID {
+			sink(driver.Event{Type: driver.Delete, Entry: before})
+		}
+		if !ok || before.ID != e.ID || !bytes.Equal(before.Value, e.Value) {
+			sink(driver.Event{Type: driver.Put, Entry: e})
+		}
+	}
+	for name, e := range known {
+		if _, ok := current[name]; !ok {
+			sink(driver.Event{Type: driver.Delete, Entry: e})
+		}
+	}
+	if reset {
+		sink(driver.Event{Type: driver.Synced})
+	}
+	return current
+}
