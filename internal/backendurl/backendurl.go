@@ -1,10 +1,10 @@
-// Package backendurl reads the URLs that name a service, its servers, the root
-// below which a client works, and how to prove who one is:
+// Package backendurl parses backend URLs, which specify a store, its servers, the client's root and
+// the credentials:
 //
 //	etcd://host:port,host:port/root?ttl=15s&user=u&password-file=/run/secret
 //	etcd://user:password@host:port/root
 //
-// It is shared by the engines, so that every URL takes the same parameters.
+// The drivers share this package, so that all of their URLs accept the same parameters.
 package backendurl
 
 import (
@@ -23,39 +23,38 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A URL is what a backend's URL says.
+// A URL is a parsed backend URL.
 type URL struct {
 	Scheme  string
 	Servers []string      // host:port each, at least one
-	Root    string        // "" or a path that begins with "/" and does not end with it
+	Root    string        // "" or a path with a leading slash and no trailing slash
 	TTL     time.Duration // 0 if not given
 
 	User         string
 	PasswordFile string
-	password     string // that the URL has itself
+	password     string // from the URL's userinfo
 
-	TLS      bool // wanted, by itself or because a file was given
+	TLS      bool // set by tls=true, and implied by any certificate parameter
 	CACert   string
 	Cert     string
 	Key      string
-	ServerID string // the name the server's certificate must have, "" for the host's
+	ServerID string // expected name in the server's certificate; "" means the host name
 
-	More map[string]string // the engine's own parameters, those that are given
+	More map[string]string // the driver-specific parameters that the URL sets
 }
 
-// maxURL is the greatest length of a URL, in bytes: that of hundreds of servers.
-const maxURL = 64 << 10
+// maxURLLen is the maximum length of a URL in bytes. It allows for hundreds of servers.
+const maxURLLen = 64 << 10
 
-// parameters are what may stand behind the "?".
-var parameters = []string{"ttl", "user", "password-file", "tls", "cacert", "cert", "key", "server-name"}
+// commonParams are the query parameters that every driver accepts.
+var commonParams = []string{"ttl", "user", "password-file", "tls", "cacert", "cert", "key", "server-name"}
 
-// Parse reads a URL whose scheme must be the given one. Servers without a port
-// get the default port. An engine can have parameters of its own besides those that all
-// have. It returns a *recipes.InvalidError, which does not repeat passwords.
-func Parse(raw, scheme, defaultPort string, more ...string) (URL, error) {
+// Parse parses a URL that must have the given scheme. Servers without a port get defaultPort. driverParams lists
+// additional query parameters to accept. Errors are of type *recipes.InvalidError and never contain a password.
+func Parse(raw, scheme, defaultPort string, driverParams ...string) (URL, error) {
 	u := URL{Scheme: scheme}
-	if len(raw) > maxURL {
-		return u, invalid("is longer than %d bytes", maxURL)
+	if len(raw) > maxURLLen {
+		return u, invalid("is longer than %d bytes", maxURLLen)
 	}
 	raw, user := CutUser(raw)
 	rest, ok := strings.CutPrefix(raw, scheme+"://")
@@ -78,20 +77,20 @@ func Parse(raw, scheme, defaultPort string, more ...string) (URL, error) {
 		u.Servers = append(u.Servers, server)
 	}
 	if hasRoot {
-		root, err := readRoot(root)
+		root, err := parseRoot(root)
 		if err != nil {
 			return u, err
 		}
 		u.Root = root
 	}
-	if err := u.readQuery(query, more); err != nil {
+	if err := u.parseQuery(query, driverParams); err != nil {
 		return u, err
 	}
-	return u, u.readUser(user)
+	return u, u.applyUserinfo(user)
 }
 
-// readUser reads what stands in front of the servers, beside what the parameters say.
-func (u *URL) readUser(user *url.Userinfo) error {
+// applyUserinfo merges the URL's userinfo with the credentials from its query parameters.
+func (u *URL) applyUserinfo(user *url.Userinfo) error {
 	if user == nil {
 		return nil
 	}
@@ -106,8 +105,8 @@ func (u *URL) readUser(user *url.Userinfo) error {
 	return nil
 }
 
-// withPort returns the server with its port. What it refuses may be the begin of a user and
-// a password with a "/" or "?" in it, so errors don't repeat it.
+// withPort validates a server address and adds the default port if it has none. Errors omit the address,
+// because an unescaped "/" or "?" in a password makes the start of the userinfo parse as a server.
 func withPort(host, defaultPort string) (string, error) {
 	if host == "" {
 		return "", invalid("has an empty server address")
@@ -116,8 +115,8 @@ func withPort(host, defaultPort string) (string, error) {
 		host += ":" + defaultPort
 	}
 	name, port, err := net.SplitHostPort(host)
-	blank := strings.ContainsFunc(host, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
-	if err != nil || name == "" || blank {
+	hasSpace := strings.ContainsFunc(host, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
+	if err != nil || name == "" || hasSpace {
 		return "", invalid("has an invalid server: expected host or host:port")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
@@ -126,7 +125,7 @@ func withPort(host, defaultPort string) (string, error) {
 	return host, nil
 }
 
-func readRoot(path string) (string, error) {
+func parseRoot(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
@@ -142,8 +141,8 @@ func readRoot(path string) (string, error) {
 	return root, nil
 }
 
-// RootProblem says what is wrong with a root, or "". A root begins with "/" and
-// has elements of printable ASCII that are not empty, "." or "..".
+// RootProblem describes why root is invalid, or returns "" if it is valid. A root starts with "/", and
+// its path elements are printable ASCII and not empty, "." or "..".
 func RootProblem(root string) string {
 	if !strings.HasPrefix(root, "/") || len(root) < 2 {
 		return `does not begin with "/" followed by a name`
@@ -159,14 +158,14 @@ func RootProblem(root string) string {
 	return ""
 }
 
-func (u *URL) readQuery(query string, more []string) error {
+func (u *URL) parseQuery(query string, driverParams []string) error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return invalid("has a malformed query string")
 	}
-	known := slices.Concat(parameters, more)
+	known := slices.Concat(commonParams, driverParams)
 	for name, v := range values {
-		if strings.Contains(query, "@") && !slices.Contains(known, name) { // it may be of a password
+		if strings.Contains(query, "@") && !slices.Contains(known, name) { // name may be part of a password
 			return invalid("has an unknown parameter: %s", Encode)
 		}
 		if !slices.Contains(known, name) {
@@ -176,7 +175,7 @@ func (u *URL) readQuery(query string, more []string) error {
 			return invalid("must specify %s only once, with a value", name)
 		}
 	}
-	for _, name := range more {
+	for _, name := range driverParams {
 		if !values.Has(name) {
 			continue
 		}
@@ -187,7 +186,7 @@ func (u *URL) readQuery(query string, more []string) error {
 	}
 	if text := values.Get("ttl"); text != "" {
 		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
-			text = shown(text, query)
+			text = redactValue(text, query)
 			return invalid("has an invalid ttl %.60q: %s", text, DurationProblem(text))
 		}
 	}
@@ -196,7 +195,7 @@ func (u *URL) readQuery(query string, more []string) error {
 	case "true":
 		u.TLS = true
 	default:
-		return invalid("has an invalid tls value %q: expected true or false", shown(text, query))
+		return invalid("has an invalid tls value %q: expected true or false", redactValue(text, query))
 	}
 	u.User, u.PasswordFile = values.Get("user"), values.Get("password-file")
 	u.CACert, u.Cert, u.Key = values.Get("cacert"), values.Get("cert"), values.Get("key")
@@ -213,20 +212,20 @@ func (u *URL) readQuery(query string, more []string) error {
 	return nil
 }
 
-// shown is a value for an error. It is "" if the parameters may be a part of a password that has a "?"
-// in it.
-func shown(value, query string) string {
+// redactValue returns a parameter's value for use in an error. It returns "" if the query could be the rest of a
+// password that contains an unescaped "?".
+func redactValue(value, query string) string {
 	if strings.Contains(query, "@") {
 		return ""
 	}
 	return value
 }
 
-// HasPassword reports whether the URL has a password, or names its file.
+// HasPassword reports whether the URL specifies a password or a password file.
 func (u URL) HasPassword() bool { return u.password != "" || u.PasswordFile != "" }
 
-// Password returns the URL's password, or what the password file has or, if there is neither, the
-// environment's LOCKCTL_PASSWORD. It is empty without a user.
+// Password returns the password from the URL, the password file or LOCKCTL_PASSWORD, in that order of
+// precedence. The password file and the variable are ignored if the URL has no user.
 func (u URL) Password() (*reload.Password, error) {
 	if u.User == "" || u.password != "" {
 		return reload.FixedPassword(u.password), nil
@@ -234,8 +233,8 @@ func (u URL) Password() (*reload.Password, error) {
 	return ReadPassword(u.PasswordFile, "LOCKCTL_PASSWORD")
 }
 
-// Credentials completes what options say of the user and the password, which goes before
-// what the URL says.
+// Credentials returns the user and password to connect with. Non-empty arguments, which come from a driver's
+// options, take precedence over the URL.
 func (u URL) Credentials(user, password string) (string, *reload.Password, error) {
 	if user != "" {
 		u.User = user
@@ -246,18 +245,17 @@ func (u URL) Credentials(user, password string) (string, *reload.Password, error
 	if password != "" {
 		return u.User, reload.FixedPassword(password), nil
 	}
-	read, err := u.Password()
-	if err == nil && read.Now() == "" && u.User != "" {
+	source, err := u.Password()
+	if err == nil && source.Now() == "" && u.User != "" {
 		err = invalid("specifies user %q without a password: %s", u.User, GivePassword)
 	}
-	return u.User, read, err
+	return u.User, source, err
 }
 
-// GivePassword says how.
+// GivePassword is a hint for errors that explains how to supply a password.
 const GivePassword = "set LOCKCTL_PASSWORD or add password-file=PATH to the URL"
 
-// ReadPassword returns what a password file has or, if none is named, what the environment
-// has under that name.
+// ReadPassword returns the password in file, or in the environment variable env if file is "".
 func ReadPassword(file, env string) (*reload.Password, error) {
 	p, err := reload.NewPassword(file, os.Getenv(env))
 	if err != nil {
@@ -266,7 +264,7 @@ func ReadPassword(file, env string) (*reload.Password, error) {
 	return p, nil
 }
 
-// Secure reads the certificates that the URL names. It is nil without TLS.
+// Secure loads the certificates that the URL specifies. It returns nil if TLS is disabled.
 func (u URL) Secure() (*reload.TLS, error) {
 	if !u.TLS {
 		return nil, nil

@@ -47,9 +47,9 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalidURLs(t *testing.T) {
 	t.Parallel()
-	cases := []struct{ raw, says string }{
+	cases := []struct{ raw, wantErr string }{
 		{"", "must begin with etcd://"},
 		{"a:2379", "must begin with etcd://"},
 		{"zk://a:2379", "must begin with etcd://"},
@@ -59,7 +59,7 @@ func TestParseRefuses(t *testing.T) {
 		{"etcd:///root", "empty server"},
 		{"etcd://a,,b", "empty server"},
 		{"etcd://a,", "empty server"},
-		{"etcd://a:", "invalid server"}, // the standard library looks an empty port up as 0
+		{"etcd://a:", "invalid server"}, // the standard library treats an empty port as 0
 		{"etcd://a:0", "invalid server"},
 		{"etcd://:2379", "invalid server"},
 		{"etcd://a:99999", "invalid server"},
@@ -103,9 +103,9 @@ func TestParseRefuses(t *testing.T) {
 		var invalid *recipes.InvalidError
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, "backend URL", invalid.Field)
-		require.ErrorContains(t, err, c.says, "%q", c.raw)
-		require.NotContains(t, err.Error(), "hunter2", "a password is not repeated")
-		require.NotContains(t, err.Error(), "\n", "one line")
+		require.ErrorContains(t, err, c.wantErr, "%q", c.raw)
+		require.NotContains(t, err.Error(), "hunter2", "the error must not contain the password")
+		require.NotContains(t, err.Error(), "\n", "the error must be a single line")
 	}
 }
 
@@ -119,8 +119,7 @@ func TestRootProblem(t *testing.T) {
 	}
 }
 
-// TestPasswordInURL has users and passwords in front of the servers, with characters that need not be
-// encoded there and with those that must.
+// TestPasswordInURL covers userinfo with characters that must be escaped and with characters that need not be.
 func TestPasswordInURL(t *testing.T) {
 	t.Setenv("LOCKCTL_PASSWORD", "from the environment")
 	for raw, want := range map[string][2]string{
@@ -144,7 +143,7 @@ func TestPasswordInURL(t *testing.T) {
 	require.NotContains(t, err.Error(), "secret")
 }
 
-func TestPassword(t *testing.T) {
+func TestPasswordSources(t *testing.T) {
 	t.Setenv("LOCKCTL_PASSWORD", "from the environment")
 	dir := t.TempDir()
 	file := filepath.Join(dir, "password")
@@ -170,15 +169,15 @@ func TestPassword(t *testing.T) {
 	}
 }
 
-func TestSecureRefuses(t *testing.T) {
+func TestInvalidTLSFilesAreRejected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	empty := filepath.Join(dir, "empty")
 	require.NoError(t, os.WriteFile(empty, []byte("nothing\n"), 0o600))
 	missing := filepath.Join(dir, "missing")
 	cases := []struct {
-		url  backendurl.URL
-		says string
+		url     backendurl.URL
+		wantErr string
 	}{
 		{backendurl.URL{TLS: true, CACert: missing}, "cacert file that cannot be read"},
 		{backendurl.URL{TLS: true, CACert: dir}, "cacert file that cannot be read"},
@@ -189,7 +188,7 @@ func TestSecureRefuses(t *testing.T) {
 	for _, c := range cases {
 		_, err := c.url.Secure()
 		require.ErrorIs(t, err, recipes.ErrInvalid)
-		require.ErrorContains(t, err, c.says)
+		require.ErrorContains(t, err, c.wantErr)
 	}
 	config, err := backendurl.URL{}.Secure()
 	require.NoError(t, err)

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// DurationProblem says what to do about a text that is no duration, or none above zero.
+// DurationProblem returns a hint on how to correct text, which is not a valid positive duration.
 func DurationProblem(text string) string {
 	number := strings.TrimSpace(text)
-	seconds, err := time.ParseDuration(number + "s")
-	_, tooMuch := time.ParseDuration(number + "m")
-	_, none := time.ParseDuration(text)
+	seconds, secondsErr := time.ParseDuration(number + "s")
+	_, minutesErr := time.ParseDuration(number + "m")
+	_, parseErr := time.ParseDuration(text)
 	switch {
-	case none == nil, err == nil && seconds <= 0:
+	case parseErr == nil, secondsErr == nil && seconds <= 0:
 		return "must be greater than 0"
-	case err == nil && tooMuch == nil && len(number) < 20:
+	case secondsErr == nil && minutesErr == nil && len(number) < 20:
 		return "add a unit, such as " + number + "s or " + number + "m"
 	}
 	return "expected a duration such as 30s, 10m or 24h"

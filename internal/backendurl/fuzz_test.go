@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// FuzzParse has anything for a URL. What it is taken for can be written as a URL that says the same.
+// FuzzParse checks that every accepted URL survives a round trip through formatURL and Parse.
 func FuzzParse(f *testing.F) {
 	for _, raw := range []string{
 		"etcd://a:1,b,[::1]/team/locks?ttl=15s", "etcd://ann:secret@a?tls=true", "etcd://a/x%23y?user=u&password-file=/run/p%20w",
@@ -28,15 +28,15 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		require.NotEmpty(t, u.Servers)
-		again, err := backendurl.Parse(write(u), "etcd", "2379", "more")
-		require.NoError(t, err, write(u))
+		again, err := backendurl.Parse(formatURL(u), "etcd", "2379", "more")
+		require.NoError(t, err, formatURL(u))
 		again, u = withoutPassword(again), withoutPassword(u)
 		require.Equal(t, u, again)
 	})
 }
 
-// write is a URL that says what u does, but for a password.
-func write(u backendurl.URL) string {
+// formatURL is the inverse of Parse, except that it omits the password.
+func formatURL(u backendurl.URL) string {
 	values := url.Values{}
 	set := func(name, value string) {
 		if value != "" {
@@ -62,7 +62,7 @@ func write(u backendurl.URL) string {
 	return u.Scheme + "://" + strings.Join(u.Servers, ",") + root + "?" + values.Encode()
 }
 
-// withoutPassword is what the parameters can say.
+// withoutPassword returns a copy of u without its unexported password.
 func withoutPassword(u backendurl.URL) backendurl.URL {
 	return backendurl.URL{
 		Scheme: u.Scheme, Servers: u.Servers, Root: u.Root, TTL: u.TTL, User: u.User, PasswordFile: u.PasswordFile,
@@ -70,7 +70,7 @@ func withoutPassword(u backendurl.URL) backendurl.URL {
 	}
 }
 
-// FuzzPassword has a password that is written as it is, whatever it has. No error repeats it.
+// FuzzPassword checks that errors never contain a password, whichever unescaped characters it has.
 func FuzzPassword(f *testing.F) {
 	for _, around := range []string{"", "/", "?", "1/", "1?", "#", "%", "1?ttl=", "1?tls=", "1?x=1&", "@", "@a?ttl=", "1?ttl=1&user=&", "\n"} {
 		f.Add(around, "")
@@ -84,7 +84,7 @@ func FuzzPassword(f *testing.F) {
 	})
 }
 
-// FuzzDuration has anything for a duration. The advice is one that helps.
+// FuzzDuration checks that each hint is a single line, and that a suggested duration is valid.
 func FuzzDuration(f *testing.F) {
 	for _, text := range []string{"15", " 15 ", "-1s", "0", "1e400", "NaN", "0x10", "1_0", "15sec", "", "99999999999h"} {
 		f.Add(text)

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// Encode says how a password stands in a URL.
+// Encode is a hint for errors that explains how to escape a password in a URL.
 const Encode = "percent-encode special characters in the password (%2F for /, %3F for ?, %23 for #, %25 for %)"
 
-// CutUser takes the user and the password, which stand in front of the servers, out of a URL. The
-// user is nil if there is none. Characters that have no meaning there need not be encoded.
-func CutUser(raw string) (without string, user *url.Userinfo) {
+// CutUser removes the userinfo from a URL and returns both. user is nil if the URL has no userinfo. Unlike url.Parse,
+// CutUser accepts any unescaped character that is not a delimiter.
+func CutUser(raw string) (stripped string, user *url.Userinfo) {
 	scheme, rest, found := strings.Cut(raw, "://")
 	end := strings.IndexAny(rest, "/?#")
 	if end < 0 {
@@ -20,15 +20,15 @@ func CutUser(raw string) (without string, user *url.Userinfo) {
 	if !found || at < 0 {
 		return raw, nil
 	}
-	name, password, has := strings.Cut(rest[:at], ":")
-	if user = url.User(decode(name)); has {
-		user = url.UserPassword(decode(name), decode(password))
+	name, password, hasPassword := strings.Cut(rest[:at], ":")
+	if user = url.User(unescapeOrKeep(name)); hasPassword {
+		user = url.UserPassword(unescapeOrKeep(name), unescapeOrKeep(password))
 	}
 	return scheme + "://" + rest[at+1:], user
 }
 
-// decode takes a text as it is if it can't be an encoded one.
-func decode(text string) string {
+// unescapeOrKeep percent-decodes text, or returns it unchanged if it is not a valid encoding.
+func unescapeOrKeep(text string) string {
 	if decoded, err := url.PathUnescape(text); err == nil {
 		return decoded
 	}

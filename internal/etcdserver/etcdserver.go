@@ -1,5 +1,5 @@
-// Package etcdserver runs a member of etcd inside the process, for development,
-// tests and benchmarks. It listens on the loopback interface only.
+// Package etcdserver runs an embedded etcd member for development, tests and benchmarks. By default, it listens
+// only on the loopback interface.
 package etcdserver
 
 import (
@@ -19,58 +19,53 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-const leastBcryptCost = 4 // that its library allows
+const minBcryptCost = 4 // bcrypt.MinCost
 
-// Options say how to run the server.
+// Options configure a Server.
 type Options struct {
-	// Dir is where it keeps its data. It must be given.
+	// Dir is the data directory. It is required.
 	Dir string
-	// Listen is the address for clients. Defaults to a free port of 127.0.0.1.
+	// Listen is the client address. Defaults to a free port on 127.0.0.1.
 	Listen string
-	// LogFile is where the server's log goes, warnings and up. Defaults to nowhere.
+	// LogFile receives the server's warnings and errors. By default, they are discarded.
 	LogFile string
-	// Tick is the time between heartbeats; the least TTL of a lease is about 15 of
-	// them. Defaults to 100 ms.
+	// Tick is the heartbeat interval. The minimum lease TTL is about 15 ticks. Defaults to 100 ms.
 	Tick time.Duration
-	// Name is what Members call this one. Defaults to "lockctl".
+	// Name is this member's key in Members. Defaults to "lockctl".
 	Name string
-	// Members are where the members of a new cluster listen for each other, by name,
-	// this one included. Defaults to one member, on a free port of 127.0.0.1.
+	// Members maps the name of each member of a new cluster, including this one, to its peer address.
+	// Defaults to a single member on a free port on 127.0.0.1.
 	Members map[string]string
-	// ListenPeer is where it listens for the other members, if that is not where they
-	// are told to connect to. Defaults to its address in Members.
+	// ListenPeer is the address to listen on for peers, if it differs from the address advertised in Members.
 	ListenPeer string
-	// CertFile and KeyFile are the certificate that it shows to clients. Defaults to
-	// no TLS.
+	// CertFile and KeyFile contain the certificate that the server presents to clients. By default, TLS is disabled.
 	CertFile, KeyFile string
-	// ClientCAFile has the authority whose certificates clients must have. Defaults
-	// to asking for none.
+	// ClientCAFile contains the CA that verifies client certificates. By default, clients need no certificate.
 	ClientCAFile string
-	// TokenTTL is how long the token of a client that has given its password lives
-	// without being used, in whole seconds. Defaults to 5 min.
+	// TokenTTL is the time after which an unused authentication token expires, in whole seconds.
+	// Defaults to 5 minutes.
 	TokenTTL time.Duration
-	// Quota is how many bytes the data may take before writing is refused. Defaults
-	// to 2 GB.
+	// Quota is the database size in bytes above which etcd rejects writes. Defaults to 2 GB.
 	Quota int64
-	// History is for how long old revisions are kept at the least, for watches that have to catch
-	// up. Those of earlier runs are removed at the start. Defaults to keeping all.
+	// History is the minimum time for which old revisions are retained, so that watches can catch up. If it is set,
+	// revisions from earlier runs are compacted at startup. By default, all revisions are retained.
 	History time.Duration
-	// NoSync leaves out the flushing to disk and the slowness of hashing passwords,
-	// for tests that need no durability and no secrets.
+	// NoSync disables fsync and minimizes the cost of password hashing. It is for tests that need neither
+	// durability nor security.
 	NoSync bool
-	// GRPC are options for the gRPC server.
+	// GRPC contains additional options for the gRPC server.
 	GRPC []grpc.ServerOption
 }
 
-// A Server is a running etcd.
+// A Server is a running etcd member.
 type Server struct {
 	etcd *embed.Etcd
 	addr string
 	grpc *atomic.Pointer[grpc.Server]
 }
 
-// Start runs a server and returns when it serves, or when the context ends. A
-// member of a cluster serves when most of the members have been started.
+// Start starts a server and waits until it is ready or ctx is canceled. A member of a cluster becomes ready
+// once a majority of the members have started.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	if o.Dir == "" {
 		return nil, errors.New("etcd server: a data directory is required")
@@ -83,19 +78,19 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd server: %w", err)
 	}
-	var served atomic.Pointer[grpc.Server]
-	config.ServiceRegister = served.Store
+	var grpcServer atomic.Pointer[grpc.Server]
+	config.ServiceRegister = grpcServer.Store
 	etcd, err := embed.StartEtcd(config)
 	if err != nil {
 		return nil, fmt.Errorf("etcd server on %s: %w", o.Listen, err)
 	}
 	select {
 	case <-etcd.Server.ReadyNotify():
-		s := &Server{etcd: etcd, addr: o.Listen, grpc: &served}
+		s := &Server{etcd: etcd, addr: o.Listen, grpc: &grpcServer}
 		if o.History == 0 {
 			return s, nil
 		}
-		if err = s.forgetPast(ctx); err == nil {
+		if err = s.compactAtStartup(ctx); err == nil {
 			return s, nil
 		}
 	case err = <-etcd.Err():
@@ -143,7 +138,7 @@ func (o Options) config() (*embed.Config, error) {
 	peers := []url.URL{{Scheme: "http", Host: o.Members[o.Name]}}
 	config.ListenClientUrls, config.AdvertiseClientUrls = clients, clients
 	config.ListenPeerUrls, config.AdvertisePeerUrls = peers, peers
-	o.closeToWebPages(config, clients[0])
+	o.blockBrowserAccess(config, clients[0])
 	if o.ListenPeer != "" {
 		config.ListenPeerUrls = []url.URL{{Scheme: "http", Host: o.ListenPeer}}
 	}
@@ -160,11 +155,11 @@ func (o Options) config() (*embed.Config, error) {
 	config.QuotaBackendBytes = o.Quota
 	if o.History > 0 {
 		config.AutoCompactionMode, config.AutoCompactionRetention = embed.CompactorModePeriodic, o.History.String()
-		config.CompactionBatchLimit = compactionStep
+		config.CompactionBatchLimit = compactionBatchLimit
 	}
 	if o.NoSync {
 		config.UnsafeNoFsync = true
-		config.BcryptCost = leastBcryptCost
+		config.BcryptCost = minBcryptCost
 	}
 	config.GRPCAdditionalServerOptions = o.GRPC
 	config.GRPCKeepAliveMinTime = time.Second
@@ -186,43 +181,42 @@ func (o Options) config() (*embed.Config, error) {
 	return config, nil
 }
 
-// closeToWebPages leaves out etcd's API for HTTP, which any page in a browser on this
-// machine could read and write with. What else is served by HTTP, such as metrics, is
-// for programs that ask for it under the server's own address.
-func (o Options) closeToWebPages(config *embed.Config, self url.URL) {
+// blockBrowserAccess disables etcd's HTTP gateway, through which any web page in a local browser could read and
+// write keys. The remaining HTTP endpoints, such as /metrics, reject requests for other host names, which prevents
+// DNS rebinding.
+func (o Options) blockBrowserAccess(config *embed.Config, self url.URL) {
 	config.EnableGRPCGateway = false
-	config.CORS = map[string]struct{}{self.String(): {}} // if it were empty, all could read
+	config.CORS = map[string]struct{}{self.String(): {}} // an empty map would allow every origin
 	config.HostWhitelist = map[string]struct{}{self.Hostname(): {}, "localhost": {}, "127.0.0.1": {}}
 }
 
-// Settled reports whether the cluster has agreed on its version. That is a commit of its own, up to
-// some seconds after it has begun to serve.
+// Settled reports whether the cluster has agreed on its version. That takes a separate commit, which can
+// occur several seconds after the server becomes ready.
 func (s *Server) Settled() bool { return s.etcd.Server.ClusterVersion() != nil }
 
-// Addr is the address for clients, host:port.
+// Addr returns the client address as host:port.
 func (s *Server) Addr() string { return s.addr }
 
-// Err reports a failure of the running server.
+// Err returns a channel that receives an error if the running server fails.
 func (s *Server) Err() <-chan error { return s.etcd.Err() }
 
-// Leader reports whether this member is the leader of its cluster, as far as it
-// knows.
+// Leader reports whether this member believes that it is the cluster's leader.
 func (s *Server) Leader() bool { return s.etcd.Server.Leader() == s.etcd.Server.MemberID() }
 
-// Cut drops all messages between this member and the other, both ways.
+// Cut drops all messages between this member and other, in both directions.
 func (s *Server) Cut(other *Server) {
 	s.etcd.Server.CutPeer(other.etcd.Server.MemberID())
 	other.etcd.Server.CutPeer(s.etcd.Server.MemberID())
 }
 
-// Mend is the opposite of Cut.
+// Mend undoes Cut.
 func (s *Server) Mend(other *Server) {
 	s.etcd.Server.MendPeer(other.etcd.Server.MemberID())
 	other.etcd.Server.MendPeer(s.etcd.Server.MemberID())
 }
 
-// Close stops the server and waits for it. It hangs up on its clients first:
-// etcd itself would wait for several seconds for their watches to end.
+// Close stops the server and waits for it to exit. It disconnects the clients first, because etcd would
+// otherwise wait several seconds for their watches to finish.
 func (s *Server) Close() {
 	if server := s.grpc.Load(); server != nil {
 		server.Stop()
@@ -230,12 +224,11 @@ func (s *Server) Close() {
 	s.etcd.Close()
 }
 
-// Kill is Close without handing the leadership over to another member.
+// Kill is like Close, but does not transfer leadership to another member.
 func (s *Server) Kill() {
 	s.etcd.Server.HardStop()
 	s.Close()
 }
 
-// FreeAddr is a free port of 127.0.0.1, as host:port. Another process can take it
-// before it is used.
+// FreeAddr returns a free address on 127.0.0.1. An unrelated process can still bind it before the caller does.
 func FreeAddr() (string, error) { return freeport.Addr() }

@@ -12,9 +12,8 @@ import (
 	"github.com/lockctl/lockctl/internal/etcdserver"
 )
 
-// ask asks the server by HTTP, as a web page does, or one whose host's name leads to
-// this machine now.
-func ask(t *testing.T, method, url, host, body string) (status int, header http.Header) {
+// crossOriginRequest sends a request as a web page would. A non-empty host simulates DNS rebinding.
+func crossOriginRequest(t *testing.T, method, url, host, body string) (status int, header http.Header) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	require.NoError(t, err)
@@ -28,7 +27,7 @@ func ask(t *testing.T, method, url, host, body string) (status int, header http.
 	return response.StatusCode, response.Header
 }
 
-func TestNothingForWebPages(t *testing.T) {
+func TestWebPagesCannotAccessServer(t *testing.T) {
 	server, err := etcdserver.Start(t.Context(), etcdserver.Options{Dir: t.TempDir(), NoSync: true})
 	require.NoError(t, err)
 	defer server.Close()
@@ -43,7 +42,7 @@ func TestNothingForWebPages(t *testing.T) {
 	for path, body := range map[string]string{
 		"range": `{"key":"YQ=="}`, "put": `{"key":"YQ==","value":"Mg=="}`, "deleterange": `{"key":"YQ=="}`,
 	} {
-		status, header := ask(t, http.MethodPost, url+"/v3/kv/"+path, "", body)
+		status, header := crossOriginRequest(t, http.MethodPost, url+"/v3/kv/"+path, "", body)
 		require.Equal(t, http.StatusNotFound, status, path)
 		require.Empty(t, header.Get("Access-Control-Allow-Origin"), path)
 	}
@@ -51,8 +50,8 @@ func TestNothingForWebPages(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "1", string(stored.Kvs[0].Value))
 
-	own, _ := ask(t, http.MethodGet, url+"/metrics", "", "")
-	require.Equal(t, http.StatusOK, own)
-	rebound, _ := ask(t, http.MethodGet, url+"/metrics", "evil.example", "")
+	direct, _ := crossOriginRequest(t, http.MethodGet, url+"/metrics", "", "")
+	require.Equal(t, http.StatusOK, direct)
+	rebound, _ := crossOriginRequest(t, http.MethodGet, url+"/metrics", "evil.example", "")
 	require.Equal(t, http.StatusMisdirectedRequest, rebound)
 }

@@ -21,8 +21,8 @@ func connect(t *testing.T, server *etcdserver.Server) *clientv3.Client {
 	return client
 }
 
-// TestHistory writes one key until its first revision is gone, under a watch that sees all of them.
-func TestHistory(t *testing.T) {
+// TestCompactionDoesNotBreakWatch writes a key until its first revision is compacted. The watch must see every write.
+func TestCompactionDoesNotBreakWatch(t *testing.T) {
 	server, err := etcdserver.Start(t.Context(), etcdserver.Options{Dir: t.TempDir(), NoSync: true, History: time.Second})
 	require.NoError(t, err)
 	defer server.Close()
@@ -48,8 +48,7 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// TestFullOfHistory starts a server again that has refused to write.
-func TestFullOfHistory(t *testing.T) {
+func TestRestartRecoversFromFullQuota(t *testing.T) {
 	o := etcdserver.Options{Dir: t.TempDir(), NoSync: true, Quota: 2 << 20}
 	server, err := etcdserver.Start(t.Context(), o)
 	require.NoError(t, err)

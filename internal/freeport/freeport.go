@@ -1,5 +1,4 @@
-// Package freeport finds ports for servers that must be told theirs before they
-// start.
+// Package freeport reserves ports for servers whose port must be known before they start.
 package freeport
 
 import (
@@ -14,76 +13,75 @@ import (
 	"syscall"
 )
 
-// The range is outside of those that systems take outgoing ports from, so that no
-// connection takes a port before its server does, or while that is down.
+// The range is below the usual ephemeral port ranges, so that an outgoing connection cannot take a port before
+// its server starts or while the server is down.
 const (
-	lowest  = 12000
-	highest = 32000
+	minPort = 12000
+	maxPort = 32000
 )
 
-const attempts = 1000
+const maxAttempts = 1000
 
-// A server can take seconds until it listens, or listen again after a restart. A port is
-// kept for it until this process ends: no other that asks this package gets it.
-var kept struct {
+// reserved tracks this process's ports. A server can take seconds to start listening and may be restarted, so a port
+// stays reserved until the process exits. Other processes that use this package honor the reservation.
+var reserved struct {
 	sync.Mutex
 	ports map[int]bool
-	file  *os.File // each process locks the bytes at the places that are its ports
+	file  *os.File // shared by all processes; a lock on byte N reserves port N
 }
 
-// Addr returns an address of 127.0.0.1, host:port, that nobody listens on and that is kept
-// for the caller.
+// Addr reserves an unused port on 127.0.0.1 and returns the address as host:port.
 func Addr() (string, error) {
 	port, err := Port()
 	return fmt.Sprintf("127.0.0.1:%d", port), err
 }
 
-// Port returns the port of such an address.
+// Port is like Addr, but returns only the port.
 func Port() (int, error) {
-	for range attempts {
-		port := lowest + rand.IntN(highest-lowest)
-		ok, err := keep(port)
+	for range maxAttempts {
+		port := minPort + rand.IntN(maxPort-minPort)
+		ok, err := reserve(port)
 		if err != nil {
 			return 0, err
 		}
 		if !ok {
 			continue
 		}
-		// To listen there ourselves would keep the port taken for as long as a process that is
-		// being started has our sockets.
+		// Dial instead of listening. A child process that is forked concurrently would inherit the
+		// listener, and keep the port busy until it calls exec.
 		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return port, nil
 		}
 		if err == nil {
-			_ = conn.Close() // somebody's server
+			_ = conn.Close() // another server is using the port
 		}
 	}
 	return 0, errors.New("no free port")
 }
 
-// keep reports whether the port was nobody's.
-func keep(port int) (bool, error) {
-	kept.Lock()
-	defer kept.Unlock()
-	if kept.file == nil {
+// reserve tries to reserve a port and reports whether it succeeded.
+func reserve(port int) (bool, error) {
+	reserved.Lock()
+	defer reserved.Unlock()
+	if reserved.file == nil {
 		name := filepath.Join(os.TempDir(), fmt.Sprintf("lockctl-ports-%d", os.Getuid()))
 		file, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			return false, err
 		}
-		kept.file, kept.ports = file, map[int]bool{}
+		reserved.file, reserved.ports = file, map[int]bool{}
 	}
-	if kept.ports[port] { // a process's own locks don't keep it out
+	if reserved.ports[port] { // fcntl locks don't conflict within a process
 		return false, nil
 	}
 	lock := syscall.Flock_t{Type: syscall.F_WRLCK, Whence: io.SeekStart, Start: int64(port), Len: 1}
-	switch err := syscall.FcntlFlock(kept.file.Fd(), syscall.F_SETLK, &lock); {
+	switch err := syscall.FcntlFlock(reserved.file.Fd(), syscall.F_SETLK, &lock); {
 	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.EACCES):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("locking %s: %w", kept.file.Name(), err)
+		return false, fmt.Errorf("locking %s: %w", reserved.file.Name(), err)
 	}
-	kept.ports[port] = true
+	reserved.ports[port] = true
 	return true, nil
 }

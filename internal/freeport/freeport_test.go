@@ -12,26 +12,26 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-const many = 2000
+const portsPerProcess = 2000
 
 func TestMain(m *testing.M) {
 	if os.Getenv("TAKE_PORTS") != "" {
-		takeMany()
+		reservePorts()
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// takeMany prints ports, and keeps them until its input ends.
-func takeMany() {
-	for range many {
+// reservePorts runs in a child process. It prints each port and keeps the reservations until stdin is closed.
+func reservePorts() {
+	for range portsPerProcess {
 		port, err := freeport.Port()
 		fmt.Println(port, err)
 	}
 	_, _ = os.Stdin.Read(make([]byte, 1))
 }
 
-func TestAddr(t *testing.T) {
+func TestAddrIsFree(t *testing.T) {
 	t.Parallel()
 	addr, err := freeport.Addr()
 	require.NoError(t, err)
@@ -40,30 +40,29 @@ func TestAddr(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// TestKept has two processes take many ports that nobody listens on yet: none is given twice.
-func TestKept(t *testing.T) {
+func TestProcessesNeverShareAPort(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	for range 2 {
-		other := exec.Command(os.Args[0])
-		other.Env = append(os.Environ(), "TAKE_PORTS=1")
-		stdin, err := other.StdinPipe()
+		child := exec.Command(os.Args[0])
+		child.Env = append(os.Environ(), "TAKE_PORTS=1")
+		stdin, err := child.StdinPipe()
 		require.NoError(t, err)
-		stdout, err := other.StdoutPipe()
+		stdout, err := child.StdoutPipe()
 		require.NoError(t, err)
-		require.NoError(t, other.Start())
+		require.NoError(t, child.Start())
 		t.Cleanup(func() {
 			require.NoError(t, stdin.Close())
-			require.NoError(t, other.Wait())
+			require.NoError(t, child.Wait())
 		})
-		for range many {
-			var port, failed string
-			_, err := fmt.Fscanln(stdout, &port, &failed)
+		for range portsPerProcess {
+			var port, errText string
+			_, err := fmt.Fscanln(stdout, &port, &errText)
 			require.NoError(t, err)
-			require.Equal(t, "<nil>", failed)
-			require.False(t, seen[port], "port %s was given twice", port)
+			require.Equal(t, "<nil>", errText)
+			require.False(t, seen[port], "port %s was reserved twice", port)
 			seen[port] = true
 		}
 	}
-	require.Len(t, seen, 2*many)
+	require.Len(t, seen, 2*portsPerProcess)
 }

@@ -15,18 +15,19 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Load finds a cluster and its default namespace as kubectl does: in the file, else in those of
-// KUBECONFIG, else in ~/.kube/config, else by the pod's service account. An empty context is the
-// current one. It returns ErrInvalid.
+// Load returns a cluster's configuration and default namespace. Like kubectl, it uses the first of these sources:
+// file, KUBECONFIG, ~/.kube/config, and the pod's service account. An empty context selects the current context.
+// Errors match recipes.ErrInvalid.
 func Load(file, context string) (config *rest.Config, namespace string, err error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath, rules.MigrationRules, rules.WarnIfAllMissing = file, nil, false
 	overrides := &clientcmd.ConfigOverrides{CurrentContext: context}
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
-	if file != "" { // if it is empty, the pod's own cluster must not stand in: others would hold the lock elsewhere
+	// An empty file must not fall back to the pod's own cluster, because other processes would lock in a different one.
+	if file != "" {
 		loaded, err := rules.Load()
 		if err != nil {
-			return nil, "", unusable(err)
+			return nil, "", configError(err)
 		}
 		loader = clientcmd.NewNonInteractiveClientConfig(*loaded, context, overrides, rules)
 	}
@@ -38,28 +39,28 @@ func Load(file, context string) (config *rest.Config, namespace string, err erro
 			"set KUBECONFIG, add kubeconfig= and context= to the URL, or run in a pod with a service account"}
 	}
 	if err != nil {
-		return nil, "", unusable(err)
+		return nil, "", configError(err)
 	}
 	return config, namespace, nil
 }
 
-// Own finds the cluster and the namespace of the pod that this process runs in, whatever cluster a
-// kubeconfig names. Without a service account it is Load.
+// Own returns the configuration and namespace of the pod that this process runs in, regardless of any
+// kubeconfig. It falls back to Load if there is no service account.
 func Own() (config *rest.Config, namespace string, err error) {
 	if config, err = rest.InClusterConfig(); err != nil {
 		return Load("", "")
 	}
 	name, err := os.ReadFile("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 	if err != nil {
-		return nil, "", unusable(err)
+		return nil, "", configError(err)
 	}
 	return config, strings.TrimSpace(string(name)), nil
 }
 
-func unusable(err error) error {
+func configError(err error) error {
 	return &recipes.InvalidError{Field: "Kubernetes configuration", Problem: "cannot be used: " + oneline.Text(err.Error())}
 }
 
-// Silence keeps client-go from writing to standard error, in the whole process: for commands, which
-// tell errors themselves.
+// Silence disables client-go's logging to standard error for the whole process. It is for commands, which
+// report errors themselves.
 var Silence = sync.OnceFunc(func() { klog.SetLogger(logr.Discard()) })

@@ -1,6 +1,6 @@
-// Package kubeapi sends requests to the API server of Kubernetes. It takes configuration and
-// credentials from client-go, and leaves out its typed clients: they bring the types of all APIs
-// into a program, and register them at each start.
+// Package kubeapi is a minimal client for the Kubernetes API server. It uses client-go for configuration and
+// credentials, but avoids the typed clients, which link the types of every API into the program and register them
+// at startup.
 package kubeapi
 
 import (
@@ -25,58 +25,58 @@ import (
 )
 
 var (
-	// ErrNotFound says that there is no such object.
+	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrConflict says that an object exists already, or has changed since it was read.
+	// ErrConflict means that the object already exists, or has changed since it was read.
 	ErrConflict = errors.New("conflict")
 
 	errForbidden  = errors.New("forbidden")
-	errUnanswered = errors.New("no response")
+	errNoResponse = errors.New("no response")
 )
 
-const longestStatus = 64 << 10 // bytes that are read of a refusal
+const maxStatusSize = 64 << 10 // maximum number of bytes to read from an error response
 
-// A Client has connections of its own to one API server. All methods may be called at the same time.
+// A Client sends requests to one API server over its own connections. It is safe for concurrent use.
 type Client struct {
-	server *url.URL
-	http   *http.Client
-	conns  *connrotation.Dialer
-	plugin bool // credentials come from a program
+	server     *url.URL
+	http       *http.Client
+	conns      *connrotation.Dialer
+	execPlugin bool // credentials come from an exec plugin
 }
 
-// New makes a client, and sends nothing. It returns ErrInvalid.
+// New returns a client without contacting the server. Errors match recipes.ErrInvalid.
 func New(config *rest.Config) (*Client, error) {
-	own := *config
-	if own.Dial == nil {
-		own.Dial = (&net.Dialer{Timeout: 30 * time.Second}).DialContext
+	cfg := *config
+	if cfg.Dial == nil {
+		cfg.Dial = (&net.Dialer{Timeout: 30 * time.Second}).DialContext
 	}
-	if own.UserAgent == "" {
-		own.UserAgent = "lockctl"
+	if cfg.UserAgent == "" {
+		cfg.UserAgent = "lockctl"
 	}
-	conns := connrotation.NewDialer(own.Dial)
-	own.Dial, own.Timeout = conns.DialContext, 0 // which would end watches
-	server, _, err := rest.DefaultServerUrlFor(&own)
+	conns := connrotation.NewDialer(cfg.Dial)
+	cfg.Dial, cfg.Timeout = conns.DialContext, 0 // a timeout would terminate watches
+	server, _, err := rest.DefaultServerUrlFor(&cfg)
 	if err != nil {
-		return nil, unusable(err)
+		return nil, configError(err)
 	}
-	client, err := rest.HTTPClientFor(&own)
+	client, err := rest.HTTPClientFor(&cfg)
 	if err != nil {
-		return nil, unusable(err)
+		return nil, configError(err)
 	}
-	return &Client{server: server, http: client, conns: conns, plugin: own.ExecProvider != nil}, nil
+	return &Client{server: server, http: client, conns: conns, execPlugin: cfg.ExecProvider != nil}, nil
 }
 
-// Service is the API server, for messages.
+// Service describes the API server for use in error messages.
 func (c *Client) Service() reach.Service {
 	return reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, Given: true}
 }
 
-// Disconnect closes all connections. Later requests make new ones.
+// Disconnect closes all connections. Later requests open new ones.
 func (c *Client) Disconnect() { c.conns.CloseAll() }
 
-// Do sends in as JSON, and reads the reply into out. Either may be nil. The path may have a query.
-// PATCH is a merge patch. What the server refuses is ErrNotFound, ErrConflict, driver.ErrDenied or
-// recipes.ErrInvalid; after any other error the request may have been carried out.
+// Do sends in as JSON and decodes the response into out. Either may be nil. The path may include a query, and PATCH
+// sends a merge patch. If the server rejects the request, the error matches ErrNotFound, ErrConflict, driver.ErrDenied
+// or recipes.ErrInvalid. After any other error, the request may have taken effect.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
 	body, err := c.Stream(ctx, method, path, in)
 	if err != nil {
@@ -93,25 +93,25 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) error
 	return nil
 }
 
-// Stream is Do for a reply that the caller reads, and closes.
+// Stream is like Do, but returns the response body, which the caller must close.
 func (c *Client) Stream(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
-	body, err := c.once(ctx, method, path, in)
+	body, err := c.attempt(ctx, method, path, in)
 	if !errors.Is(err, driver.ErrDenied) {
 		return body, err
 	}
-	// A denial ends a wait for good, so it has to be sure. A server that starts forbids everything until
-	// it has read its Roles, and client-go gets new credentials only after the old ones were refused.
+	// A denial permanently aborts a wait, so confirm it with a retry. A starting server forbids everything until it
+	// has loaded its Roles, and client-go refreshes credentials only after the server has rejected the old ones.
 	if errors.Is(err, errForbidden) {
-		ready, notReady := c.once(ctx, http.MethodGet, "/readyz", nil)
-		if notReady != nil {
+		ready, readyErr := c.attempt(ctx, http.MethodGet, "/readyz", nil)
+		if readyErr != nil {
 			return nil, reach.Answered(errForbidden, "the API server is not ready: "+err.Error())
 		}
-		_ = ready.Close() // its status was the answer
+		_ = ready.Close() // only the status matters
 	}
-	return c.once(ctx, method, path, in)
+	return c.attempt(ctx, method, path, in)
 }
 
-func (c *Client) once(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
+func (c *Client) attempt(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
 	var body io.Reader
 	if in != nil {
 		data, err := json.Marshal(in)
@@ -129,59 +129,59 @@ func (c *Client) once(ctx context.Context, method, path string, in any) (io.Read
 	if method == http.MethodPatch {
 		request.Header.Set("Content-Type", "application/merge-patch+json")
 	}
-	if c.plugin {
-		return c.sendAside(request)
+	if c.execPlugin {
+		return c.sendAsync(request)
 	}
 	return c.send(request)
 }
 
 func (c *Client) send(request *http.Request) (io.ReadCloser, error) {
-	reply, err := c.http.Do(request)
+	response, err := c.http.Do(request)
 	if err != nil {
-		// Without the URL, and without the paragraphs of advice that follow an error about credentials.
+		// Omit the URL, and the paragraphs of advice that client-go appends to credential errors.
 		text, _, _ := strings.Cut(errors.Unwrap(err).Error(), "\n")
-		return nil, &reach.Error{Text: text, Kind: errUnanswered, Cause: err}
+		return nil, &reach.Error{Text: text, Kind: errNoResponse, Cause: err}
 	}
-	if reply.StatusCode < http.StatusMultipleChoices {
-		return reply.Body, nil
+	if response.StatusCode < http.StatusMultipleChoices {
+		return response.Body, nil
 	}
-	defer reply.Body.Close()
-	return nil, refusal(reply)
+	defer response.Body.Close()
+	return nil, responseError(response)
 }
 
-// sendAside returns when the request's context ends, which client-go doesn't look at while it runs
-// a program for credentials.
-func (c *Client) sendAside(request *http.Request) (io.ReadCloser, error) {
+// sendAsync is like send, but returns as soon as the request's context is canceled. client-go ignores the
+// context while it runs an exec plugin.
+func (c *Client) sendAsync(request *http.Request) (io.ReadCloser, error) {
 	type outcome struct {
 		body io.ReadCloser
 		err  error
 	}
 	ctx, done := request.Context(), make(chan outcome, 1)
-	go func() { // ends with the context, or that program
+	go func() { // exits after cancellation, as soon as the plugin has finished
 		body, err := c.send(request)
 		done <- outcome{body, err}
 	}()
 	select {
 	case o := <-done:
 		return o.body, o.err
-	case <-ctx.Done(): // which also ends a reply
+	case <-ctx.Done(): // cancellation also releases a late response
 		return nil, ctx.Err()
 	}
 }
 
-// refusal is the error of a reply. Only the API server is believed: the 404 of a proxy does not mean
-// that a lock is free.
-func refusal(reply *http.Response) error {
+// responseError converts an unsuccessful response to an error. Except for a 401, it trusts the status code only if the
+// body is a Kubernetes Status, because a 404 from a proxy does not mean that a lock is free.
+func responseError(response *http.Response) error {
 	var status struct{ Kind, Message string }
-	err := json.NewDecoder(io.LimitReader(reply.Body, longestStatus)).Decode(&status)
-	cause := errors.New(reply.Status)
+	err := json.NewDecoder(io.LimitReader(response.Body, maxStatusSize)).Decode(&status)
+	cause := errors.New(response.Status)
 	switch {
-	case reply.StatusCode == http.StatusUnauthorized:
+	case response.StatusCode == http.StatusUnauthorized:
 		return reach.Denied(cause, "the credentials are invalid or have expired")
 	case err != nil || status.Kind != "Status":
 		return fmt.Errorf("%w (the response is not from a Kubernetes API server)", cause)
 	}
-	switch reply.StatusCode {
+	switch response.StatusCode {
 	case http.StatusForbidden:
 		return reach.Denied(errForbidden, status.Message)
 	case http.StatusNotFound:

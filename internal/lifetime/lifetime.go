@@ -1,15 +1,14 @@
-// Package lifetime has an owner end what runs for it.
+// Package lifetime manages the goroutines and in-flight calls of an object that can be closed.
 package lifetime
 
 import "sync"
 
-// A Group is the goroutines and calls that run for an owner which can be closed. After Close
-// nothing new begins, and the owner can wait for the rest. The zero value is ready for use. All
-// methods may be called at the same time.
+// A Group tracks running goroutines and calls. Unlike a sync.WaitGroup, it rejects new work after Close, so that its
+// owner can wait for the remaining work. The zero value is ready to use. A Group is safe for concurrent use.
 type Group struct {
 	mu      sync.Mutex
 	running int
-	ended   chan struct{} // nil until Close; closed when nothing runs any more
+	done    chan struct{} // nil until Close; closed when all work has finished
 }
 
 // Go runs f in a goroutine. After Close it does nothing and returns false.
@@ -19,41 +18,40 @@ func (g *Group) Go(f func()) bool {
 	}
 	go func() {
 		f()
-		g.End() // not deferred: while f panics, the owner must not go on
+		g.End() // not deferred, so that a panic in f does not unblock the owner
 	}()
 	return true
 }
 
-// Begin has the owner wait for the caller until it calls End. After Close it does nothing and
-// returns false.
+// Begin registers a call, which must later call End. After Close it does nothing and returns false.
 func (g *Group) Begin() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended != nil {
+	if g.done != nil {
 		return false
 	}
 	g.running++
 	return true
 }
 
-// End ends what Begin has begun.
+// End marks a call that Begin registered as finished.
 func (g *Group) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.running--; g.running == 0 && g.ended != nil {
-		close(g.ended)
+	if g.running--; g.running == 0 && g.done != nil {
+		close(g.done)
 	}
 }
 
-// Close returns a channel that is closed when nothing runs any more. It may be called again.
+// Close rejects new work and returns a channel that is closed when all work has finished. It is idempotent.
 func (g *Group) Close() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended == nil {
-		g.ended = make(chan struct{})
+	if g.done == nil {
+		g.done = make(chan struct{})
 		if g.running == 0 {
-			close(g.ended)
+			close(g.done)
 		}
 	}
-	return g.ended
+	return g.done
 }

@@ -10,30 +10,30 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestGroup(t *testing.T) {
+func TestCloseRejectsNewWorkAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g Group
 		release := make(chan struct{})
 		require.True(t, g.Go(func() { <-release }))
 		require.True(t, g.Begin())
-		ended := g.Close()
+		done := g.Close()
 		require.False(t, g.Begin())
 		require.False(t, g.Go(func() { t.Error("ran after Close") }))
 
 		close(release)
 		synctest.Wait()
 		select {
-		case <-ended:
-			t.Fatal("ended although a call runs")
+		case <-done:
+			t.Fatal("the group finished while a call was in progress")
 		default:
 		}
 		g.End()
-		<-ended
+		<-done
 		<-g.Close()
 	})
 }
 
-func TestIdleGroup(t *testing.T) {
+func TestCloseOfIdleGroupDoesNotWait(t *testing.T) {
 	var g Group
 	require.True(t, g.Begin())
 	g.End()

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// idleTime is how long a goroutine of a Pool waits for more work before it ends.
-const idleTime = time.Second
+// idleTimeout is how long a Pool's goroutine waits for more work before it exits.
+const idleTimeout = time.Second
 
-// A Pool runs functions in goroutines that it uses again: a new one would first have to grow its stack to what a
-// request needs. There is no limit to their number. Go may be called at the same time.
+// A Pool reuses goroutines to avoid the cost of growing a new stack for each request. The number of goroutines is
+// unbounded. A Pool is safe for concurrent use.
 type Pool struct {
 	work    chan func()
 	running *sync.WaitGroup
 	closed  <-chan struct{}
 }
 
-// NewPool makes a pool whose goroutines count in running. Idle ones end when closed is.
+// NewPool returns a pool that adds its goroutines to running. Idle goroutines exit once the closed channel is closed.
 func NewPool(running *sync.WaitGroup, closed <-chan struct{}) *Pool {
 	return &Pool{make(chan func()), running, closed}
 }
@@ -31,11 +31,11 @@ func (p *Pool) Go(f func()) {
 }
 
 func (p *Pool) serve(f func()) {
-	idle := time.NewTimer(idleTime)
+	idle := time.NewTimer(idleTimeout)
 	defer idle.Stop()
 	for {
 		f()
-		idle.Reset(idleTime)
+		idle.Reset(idleTimeout)
 		select {
 		case f = <-p.work:
 		case <-idle.C:

@@ -2,7 +2,7 @@ package namegroup
 
 import "github.com/lockctl/lockctl/recipes"
 
-var kinds = func() map[recipes.Kind]bool {
+var builtinKinds = func() map[recipes.Kind]bool {
 	known := map[recipes.Kind]bool{}
 	for _, kind := range recipes.Kinds() {
 		known[kind] = true
@@ -10,10 +10,10 @@ var kinds = func() map[recipes.Kind]bool {
 	return known
 }()
 
-// Kind is the label of a kind, which is one of recipes.Kinds. Programs can make any number of other kinds, which
-// are all locks.
+// Kind returns the metric label for kind, which is always one of recipes.Kinds. Programs can define any number of
+// custom kinds. These are all locks, and are labeled as such.
 func Kind(kind recipes.Kind) recipes.Kind {
-	if kinds[kind] {
+	if builtinKinds[kind] {
 		return kind
 	}
 	return recipes.KindLock

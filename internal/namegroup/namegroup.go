@@ -1,5 +1,5 @@
-// Package namegroup bounds the labels of metrics: it puts names into a limited number of groups, and kinds into those
-// of lockctl. A series for each would grow without end.
+// Package namegroup bounds the cardinality of metric labels. It maps object names to a limited number of groups, and
+// custom kinds to built-in kinds.
 package namegroup
 
 import (
@@ -10,28 +10,27 @@ import (
 )
 
 const (
-	// Other is the group of names for whose own group there was no room.
+	// Other is the label of all groups beyond the limit.
 	Other = "other"
-	// Top is the group of names that have nothing before their first "/", or none.
+	// Top is the group of names that start with a slash or contain none.
 	Top = "/"
 
 	defaultMax = 100
 )
 
-// Groups says which group a name is in. The first Max groups that it meets get a label of their own, and
-// keep it; further ones are in Other. The zero value is ready. All methods may be called at the same time,
-// once the fields are set.
+// Groups maps names to labels. The first Max distinct groups permanently get their own label, and later groups share
+// the label Other. The zero value is ready to use. Groups is safe for concurrent use once its fields are set.
 type Groups struct {
-	// By is the group of a name. Defaults to First.
+	// By returns the group of a name. Defaults to First.
 	By func(name string) string
-	// Max is the greatest number of groups beside Other. Defaults to 100.
+	// Max is the maximum number of groups, excluding Other. Defaults to 100.
 	Max int
 
-	labels atomic.Pointer[map[string]string] // by what By says; a map is not changed once it is here
-	mu     sync.Mutex                        // held to replace the map
+	labels atomic.Pointer[map[string]string] // group to label; copy-on-write
+	mu     sync.Mutex                        // serializes updates of labels
 }
 
-// First is a name up to its first "/", with that: "jobs/" for "jobs/daily". It is Top for a name without one.
+// First returns name up to and including its first slash, such as "jobs/" for "jobs/daily", or Top if it has none.
 func First(name string) string {
 	if i := strings.IndexByte(name, '/'); i >= 0 {
 		return name[:i+1]
@@ -39,7 +38,7 @@ func First(name string) string {
 	return Top
 }
 
-// Of is the label of a name's group. It is valid UTF-8.
+// Of returns the label of name's group. The label is valid UTF-8.
 func (g *Groups) Of(name string) string {
 	by := g.By
 	if by == nil {
@@ -77,7 +76,7 @@ func (g *Groups) add(group string) string {
 		}
 		labels = maps.Clone(*old)
 	}
-	group = strings.Clone(group) // without the rest of the name
+	group = strings.Clone(group) // don't retain the rest of the name
 	label := strings.ToValidUTF8(group, "\uFFFD")
 	labels[group] = label
 	g.labels.Store(&labels)

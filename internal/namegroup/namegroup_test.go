@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func TestOf(t *testing.T) {
+func TestGroupsByFirstPathElement(t *testing.T) {
 	t.Parallel()
 	var g Groups
 	for name, want := range map[string]string{
@@ -28,7 +28,7 @@ func TestOf(t *testing.T) {
 	}
 }
 
-func TestBound(t *testing.T) {
+func TestLabelCountIsBounded(t *testing.T) {
 	t.Parallel()
 	for _, g := range []*Groups{{}, {Max: 7}, {By: func(name string) string { return name }}} {
 		labels := map[string]string{}
@@ -46,18 +46,18 @@ func TestBound(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		own := map[string]bool{}
+		distinct := map[string]bool{}
 		for name, label := range labels {
 			require.Equal(t, label, g.Of(name), "a group keeps its label")
 			require.True(t, utf8.ValidString(label))
-			own[label] = true
+			distinct[label] = true
 		}
-		require.Len(t, own, g.max()+1)
-		require.Contains(t, own, Other)
+		require.Len(t, distinct, g.max()+1)
+		require.Contains(t, distinct, Other)
 	}
 }
 
-func TestCost(t *testing.T) {
+func TestKnownGroupDoesNotAllocate(t *testing.T) {
 	var g Groups
 	name := strings.Repeat("jobs/", 20)
 	g.Of(name)
@@ -74,7 +74,7 @@ func BenchmarkOf(b *testing.B) {
 	})
 }
 
-func TestKind(t *testing.T) {
+func TestCustomKindsAreLabeledAsLocks(t *testing.T) {
 	t.Parallel()
 	for kind, want := range map[recipes.Kind]recipes.Kind{recipes.KindQueue: recipes.KindQueue, "my-own": recipes.KindLock, "": recipes.KindLock} {
 		require.Equal(t, want, Kind(kind))

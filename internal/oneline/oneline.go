@@ -1,4 +1,4 @@
-// Package oneline keeps errors to one line.
+// Package oneline formats error messages as a single line.
 package oneline
 
 import (
@@ -6,21 +6,21 @@ import (
 	"strings"
 )
 
-var breaks = strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ")
+var lineBreaks = strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ")
 
-// Text is a text without line breaks.
-func Text(text string) string { return breaks.Replace(strings.TrimRight(text, "\n")) }
+// Text replaces the line breaks in text with separators.
+func Text(text string) string { return lineBreaks.Replace(strings.TrimRight(text, "\n")) }
 
-// Error is an error whose text has no line breaks, as those of some libraries have.
+// Error wraps err if necessary, so that its message has no line breaks. Some libraries return multiline errors.
 func Error(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "\n") {
 		return err
 	}
-	return &joined{[]error{err}}
+	return &joinError{[]error{err}}
 }
 
-// Join is errors.Join, but its text is one line, and tells once what several errors say. A single
-// error is returned by itself.
+// Join is like errors.Join, but the message is a single line without duplicates. For a single error, it is
+// equivalent to Error.
 func Join(errs ...error) error {
 	errs = slices.DeleteFunc(slices.Clone(errs), func(err error) bool { return err == nil })
 	switch len(errs) {
@@ -29,12 +29,12 @@ func Join(errs ...error) error {
 	case 1:
 		return Error(errs[0])
 	}
-	return &joined{errs}
+	return &joinError{errs}
 }
 
-type joined struct{ errs []error }
+type joinError struct{ errs []error }
 
-func (j *joined) Error() string {
+func (j *joinError) Error() string {
 	var texts []string
 	for _, err := range j.errs {
 		if text := Text(err.Error()); !slices.Contains(texts, text) {
@@ -44,4 +44,4 @@ func (j *joined) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-func (j *joined) Unwrap() []error { return j.errs }
+func (j *joinError) Unwrap() []error { return j.errs }

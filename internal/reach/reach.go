@@ -1,5 +1,5 @@
-// Package reach connects to services, and tells people why that fails: nobody listens, nobody
-// answers, or something else does.
+// Package reach connects to stores and diagnoses connection failures: nothing is listening, the server does not
+// respond, or it speaks a different protocol.
 package reach
 
 import (
@@ -15,111 +15,111 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// defaultLimit is that of ClientOptions.ConnectTimeout.
-const defaultLimit = 5 * time.Second
+// defaultTimeout is the default of recipes.ClientOptions.ConnectTimeout.
+const defaultTimeout = 5 * time.Second
 
-// patience is how long connecting may take before somebody looks what is in the way. A service that
-// is just being started has as long.
-const patience = time.Second
+// probeInterval is how long Connect waits before it probes the servers, and between rounds of probes. It is
+// therefore also the grace period for a server that is still starting.
+const probeInterval = time.Second
 
-// A Service is what is to be reached.
+// A Service describes the servers of a backend.
 type Service struct {
 	Protocol Protocol
-	Servers  []string // host:port each; none if they are not known
-	TLS      bool     // connections begin with it
-	WithTLS  string   // how a URL asks for that, such as "tls=true"; "" if it does not matter here
+	Servers  []string // host:port each; empty if unknown
+	TLS      bool     // connections start with a TLS handshake
+	WithTLS  string   // the URL parameter that enables TLS, such as "tls=true"; "" if not applicable
 
-	FailFast bool // give up when nobody listens at any of the servers
-	Given    bool // the connection is the caller's, and how it is made is not known
+	FailFast bool // abort early if none of the servers is listening
+	Given    bool // the caller supplied the connection and its settings are unknown, so don't probe
 }
 
-// Connect connects by the function, whose context ends after the limit, by default 5 s, or when it is
-// clear that the service is not there. It returns nil or an Error that is ErrDenied, ErrClosed or
-// ErrUnavailable of package recipes; ErrInvalid is returned as it is.
-func (s Service) Connect(ctx context.Context, limit time.Duration, connect func(context.Context) error) error {
-	if limit <= 0 {
-		limit = defaultLimit
+// Connect calls connect and diagnoses any failure. The context passed to connect is canceled after timeout (5 s by
+// default), or as soon as probes show that connecting cannot succeed. An error that matches recipes.ErrInvalid is
+// returned unchanged. Any other error is an *Error whose Kind is recipes.ErrDenied, ErrClosed or ErrUnavailable.
+func (s Service) Connect(ctx context.Context, timeout time.Duration, connect func(context.Context) error) error {
+	if timeout <= 0 {
+		timeout = defaultTimeout
 	}
-	connecting, giveUp := context.WithTimeout(ctx, limit)
-	defer giveUp()
-	looking, stop := context.WithCancel(ctx)
-	defer stop()
-	ended, seen := make(chan struct{}), make(chan findings, 1)
-	go func() { seen <- s.watch(looking, ended, giveUp) }() // ends soon after ended; waited for below
-	err := connect(connecting)
-	if err == nil || answered(err) {
-		stop()
+	connectCtx, abort := context.WithTimeout(ctx, timeout)
+	defer abort()
+	probeCtx, stopProbing := context.WithCancel(ctx)
+	defer stopProbing()
+	connectDone, diagnosed := make(chan struct{}), make(chan diagnoses, 1)
+	go func() { diagnosed <- s.monitor(probeCtx, connectDone, abort) }() // exits soon after connectDone is closed
+	err := connect(connectCtx)
+	if err == nil || isDefinitive(err) {
+		stopProbing()
 	}
-	close(ended)
-	found := <-seen
+	close(connectDone)
+	results := <-diagnosed
 	switch {
 	case ctx.Err() != nil:
-		limit = 0
-	case errors.Is(err, context.Canceled): // by who has looked
+		timeout = 0
+	case errors.Is(err, context.Canceled): // monitor aborted the attempt
 		err = context.DeadlineExceeded
 	}
-	return s.failed(err, found, limit)
+	return s.connectError(err, results, timeout)
 }
 
-// watch looks what is in the way when connecting takes long, and when it has failed. It gives up if
-// that can't change soon.
-func (s Service) watch(ctx context.Context, ended <-chan struct{}, giveUp func()) (found findings) {
+// monitor probes the servers periodically during a connection attempt, and once more after the attempt has failed.
+// It calls abort if the problems that it finds make further waiting pointless.
+func (s Service) monitor(ctx context.Context, connectDone <-chan struct{}, abort func()) (results diagnoses) {
 	if s.Given || s.proxied() {
 		return nil
 	}
-	for over := false; !over && !s.hopeless(found); {
+	for done := false; !done && !s.shouldAbort(results); {
 		select {
 		case <-ctx.Done():
-			return found
-		case <-ended:
-			over = true
-		case <-time.After(patience):
+			return results
+		case <-connectDone:
+			done = true
+		case <-time.After(probeInterval):
 		}
-		if ctx.Err() != nil { // it may be both
-			return found
+		if ctx.Err() != nil { // several cases may have been ready
+			return results
 		}
-		if found.identified() { // those are not asked again
+		if results.anyProbed() { // don't probe a server twice
 			continue
 		}
-		now := s.look(ctx)
-		if ctx.Err() != nil { // which cut it short
-			return found
+		latest := s.diagnose(ctx)
+		if ctx.Err() != nil { // the probes were interrupted, so their results are unreliable
+			return results
 		}
-		found = now
+		results = latest
 	}
-	giveUp()
-	return found
+	abort()
+	return results
 }
 
-// proxied reports whether connections go through a proxy, which those of this package don't.
+// proxied reports whether the driver connects through a proxy. Probes would bypass the proxy.
 func (s Service) proxied() bool {
 	if s.Protocol != Etcd && s.Protocol != DynamoDB || len(s.Servers) == 0 {
 		return false
 	}
-	by, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: s.Servers[0]}})
-	return by != nil || err != nil
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: s.Servers[0]}})
+	return proxy != nil || err != nil
 }
 
-// hopeless reports whether no server can become what it should be while somebody waits for it.
-func (s Service) hopeless(found findings) bool {
-	for _, f := range found {
-		if !f.foreign && (!f.absent || !s.FailFast) {
+// shouldAbort reports whether every server is of the wrong type or, with FailFast, is not listening.
+func (s Service) shouldAbort(results diagnoses) bool {
+	for _, d := range results {
+		if !d.mismatch && (!d.notListening || !s.FailFast) {
 			return false
 		}
 	}
-	return len(found) > 0
+	return len(results) > 0
 }
 
-// answered reports whether an error is the service's own, or the caller's mistake.
-func answered(err error) bool {
-	return errors.Is(err, errAnswered) || errors.Is(err, driver.ErrDenied) || errors.Is(err, recipes.ErrInvalid) || errors.Is(err, driver.ErrClosed)
+// isDefinitive reports whether err came from the store or is the caller's mistake, and so needs no diagnosis.
+func isDefinitive(err error) bool {
+	return errors.Is(err, errResponded) || errors.Is(err, driver.ErrDenied) || errors.Is(err, recipes.ErrInvalid) || errors.Is(err, driver.ErrClosed)
 }
 
-// Failed is what Connect makes of an error of the service's.
-func (s Service) Failed(err error) error { return s.failed(err, nil, defaultLimit) }
+// Failed wraps an error from the store as Connect would, without probing.
+func (s Service) Failed(err error) error { return s.connectError(err, nil, defaultTimeout) }
 
-// failed is the error of Connect, after that limit, or 0 if the caller's context has ended before.
-func (s Service) failed(err error, found findings, limit time.Duration) error {
+// connectError builds the error that Connect returns. timeout is 0 if the caller's context was canceled first.
+func (s Service) connectError(err error, results diagnoses, timeout time.Duration) error {
 	kind := recipes.ErrUnavailable
 	switch {
 	case err == nil, errors.Is(err, recipes.ErrInvalid):
@@ -129,34 +129,34 @@ func (s Service) failed(err error, found findings, limit time.Duration) error {
 	case errors.Is(err, driver.ErrClosed):
 		kind = recipes.ErrClosed
 	}
-	text := found.text()
-	if text == "" || !found.complete() {
-		text = strings.TrimPrefix(text+"; "+s.where()+": "+own(err, kind, limit), "; ")
+	text := results.summary()
+	if text == "" || !results.allFailed() {
+		text = strings.TrimPrefix(text+"; "+s.describe()+": "+errorText(err, kind, timeout), "; ")
 	}
 	return &Error{Text: text, Kind: kind, Cause: err}
 }
 
-// where names the service.
-func (s Service) where() string {
+// describe returns the store's name and addresses for an error message.
+func (s Service) describe() string {
 	if len(s.Servers) == 0 {
 		return string(s.Protocol)
 	}
 	return string(s.Protocol) + " at " + strings.Join(s.Servers, ",")
 }
 
-// own is what an error itself says.
-func own(err error, kind error, limit time.Duration) string {
+// errorText returns err's message, reworded if it is a denial or a timeout.
+func errorText(err error, kind error, timeout time.Duration) string {
 	text := err.Error()
-	switch before, late := strings.CutSuffix(text, context.DeadlineExceeded.Error()); {
+	switch before, timedOut := strings.CutSuffix(text, context.DeadlineExceeded.Error()); {
 	case errors.Is(kind, recipes.ErrDenied):
 		return fmt.Sprintf("%v: %s", kind, text)
-	case late && limit > 0:
-		return before + fmt.Sprintf("no response within %v", limit)
+	case timedOut && timeout > 0:
+		return before + fmt.Sprintf("no response within %v", timeout)
 	}
 	return text
 }
 
-// An Error is of a kind, and has a cause, neither of which its text repeats.
+// An Error wraps a sentinel error, Kind, and an underlying Cause. Its message is only Text.
 type Error struct {
 	Text        string
 	Kind, Cause error
@@ -165,18 +165,18 @@ type Error struct {
 // Error implements error.
 func (e *Error) Error() string { return e.Text }
 
-// Unwrap has errors.Is know the kind and the cause.
+// Unwrap returns the kind and the cause, so that errors.Is matches both.
 func (e *Error) Unwrap() []error { return []error{e.Kind, e.Cause} }
 
-var errAnswered = errors.New("the backend responded")
+var errResponded = errors.New("the backend responded")
 
-// Answered is any other error of the service, such as that it has too many clients: nobody needs to
-// look what is there.
+// Answered wraps an error that the store itself returned, such as "too many clients". Connect does not probe the
+// servers after such an error.
 func Answered(err error, text string) error {
-	return &Error{Text: text, Kind: errAnswered, Cause: err}
+	return &Error{Text: text, Kind: errResponded, Cause: err}
 }
 
-// Denied is an error of the service about credentials or rights, which it has put into these words.
+// Denied wraps an authentication or authorization error from the store. text is the store's message.
 func Denied(err error, text string) error {
 	return &Error{Text: text, Kind: driver.ErrDenied, Cause: err}
 }

@@ -24,19 +24,19 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// listen serves connections by the function, until the test ends.
+// listen starts a server that calls serve for each connection until the test ends, and returns its address.
 func listen(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go func() { // ends with the connection, which the client closes
+			go func() { // exits when the client closes the connection
 				defer conn.Close()
 				serve(conn)
 			}()
@@ -45,29 +45,28 @@ func listen(t *testing.T, serve func(net.Conn)) string {
 	return listener.Addr().String()
 }
 
-// replying is a server that answers what begins so, and closes the connection otherwise.
-func replying(t *testing.T, to, answer string) string {
+// serveResponse starts a server that responds to requests that start with prefix, and closes other connections.
+func serveResponse(t *testing.T, prefix, response string) string {
 	return listen(t, func(conn net.Conn) {
-		said := make([]byte, len(to))
-		if _, err := io.ReadFull(conn, said); err == nil && string(said) == to {
-			_, _ = io.WriteString(conn, answer) // the client misses it if it fails
+		request := make([]byte, len(prefix))
+		if _, err := io.ReadFull(conn, request); err == nil && string(request) == prefix {
+			_, _ = io.WriteString(conn, response) // a failure shows up on the client's side
 		}
 	})
 }
 
-// never is a connection that only time ends.
-func never(ctx context.Context) error {
+// blockUntilCanceled simulates a connection attempt that hangs.
+func blockUntilCanceled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// late is a connection that was not made in time.
-func late(context.Context) error { return context.DeadlineExceeded }
+// timeOut simulates a connection attempt that has timed out.
+func timeOut(context.Context) error { return context.DeadlineExceeded }
 
-// TestConnect has servers of all kinds at the address.
-func TestConnect(t *testing.T) {
+func TestConnectDiagnosesServer(t *testing.T) {
 	t.Parallel()
-	nobody, err := freeport.Addr()
+	unused, err := freeport.Addr()
 	require.NoError(t, err)
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
@@ -76,62 +75,61 @@ func TestConnect(t *testing.T) {
 	secure.StartTLS()
 	t.Cleanup(secure.Close)
 	address := func(s *httptest.Server) string { return s.Listener.Addr().String() }
-	redis := replying(t, "GET ", "-NOAUTH Authentication required.\r\n")
+	redis := serveResponse(t, "GET ", "-NOAUTH Authentication required.\r\n")
 	for name, c := range map[string]struct {
 		reach.Service
-		says string // with the address for @
+		wantErr string // @ stands for the first server's address
 	}{
-		"nobody":           {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody}, FailFast: true}, "cannot reach @: connection refused"},
-		"two":              {reach.Service{Protocol: reach.Etcd, Servers: []string{nobody, redis}, FailFast: true}, "cannot reach @: connection refused; " + redis + " is Redis, not etcd: use a URL that starts with redis://"},
-		"silence":          {reach.Service{Protocol: reach.Etcd, Servers: []string{listen(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })}}, "@ accepts connections but does not respond"},
-		"ZooKeeper":        {reach.Service{Protocol: reach.Etcd, Servers: []string{replying(t, "srvr", "Zookeeper version: 3.8.0")}}, "@ is ZooKeeper, not etcd: use a URL that starts with zk://"},
-		"PostgreSQL":       {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{replying(t, "\x00\x00\x00\x08", "N")}}, "@ is PostgreSQL, not ZooKeeper: use a URL that starts with postgres://"},
-		"MySQL":            {reach.Service{Protocol: reach.Redis, Servers: []string{replying(t, "", "N\x00\x00\x00\x0a8.4.0")}}, "@ is MySQL, not Redis: use a URL that starts with mysql://"},
-		"a web server":     {reach.Service{Protocol: reach.Redis, Servers: []string{address(web)}}, "@ is a web server, not Redis"},
-		"TLS":              {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, WithTLS: "tls=true"}, "@ requires TLS: add tls=true to the URL"},
-		"no TLS":           {reach.Service{Protocol: reach.Redis, Servers: []string{redis}, TLS: true}, "@ does not use TLS, but the URL requires it"},
-		"as it should be":  {reach.Service{Protocol: reach.Redis, Servers: []string{redis}}, "Redis at @: no response within 5s"},
-		"the caller's own": {reach.Service{Protocol: reach.Redis, Servers: []string{nobody}, Given: true}, "Redis at @: no response within 5s"},
+		"refused":             {reach.Service{Protocol: reach.Etcd, Servers: []string{unused}, FailFast: true}, "cannot reach @: connection refused"},
+		"two problems":        {reach.Service{Protocol: reach.Etcd, Servers: []string{unused, redis}, FailFast: true}, "cannot reach @: connection refused; " + redis + " is Redis, not etcd: use a URL that starts with redis://"},
+		"unresponsive":        {reach.Service{Protocol: reach.Etcd, Servers: []string{listen(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })}}, "@ accepts connections but does not respond"},
+		"ZooKeeper":           {reach.Service{Protocol: reach.Etcd, Servers: []string{serveResponse(t, "srvr", "Zookeeper version: 3.8.0")}}, "@ is ZooKeeper, not etcd: use a URL that starts with zk://"},
+		"PostgreSQL":          {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{serveResponse(t, "\x00\x00\x00\x08", "N")}}, "@ is PostgreSQL, not ZooKeeper: use a URL that starts with postgres://"},
+		"MySQL":               {reach.Service{Protocol: reach.Redis, Servers: []string{serveResponse(t, "", "N\x00\x00\x00\x0a8.4.0")}}, "@ is MySQL, not Redis: use a URL that starts with mysql://"},
+		"a web server":        {reach.Service{Protocol: reach.Redis, Servers: []string{address(web)}}, "@ is a web server, not Redis"},
+		"TLS":                 {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, WithTLS: "tls=true"}, "@ requires TLS: add tls=true to the URL"},
+		"no TLS":              {reach.Service{Protocol: reach.Redis, Servers: []string{redis}, TLS: true}, "@ does not use TLS, but the URL requires it"},
+		"expected protocol":   {reach.Service{Protocol: reach.Redis, Servers: []string{redis}}, "Redis at @: no response within 5s"},
+		"supplied connection": {reach.Service{Protocol: reach.Redis, Servers: []string{unused}, Given: true}, "Redis at @: no response within 5s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			err := c.Connect(t.Context(), 0, late)
-			require.EqualError(t, err, strings.ReplaceAll(c.says, "@", c.Servers[0]))
+			err := c.Connect(t.Context(), 0, timeOut)
+			require.EqualError(t, err, strings.ReplaceAll(c.wantErr, "@", c.Servers[0]))
 			require.ErrorIs(t, err, recipes.ErrUnavailable)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		})
 	}
 }
 
-// TestFailFast has nobody at the address, while the client waits in vain.
-func TestFailFast(t *testing.T) {
+func TestFailFastAbortsWhenNothingListens(t *testing.T) {
 	t.Parallel()
-	nobody, err := freeport.Addr()
+	unused, err := freeport.Addr()
 	require.NoError(t, err)
-	s := reach.Service{Protocol: reach.Etcd, Servers: []string{nobody}, FailFast: true}
-	err = s.Connect(t.Context(), time.Hour, never)
+	s := reach.Service{Protocol: reach.Etcd, Servers: []string{unused}, FailFast: true}
+	err = s.Connect(t.Context(), time.Hour, blockUntilCanceled)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.NotErrorIs(t, err, context.Canceled, "nobody has cancelled it")
+	require.NotErrorIs(t, err, context.Canceled, "the caller did not cancel the attempt")
 }
 
-// TestLateService has a service that is being started, and one of three that is away: nothing gives up.
-func TestLateService(t *testing.T) {
+// TestConnectWaitsWhileAServerMayRecover covers a server that is still starting, and a cluster that is partly down.
+func TestConnectWaitsWhileAServerMayRecover(t *testing.T) {
 	t.Parallel()
-	nobody, err := freeport.Addr()
+	unused, err := freeport.Addr()
 	require.NoError(t, err)
 	silent := listen(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })
-	var connecting sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, s := range []reach.Service{
-		{Protocol: reach.Etcd, Servers: []string{nobody}},
-		{Protocol: reach.Etcd, Servers: []string{nobody, silent}, FailFast: true},
+		{Protocol: reach.Etcd, Servers: []string{unused}},
+		{Protocol: reach.Etcd, Servers: []string{unused, silent}, FailFast: true},
 	} {
-		connecting.Go(func() {
+		wg.Go(func() {
 			err := s.Connect(t.Context(), time.Minute, func(ctx context.Context) error {
 				select {
 				case <-ctx.Done():
 					return ctx.Err()
-				case <-time.After(1500 * time.Millisecond): // it has been looked at by then
+				case <-time.After(1500 * time.Millisecond): // longer than the probe interval
 					return nil
 				}
 			})
@@ -140,11 +138,10 @@ func TestLateService(t *testing.T) {
 			}
 		})
 	}
-	connecting.Wait()
+	wg.Wait()
 }
 
-// TestAnswers has errors of the service's, which nobody looks behind.
-func TestAnswers(t *testing.T) {
+func TestStoreErrorsAreNotDiagnosed(t *testing.T) {
 	t.Parallel()
 	s := reach.Service{Protocol: reach.Redis, Servers: []string{"nowhere"}}
 	refusal := errors.New("no such user")

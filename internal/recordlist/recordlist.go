@@ -1,4 +1,4 @@
-// Package recordlist is a record in memory: of what a service itself still knows.
+// Package recordlist is an in-memory record.Source, for the history that a backend itself still retains.
 package recordlist
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A List is a record.Source. It must not change while it is read.
+// A List is a record.Source. It must not be modified during a query.
 type List struct {
 	AllHolds []record.Hold
 	AllActs  []record.Act
@@ -23,45 +23,45 @@ var _ record.Source = (*List)(nil)
 
 // Holds implements record.Source.
 func (l *List) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
-	found := l.find(q)
+	found := l.findHolds(q)
 	slices.SortStableFunc(found, func(a, b record.Hold) int {
 		return cmp.Or(statejson.Begun(b.HoldRecord).Compare(statejson.Begun(a.HoldRecord)), cmp.Compare(b.Token, a.Token), cmp.Compare(a.ID, b.ID))
 	})
-	return first(ctx, found, q.Limit)
+	return limitResults(ctx, found, q.Limit)
 }
 
 // Acts implements record.Source.
 func (l *List) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	var found []record.Act
 	for _, a := range l.AllActs {
-		if selects(q, a.Backend, a.Kind, a.Name, a.By.User) && !a.At.Before(q.Since) && (q.Until.IsZero() || !a.At.After(q.Until)) {
+		if matches(q, a.Backend, a.Kind, a.Name, a.By.User) && !a.At.Before(q.Since) && (q.Until.IsZero() || !a.At.After(q.Until)) {
 			found = append(found, a)
 		}
 	}
 	slices.SortStableFunc(found, func(a, b record.Act) int { return b.At.Compare(a.At) })
-	return first(ctx, found, q.Limit)
+	return limitResults(ctx, found, q.Limit)
 }
 
-func (l *List) find(q record.Query) []record.Hold {
+func (l *List) findHolds(q record.Query) []record.Hold {
 	var found []record.Hold
 	for _, h := range l.AllHolds {
-		over := !h.Ended.IsZero() && h.Ended.At.Before(q.Since)
-		if selects(q, h.Backend, h.Kind, h.Name, h.Owner.User) && !over && (q.Until.IsZero() || !statejson.Begun(h.HoldRecord).After(q.Until)) {
+		endedBefore := !h.Ended.IsZero() && h.Ended.At.Before(q.Since)
+		if matches(q, h.Backend, h.Kind, h.Name, h.Owner.User) && !endedBefore && (q.Until.IsZero() || !statejson.Begun(h.HoldRecord).After(q.Until)) {
 			found = append(found, h)
 		}
 	}
 	return found
 }
 
-// selects reports whether a query selects what is so, whenever that was.
-func selects(q record.Query, backend string, kind recipes.Kind, name, user string) bool {
+// matches reports whether a hold or an audit entry passes all of q's filters except for the time range.
+func matches(q record.Query, backend string, kind recipes.Kind, name, user string) bool {
 	return (q.Name == "" || name == q.Name) && strings.HasPrefix(name, q.Prefix) &&
 		(q.Backend == "" || backend == q.Backend) && (q.User == "" || user == q.User) &&
 		(len(q.Kinds) == 0 || slices.Contains(q.Kinds, kind) || slices.Contains(q.Kinds, kind.Family()))
 }
 
-// first yields as many as a query wants.
-func first[T any](ctx context.Context, all []T, limit int) iter.Seq2[T, error] {
+// limitResults yields up to limit items. A limit of 0 means record.DefaultLimit, and a negative limit means all items.
+func limitResults[T any](ctx context.Context, all []T, limit int) iter.Seq2[T, error] {
 	if limit == 0 {
 		limit = record.DefaultLimit
 	}
@@ -69,12 +69,12 @@ func first[T any](ctx context.Context, all []T, limit int) iter.Seq2[T, error] {
 		all = all[:min(limit, len(all))]
 	}
 	return func(yield func(T, error) bool) {
-		for _, one := range all {
+		for _, item := range all {
 			if err := ctx.Err(); err != nil {
-				yield(one, err)
+				yield(item, err)
 				return
 			}
-			if !yield(one, nil) {
+			if !yield(item, nil) {
 				return
 			}
 		}
@@ -83,5 +83,5 @@ func first[T any](ctx context.Context, all []T, limit int) iter.Seq2[T, error] {
 
 // Stats implements record.Source.
 func (l *List) Stats(_ context.Context, q record.Query) (record.Stats, error) {
-	return record.Sum(l.find(q)), nil
+	return record.Sum(l.findHolds(q)), nil
 }

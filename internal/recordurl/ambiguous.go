@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/when"
 )
 
-// checkAmbiguous rejects limits that have two readings, because the wrong one would delete history.
+// checkAmbiguous rejects limits that have two interpretations, because the wrong one would delete history.
 func checkAmbiguous(parameters url.Values) error {
 	for name, values := range parameters {
 		if name == "keep" || name == "size" {
@@ -26,7 +26,7 @@ func checkAmbiguous(parameters url.Values) error {
 	if err := checkLimit("keep", parameters["keep"], when.Duration); err != nil {
 		return err
 	}
-	return checkLimit("size", parameters["size"], readSize)
+	return checkLimit("size", parameters["size"], parseSize)
 }
 
 var (
@@ -60,8 +60,8 @@ func plainDecimal(whole, decimals string) string {
 	return strings.TrimSuffix(whole+"."+strings.TrimRight(decimals, "0"), ".")
 }
 
-// checkFileName refuses to create a file whose name contains a limit, as in sqlite:history.db&keep=365d. An existing file may
-// hold history, so it only causes a warning. A percent-encoded separator is deliberate.
+// checkFileName refuses to create a file whose name contains a limit, as in sqlite:history.db&keep=365d. An existing
+// file may hold history, so it only causes a warning. A percent-encoded separator is deliberate.
 func checkFileName(u *url.URL, file string, warn func(string)) error {
 	found := misplacedLimit.FindStringSubmatch(u.Opaque + u.EscapedPath())
 	if found == nil {

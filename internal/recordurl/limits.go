@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// readLimits takes keep and size out of a URL. It rejects values that are probably mistakes, because they would delete the
-// history. A reader deletes nothing, so it accepts them.
-func readLimits(source *sqldb.Source, o *record.Options) error {
+// parseLimits moves the keep and size parameters from a URL to o. It rejects values that are probably mistakes, because
+// they would delete the history. A reader deletes nothing, so it accepts them.
+func parseLimits(source *sqldb.Source, o *record.Options) error {
 	if !o.ReadOnly {
 		if err := checkAmbiguous(source.URL().Query()); err != nil {
 			return err
@@ -36,7 +36,7 @@ func readLimits(source *sqldb.Source, o *record.Options) error {
 		o.Keep = keep
 	}
 	if text := source.Take("size"); text != "" {
-		size, ok := readSize(text)
+		size, ok := parseSize(text)
 		switch {
 		case !ok:
 			return invalid(fmt.Sprintf("has an invalid size value %.60q: use a number and a unit, such as 500MiB or 2GiB", text))
@@ -50,15 +50,14 @@ func readLimits(source *sqldb.Source, o *record.Options) error {
 
 var onlyMinutes = regexp.MustCompile(`^[\d.]+m$`)
 
-// mayMeanMonths reports whether a duration in minutes is plausible as months: any number below 60, and whole years up to 9.
-// 60m, 90m and 120m are common ways to write hours.
+// mayMeanMonths reports whether a duration in minutes is plausible as months: any number below 60, and whole years up
+// to 9. 60m, 90m and 120m are common ways to write hours.
 func mayMeanMonths(text string, keep time.Duration) bool {
 	wholeYears := keep%(12*time.Minute) == 0 && keep > time.Hour && keep < 2*time.Hour
 	return onlyMinutes.MatchString(text) && (keep < time.Hour || wholeYears)
 }
 
-// units are those of sizes, in bytes.
-var units = []struct {
+var sizeUnits = []struct {
 	suffix string
 	bytes  int64
 }{
@@ -67,9 +66,9 @@ var units = []struct {
 	{"K", 1 << 10}, {"M", 1 << 20}, {"G", 1 << 30}, {"T", 1 << 40},
 }
 
-// readSize reads a number with a unit.
-func readSize(text string) (int64, bool) {
-	for _, unit := range units {
+// parseSize parses a positive size with a unit, such as 500MiB, and returns it in bytes.
+func parseSize(text string) (int64, bool) {
+	for _, unit := range sizeUnits {
 		number, ok := strings.CutSuffix(text, unit.suffix)
 		if !ok {
 			continue

@@ -1,10 +1,10 @@
-// Package recordurl opens the record that a URL names:
+// Package recordurl opens a history database by its URL:
 //
 //	sqlite:history.db
 //	sqlite:///var/lib/lockctl/history.db?keep=90d&size=10GiB
 //	postgres://user@host/database?password-file=/run/secret
 //
-// keep and size are the limits of record.Options. Other parameters of PostgreSQL are those of package sqldb/postgres.
+// keep and size set the limits in record.Options. Package sqldb/postgres defines the other PostgreSQL parameters.
 package recordurl
 
 import (
@@ -21,28 +21,28 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-// Options adjust Open. A nil *Options means all defaults. Limits that the URL has go before those here.
+// Options configure Open. A nil *Options selects the defaults. Limits in the URL take precedence over limits here.
 type Options struct {
 	record.Options
-	// Warn receives messages for an operator: that the URL sends a password to another machine without TLS, and those of
-	// record.Options.Log if Log is nil. Defaults to nil.
+	// Warn, if not nil, receives messages for an operator, such as a warning that a password is sent to another machine
+	// without TLS. It is also the default for record.Options.Log.
 	Warn func(problem string)
 	// Created, if not nil, is called with the name of a SQLite file that Open has created.
 	Created func(file string)
 }
 
-// A Record is one with a database of its own, which Close closes.
+// A Record is a record.Record that owns its database handle.
 type Record struct {
 	*record.Record
 	db *sql.DB
 }
 
-// Close closes the database. Nothing may use the record then.
+// Close closes the database. The Record must not be used afterward.
 func (r *Record) Close() error { return r.db.Close() }
 
-// Open opens a record and, unless Options.ReadOnly says not to, makes it where there is none. It returns an error of one line,
-// which is ErrInvalid for a URL that is of no use and for a file of another program, or else ErrNoStore, ErrDenied or
-// ErrUnavailable.
+// Open opens a history database, and creates it if necessary unless Options.ReadOnly is set. Error messages are a
+// single line. An error matches recipes.ErrInvalid if the URL is invalid or the file belongs to another program, and
+// otherwise ErrNoStore, ErrDenied or ErrUnavailable.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	var o Options
 	if opts != nil {
@@ -57,10 +57,10 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 		err = invalid("has a ttl, poll or table parameter, which applies only to lock backends: remove it")
 	}
 	if err == nil {
-		err = readLimits(source, &o.Options)
+		err = parseLimits(source, &o.Options)
 	}
 	if err != nil {
-		return nil, ofRecord(err)
+		return nil, wrapError(err)
 	}
 	dialect, connect := record.PostgreSQL, connectPostgres
 	if scheme == "sqlite" {
@@ -68,14 +68,14 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	}
 	db, err := connect(ctx, source, &o)
 	if err != nil {
-		return nil, ofRecord(err)
+		return nil, wrapError(err)
 	}
 	r, err := record.Open(ctx, db, dialect, &o.Options)
 	if err != nil {
 		if dialect == record.PostgreSQL && !errors.Is(err, recipes.ErrNoStore) {
 			err = postgres.Fault(err)
 		}
-		return nil, ofRecord(oneline.Join(err, db.Close()))
+		return nil, wrapError(oneline.Join(err, db.Close()))
 	}
 	return &Record{r, db}, nil
 }
@@ -84,10 +84,10 @@ func connectPostgres(ctx context.Context, source *sqldb.Source, o *Options) (*sq
 	return postgres.Connect(ctx, source, &sqldb.Options{Warn: o.Warn})
 }
 
-// ofRecord has errors tell which URL is meant.
-func ofRecord(err error) error {
-	if known := (*recipes.InvalidError)(nil); errors.As(err, &known) && known.Field == "URL" {
-		return &recipes.InvalidError{Field: "history database URL", Problem: known.Problem}
+// wrapError makes clear that err concerns the history database rather than a backend.
+func wrapError(err error) error {
+	if invalidErr := (*recipes.InvalidError)(nil); errors.As(err, &invalidErr) && invalidErr.Field == "URL" {
+		return &recipes.InvalidError{Field: "history database URL", Problem: invalidErr.Problem}
 	}
 	return fmt.Errorf("history database: %w", err)
 }

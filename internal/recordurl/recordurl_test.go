@@ -27,54 +27,53 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestFile makes a record in a file, which others then read without a change to its directory.
-func TestFile(t *testing.T) {
+func TestReadersDoNotModifySQLiteFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a record?#%.db")
 	address := "sqlite:" + filepath.ToSlash(dir) + "/a%20record%3F%23%25.db"
-	onlyRead := &recordurl.Options{Options: record.Options{ReadOnly: true}}
-	_, err := recordurl.Open(t.Context(), address, onlyRead)
+	readOnly := &recordurl.Options{Options: record.Options{ReadOnly: true}}
+	_, err := recordurl.Open(t.Context(), address, readOnly)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	require.NoFileExists(t, file)
 
 	r, err := recordurl.Open(t.Context(), address+"?keep=90d&size=10GiB", nil)
 	require.NoError(t, err)
 	require.FileExists(t, file)
-	look := func() {
-		reader, err := recordurl.Open(t.Context(), address, onlyRead)
+	read := func() {
+		reader, err := recordurl.Open(t.Context(), address, readOnly)
 		require.NoError(t, err)
 		for _, err := range reader.Holds(t.Context(), record.Query{}) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, reader.Close())
 	}
-	look()
+	read()
 	require.NoError(t, r.Close())
-	before := listing(t, dir)
-	look()
-	require.Equal(t, before, listing(t, dir))
+	before := hashFiles(t, dir)
+	read()
+	require.Equal(t, before, hashFiles(t, dir))
 	for _, f := range []string{file, file + "-wal", file + "-shm"} {
 		require.NoError(t, os.Chmod(f, 0o400))
 	}
 	require.NoError(t, os.Chmod(dir, 0o500))
-	look()
-	require.Equal(t, before, listing(t, dir))
+	read()
+	require.Equal(t, before, hashFiles(t, dir))
 	require.NoError(t, os.Chmod(dir, 0o700))
 	require.NoError(t, os.Remove(file+"-wal"))
 	require.NoError(t, os.Remove(file+"-shm"))
-	look()
-	require.Len(t, listing(t, dir), 1)
+	read()
+	require.Len(t, hashFiles(t, dir), 1)
 }
 
-func listing(t *testing.T, dir string) map[string]string {
+func hashFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	all := map[string]string{}
 	for _, f := range files {
 		all[f.Name()] = ""
-		if !strings.HasSuffix(f.Name(), "-shm") { // who reads says so there
+		if !strings.HasSuffix(f.Name(), "-shm") { // readers update the WAL index
 			content, err := os.ReadFile(filepath.Join(dir, f.Name()))
 			require.NoError(t, err)
 			all[f.Name()] = fmt.Sprintf("%x", sha256.Sum256(content))
@@ -83,15 +82,14 @@ func listing(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// TestOthersFiles names files that have something else in them, which stay as they are.
-func TestOthersFiles(t *testing.T) {
+func TestForeignFilesAreRejectedUnchanged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "text"), []byte("something else\n"), 0o600))
 	locks, err := sqlite.Dial(t.Context(), "sqlite:"+dir+"/locks.db", &sqldb.Options{})
 	require.NoError(t, err)
 	require.NoError(t, locks.Close())
-	before := listing(t, dir)
+	before := hashFiles(t, dir)
 	for _, name := range []string{"text", "locks.db"} {
 		for _, readOnly := range []bool{false, true} {
 			_, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/"+name, &recordurl.Options{Options: record.Options{ReadOnly: readOnly}})
@@ -99,13 +97,13 @@ func TestOthersFiles(t *testing.T) {
 			require.ErrorContains(t, err, "use a separate file")
 		}
 	}
-	require.Equal(t, before, listing(t, dir))
+	require.Equal(t, before, hashFiles(t, dir))
 }
 
-func TestRefuses(t *testing.T) {
+func TestOpenRejectsInvalidURLs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for address, says := range map[string]string{
+	for address, wantErr := range map[string]string{
 		"":                                  "must begin with sqlite: or postgres:",
 		"history.db":                        "must begin with sqlite: or postgres:",
 		"mysql://a/b":                       "must begin with sqlite: or postgres:",
@@ -140,14 +138,14 @@ func TestRefuses(t *testing.T) {
 	} {
 		_, err := recordurl.Open(t.Context(), address, nil)
 		require.Error(t, err, address)
-		require.ErrorContains(t, err, says, address)
+		require.ErrorContains(t, err, wantErr, address)
 		require.NotContains(t, err.Error(), "\n")
 		require.NotContains(t, err.Error(), "hunter2")
 	}
-	require.Empty(t, listing(t, dir))
+	require.Empty(t, hashFiles(t, dir))
 }
 
-// TestAmbiguousLimits covers limits that have two readings. A writer rejects them without creating a file.
+// TestAmbiguousLimits covers limits that have two interpretations. A writer rejects them without creating a file.
 func TestAmbiguousLimits(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -171,7 +169,7 @@ func TestAmbiguousLimits(t *testing.T) {
 		require.ErrorContains(t, err, message, address)
 		require.NotContains(t, err.Error(), "\n")
 	}
-	require.Empty(t, listing(t, dir))
+	require.Empty(t, hashFiles(t, dir))
 }
 
 // TestLimitInFileName opens a file that an earlier version created from a mistyped URL.
@@ -192,7 +190,7 @@ func TestLimitInFileName(t *testing.T) {
 	require.Empty(t, open("r&d.db"))
 }
 
-// TestAcceptedLimits covers unambiguous limits, and readers, which accept the others too because they delete nothing.
+// TestAcceptedLimits covers unambiguous limits. Readers also accept ambiguous limits, because they delete nothing.
 func TestAcceptedLimits(t *testing.T) {
 	t.Parallel()
 	address := "sqlite:" + t.TempDir() + "/history.db?"
@@ -222,10 +220,10 @@ func TestDeletionIsLogged(t *testing.T) {
 	defer client.Close()
 
 	ctx, cancel := context.WithCancel(testwait.Within(t))
-	var following sync.WaitGroup
-	defer following.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	following.Go(func() { _ = r.Follow(ctx, "prod", client) }) // it returns the context's error
+	wg.Go(func() { _ = r.Follow(ctx, "prod", client) }) // it returns the context's error
 	for _, want := range []string{"deleting audit entries older than keep=1s", "deleted 1 audit entry older than keep=1s"} {
 		select {
 		case message := <-logged:
@@ -236,19 +234,19 @@ func TestDeletionIsLogged(t *testing.T) {
 	}
 }
 
-// TestPostgreSQL makes a record in a database by its URL, which another may not read.
-func TestPostgreSQL(t *testing.T) {
+// TestOpenPostgreSQL creates a history database, reopens it, and checks that a role without privileges is denied.
+func TestOpenPostgreSQL(t *testing.T) {
 	t.Parallel()
 	address := pgserver.Start(t).Database(t)
-	onlyRead := &recordurl.Options{Options: record.Options{ReadOnly: true}}
-	_, err := recordurl.Open(t.Context(), address, onlyRead)
+	readOnly := &recordurl.Options{Options: record.Options{ReadOnly: true}}
+	_, err := recordurl.Open(t.Context(), address, readOnly)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	_, err = recordurl.Open(t.Context(), address+"&search_path=public?keep=365d", nil)
 	require.ErrorContains(t, err, `"?keep=" in the value of another parameter: write &keep=`)
 	r, err := recordurl.Open(t.Context(), address+"&keep=1d&size=5MB", nil)
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
-	r, err = recordurl.Open(t.Context(), address, onlyRead)
+	r, err = recordurl.Open(t.Context(), address, readOnly)
 	require.NoError(t, err)
 	db, err := sql.Open("pgx", address)
 	require.NoError(t, err)
@@ -256,7 +254,7 @@ func TestPostgreSQL(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 	require.NoError(t, r.Close())
-	_, err = recordurl.Open(t.Context(), strings.Replace(address, "://postgres@", "://stranger@", 1), onlyRead)
+	_, err = recordurl.Open(t.Context(), strings.Replace(address, "://postgres@", "://stranger@", 1), readOnly)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.EqualError(t, err, "history database: permission denied for table lockctl_record")
 }

@@ -19,11 +19,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// How a file is opened. Its write-ahead log stays beside it when nobody uses it, because who may only read it can't make one.
+// The DSN parameters for each way to open a file.
 const (
-	toWrite = "mode=rwc&_pragma=auto_vacuum(INCREMENTAL)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=journal_size_limit(4194304)"
-	toRead  = "mode=ro"
-	asItIs  = "mode=ro&immutable=1" // without a look at the log, and without making one
+	modeReadWrite = "mode=rwc&_pragma=auto_vacuum(INCREMENTAL)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=journal_size_limit(4194304)"
+	modeReadOnly  = "mode=ro"
+	modeImmutable = "mode=ro&immutable=1" // neither reads nor creates a write-ahead log
 )
 
 func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.DB, error) {
@@ -43,21 +43,21 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 		}
 	}
 	_, statErr := os.Stat(file)
-	how, err := examine(ctx, file, o.ReadOnly)
+	mode, err := openMode(ctx, file, o.ReadOnly)
 	if err != nil {
 		return nil, err
 	}
-	connector, err := sqlitefile.Connector(file, how)
+	connector, err := sqlitefile.Connector(file, mode)
 	if err != nil {
 		return nil, err
 	}
-	if how == toWrite {
-		connector = keepingLog{connector}
+	if mode == modeReadWrite {
+		connector = persistWALConnector{connector}
 	}
 	db := sql.OpenDB(connector)
 	sqldb.Bound(db)
 	if err := db.PingContext(ctx); err != nil {
-		return nil, oneline.Join(unusable(file, err), db.Close())
+		return nil, oneline.Join(fileError(file, err), db.Close())
 	}
 	if errors.Is(statErr, fs.ErrNotExist) && o.Created != nil {
 		o.Created(file)
@@ -65,8 +65,9 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	return db, nil
 }
 
-// examine returns how to open a file, or an error if there is none to read, or if it is another program's.
-func examine(ctx context.Context, file string, readOnly bool) (how string, err error) {
+// openMode returns the mode in which to open file. It fails if a reader's file is missing or if the file belongs to
+// another program.
+func openMode(ctx context.Context, file string, readOnly bool) (mode string, err error) {
 	info, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && readOnly:
@@ -76,54 +77,54 @@ func examine(ctx context.Context, file string, readOnly bool) (how string, err e
 		if _, err := os.Stat(dir); err != nil {
 			return "", &reach.Error{Text: fmt.Sprintf("directory %s does not exist: create it, or correct the path", dir), Kind: recipes.ErrUnavailable, Cause: err}
 		}
-		return toWrite, nil
+		return modeReadWrite, nil
 	case err != nil:
-		return "", unusable(file, err)
+		return "", fileError(file, err)
 	case info.IsDir():
 		return "", invalid(fmt.Sprintf("names %s, which is a directory: specify a file", file))
 	}
-	itself, err := filepath.EvalSymlinks(file) // the log is beside the file itself
+	target, err := filepath.EvalSymlinks(file) // the write-ahead log is next to the link's target
 	if err != nil {
-		return "", unusable(file, err)
+		return "", fileError(file, err)
 	}
-	reading := toRead
-	if _, err := os.Stat(itself + "-wal"); errors.Is(err, fs.ErrNotExist) {
-		reading = asItIs // nobody writes it
+	readMode := modeReadOnly
+	if _, err := os.Stat(target + "-wal"); errors.Is(err, fs.ErrNotExist) {
+		readMode = modeImmutable // without a log, there is no writer
 	}
 	if info.Size() > 0 {
-		if err := checkOwner(ctx, file, reading); err != nil {
+		if err := checkSchema(ctx, file, readMode); err != nil {
 			return "", err
 		}
 	}
 	if readOnly {
-		return reading, nil
+		return readMode, nil
 	}
-	return toWrite, nil
+	return modeReadWrite, nil
 }
 
-// checkOwner returns ErrInvalid for a file that has something else than a record. It leaves the file as it is.
-func checkOwner(ctx context.Context, file, reading string) error {
-	db, err := sqlitefile.DB(file, reading)
+// checkSchema returns ErrInvalid unless file is a history database or has no tables. It does not modify the file.
+func checkSchema(ctx context.Context, file, readMode string) error {
+	db, err := sqlitefile.DB(file, readMode)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	var tables, records int
+	var tables, historyTables int
 	const find = "SELECT count(*), count(CASE WHEN name = 'lockctl_record' THEN 1 END) FROM sqlite_master"
-	if err := db.QueryRowContext(ctx, find).Scan(&tables, &records); err != nil {
-		return unusable(file, err)
+	if err := db.QueryRowContext(ctx, find).Scan(&tables, &historyTables); err != nil {
+		return fileError(file, err)
 	}
-	if tables > 0 && records == 0 {
+	if tables > 0 && historyTables == 0 {
 		return invalid(fmt.Sprintf("names %s, which contains other tables: use a separate file for the history", file))
 	}
 	return nil
 }
 
-// notADatabase is SQLite's code for a file that is something else.
-const notADatabase = 26
+// sqliteNotADB is the result code SQLITE_NOTADB.
+const sqliteNotADB = 26
 
-func unusable(file string, err error) error {
-	if known := (*sqlite.Error)(nil); errors.As(err, &known) && known.Code()&0xff == notADatabase {
+func fileError(file string, err error) error {
+	if sqliteErr := (*sqlite.Error)(nil); errors.As(err, &sqliteErr) && sqliteErr.Code()&0xff == sqliteNotADB {
 		return invalid(fmt.Sprintf("names %s, which is not an SQLite database: use a separate file for the history", file))
 	}
 	kind := recipes.ErrUnavailable
@@ -133,12 +134,13 @@ func unusable(file string, err error) error {
 	return &reach.Error{Text: fmt.Sprintf("file %s: %v", file, oneline.Error(err)), Kind: kind, Cause: err}
 }
 
-// keepingLog has the write-ahead log stay when the last connection is closed.
-type keepingLog struct{ driver.Connector }
+// A persistWALConnector keeps the write-ahead log after the last connection closes, because a reader without write
+// permission could not recreate it.
+type persistWALConnector struct{ driver.Connector }
 
 // Connect implements driver.Connector.
-func (k keepingLog) Connect(ctx context.Context) (driver.Conn, error) {
-	conn, err := k.Connector.Connect(ctx)
+func (c persistWALConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := c.Connector.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,5 +1,4 @@
-// Package reload reads certificates, keys and passwords from files that are renewed while a
-// program runs.
+// Package reload loads certificates, keys and passwords from files that may be rotated while the program runs.
 package reload
 
 import (
@@ -14,24 +13,23 @@ import (
 	"sync"
 )
 
-// A File is a file that is read anew each time. What can be read once only, such as
-// /dev/stdin, is read once.
+// A File is reread on each use. Pipes and devices, such as /dev/stdin, are read only once.
 type File struct {
-	name string
-	once bool // it is a pipe or a device
+	name     string
+	readOnce bool // the file is a pipe or a device
 
 	mu   sync.Mutex
-	last []byte // nil until it was read
+	last []byte // nil until the first successful read
 }
 
-// NewFile returns the file of that name, which Read opens.
+// NewFile returns a File for name. It does not open the file.
 func NewFile(name string) *File {
 	info, err := os.Stat(name)
-	return &File{name: name, once: err == nil && !info.Mode().IsRegular()}
+	return &File{name: name, readOnce: err == nil && !info.Mode().IsRegular()}
 }
 
-// Read returns what the file has. While it is missing, can't be read, or is empty as it is
-// being written, that is what it had before.
+// Read returns the file's content. If the file is missing, unreadable or empty, as it can be during a rotation,
+// Read returns the previous content, if there is any.
 func (f *File) Read() ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,26 +47,26 @@ func (f *File) Read() ([]byte, error) {
 	return data, err
 }
 
-// Withdrawn reports whether the file is missing, unreadable or empty now, so that Read returns its earlier content. A file
-// that can be read only once is never withdrawn.
+// Withdrawn reports whether the file is currently missing, unreadable or empty, so that Read returns its previous
+// content. A file that can be read only once is never withdrawn.
 func (f *File) Withdrawn() bool {
-	if f.once {
+	if f.readOnce {
 		return false
 	}
 	data, err := os.ReadFile(f.name)
 	return err != nil || len(bytes.TrimSpace(data)) == 0
 }
 
-// A Password is one that a file has, or a fixed one.
+// A Password is either fixed or read from a file.
 type Password struct {
-	file  *File // nil for a fixed one
+	file  *File // nil for a fixed password
 	fixed string
 }
 
-// FixedPassword is one that does not change.
+// FixedPassword returns a password that never changes.
 func FixedPassword(text string) *Password { return &Password{fixed: text} }
 
-// NewPassword reads the file or, if its name is "", returns the fixed one.
+// NewPassword returns a password that is read from file, or the fixed password if file is "".
 func NewPassword(file, fixed string) (*Password, error) {
 	if file == "" {
 		return FixedPassword(fixed), nil
@@ -78,37 +76,36 @@ func NewPassword(file, fixed string) (*Password, error) {
 	return p, err
 }
 
-// Now is the password, without the line's end and the mark that Windows begins files with, for a connection that is made
-// now.
+// Now returns the current password. It strips a byte order mark and trailing line breaks from a file's content.
 func (p *Password) Now() string {
 	if p.file == nil {
 		return p.fixed
 	}
-	data, _ := p.file.Read() // which has been read before
+	data, _ := p.file.Read() // falls back to the content that NewPassword read
 	return string(bytes.TrimRight(bytes.TrimPrefix(data, []byte("\uFEFF")), "\r\n"))
 }
 
-// Withdrawn reports whether the password's file is missing, unreadable or empty now.
+// Withdrawn reports whether the password file is currently missing, unreadable or empty.
 func (p *Password) Withdrawn() bool { return p.file != nil && p.file.Withdrawn() }
 
-// TLS has the configurations of connections whose certificates are renewed.
+// TLS provides client TLS configurations whose certificates are reloaded for each connection.
 type TLS struct {
-	fixed         *tls.Config // nil if there are files
-	server        string
-	ca, cert, key *File // nil for none
+	fixed         *tls.Config // nil if the configuration comes from files
+	serverName    string
+	ca, cert, key *File // nil if not configured
 
 	mu   sync.Mutex
 	pool *x509.CertPool
 	pair []tls.Certificate
 }
 
-// FixedTLS has a configuration that does not change.
+// FixedTLS returns a TLS that always uses config.
 func FixedTLS(config *tls.Config) *TLS { return &TLS{fixed: config} }
 
-// NewTLS reads the files, whose names are "" for none. server is the name that the server's
-// certificate must have, "" for the one that is connected to.
-func NewTLS(server, ca, cert, key string) (*TLS, error) {
-	t := &TLS{server: server}
+// NewTLS loads the given files, and skips those whose name is "". serverName is the expected name in the server's
+// certificate; "" means the host that is dialed.
+func NewTLS(serverName, ca, cert, key string) (*TLS, error) {
+	t := &TLS{serverName: serverName}
 	if ca != "" {
 		t.ca = NewFile(ca)
 		if err := t.loadCA(); err != nil {
@@ -124,9 +121,8 @@ func NewTLS(server, ca, cert, key string) (*TLS, error) {
 	return t, nil
 }
 
-// Config returns the configuration for a connection that is made now. While a file is of no
-// use, as when the key is new and its certificate isn't yet, what it had before counts. A nil TLS
-// has no configuration, nil.
+// Config returns the configuration for a new connection, or nil if t is nil. While a file is unusable, such as
+// when the key has been rotated but its certificate has not, Config keeps using the last valid content.
 func (t *TLS) Config() *tls.Config {
 	switch {
 	case t == nil:
@@ -142,20 +138,20 @@ func (t *TLS) Config() *tls.Config {
 	if t.cert != nil {
 		_ = t.loadPair()
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.server, RootCAs: t.pool, Certificates: t.pair}
+	return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.serverName, RootCAs: t.pool, Certificates: t.pair}
 }
 
-// Client secures a connection to the address host:port. It closes the connection if it can't.
+// Client performs a TLS handshake on conn, which is connected to address (host:port). It closes conn on failure.
 func (t *TLS) Client(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	config := t.Config()
 	if config.ServerName == "" {
-		host, _, _ := net.SplitHostPort(address) // it was dialled
+		host, _, _ := net.SplitHostPort(address) // valid, because the dial succeeded
 		config = config.Clone()
 		config.ServerName = host
 	}
 	secure := tls.Client(conn, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // the first error is the one to report
+		_ = conn.Close() // report the handshake error instead
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
 	return secure, nil

@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
-func TestPassword(t *testing.T) {
+func TestPasswordFollowsFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "password")
 	_, err := reload.NewPassword(file, "")
@@ -22,7 +22,7 @@ func TestPassword(t *testing.T) {
 	p, err := reload.NewPassword(file, "fixed")
 	require.NoError(t, err)
 	require.Equal(t, "one", p.Now())
-	write("") // as it is being written
+	write("") // a rewrite truncates the file first
 	require.Equal(t, "one", p.Now())
 	write("two")
 	require.Equal(t, "two", p.Now())
@@ -34,8 +34,8 @@ func TestPassword(t *testing.T) {
 	require.Equal(t, "fixed", p.Now())
 }
 
-// TestPipe has a password that can be read once, as that of a shell's <(command).
-func TestPipe(t *testing.T) {
+// TestPasswordFromPipeIsReadOnce covers a shell's process substitution, <(command).
+func TestPasswordFromPipeIsReadOnce(t *testing.T) {
 	t.Parallel()
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
@@ -49,15 +49,14 @@ func TestPipe(t *testing.T) {
 	}
 }
 
-// TestPair has the certificate renewed a moment after its key.
-func TestPair(t *testing.T) {
+func TestTLSKeepsOldPairDuringRotation(t *testing.T) {
 	t.Parallel()
 	old, fresh := tlsfront.Start(t, ""), tlsfront.Start(t, "")
 	files, err := reload.NewTLS("", old.CA, old.Cert, old.Key)
 	require.NoError(t, err)
 	first := files.Config()
-	replace := func(file, by string) {
-		data, err := os.ReadFile(by)
+	replace := func(file, source string) {
+		data, err := os.ReadFile(source)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(file, data, 0o600))
 	}

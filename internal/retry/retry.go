@@ -1,4 +1,4 @@
-// Package retry spaces out what is tried again.
+// Package retry implements exponential backoff with jitter.
 package retry
 
 import (
@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// The pauses of a Backoff that says nothing else.
+// The default initial and maximum delays of a Backoff.
 const (
 	First = 20 * time.Millisecond
 	Last  = time.Second
 )
 
-// A Backoff has the pauses between attempts at one thing. Each may be twice as long as the one
-// before. The zero value begins at First and ends at Last. It is for one goroutine.
+// A Backoff computes the delays between retries of one operation. The delay doubles after each attempt, up to a
+// maximum. The zero value uses the defaults. A Backoff is not safe for concurrent use.
 type Backoff struct {
-	First time.Duration // 0 for the constant First
-	Last  time.Duration // 0 for the constant Last
+	First time.Duration // initial delay; 0 selects the default
+	Last  time.Duration // maximum delay; 0 selects the default
 
-	pause time.Duration // the next one; 0 before the first
+	delay time.Duration // next delay, before jitter; 0 until the first call to Next
 }
 
-// Next is the pause before the next attempt.
+// Next returns the jittered delay before the next attempt, and advances the backoff.
 func (b *Backoff) Next() time.Duration {
 	first, last := b.First, b.Last
 	if first == 0 {
@@ -31,21 +31,21 @@ func (b *Backoff) Next() time.Duration {
 	if last == 0 {
 		last = Last
 	}
-	now := max(b.pause, first)
-	b.pause = min(2*now, last)
-	return Jitter(now)
+	delay := max(b.delay, first)
+	b.delay = min(2*delay, last)
+	return Jitter(delay)
 }
 
-// Pause waits for the next attempt, or until the context ends.
+// Pause sleeps for the next delay, or until ctx is canceled.
 func (b *Backoff) Pause(ctx context.Context) { _ = Sleep(ctx, b.Next()) }
 
-// Reset begins again with the first pause, after something has worked.
-func (b *Backoff) Reset() { b.pause = 0 }
+// Reset restores the initial delay. Call it after a success.
+func (b *Backoff) Reset() { b.delay = 0 }
 
-// Jitter is between half of d and d, so that many clients don't act at once.
+// Jitter returns a random duration between d/2 and d, so that clients don't retry in lockstep.
 func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
 
-// Sleep waits for d, or until the context ends, whose error it then returns.
+// Sleep waits for d. If ctx is canceled first, it returns the context's error.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()

@@ -16,14 +16,14 @@ func TestBackoff(t *testing.T) {
 	b := Backoff{First: 100 * time.Millisecond, Last: 300 * time.Millisecond}
 	for range 2 {
 		for _, longest := range []time.Duration{100, 200, 300, 300} {
-			pause := b.Next()
-			require.LessOrEqual(t, pause, longest*time.Millisecond)
-			require.GreaterOrEqual(t, pause, longest*time.Millisecond/2)
+			delay := b.Next()
+			require.LessOrEqual(t, delay, longest*time.Millisecond)
+			require.GreaterOrEqual(t, delay, longest*time.Millisecond/2)
 		}
 		b.Reset()
 	}
-	var plain Backoff
-	require.LessOrEqual(t, plain.Next(), First)
+	var zero Backoff
+	require.LessOrEqual(t, zero.Next(), First)
 }
 
 func TestSleep(t *testing.T) {

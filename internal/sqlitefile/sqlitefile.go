@@ -1,4 +1,4 @@
-// Package sqlitefile opens files of SQLite that URLs name.
+// Package sqlitefile opens the SQLite files that sqlite: URLs refer to.
 package sqlitefile
 
 import (
@@ -18,11 +18,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Memory is SQLite's name for a database that is no file.
+// Memory is SQLite's file name for an in-memory database.
 const Memory = ":memory:"
 
-// Name is the file that a URL names, such as "sqlite:locks.db" or "sqlite:///var/lib/locks.db". It returns ErrInvalid if
-// there is none.
+// Name returns the file name in a URL such as "sqlite:locks.db" or "sqlite:///var/lib/locks.db". It returns
+// ErrInvalid if the URL has none.
 func Name(u *url.URL) (string, error) {
 	file := u.Path
 	if u.Opaque != "" {
@@ -37,7 +37,8 @@ func Name(u *url.URL) (string, error) {
 	return file, nil
 }
 
-// DB makes a database of a file. It opens nothing yet. Transactions take the file's lock at once, and wait for it for 2 s.
+// DB returns a handle for file without opening it. Transactions acquire the write lock as soon as they begin, and
+// wait up to 2 s for it.
 func DB(file, parameters string) (*sql.DB, error) {
 	connector, err := Connector(file, parameters)
 	if err != nil {
@@ -48,29 +49,29 @@ func DB(file, parameters string) (*sql.DB, error) {
 	return db, nil
 }
 
-// Connector is DB for who has something to do with each connection.
+// Connector is like DB, but returns a connector that the caller can wrap.
 func Connector(file, parameters string) (driver.Connector, error) {
 	name := url.URL{Scheme: "file", Opaque: url.PathEscape(file)}
 	connector, err := sqlite.NewConnector(name.String() + "?_pragma=busy_timeout(2000)&_txlock=immediate&" + parameters)
 	if err != nil {
 		return nil, fmt.Errorf("sqlite file %s: %w", file, err)
 	}
-	return explaining{connector, filepath.Dir(file)}, nil
+	return dirHintConnector{connector, filepath.Dir(file)}, nil
 }
 
-// explaining names a missing directory, for which SQLite only reports "unable to open database file".
-type explaining struct {
+// A dirHintConnector explains when the directory is missing. SQLite only reports "unable to open database file".
+type dirHintConnector struct {
 	driver.Connector
 	dir string
 }
 
 // Connect implements driver.Connector.
-func (c explaining) Connect(ctx context.Context) (driver.Conn, error) {
+func (c dirHintConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	conn, err := c.Connector.Connect(ctx)
 	if err == nil {
 		return conn, nil
 	}
-	if _, stat := os.Stat(c.dir); errors.Is(stat, fs.ErrNotExist) {
+	if _, statErr := os.Stat(c.dir); errors.Is(statErr, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: directory %s does not exist: create it, or correct the path", err, c.dir)
 	}
 	return nil, err

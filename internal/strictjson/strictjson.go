@@ -1,5 +1,5 @@
-// Package strictjson has what encoding/json lets pass and other readers of JSON don't: bytes that are not
-// UTF-8, many levels, and numbers of any size. A list with one such value can't be read at all by them.
+// Package strictjson detects and repairs JSON that encoding/json accepts but other parsers reject: invalid UTF-8, deep
+// nesting and out-of-range numbers. For those parsers, one such value makes a whole listing unreadable.
 package strictjson
 
 import (
@@ -11,15 +11,15 @@ import (
 	"unicode/utf8"
 )
 
-// MaxDepth is how many levels of arrays and objects a value may have. Some readers stop at 256, and lists
-// put a few around.
+// MaxDepth is the maximum nesting depth of arrays and objects in a value. Some parsers stop at 256 levels, and
+// listings add a few levels around each value.
 const MaxDepth = 200
 
-// maxExcerpt is how much is shown of what is nested too deeply, in bytes.
+// maxExcerpt is the number of bytes that Repair keeps of a value that is nested too deeply.
 const maxExcerpt = 256
 
-// Problem says why others may not read a value, which is JSON, or "". Numbers are none: most readers round
-// them.
+// Problem describes why other parsers might reject a JSON value, or returns "". It does not check numbers, because
+// most parsers round them.
 func Problem(value []byte) string {
 	if !utf8.Valid(value) {
 		valid, _, _ := bytes.Cut(bytes.ToValidUTF8(value, []byte{0xff}), []byte{0xff})
@@ -41,33 +41,33 @@ func Problem(value []byte) string {
 	return ""
 }
 
-// Repair returns a value, which is JSON, in a form that every reader takes. Bytes that are not UTF-8 become
-// U+FFFD; what is nested more than MaxDepth levels deep becomes a string with the beginning of its text; and a
-// number that no float64 can hold one with its digits. A value without such things is returned as it is.
+// Repair returns a JSON value in a form that any parser accepts. It replaces invalid UTF-8 with U+FFFD, anything nested
+// deeper than MaxDepth with a string that contains an excerpt, and a number that overflows float64 with a string of
+// its digits. A value that needs no repair is returned unchanged.
 func Repair(value json.RawMessage) json.RawMessage {
-	var repaired []byte // value[:done], once something was replaced
-	done, depth, deep := 0, 0, 0
+	var repaired []byte // the repaired form of value[:copied]; nil until the first replacement
+	copied, depth, deepStart := 0, 0, 0
 	replace := func(from, to int, text string) {
-		repaired = append(append(repaired, value[done:from]...), quote(text)...)
-		done = to
+		repaired = append(append(repaired, value[copied:from]...), quote(text)...)
+		copied = to
 	}
 	for i, token := range tokens(value) {
 		end := i + len(token)
 		switch c := token[0]; {
 		case c == '[' || c == '{':
 			if depth++; depth == MaxDepth+1 {
-				deep = i
+				deepStart = i
 			}
 		case c == ']' || c == '}':
 			if depth--; depth == MaxDepth {
-				replace(deep, end, excerpt(value[deep:end]))
+				replace(deepStart, end, excerpt(value[deepStart:end]))
 			}
 		case depth > MaxDepth:
 		case c == '"':
-			// An escape of half a character is read by encoding/json as U+FFFD too.
+			// encoding/json also decodes an unpaired surrogate as U+FFFD.
 			if !utf8.Valid(token) || bytes.Contains(bytes.ToLower(token), []byte(`\ud`)) {
 				var text string
-				_ = json.Unmarshal(token, &text) // which is a string
+				_ = json.Unmarshal(token, &text) // cannot fail for a string token
 				replace(i, end, text)
 			}
 		case c == '-' || '0' <= c && c <= '9':
@@ -79,10 +79,10 @@ func Repair(value json.RawMessage) json.RawMessage {
 	if repaired == nil {
 		return value
 	}
-	return append(repaired, value[done:]...)
+	return append(repaired, value[copied:]...)
 }
 
-// excerpt is the beginning of a text.
+// excerpt truncates text to at most maxExcerpt bytes at a rune boundary, and marks the cut with an ellipsis.
 func excerpt(text []byte) string {
 	if len(text) <= maxExcerpt {
 		return string(text)
@@ -98,11 +98,11 @@ func quote(text string) []byte {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(text) // a text always encodes
+	_ = encoder.Encode(text) // cannot fail for a string
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// tokens yields where each bracket, string, number and word begins, and its text.
+// tokens yields the offset and text of each bracket, string, number and literal in value.
 func tokens(value []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		for i := 0; i < len(value); {

@@ -50,8 +50,7 @@ func TestRepair(t *testing.T) {
 	}
 }
 
-// FuzzRepair has any JSON: what comes out of it can be read by everybody, is not much larger, and is the same
-// when it is repaired again.
+// FuzzRepair checks that Repair returns portable JSON of bounded size, and that it is idempotent.
 func FuzzRepair(f *testing.F) {
 	for _, seed := range []string{
 		`{"id":"JQ3RZ2","by":{"program":"app","pid":7},"at":"2026-03-01T12:00:00Z","value":{"rate":1.50}}`,
@@ -63,7 +62,7 @@ func FuzzRepair(f *testing.F) {
 		repaired := strictjson.Repair(value)
 		problem := strictjson.Problem(value)
 		if !json.Valid(value) {
-			return // it has only to end
+			return // for invalid JSON, it is enough that both calls return
 		}
 		require.True(t, utf8.Valid(repaired))
 		require.Empty(t, strictjson.Problem(repaired))

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TimeProblem says why a time that was read can't be written again, or "". encoding/json reads the zone
-// "+24:00", and "9999-12-31T23:59:59-01:00" is in the year 10000.
+// TimeProblem describes why a decoded time cannot be encoded again, or returns "". For example, encoding/json
+// accepts the offset "+24:00", and "9999-12-31T23:59:59-01:00", which is in the year 10000 in UTC.
 func TimeProblem(t time.Time) string {
 	if _, offset := t.Zone(); offset <= -24*3600 || offset >= 24*3600 {
 		return "has a timestamp with an invalid UTC offset"
@@ -17,7 +17,7 @@ func TimeProblem(t time.Time) string {
 	return ""
 }
 
-// Time is a time that was read, for those who look at it from outside: zero if it can't be written.
+// Time returns t, or the zero time if t cannot be encoded. Use it before exposing a decoded time to callers.
 func Time(t time.Time) time.Time {
 	if TimeProblem(t) != "" {
 		return time.Time{}

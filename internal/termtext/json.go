@@ -6,19 +6,18 @@ import (
 	"unicode/utf8"
 )
 
-// Layout is JSON laid out as json.Indent does it with two spaces, but no more than the first limit
-// bytes of that: a value that is nested deeply has the square of its length in indentation. It reads no
-// more of the value than that takes.
+// Layout indents JSON like json.Indent with two spaces, but returns at most limit bytes and reads only as much
+// input as it needs. The limit matters because the indentation of a deeply nested value grows quadratically.
 func Layout(data json.RawMessage, limit int) []byte {
 	var out []byte
 	depth := 0
-	line := func() {
+	newline := func() {
 		out = append(out, '\n')
 		for range min(2*depth, limit-len(out)) {
 			out = append(out, ' ')
 		}
 	}
-	var quoted, escaped, opened bool // within a text; behind its backslash; behind a bracket that opens
+	var quoted, escaped, opened bool // inside a string; after a backslash in a string; after an opening bracket
 	for _, c := range data {
 		if len(out) >= limit {
 			break
@@ -35,10 +34,10 @@ func Layout(data json.RawMessage, limit int) []byte {
 			continue
 		case opened && !closes:
 			depth++
-			line()
+			newline()
 		case closes && !opened:
 			depth = max(depth-1, 0)
-			line()
+			newline()
 		}
 		out = append(out, c)
 		opened = c == '[' || c == '{'
@@ -46,7 +45,7 @@ func Layout(data json.RawMessage, limit int) []byte {
 		case '"':
 			quoted = true
 		case ',':
-			line()
+			newline()
 		case ':':
 			out = append(out, ' ')
 		}
@@ -54,9 +53,9 @@ func Layout(data json.RawMessage, limit int) []byte {
 	return out[:min(len(out), limit)]
 }
 
-// Plain is JSON without space between its parts as people read it: a text without its quotes, nothing for
-// null, and anything else as it is. It has limit characters of that and some more, if there are so many, and
-// reads no more of the value than that takes.
+// Plain formats compact JSON for display. It unquotes a string, returns "" for null, and leaves other values as they
+// are. It truncates a long value without reading all of it, but keeps more than limit characters, so that the caller
+// can detect the truncation.
 func Plain(data json.RawMessage, limit int) string {
 	switch {
 	case string(data) == "null":
@@ -64,29 +63,29 @@ func Plain(data json.RawMessage, limit int) string {
 	case len(data) == 0 || data[0] != '"':
 		return string(data[:min(len(data), utf8.UTFMax*(limit+1))])
 	}
-	begin := textBegin(data, limit+1)
+	prefix := stringPrefix(data, limit+1)
 	var s string
-	if json.Unmarshal(begin, &s) != nil { // it is not JSON
-		return string(begin)
+	if json.Unmarshal(prefix, &s) != nil { // invalid JSON
+		return string(prefix)
 	}
 	return s
 }
 
-// textBegin is the beginning of a text in JSON as a text of its own, with limit characters at the least if
-// there are so many.
-func textBegin(data []byte, limit int) []byte {
-	const unit = len(`\u0000`)
+// stringPrefix truncates a JSON string after limit characters and restores its closing quote.
+func stringPrefix(data []byte, limit int) []byte {
+	const escapeLen = len(`\u0000`)
 	end := 1
-	for n := 0; n < limit && end < len(data) && end < 2*unit*limit && data[end] != '"'; {
-		escape := data[end:min(len(data), end+unit)]
+	for n := 0; n < limit && end < len(data) && end < 2*escapeLen*limit && data[end] != '"'; {
+		escape := data[end:min(len(data), end+escapeLen)]
 		switch {
 		case escape[0] != '\\':
 			_, size := utf8.DecodeRune(data[end:])
 			end += size
 			n++
-		case len(escape) == unit && escape[1] == 'u':
-			end += unit
-			if high := escape[2]|0x20 == 'd' && strings.IndexByte("89abAB", escape[3]) >= 0; !high { // or else half a character
+		case len(escape) == escapeLen && escape[1] == 'u':
+			end += escapeLen
+			// Count a surrogate pair as one character.
+			if high := escape[2]|0x20 == 'd' && strings.IndexByte("89abAB", escape[3]) >= 0; !high {
 				n++
 			}
 		default:

@@ -14,7 +14,7 @@ import (
 
 const jsonSpace = " \t\r\n"
 
-// FuzzLayout compares with json.Indent, which lays out everything.
+// FuzzLayout checks that Layout returns a prefix of json.Indent's output.
 func FuzzLayout(f *testing.F) {
 	for _, seed := range []string{
 		`{"limit":20,"hosts":["a","b"],"none":[],"empty":{ }}`, ` [ 1 , "a\\\"]{,:", null ]`, `"\ud83d\ude00"`, `7`, ``, `}`, `]]]`, `"`, `"\`, `{"a":`,
@@ -25,17 +25,17 @@ func FuzzLayout(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte, limit int) {
 		limit = min(max(limit, 0), 1<<16)
-		laid := termtext.Layout(data, limit)
-		require.LessOrEqual(t, len(laid), limit)
+		got := termtext.Layout(data, limit)
+		require.LessOrEqual(t, len(got), limit)
 		var all bytes.Buffer
 		if len(data) > 1<<12 || json.Indent(&all, bytes.Trim(data, jsonSpace), "", "  ") != nil {
 			return
 		}
-		require.Equal(t, string(all.Bytes()[:min(limit, all.Len())]), string(laid))
+		require.Equal(t, string(all.Bytes()[:min(limit, all.Len())]), string(got))
 	})
 }
 
-// FuzzPlain compares with what json.Unmarshal makes of the whole text.
+// FuzzPlain compares Plain with the result of decoding the whole string.
 func FuzzPlain(f *testing.F) {
 	for _, seed := range []string{
 		`"10.0.0.1:80"`, `{"addr":"10.0.0.1"}`, `null`, ``, `"`, `"\`, `"\u`, `"a\"b\\"`, `"\ud83d\ude00 \n"`, "\"\xff\"", `7`,
@@ -60,11 +60,11 @@ func FuzzPlain(f *testing.F) {
 			return string(characters[:min(limit, len(characters))])
 		}
 		require.Equal(t, first(text), first(plain))
-		require.Equal(t, utf8.RuneCountInString(text) > limit, utf8.RuneCountInString(plain) > limit, "it is seen that there is more")
+		require.Equal(t, utf8.RuneCountInString(text) > limit, utf8.RuneCountInString(plain) > limit, "truncation must be detectable")
 	})
 }
 
-// FuzzEscape checks that an escaped text is seen as it is, and stays so.
+// FuzzEscape checks that Escape returns valid UTF-8 of bounded size, and that it is idempotent.
 func FuzzEscape(f *testing.F) {
 	for _, seed := range []string{"", "plain", "日本語", "\x1b[31mred", "a\xff\xfe\xe6\x97", "\U000e0041\u202e", "line\nbreak\t"} {
 		f.Add(seed)

@@ -5,7 +5,7 @@ import (
 	"unicode"
 )
 
-// ShellWord is text as a shell takes it for one word. What can't be seen in it is written out, as bash and zsh read it.
+// ShellWord quotes text as one shell word. For non-printable characters, it uses the $'…' syntax of bash and zsh.
 func ShellWord(text string) string {
 	switch {
 	case IsShellWord(text):
@@ -16,12 +16,12 @@ func ShellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// IsShellWord reports whether a text needs no quotes in any shell.
+// IsShellWord reports whether text is safe to use unquoted in any shell.
 func IsShellWord(text string) bool {
-	// "=ls" is a path in zsh, "%self" a number in fish.
-	return text != "" && !strings.ContainsAny(text[:1], "=%") && Escape(text) == text && !strings.ContainsFunc(text, special)
+	// zsh expands "=ls" to a path, and fish expands "%self" to a process ID.
+	return text != "" && !strings.ContainsAny(text[:1], "=%") && Escape(text) == text && !strings.ContainsFunc(text, needsQuoting)
 }
 
-func special(r rune) bool {
+func needsQuoting(r rune) bool {
 	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-:@%+=,", r)
 }

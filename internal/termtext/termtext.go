@@ -1,5 +1,4 @@
-// Package termtext prepares text that other processes wrote for a terminal or a page, and
-// lays out tables there.
+// Package termtext makes untrusted text safe to display in a terminal or on a web page, and formats tables.
 package termtext
 
 import (
@@ -12,12 +11,10 @@ import (
 	"golang.org/x/text/width"
 )
 
-// Escape writes out every character that would not be seen as itself: control
-// characters and with them ANSI sequences, marks that change the direction of
-// writing, invisible characters, and bytes that are not UTF-8. The result is one
-// line.
+// Escape replaces non-printable characters with escape sequences. These include control characters (and therefore
+// ANSI sequences), bidirectional marks, invisible characters and invalid UTF-8. The result is a single line.
 func Escape(text string) string {
-	if utf8.ValidString(text) && strings.IndexFunc(text, hidden) < 0 {
+	if utf8.ValidString(text) && strings.IndexFunc(text, needsEscape) < 0 {
 		return text
 	}
 	var b strings.Builder
@@ -26,7 +23,7 @@ func Escape(text string) string {
 		switch {
 		case r == utf8.RuneError && size == 1:
 			fmt.Fprintf(&b, `\x%02x`, text[0])
-		case !hidden(r):
+		case !needsEscape(r):
 			b.WriteRune(r)
 		case r == '\n':
 			b.WriteString(`\n`)
@@ -44,9 +41,9 @@ func Escape(text string) string {
 	return b.String()
 }
 
-// hidden reports whether a character can't be seen as itself. The ones named
-// here count as letters or symbols and are blank all the same.
-func hidden(r rune) bool {
+// needsEscape reports whether r is non-printable. The listed characters are classified as letters or symbols, but
+// render as blanks.
+func needsEscape(r rune) bool {
 	switch r {
 	case '\u115f', '\u1160', '\u3164', '\uffa0', '\u2800':
 		return true
@@ -54,16 +51,16 @@ func hidden(r rune) bool {
 	return !unicode.IsPrint(r)
 }
 
-// Cells is the number of columns that an escaped text takes on a terminal.
+// Cells returns the width of escaped text in terminal columns.
 func Cells(text string) int {
 	n := 0
 	for _, r := range text {
-		n += cells(r)
+		n += runeWidth(r)
 	}
 	return n
 }
 
-func cells(r rune) int {
+func runeWidth(r rune) int {
 	if unicode.In(r, unicode.Mn, unicode.Me) {
 		return 0
 	}
@@ -74,28 +71,28 @@ func cells(r rune) int {
 	return 1
 }
 
-// Clip cuts an escaped text to at most limit columns; a cut is shown as "…".
+// Clip truncates escaped text to at most limit columns, and marks the cut with "…".
 func Clip(text string, limit int) string {
 	if Cells(text) <= limit {
 		return text
 	}
 	n := 0
 	for i, r := range text {
-		if n += cells(r); n > limit-1 {
+		if n += runeWidth(r); n > limit-1 {
 			return text[:i] + "…"
 		}
 	}
 	return text
 }
 
-// A Table is rows of escaped texts under a header.
+// A Table is a header and rows of escaped text.
 type Table struct {
 	Header []string
-	Right  []bool // which columns are aligned to the right
+	Right  []bool // whether each column is right-aligned
 	Rows   [][]string
 }
 
-// Lines lays the table out: columns two spaces apart, no space at the end.
+// Lines formats the table with two spaces between columns and no trailing spaces.
 func (t Table) Lines() []string {
 	widths := make([]int, len(t.Header))
 	all := append([][]string{t.Header}, t.Rows...)

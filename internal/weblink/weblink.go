@@ -1,4 +1,4 @@
-// Package weblink knows which addresses programs give out as links, and which of those of others can be followed.
+// Package weblink validates the URLs that programs publish as links, both before storing and before displaying them.
 package weblink
 
 import (
@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 )
 
-// Max is the greatest length of a link, in bytes.
+// Max is the maximum length of a link in bytes.
 const Max = 1024
 
-// Problem says why a text is no link to a page that anybody may be led to, or "".
+// Problem describes why text is not safe to use as a link to a web page, or returns "".
 func Problem(text string) string {
 	if len(text) > Max {
 		return "is longer than 1024 bytes"
@@ -23,7 +23,7 @@ func Problem(text string) string {
 	switch {
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
 		return "is not an http:// or https:// URL"
-	case u.User != nil: // a password, or what is made to look like another host
+	case u.User != nil: // userinfo can leak a password or disguise the host
 		return "must not contain a username"
 	}
 	return ""

@@ -1,4 +1,4 @@
-// Package when reads moments and durations as people write them.
+// Package when parses and formats human-friendly times and durations.
 package when
 
 import (
@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// timeLayouts are how people write a moment, in their own time zone unless they name one.
+// timeLayouts are the accepted formats of an absolute time.
 var timeLayouts = []string{
 	time.DateOnly, "2006-01-02 15:04", time.DateTime, "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02T15:04:05Z07:00",
 	"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05 Z07:00",
 }
 
-// days are whole days and weeks in front of what else a duration has, such as 1w2d12h.
-var days = regexp.MustCompile(`^(?:(\d{1,4})w)?(?:(\d{1,5})d)?(.*)$`)
+// durationPattern splits a duration such as 1w2d12h into weeks, days and the remainder.
+var durationPattern = regexp.MustCompile(`^(?:(\d{1,4})w)?(?:(\d{1,5})d)?(.*)$`)
 
-// Parse returns the moment that a person means: so long before now ("7d", "90m"), a date with or without a time, "today"
-// or "yesterday". A day begins at midnight. What names no time zone is in that of now.
+// Parse parses a duration before now ("7d", "90m"), a date with an optional time, "now", "today" or "yesterday". A day
+// without a time means midnight. A time without a zone is in now's location.
 func Parse(text string, now time.Time) (time.Time, error) {
 	text = strings.TrimSpace(text)
 	midnight := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())
@@ -31,7 +31,7 @@ func Parse(text string, now time.Time) (time.Time, error) {
 	case "yesterday":
 		return midnight.AddDate(0, 0, -1), nil
 	}
-	if t, ok := ago(text, now); ok {
+	if t, ok := parseAgo(text, now); ok {
 		return t, nil
 	}
 	for _, layout := range timeLayouts {
@@ -42,21 +42,20 @@ func Parse(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, fmt.Errorf(`%q is not a valid time: use a value such as 7d, 90m, yesterday, 2026-12-01 or "2026-12-01 03:00"`, text)
 }
 
-// ago reads a duration. Its days are of the calendar: a day ago it was the same hour.
-func ago(text string, now time.Time) (time.Time, bool) {
-	days, rest, ok := split(strings.TrimSuffix(text, " ago"))
+// parseAgo returns the time that lies the given duration before now. Days are calendar days, so "1d" keeps the hour.
+func parseAgo(text string, now time.Time) (time.Time, bool) {
+	days, rest, ok := splitDays(strings.TrimSuffix(text, " ago"))
 	return now.AddDate(0, 0, -days).Add(-rest), ok
 }
 
-// Duration reads a positive duration as Go writes them, which may have days and weeks of 24 hours in front, such as
-// 30d.
+// Duration parses a positive Go duration with optional leading weeks and days, such as 30d. A day is 24 hours.
 func Duration(text string) (d time.Duration, ok bool) {
-	days, rest, ok := split(text)
+	days, rest, ok := splitDays(text)
 	d = time.Duration(days)*24*time.Hour + rest
 	return d, ok && d > 0
 }
 
-// Text is a duration as people write it, "2h" and not "2h0m0s", and as Duration reads it.
+// Text formats d without trailing zero units, such as "2h" instead of "2h0m0s". Duration accepts this format.
 func Text(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
@@ -68,18 +67,18 @@ func Text(d time.Duration) string {
 	return text
 }
 
-// split reads a duration that is not negative, as its days and what is left.
-func split(text string) (whole int, rest time.Duration, ok bool) {
-	parts := days.FindStringSubmatch(text)
+// splitDays parses a non-negative duration into whole days and the remainder.
+func splitDays(text string) (days int, rest time.Duration, ok bool) {
+	parts := durationPattern.FindStringSubmatch(text)
 	if parts == nil || parts[0] == "" {
 		return 0, 0, false
 	}
-	weeks, _ := strconv.Atoi(parts[1]) // "" is for none
-	whole, _ = strconv.Atoi(parts[2])
-	whole += 7 * weeks
+	weeks, _ := strconv.Atoi(parts[1]) // 0 if absent
+	days, _ = strconv.Atoi(parts[2])
+	days += 7 * weeks
 	if parts[3] == "" {
-		return whole, 0, true
+		return days, 0, true
 	}
 	rest, err := time.ParseDuration(parts[3])
-	return whole, rest, err == nil && rest >= 0 && parts[3][0] != '+'
+	return days, rest, err == nil && rest >= 0 && parts[3][0] != '+'
 }

@@ -1,4 +1,4 @@
-// Package yamlfile reads files of settings in YAML that people write, and says in their words what is wrong, and where.
+// Package yamlfile parses YAML configuration files, and reports mistakes in plain language with line numbers.
 package yamlfile
 
 import (
@@ -14,29 +14,29 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const maxFile = 1 << 20
+const maxFileSize = 1 << 20
 
-// A Reader reads a file. Its errors are *Error.
+// A Reader parses one file. Its errors are of type *Error.
 type Reader struct {
 	File     string
 	Warnings []string // likely mistakes that are valid nonetheless, each with its line
 }
 
-// Read reads what the file has, which are some of the fields. An empty file has none.
+// Read parses data as a mapping of known fields. An empty file is valid.
 func (r *Reader) Read(data []byte, known Fields) error {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
-	if len(data) > maxFile {
+	if len(data) > maxFileSize {
 		return &Error{File: r.File, Problem: "the file is larger than 1 MiB"}
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var document, more yaml.Node
+	var document, extra yaml.Node
 	err := decoder.Decode(&document)
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	if err == nil {
-		if err = decoder.Decode(&more); err == nil {
-			return r.Errorf(&more, `only one YAML document is allowed; remove the "---" line`)
+		if err = decoder.Decode(&extra); err == nil {
+			return r.Errorf(&extra, `only one YAML document is allowed; remove the "---" line`)
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -45,10 +45,10 @@ func (r *Reader) Read(data []byte, known Fields) error {
 	return r.Fields(document.Content[0], known)
 }
 
-// Fields are what a mapping can have, each with what reads it.
+// Fields maps each valid key of a mapping to the function that parses its value.
 type Fields map[string]func(*yaml.Node) error
 
-// Errorf is an error at a node's line.
+// Errorf returns an error at a node's line.
 func (r *Reader) Errorf(at *yaml.Node, format string, args ...any) error {
 	return &Error{r.File, at.Line, fmt.Sprintf(format, args...)}
 }
@@ -72,7 +72,7 @@ func hasBareComma(node *yaml.Node) bool {
 	return node.Kind == yaml.ScalarNode && node.Style == 0 && strings.Contains(node.Value, ",")
 }
 
-// Fields reads a mapping that can have some fields.
+// Fields parses a mapping, and rejects keys that are not in known.
 func (r *Reader) Fields(node *yaml.Node, known Fields) error {
 	return r.Each(node, func(key, value *yaml.Node) error {
 		read := known[key.Value]
@@ -83,7 +83,7 @@ func (r *Reader) Fields(node *yaml.Node, known Fields) error {
 	})
 }
 
-// About names the field that an error is about.
+// About prefixes err's message with the field's name, unless err reports an unknown field.
 func (r *Reader) About(field string, err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) && !strings.HasPrefix(e.Problem, "unknown field") {
 		return &Error{e.File, e.Line, field + ": " + e.Problem}
@@ -91,8 +91,8 @@ func (r *Reader) About(field string, err error) error {
 	return err
 }
 
-// Each goes through the pairs of a mapping, in order. What is left empty has none.
-func (r *Reader) Each(node *yaml.Node, do func(key, value *yaml.Node) error) error {
+// Each calls visit for each key and value of a mapping, in order. It treats null as an empty mapping.
+func (r *Reader) Each(node *yaml.Node, visit func(key, value *yaml.Node) error) error {
 	node = Resolved(node)
 	if node.Tag == "!!null" {
 		return nil
@@ -107,7 +107,7 @@ func (r *Reader) Each(node *yaml.Node, do func(key, value *yaml.Node) error) err
 			return r.Errorf(key, "duplicate key %q", key.Value)
 		}
 		seen[key.Value] = true
-		if err := do(key, node.Content[i+1]); err != nil {
+		if err := visit(key, node.Content[i+1]); err != nil {
 			return err
 		}
 	}
@@ -117,8 +117,8 @@ func (r *Reader) Each(node *yaml.Node, do func(key, value *yaml.Node) error) err
 // Blank reports whether a field has no value, which is what remains after the last item of a list is removed.
 func Blank(node *yaml.Node) bool { return node.Tag == "!!null" && node.Value == "" }
 
-// List reads a list; a field without a value is an empty list. Errors use each to refer to an item: "each rule".
-func (r *Reader) List(node *yaml.Node, each string, do func(*yaml.Node) error) error {
+// List calls visit for each item; null is an empty list. each describes an item in errors, such as "each rule".
+func (r *Reader) List(node *yaml.Node, each string, visit func(*yaml.Node) error) error {
 	if node.Tag == "!!null" {
 		return nil
 	}
@@ -126,14 +126,14 @@ func (r *Reader) List(node *yaml.Node, each string, do func(*yaml.Node) error) e
 		return r.Errorf(node, `expected a list; start %s with "- "`, each)
 	}
 	for _, item := range node.Content {
-		if err := do(Resolved(item)); err != nil {
+		if err := visit(Resolved(item)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Resolved is what an alias stands for.
+// Resolved returns the target of an alias, or node itself if it is not an alias.
 func Resolved(node *yaml.Node) *yaml.Node {
 	if node.Kind == yaml.AliasNode {
 		return node.Alias
@@ -141,43 +141,43 @@ func Resolved(node *yaml.Node) *yaml.Node {
 	return node
 }
 
-// Choice reads one of some words.
-func (r *Reader) Choice(node *yaml.Node, to *string, of []string) error {
-	if node.Kind != yaml.ScalarNode || !slices.Contains(of, node.Value) {
-		return r.Errorf(node, "%q is not one of %s", node.Value, strings.Join(of, ", "))
+// Choice parses a string that must be one of choices.
+func (r *Reader) Choice(node *yaml.Node, dst *string, choices []string) error {
+	if node.Kind != yaml.ScalarNode || !slices.Contains(choices, node.Value) {
+		return r.Errorf(node, "%q is not one of %s", node.Value, strings.Join(choices, ", "))
 	}
-	*to = node.Value
+	*dst = node.Value
 	return nil
 }
 
-// Text reads a text that is not empty.
-func (r *Reader) Text(node *yaml.Node, to *string) error {
+// Text parses a non-empty string.
+func (r *Reader) Text(node *yaml.Node, dst *string) error {
 	if node.Kind != yaml.ScalarNode || node.Value == "" {
 		return r.Errorf(node, "expected a non-empty string")
 	}
-	*to = node.Value
+	*dst = node.Value
 	return nil
 }
 
-// Path reads the name of a file, which is looked for beside this one.
-func (r *Reader) Path(node *yaml.Node, to *string) error {
-	if err := r.Text(node, to); err != nil || filepath.IsAbs(*to) {
+// Path parses a file path. A relative path is resolved against the directory of r.File.
+func (r *Reader) Path(node *yaml.Node, dst *string) error {
+	if err := r.Text(node, dst); err != nil || filepath.IsAbs(*dst) {
 		return err
 	}
-	if strings.Contains(*to, "://") { // it can be a secret: no later error may have it
+	if strings.Contains(*dst, "://") { // a URL may contain a secret, which a later error would print
 		return r.Errorf(node, "expected a file path, not a URL")
 	}
-	*to = filepath.Join(filepath.Dir(r.File), *to)
+	*dst = filepath.Join(filepath.Dir(r.File), *dst)
 	return nil
 }
 
-// Texts reads one text or a list. It warns of a comma in an unquoted text.
-func (r *Reader) Texts(node *yaml.Node, to *[]string) error {
+// Texts parses a string or a list of strings. It warns about a comma in an unquoted string.
+func (r *Reader) Texts(node *yaml.Node, dst *[]string) error {
 	all := []*yaml.Node{node}
 	if node.Kind == yaml.SequenceNode {
 		all = node.Content
 	}
-	*to = nil
+	*dst = nil
 	for _, n := range all {
 		text := ""
 		if err := r.Text(Resolved(n), &text); err != nil {
@@ -188,7 +188,7 @@ func (r *Reader) Texts(node *yaml.Node, to *[]string) error {
 		} else if hasBareComma(Resolved(n)) {
 			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
 		}
-		*to = append(*to, text)
+		*dst = append(*dst, text)
 	}
 	return nil
 }
