@@ -1,4 +1,4 @@
-// Package deploy tests the files here with a real Prometheus, which scrapes a real console.
+// Package deploy tests the monitoring configuration with a real Prometheus server that scrapes a real console.
 package deploy
 
 import (
@@ -34,21 +34,21 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-func TestAlerts(t *testing.T) {
+func TestAlertsPassPromtool(t *testing.T) {
 	t.Parallel()
 	promtool(t, "", "check", "rules", "prometheus/alerts.yml")
 	promtool(t, "", "test", "rules", "prometheus/alerts_test.yml")
 }
 
-// alertsOf are the alerts that are about what the default rules find.
-var alertsOf = map[string]string{
+// alertByRule maps the ID of each default rule to the equivalent Prometheus alert.
+var alertByRule = map[string]string{
 	"lock-held": "LockctlLockHeldLong", "lock-wait": "LockctlLongWait", "lock-lost": "LockctlLockLost", "no-leader": "LockctlNoLeader",
 	"queue-old": "LockctlQueueOld", "dead-letters": "LockctlDeadLetters", "job-failed": "LockctlJobFailed", "job-late": "LockctlJobLate",
 	"backend-away": "LockctlBackendAway",
 }
 
-// TestAlertsGoByTheRules compares thresholds and severities of the alerts with those of the default rules.
-func TestAlertsGoByTheRules(t *testing.T) {
+// TestAlertsMatchDefaultRules compares each alert's threshold and severity with those of its rule.
+func TestAlertsMatchDefaultRules(t *testing.T) {
 	t.Parallel()
 	data, err := os.ReadFile("prometheus/alerts.yml")
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func TestAlertsGoByTheRules(t *testing.T) {
 		alerts[a.Alert] = a
 	}
 	for _, rule := range problems.Defaults() {
-		a, ok := alerts[alertsOf[rule.ID]]
+		a, ok := alerts[alertByRule[rule.ID]]
 		require.True(t, ok, "no alert for the rule %s", rule.ID)
 		require.Equal(t, rule.Severity, a.Labels.Severity, a.Alert)
 		_, text, _ := strings.Cut(a.Expr, " > ")
@@ -77,7 +77,7 @@ func TestAlertsGoByTheRules(t *testing.T) {
 			threshold *= n
 		}
 		switch {
-		case strings.Contains(a.Expr, "lockctl_problems{rule="+strconv.Quote(rule.ID)+"}"): // it has the rule's
+		case strings.Contains(a.Expr, "lockctl_problems{rule="+strconv.Quote(rule.ID)+"}"): // uses the rule's threshold
 		case rule.When == problems.DeadLetters:
 			require.Equal(t, rule.AtLeast, threshold+1, a.Alert)
 		case rule.When == problems.JobFailed, rule.When == problems.BackendAway:
@@ -88,23 +88,23 @@ func TestAlertsGoByTheRules(t *testing.T) {
 	}
 }
 
-// promtool runs the tool, which must find nothing wrong.
+// promtool runs promtool and fails the test if it reports a problem.
 func promtool(t *testing.T, input string, args ...string) {
 	t.Helper()
 	cmd := exec.Command(testserver.Find(t, "promtool"), args...)
 	cmd.Stdin = strings.NewReader(input)
-	said, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", said)
+	output, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", output)
 }
 
-// TestPrometheus has it scrape the console of a fleet that works, with the configuration and the alerts that
-// are here, and asks it all that the dashboard does.
-func TestPrometheus(t *testing.T) {
+// TestDashboardAndAlertsGetData runs Prometheus with the shipped configuration against a console under load. Every
+// dashboard query must return data, and an alert must trigger.
+func TestDashboardAndAlertsGetData(t *testing.T) {
 	t.Parallel()
 	program := testserver.Find(t, "prometheus")
 	server := memory.NewServer()
 	site := startConsole(t, server)
-	work(t, server)
+	generateLoad(t, server)
 	text := fetch(t, site+"/metrics")
 	promtool(t, text, "check", "metrics")
 
@@ -119,17 +119,17 @@ func TestPrometheus(t *testing.T) {
 	require.NotContains(t, rules, `"health":"err"`)
 }
 
-// startConsole serves a console and returns its address once that is ready.
+// startConsole starts a console, waits until it is ready, and returns its URL.
 func startConsole(t *testing.T, server *memory.Server) string {
 	c, err := console.New([]console.Backend{{Name: "memory", Client: open(t, server)}}, &console.Options{Version: "test"})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	ran := make(chan error, 1)
-	go func() { ran <- c.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- c.Run(ctx) }()
 	site := httptest.NewServer(c)
 	t.Cleanup(func() {
 		cancel()
-		require.NoError(t, <-ran)
+		require.NoError(t, <-done)
 		site.Close()
 	})
 	testwait.Eventually(t, "the console", func() bool { return ready(site.URL+"/readyz") == nil })
@@ -143,8 +143,8 @@ func open(t *testing.T, server *memory.Server) *recipes.Client {
 	return client
 }
 
-// work makes something of all that there are metrics for, until the test ends.
-func work(t *testing.T, server *memory.Server) {
+// generateLoad uses every recipe that has metrics, until the test ends.
+func generateLoad(t *testing.T, server *memory.Server) {
 	client, other := open(t, server), open(t, server)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -160,7 +160,7 @@ func work(t *testing.T, server *memory.Server) {
 	_, err := lock(client, "db/orders").Lock(ctx)
 	require.NoError(t, err)
 	waiting, busy := lock(other, "db/orders"), lock(client, "db/busy")
-	wg.Go(func() { _, _ = waiting.Lock(ctx) }) // until the end
+	wg.Go(func() { _, _ = waiting.Lock(ctx) }) // blocks until the test ends
 
 	campaign, err := election.New(client, "billing/leader", nil)
 	require.NoError(t, err)
@@ -178,7 +178,7 @@ func work(t *testing.T, server *memory.Server) {
 	}
 	item, err := emails.Take(ctx)
 	require.NoError(t, err)
-	require.NoError(t, item.Return(ctx, 0)) // a dead letter
+	require.NoError(t, item.Return(ctx, 0)) // creates a dead letter
 
 	limit, err := ratelimit.New(client, "api/calls", &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 50, Per: time.Second}, Burst: 5}})
 	require.NoError(t, err)
@@ -188,7 +188,7 @@ func work(t *testing.T, server *memory.Server) {
 			_ = busy.Do(ctx, func(ctx context.Context, _ *recipes.Hold) error {
 				select {
 				case <-ctx.Done():
-				case <-time.After(5 * time.Millisecond): // the work
+				case <-time.After(5 * time.Millisecond): // simulated work
 				}
 				return nil
 			})
@@ -197,7 +197,7 @@ func work(t *testing.T, server *memory.Server) {
 	})
 }
 
-// startPrometheus runs the configuration that is here, for another address and faster.
+// startPrometheus starts Prometheus with the shipped configuration, but with the given target and shorter intervals.
 func startPrometheus(t *testing.T, program, target string) string {
 	dir := t.TempDir()
 	for _, name := range []string{"prometheus.yml", "alerts.yml"} {
@@ -219,7 +219,7 @@ func startPrometheus(t *testing.T, program, target string) string {
 	return "http://" + addr
 }
 
-// ready returns nil when the address answers with 200.
+// ready returns nil if a GET request for address returns 200.
 func ready(address string) error {
 	response, err := http.Get(address)
 	if err != nil {
@@ -232,7 +232,7 @@ func ready(address string) error {
 	return nil
 }
 
-// dashboardQueries are those of all panels, with variables as Grafana would fill them in.
+// dashboardQueries returns the queries of all panels, with Grafana's variables expanded.
 func dashboardQueries(t *testing.T) []string {
 	data, err := os.ReadFile("grafana/lockctl.json")
 	require.NoError(t, err)
@@ -252,16 +252,16 @@ func dashboardQueries(t *testing.T) []string {
 	return queries
 }
 
-// hasData reports whether a query has an answer with a number in it.
+// hasData reports whether a query returns at least one sample that is not NaN.
 func hasData(t *testing.T, prometheus, query string) bool {
-	var answer struct {
+	var response struct {
 		Data struct {
 			Result []struct{ Value [2]any }
 		}
 	}
 	text := fetch(t, prometheus+"/api/v1/query?query="+url.QueryEscape(query))
-	require.NoError(t, json.Unmarshal([]byte(text), &answer))
-	for _, r := range answer.Data.Result {
+	require.NoError(t, json.Unmarshal([]byte(text), &response))
+	for _, r := range response.Data.Result {
 		if r.Value[1] != "NaN" {
 			return true
 		}

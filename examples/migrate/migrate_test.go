@@ -37,12 +37,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A version of a program waits for its locks, and works.
+// A version is one version of a program. It acquires that version's locks and runs work.
 type version func(ctx context.Context, work migrate.Work) error
 
-// rollOut has each version exclude the next, both ways: the old one, that with both locks, and that with the
-// next lock alone, which is on an etcd of its own.
-func rollOut(t *testing.T, old version, withBoth func(context.Context, *recipes.Mutex, migrate.Work) error) {
+// testRollout checks that consecutive versions exclude each other, in both orders. The versions use the old lock, both
+// locks, and only the new lock, which is in a separate etcd server.
+func testRollout(t *testing.T, old version, withBoth func(context.Context, *recipes.Mutex, migrate.Work) error) {
 	t.Helper()
 	server := etcdtest.Start(t)
 	var next [2]*recipes.Mutex
@@ -63,13 +63,13 @@ func rollOut(t *testing.T, old version, withBoth func(context.Context, *recipes.
 		require.NoError(t, pair[0](ctx, func(_ context.Context, token uint64) error {
 			go func() { done <- pair[1](ctx, func(context.Context, uint64) error { close(entered); return nil }) }()
 			if i > 0 {
-				require.Greater(t, token, highest, "tokens go on when the old lock is dropped")
+				require.Greater(t, token, highest, "tokens keep increasing after the old lock is dropped")
 			}
 			highest = token
 			select {
 			case <-entered:
 				return errors.New("two holders")
-			case <-time.After(300 * time.Millisecond): // one that does not wait would have entered
+			case <-time.After(300 * time.Millisecond): // long enough for an unblocked version to enter
 				return nil
 			}
 		}), "pair %d", i)
@@ -78,7 +78,7 @@ func rollOut(t *testing.T, old version, withBoth func(context.Context, *recipes.
 	}
 }
 
-func locking(lock, unlock func(context.Context) error) version {
+func withLock(lock, unlock func(context.Context) error) version {
 	return func(ctx context.Context, work migrate.Work) error {
 		if err := lock(ctx); err != nil {
 			return err
@@ -87,8 +87,8 @@ func locking(lock, unlock func(context.Context) error) version {
 	}
 }
 
-// java is a program of testdata.
-func java(t *testing.T, classPath string, args ...string) version {
+// javaVersion starts a Java program from testdata, and returns a version that locks through it.
+func javaVersion(t *testing.T, classPath string, args ...string) version {
 	t.Helper()
 	testserver.Find(t, "javac")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*testwait.Patience)
@@ -103,13 +103,13 @@ func java(t *testing.T, classPath string, args ...string) version {
 		cancel()
 		_ = cmd.Wait() // it was killed
 	})
-	answers := bufio.NewReader(out)
+	stdout := bufio.NewReader(out)
 	step := func(context.Context) error {
-		_, unsent := io.WriteString(in, "\n")
-		_, err := answers.ReadString('\n')
-		return cmp.Or(unsent, err)
+		_, writeErr := io.WriteString(in, "\n")
+		_, err := stdout.ReadString('\n')
+		return cmp.Or(writeErr, err)
 	}
-	return locking(step, step)
+	return withLock(step, step)
 }
 
 func TestCurator(t *testing.T) {
@@ -119,12 +119,12 @@ func TestCurator(t *testing.T) {
 	client, err := zk.Dial(t.Context(), "zk://"+addr, nil)
 	require.NoError(t, err)
 	defer client.Close()
-	rollOut(t, java(t, jars, "testdata/Curator.java", addr), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
+	testRollout(t, javaVersion(t, jars, "testdata/Curator.java", addr), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
 		return migrate.FromPath(ctx, client, next, work)
 	})
 }
 
-func TestConcurrency(t *testing.T) {
+func TestEtcdConcurrency(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	session, err := concurrency.NewSession(server.Client(t))
@@ -134,7 +134,7 @@ func TestConcurrency(t *testing.T) {
 	client, err := etcd.Dial(t.Context(), "etcd://"+server.Addr(), nil)
 	require.NoError(t, err)
 	defer client.Close()
-	rollOut(t, locking(old.Lock, old.Unlock), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
+	testRollout(t, withLock(old.Lock, old.Unlock), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
 		return migrate.FromPath(ctx, client, next, work)
 	})
 }
@@ -149,7 +149,7 @@ func TestRedsync(t *testing.T) {
 	}
 	old := redsync.New(pools...).NewMutex("payouts", redsync.WithExpiry(time.Minute), redsync.WithTries(1000))
 	unlock := func(ctx context.Context) error {
-		if ok, err := old.UnlockContext(ctx); !ok { // it also tells of a server that was not in its majority
+		if ok, err := old.UnlockContext(ctx); !ok { // err can be set on success, for a server outside the quorum
 			return err
 		}
 		return nil
@@ -157,7 +157,7 @@ func TestRedsync(t *testing.T) {
 	client, err := redis.DialRedlock(t.Context(), "redlock://"+strings.Join(addrs, ","), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, client.Close()) }()
-	rollOut(t, locking(old.LockContext, unlock), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
+	testRollout(t, withLock(old.LockContext, unlock), func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
 		return migrate.FromRedsync(ctx, client, next, work)
 	})
 }
@@ -178,22 +178,22 @@ func TestShedLock(t *testing.T) {
 		try := func(name string, atLeast time.Duration, work func(context.Context) error) error {
 			return migrate.ShedLock{DB: db, Name: name, AtMostFor: time.Hour, AtLeastFor: atLeast}.Try(t.Context(), work)
 		}
-		nothing := context.Context.Err
-		require.ErrorIs(t, try("held", 0, nothing), recipes.ErrHeld)
-		require.NoError(t, try("expired", 0, nothing))
-		require.ErrorIs(t, try("new", 0, func(context.Context) error { return try("new", 0, nothing) }), recipes.ErrHeld)
-		require.NoError(t, try("new", time.Hour, nothing))
-		require.ErrorIs(t, try("new", 0, nothing), recipes.ErrHeld)
+		noop := context.Context.Err
+		require.ErrorIs(t, try("held", 0, noop), recipes.ErrHeld)
+		require.NoError(t, try("expired", 0, noop))
+		require.ErrorIs(t, try("new", 0, func(context.Context) error { return try("new", 0, noop) }), recipes.ErrHeld)
+		require.NoError(t, try("new", time.Hour, noop))
+		require.ErrorIs(t, try("new", 0, noop), recipes.ErrHeld)
 	})
 	t.Run("Library", func(t *testing.T) {
 		jars := os.Getenv("SHEDLOCK_JARS")
 		if jars == "" {
-			t.Skip("SHEDLOCK_JARS names no directory with shedlock-provider-jdbc, what that needs, and PostgreSQL's driver")
+			t.Skip("set SHEDLOCK_JARS to a directory with shedlock-provider-jdbc, its dependencies and the PostgreSQL driver")
 		}
 		u, err := url.Parse(database)
 		require.NoError(t, err)
-		old := java(t, jars+"/*", "testdata/ShedLock.java", "jdbc:postgresql://"+u.Host+u.Path+"?user="+u.User.Username())
-		rollOut(t, old, func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
+		old := javaVersion(t, jars+"/*", "testdata/ShedLock.java", "jdbc:postgresql://"+u.Host+u.Path+"?user="+u.User.Username())
+		testRollout(t, old, func(ctx context.Context, next *recipes.Mutex, work migrate.Work) error {
 			for {
 				err := migrate.FromShedLock(ctx, migrate.ShedLock{DB: db, Name: "payouts", AtMostFor: time.Hour}, next, work)
 				if !errors.Is(err, recipes.ErrHeld) || ctx.Err() != nil {

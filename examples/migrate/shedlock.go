@@ -33,7 +33,7 @@ type ShedLock struct {
 }
 
 const (
-	takeRow = `
+	acquireRow = `
 		INSERT INTO shedlock AS present (name, locked_by, locked_at, lock_until)
 		SELECT $1, $2, utc, utc + $3 * interval '1 millisecond' FROM timezone('UTC', now()) AS utc
 		ON CONFLICT (name) DO UPDATE
@@ -51,7 +51,7 @@ func (l ShedLock) Try(ctx context.Context, work func(context.Context) error) err
 	ctx, cancel := context.WithTimeout(ctx, l.AtMostFor-l.AtMostFor/8)
 	defer cancel()
 	holder := rand.Text()
-	result, err := l.DB.ExecContext(ctx, takeRow, l.Name, holder, l.AtMostFor.Milliseconds())
+	result, err := l.DB.ExecContext(ctx, acquireRow, l.Name, holder, l.AtMostFor.Milliseconds())
 	if err != nil {
 		return err
 	}
@@ -61,6 +61,6 @@ func (l ShedLock) Try(ctx context.Context, work func(context.Context) error) err
 	err = work(ctx)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_, unreleased := l.DB.ExecContext(ctx, releaseRow, l.Name, holder, l.AtLeastFor.Milliseconds())
-	return errors.Join(err, unreleased)
+	_, releaseErr := l.DB.ExecContext(ctx, releaseRow, l.Name, holder, l.AtLeastFor.Milliseconds())
+	return errors.Join(err, releaseErr)
 }

@@ -49,12 +49,12 @@ func run(ctx context.Context, backend, listen string) error {
 		return err
 	}
 	defer client.Close()
-	service, err := New(client, logged)
+	service, err := New(client, stubWork)
 	if err != nil {
 		return err
 	}
 	server := &http.Server{Addr: listen, Handler: service, ReadHeaderTimeout: 5 * time.Second}
-	group, running := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
 			return err
@@ -62,17 +62,17 @@ func run(ctx context.Context, backend, listen string) error {
 		return nil
 	})
 	group.Go(func() error {
-		<-running.Done()
-		finishing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		<-groupCtx.Done()
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
-		return server.Shutdown(finishing)
+		return server.Shutdown(shutdownCtx)
 	})
-	group.Go(func() error { return service.Run(running) })
+	group.Go(func() error { return service.Run(groupCtx) })
 	return group.Wait()
 }
 
-// logged is a stand-in for the real work that only logs each call.
-var logged = Work{
+// stubWork is a stand-in for the real work that only logs each call.
+var stubWork = Work{
 	Send: func(_ context.Context, id string, mail Mail) error {
 		slog.Info("send", "id", id, "to", mail.To)
 		return nil

@@ -79,15 +79,15 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 // Run does this replica's share of the work until ctx is canceled. It returns after the work in progress
 // has finished.
 func (s *Service) Run(ctx context.Context) error {
-	group, running := errgroup.WithContext(ctx)
-	group.Go(func() error { return s.sendMails(running) })
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.Go(func() error { return s.sendMails(groupCtx) })
 	group.Go(func() error {
-		return s.report.Run(running, func(ctx context.Context, run *job.Run) error {
+		return s.report.Run(groupCtx, func(ctx context.Context, run *job.Run) error {
 			return s.work.Report(ctx, run.Tick)
 		})
 	})
 	group.Go(func() error {
-		return election.Run(running, s.listener, func(ctx context.Context, _ *election.Lead) error {
+		return election.Run(groupCtx, s.listener, func(ctx context.Context, _ *election.Lead) error {
 			if err := s.work.Listen(ctx); err != nil && ctx.Err() == nil {
 				slog.Warn("bounce connection failed", "error", err)
 			}
@@ -99,9 +99,9 @@ func (s *Service) Run(ctx context.Context) error {
 		err = nil
 	}
 
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	return cmp.Or(err, s.provider.Close(closing)) // Close returns unused rate-limit tokens
+	return cmp.Or(err, s.provider.Close(closeCtx)) // Close returns unused rate-limit tokens
 }
 
 // sendMails sends emails one at a time until ctx is canceled.
@@ -135,8 +135,8 @@ func (s *Service) send(item *recipes.Item[Mail]) {
 	settle := item.Ack
 	if err != nil {
 		slog.Warn("failed to send an email", "id", item.ID(), "attempt", item.Attempt(), "error", err)
-		why := recipes.Failure{Error: err.Error()}
-		settle = func(ctx context.Context) error { return item.Fail(ctx, time.Minute, why) }
+		failure := recipes.Failure{Error: err.Error()}
+		settle = func(ctx context.Context) error { return item.Fail(ctx, time.Minute, failure) }
 	}
 	if err := settle(item.Context()); err != nil {
 		slog.Warn("failed to record the result; the email may be sent again", "id", item.ID(), "error", err)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -16,29 +17,29 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// A fleet is a few replicas that share a server in memory. In a synctest bubble its time is virtual, so that
-// a test of two nights takes a moment.
+// A fleet is a set of replicas that share an in-memory server. The tests run in synctest bubbles, where time is
+// virtual, so a test that spans two nights finishes instantly.
 type fleet struct {
 	t      *testing.T
 	server *memory.Server
 
-	mu      sync.Mutex
-	sent    map[string]int // how often, by recipient
-	reports []time.Time
-	listens int // how many replicas listen
+	mu        sync.Mutex
+	sent      map[string]int // number of emails sent to each recipient
+	reports   []time.Time
+	listeners int // number of replicas that are listening for bounces
 }
 
 func newFleet(t *testing.T) *fleet {
 	return &fleet{t: t, server: memory.NewServer(), sent: map[string]int{}}
 }
 
-// start starts a replica that takes a while for each mail. stop returns when it has ended.
-func (f *fleet) start(each time.Duration) (s *Service, stop func()) {
+// start starts a replica that takes sendTime for each email. stop shuts the replica down and waits for it.
+func (f *fleet) start(sendTime time.Duration) (s *Service, stop func()) {
 	client, err := memory.Open(f.server, nil)
 	require.NoError(f.t, err)
 	s, err = New(client, Work{
 		Send: func(ctx context.Context, _ string, mail Mail) error {
-			time.Sleep(each)
+			time.Sleep(sendTime)
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.sent[mail.To]++
@@ -51,46 +52,46 @@ func (f *fleet) start(each time.Duration) (s *Service, stop func()) {
 			return nil
 		},
 		Listen: func(ctx context.Context) error {
-			f.listen(1)
-			defer f.listen(-1)
+			f.addListeners(1)
+			defer f.addListeners(-1)
 			<-ctx.Done()
 			return ctx.Err()
 		},
 	})
 	require.NoError(f.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- s.Run(ctx) }()
+	done := make(chan error)
+	go func() { done <- s.Run(ctx) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
-		require.NoError(f.t, <-ended)
+		require.NoError(f.t, <-done)
 		require.NoError(f.t, client.Close())
 	})
 	f.t.Cleanup(stop) // if the test ends early
 	return s, stop
 }
 
-func (f *fleet) listen(n int) {
+func (f *fleet) addListeners(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.listens += n
+	f.listeners += n
 }
 
-// listening is how many replicas listen when nothing moves any more.
+// listening waits for the fleet to settle, and returns the number of listeners.
 func (f *fleet) listening() int {
 	time.Sleep(time.Second)
 	synctest.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.listens
+	return f.listeners
 }
 
 func post(s *Service, to, key string) int {
 	request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"to": "`+to+`"}`))
 	request.Header.Set("Idempotency-Key", key)
-	answer := httptest.NewRecorder()
-	s.ServeHTTP(answer, request)
-	return answer.Code
+	response := httptest.NewRecorder()
+	s.ServeHTTP(response, request)
+	return response.Code
 }
 
 func TestEachMailIsSentOnceAtTheProvidersRate(t *testing.T) {
@@ -98,30 +99,26 @@ func TestEachMailIsSentOnceAtTheProvidersRate(t *testing.T) {
 		f := newFleet(t)
 		a, stopA := f.start(time.Millisecond)
 		_, stopB := f.start(time.Millisecond)
-		begun := time.Now()
+		start := time.Now()
 		for i := range 50 {
 			require.Equal(t, http.StatusAccepted, post(a, strconv.Itoa(i), ""))
 		}
-		for len(f.seen()) < 50 {
+		for len(f.sentCounts()) < 50 {
 			time.Sleep(10 * time.Millisecond)
 		}
-		require.GreaterOrEqual(t, time.Since(begun), 3900*time.Millisecond, "10 at once, and 10 a second")
+		require.GreaterOrEqual(t, time.Since(start), 3900*time.Millisecond, "a burst of 10, then 10 per second")
 		stopA()
 		stopB()
-		for to, times := range f.seen() {
+		for to, times := range f.sentCounts() {
 			require.Equal(t, 1, times, to)
 		}
 	})
 }
 
-func (f *fleet) seen() map[string]int {
+func (f *fleet) sentCounts() map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	seen := map[string]int{}
-	for to, times := range f.sent {
-		seen[to] = times
-	}
-	return seen
+	return maps.Clone(f.sent)
 }
 
 func TestRepeatedRequestAddsNoSecondMail(t *testing.T) {
@@ -133,7 +130,7 @@ func TestRepeatedRequestAddsNoSecondMail(t *testing.T) {
 		require.Equal(t, http.StatusBadRequest, post(s, "", ""))
 		time.Sleep(time.Minute)
 		stop()
-		require.Equal(t, map[string]int{"ann": 1}, f.seen())
+		require.Equal(t, map[string]int{"ann": 1}, f.sentCounts())
 	})
 }
 
@@ -142,7 +139,7 @@ func TestOneReplicaWritesTheReport(t *testing.T) {
 		f := newFleet(t)
 		_, stopA := f.start(0)
 		_, stopB := f.start(0)
-		time.Sleep(4 * time.Hour) // a bubble's time begins at midnight
+		time.Sleep(4 * time.Hour) // a bubble's clock starts at midnight
 		stopA()
 		time.Sleep(24 * time.Hour)
 		stopB()
@@ -152,7 +149,7 @@ func TestOneReplicaWritesTheReport(t *testing.T) {
 	})
 }
 
-func TestAnotherListensWhenTheLeaderStops(t *testing.T) {
+func TestListenerFailsOverWhenTheLeaderStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		_, stopA := f.start(0)
@@ -165,7 +162,7 @@ func TestAnotherListensWhenTheLeaderStops(t *testing.T) {
 	})
 }
 
-func TestStoppingFinishesTheMailAtHand(t *testing.T) {
+func TestShutdownFinishesTheCurrentMail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		s, stop := f.start(5 * time.Second)
@@ -173,10 +170,10 @@ func TestStoppingFinishesTheMailAtHand(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Equal(t, http.StatusAccepted, post(s, "bob", ""))
 		stop()
-		require.Equal(t, map[string]int{"ann": 1}, f.seen())
-		_, stop = f.start(0) // the next replica has the other one
+		require.Equal(t, map[string]int{"ann": 1}, f.sentCounts())
+		_, stop = f.start(0) // the next replica sends the remaining email
 		time.Sleep(time.Minute)
 		stop()
-		require.Equal(t, map[string]int{"ann": 1, "bob": 1}, f.seen())
+		require.Equal(t, map[string]int{"ann": 1, "bob": 1}, f.sentCounts())
 	})
 }

@@ -31,7 +31,7 @@ func (g gate) loadCommit(ctx context.Context, commit string) (*api, error) {
 	return loadAPI(ctx, strings.TrimSpace(string(tree)))
 }
 
-// loadAPI returns the public packages of the module in dir. It lists them first, so that it does not compile the commands.
+// loadAPI returns the public packages of the module in dir. It lists them first, to avoid compiling the commands.
 func loadAPI(ctx context.Context, dir string) (*api, error) {
 	all, err := load(ctx, dir, packages.NeedName|packages.NeedModule|packages.NeedFiles, "./...")
 	if err != nil {

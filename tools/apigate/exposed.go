@@ -89,7 +89,7 @@ func exportedParts(t types.Type) (parts []types.Type) {
 	return parts
 }
 
-// internalSubject matches the start of a message about an internal package, such as "./internal/a.T" or "./internal/a.(*T".
+// internalSubject matches the start of a message about an internal package: "./internal/a.T" or "./internal/a.(*T".
 var internalSubject = regexp.MustCompile(`^(\./(?:[\w-]+/)*internal(?:/[\w-]+)*\.)(?:\(\*)?(\w+)`)
 
 // covers reports whether a message of apidiff concerns the API, rather than an internal name that is not exposed.

@@ -2,8 +2,8 @@
 //
 //	go -C tools run ./apigate
 //
-// The file releases.txt lists the released commits and the accepted incompatible changes since each of them. The command
-// fails on any other incompatible change, and on a listed change that no longer exists.
+// The file releases.txt lists the released commits and the accepted incompatible changes since each of them. The
+// command fails on any other incompatible change, and on a listed change that no longer exists.
 package main
 
 import (

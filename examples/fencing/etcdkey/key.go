@@ -65,9 +65,9 @@ func Read(ctx context.Context, client *clientv3.Client, token uint64, key string
 func fenced(ctx context.Context, client *clientv3.Client, token uint64, key string, op clientv3.Op) (*etcdserverpb.ResponseOp, error) {
 	fence := key + ".token"
 	// etcd has no "<=" operator, and it compares values as strings.
-	notLater := clientv3.Compare(clientv3.Value(fence), "<", text(token+1))
+	notLater := clientv3.Compare(clientv3.Value(fence), "<", formatToken(token+1))
 	none := clientv3.Compare(clientv3.CreateRevision(fence), "=", 0) // notLater is false for a missing key
-	do := []clientv3.Op{clientv3.OpPut(fence, text(token)), op}
+	do := []clientv3.Op{clientv3.OpPut(fence, formatToken(token)), op}
 	resp, err := client.Txn(ctx).If(notLater).Then(do...).
 		Else(clientv3.OpTxn([]clientv3.Cmp{none}, do, nil)).Commit()
 	if err != nil {
@@ -82,6 +82,6 @@ func fenced(ctx context.Context, client *clientv3.Client, token uint64, key stri
 	return nil, ErrStale
 }
 
-// text pads a token to 19 digits, the length of the largest token, so that string order
+// formatToken pads a token to 19 digits, the length of the largest token, so that string order
 // matches numeric order.
-func text(token uint64) string { return fmt.Sprintf("%019d", token) }
+func formatToken(token uint64) string { return fmt.Sprintf("%019d", token) }

@@ -43,14 +43,14 @@ func run(ctx context.Context, p *demo.Program) error {
 		return err
 	}
 	return mutex.Do(ctx, func(_ context.Context, hold *recipes.Hold) error {
-		late, err := p.Pause(hold)
+		writeCtx, err := p.Pause(hold)
 		if err != nil {
 			return err
 		}
 		if *stored {
-			err = Write(late, etcdClient, hold.Token(), *key, p.Value)
+			err = Write(writeCtx, etcdClient, hold.Token(), *key, p.Value)
 		} else {
-			err = WriteHeld(late, etcdClient, hold, *key, p.Value)
+			err = WriteHeld(writeCtx, etcdClient, hold, *key, p.Value)
 		}
 		if err != nil {
 			return err

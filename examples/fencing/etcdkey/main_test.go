@@ -17,33 +17,33 @@ import (
 
 func TestMain(m *testing.M) { pausetest.Main(m, main) }
 
-// TestServer runs what needs a server, each test on a key and a lock of its own.
-func TestServer(t *testing.T) {
+// TestFencedWrites shares a server among its subtests, each of which has its own key and lock.
+func TestFencedWrites(t *testing.T) {
 	t.Parallel()
 	server, backend := pausetest.Etcd(t)
 	client := server.Client(t)
 	for _, test := range []struct {
 		name   string
 		stored bool
-		run    func(t *testing.T, w *world)
+		run    func(t *testing.T, f *fixture)
 	}{
-		{"PausedHolderHeld", false, testPausedHolder},
+		{"PausedHolderGuard", false, testPausedHolder},
 		{"PausedHolderStored", true, testPausedHolder},
-		{"LateRequestHeld", false, testLateRequest},
+		{"LateRequestGuard", false, testLateRequest},
 		{"LateRequestStored", true, testLateRequest},
-		{"Tokens", true, testTokens},
+		{"TokenOrder", true, testTokenOrder},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			test.run(t, newWorld(t, server, client, backend, "/"+test.name, test.stored))
+			test.run(t, newFixture(t, server, client, backend, "/"+test.name, test.stored))
 		})
 	}
 }
 
 type writer = func(ctx context.Context, hold *recipes.Hold, value string) error
 
-// world is a key under a lock, and one of the two ways to write it.
-type world struct {
+// A fixture is a key that a lock protects, either with a guard or with a stored token.
+type fixture struct {
 	pausetest.Resource
 	server *etcdtest.Server
 	client *clientv3.Client
@@ -51,75 +51,74 @@ type world struct {
 	stored bool
 }
 
-func newWorld(t *testing.T, server *etcdtest.Server, client *clientv3.Client, backend, key string, stored bool) *world {
-	w := &world{server: server, client: client, key: key, stored: stored}
-	w.Resource = pausetest.Resource{
+func newFixture(t *testing.T, server *etcdtest.Server, client *clientv3.Client, backend, key string, stored bool) *fixture {
+	f := &fixture{server: server, client: client, key: key, stored: stored}
+	f.Resource = pausetest.Resource{
 		Backend: backend,
 		Lock:    key,
 		Args:    []string{"-endpoints", server.Addr(), "-key", key, "-ttl", pausetest.TTL.String()},
-		Write:   w.writer(client),
+		Write:   f.writer(client),
 		Read: func() string {
 			resp, err := client.Get(context.Background(), key)
 			require.NoError(t, err)
 			require.Len(t, resp.Kvs, 1)
 			return string(resp.Kvs[0].Value)
 		},
-		Refused: ErrNotHeld,
+		WantErr: ErrNotHeld,
 	}
 	if stored {
-		w.Args = append(w.Args, "-stored")
-		w.Refused = ErrStale
-		w.Enter = func(ctx context.Context, hold *recipes.Hold) error {
+		f.Args = append(f.Args, "-stored")
+		f.WantErr = ErrStale
+		f.Fence = func(ctx context.Context, hold *recipes.Hold) error {
 			_, err := Read(ctx, client, hold.Token(), key)
 			return err
 		}
 	}
-	return w
+	return f
 }
 
-func (w *world) writer(client *clientv3.Client) writer {
+func (f *fixture) writer(client *clientv3.Client) writer {
 	return func(ctx context.Context, hold *recipes.Hold, value string) error {
-		if w.stored {
-			return Write(ctx, client, hold.Token(), w.key, value)
+		if f.stored {
+			return Write(ctx, client, hold.Token(), f.key, value)
 		}
-		return WriteHeld(ctx, client, hold, w.key, value)
+		return WriteHeld(ctx, client, hold, f.key, value)
 	}
 }
 
-func testPausedHolder(t *testing.T, w *world) { pausetest.PausedHolder(t, w.Resource) }
+func testPausedHolder(t *testing.T, f *fixture) { pausetest.PausedHolder(t, f.Resource) }
 
-func testLateRequest(t *testing.T, w *world) {
-	link := pausetest.Through(t, w.server.Addr())
+func testLateRequest(t *testing.T, f *fixture) {
+	link := pausetest.Proxy(t, f.server.Addr())
 	slow, err := clientv3.New(clientv3.Config{Endpoints: []string{link.Addr()}, Logger: zap.NewNop()})
 	require.NoError(t, err)
-	err = pausetest.LateRequest(t, w.Resource, link, w.writer(slow))
+	err = pausetest.LateRequest(t, f.Resource, link, f.writer(slow))
 	require.NoError(t, slow.Close())
-	require.ErrorIs(t, err, w.Refused)
-	require.Equal(t, "of the next", w.Read())
+	require.ErrorIs(t, err, f.WantErr)
+	require.Equal(t, "next holder", f.Read())
 }
 
-// testTokens writes with tokens as they come, the largest too.
-func testTokens(t *testing.T, w *world) {
+// testTokenOrder checks that only equal or larger tokens are accepted, up to the maximum token.
+func testTokenOrder(t *testing.T, f *fixture) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	value, err := Read(ctx, w.client, 1, w.key)
+	value, err := Read(ctx, f.client, 1, f.key)
 	require.NoError(t, err)
-	require.Empty(t, value, "there is no key, and the token is stored all the same")
+	require.Empty(t, value, "reading a missing key succeeds")
 	for _, token := range []uint64{9, 9, 10, 1<<63 - 1, 1<<63 - 1} {
-		require.NoError(t, Write(ctx, w.client, token, w.key, "of the present"))
+		require.NoError(t, Write(ctx, f.client, token, f.key, "current holder"))
 	}
 	for _, token := range []uint64{0, 9, 1<<63 - 2} {
-		require.ErrorIs(t, Write(ctx, w.client, token, w.key, "of a former"), ErrStale)
-		_, err := Read(ctx, w.client, token, w.key)
+		require.ErrorIs(t, Write(ctx, f.client, token, f.key, "former holder"), ErrStale)
+		_, err := Read(ctx, f.client, token, f.key)
 		require.ErrorIs(t, err, ErrStale)
 	}
-	value, err = Read(ctx, w.client, 1<<63-1, w.key)
+	value, err = Read(ctx, f.client, 1<<63-1, f.key)
 	require.NoError(t, err)
-	require.Equal(t, "of the present", value)
+	require.Equal(t, "current holder", value)
 }
 
-// TestCost counts what the two ways to write cost: one commit.
-func TestCost(t *testing.T) {
+func TestWriteCostsOneCommit(t *testing.T) {
 	t.Parallel()
 	server, backend := pausetest.Etcd(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -132,10 +131,10 @@ func TestCost(t *testing.T) {
 	require.NoError(t, err)
 	client := server.Client(t)
 	for _, stored := range []bool{false, true} {
-		w := newWorld(t, server, client, backend, "/cost", stored)
-		require.NoError(t, w.Write(ctx, hold, "first"))
+		f := newFixture(t, server, client, backend, "/cost", stored)
+		require.NoError(t, f.Write(ctx, hold, "first"))
 		before := server.Counts(t)
-		require.NoError(t, w.Write(ctx, hold, "counted"))
+		require.NoError(t, f.Write(ctx, hold, "counted"))
 		after := server.Counts(t)
 		require.Equal(t, before.Proposals+1, after.Proposals, "stored=%v", stored)
 		require.Equal(t, before.Calls["Range"], after.Calls["Range"], "stored=%v", stored)
@@ -144,10 +143,10 @@ func TestCost(t *testing.T) {
 	require.NoError(t, locks.Close())
 }
 
-func TestWrongInput(t *testing.T) {
+func TestInvalidInputFails(t *testing.T) {
 	t.Parallel()
-	pausetest.Rejected(t, 2, "expected one VALUE to write, got 0")
-	pausetest.Rejected(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
-	pausetest.Rejected(t, 1, "Options.TTL must be between", "-ttl", "-1s", "value")
-	pausetest.Rejected(t, 1, "etcd at 127.0.0.1:1: no response within", "-endpoints", "127.0.0.1:1", "value")
+	pausetest.RequireFailure(t, 2, "expected one VALUE to write, got 0")
+	pausetest.RequireFailure(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
+	pausetest.RequireFailure(t, 1, "Options.TTL must be between", "-ttl", "-1s", "value")
+	pausetest.RequireFailure(t, 1, "etcd at 127.0.0.1:1: no response within", "-endpoints", "127.0.0.1:1", "value")
 }

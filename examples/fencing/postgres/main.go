@@ -22,7 +22,7 @@ func run(ctx context.Context, p *demo.Program) error {
 	database := p.String("database", os.Getenv("DATABASE_URL"), "database `URL`, such as postgres://user@host/name")
 	p.Parse()
 	if *database == "" {
-		p.Refuse("no database URL: set -database or DATABASE_URL")
+		p.UsageError("no database URL: set -database or DATABASE_URL")
 	}
 	db, err := sql.Open("pgx", *database)
 	if err != nil {
@@ -42,11 +42,11 @@ func run(ctx context.Context, p *demo.Program) error {
 		if _, err := db.ExecContext(ctx, row.Schema); err != nil {
 			return fmt.Errorf("create tables: %w", err)
 		}
-		late, err := p.Pause(hold)
+		writeCtx, err := p.Pause(hold)
 		if err != nil {
 			return err
 		}
-		if err := row.Write(late, db, "daily", p.Value, hold.Token()); err != nil {
+		if err := row.Write(writeCtx, db, "daily", p.Value, hold.Token()); err != nil {
 			return err
 		}
 		fmt.Printf("row \"daily\" is now %q\n", p.Value)

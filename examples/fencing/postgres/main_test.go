@@ -22,35 +22,35 @@ func TestMain(m *testing.M) { pausetest.Main(m, main) }
 
 type writer = func(ctx context.Context, hold *recipes.Hold, value string) error
 
-// world is a row of a new database, under a lock.
-type world struct {
+// A fixture is a row in a new database that a lock protects.
+type fixture struct {
 	pausetest.Resource
 	server   *pgserver.Server
-	database string // its URL
+	database string // URL
 	db       *sql.DB
 }
 
-func newWorld(t *testing.T, server *pgserver.Server, backend, lock string) *world {
-	w := &world{server: server, database: server.Database(t)}
-	w.db = connect(t, w.database)
-	_, err := w.db.Exec(row.Schema)
+func newFixture(t *testing.T, server *pgserver.Server, backend, lock string) *fixture {
+	f := &fixture{server: server, database: server.Database(t)}
+	f.db = connect(t, f.database)
+	_, err := f.db.Exec(row.Schema)
 	require.NoError(t, err)
-	w.Resource = pausetest.Resource{
+	f.Resource = pausetest.Resource{
 		Backend: backend,
 		Lock:    lock,
-		Args:    []string{"-backend", pausetest.Expiring(backend), "-database", w.database},
-		Write:   write(w.db),
-		Enter: func(ctx context.Context, hold *recipes.Hold) error {
-			_, err := row.Read(ctx, w.db, "daily", hold.Token())
+		Args:    []string{"-backend", pausetest.WithShortTTL(backend), "-database", f.database},
+		Write:   write(f.db),
+		Fence: func(ctx context.Context, hold *recipes.Hold) error {
+			_, err := row.Read(ctx, f.db, "daily", hold.Token())
 			return err
 		},
 		Read: func() (value string) {
-			require.NoError(t, w.db.QueryRow(`SELECT value FROM report WHERE name = 'daily'`).Scan(&value))
+			require.NoError(t, f.db.QueryRow(`SELECT value FROM report WHERE name = 'daily'`).Scan(&value))
 			return value
 		},
-		Refused: row.ErrStale,
+		WantErr: row.ErrStale,
 	}
-	return w
+	return f
 }
 
 func connect(t *testing.T, url string) *sql.DB {
@@ -67,49 +67,49 @@ func write(db *sql.DB) writer {
 	}
 }
 
-// TestServer runs what needs a database, each test in one of its own.
-func TestServer(t *testing.T) {
+// TestFencedWrites shares a server among its subtests, each of which has its own database.
+func TestFencedWrites(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	_, etcd := pausetest.Etcd(t)
-	for name, test := range map[string]func(t *testing.T, w *world){
+	for name, test := range map[string]func(t *testing.T, f *fixture){
 		"PausedHolder": testPausedHolder,
 		"LateRequest":  testLateRequest,
 		"LateUnfenced": testLateUnfenced,
-		"WrongInput":   testWrongInput,
+		"InvalidInput": testInvalidInput,
 		"Guarded":      testGuarded,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, newWorld(t, server, etcd, name))
+			test(t, newFixture(t, server, etcd, name))
 		})
 	}
 	t.Run("PausedHolderZooKeeper", func(t *testing.T) {
 		soak.Only(t)
 		t.Parallel()
 		_, zookeeper := pausetest.ZooKeeper(t)
-		testPausedHolder(t, newWorld(t, server, zookeeper, "report"))
+		testPausedHolder(t, newFixture(t, server, zookeeper, "report"))
 	})
 }
 
-func testPausedHolder(t *testing.T, w *world) { pausetest.PausedHolder(t, w.Resource) }
+func testPausedHolder(t *testing.T, f *fixture) { pausetest.PausedHolder(t, f.Resource) }
 
-// late has a statement of a former holder arrive late, and returns how it ended.
-func (w *world) late(t *testing.T, writer func(*sql.DB) writer) error {
-	link := pausetest.Through(t, w.server.Addr())
-	slow := connect(t, strings.Replace(w.database, w.server.Addr(), link.Addr(), 1))
+// delayedWrite delays a former holder's statement until the next holder has written, and returns its error.
+func (f *fixture) delayedWrite(t *testing.T, writer func(*sql.DB) writer) error {
+	link := pausetest.Proxy(t, f.server.Addr())
+	slow := connect(t, strings.Replace(f.database, f.server.Addr(), link.Addr(), 1))
 	slow.SetMaxOpenConns(1)
-	return pausetest.LateRequest(t, w.Resource, link, writer(slow))
+	return pausetest.LateRequest(t, f.Resource, link, writer(slow))
 }
 
-func testLateRequest(t *testing.T, w *world) {
-	require.ErrorIs(t, w.late(t, write), row.ErrStale)
-	require.Equal(t, "of the next", w.Read())
+func testLateRequest(t *testing.T, f *fixture) {
+	require.ErrorIs(t, f.delayedWrite(t, write), row.ErrStale)
+	require.Equal(t, "next holder", f.Read())
 }
 
-// testLateUnfenced is the control: a statement that checks no token undoes what the
-// next holder has done, although every holder asked for the lock and gave it up.
-func testLateUnfenced(t *testing.T, w *world) {
+// testLateUnfenced is the control case. Without a token check, the delayed statement overwrites the next holder's
+// value, even though both holders acquired and released the lock correctly.
+func testLateUnfenced(t *testing.T, f *fixture) {
 	unfenced := func(db *sql.DB) writer {
 		return func(ctx context.Context, _ *recipes.Hold, value string) error {
 			_, err := db.ExecContext(ctx, `INSERT INTO report (name, value, token) VALUES ('daily', $1, 0)
@@ -117,44 +117,44 @@ func testLateUnfenced(t *testing.T, w *world) {
 			return err
 		}
 	}
-	require.NoError(t, w.late(t, unfenced))
-	require.Equal(t, "of the former, late", w.Read())
+	require.NoError(t, f.delayedWrite(t, unfenced))
+	require.Equal(t, "former holder, delayed", f.Read())
 }
 
-// testGuarded keeps the lock in the database.
-func testGuarded(t *testing.T, w *world) {
-	pool, err := pgxpool.New(t.Context(), w.database)
+// testGuarded stores the lock in the same database as the row, and writes with a guard.
+func testGuarded(t *testing.T, f *fixture) {
+	pool, err := pgxpool.New(t.Context(), f.database)
 	require.NoError(t, err)
 	defer pool.Close()
-	client, err := postgres.Dial(t.Context(), w.database, nil)
+	client, err := postgres.Dial(t.Context(), f.database, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	mutex, err := client.Mutex("report", nil)
 	require.NoError(t, err)
 	former, err := mutex.Lock(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, write(w.db)(t.Context(), former, "first"))
-	require.NoError(t, guarded.WriteHeld(t.Context(), pool, former, "daily", "of the holder"))
+	require.NoError(t, write(f.db)(t.Context(), former, "first"))
+	require.NoError(t, guarded.WriteHeld(t.Context(), pool, former, "daily", "current holder"))
 	require.NoError(t, former.Unlock(t.Context()))
 	require.ErrorIs(t, guarded.WriteHeld(t.Context(), pool, former, "daily", "late"), recipes.ErrLost)
-	require.Equal(t, "of the holder", w.Read())
+	require.Equal(t, "current holder", f.Read())
 }
 
-func testWrongInput(t *testing.T, w *world) {
-	nowhere := "postgres://127.0.0.1:1/reports"
-	for says, args := range map[string][]string{
-		"expected one VALUE to write, got 0": {"-database", nowhere},
+func testInvalidInput(t *testing.T, f *fixture) {
+	unreachable := "postgres://127.0.0.1:1/reports"
+	for wantErr, args := range map[string][]string{
+		"expected one VALUE to write, got 0": {"-database", unreachable},
 		"or DATABASE_URL":                    {"-database=", "value"},
-		"not defined: -datebase":             {"-datebase", nowhere, "value"},
+		"not defined: -datebase":             {"-datebase", unreachable, "value"},
 	} {
-		pausetest.Rejected(t, 2, says, args...)
+		pausetest.RequireFailure(t, 2, wantErr, args...)
 	}
-	for says, args := range map[string][]string{
-		"must start with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", nowhere, "value"},
-		"has an invalid server":            {"-backend", "etcd://127.0.0.1:port", "-database", nowhere, "value"},
-		"create tables: cannot parse":      {"-backend", w.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
-		"create tables: failed to connect": {"-backend", w.Backend, "-database", nowhere, "value"},
+	for wantErr, args := range map[string][]string{
+		"must start with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", unreachable, "value"},
+		"has an invalid server":            {"-backend", "etcd://127.0.0.1:port", "-database", unreachable, "value"},
+		"create tables: cannot parse":      {"-backend", f.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
+		"create tables: failed to connect": {"-backend", f.Backend, "-database", unreachable, "value"},
 	} {
-		pausetest.Rejected(t, 1, says, args...)
+		pausetest.RequireFailure(t, 1, wantErr, args...)
 	}
 }

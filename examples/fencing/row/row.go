@@ -42,7 +42,7 @@ func Write(ctx context.Context, db *sql.DB, name, value string, token uint64) er
 	if err != nil {
 		return fmt.Errorf("write row %q with token %d: %w", name, token, err)
 	}
-	return checked(result, "write row", name, token)
+	return checkAffected(result, "write row", name, token)
 }
 
 const read = `
@@ -86,7 +86,7 @@ func Do(ctx context.Context, db *sql.DB, lock string, token uint64, f func(tx *s
 	if err != nil {
 		return fmt.Errorf("begin transaction for lock %q: %w", lock, err)
 	}
-	if err := checked(result, "begin transaction for lock", lock, token); err != nil {
+	if err := checkAffected(result, "begin transaction for lock", lock, token); err != nil {
 		return err
 	}
 	if err := f(tx); err != nil {
@@ -98,8 +98,8 @@ func Do(ctx context.Context, db *sql.DB, lock string, token uint64, f func(tx *s
 	return nil
 }
 
-// checked returns ErrStale if the statement affected no rows.
-func checked(result sql.Result, what, name string, token uint64) error {
+// checkAffected returns ErrStale if the statement affected no rows.
+func checkAffected(result sql.Result, what, name string, token uint64) error {
 	n, err := result.RowsAffected()
 	if err == nil && n == 0 {
 		err = ErrStale

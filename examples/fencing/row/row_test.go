@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the "pgx" driver
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
-	_ "modernc.org/sqlite" // the driver "sqlite"
+	_ "modernc.org/sqlite" // registers the "sqlite" driver
 
 	"github.com/lockctl/lockctl/examples/fencing/row"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
@@ -19,8 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// largest is the largest token there can be.
-const largest = 1<<63 - 1
+const maxToken = 1<<63 - 1
 
 func TestPostgreSQL(t *testing.T) {
 	t.Parallel()
@@ -47,7 +46,7 @@ func open(t *testing.T, driver, dsn string) *sql.DB {
 
 func run(t *testing.T, database func(t *testing.T) *sql.DB) {
 	for name, test := range map[string]func(*testing.T, *sql.DB){
-		"Write": testWrite, "Read": testRead, "Do": testDo, "DoAtOnce": testDoAtOnce,
+		"Write": testWrite, "Read": testRead, "Do": testDo, "ConcurrentDo": testConcurrentDo,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -58,32 +57,32 @@ func run(t *testing.T, database func(t *testing.T) *sql.DB) {
 
 func testWrite(t *testing.T, db *sql.DB) {
 	ctx := testwait.Within(t)
-	for _, token := range []uint64{9, 9, 10, largest, largest} {
-		require.NoError(t, row.Write(ctx, db, "daily", "of the present", token))
+	for _, token := range []uint64{9, 9, 10, maxToken, maxToken} {
+		require.NoError(t, row.Write(ctx, db, "daily", "current holder", token))
 	}
-	for _, token := range []uint64{0, 9, largest - 1} {
-		err := row.Write(ctx, db, "daily", "of a former", token)
+	for _, token := range []uint64{0, 9, maxToken - 1} {
+		err := row.Write(ctx, db, "daily", "former holder", token)
 		require.ErrorIs(t, err, row.ErrStale)
 		require.ErrorContains(t, err, `write row "daily" with token`)
 	}
-	require.NoError(t, row.Write(ctx, db, "weekly", "of another row", 1))
-	value, err := row.Read(ctx, db, "daily", largest)
+	require.NoError(t, row.Write(ctx, db, "weekly", "other row", 1))
+	value, err := row.Read(ctx, db, "daily", maxToken)
 	require.NoError(t, err)
-	require.Equal(t, "of the present", value)
+	require.Equal(t, "current holder", value)
 }
 
 func testRead(t *testing.T, db *sql.DB) {
 	ctx := testwait.Within(t)
 	value, err := row.Read(ctx, db, "daily", 5)
 	require.NoError(t, err)
-	require.Empty(t, value, "there was no row")
-	require.ErrorIs(t, row.Write(ctx, db, "daily", "of a former", 4), row.ErrStale, "although nobody has written")
+	require.Empty(t, value, "the row does not exist yet")
+	require.ErrorIs(t, row.Write(ctx, db, "daily", "former holder", 4), row.ErrStale, "a read fences out earlier holders")
 	_, err = row.Read(ctx, db, "daily", 4)
 	require.ErrorIs(t, err, row.ErrStale)
-	require.NoError(t, row.Write(ctx, db, "daily", "of the present", 5))
+	require.NoError(t, row.Write(ctx, db, "daily", "current holder", 5))
 	value, err = row.Read(ctx, db, "daily", 5)
 	require.NoError(t, err)
-	require.Equal(t, "of the present", value)
+	require.Equal(t, "current holder", value)
 }
 
 func testDo(t *testing.T, db *sql.DB) {
@@ -96,23 +95,23 @@ func testDo(t *testing.T, db *sql.DB) {
 		_, err := tx.ExecContext(ctx, `INSERT INTO journal (number, line) SELECT count(*), '' FROM journal`)
 		return err
 	}
-	for _, token := range []uint64{9, 9, largest} {
+	for _, token := range []uint64{9, 9, maxToken} {
 		require.NoError(t, row.Do(ctx, db, "report", token, add))
 	}
 	require.Equal(t, 3, lines())
-	require.ErrorIs(t, row.Do(ctx, db, "report", largest-1, add), row.ErrStale)
-	mishap := errors.New("a mishap")
-	require.ErrorIs(t, row.Do(ctx, db, "report", largest, func(tx *sql.Tx) error {
+	require.ErrorIs(t, row.Do(ctx, db, "report", maxToken-1, add), row.ErrStale)
+	failure := errors.New("injected failure")
+	require.ErrorIs(t, row.Do(ctx, db, "report", maxToken, func(tx *sql.Tx) error {
 		require.NoError(t, add(tx))
-		return mishap
-	}), mishap)
-	require.Equal(t, 3, lines(), "neither of the two has changed anything")
-	require.NoError(t, row.Do(ctx, db, "other", 1, add), "another lock's tokens are its own")
+		return failure
+	}), failure)
+	require.Equal(t, 3, lines(), "the stale and the failed transaction changed nothing")
+	require.NoError(t, row.Do(ctx, db, "other", 1, add), "each lock has its own tokens")
 }
 
-// testDoAtOnce has the next holder come while the former one is inside: it waits, and
-// sees what that has written.
-func testDoAtOnce(t *testing.T, db *sql.DB) {
+// testConcurrentDo starts the next holder's transaction while the former holder's is still open. The next holder must
+// wait, and then see the former holder's write.
+func testConcurrentDo(t *testing.T, db *sql.DB) {
 	ctx := testwait.Within(t)
 	require.NoError(t, row.Do(ctx, db, "report", 1, func(*sql.Tx) error { return nil }))
 	var inside atomic.Bool
@@ -123,13 +122,13 @@ func testDoAtOnce(t *testing.T, db *sql.DB) {
 		go func() {
 			next <- row.Do(ctx, db, "report", 3, func(tx *sql.Tx) error {
 				if inside.Load() {
-					return errors.New("two holders are inside")
+					return errors.New("the two transactions overlap")
 				}
 				var line string
 				return tx.QueryRowContext(ctx, `SELECT line FROM journal WHERE number = 1`).Scan(&line)
 			})
 		}()
-		_, err := tx.ExecContext(ctx, `INSERT INTO journal (number, line) VALUES (1, 'of the former')`)
+		_, err := tx.ExecContext(ctx, `INSERT INTO journal (number, line) VALUES (1, 'former holder')`)
 		return err
 	})
 	require.NoError(t, err)

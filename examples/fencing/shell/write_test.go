@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the "pgx" driver
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/examples/fencing/row"
@@ -32,7 +32,7 @@ func TestShell(t *testing.T) {
 }
 
 // run runs a command with a token in its environment.
-func run(t *testing.T, cmd *exec.Cmd, token string, env ...string) (code int, says string) {
+func run(t *testing.T, cmd *exec.Cmd, token string, env ...string) (code int, output string) {
 	t.Helper()
 	cmd.Env = append(append(os.Environ(), "LOCKCTL_TOKEN="+token), env...)
 	out, err := cmd.CombinedOutput()
@@ -46,28 +46,28 @@ func run(t *testing.T, cmd *exec.Cmd, token string, env ...string) (code int, sa
 func testWrite(t *testing.T, url string, db *sql.DB) {
 	_, err := db.Exec(row.Schema)
 	require.NoError(t, err)
-	write := func(value, token string) (code int, says string) {
+	write := func(value, token string) (code int, output string) {
 		return run(t, exec.Command("./write.sh", "daily", value), token, "DATABASE_URL="+url)
 	}
 	for _, token := range []string{"9", "9", "9223372036854775807"} {
-		code, says := write("it's "+token, token)
-		require.Zero(t, code, says)
-		require.Empty(t, says)
+		code, output := write("it's "+token, token)
+		require.Zero(t, code, output)
+		require.Empty(t, output)
 	}
-	code, says := write("of a former", "9223372036854775806")
+	code, output := write("former holder", "9223372036854775806")
 	require.Equal(t, 1, code)
-	require.Contains(t, says, row.ErrStale.Error())
-	code, says = write("nonsense", "1; DROP TABLE report")
+	require.Contains(t, output, row.ErrStale.Error())
+	code, output = write("nonsense", "1; DROP TABLE report")
 	require.NotZero(t, code)
-	require.Contains(t, says, "invalid input syntax for type bigint")
+	require.Contains(t, output, "invalid input syntax for type bigint")
 
 	var value string
 	require.NoError(t, db.QueryRow(`SELECT value FROM report WHERE name = 'daily'`).Scan(&value))
 	require.Equal(t, "it's 9223372036854775807", value)
 }
 
-// testDocs runs the fenced write that docs/reference/cli.md shows. Its statement comes by standard input, as
-// psql -c replaces no variables.
+// testDocs runs the fenced write from docs/reference/cli.md. That command passes its statement on standard input,
+// because psql -c does not interpolate variables.
 func testDocs(t *testing.T, database string, db *sql.DB) {
 	_, err := db.Exec(`CREATE TABLE job (name text, state text, token bigint); INSERT INTO job VALUES ('invoices', 'new', 5)`)
 	require.NoError(t, err)
@@ -79,9 +79,9 @@ func testDocs(t *testing.T, database string, db *sql.DB) {
 	u, err := url.Parse(database)
 	require.NoError(t, err)
 	write := func(token string) {
-		code, says := run(t, exec.Command("sh", "-c", command), token, "PGHOST="+u.Hostname(), "PGPORT="+u.Port(),
+		code, output := run(t, exec.Command("sh", "-c", command), token, "PGHOST="+u.Hostname(), "PGPORT="+u.Port(),
 			"PGUSER="+u.User.Username(), "PGDATABASE="+strings.Trim(u.Path, "/"))
-		require.Zero(t, code, says)
+		require.Zero(t, code, output)
 	}
 	state := func() (s string) {
 		require.NoError(t, db.QueryRow(`SELECT state || ' ' || token FROM job`).Scan(&s))

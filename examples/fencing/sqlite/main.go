@@ -38,11 +38,11 @@ func run(ctx context.Context, p *demo.Program) error {
 		if _, err := db.ExecContext(ctx, row.Schema); err != nil {
 			return fmt.Errorf("create tables: %w", err)
 		}
-		late, err := p.Pause(hold)
+		writeCtx, err := p.Pause(hold)
 		if err != nil {
 			return err
 		}
-		number, err := add(late, db, p.Lock, hold.Token(), p.Value)
+		number, err := appendLine(writeCtx, db, p.Lock, hold.Token(), p.Value)
 		if err != nil {
 			return err
 		}
@@ -56,8 +56,8 @@ func open(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
 }
 
-// add appends a line to the journal in a read-modify-write transaction.
-func add(ctx context.Context, db *sql.DB, lock string, token uint64, line string) (number int, err error) {
+// appendLine appends a line to the journal in a read-modify-write transaction.
+func appendLine(ctx context.Context, db *sql.DB, lock string, token uint64, line string) (number int, err error) {
 	err = row.Do(ctx, db, lock, token, func(tx *sql.Tx) error {
 		if err := tx.QueryRowContext(ctx, `SELECT count(*) + 1 FROM journal`).Scan(&number); err != nil {
 			return fmt.Errorf("count lines: %w", err)

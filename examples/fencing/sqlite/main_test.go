@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { pausetest.Main(m, main) }
 
-func TestPausedHolder(t *testing.T) {
+func TestPausedHolderIsRejected(t *testing.T) {
 	t.Parallel()
 	_, backend := pausetest.Etcd(t)
 	file := filepath.Join(t.TempDir(), "fencing.db")
@@ -27,26 +27,26 @@ func TestPausedHolder(t *testing.T) {
 	pausetest.PausedHolder(t, pausetest.Resource{
 		Backend: backend,
 		Lock:    "report",
-		Args:    []string{"-backend", pausetest.Expiring(backend), "-file", file},
+		Args:    []string{"-backend", pausetest.WithShortTTL(backend), "-file", file},
 		Write: func(ctx context.Context, hold *recipes.Hold, value string) error {
-			_, err := add(ctx, db, hold.Name(), hold.Token(), value)
+			_, err := appendLine(ctx, db, hold.Name(), hold.Token(), value)
 			return err
 		},
-		Enter: func(ctx context.Context, hold *recipes.Hold) error {
+		Fence: func(ctx context.Context, hold *recipes.Hold) error {
 			return row.Do(ctx, db, hold.Name(), hold.Token(), func(*sql.Tx) error { return nil })
 		},
 		Read: func() (line string) {
 			require.NoError(t, db.QueryRow(`SELECT line FROM journal ORDER BY number DESC LIMIT 1`).Scan(&line))
 			return line
 		},
-		Refused: row.ErrStale,
+		WantErr: row.ErrStale,
 	})
 }
 
-func TestWrongInput(t *testing.T) {
+func TestInvalidInputFails(t *testing.T) {
 	t.Parallel()
 	_, backend := pausetest.Etcd(t)
-	pausetest.Rejected(t, 2, "expected one VALUE to write, got 2", "two", "values")
-	pausetest.Rejected(t, 1, "create tables: unable to open", "-backend", backend,
+	pausetest.RequireFailure(t, 2, "expected one VALUE to write, got 2", "two", "values")
+	pausetest.RequireFailure(t, 1, "create tables: unable to open", "-backend", backend,
 		"-file", filepath.Join(t.TempDir(), "missing", "fencing.db"), "value")
 }

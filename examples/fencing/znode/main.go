@@ -25,7 +25,7 @@ func run(ctx context.Context, p *demo.Program) error {
 	stored := p.Bool("stored", false, "check a token stored in the znode instead of using a guard")
 	path := p.String("path", "/report-daily", "`path` of the znode to write")
 	p.Parse()
-	conn, _, err := gozk.Connect(strings.Split(*servers, ","), *ttl, gozk.WithLogger(quiet{}))
+	conn, _, err := gozk.Connect(strings.Split(*servers, ","), *ttl, gozk.WithLogger(nopLogger{}))
 	if err != nil {
 		return err
 	}
@@ -44,11 +44,11 @@ func run(ctx context.Context, p *demo.Program) error {
 		if err != nil {
 			return err
 		}
-		late, err := p.Pause(hold)
+		writeCtx, err := p.Pause(hold)
 		if err != nil {
 			return err
 		}
-		err = again(late, func() error {
+		err = withRetry(writeCtx, func() error {
 			if *stored {
 				return Write(conn, hold.Token(), *path, p.Value)
 			}
@@ -64,7 +64,7 @@ func run(ctx context.Context, p *demo.Program) error {
 
 // versionOf returns the version of a znode's data. It creates the znode if necessary.
 func versionOf(ctx context.Context, conn *gozk.Conn, path string) (version int32, err error) {
-	err = again(ctx, func() error {
+	err = withRetry(ctx, func() error {
 		_, err := conn.Create(path, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 		if err != nil && !errors.Is(err, gozk.ErrNodeExists) {
 			return err
@@ -84,13 +84,13 @@ func versionOf(ctx context.Context, conn *gozk.Conn, path string) (version int32
 	return version, nil
 }
 
-// again retries a request after a connection error, which is common after a pause. The ZooKeeper
+// withRetry retries a request after a connection error, which is common after a pause. The ZooKeeper
 // library reconnects automatically. The first attempt may have succeeded, so a retry can fail
 // with gozk.ErrBadVersion because of its own earlier write.
-func again(ctx context.Context, request func() error) error {
+func withRetry(ctx context.Context, request func() error) error {
 	for {
 		err := request()
-		if !lost(err) {
+		if !isConnectionError(err) {
 			return err
 		}
 		select {
@@ -101,14 +101,14 @@ func again(ctx context.Context, request func() error) error {
 	}
 }
 
-// lost reports whether err is a connection error rather than a response from the server.
-func lost(err error) bool {
-	var broken net.Error
-	return errors.As(err, &broken) || errors.Is(err, gozk.ErrConnectionClosed) ||
+// isConnectionError reports whether err is a connection error rather than a response from the server.
+func isConnectionError(err error) bool {
+	var netErr net.Error
+	return errors.As(err, &netErr) || errors.Is(err, gozk.ErrConnectionClosed) ||
 		errors.Is(err, gozk.ErrSessionExpired) || errors.Is(err, gozk.ErrNoServer)
 }
 
-// quiet discards the ZooKeeper library's log output. Errors are returned to the caller instead.
-type quiet struct{}
+// nopLogger discards the ZooKeeper library's log output. Errors are returned to the caller instead.
+type nopLogger struct{}
 
-func (quiet) Printf(string, ...any) {}
+func (nopLogger) Printf(string, ...any) {}

@@ -20,42 +20,42 @@ import (
 
 func TestMain(m *testing.M) { pausetest.Main(m, main) }
 
-// calm is the session timeout of connections whose sessions are not to expire.
-const calm = 60 * time.Second
+// longSessionTimeout is for connections whose sessions must not expire.
+const longSessionTimeout = 60 * time.Second
 
-// TestServer runs what needs a server, each test on a znode and a lock of its own.
-func TestServer(t *testing.T) {
+// TestFencedWrites shares a server among its subtests, each of which has its own znode and lock.
+func TestFencedWrites(t *testing.T) {
 	t.Parallel()
 	server, backend := pausetest.ZooKeeper(t)
 	for _, test := range []struct {
 		name   string
 		stored bool
-		run    func(t *testing.T, w *world)
+		run    func(t *testing.T, f *fixture)
 	}{
-		{"PausedHolderHeld", false, testPausedHolder},
+		{"PausedHolderGuard", false, testPausedHolder},
 		{"PausedHolderStored", true, testPausedHolder},
-		{"LateRequestHeld", false, testLateRequest},
+		{"LateRequestGuard", false, testLateRequest},
 		{"LateRequestStored", true, testLateRequest},
-		{"Version", false, testVersion},
-		{"Tokens", true, testTokens},
-		{"AtOnce", true, testAtOnce},
+		{"VersionConflict", false, testVersionConflict},
+		{"TokenOrder", true, testTokenOrder},
+		{"ConcurrentWrites", true, testConcurrentWrites},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			test.run(t, newWorld(t, server, backend, "/"+test.name, test.stored))
+			test.run(t, newFixture(t, server, backend, "/"+test.name, test.stored))
 		})
 	}
-	t.Run("WrongPath", func(t *testing.T) {
+	t.Run("InvalidPath", func(t *testing.T) {
 		t.Parallel()
-		pausetest.Rejected(t, 1, "create znode report", "-servers", server.Addrs()[0], "-path", "report", "value")
-		pausetest.Rejected(t, 1, "create znode /a/b: zk: node does not exist", "-servers", server.Addrs()[0], "-path", "/a/b", "value")
+		pausetest.RequireFailure(t, 1, "create znode report", "-servers", server.Addrs()[0], "-path", "report", "value")
+		pausetest.RequireFailure(t, 1, "create znode /a/b: zk: node does not exist", "-servers", server.Addrs()[0], "-path", "/a/b", "value")
 	})
 }
 
 type writer = func(ctx context.Context, hold *recipes.Hold, value string) error
 
-// world is a znode under a lock, and one of the two ways to write it.
-type world struct {
+// A fixture is a znode that a lock protects, either with a guard or with a stored token.
+type fixture struct {
 	pausetest.Resource
 	addr   string
 	conn   *gozk.Conn
@@ -63,138 +63,138 @@ type world struct {
 	stored bool
 }
 
-func newWorld(t *testing.T, server *zkserver.Server, backend, path string, stored bool) *world {
-	w := &world{addr: server.Addrs()[0], path: path, stored: stored}
-	w.conn = connect(t, w.addr)
-	_, err := versionOf(context.Background(), w.conn, path) // makes it
+func newFixture(t *testing.T, server *zkserver.Server, backend, path string, stored bool) *fixture {
+	f := &fixture{addr: server.Addrs()[0], path: path, stored: stored}
+	f.conn = connect(t, f.addr)
+	_, err := versionOf(context.Background(), f.conn, path) // creates the znode
 	require.NoError(t, err)
-	w.Resource = pausetest.Resource{
+	f.Resource = pausetest.Resource{
 		Backend: backend,
 		Lock:    path,
-		Args:    []string{"-servers", w.addr, "-path", path, "-ttl", pausetest.TTL.String()},
-		Write:   w.writer(w.conn),
+		Args:    []string{"-servers", f.addr, "-path", path, "-ttl", pausetest.TTL.String()},
+		Write:   f.writer(f.conn),
 		Read: func() string {
-			data, _, err := w.conn.Get(path)
+			data, _, err := f.conn.Get(path)
 			require.NoError(t, err)
 			return string(data)
 		},
-		Refused: ErrNotHeld,
+		WantErr: ErrNotHeld,
 	}
 	if stored {
-		w.Args = append(w.Args, "-stored")
-		w.Refused = ErrStale
-		w.Read = func() string {
-			data, _, err := w.conn.Get(path)
+		f.Args = append(f.Args, "-stored")
+		f.WantErr = ErrStale
+		f.Read = func() string {
+			data, _, err := f.conn.Get(path)
 			require.NoError(t, err)
 			_, value, err := decode(data)
 			require.NoError(t, err)
 			return value
 		}
-		w.Enter = func(_ context.Context, hold *recipes.Hold) error {
-			_, err := Read(w.conn, hold.Token(), path)
+		f.Fence = func(_ context.Context, hold *recipes.Hold) error {
+			_, err := Read(f.conn, hold.Token(), path)
 			return err
 		}
 	}
-	return w
+	return f
 }
 
-func (w *world) writer(conn *gozk.Conn) writer {
+func (f *fixture) writer(conn *gozk.Conn) writer {
 	return func(_ context.Context, hold *recipes.Hold, value string) error {
-		if w.stored {
-			return Write(conn, hold.Token(), w.path, value)
+		if f.stored {
+			return Write(conn, hold.Token(), f.path, value)
 		}
-		return WriteHeld(conn, hold, w.path, value, -1)
+		return WriteHeld(conn, hold, f.path, value, -1)
 	}
 }
 
 func connect(t *testing.T, addr string) *gozk.Conn {
 	t.Helper()
-	conn, events, err := gozk.Connect([]string{addr}, calm, gozk.WithLogger(quiet{}))
+	conn, events, err := gozk.Connect([]string{addr}, longSessionTimeout, gozk.WithLogger(nopLogger{}))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		conn.Close()
-		for range events { // until the library has ended
+		for range events { // wait for the library to shut down
 			continue
 		}
 	})
 	return conn
 }
 
-func testPausedHolder(t *testing.T, w *world) { pausetest.PausedHolder(t, w.Resource) }
+func testPausedHolder(t *testing.T, f *fixture) { pausetest.PausedHolder(t, f.Resource) }
 
-func testLateRequest(t *testing.T, w *world) {
-	link := pausetest.Through(t, w.addr)
-	err := pausetest.LateRequest(t, w.Resource, link, w.writer(connect(t, link.Addr())))
-	require.ErrorIs(t, err, w.Refused)
-	require.Equal(t, "of the next", w.Read())
+func testLateRequest(t *testing.T, f *fixture) {
+	link := pausetest.Proxy(t, f.addr)
+	err := pausetest.LateRequest(t, f.Resource, link, f.writer(connect(t, link.Addr())))
+	require.ErrorIs(t, err, f.WantErr)
+	require.Equal(t, "next holder", f.Read())
 }
 
-// testVersion has someone write who did not ask for the lock.
-func testVersion(t *testing.T, w *world) {
-	client, err := demo.Dial(context.Background(), w.Backend)
+// testVersionConflict checks that WriteHeld detects a write by a client that did not acquire the lock.
+func testVersionConflict(t *testing.T, f *fixture) {
+	client, err := demo.Dial(context.Background(), f.Backend)
 	require.NoError(t, err)
-	mutex, err := client.Mutex(w.Lock, nil)
+	mutex, err := client.Mutex(f.Lock, nil)
 	require.NoError(t, err)
 	hold, err := mutex.Lock(context.Background())
 	require.NoError(t, err)
-	version, err := versionOf(context.Background(), w.conn, w.path)
+	version, err := versionOf(context.Background(), f.conn, f.path)
 	require.NoError(t, err)
-	_, err = w.conn.Set(w.path, []byte("of another"), -1)
+	_, err = f.conn.Set(f.path, []byte("other client"), -1)
 	require.NoError(t, err)
-	err = WriteHeld(w.conn, hold, w.path, "of the holder", version)
+	err = WriteHeld(f.conn, hold, f.path, "current holder", version)
 	require.ErrorIs(t, err, gozk.ErrBadVersion)
 	require.NotErrorIs(t, err, ErrNotHeld)
-	require.Equal(t, "of another", w.Read())
-	require.NoError(t, WriteHeld(w.conn, hold, w.path, "of the holder", version+1))
+	require.Equal(t, "other client", f.Read())
+	require.NoError(t, WriteHeld(f.conn, hold, f.path, "current holder", version+1))
 	require.NoError(t, hold.Unlock(context.Background()))
-	require.ErrorIs(t, WriteHeld(w.conn, hold, w.path, "of a former", -1), ErrNotHeld)
+	require.ErrorIs(t, WriteHeld(f.conn, hold, f.path, "former holder", -1), ErrNotHeld)
 	require.NoError(t, client.Close())
 }
 
-// testTokens writes with tokens as they come, the largest too.
-func testTokens(t *testing.T, w *world) {
-	value, err := Read(w.conn, 1, w.path)
+// testTokenOrder checks that only equal or larger tokens are accepted, up to the maximum token.
+func testTokenOrder(t *testing.T, f *fixture) {
+	value, err := Read(f.conn, 1, f.path)
 	require.NoError(t, err)
 	require.Empty(t, value, "a new znode")
 	for _, token := range []uint64{9, 9, 10, 1<<63 - 1, 1<<63 - 1} {
-		require.NoError(t, Write(w.conn, token, w.path, "of the present\n"))
+		require.NoError(t, Write(f.conn, token, f.path, "current holder\n"))
 	}
 	for _, token := range []uint64{0, 9, 1<<63 - 2} {
-		require.ErrorIs(t, Write(w.conn, token, w.path, "of a former"), ErrStale)
-		_, err := Read(w.conn, token, w.path)
+		require.ErrorIs(t, Write(f.conn, token, f.path, "former holder"), ErrStale)
+		_, err := Read(f.conn, token, f.path)
 		require.ErrorIs(t, err, ErrStale)
 	}
-	value, err = Read(w.conn, 1<<63-1, w.path)
+	value, err = Read(f.conn, 1<<63-1, f.path)
 	require.NoError(t, err)
-	require.Equal(t, "of the present\n", value)
+	require.Equal(t, "current holder\n", value)
 
-	_, err = w.conn.Set(w.path, []byte("something else"), -1)
+	_, err = f.conn.Set(f.path, []byte("something else"), -1)
 	require.NoError(t, err)
-	require.ErrorContains(t, Write(w.conn, 1, w.path, "value"), "does not start with a token")
+	require.ErrorContains(t, Write(f.conn, 1, f.path, "value"), "does not start with a token")
 }
 
-// testAtOnce has many holders write at the same time: what stays is the last one's.
-func testAtOnce(t *testing.T, w *world) {
+// testConcurrentWrites checks that the value with the largest token wins.
+func testConcurrentWrites(t *testing.T, f *fixture) {
 	const holders = 20
 	var wg sync.WaitGroup
 	for token := range uint64(holders) {
 		wg.Go(func() {
-			err := Write(w.conn, token, w.path, fmt.Sprint(token))
+			err := Write(f.conn, token, f.path, fmt.Sprint(token))
 			if !errors.Is(err, ErrStale) {
 				assert.NoError(t, err)
 			}
 		})
 	}
 	wg.Wait()
-	value, err := Read(w.conn, holders, w.path)
+	value, err := Read(f.conn, holders, f.path)
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprint(holders-1), value)
 }
 
-func TestWrongInput(t *testing.T) {
+func TestInvalidInputFails(t *testing.T) {
 	t.Parallel()
-	pausetest.Rejected(t, 2, "expected one VALUE to write, got 0")
-	pausetest.Rejected(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
-	pausetest.Rejected(t, 1, "Options.TTL must be between", "-ttl", "-1s", "value")
-	pausetest.Rejected(t, 1, "connection refused", "-servers", "127.0.0.1:1", "value")
+	pausetest.RequireFailure(t, 2, "expected one VALUE to write, got 0")
+	pausetest.RequireFailure(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")
+	pausetest.RequireFailure(t, 1, "Options.TTL must be between", "-ttl", "-1s", "value")
+	pausetest.RequireFailure(t, 1, "connection refused", "-servers", "127.0.0.1:1", "value")
 }

@@ -31,8 +31,8 @@ func WriteHeld(conn *gozk.Conn, hold *recipes.Hold, path, value string, version 
 	if err != nil {
 		return err
 	}
-	answers, err := conn.Multi(guard, &gozk.SetDataRequest{Path: path, Data: []byte(value), Version: version})
-	if len(answers) > 0 && errors.Is(answers[0].Error, gozk.ErrNoNode) { // the guard failed
+	responses, err := conn.Multi(guard, &gozk.SetDataRequest{Path: path, Data: []byte(value), Version: version})
+	if len(responses) > 0 && errors.Is(responses[0].Error, gozk.ErrNoNode) { // the guard failed
 		err = ErrNotHeld
 	}
 	if err != nil {

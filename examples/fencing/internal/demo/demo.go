@@ -57,13 +57,13 @@ func Main(name string, run func(ctx context.Context, p *Program) error) {
 func (p *Program) Parse() {
 	_ = p.FlagSet.Parse(os.Args[1:]) // exits on error
 	if p.NArg() != 1 {
-		p.Refuse("expected one VALUE to write, got %d", p.NArg())
+		p.UsageError("expected one VALUE to write, got %d", p.NArg())
 	}
 	p.Value = p.Arg(0)
 }
 
-// Refuse prints a usage error and exits with code 2.
-func (p *Program) Refuse(format string, args ...any) {
+// UsageError prints a usage error and exits with code 2.
+func (p *Program) UsageError(format string, args ...any) {
 	fmt.Fprintf(p.Output(), "%s: %s\n", p.Name(), fmt.Sprintf(format, args...))
 	p.Usage()
 	os.Exit(exitUsage)
@@ -94,11 +94,11 @@ func Dial(ctx context.Context, url string) (*recipes.Client, error) {
 // Real programs should work under the hold's own context. However, a process can be paused
 // immediately after it checks that context, which makes the check useless. The returned
 // context simulates such a pause.
-func (p *Program) Pause(hold *recipes.Hold) (late context.Context, err error) {
+func (p *Program) Pause(hold *recipes.Hold) (writeCtx context.Context, err error) {
 	fmt.Printf("lock %q held, token %d\n", hold.Name(), hold.Token())
 	if *p.wait {
 		fmt.Println("press Enter to write")
-		if err := p.enter(); err != nil {
+		if err := p.waitForEnter(); err != nil {
 			return nil, err
 		}
 	}
@@ -108,8 +108,8 @@ func (p *Program) Pause(hold *recipes.Hold) (late context.Context, err error) {
 	return p.ctx, nil
 }
 
-// enter waits for a line on standard input, or until the program is interrupted.
-func (p *Program) enter() error {
+// waitForEnter waits for a line on standard input, or until the program is interrupted.
+func (p *Program) waitForEnter() error {
 	line := make(chan error, 1)
 	go func() { // runs until it has read a line or the process exits
 		_, err := bufio.NewReader(os.Stdin).ReadString('\n')

@@ -1,5 +1,5 @@
-// Package pausetest has former holders of a lock write: a real process that was
-// stopped for longer than its lock lasts, and one whose request is late.
+// Package pausetest checks that a resource rejects writes from a former lock holder: either a real process that
+// was suspended for longer than its TTL, or a client whose request was delayed.
 package pausetest
 
 import (
@@ -19,30 +19,30 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A Resource is what is written under the lock, by the program and by the test.
+// A Resource is the data that a lock protects. Both the example program and the test write to it.
 type Resource struct {
-	Backend string   // of the lock, its URL without parameters
-	Lock    string   // its name
-	Args    []string // for the program, so that it writes to the same resource
+	Backend string   // URL of the lock's backend, without parameters
+	Lock    string   // name of the lock
+	Args    []string // arguments that make the program write to this resource
 
-	// Write writes as the program does. Read returns what is there, whoever asks.
+	// Write performs a fenced write, as the program does. Read returns the current value, without fencing.
 	Write func(ctx context.Context, hold *recipes.Hold, value string) error
 	Read  func() string
-	// Enter shows the resource that the hold has begun, and writes nothing. It is nil
-	// where the resource knows.
-	Enter func(ctx context.Context, hold *recipes.Hold) error
+	// Fence presents the hold's token to the resource without changing the value. It is nil for a resource that
+	// uses a guard, because a guard checks the lock itself.
+	Fence func(ctx context.Context, hold *recipes.Hold) error
 
-	Refused error // what former holders get
+	WantErr error // the error that a former holder's write must return
 }
 
-// Etcd starts an etcd and returns its URL as a backend.
+// Etcd starts an etcd server and returns it with its backend URL.
 func Etcd(t testing.TB) (server *etcdtest.Server, backend string) {
 	t.Helper()
 	server = etcdtest.Start(t)
 	return server, "etcd://" + server.Addr()
 }
 
-// ZooKeeper starts a ZooKeeper and returns its URL as a backend.
+// ZooKeeper starts a ZooKeeper server and returns it with its backend URL.
 func ZooKeeper(t testing.TB) (server *zkserver.Server, backend string) {
 	t.Helper()
 	server = zkserver.Start(t, 1)
@@ -50,88 +50,87 @@ func ZooKeeper(t testing.TB) (server *zkserver.Server, backend string) {
 }
 
 const (
-	// TTL is for the program, which is to lose the lock.
+	// TTL is the short TTL of the example program, which is meant to lose the lock.
 	TTL = 2 * time.Second
-	// calmTTL is for who is not to lose it, on a busy machine.
-	calmTTL = 30 * time.Second
+	// longTTL is the TTL of the test's own clients, which must keep the lock even on a busy machine.
+	longTTL = 30 * time.Second
 )
 
-// Expiring is a backend's URL with TTL.
-func Expiring(backend string) string { return backend + "?ttl=" + TTL.String() }
+// WithShortTTL adds TTL to a backend URL.
+func WithShortTTL(backend string) string { return backend + "?ttl=" + TTL.String() }
 
-// PausedHolder stops a process that holds the lock until another has got it, and
-// lets it go on. Its write must be refused: after the other has written, and also if
-// it has only begun, which takes more.
+// PausedHolder suspends a process that holds the lock, and resumes it after the next holder has acquired the lock.
+// The process's write must be rejected if the next holder has written, and also in the stricter case that the next
+// holder has only presented its token.
 func PausedHolder(t *testing.T, r Resource) {
-	t.Run("Written", func(t *testing.T) {
+	t.Run("AfterWrite", func(t *testing.T) {
 		soak.Only(t)
 		pausedHolder(t, r, func(t *testing.T, next *recipes.Hold) string {
-			require.NoError(t, r.Write(within(t), next, "of the next"))
-			return "of the next"
+			require.NoError(t, r.Write(within(t), next, "next holder"))
+			return "next holder"
 		})
 	})
-	t.Run("Begun", func(t *testing.T) {
+	t.Run("BeforeWrite", func(t *testing.T) {
 		pausedHolder(t, r, func(t *testing.T, next *recipes.Hold) string {
-			if r.Enter != nil {
-				require.NoError(t, r.Enter(within(t), next))
+			if r.Fence != nil {
+				require.NoError(t, r.Fence(within(t), next))
 			}
-			return "of an earlier one"
+			return "earlier holder"
 		})
 	})
 }
 
-// pausedHolder has the next holder do something, which returns what is written then.
-func pausedHolder(t *testing.T, r Resource, do func(t *testing.T, next *recipes.Hold) string) {
+// pausedHolder calls asNextHolder during the suspension. asNextHolder returns the value that the resource must keep.
+func pausedHolder(t *testing.T, r Resource, asNextHolder func(t *testing.T, next *recipes.Hold) string) {
 	client := r.dial(t)
 	earlier := r.lock(t, client)
-	require.NoError(t, r.Write(within(t), earlier, "of an earlier one"))
+	require.NoError(t, r.Write(within(t), earlier, "earlier holder"))
 	require.NoError(t, earlier.Unlock(within(t)))
 
-	former := start(t, append(r.Args, "-lock", r.Lock, "-wait", "of the former")...)
-	token := former.token(t)
+	former := start(t, append(r.Args, "-lock", r.Lock, "-wait", "former holder")...)
+	token := former.waitForToken(t)
 	former.signal(t, syscall.SIGSTOP)
-	next := r.lock(t, client) // when the former one's TTL has passed
+	next := r.lock(t, client) // blocks until the former holder's TTL expires
 	require.Greater(t, next.Token(), token)
-	there := do(t, next)
+	want := asNextHolder(t, next)
 
 	former.signal(t, syscall.SIGCONT)
-	code, errs := former.proceed(t)
+	code, stderr := former.pressEnter(t)
 	require.Equal(t, 1, code)
-	require.Contains(t, errs, r.Refused.Error())
-	require.Contains(t, errs, "lost", "it learns that it has lost the lock as well")
-	require.Equal(t, there, r.Read())
+	require.Contains(t, stderr, r.WantErr.Error())
+	require.Contains(t, stderr, "lost", "the program also reports that it lost the lock")
+	require.Equal(t, want, r.Read())
 
 	require.NoError(t, next.Context().Err())
-	require.NoError(t, r.Write(within(t), next, "of the next"), "the holder itself")
-	require.NoError(t, r.Write(within(t), next, "of the next, again"), "with an equal token")
-	require.Equal(t, "of the next, again", r.Read())
+	require.NoError(t, r.Write(within(t), next, "next holder"), "the current holder can write")
+	require.NoError(t, r.Write(within(t), next, "next holder, second write"), "with an equal token")
+	require.Equal(t, "next holder, second write", r.Read())
 	require.NoError(t, next.Unlock(within(t)))
 }
 
-// LateRequest has a holder write through a link that holds its request back. The
-// holder gives up and unlocks, as it should, and the request arrives when the next
-// holder has written. It returns how the write ended.
+// LateRequest sends a holder's write through a link that delays it. The holder releases the lock without waiting for
+// the result, and the request arrives after the next holder has written. LateRequest returns the delayed write's error.
 func LateRequest(t *testing.T, r Resource, link *faultlink.Link, write func(ctx context.Context, hold *recipes.Hold, value string) error) error {
 	t.Helper()
 	client := r.dial(t)
 	former := r.lock(t, client)
-	require.NoError(t, write(within(t), former, "of the former"), "in time")
+	require.NoError(t, write(within(t), former, "former holder"), "a write without delay succeeds")
 	link.Stall(faultlink.Requests)
 	late := make(chan error, 1)
-	go func() { late <- write(within(t), former, "of the former, late") }()
-	eventually(t, "the request to be on its way", func() bool { return link.Waiting() > 0 })
+	go func() { late <- write(within(t), former, "former holder, delayed") }()
+	eventually(t, "the link to stall the request", func() bool { return link.Waiting() > 0 })
 	require.NoError(t, former.Unlock(within(t)))
 
 	next := r.lock(t, client)
-	require.NoError(t, r.Write(within(t), next, "of the next"))
+	require.NoError(t, r.Write(within(t), next, "next holder"))
 	link.Resume()
 	err := <-late
 	require.NoError(t, next.Unlock(within(t)))
 	return err
 }
 
-// Through returns a link to a server that the test can stall.
-func Through(t *testing.T, addr string) *faultlink.Link {
+// Proxy returns a link to addr that the test can stall.
+func Proxy(t *testing.T, addr string) *faultlink.Link {
 	t.Helper()
 	link, err := faultlink.New(addr)
 	require.NoError(t, err)
@@ -139,17 +138,17 @@ func Through(t *testing.T, addr string) *faultlink.Link {
 	return link
 }
 
-// Rejected runs the program with arguments that it does not accept.
-func Rejected(t *testing.T, code int, says string, args ...string) {
+// RequireFailure runs the program with args, and checks its exit code and error message.
+func RequireFailure(t *testing.T, code int, wantErr string, args ...string) {
 	t.Helper()
-	got, errs := start(t, args...).end(t)
-	require.Contains(t, errs, says)
-	require.Equal(t, code, got, errs)
+	got, stderr := start(t, args...).wait(t)
+	require.Contains(t, stderr, wantErr)
+	require.Equal(t, code, got, stderr)
 }
 
 func (r Resource) dial(t *testing.T) *recipes.Client {
 	t.Helper()
-	client, err := demo.Dial(within(t), r.Backend+"?ttl="+calmTTL.String())
+	client, err := demo.Dial(within(t), r.Backend+"?ttl="+longTTL.String())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	return client

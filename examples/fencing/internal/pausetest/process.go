@@ -19,21 +19,19 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-const patience = testwait.Patience
+const timeout = testwait.Patience
 
 var (
 	within     = testwait.Within
 	eventually = testwait.Eventually
 )
 
-// argsVariable makes the test binary the program: its value has the arguments, one
-// on each line.
-const argsVariable = "FENCING_TEST_ARGS"
+// argsEnv makes the test binary run the example program. Its value contains the arguments, one per line.
+const argsEnv = "FENCING_TEST_ARGS"
 
-// Main is for TestMain. In a process that a test has started it runs the program,
-// otherwise the tests.
+// Main implements TestMain. It runs program in a child process that a test has started, and otherwise runs the tests.
 func Main(m *testing.M, program func()) {
-	if args, ok := os.LookupEnv(argsVariable); ok {
+	if args, ok := os.LookupEnv(argsEnv); ok {
 		os.Args = append(os.Args[:1], strings.FieldsFunc(args, func(r rune) bool { return r == '\n' })...)
 		program()
 		return
@@ -41,21 +39,20 @@ func Main(m *testing.M, program func()) {
 	goleak.VerifyTestMain(m)
 }
 
-// A process runs the program.
+// A process is a child process that runs the example program.
 type process struct {
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	held   chan uint64   // the token, when it holds the lock
-	exited chan struct{} // closed when cmd was waited for
-	errs   lines
+	held   chan uint64   // receives the token once the program holds the lock
+	exited chan struct{} // closed after cmd.Wait returns
+	stderr syncBuffer
 }
 
-// start runs the program with arguments.
 func start(t testing.TB, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(os.Args[0]), held: make(chan uint64, 1), exited: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), argsVariable+"="+strings.Join(args, "\n"))
-	p.cmd.Stderr = &p.errs
+	p.cmd.Env = append(os.Environ(), argsEnv+"="+strings.Join(args, "\n"))
+	p.cmd.Stderr = &p.stderr
 	stdin, err := p.cmd.StdinPipe()
 	require.NoError(t, err)
 	p.stdin = stdin
@@ -66,30 +63,30 @@ func start(t testing.TB, args ...string) *process {
 		defer close(p.exited)
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
 			if _, token, ok := strings.Cut(lines.Text(), "held, token "); ok {
-				n, _ := strconv.ParseUint(token, 10, 64) // 0 is no token
+				n, _ := strconv.ParseUint(token, 10, 64) // waitForToken rejects 0
 				p.held <- n
 			}
 		}
-		_ = p.cmd.Wait() // the exit code is looked at
+		_ = p.cmd.Wait() // callers check the exit code
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have ended
+		_ = p.cmd.Process.Kill() // it may have exited already
 		<-p.exited
 	})
 	return p
 }
 
-// token waits until the program holds the lock.
-func (p *process) token(t testing.TB) uint64 {
+// waitForToken waits until the program holds the lock, and returns its fencing token.
+func (p *process) waitForToken(t testing.TB) uint64 {
 	t.Helper()
 	select {
 	case token := <-p.held:
 		require.NotZero(t, token)
 		return token
 	case <-p.exited:
-		t.Fatalf("the program has ended: %s", p.errs.String())
-	case <-time.After(patience):
-		t.Fatalf("the program did not get the lock within %v: %s", patience, p.errs.String())
+		t.Fatalf("the program exited before it acquired the lock: %s", p.stderr.String())
+	case <-time.After(timeout):
+		t.Fatalf("the program did not acquire the lock within %v: %s", timeout, p.stderr.String())
 	}
 	return 0
 }
@@ -99,39 +96,38 @@ func (p *process) signal(t testing.TB, sig syscall.Signal) {
 	require.NoError(t, p.cmd.Process.Signal(sig))
 }
 
-// proceed presses Enter, waits for the program's end, and returns its exit code and
-// what it had to say.
-func (p *process) proceed(t testing.TB) (code int, errs string) {
+// pressEnter lets the program write, and waits for it to exit.
+func (p *process) pressEnter(t testing.TB) (code int, stderr string) {
 	t.Helper()
 	_, err := io.WriteString(p.stdin, "\n")
 	require.NoError(t, err)
-	return p.end(t)
+	return p.wait(t)
 }
 
-func (p *process) end(t testing.TB) (code int, errs string) {
+func (p *process) wait(t testing.TB) (code int, stderr string) {
 	t.Helper()
 	select {
 	case <-p.exited:
-	case <-time.After(patience):
-		t.Fatalf("the program has not ended within %v: %s", patience, p.errs.String())
+	case <-time.After(timeout):
+		t.Fatalf("the program did not exit within %v: %s", timeout, p.stderr.String())
 	}
-	return p.cmd.ProcessState.ExitCode(), p.errs.String()
+	return p.cmd.ProcessState.ExitCode(), p.stderr.String()
 }
 
-// lines is what a process writes while others read it.
-type lines struct {
-	mu   sync.Mutex
-	text bytes.Buffer
+// A syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
 }
 
-func (l *lines) Write(data []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(data)
+func (b *syncBuffer) Write(data []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(data)
 }
 
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
+func (b *syncBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
 }
