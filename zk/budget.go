@@ -9,22 +9,22 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Since version 3.6, ZooKeeper ends a session with one transaction that lists the path of each of its
-// ephemeral nodes. The leader does not check the size of that transaction. If it exceeds what
-// jute.maxbuffer lets a server read, the followers disconnect and no server can load its log again.
+// Since version 3.6, ZooKeeper ends a session with one transaction that lists the paths of all its ephemeral nodes. The
+// leader does not check the size of that transaction. If it exceeds jute.maxbuffer, the followers disconnect and no
+// server can load its log again.
 
 // entryOverhead is what an entry adds to that transaction besides its queue's path: the length
 // field, a slash, the prefix from newPrefix, and the sequence number.
-const entryOverhead = 4 + len("/_c_00000000-0000-0000-0000-000000000000"+marker+"0000000000")
+const entryOverhead = 4 + len("/_c_00000000-0000-0000-0000-000000000000"+lockMarker+"0000000000")
 
-// pathBytes is the size of a path in that transaction.
+// pathBytes returns the size of a path in that transaction.
 func pathBytes(path string) int { return 4 + len(path) }
 
-// A budget tracks the ephemeral nodes that a connection's session may have. It errs on the high
-// side: a node counts from before it is requested until the server has reported it gone.
+// A budget tracks the ephemeral nodes that a connection's session may own. It overestimates: a node counts from before
+// it is requested until the server has reported it gone.
 type budget struct {
 	lib     *gozk.Conn
-	clients int // how many share it; guarded by userBudgets
+	clients int // number of clients that share the budget; guarded by userBudgets
 
 	mu       sync.Mutex
 	id       int64               // the ZooKeeper session that nodes belong to
@@ -48,7 +48,7 @@ func (b *budget) lock() {
 	}
 }
 
-// reserve sets aside room for the node of an attempt, or returns driver.ErrSessionFull.
+// reserve reserves space for the node of an attempt, or returns driver.ErrSessionFull.
 func (b *budget) reserve(a *attempt, limit int) error {
 	size := len(a.dir) + entryOverhead
 	b.lock()
@@ -83,7 +83,7 @@ func (b *budget) commit(a *attempt, s *session, path string) {
 	}
 }
 
-// release frees the room of a node that is gone. It is idempotent, and ignores other sessions' nodes.
+// release frees the space of a deleted node. It is idempotent, and ignores other sessions' nodes.
 func (b *budget) release(path string) {
 	b.lock()
 	defer b.mu.Unlock()
@@ -105,8 +105,8 @@ func (b *budget) nodesOf(s *session) (paths []string) {
 	return paths
 }
 
-// userBudgets has the budget of each user's connection that has an open client. It is package state
-// because all clients on a connection share its session, and a gozk.Conn can't carry anything for them.
+// userBudgets holds the budget of each user's connection that has an open client. It is package state because all
+// clients on a connection share its session, and a gozk.Conn has no place to store the budget.
 var userBudgets struct {
 	sync.Mutex
 	byConn map[*gozk.Conn]*budget

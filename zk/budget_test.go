@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,37 +25,37 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestFullSessionEnds takes as many locks as a client allows by default, and ends the session. The
+// TestServerSurvivesClosingFullSession takes as many locks as a client allows by default, and ends the session. The
 // servers must keep serving, and must be able to load their logs. The quick run uses a long root.
-func TestFullSessionEnds(t *testing.T) {
+func TestServerSurvivesClosingFullSession(t *testing.T) {
 	soak.Heavy(t)
 	s := zkserver.Start(t, soak.Or(1, 3))
 	root := soak.Or("/"+strings.Repeat("r", 10_000), DefaultRoot)
 	c := dial(t, urlFor(s, root), nil)
 	var next, held atomic.Int64
 	var workers sync.WaitGroup
-	for range readers {
+	for range maxConcurrentReads {
 		workers.Go(func() {
-			for held.Load() < 3*DefaultMaxSessionBytes { // which ZooKeeper does not survive
+			for held.Load() < 3*DefaultMaxSessionBytes { // enough to crash ZooKeeper
 				name := fmt.Sprint("payments/", next.Add(1))
 				if _, err := lockNamed(t, c, name); err != nil {
 					assert.ErrorIs(t, err, recipes.ErrSessionFull)
 					return
 				}
-				held.Add(int64(sizeOf(root, name)))
+				held.Add(int64(entrySize(root, name)))
 			}
 		})
 	}
 	workers.Wait()
-	assert.InDelta(t, DefaultMaxSessionBytes, held.Load(), float64(sizeOf(root, "payments/10000")))
+	assert.InDelta(t, DefaultMaxSessionBytes, held.Load(), float64(entrySize(root, "payments/10000")))
 	require.NoError(t, c.Close())
 
 	s.Restart(t)
 	locktest.Unlock(t, lock(t, dial(t, urlFor(s, root), nil), "payments/1"))
 }
 
-// sizeOf is what a lock takes in a session's budget, as Options.MaxSessionBytes documents it.
-func sizeOf(root, name string) int {
+// entrySize returns the size of a lock's entry in the budget, as documented for Options.MaxSessionBytes.
+func entrySize(root, name string) int {
 	return len(root) + len(driver.SpaceLock) + len(driver.Escape(name)) + 62
 }
 
@@ -63,7 +64,7 @@ func lockNamed(t *testing.T, c *recipes.Client, name string) (*recipes.Hold, err
 	if err != nil {
 		return nil, err
 	}
-	return m.Lock(within(t))
+	return m.Lock(testCtx(t))
 }
 
 // requireRoom checks that a client has room for exactly n more locks with three-letter names.
@@ -86,13 +87,12 @@ func requireRoom(t *testing.T, c *recipes.Client, n int) {
 	}
 }
 
-// testFullInEveryRecipe has every recipe enter a queue in a session that is full.
-func testFullInEveryRecipe(t *testing.T, s *zkserver.Server) {
+func testFullSessionFailsEveryRecipe(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", sizeOf(root, "own")), nil)
+	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", entrySize(root, "own")), nil)
 	own := lock(t, c, "own")
 	lock(t, dial(t, urlFor(s, root), nil), "other")
-	ctx := within(t)
+	ctx := testCtx(t)
 	mutex, err1 := c.Mutex("job", nil)
 	semaphore, err2 := c.Semaphore("pool", 2, nil)
 	group, err3 := c.Group("fleet")
@@ -123,18 +123,18 @@ func testFullInEveryRecipe(t *testing.T, s *zkserver.Server) {
 		require.NotErrorIs(t, err, recipes.ErrUnavailable, name)
 		require.False(t, recipes.Retryable(err), name)
 	}
-	require.NoError(t, ctx.Err(), "no recipe has retried until its context ended")
+	require.NoError(t, ctx.Err(), "no recipe may retry until its context expires")
 	locktest.Unlock(t, own)
 	requireRoom(t, c, 1)
 }
 
-// testFullAfterJoining has room for a worker's first entry, but not for its claim or all of its shards.
-func testFullAfterJoining(t *testing.T, s *zkserver.Server) {
+// testSessionFillsAfterJoining leaves room for a worker's first entry, but not for its claim or all of its shards.
+func testSessionFillsAfterJoining(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	c := dial(t, urlFor(s, root), &Options{MaxSessionBytes: 3 * sizeOf(root, "job")})
+	c := dial(t, urlFor(s, root), &Options{MaxSessionBytes: 3 * entrySize(root, "job")})
 	partition, err := c.Partition("orders", 8, nil)
 	require.NoError(t, err)
-	ctx := within(t)
+	ctx := testCtx(t)
 	require.ErrorIs(t, partition.Run(ctx, func(context.Context, *recipes.Shard) error { return nil }), recipes.ErrSessionFull)
 	requireRoom(t, c, 3)
 
@@ -158,10 +158,10 @@ func testFullAfterJoining(t *testing.T, s *zkserver.Server) {
 func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
 		root, link := rootFor(t), linkTo(t, s.Addrs()[0])
-		admin, other := connect(t, s.Addrs(), 20*time.Second), dial(t, urlFor(s, root), nil)
-		c := open(link.Addr(), Options{Root: root, MaxSessionBytes: 2 * sizeOf(root, "job")})
+		admin, other := connectTo(t, s), dial(t, urlFor(s, root), nil)
+		c := open(link.Addr(), Options{Root: root, MaxSessionBytes: 2 * entrySize(root, "job")})
 		remove := func(i int) {
-			l, err := other.Inspect(within(t), "job")
+			l, err := other.Inspect(testCtx(t), "job")
 			require.NoError(t, err)
 			require.NoError(t, admin.Delete(queueDir(root, "job")+"/"+l.Entries[i].ID, anyVersion))
 		}
@@ -176,12 +176,12 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 
 		hold = lock(t, c, "job") // a holder is removed
 		remove(0)
-		require.ErrorIs(t, hold.Publish(within(t), 1), recipes.ErrLost)
+		require.ErrorIs(t, hold.Publish(testCtx(t), 1), recipes.ErrLost)
 		requireRoom(t, c, 2)
 
 		for _, wait := range []func(context.Context) (*recipes.Hold, error){rwMutexOf(t, c).Lock, rwMutexOf(t, c).RLock} {
 			hold = lock(t, other, "job") // a waiter is removed, and never sends a delete
-			waiter := locktest.Aside(within(t), wait)
+			waiter := locktest.Aside(testCtx(t), wait)
 			awaitQueued(t, other, 2)
 			eventually(t, "the waiter to watch", func() bool { return watchedBy(t, s, c.SessionID(), queueDir(root, "job")) })
 			requireRoom(t, c, 1)
@@ -201,42 +201,34 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 
 // watchedBy reports whether a session watches a node below dir.
 func watchedBy(t *testing.T, s *zkserver.Server, session, dir string) bool {
-	ours := false
-	for line := range strings.Lines(s.Word(t, 0, "wchc")) {
-		if !strings.HasPrefix(line, "\t") {
-			ours = strings.TrimSpace(line) == session
-		} else if ours && strings.HasPrefix(line, "\t"+dir+"/") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(watchedPaths(t, s, session), func(path string) bool { return strings.HasPrefix(path, dir+"/") })
 }
 
-// testBudgetOfNewSession expires a full session. Its successor has all the room.
-func testBudgetOfNewSession(t *testing.T, s *zkserver.Server) {
+// testBudgetResetsWithSession expires a full session. The next session must have the whole budget.
+func testBudgetResetsWithSession(t *testing.T, s *zkserver.Server) {
 	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
 		root := rootFor(t)
 		h := &harness{Server: s, sessions: map[int64]greeting{}}
-		c := open(h.link(t, s.Addrs()[0]).Addr(), Options{Root: root, MaxSessionBytes: sizeOf(root, "job")})
+		c := open(h.link(t, s.Addrs()[0]).Addr(), Options{Root: root, MaxSessionBytes: entrySize(root, "job")})
 		hold := lock(t, c, "job")
 		requireRoom(t, c, 0)
 		h.Expire(t, hold.SessionID())
 		testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 		fresh := lock(t, c, "new")
-		require.ErrorIs(t, hold.Unlock(within(t)), recipes.ErrLost)
+		require.ErrorIs(t, hold.Unlock(testCtx(t)), recipes.ErrLost)
 		requireRoom(t, c, 0)
 		locktest.Unlock(t, fresh)
 		requireRoom(t, c, 1)
 	})
 }
 
-// testBudgetOfSharedConnection opens two clients on one connection, which has one session for both.
-func testBudgetOfSharedConnection(t *testing.T, s *zkserver.Server) {
-	root, conn := rootFor(t), connect(t, s.Addrs(), 20*time.Second)
-	opts := patient(&Options{Root: root, TTL: 20 * time.Second, MaxSessionBytes: 3 * sizeOf(root, "job")})
-	a, err := Open(within(t), conn, opts)
+// testBudgetIsSharedPerConnection opens two clients on one connection, which has one session for both.
+func testBudgetIsSharedPerConnection(t *testing.T, s *zkserver.Server) {
+	root, conn := rootFor(t), connectTo(t, s)
+	opts := withLongTimeouts(&Options{Root: root, TTL: 20 * time.Second, MaxSessionBytes: 3 * entrySize(root, "job")})
+	a, err := Open(testCtx(t), conn, opts)
 	require.NoError(t, err)
-	b, err := Open(within(t), conn, opts)
+	b, err := Open(testCtx(t), conn, opts)
 	require.NoError(t, err)
 	lock(t, a, "one")
 	kept := lock(t, b, "two")
@@ -247,18 +239,18 @@ func testBudgetOfSharedConnection(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, b.Close())
 	userBudgets.Lock()
 	defer userBudgets.Unlock()
-	require.Nil(t, userBudgets.byConn[conn], "the connection can be garbage collected")
+	require.Nil(t, userBudgets.byConn[conn], "the budget must not keep the connection alive")
 }
 
-// testTreeLongPaths watches so many long paths that one request for all of them would exceed jute.maxbuffer.
-func testTreeLongPaths(t *testing.T, s *zkserver.Server) {
+// testTreeLimitsRequestSize watches so many long paths that one request for all of them would exceed jute.maxbuffer.
+func testTreeLimitsRequestSize(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t) + strings.Repeat("r", 40_000)
 	c := dial(t, urlFor(s, root), nil)
 	for i := range 50 {
 		locktest.Unlock(t, lock(t, c, fmt.Sprint(i)))
 	}
 	lock(t, c, "job")
-	shows(t, c, 1)
+	awaitWatchedEntries(t, c, 1)
 }
 
 func TestSessionBytesOption(t *testing.T) {
@@ -269,7 +261,7 @@ func TestSessionBytesOption(t *testing.T) {
 	}
 	_, err := Open(context.Background(), new(gozk.Conn), &Options{MaxSessionBytes: -1})
 	requireInvalid(t, err, "Options.MaxSessionBytes")
-	_, err = Open(context.Background(), new(gozk.Conn), &Options{Root: "/" + strings.Repeat("r", longestRoot)})
+	_, err = Open(context.Background(), new(gozk.Conn), &Options{Root: "/" + strings.Repeat("r", maxRootLen)})
 	requireInvalid(t, err, "Options.Root")
 
 	canceled, cancel := context.WithCancel(context.Background())

@@ -14,22 +14,20 @@ import (
 	"github.com/lockctl/lockctl/internal/reload"
 )
 
-// A conn is a go-zookeeper connection: the user's, or one of our own.
+// A conn is a go-zookeeper connection, either passed to Open by the user or created by Dial.
 //
-// The library's calls take no context, so each runs in a goroutine. It ends when
-// the connection answers or is closed. Our own connections are closed, and all
-// calls waited for, when they are not needed any more; how long a call to the
-// user's connection lasts is up to that.
+// go-zookeeper's calls take no context, so each runs in a goroutine until it gets a reply or the connection is closed.
+// Closing a connection from Dial waits for all of its calls. Calls on a user's connection can outlive the client.
 type conn struct {
 	lib    *gozk.Conn
 	dialer *dialer // nil for a user's connection
 	budget *budget
 	ended  chan struct{} // closed when the library's loop has ended; nil for a user's connection
 
-	authorized bool // used by who opens a session
+	authorized bool // credentials were added; guarded by store.openSem
 
-	closing sync.Once
-	calls   lifetime.Group
+	closeOnce sync.Once
+	calls     lifetime.Group
 }
 
 // silent is a logger for the library.
@@ -37,7 +35,7 @@ type silent struct{}
 
 func (silent) Printf(string, ...any) {}
 
-// dialConn begins to connect to one of the servers, in their order, until it is closed.
+// dialConn starts connecting to the servers, in order, and keeps trying until the conn is closed.
 func dialConn(servers []string, timeout time.Duration, secure *reload.TLS) (*conn, error) {
 	d := newDialer(servers, timeout, secure)
 	lib, events, err := gozk.Connect(servers, timeout, gozk.WithHostProvider(d), gozk.WithDialer(d.dial),
@@ -55,25 +53,24 @@ func dialConn(servers []string, timeout time.Duration, secure *reload.TLS) (*con
 	return c, nil
 }
 
-// unconnected adds to an error why there is no connection, if that is known. That time was up, or
-// that no server was left to try, goes without saying then.
-func (c *conn) unconnected(err error) error {
+// withDialError adds the reason for the last failed connection attempt to err, if there is one. That reason replaces
+// the text of a timeout or errAllRefused, which would add no information.
+func (c *conn) withDialError(err error) error {
 	if c.dialer == nil {
 		return err
 	}
-	why := c.dialer.lastErr()
+	dialErr := c.dialer.lastErr()
 	switch {
-	case why == nil:
+	case dialErr == nil:
 		return err
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errRefused):
-		return &reach.Error{Text: why.Error(), Kind: err, Cause: why}
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errAllRefused):
+		return &reach.Error{Text: dialErr.Error(), Kind: err, Cause: dialErr}
 	default:
-		return fmt.Errorf("%w: %w", err, why)
+		return fmt.Errorf("%w: %w", err, dialErr)
 	}
 }
 
-// detach gives up the user's connection. Calls that it has not answered within a
-// moment are left to it.
+// detach stops using the user's connection. It waits briefly for calls in flight, and abandons the rest.
 func (c *conn) detach() {
 	defer c.budget.leave()
 	select {
@@ -88,11 +85,10 @@ const (
 	queueWait = 5 * time.Millisecond   // for the library to queue its last request
 )
 
-// close closes a connection of our own and waits until nothing of it runs. If it
-// is connected, the server ends the session; the dialer knows if it confirmed.
-// It does nothing when called again.
+// close closes a connection from Dial and waits for its goroutines to exit. If a server is connected, that also ends
+// the session. close is idempotent.
 func (c *conn) close(ctx context.Context) {
-	c.closing.Do(func() { c.shut(ctx) })
+	c.closeOnce.Do(func() { c.shut(ctx) })
 }
 
 func (c *conn) shut(ctx context.Context) {

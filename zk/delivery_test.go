@@ -30,7 +30,7 @@ func (h *harness) OpenGated(t testing.TB, o delivery.Options) *recipes.Client {
 	if o.Gate != nil {
 		addr = startGateProxy(t, addr, o.Gate)
 	}
-	c, err := Dial(within(t), "zk://"+addr, &Options{Root: "/" + o.Namespace, TTL: o.TTL, Client: o.Client})
+	c, err := Dial(testCtx(t), "zk://"+addr, &Options{Root: "/" + o.Namespace, TTL: o.TTL, Client: o.Client})
 	require.NoError(t, err)
 	return c
 }
@@ -50,7 +50,7 @@ var gatedOps = map[int32]struct {
 	3: {"exists", false}, 4: {"getData", false}, 8: {"getChildren", false}, 12: {"getChildren2", false}, 22: {"multiRead", false},
 }
 
-// copyXid is the transaction ID of copies, whose replies the client must not see.
+// copyXid is the xid of replayed requests, whose replies the client must not see.
 const copyXid = 1<<31 - 1
 
 // A gateProxy presents the requests of one client to a gate.
@@ -109,14 +109,14 @@ func startGateProxy(t testing.TB, target string, gate *delivery.Gate) string {
 
 func (p *gateProxy) forwardRequests(c *gatedConn) {
 	defer c.client.Close()
-	for greeted := false; ; greeted = true {
-		request, err := readWhole(c.client)
+	for established := false; ; established = true {
+		request, err := readPacketBody(c.client)
 		if err != nil {
 			_ = c.server.Close()
 			return
 		}
 		op, gated := gatedOps[int32(binary.BigEndian.Uint32(request[4:]))]
-		if !greeted || !gated {
+		if !established || !gated {
 			_, _ = c.server.Write(packet(request)) // forwardReplies notices a failure
 			continue
 		}
@@ -135,12 +135,12 @@ func (p *gateProxy) forwardRequests(c *gatedConn) {
 			},
 			Replay: func() {
 				p.mu.Lock()
-				over := p.current
+				conn := p.current
 				p.mu.Unlock()
 				if entry {
-					over = c
+					conn = c
 				}
-				over.exchange(slices.Concat(binary.BigEndian.AppendUint32(nil, copyXid), request[4:]), false)
+				conn.exchange(slices.Concat(binary.BigEndian.AppendUint32(nil, copyXid), request[4:]), false)
 			},
 		})
 		if err != nil {
@@ -149,7 +149,7 @@ func (p *gateProxy) forwardRequests(c *gatedConn) {
 	}
 }
 
-// exchange sends a request and waits for its reply, which the client does not see. With mute it sees nothing more at all.
+// exchange sends a request and waits for its reply, which it withholds from the client. mute withholds all later replies.
 func (c *gatedConn) exchange(request []byte, mute bool) {
 	replied := make(chan struct{})
 	c.mu.Lock()
@@ -166,8 +166,8 @@ func (c *gatedConn) exchange(request []byte, mute bool) {
 func (c *gatedConn) forwardReplies() {
 	defer close(c.ended)
 	defer c.client.Close()
-	for greeted := false; ; greeted = true {
-		reply, err := readWhole(c.server)
+	for established := false; ; established = true {
+		reply, err := readPacketBody(c.server)
 		if err != nil {
 			return
 		}
@@ -178,7 +178,7 @@ func (c *gatedConn) forwardReplies() {
 		muted := c.muted
 		c.mu.Unlock()
 		switch {
-		case greeted && withheld:
+		case established && withheld:
 			close(replied)
 		case !muted:
 			_, _ = c.client.Write(packet(reply))
@@ -186,8 +186,8 @@ func (c *gatedConn) forwardReplies() {
 	}
 }
 
-// readWhole reads one packet. It rejects a four-letter command, which Dial sends when a server is slow.
-func readWhole(conn io.Reader) ([]byte, error) {
+// readPacketBody reads one packet. It rejects a four-letter command, which Dial sends when a server is slow.
+func readPacketBody(conn io.Reader) ([]byte, error) {
 	var size uint32
 	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
 		return nil, err

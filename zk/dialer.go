@@ -179,7 +179,7 @@ func (d *dialer) pace() error {
 	case over:
 		<-d.ctx.Done()
 	case round > 0:
-		retry.Sleep(d.ctx, retry.Jitter(min(retry.First<<min(round, 10), lastPause)))
+		retry.Sleep(d.ctx, retry.Jitter(min(retry.First<<min(round, 10), maxBackoff)))
 	}
 	if d.ctx.Err() == nil {
 		return nil
@@ -231,11 +231,11 @@ func (d *dialer) timeoutGranted() time.Duration {
 }
 
 // greeted takes note of a server's greeting, on a connection that was made then.
-func (d *dialer) greeted(g greeting, made time.Time) {
+func (d *dialer) greeted(g greeting, created time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if g.session != 0 {
-		d.attached = made
+		d.attached = created
 	}
 	switch {
 	case g.session != 0 && d.granted.session == 0:
@@ -311,7 +311,7 @@ func (d *dialer) shut() {
 // endSession has the service end the session, through a connection of its own.
 func (d *dialer) endSession(ctx context.Context) error {
 	var last error
-	backoff := retry.Backoff{Last: lastPause}
+	backoff := retry.Backoff{Last: maxBackoff}
 	for {
 		for _, server := range d.servers {
 			if d.isOver() {

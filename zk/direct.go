@@ -118,7 +118,7 @@ func (s *store) hangUp(c *direct) {
 			_, _ = io.Copy(io.Discard, c.in) // until the server has done it, and hangs up
 		}
 	}
-	if !s.others.Go(end) {
+	if !s.background.Go(end) {
 		end() // the store is closed
 	}
 }
@@ -294,3 +294,5 @@ func parseReads(answer []byte, ops []readOp) error {
 	}
 	return nil
 }
+
+var errNoAnswer = errors.New("no response")

@@ -96,21 +96,18 @@
 // whose name it cannot parse.
 package zk
 
-// The layers, from the top. go-zookeeper takes no contexts, goes over to a new session without a
-// word, and doesn't tell what the server has granted; the lower layers make up for that.
+// Source files, from the top layer down:
 //
-//	zk.go         Open and Dial
-//	queue.go      a session's part in a queue, from Enter to Leave
-//	  settle.go   when an answer is lost
-//	  budget.go   limits the size of a session's ephemeral paths
-//	  handoff.go  saves a listing where sessions take turns, and for a new leader
-//	session.go    what else a driver.Session does; renew.go has the proof that it is alive
-//	store.go      opens ZooKeeper sessions, and closes those that nobody has taken
-//	  list.go, watch.go, register.go  what needs no driver.Session; reader.go reads queues for them
-//	  tree.go     watches everything, over a connection without go-zookeeper, direct.go
-//	zksession.go  one ZooKeeper session: requests that end with their context; watches.go has its watches
-//	conn.go       a go-zookeeper connection, which can be closed and waited for
-//	dialer.go     the network connections under that; wire.go listens in on them
-//	  pipeline.go sends the requests of locks past go-zookeeper; protocol.go encodes them
+//	zk.go, guard.go       the exported API
+//	session.go            driver.Session; renew.go proves that the session is alive
+//	  queue.go            wait queue operations, from Enter to Leave
+//	  resolve.go          recovery from a lost reply to a create request
+//	  handoff.go          saves a listing on contended locks and for new leaders
+//	  budget.go           limits the total size of a session's ephemeral paths
+//	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
+//	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
+//	  watch.go, tree.go   Watch, with one watch per node or one recursive watch
+//	zksession.go          one ZooKeeper session, with cancelable requests; watchset.go holds its watches
+//	conn.go               a go-zookeeper connection and its calls in flight
 //
-// layout.go has the names of nodes, and errors.go says what an error means for the caller.
+// layout.go defines node names, and errors.go classifies errors.

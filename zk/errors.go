@@ -15,10 +15,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// translate turns an error of go-zookeeper into one of the driver's.
-// ErrInvalidACL is the server's word for credentials that an ACL needs and that
-// the connection does not have.
-func translate(err error) error {
+// mapError converts a go-zookeeper error to a driver error. The server returns ErrInvalidACL if an ACL needs
+// credentials that the connection does not have.
+func mapError(err error) error {
 	var kind error
 	switch {
 	case errors.Is(err, gozk.ErrNoAuth), errors.Is(err, gozk.ErrAuthFailed), errors.Is(err, gozk.ErrInvalidACL):
@@ -109,32 +108,30 @@ func coded(err error) error {
 	return code(n)
 }
 
-// declined says so if the server has refused a write by a code, such as that of a quota.
-func declined(err error) error {
+// markRefused wraps err in driver.ErrRefused if it is a permanent error code, such as an exceeded quota.
+func markRefused(err error) error {
 	if c := code(0); errors.As(err, &c) && !c.passes() {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	}
 	return err
 }
 
-// refused reports whether the server answered a request, with an error: it has
-// not done what was asked, and won't.
-func refused(err error) bool {
+// isRefused reports whether the server rejected a request, which means that it was not applied and never will be.
+func isRefused(err error) bool {
 	if c := code(0); errors.As(err, &c) {
 		return !c.passes()
 	}
-	for _, answer := range []error{
+	for _, refusal := range []error{
 		gozk.ErrNoNode, gozk.ErrNodeExists, gozk.ErrNotEmpty, gozk.ErrBadVersion, gozk.ErrBadArguments,
 		gozk.ErrNoChildrenForEphemerals, gozk.ErrNoAuth, gozk.ErrAuthFailed, gozk.ErrInvalidACL, gozk.ErrInvalidPath,
 	} {
-		if errors.Is(err, answer) {
+		if errors.Is(err, refusal) {
 			return true
 		}
 	}
 	return false
 }
 
-// ignoreNoNode takes it for no error that a node does not exist.
 func ignoreNoNode(err error) error {
 	if errors.Is(err, gozk.ErrNoNode) {
 		return nil
@@ -142,49 +139,48 @@ func ignoreNoNode(err error) error {
 	return err
 }
 
-// permanent reports whether asking again gives no other answer.
-func permanent(err error) bool {
+// isPermanent reports whether retrying cannot change the result.
+func isPermanent(err error) bool {
 	var invalid *recipes.InvalidError
-	return refused(err) || errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrClosed) ||
+	return isRefused(err) || errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrClosed) ||
 		errors.Is(err, driver.ErrDenied) || errors.Is(err, driver.ErrGone) || errors.Is(err, errNoAnswer) ||
 		errors.As(err, &invalid)
 }
 
-// interrupted is an error that is over with the session in which it happened: the
-// same can be tried in the next one. It hides its cause, which says otherwise.
-type interrupted struct{ cause error }
+// An interruptedError reports that the session ended during an operation that can be retried in the next session. It
+// has no Unwrap method, because its cause would make it permanent.
+type interruptedError struct{ cause error }
 
 // Error implements error.
-func (e interrupted) Error() string { return "interrupted: " + e.cause.Error() }
+func (e interruptedError) Error() string { return "interrupted: " + e.cause.Error() }
 
-// resumable makes an end of the session an interruption.
-func resumable(err error) error {
+// asInterrupted makes driver.ErrSessionOver retryable, and returns other errors unchanged.
+func asInterrupted(err error) error {
 	if errors.Is(err, driver.ErrSessionOver) {
-		return interrupted{err}
+		return interruptedError{err}
 	}
 	return err
 }
 
-// lastPause is the longest pause between attempts at one thing.
-const lastPause = 500 * time.Millisecond
+// maxBackoff is the longest delay between retries.
+const maxBackoff = 500 * time.Millisecond
 
-// untilAnswered repeats a request whose answer is lost until there is an answer, or the
-// context ends.
-func untilAnswered(ctx context.Context, request func() error) error {
-	backoff := retry.Backoff{Last: lastPause}
+// retryUntilReply retries request until it succeeds, it fails permanently or ctx is canceled.
+func retryUntilReply(ctx context.Context, request func() error) error {
+	backoff := retry.Backoff{Last: maxBackoff}
 	for {
 		err := request()
-		if err == nil || permanent(err) || ctx.Err() != nil {
+		if err == nil || isPermanent(err) || ctx.Err() != nil {
 			return err
 		}
 		backoff.Pause(ctx)
 	}
 }
 
-// at says what was attempted on which node.
-func at(what, path string, err error) error {
+// opError adds the operation and the node's path to err. It returns nil if err is nil.
+func opError(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s %s: %w", what, path, err)
+	return fmt.Errorf("%s %s: %w", op, path, err)
 }

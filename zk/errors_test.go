@@ -13,37 +13,34 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestCodes has errors as the library words them where it does not know the code.
-func TestCodes(t *testing.T) {
+// TestErrorCodeClassification uses the error text that go-zookeeper returns for codes that it does not know.
+func TestErrorCodeClassification(t *testing.T) {
 	t.Parallel()
 	for number, want := range map[int]bool{
-		-1: false, -3: false, -4: false, -7: false, -12: false, // the server is in trouble
+		-1: false, -3: false, -4: false, -7: false, -12: false, // system errors
 		-6: true, -113: true, -120: true, -125: true, -200: true,
 		-119: false, -122: false, -127: false,
 	} {
-		err := at("create", "/a", translate(fmt.Errorf("unknown error: %d", number)))
-		require.Equal(t, want, refused(err), number)
-		require.Equal(t, want, permanent(err), number)
+		err := opError("create", "/a", mapError(fmt.Errorf("unknown error: %d", number)))
+		require.Equal(t, want, isRefused(err), number)
+		require.Equal(t, want, isPermanent(err), number)
 	}
 	for _, err := range []error{nil, gozk.ErrSessionMoved, gozk.ErrConnectionClosed, fmt.Errorf("unknown error: %s", "of another kind")} {
-		require.False(t, refused(translate(err)), "%v", err)
+		require.False(t, isRefused(mapError(err)), "%v", err)
 	}
-	require.True(t, refused(translate(gozk.ErrNodeExists)))
+	require.True(t, isRefused(mapError(gozk.ErrNodeExists)))
 }
 
-// TestQuota enters queues where the server lets nobody make another node: Enter says so and
-// asks no more.
-func TestQuota(t *testing.T) {
+func TestExceededQuotaIsNotRetried(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1, "enforceQuota=true")
 	root := rootFor(t)
 	sess := newSession(t, s, root, 20*time.Second)
-	there := driver.Queue{Space: driver.SpaceLock, Name: "there"}
-	own, _, err := sess.Enter(within(t), there, nil)
-	require.NoError(t, err)
-	require.NoError(t, sess.Leave(within(t), own))
+	existing := lockQueue("there")
+	own := enter(t, sess, existing, nil)
+	require.NoError(t, sess.Leave(testCtx(t), own))
 
-	admin := connect(t, s.Addrs(), 20*time.Second)
+	admin := connectTo(t, s)
 	limits := "/zookeeper/quota" + root + "/zookeeper_limits"
 	for _, n := range []struct{ path, data string }{
 		{"/zookeeper/quota" + root, ""},
@@ -54,52 +51,50 @@ func TestQuota(t *testing.T) {
 		require.NoError(t, err)
 	}
 	server, conns := sess.zk.conn.lib.Server(), sess.zk.conn.dialer.conns()
-	queues := []driver.Queue{there, {Space: driver.SpaceLock, Name: "new"}}
+	queues := []driver.Queue{existing, {Space: driver.SpaceLock, Name: "new"}}
 	for _, q := range queues {
-		_, _, err := sess.Enter(within(t), q, nil)
+		_, _, err := sess.Enter(testCtx(t), q, nil)
 		require.ErrorIs(t, err, quotaExceeded)
 		require.ErrorContains(t, err, "quota exceeded")
 	}
-	_, err = sess.store.Swap(within(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "new"}}, []byte("value"))
+	_, err := sess.store.Swap(testCtx(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "new"}}, []byte("value"))
 	require.ErrorIs(t, err, quotaExceeded)
 	require.ErrorIs(t, err, driver.ErrRefused)
 	require.Equal(t, server, sess.zk.conn.lib.Server())
-	require.Equal(t, conns, sess.zk.conn.dialer.conns(), "it stays with its server")
+	require.Equal(t, conns, sess.zk.conn.dialer.conns(), "the session must not switch servers")
 
 	_, err = admin.Set(limits, []byte("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=-1"), anyVersion)
 	require.NoError(t, err)
 	for _, q := range queues {
-		own, _, err := sess.Enter(within(t), q, nil)
-		require.NoError(t, err)
-		require.NoError(t, sess.Leave(within(t), own))
+		own := enter(t, sess, q, nil)
+		require.NoError(t, sess.Leave(testCtx(t), own))
 	}
 }
 
-// TestSettings has servers that are set up so that no lock can be had: the error names the setting.
-func TestSettings(t *testing.T) {
+// TestErrorsNameServerSetting uses server configurations that make locking impossible.
+func TestErrorsNameServerSetting(t *testing.T) {
 	t.Parallel()
 	t.Run("localSessionsUpgradingEnabled", func(t *testing.T) {
 		t.Parallel()
 		s := zkserver.Start(t, 3, "localSessionsEnabled=true")
-		m, err := dial(t, urlFor(s, "/app"), nil).Mutex("job", nil)
-		require.NoError(t, err)
-		_, err = m.Lock(within(t))
+		m := mutexOf(t, dial(t, urlFor(s, "/app"), nil), "job")
+		_, err := m.Lock(testCtx(t))
 		require.ErrorContains(t, err, "localSessionsUpgradingEnabled")
 	})
 	t.Run("maxClientCnxns", func(t *testing.T) {
 		t.Parallel()
 		s := zkserver.Start(t, 1, "maxClientCnxns=1")
 		first := dial(t, urlFor(s, "/app"), nil)
-		_, err := Dial(within(t), urlFor(s, "/app"), nil)
+		_, err := Dial(testCtx(t), urlFor(s, "/app"), nil)
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.ErrorContains(t, err, "maxClientCnxns")
-		require.True(t, synced(t, first), "a watch does without a connection of its own")
+		require.True(t, watchSyncs(t, first), "Watch must fall back to the existing connection")
 	})
 }
 
-// synced reports whether a watch of everything comes to show it, before it says that it can't.
-func synced(t *testing.T, c *recipes.Client) bool {
-	for change, err := range c.Watch(within(t), recipes.Filter{}) {
+// watchSyncs reports whether a watch on all objects syncs before it is lost.
+func watchSyncs(t *testing.T, c *recipes.Client) bool {
+	for change, err := range c.Watch(testCtx(t), recipes.Filter{}) {
 		require.NoError(t, err)
 		if change.Kind != recipes.ObjectChanged {
 			return change.Kind == recipes.WatchSynced

@@ -11,8 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// FuzzNode has anything for the name of a queue's node, and of one below it. What is taken for an entry is
-// found again by what is known of it.
+// FuzzNode parses arbitrary queue and entry names. Every accepted name must map back to the same node.
 func FuzzNode(f *testing.F) {
 	f.Add("job", "_c_0f9a2c1e-7b7e-4a8e-9f44-d2b1c0e5a6f7-lock-0000000042", int64(7), []byte(`{"label":"a"}`))
 	f.Add("jobs%2Fdaily", "0f9a2c1e7b7e4a8e__lock__0000000009", int64(0), []byte(nil))
@@ -29,8 +28,8 @@ func FuzzNode(f *testing.F) {
 			q := queues[0]
 			dir, err := s.dir(q)
 			require.NoError(t, err)
-			require.Equal(t, s.space(space)+"/"+element, dir)
-			for _, c := range contenders([]string{name, "b-lock-0000000001", "b-value-0000000001"}, q.IsRegister()) {
+			require.Equal(t, s.spacePath(space)+"/"+element, dir)
+			for _, c := range parseContenders([]string{name, "b-lock-0000000001", "b-value-0000000001"}, q.IsRegister()) {
 				entry := entryOf(q, c.name, node{data, &gozk.Stat{Czxid: 5, Mzxid: 6, EphemeralOwner: owner}})
 				require.Equal(t, q, entry.Queue)
 				require.Contains(t, []string{name, "b-lock-0000000001", "b-value-0000000001"}, entry.ID)
@@ -39,9 +38,9 @@ func FuzzNode(f *testing.F) {
 				require.Greater(t, c.seq, -10_000_000_000)
 			}
 		}
-		if _, entry := sequence(name, false); entry {
-			_, value := sequence(name, true)
-			require.False(t, value, "it is one or the other")
+		if _, entry := parseSequence(name, false); entry {
+			_, value := parseSequence(name, true)
+			require.False(t, value, "a name can't be both an entry and a register value")
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// anyVersion has a check look only whether the node exists.
+// anyVersion matches every version of a node.
 const anyVersion = -1
 
 // Guard returns an operation for a ZooKeeper Multi request. The operation succeeds only while the hold's node

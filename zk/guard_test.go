@@ -2,7 +2,6 @@ package zk
 
 import (
 	"testing"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
@@ -18,11 +17,11 @@ const guardedNode = "/guarded"
 // GuardedWrite implements recipetest.Guarder.
 func (h *harness) GuardedWrite(t testing.TB, value string, holds ...*recipes.Hold) bool {
 	t.Helper()
-	h.guarded.Do(func() { makeGuarded(t, h.admin) })
+	h.guardedOnce.Do(func() { createGuardedNode(t, h.admin) })
 	return guardedSet(t, h.admin, value, holds...)
 }
 
-func makeGuarded(t testing.TB, conn *gozk.Conn) {
+func createGuardedNode(t testing.TB, conn *gozk.Conn) {
 	t.Helper()
 	_, err := conn.Create(guardedNode, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 	if err != nil {
@@ -45,55 +44,53 @@ func guardedSet(t testing.TB, conn *gozk.Conn, value string, holds ...*recipes.H
 	require.ErrorIs(t, err, gozk.ErrNoNode)
 	require.Len(t, answers, len(holds)+1)
 	for _, answer := range answers[:len(holds)] {
-		if answer.Error != nil { // of the first hold that is over
+		if answer.Error != nil { // the first hold that has ended
 			require.ErrorIs(t, answer.Error, gozk.ErrNoNode)
 			return false
 		}
 	}
-	t.Fatal("refused, and not by a guard")
+	t.Fatal("the transaction failed, but not on a guard")
 	return false
 }
 
-func TestGuardRefuses(t *testing.T) {
+func TestGuardRejectsInvalidHold(t *testing.T) {
 	t.Parallel()
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
 	hold := lock(t, client, "job")
-	for _, hold := range []*recipes.Hold{nil, hold} { // none, another engine's
+	for _, hold := range []*recipes.Hold{nil, hold} { // no hold, and another driver's hold
 		_, err := Guard(hold)
 		requireInvalid(t, err, "hold")
 	}
-	require.NoError(t, hold.Unlock(within(t)))
+	require.NoError(t, hold.Unlock(testCtx(t)))
 	require.NoError(t, client.Close())
 }
 
-// testGuardAccess guards with a connection that may not read the lock's nodes.
-func testGuardAccess(t *testing.T, s *zkserver.Server) {
+func testGuardNeedsReadAccess(t *testing.T, s *zkserver.Server) {
 	owner := dial(t, urlFor(s, rootFor(t)), &Options{User: "owner", Password: "secret"})
 	hold := lock(t, owner, "private")
 	guard, err := Guard(hold)
 	require.NoError(t, err)
-	conn := connect(t, s.Addrs(), 20*time.Second)
+	conn := connectTo(t, s)
 	_, err = conn.Multi(guard)
 	require.ErrorIs(t, err, gozk.ErrNoAuth)
 	require.NoError(t, conn.AddAuth("digest", []byte("owner:secret")))
 	_, err = conn.Multi(guard)
 	require.NoError(t, err)
-	require.NoError(t, hold.Unlock(within(t)))
+	require.NoError(t, hold.Unlock(testCtx(t)))
 	_, err = conn.Multi(guard)
 	require.ErrorIs(t, err, gozk.ErrNoNode)
 }
 
-// testGuardLeader has a leader write what only the leader may write.
-func testGuardLeader(t *testing.T, s *zkserver.Server) {
-	conn := connect(t, s.Addrs(), 20*time.Second)
-	makeGuarded(t, conn)
+func testGuardFencesFormerLeader(t *testing.T, s *zkserver.Server) {
+	conn := connectTo(t, s)
+	createGuardedNode(t, conn)
 	e, err := election.New(dial(t, urlFor(s, rootFor(t)), nil), "scheduler", nil)
 	require.NoError(t, err)
-	lead, err := e.Campaign(within(t), "a")
+	lead, err := e.Campaign(testCtx(t), "a")
 	require.NoError(t, err)
-	require.NoError(t, lead.Proclaim(within(t), "b"))
+	require.NoError(t, lead.Proclaim(testCtx(t), "b"))
 	require.True(t, guardedSet(t, conn, "leads", lead.Hold()))
-	require.NoError(t, lead.Resign(within(t)))
+	require.NoError(t, lead.Resign(testCtx(t)))
 	require.False(t, guardedSet(t, conn, "resigned", lead.Hold()))
 }

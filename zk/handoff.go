@@ -9,12 +9,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Who is told that the one ahead is gone has to list the queue: others may be ahead
-// of that one, and the own node may be gone too. Sessions that take turns at a lock
-// as fast as they can save that, because it is in the way of the hand-off. If the
-// listing at the time of entering showed one ahead alone, only the own node is in
-// doubt, and a watch on that tells. The service tells of changes in the order in
-// which they were made, on one connection.
+// When its predecessor is deleted, a waiter normally lists the queue, because other entries may be ahead and its own
+// node may be gone. That listing delays the handoff, so a session that contends for a lock continuously avoids it. If
+// the listing in Enter showed a single entry ahead, the only open question is whether the waiter's own node still
+// exists. A watch on that node answers it, because a connection delivers events in the order of the changes.
 
 // Advance implements driver.Advancer.
 func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver.Entry, error) {
@@ -25,35 +23,35 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	if err := s.Await(ctx, ahead); err != nil {
 		return nil, err
 	}
-	next, known := s.aheadByWatches(ctx, dir, own, ahead)
+	next, known := s.aheadFromWatches(ctx, dir, own, ahead)
 	if !known {
 		next, err = s.Ahead(ctx, own)
 	}
 	if err == nil && next == nil {
-		s.zk.turns.note(dir)
+		s.zk.handoffs.recordHandoff(dir)
 	}
 	return next, err
 }
 
-// An ownNode is the Handle of an entry that this engine has made.
+// An ownNode is the Handle of an entry that Enter created.
 type ownNode struct {
 	path    string
 	version atomic.Int32 // the last known version of the node's data
-	watch   *watch       // nil unless the session takes turns there and has one ahead
+	watch   *watch       // set only if the lock is contended and a single entry is ahead
 }
 
-// watchOwn watches the own node, which has one ahead, if that may save a listing. It does not wait for the answer.
+// watchOwn watches the waiter's own node if that is likely to save a listing. It does not wait for the reply.
 func (s *session) watchOwn(dir string, own *ownNode) {
-	if p := s.zk.conn.dialer.pipeline(); p != nil && s.zk.turns.recent(dir) {
+	if p := s.zk.conn.dialer.pipeline(); p != nil && s.zk.handoffs.contended(dir) {
 		own.watch = newWatch(watchKey{watchData, own.path})
 		p.send(&s.zk.conn.calls, s.zk.watches.exchange(own.watch))
 	}
 }
 
-// aheadByWatches is Ahead without a listing, after the only entry ahead has changed or gone. The watch on the own
-// node fires with the end of its connection too. So while it has not, the node was there at the time of all that
-// the service has told.
-func (s *session) aheadByWatches(ctx context.Context, dir string, own, ahead driver.Entry) (next *driver.Entry, known bool) {
+// aheadFromWatches is Ahead without a listing, for use after the only entry ahead has changed or was deleted. The watch
+// on the waiter's own node also fires when its connection closes. So if that watch has not fired, the node existed at
+// the time of every event and reply received so far.
+func (s *session) aheadFromWatches(ctx context.Context, dir string, own, ahead driver.Entry) (next *driver.Entry, known bool) {
 	node, ours := own.Handle.(*ownNode)
 	w, watched := ahead.Handle.(*watch)
 	if !ours || !watched || node.watch == nil || s.zk.await(ctx, node.watch.ready) != nil {
@@ -61,65 +59,65 @@ func (s *session) aheadByWatches(ctx context.Context, dir string, own, ahead dri
 	}
 	var err error
 	if !w.deleted.Load() && !isClosed(node.watch.fired()) {
-		next, err = s.nearest(ctx, own.Queue, dir, []contender{{name: ahead.ID}})
+		next, err = s.watchPredecessor(ctx, own.Queue, dir, []contender{{name: ahead.ID}})
 	}
 	return next, err == nil && !isClosed(node.watch.fired())
 }
 
-// turnTime is for how long a session that waited and became the first counts as one that
-// takes turns.
-const turnTime = 500 * time.Millisecond
+// contentionWindow is how long a lock counts as contended after the session waited for it and reached the front.
+const contentionWindow = 500 * time.Millisecond
 
-// turns are the queues in which a session waited lately and became the first, by their nodes.
-type turns struct {
-	mu    sync.Mutex
-	first map[string]time.Time // when it did
+// A handoffCache remembers the queues in which a session recently waited and reached the front.
+type handoffCache struct {
+	mu       sync.Mutex
+	acquired map[string]time.Time // by queue path
 
-	// The last listing that has shown an entry of the session to be the first.
+	// The last listing in which one of the session's entries was first, and that entry's ID.
 	holder string
 	names  []string
 }
 
-func (t *turns) note(dir string) {
+func (h *handoffCache) recordHandoff(dir string) {
 	now := time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.first == nil {
-		t.first = map[string]time.Time{}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.acquired == nil {
+		h.acquired = map[string]time.Time{}
 	}
-	t.first[dir] = now
-	const few = 16
-	if len(t.first) <= few {
+	h.acquired[dir] = now
+	const pruneThreshold = 16
+	if len(h.acquired) <= pruneThreshold {
 		return
 	}
-	for d, at := range t.first {
-		if now.Sub(at) > turnTime {
-			delete(t.first, d)
+	for d, at := range h.acquired {
+		if now.Sub(at) > contentionWindow {
+			delete(h.acquired, d)
 		}
 	}
 }
 
-func (t *turns) recent(dir string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	at, ok := t.first[dir]
-	return ok && time.Since(at) < turnTime
+func (h *handoffCache) contended(dir string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	at, ok := h.acquired[dir]
+	return ok && time.Since(at) < contentionWindow
 }
 
-// noteListing keeps a listing in which an own entry is the first: a leader looks at its waiters next.
-func (t *turns) noteListing(own string, list listing) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.holder, t.names = own, list.names
+// saveListing saves a listing in which the entry own is first, because a new leader lists its waiters next.
+func (h *handoffCache) saveListing(own string, list listing) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.holder, h.names = own, list.names
 }
 
-// takeListing returns that once, or nil. Who needs it gains nothing by a watch on the own node the next time.
-func (t *turns) takeListing(dir, own string) (names []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.first, dir)
-	if t.holder == own {
-		names, t.names = t.names, nil
+// takeListing returns the saved listing once, or nil. A caller that needs listings gains nothing from watchOwn, so
+// takeListing also marks the lock as uncontended.
+func (h *handoffCache) takeListing(dir, own string) (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.acquired, dir)
+	if h.holder == own {
+		names, h.names = h.names, nil
 	}
 	return names
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// testTurns has a waiter that takes turns, and so lists nothing when the holder has left. It is the first only if its
-// node is still there, also where the watch on that has ended with its connection.
-func testTurns(t *testing.T, s *zkserver.Server) {
-	root, q := rootFor(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}
+// testFastHandoffChecksOwnNode advances a waiter on a contended lock, where it skips the listing. The waiter must reach
+// the front only if its node still exists, even if a reconnect has ended the watch on that node.
+func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
+	root, q := rootFor(t), lockQueue("job")
 	holder, waiter := newSession(t, s, root, 20*time.Second), newSession(t, s, root, 20*time.Second)
 	dir, err := waiter.store.dir(q)
 	require.NoError(t, err)
-	waiter.zk.turns.first = map[string]time.Time{}
+	waiter.zk.handoffs.acquired = map[string]time.Time{}
 	for _, c := range []struct{ removed, reconnected bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
-		ctx := within(t)
-		waiter.zk.turns.first[dir] = time.Now().Add(time.Hour)
+		ctx := testCtx(t)
+		waiter.zk.handoffs.acquired[dir] = time.Now().Add(time.Hour)
 		held, _, err := holder.Enter(ctx, q, nil)
 		require.NoError(t, err)
 		own, ahead, err := waiter.Enter(ctx, q, nil)
@@ -29,13 +29,13 @@ func testTurns(t *testing.T, s *zkserver.Server) {
 		require.NotNil(t, own.Handle.(*ownNode).watch)
 		if c.reconnected {
 			waiter.switchServer()
-			testwait.Eventually(t, "another connection", func() bool { return waiter.zk.conn.dialer.pipeline() != nil })
+			testwait.Eventually(t, "a new connection", func() bool { return waiter.zk.conn.dialer.pipeline() != nil })
 		}
 		held, err = holder.Update(ctx, held, []byte("leads"))
 		require.NoError(t, err)
 		ahead, err = waiter.Advance(ctx, own, *ahead)
 		require.NoError(t, err)
-		require.NotNil(t, ahead, "a holder that has changed is still ahead: %+v", c)
+		require.NotNil(t, ahead, "an updated holder is still the predecessor: %+v", c)
 
 		if c.removed {
 			require.NoError(t, holder.Leave(ctx, own))

@@ -30,9 +30,8 @@ func TestConformance(t *testing.T) {
 	recipetest.Run(t, limits, func(t testing.TB) recipetest.Server { return newHarness(t, 1) })
 }
 
-// ofEnsembles are the tests that may come out differently on an ensemble, where a member
-// can lag behind another: the soak has all.
-var ofEnsembles = []string{
+// ensembleTests can behave differently on an ensemble, where one server can lag behind another. The soak runs all tests.
+var ensembleTests = []string{
 	"Exclusion", "ExpireWhileWaiting", "LossComesFirst", "LostReplyToLock", "CutWhileWaiting", "RemovedByHand",
 	"Watch", "Local", "RWExclusion", "SemaphoreLimitHolds", "Register", "RegisterWatchWhileReplaced", "Guard",
 	"LatchCount", "DoubleBarrierRounds", "GroupWatch", "QueueWorkers", "PartitionMoves", "ObjectsLocks",
@@ -41,40 +40,39 @@ var ofEnsembles = []string{
 
 func TestConformanceEnsemble(t *testing.T) {
 	t.Parallel()
-	recipetest.RunSome(t, limits, func(t testing.TB) recipetest.Server { return newHarness(t, 3) }, soak.Or(ofEnsembles, nil)...)
+	recipetest.RunSome(t, limits, func(t testing.TB) recipetest.Server { return newHarness(t, 3) }, soak.Or(ensembleTests, nil)...)
 }
 
-// ofConnections are the tests that may come out differently on a connection of the user's,
-// whose session outlives the client: the soak has all.
-var ofConnections = []string{
+// userConnTests can behave differently on a user's connection, whose session outlives the client. The soak runs all tests.
+var userConnTests = []string{
 	"Exclusion", "Close", "NothingLeft", "Names", "ExpireWhileHolding", "ExpireWhileWaiting", "UnlockAfterLoss",
 	"RenewalKeeps", "SlowConnect", "LossComesFirst", "LostReplyToLock", "LostReplyToUnlock", "CancelOnStalledLink", "CutWhileWaiting",
 	"Watch", "RetainEnds", "RegisterLostReply", "Break", "Guard", "GroupLoss", "QueueClose", "PartitionClose",
 	"WatchThroughRestart", "CostOfCycle", "CostOfIdling",
 }
 
-// TestConformanceOpen has each client work over a user's connection of its own.
+// TestConformanceOpen creates each client with Open, on its own go-zookeeper connection.
 func TestConformanceOpen(t *testing.T) {
 	t.Parallel()
 	limits := limits
-	limits.ViewWatches = 0 // they can't be told apart from reads
+	limits.ViewWatches = 0 // indistinguishable from reads
 	recipetest.RunSome(t, limits, func(t testing.TB) recipetest.Server {
 		h := newHarness(t, 1)
-		h.users = true
+		h.useOpen = true
 		return h
-	}, soak.Or(ofConnections, nil)...)
+	}, soak.Or(userConnTests, nil)...)
 }
 
-// harness is a ZooKeeper service for the suite. All traffic goes through links
-// that listen in: they count requests and learn the sessions' passwords.
+// A harness implements recipetest.Server. All client traffic passes through links that count requests and capture
+// session passwords.
 type harness struct {
 	*zkserver.Server
-	users bool // clients are made by Open, not by Dial
-	admin *gozk.Conn
-	next  atomic.Int64
-	calm  []*faultlink.Link // one for each member
+	useOpen bool // create clients with Open instead of Dial
+	admin   *gozk.Conn
+	next    atomic.Int64
+	links   []*faultlink.Link // one per server, without faults
 
-	guarded sync.Once // makes the node that is written under guards
+	guardedOnce sync.Once // creates guardedNode
 
 	mu       sync.Mutex
 	cost     recipetest.Cost
@@ -84,32 +82,35 @@ type harness struct {
 
 func newHarness(t testing.TB, n int) *harness {
 	h := &harness{Server: zkserver.Start(t, n), sessions: map[int64]greeting{}}
-	h.admin = connect(t, h.Addrs(), 20*time.Second)
+	h.admin = connectTo(t, h.Server)
 	for _, addr := range h.Addrs() {
-		h.calm = append(h.calm, h.link(t, addr))
+		h.links = append(h.links, h.link(t, addr))
 	}
 	return h
 }
 
-// connect makes a user's connection.
+// connect returns a go-zookeeper connection that is closed when the test ends.
 func connect(t testing.TB, addrs []string, timeout time.Duration) *gozk.Conn {
 	t.Helper()
 	conn, events, err := gozk.Connect(addrs, timeout, gozk.WithLogger(silent{}), gozk.WithDialer(Dialer(timeout)))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		conn.Close()
-		for range events { // until the library has ended
+		for range events { // wait for go-zookeeper to exit
 			continue
 		}
 	})
 	return conn
 }
 
+func connectTo(t testing.TB, s *zkserver.Server) *gozk.Conn {
+	t.Helper()
+	return connect(t, s.Addrs(), 20*time.Second)
+}
+
 func (h *harness) link(t testing.TB, addr string) *faultlink.Link {
 	t.Helper()
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
+	link := linkTo(t, addr)
 	type stream struct {
 		conn int
 		dir  faultlink.Direction
@@ -167,7 +168,7 @@ func (h *harness) count(dir faultlink.Direction, first bool, packet []byte) {
 	}
 }
 
-// Cost counts commits by the service's own transaction ids.
+// Cost derives the number of commits from the server's zxid.
 func (h *harness) Cost(t testing.TB) recipetest.Cost {
 	t.Helper()
 	zxid := h.Zxid(t)
@@ -181,36 +182,36 @@ func (h *harness) Cost(t testing.TB) recipetest.Cost {
 func (h *harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
 	var addrs []string
-	for _, link := range h.calm {
+	for _, link := range h.links {
 		addrs = append(addrs, link.Addr())
 	}
 	if o.Link != nil {
-		addrs = []string{o.Link.(disturbed).Addr()}
+		addrs = []string{o.Link.(suiteLink).Addr()}
 	}
-	opts := patient(&Options{Root: o.Root, TTL: o.TTL})
+	opts := withLongTimeouts(&Options{Root: o.Root, TTL: o.TTL})
 	opts.Client.Owner.Label = o.Label
 	opts.Client.Trace = o.Trace
-	if h.users {
-		c, err := Open(within(t), connect(t, addrs, o.TTL), opts)
+	if h.useOpen {
+		c, err := Open(testCtx(t), connect(t, addrs, o.TTL), opts)
 		require.NoError(t, err)
 		return c
 	}
-	c, err := Dial(within(t), "zk://"+strings.Join(addrs, ","), opts)
+	c, err := Dial(testCtx(t), "zk://"+strings.Join(addrs, ","), opts)
 	require.NoError(t, err)
 	return c
 }
 
-// disturbed is a faultlink.Link as the suite wants it.
-type disturbed struct{ *faultlink.Link }
+// A suiteLink adapts a faultlink.Link to recipetest.Link.
+type suiteLink struct{ *faultlink.Link }
 
-func (d disturbed) StallRequests() { d.Stall(faultlink.Requests) }
-func (d disturbed) StallReplies()  { d.Stall(faultlink.Replies) }
-func (d disturbed) StallBoth()     { d.Stall(faultlink.Both) }
+func (l suiteLink) StallRequests() { l.Stall(faultlink.Requests) }
+func (l suiteLink) StallReplies()  { l.Stall(faultlink.Replies) }
+func (l suiteLink) StallBoth()     { l.Stall(faultlink.Both) }
 
 func (h *harness) Link(t testing.TB) recipetest.Link {
 	t.Helper()
 	addrs := h.Addrs()
-	return disturbed{h.link(t, addrs[int(h.next.Add(1))%len(addrs)])}
+	return suiteLink{h.link(t, addrs[int(h.next.Add(1))%len(addrs)])}
 }
 
 func (h *harness) Expire(t testing.TB, sessionID string) {
@@ -250,7 +251,7 @@ func (h *harness) Remove(t testing.TB, root, name string) {
 	require.NoError(t, err)
 	children, _, err := h.admin.Children(dir)
 	require.NoError(t, err)
-	queue := contenders(children, false)
+	queue := parseContenders(children, false)
 	require.NotEmpty(t, queue)
 	require.NoError(t, h.admin.Delete(dir+"/"+queue[0].name, -1))
 }
@@ -270,7 +271,7 @@ func (h *harness) ephemerals(t testing.TB, path string) []string {
 	}
 	require.NoError(t, err)
 	var left []string
-	if stat.EphemeralOwner != 0 && stat.EphemeralOwner != math.MinInt64 { // which is a container's
+	if stat.EphemeralOwner != 0 && stat.EphemeralOwner != math.MinInt64 { // MinInt64 marks a container
 		left = append(left, path)
 	}
 	for _, name := range children {

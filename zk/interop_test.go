@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
@@ -17,17 +16,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// cycles is how often each side locks.
+// cycles is how many times each side acquires the lock.
 const cycles = 20
 
-// exclude runs a mutex of ours against a peer on the same path. Inside the lock
-// both make a file that must not exist, and remove it: whoever finds it there is
-// not alone. peer runs its cycles and returns when done.
-func exclude(t *testing.T, s *zkserver.Server, peer func(path, file string) error) {
+// checkExclusion runs a Mutex against another library's lock on the same path. While holding the lock, each side
+// exclusively creates a file and removes it, which fails if both hold the lock. peer must run all of its cycles.
+func checkExclusion(t *testing.T, s *zkserver.Server, peer func(path, file string) error) {
 	t.Helper()
 	root := rootFor(t)
 	path, file := root+"/shared", filepath.Join(t.TempDir(), "inside")
-	admin := connect(t, s.Addrs(), 20*time.Second)
+	admin := connectTo(t, s)
 	for _, p := range []string{root, path} {
 		_, err := admin.Create(p, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 		require.NoError(t, err)
@@ -40,7 +38,7 @@ func exclude(t *testing.T, s *zkserver.Server, peer func(path, file string) erro
 	g.Go(func() error { return peer(path, file) })
 	g.Go(func() error {
 		for range cycles {
-			err := m.Do(within(t), func(context.Context, *recipes.Hold) error { return alone(file) })
+			err := m.Do(testCtx(t), func(context.Context, *recipes.Hold) error { return criticalSection(file) })
 			if err != nil {
 				return err
 			}
@@ -53,7 +51,7 @@ func exclude(t *testing.T, s *zkserver.Server, peer func(path, file string) erro
 	require.Empty(t, children)
 }
 
-func alone(file string) error {
+func criticalSection(file string) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -61,15 +59,15 @@ func alone(file string) error {
 	return errors.Join(f.Close(), os.Remove(file))
 }
 
-func testGoLock(t *testing.T, s *zkserver.Server) {
-	conn := connect(t, s.Addrs(), 20*time.Second)
-	exclude(t, s, func(path, file string) error {
+func testExcludesGoZooKeeperLock(t *testing.T, s *zkserver.Server) {
+	conn := connectTo(t, s)
+	checkExclusion(t, s, func(path, file string) error {
 		l := gozk.NewLock(conn, path, gozk.WorldACL(gozk.PermAll))
 		for range cycles {
 			if err := l.Lock(); err != nil {
 				return err
 			}
-			if err := errors.Join(alone(file), l.Unlock()); err != nil {
+			if err := errors.Join(criticalSection(file), l.Unlock()); err != nil {
 				return err
 			}
 		}
@@ -77,23 +75,23 @@ func testGoLock(t *testing.T, s *zkserver.Server) {
 	})
 }
 
-func testKazoo(t *testing.T, s *zkserver.Server) {
+func testExcludesKazoo(t *testing.T, s *zkserver.Server) {
 	python := "/usr/bin/python3" // where Debian's kazoo is
 	if exec.Command(python, "-c", "import kazoo").Run() != nil {
-		missing(t, "no kazoo for "+python)
+		skipUnlessCI(t, "no kazoo for "+python)
 	}
-	exclude(t, s, run(t, python, "testdata/kazoo_lock.py", s.Addrs()[0]))
+	checkExclusion(t, s, externalPeer(t, python, "testdata/kazoo_lock.py", s.Addrs()[0]))
 }
 
-func testCurator(t *testing.T, s *zkserver.Server) {
+func testExcludesCurator(t *testing.T, s *zkserver.Server) {
 	if _, err := exec.LookPath("javac"); err != nil {
-		missing(t, "no Java compiler")
+		skipUnlessCI(t, "no Java compiler")
 	}
 	path := zkserver.ClassPath(t, "curator-client", "curator-framework", "curator-recipes", "guava", "jackson-core", "jackson-databind", "jackson-annotations")
-	exclude(t, s, run(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0]))
+	checkExclusion(t, s, externalPeer(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0]))
 }
 
-func missing(t *testing.T, what string) {
+func skipUnlessCI(t *testing.T, what string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
 		t.Fatal(what)
@@ -101,11 +99,10 @@ func missing(t *testing.T, what string) {
 	t.Skip(what)
 }
 
-// run runs a program with the path, the file and the number of cycles as its last
-// arguments.
-func run(t *testing.T, name string, args ...string) func(path, file string) error {
+// externalPeer returns a peer that runs a program, appending the path, the file and cycles to its arguments.
+func externalPeer(t *testing.T, name string, args ...string) func(path, file string) error {
 	return func(path, file string) error {
-		cmd := exec.CommandContext(within(t), name, append(args, path, file, itoa(cycles))...)
+		cmd := exec.CommandContext(testCtx(t), name, append(args, path, file, itoa(cycles))...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return errors.Join(err, errors.New(string(out)))

@@ -19,15 +19,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// space is the node that has the queues of a space; that of "" is the root.
-func (s *store) space(name string) string {
+// spacePath returns the path of the node that contains a space's queues, or the root if name is empty.
+func (s *store) spacePath(name string) string {
 	if name == "" {
 		return s.opts.Root
 	}
 	return s.opts.Root + "/" + name
 }
 
-// dir is the path of a queue's node.
+// dir returns the path of a queue's node.
 func (s *store) dir(q driver.Queue) (string, error) {
 	if q.Raw == "" {
 		return s.opts.Root + "/" + q.Space + "/" + driver.Escape(q.Name), nil
@@ -38,7 +38,7 @@ func (s *store) dir(q driver.Queue) (string, error) {
 	return q.Raw, nil
 }
 
-// pathProblem says what is wrong with a path that a user gave, or "".
+// pathProblem describes why a user-supplied path is invalid, or returns "".
 func pathProblem(path string) string {
 	if !strings.HasPrefix(path, "/") || path == "/" {
 		return `must begin with "/" followed by a name`
@@ -56,8 +56,7 @@ func pathProblem(path string) string {
 	return ""
 }
 
-// queuesOf picks the queues in scope from among the children of a space. Children
-// that are not an escaped name are not ours.
+// queuesOf returns the queues in scope among the children of a space. It ignores names that are not validly escaped.
 func queuesOf(children []string, space string, scope driver.Scope) []driver.Queue {
 	var queues []driver.Queue
 	for _, element := range children {
@@ -69,10 +68,9 @@ func queuesOf(children []string, space string, scope driver.Scope) []driver.Queu
 	return queues
 }
 
-// makeDir makes the node of a queue, and those above it that are missing. The
-// queue's own is a container, which the server removes some time after it became
-// empty. From the bottom up: whoever may use a root need not have the right to
-// make it.
+// makeDir creates a queue's node and any missing ancestors. The queue's node is a container, which the server deletes
+// some time after it becomes empty. makeDir works from the bottom up, because a client that may use a root does not
+// necessarily have permission to create it.
 func (s *store) makeDir(ctx context.Context, z *zkSession, dir string) error {
 	return s.makeNode(ctx, z, dir, gozk.FlagContainer)
 }
@@ -87,18 +85,16 @@ func (s *store) makeNode(ctx context.Context, z *zkSession, node string, flag in
 	return err
 }
 
-// marker stands in front of the sequence number of a node that Curator, the Go
-// client or this package made; kazooMarker, of one that kazoo made; valueMarker,
-// of the value of a register.
+// Markers precede the sequence number in a node's name.
 const (
-	marker      = "-lock-"
-	kazooMarker = "__lock__"
-	valueMarker = "-value-"
+	lockMarker  = "-lock-"   // entries of this package, Curator and go-zookeeper
+	kazooMarker = "__lock__" // entries of kazoo
+	valueMarker = "-value-"  // register values
 )
 
-// newPrefix returns a new node name up to its sequence number, in Curator's form.
-// It is unique, so that a node can be found again whose number was not learned.
-func newPrefix() string { return newName(marker) }
+// newPrefix returns a node name without its sequence number, in Curator's format. The prefix is unique, so it
+// identifies the node if the reply to the create is lost.
+func newPrefix() string { return newName(lockMarker) }
 
 func newName(marker string) string {
 	var b [16]byte
@@ -107,26 +103,26 @@ func newName(marker string) string {
 	return fmt.Sprintf("_c_%x-%x-%x-%x-%x%s", b[:4], b[4:6], b[6:8], b[8:10], b[10:], marker)
 }
 
-// A contender is a child of a lock's node that stands in the queue.
+// A contender is a child node that is a queue entry.
 type contender struct {
 	name  string
 	seq   int
 	czxid int64 // 0 until it is needed
 }
 
-// sequence returns the number at the end of a contender's name, or of the value's name in a
-// register. Other children of the node are none of our business. A server before 3.6 counts past the
-// greatest number into the negative ones, and pads those to ten characters with the sign.
-func sequence(name string, register bool) (seq int, ok bool) {
+// parseSequence returns the sequence number in the name of an entry or, if register is set, of a register's value. It
+// reports false for any other name. Before ZooKeeper 3.6, the counter overflows into negative numbers, which are padded
+// to ten characters including the sign.
+func parseSequence(name string, register bool) (seq int, ok bool) {
 	var digits string
 	if register {
 		digits, ok = cutLast(name, valueMarker)
-	} else if digits, ok = cutLast(name, marker); !ok {
+	} else if digits, ok = cutLast(name, lockMarker); !ok {
 		digits, ok = cutLast(name, kazooMarker)
 	}
 	digits, negative := strings.CutPrefix(digits, "-")
-	width := len(digits) == 10 || negative && len(digits) == 9
-	if !ok || !width || strings.Trim(digits, "0123456789") != "" {
+	validWidth := len(digits) == 10 || negative && len(digits) == 9
+	if !ok || !validWidth || strings.Trim(digits, "0123456789") != "" {
 		return 0, false
 	}
 	seq, err := strconv.Atoi(digits)
@@ -147,12 +143,11 @@ func cutLast(s, sep string) (after string, ok bool) {
 	return s[i+len(sep):], true
 }
 
-// contenders picks those who stand in the queue, or a register's value, from among the children, in
-// the order of their numbers.
-func contenders(children []string, register bool) []contender {
+// parseContenders returns the entries (or register values) among children, sorted by sequence number.
+func parseContenders(children []string, register bool) []contender {
 	queue := make([]contender, 0, len(children))
 	for _, name := range children {
-		if seq, ok := sequence(name, register); ok {
+		if seq, ok := parseSequence(name, register); ok {
 			queue = append(queue, contender{name: name, seq: seq})
 		}
 	}
@@ -165,8 +160,8 @@ func contenders(children []string, register bool) []contender {
 	return queue
 }
 
-// ambiguous reports whether the numbers fail to tell the order. The server counts
-// up to the greatest int32, and then gives that number to every node.
+// ambiguous reports whether the sequence numbers fail to order the queue. Once the server's counter reaches
+// math.MaxInt32, every new node gets that number.
 func ambiguous(queue []contender) bool {
 	if len(queue) < 2 {
 		return false
@@ -182,23 +177,23 @@ func ambiguous(queue []contender) bool {
 	return false
 }
 
-func find(queue []contender, name string) int {
+func indexOf(queue []contender, name string) int {
 	return slices.IndexFunc(queue, func(c contender) bool { return c.name == name })
 }
 
-// entryOf describes a contender's node, as far as that may be read.
+// entryOf converts a contender's node to an entry. Without a stat, the entry has only its queue and ID.
 func entryOf(q driver.Queue, name string, n node) driver.Entry {
 	if n.stat == nil {
 		return driver.Entry{Queue: q, ID: name}
 	}
 	entry := driver.Entry{
-		Queue: q, ID: name, Revision: uint64(n.stat.Czxid), Version: uint64(n.stat.Mzxid), Value: n.data, Created: created(n.stat),
+		Queue: q, ID: name, Revision: uint64(n.stat.Czxid), Version: uint64(n.stat.Mzxid), Value: n.data, Created: creationTime(n.stat),
 	}
 	if n.stat.EphemeralOwner != 0 {
-		entry.Session = nameOf(n.stat.EphemeralOwner)
+		entry.Session = formatSessionID(n.stat.EphemeralOwner)
 	}
 	return entry
 }
 
-// created is a node's time of creation by the service's clock.
-func created(stat *gozk.Stat) time.Time { return time.UnixMilli(stat.Ctime) }
+// creationTime returns a node's creation time according to the server's clock.
+func creationTime(stat *gozk.Stat) time.Time { return time.UnixMilli(stat.Ctime) }

@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSequence(t *testing.T) {
+func TestParseSequence(t *testing.T) {
 	t.Parallel()
 	const uuid = "_c_0f9a2c1e-7b7e-4a8e-9f44-d2b1c0e5a6f7"
 	for name, want := range map[string]int{
 		uuid + "-lock-0000000000":                             0,
 		uuid + "-lock-0000000042":                             42,
 		uuid + "-lock-2147483647":                             2147483647,
-		uuid + "-lock--2147483648":                            -2147483648, // a server before 3.6 has counted too far
+		uuid + "-lock--2147483648":                            -2147483648, // overflow before ZooKeeper 3.6
 		uuid + "-lock--1000000000":                            -1000000000,
 		uuid + "-lock--999999999":                             -999999999,
 		uuid + "-lock--000000001":                             -1,
@@ -23,7 +23,7 @@ func TestSequence(t *testing.T) {
 		"lock-lock-0000000007":                                7,
 		strings.Repeat("0f", 16) + "__lock__0000000009":       9,
 	} {
-		seq, ok := sequence(name, false)
+		seq, ok := parseSequence(name, false)
 		require.True(t, ok, name)
 		require.Equal(t, want, seq, name)
 	}
@@ -33,21 +33,21 @@ func TestSequence(t *testing.T) {
 		uuid + "-lock-000000001", uuid + "-lock--00000001", uuid + "-lock--00000000001",
 		uuid + "-lease-0000000001", strings.Repeat("0f", 16) + "__rlock__0000000009", uuid + "-lock-0000000001x",
 	} {
-		_, ok := sequence(name, false)
+		_, ok := parseSequence(name, false)
 		require.False(t, ok, name)
 	}
 }
 
-func TestContenders(t *testing.T) {
+func TestParseContenders(t *testing.T) {
 	t.Parallel()
-	queue := contenders([]string{"c-lock-0000000010", "foreign", "a-lock-0000000011", "k__lock__0000000009"}, false)
-	require.Equal(t, []string{"k__lock__0000000009", "c-lock-0000000010", "a-lock-0000000011"}, names(queue))
+	queue := parseContenders([]string{"c-lock-0000000010", "foreign", "a-lock-0000000011", "k__lock__0000000009"}, false)
+	require.Equal(t, []string{"k__lock__0000000009", "c-lock-0000000010", "a-lock-0000000011"}, contenderNames(queue))
 	require.False(t, ambiguous(queue))
-	require.Equal(t, 1, find(queue, "c-lock-0000000010"))
-	require.Equal(t, -1, find(queue, "foreign"))
+	require.Equal(t, 1, indexOf(queue, "c-lock-0000000010"))
+	require.Equal(t, -1, indexOf(queue, "foreign"))
 }
 
-func names(queue []contender) []string {
+func contenderNames(queue []contender) []string {
 	var all []string
 	for _, c := range queue {
 		all = append(all, c.name)
@@ -62,9 +62,9 @@ func TestAmbiguous(t *testing.T) {
 		want    bool
 	}{
 		{nil, false},
-		{[]string{"2147483647"}, false}, // alone, there is no order to tell
+		{[]string{"2147483647"}, false}, // a single entry needs no order
 		{[]string{"2147483645", "2147483646"}, false},
-		{[]string{"2147483646", "2147483647"}, true}, // the last may be the first of many
+		{[]string{"2147483646", "2147483647"}, true}, // the counter is full
 		{[]string{"0000000001", "0000000001"}, true},
 		{[]string{"-2147483648", "2147483646"}, true},
 	} {
@@ -72,7 +72,7 @@ func TestAmbiguous(t *testing.T) {
 		for i, number := range tc.numbers {
 			children = append(children, fmt.Sprintf("%c-lock-%s", 'a'+i, number))
 		}
-		require.Equal(t, tc.want, ambiguous(contenders(children, false)), "%v", tc.numbers)
+		require.Equal(t, tc.want, ambiguous(parseContenders(children, false)), "%v", tc.numbers)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -19,26 +20,24 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// testOpen closes a client on the user's connection: the user's session stays,
-// and nothing of the client does.
-func testOpen(t *testing.T, s *zkserver.Server) {
+// testOpenCloseKeepsUserSession checks that Close removes the client's nodes, but not the user's session or nodes.
+func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	conn := connect(t, s.Addrs(), 20*time.Second)
-	c, err := Open(within(t), conn, &Options{Root: root, TTL: 20 * time.Second})
+	conn := connectTo(t, s)
+	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
 	require.NoError(t, err)
 	mine, err := conn.Create(root+"-mine", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
 	require.NoError(t, err)
 
 	held := lock(t, c, "held")
-	require.Equal(t, nameOf(conn.SessionID()), held.SessionID())
-	m, err := c.Mutex("held", nil)
-	require.NoError(t, err)
+	require.Equal(t, formatSessionID(conn.SessionID()), held.SessionID())
+	m := mutexOf(t, c, "held")
 	waiting := make(chan error, 1)
 	go func() {
 		_, err := m.Lock(context.Background())
 		waiting <- err
 	}()
-	eventually(t, "two in line", func() bool {
+	eventually(t, "two entries", func() bool {
 		children, _, err := conn.Children(root + "/lock/held")
 		return err == nil && len(children) == 2
 	})
@@ -55,51 +54,43 @@ func testOpen(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, err)
 	require.Empty(t, children)
 
-	c, err = Open(within(t), conn, &Options{Root: root, TTL: 20 * time.Second}) // and again
+	c, err = Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second}) // the connection is reusable
 	require.NoError(t, err)
-	require.NoError(t, lock(t, c, "held").Unlock(within(t)))
+	require.NoError(t, lock(t, c, "held").Unlock(testCtx(t)))
 	require.NoError(t, c.Close())
 }
 
-// testOpenClosed has the user close the connection first. Then nothing works, and everything
-// says so.
-func testOpenClosed(t *testing.T, s *zkserver.Server) {
-	conn := connect(t, s.Addrs(), 20*time.Second)
-	c, err := Open(within(t), conn, patient(&Options{Root: rootFor(t)}))
+// testOpenFailsAfterConnCloses closes the user's connection before the client.
+func testOpenFailsAfterConnCloses(t *testing.T, s *zkserver.Server) {
+	conn := connectTo(t, s)
+	c, err := Open(testCtx(t), conn, withLongTimeouts(&Options{Root: rootFor(t)}))
 	require.NoError(t, err)
 	hold := lock(t, c, "held")
 	conn.Close()
-	select {
-	case <-hold.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the holder did not learn that its connection was closed")
-	}
+	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
-	require.ErrorIs(t, hold.Unlock(within(t)), recipes.ErrLost)
+	require.ErrorIs(t, hold.Unlock(testCtx(t)), recipes.ErrLost)
 
-	m, err := c.Mutex("held", nil)
-	require.NoError(t, err)
-	_, err = m.Lock(within(t))
+	m := mutexOf(t, c, "held")
+	_, err = m.Lock(testCtx(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
-	_, err = c.Objects(within(t), recipes.Filter{})
+	_, err = c.Objects(testCtx(t), recipes.Filter{})
 	require.ErrorIs(t, err, recipes.ErrClosed)
 	r, err := recipes.NewRegister[string](c, "value")
 	require.NoError(t, err)
-	_, err = r.CompareAndSwap(within(t), 0, "new")
+	_, err = r.CompareAndSwap(testCtx(t), 0, "new")
 	require.ErrorIs(t, err, recipes.ErrClosed)
-	for _, err = range c.Watch(within(t), recipes.Filter{}) {
-		continue // the last one tells
+	for _, err = range c.Watch(testCtx(t), recipes.Filter{}) {
+		continue // only the last error matters
 	}
 	require.ErrorIs(t, err, recipes.ErrClosed)
 	require.NoError(t, c.Close())
 }
 
-// stalled is a user's connection through a link, and a client on it.
-func stalled(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link, *gozk.Conn, *recipes.Client, func() greeting) {
+// openViaLink is a user's connection through a link, and a client on it.
+func openViaLink(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link, *gozk.Conn, *recipes.Client, func() greeting) {
 	t.Helper()
-	link, err := faultlink.New(s.Addrs()[0])
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
+	link := linkTo(t, s.Addrs()[0])
 	greetings := make(chan greeting, 100)
 	greeters := map[int]*listener{}
 	link.Observe(func(conn int, dir faultlink.Direction, data []byte) {
@@ -116,7 +107,7 @@ func stalled(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link, *g
 		})
 	})
 	conn := connect(t, []string{link.Addr()}, 20*time.Second)
-	c, err := Open(within(t), conn, &Options{Root: root, TTL: 20 * time.Second})
+	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return link, conn, c, func() greeting { return <-greetings }
@@ -135,92 +126,81 @@ func openStore(t *testing.T, user *gozk.Conn, root string) *store {
 // expire opens the same session a second time and closes it.
 func expire(t testing.TB, s *zkserver.Server, g greeting) {
 	t.Helper()
-	require.NoError(t, untilAnswered(within(t), func() error { // the owner may take the session back in between
+	require.NoError(t, retryUntilReply(testCtx(t), func() error { // the owner may take the session back in between
 		conn, err := net.Dial("tcp", s.Addrs()[0])
 		if err == nil {
 			defer conn.Close()
-			err = endSession(within(t), conn, g)
+			err = endSession(testCtx(t), conn, g)
 		}
 		return err
 	}))
 }
 
-// testOpenExpired ends the session of the user's connection, which goes on with
-// a new one.
-func testOpenExpired(t *testing.T, s *zkserver.Server) {
-	_, conn, c, greeted := stalled(t, s, rootFor(t))
+func testOpenRecoversFromExpiry(t *testing.T, s *zkserver.Server) {
+	_, conn, c, greeted := openViaLink(t, s, rootFor(t))
 	hold := lock(t, c, "held")
 	old := conn.SessionID()
 	expire(t, s, greeted())
-	select {
-	case <-hold.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("the holder did not learn that its session is over")
-	}
+	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	again := lock(t, c, "held")
 	require.NotEqual(t, old, conn.SessionID())
-	require.Equal(t, nameOf(conn.SessionID()), again.SessionID())
+	require.Equal(t, formatSessionID(conn.SessionID()), again.SessionID())
 	require.Greater(t, again.Token(), hold.Token())
-	require.ErrorIs(t, hold.Unlock(within(t)), recipes.ErrLost)
-	require.NoError(t, again.Unlock(within(t)))
+	require.ErrorIs(t, hold.Unlock(testCtx(t)), recipes.ErrLost)
+	require.NoError(t, again.Unlock(testCtx(t)))
 }
 
-// testOpenStray has a request to enter wait, in the library, through the end of
-// its session. The library sends it in the next session of the connection, where
-// nobody expects the node: it would block the lock as long as the user's
-// connection lives.
-func testOpenStray(t *testing.T, s *zkserver.Server) {
+// testOpenRemovesStrayNode expires a session while go-zookeeper has a create request queued. go-zookeeper sends it in
+// the connection's next session, where the node would block the lock for as long as the connection lives.
+func testOpenRemovesStrayNode(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	link, conn, c, greeted := stalled(t, s, root)
-	require.NoError(t, lock(t, c, "stray").Unlock(within(t)))
+	link, conn, c, greeted := openViaLink(t, s, root)
+	require.NoError(t, lock(t, c, "stray").Unlock(testCtx(t)))
 	old := conn.SessionID()
 	link.Stall(faultlink.Both)
 	link.Cut()
 	eventually(t, "the connection to be down", func() bool { return conn.State() != gozk.StateHasSession })
-	m, err := c.Mutex("stray", nil)
-	require.NoError(t, err)
+	m := mutexOf(t, c, "stray")
 	type outcome struct {
 		hold *recipes.Hold
 		err  error
 	}
 	outcomes := make(chan outcome, 1)
 	go func() {
-		hold, err := m.Lock(within(t))
+		hold, err := m.Lock(testCtx(t))
 		outcomes <- outcome{hold, err}
 	}()
 	expire(t, s, greeted())
 	link.Resume()
 	o := <-outcomes
-	require.NoError(t, o.err, "the lock is entered anew, and nothing is in the way")
+	require.NoError(t, o.err, "Lock must succeed in the new session")
 	require.NotEqual(t, old, conn.SessionID())
-	eventually(t, "the stray to be gone", func() bool {
+	eventually(t, "the stray node to be removed", func() bool {
 		children, _, err := conn.Children(root + "/lock/stray")
 		return err == nil && len(children) == 1
 	})
-	require.NoError(t, o.hold.Unlock(within(t)))
+	require.NoError(t, o.hold.Unlock(testCtx(t)))
 }
 
-// testOpenCloseEntering closes a client, and then a session, on the user's connection, while
-// the reply to a request to enter is not in: the node is there, and nobody else would remove
-// it for as long as the user's connection lives.
-func testOpenCloseEntering(t *testing.T, s *zkserver.Server) {
+// testOpenCloseRemovesPendingEntry closes a client, and then a session, while the reply to a create is delayed. Unless
+// Close removes the node, it remains for as long as the user's connection lives.
+func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	link, conn, c, _ := stalled(t, s, root)
-	admin := connect(t, s.Addrs(), 20*time.Second)
+	link, conn, c, _ := openViaLink(t, s, root)
+	admin := connectTo(t, s)
 	entered := func(want int) {
 		t.Helper()
-		eventually(t, "the nodes to come or go", func() bool {
+		eventually(t, itoa(want)+" nodes", func() bool {
 			children, _, err := admin.Children(root + "/lock/client")
 			return err == nil && len(children) == want
 		})
 	}
-	require.NoError(t, lock(t, c, "client").Unlock(within(t))) // makes the queue
-	m, err := c.Mutex("client", nil)
-	require.NoError(t, err)
+	require.NoError(t, lock(t, c, "client").Unlock(testCtx(t))) // creates the queue's node
+	m := mutexOf(t, c, "client")
 	link.Stall(faultlink.Replies)
 	locked, closed := make(chan error, 1), make(chan error, 1)
 	go func() {
-		_, err := m.Lock(within(t))
+		_, err := m.Lock(testCtx(t))
 		locked <- err
 	}()
 	entered(1)
@@ -231,22 +211,22 @@ func testOpenCloseEntering(t *testing.T, s *zkserver.Server) {
 	entered(0)
 
 	st := openStore(t, conn, root)
-	sess, err := st.Connect(within(t))
+	sess, err := st.Connect(testCtx(t))
 	require.NoError(t, err)
-	q := driver.Queue{Space: driver.SpaceLock, Name: "client"}
+	q := lockQueue("client")
 	link.Stall(faultlink.Replies)
-	entering, stop := context.WithCancel(within(t))
+	entering, stop := context.WithCancel(testCtx(t))
 	go func() {
 		_, _, err := sess.Enter(entering, q, nil)
 		locked <- err
 	}()
 	entered(1)
-	go func() { closed <- sess.Close(within(t)) }()
-	over, cancel := context.WithCancel(within(t))
+	go func() { closed <- sess.Close(testCtx(t)) }()
+	canceled, cancel := context.WithCancel(testCtx(t))
 	cancel()
-	eventually(t, "the session to refuse who enters", func() bool {
-		require.Empty(t, closed, "closed while one was entering")
-		_, _, err := sess.Enter(over, q, nil)
+	eventually(t, "the session to reject Enter", func() bool {
+		require.Empty(t, closed, "Close returned during Enter")
+		_, _, err := sess.Enter(canceled, q, nil)
 		return errors.Is(err, driver.ErrSessionOver)
 	})
 	stop()
@@ -256,47 +236,35 @@ func testOpenCloseEntering(t *testing.T, s *zkserver.Server) {
 	entered(0)
 }
 
-// testDisconnectIsLoss cuts the connections of two clients.
 func testDisconnectIsLoss(t *testing.T, s *zkserver.Server) {
-	link, err := faultlink.New(s.Addrs()[0])
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
+	link := linkTo(t, s.Addrs()[0])
 	root := rootFor(t)
 	keeps := dial(t, "zk://"+link.Addr()+root, nil)
 	loses := dial(t, "zk://"+link.Addr()+root, &Options{DisconnectIsLoss: true})
 	kept, lost := lock(t, keeps, "kept"), lock(t, loses, "lost")
 	link.Cut()
-	select {
-	case <-lost.Context().Done():
-	case <-time.After(patience):
-		t.Fatal("a disconnect did not count as a loss")
-	}
+	testwait.Await(t, lost.Context().Done(), "the hold to be lost")
 	require.ErrorIs(t, context.Cause(lost.Context()), recipes.ErrLost)
-	require.NoError(t, lock(t, keeps, "lost").Unlock(within(t)), "the session is ended, so the next in line gets the lock")
+	require.NoError(t, lock(t, keeps, "lost").Unlock(testCtx(t)), "the lost session must be ended, which frees its lock")
 	require.NoError(t, kept.Context().Err())
-	require.NoError(t, kept.Unlock(within(t)))
+	require.NoError(t, kept.Unlock(testCtx(t)))
 }
 
-// testOpenMissedWatch has a wait on the user's connection whose watch has missed that the node
-// is gone, as one can during a short break.
-func testOpenMissedWatch(t *testing.T, s *zkserver.Server) {
+// testOpenRechecksMissedWatch waits with a watch that misses a deletion, as can happen during a brief disconnect.
+func testOpenRechecksMissedWatch(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	o, err := (&Options{Root: root}).withDefaults(DefaultOpenTTL)
-	require.NoError(t, err)
-	st := newStore(&conn{lib: connect(t, s.Addrs(), 20*time.Second)}, nil, o)
-	opened, err := st.Connect(within(t))
+	st := openStore(t, connectTo(t, s), root)
+	opened, err := st.Connect(testCtx(t))
 	require.NoError(t, err)
 	waiter, holder := opened.(*session), newSession(t, s, root, 20*time.Second)
-	entered, _, err := holder.Enter(within(t), driver.Queue{Space: driver.SpaceLock, Name: "held"}, nil)
-	require.NoError(t, err)
-	deaf := newWatch(watchKey{watchData, queueDir(root, "held") + "/" + entered.ID})
-	deaf.stat = &gozk.Stat{Mzxid: int64(entered.Version)}
+	entered := enter(t, holder, lockQueue("held"), nil)
+	dead := newWatch(watchKey{watchData, queueDir(root, "held") + "/" + entered.ID})
+	dead.stat = &gozk.Stat{Mzxid: int64(entered.Version)}
 	missed := entered
-	missed.Handle = deaf
+	missed.Handle = dead
 	waited := make(chan error, 1)
-	go func() { waited <- waiter.Await(within(t), missed) }()
-	require.NoError(t, leave(t, holder, entered))
+	go func() { waited <- waiter.Await(testCtx(t), missed) }()
+	require.NoError(t, leaveWithRetry(t, holder, entered))
 	require.NoError(t, <-waited)
-	require.NoError(t, waiter.Close(within(t)))
-	require.NoError(t, st.Close())
+	require.NoError(t, waiter.Close(testCtx(t)))
 }

@@ -24,10 +24,10 @@ import (
 
 // These tests change a queue between two requests of a client, or apply a request late.
 
-// beforeRequests returns the address of a proxy that calls before with each request for a node at or
+// startHookProxy returns the address of a proxy that calls before with each request for a node at or
 // below dir, and then forwards the request. rest is the request after the path, and may be modified.
-func beforeRequests(t *testing.T, s *zkserver.Server, dir string, before func(op int32, path string, rest []byte)) string {
-	return inFront(t, s.Addrs()[0], func(request []byte) {
+func startHookProxy(t *testing.T, s *zkserver.Server, dir string, before func(op int32, path string, rest []byte)) string {
+	return startRewriteProxy(t, s.Addrs()[0], func(request []byte) {
 		f := fields{rest: request}
 		if _, op, path := f.int32(), f.int32(), f.string(); !f.bad && strings.HasPrefix(path, dir) {
 			before(op, path, f.rest)
@@ -45,7 +45,7 @@ func eachConnection(t *testing.T, test func(t *testing.T, open func(addr string,
 		t.Parallel()
 		test(t, func(addr string, o Options) *recipes.Client {
 			o.TTL = 20 * time.Second
-			c, err := Open(within(t), connect(t, []string{addr}, o.TTL), patient(&o))
+			c, err := Open(testCtx(t), connect(t, []string{addr}, o.TTL), withLongTimeouts(&o))
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
 			return c
@@ -63,32 +63,32 @@ func rwMutexOf(t *testing.T, c *recipes.Client) *recipes.RWMutex {
 func awaitQueued(t *testing.T, c *recipes.Client, n int) {
 	t.Helper()
 	eventually(t, strconv.Itoa(n)+" entries", func() bool {
-		l, err := c.Inspect(within(t), "job")
+		l, err := c.Inspect(testCtx(t), "job")
 		return err == nil && len(l.Entries) == n
 	})
 }
 
-// testReaderSeesUpgrade upgrades a hold between two listings of a new reader. The writer that made
-// the Upgrade possible, by standing between the two, leaves before the second listing.
+// testReaderSeesUpgrade upgrades a hold between a new reader's two listings. The waiting writer that made the Upgrade
+// possible, by separating the two readers, leaves before the second listing.
 func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	near := dial(t, urlFor(s, root), nil)
 	holder := rwMutexOf(t, near)
 	hold := locktest.Lock(t, holder.RLock)
-	writing, cancelWriter := context.WithCancel(within(t))
+	writing, cancelWriter := context.WithCancel(testCtx(t))
 	defer cancelWriter()
 	locktest.Aside(writing, rwMutexOf(t, dial(t, urlFor(s, root), nil)).Lock)
 	awaitQueued(t, near, 2)
-	reading, cancelReader := context.WithCancel(within(t))
+	reading, cancelReader := context.WithCancel(testCtx(t))
 	defer cancelReader()
 	locktest.Aside(reading, rwMutexOf(t, dial(t, urlFor(s, root), nil)).RLock)
 	awaitQueued(t, near, 3)
 
 	listings, stops := 0, 0
 	stopped, resume := make(chan struct{}, 3), make(chan struct{})
-	proxy := beforeRequests(t, s, queueDir(root, "job"), func(op int32, _ string, rest []byte) {
+	proxy := startHookProxy(t, s, queueDir(root, "job"), func(op int32, _ string, rest []byte) {
 		if op == opGetChildren2 {
-			listings++ // the first is that of Enter
+			listings++ // Enter makes the first listing
 		}
 		read := op == opGetData
 		if stops == 0 && listings == 2 && read || stops == 1 && listings == 3 || stops == 2 && read && rest[0] == 1 {
@@ -97,7 +97,7 @@ func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 			<-resume
 		}
 	})
-	far := locktest.Aside(within(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
+	far := locktest.Aside(testCtx(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
 	defer close(resume)
 
 	testwait.Await(t, stopped, "the reader to read the entries")
@@ -106,33 +106,33 @@ func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 	resume <- struct{}{}
 
 	testwait.Await(t, stopped, "the reader to list again")
-	require.NoError(t, holder.Upgrade(within(t), hold))
+	require.NoError(t, holder.Upgrade(testCtx(t), hold))
 	cancelWriter()
 	awaitQueued(t, near, 2)
 	resume <- struct{}{}
 
 	select {
-	case <-stopped: // it sets a watch
+	case <-stopped: // the reader is setting a watch
 		resume <- struct{}{}
 	case <-far.Done():
 		t.Fatalf("RLock returned while a writer holds the lock: %v", far.Err)
 	}
-	require.NoError(t, holder.Downgrade(within(t), hold))
+	require.NoError(t, holder.Downgrade(testCtx(t), hold))
 	locktest.Unlock(t, far.Granted(t))
 }
 
-// testListBusyQueue lists a queue in which every entry but the first disappears just before it is read,
-// and the first changes each time. List must return, and with the first entry's latest value.
+// testListBusyQueue lists a queue in which every entry but the first disappears just before it is read, and the first
+// changes each time. List must terminate and return the first entry's latest value.
 func testListBusyQueue(t *testing.T, s *zkserver.Server) {
 	for name, tc := range map[string]struct {
 		behind int
 		suffix string // for a sequence number that does not order the entries
-	}{"short": {behind: 5}, "long": {behind: 3 * readers}, "same number": {behind: 2 * readers, suffix: "2147483647"}} {
+	}{"short": {behind: 5}, "long": {behind: 3 * maxConcurrentReads}, "same number": {behind: 2 * maxConcurrentReads, suffix: "2147483647"}} {
 		t.Run(name, func(t *testing.T) {
 			root := rootFor(t)
 			dir := queueDir(root, "job")
-			admin := connect(t, s.Addrs(), 20*time.Second)
-			makeAll(t, admin, nil, dir)
+			admin := connectTo(t, s)
+			createAll(t, admin, nil, dir)
 			add := func(prefix string) string {
 				flags := int32(gozk.FlagEphemeralSequential)
 				if tc.suffix != "" {
@@ -142,9 +142,9 @@ func testListBusyQueue(t *testing.T, s *zkserver.Server) {
 				assert.NoError(t, err)
 				return path
 			}
-			first := add("_c_8" + marker) // in the middle, if sorted by name
+			first := add("_c_8" + lockMarker) // in the middle, if sorted by name
 			var writes atomic.Int64
-			proxy := beforeRequests(t, s, dir, func(op int32, path string, _ []byte) {
+			proxy := startHookProxy(t, s, dir, func(op int32, path string, _ []byte) {
 				switch {
 				case op == opGetChildren2:
 					for range tc.behind {
@@ -156,8 +156,8 @@ func testListBusyQueue(t *testing.T, s *zkserver.Server) {
 					assert.NoError(t, admin.Delete(path, anyVersion))
 				}
 			})
-			st := newSessionAt(t, []string{proxy}, root, patience).store
-			entries, err := st.List(within(t), driver.Scope{Space: driver.SpaceLock, Name: "job"})
+			st := newSessionAt(t, []string{proxy}, root, waitTimeout).store
+			entries, err := st.List(testCtx(t), driver.Scope{Space: driver.SpaceLock, Name: "job"})
 			require.NoError(t, err)
 			require.Len(t, entries, 1)
 			require.Equal(t, strconv.FormatInt(writes.Load(), 10), string(entries[0].Value))
@@ -165,21 +165,21 @@ func testListBusyQueue(t *testing.T, s *zkserver.Server) {
 	}
 }
 
-// testLateDowngrade delivers the write of a canceled Downgrade after the next Upgrade has returned. That
+// testLateDowngradeHasNoEffect delivers the write of a canceled Downgrade after the next Upgrade has returned. That
 // Upgrade writes the value that the node already has.
-func testLateDowngrade(t *testing.T, s *zkserver.Server) {
+func testLateDowngradeHasNoEffect(t *testing.T, s *zkserver.Server) {
 	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
 		root := rootFor(t)
-		downgrading, cancel := context.WithCancel(within(t))
+		downgrading, cancel := context.WithCancel(testCtx(t))
 		defer cancel()
 		withheld, returned := make(chan gozk.SetDataRequest, 1), make(chan struct{})
-		proxy := beforeRequests(t, s, root, func(op int32, path string, rest []byte) {
+		proxy := startHookProxy(t, s, root, func(op int32, path string, rest []byte) {
 			if op != opSetData || downgrading.Err() != nil {
 				return
 			}
 			f := fields{rest: rest}
 			withheld <- gozk.SetDataRequest{Path: path, Data: f.bytes(), Version: f.int32()}
-			binary.BigEndian.PutUint32(rest[len(rest)-4:], math.MaxInt32) // so that it has no effect now
+			binary.BigEndian.PutUint32(rest[len(rest)-4:], math.MaxInt32) // a wrong version makes this copy fail
 			cancel()
 			<-returned
 		})
@@ -188,29 +188,28 @@ func testLateDowngrade(t *testing.T, s *zkserver.Server) {
 		err := writer.Downgrade(downgrading, hold)
 		close(returned)
 		require.ErrorIs(t, err, context.Canceled)
-		require.NoError(t, writer.Upgrade(within(t), hold))
+		require.NoError(t, writer.Upgrade(testCtx(t), hold))
 
 		late := <-withheld
-		_, _ = connect(t, s.Addrs(), 20*time.Second).Set(late.Path, late.Data, late.Version)
-		_, err = reader.TryRLock(within(t))
-		require.ErrorIs(t, err, recipes.ErrHeld, "a reader holds the lock beside a writer")
+		_, _ = connectTo(t, s).Set(late.Path, late.Data, late.Version)
+		_, err = reader.TryRLock(testCtx(t))
+		require.ErrorIs(t, err, recipes.ErrHeld, "a reader and a writer must not hold the lock together")
 
-		require.NoError(t, writer.Downgrade(within(t), hold))
+		require.NoError(t, writer.Downgrade(testCtx(t), hold))
 		locktest.Unlock(t, locktest.Lock(t, reader.TryRLock))
 	})
 }
 
-// testUpdateAfterUnknownWrite updates an entry whose version a write without a reply has changed.
+// testUpdateAfterUnknownWrite updates an entry whose version was changed by a write whose reply was lost.
 func testUpdateAfterUnknownWrite(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	sess, admin := newSession(t, s, root, patience), connect(t, s.Addrs(), 20*time.Second)
-	own, _, err := sess.Enter(within(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, []byte("old"))
-	require.NoError(t, err)
+	sess, admin := newSession(t, s, root, waitTimeout), connectTo(t, s)
+	own := enter(t, sess, lockQueue("job"), []byte("old"))
 	path := queueDir(root, "job") + "/" + own.ID
 	for _, value := range []string{"same", "other"} {
 		unknown, err := admin.Set(path, []byte("same"), anyVersion)
 		require.NoError(t, err)
-		own, err = sess.Update(within(t), own, []byte(value))
+		own, err = sess.Update(testCtx(t), own, []byte(value))
 		require.NoError(t, err)
 		data, stat, err := admin.Get(path)
 		require.NoError(t, err)
@@ -219,19 +218,18 @@ func testUpdateAfterUnknownWrite(t *testing.T, s *zkserver.Server) {
 		require.Equal(t, uint64(stat.Mzxid), own.Version)
 	}
 	require.NoError(t, admin.Delete(path, anyVersion))
-	_, err = sess.Update(within(t), own, nil)
+	_, err := sess.Update(testCtx(t), own, nil)
 	require.ErrorIs(t, err, driver.ErrGone)
 }
 
-// testUpgradeBesideUnreadable upgrades while a reader whose entry may not be read holds the lock too.
-func testUpgradeBesideUnreadable(t *testing.T, s *zkserver.Server) {
+func testUnreadableReaderBlocksUpgrade(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	anonymous := rwMutexOf(t, dial(t, urlFor(s, root), nil))
 	hold := locktest.Lock(t, anonymous.RLock)
 	other := locktest.Lock(t, rwMutexOf(t, dial(t, urlFor(s, root), &Options{User: "ann", Password: "secret"})).RLock)
-	require.ErrorIs(t, anonymous.Upgrade(within(t), hold), recipes.ErrHeld)
+	require.ErrorIs(t, anonymous.Upgrade(testCtx(t), hold), recipes.ErrHeld)
 	locktest.Unlock(t, other)
-	require.NoError(t, anonymous.Upgrade(within(t), hold))
+	require.NoError(t, anonymous.Upgrade(testCtx(t), hold))
 }
 
 // testNameNotReused removes an entry and its queue's container while the reply to the create is lost. The
@@ -239,10 +237,10 @@ func testUpgradeBesideUnreadable(t *testing.T, s *zkserver.Server) {
 func testNameNotReused(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	dir := queueDir(root, "job")
-	admin := connect(t, s.Addrs(), 20*time.Second)
-	makeAll(t, admin, nil, dir)
+	admin := connectTo(t, s)
+	createAll(t, admin, nil, dir)
 	removed := make(chan string, 1)
-	proxy := beforeRequests(t, s, root, func(op int32, _ string, _ []byte) {
+	proxy := startHookProxy(t, s, root, func(op int32, _ string, _ []byte) {
 		if op != opSync || len(removed) > 0 {
 			return
 		}
@@ -253,15 +251,14 @@ func testNameNotReused(t *testing.T, s *zkserver.Server) {
 		}
 	})
 	link := linkTo(t, proxy)
-	sess := newSessionAt(t, []string{link.Addr()}, root, patience)
+	sess := newSessionAt(t, []string{link.Addr()}, root, waitTimeout)
 	link.LoseReply()
-	own, _, err := sess.Enter(within(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
-	require.NoError(t, err)
+	own := enter(t, sess, lockQueue("job"), nil)
 	require.Len(t, removed, 1)
 	require.NotEqual(t, <-removed, own.ID)
 }
 
-func linkTo(t *testing.T, addr string) *faultlink.Link {
+func linkTo(t testing.TB, addr string) *faultlink.Link {
 	t.Helper()
 	link, err := faultlink.New(addr)
 	require.NoError(t, err)

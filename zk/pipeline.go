@@ -207,13 +207,13 @@ func (e *exchange) settle(err error) {
 
 // result reads the answer to a request.
 func result[T any](e *exchange, read func(*fields) T) (T, error) {
-	var none T
+	var zero T
 	if e.err != nil {
-		return none, e.err
+		return zero, e.err
 	}
 	v := read(&e.answer)
 	if e.answer.bad {
-		return none, errBadAnswer
+		return zero, errBadAnswer
 	}
 	return v, nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A deafConn takes all that is written.
@@ -103,17 +102,17 @@ func TestPipelineDoesNotBlock(t *testing.T) {
 	}
 }
 
-// testRevisions has sessions enter one queue at the same time, again and again. The revision of each entry is that at
-// which its node was made: whoever looks at the queue sees the same.
-func testRevisions(t *testing.T, s *zkserver.Server) {
-	admin, root := connect(t, s.Addrs(), 20*time.Second), rootFor(t)
-	q := driver.Queue{Space: driver.SpaceLock, Name: "job"}
+// testRevisionIsCzxid enters one queue concurrently from several sessions. Each entry's revision must be its node's
+// czxid, which is what other clients see.
+func testRevisionIsCzxid(t *testing.T, s *zkserver.Server) {
+	admin, root := connectTo(t, s), rootFor(t)
+	q := lockQueue("job")
 	var all errgroup.Group
 	for range 8 {
 		sess := newSession(t, s, root, 20*time.Second)
 		all.Go(func() error {
 			for range 20 {
-				own, _, err := sess.Enter(within(t), q, nil)
+				own, _, err := sess.Enter(testCtx(t), q, nil)
 				if err != nil {
 					return err
 				}
@@ -121,7 +120,7 @@ func testRevisions(t *testing.T, s *zkserver.Server) {
 				if err != nil || uint64(stat.Czxid) != own.Revision {
 					return fmt.Errorf("revision %d, node %+v, %w", own.Revision, stat, err)
 				}
-				if err := sess.Leave(within(t), own); err != nil {
+				if err := sess.Leave(testCtx(t), own); err != nil {
 					return err
 				}
 			}

@@ -16,168 +16,166 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A session's part in a queue, in the order in which it goes: Enter, Await until the entry ahead
-// is gone, look at what is Ahead then, and Leave. settle.go is for when answers are lost;
-// handoff.go saves requests.
+// A lock calls Enter, then alternates between Await and Ahead until its entry has no predecessor, and finally calls
+// Leave. resolve.go handles lost replies, and handoff.go has the fast path for contended locks.
 
-// Enter implements driver.Session: it makes a node and looks where it stands.
+// Enter implements driver.Session. It creates a node and finds its predecessor.
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
-	var none driver.Entry
+	var zero driver.Entry
 	dir, err := s.store.dir(q)
 	if err != nil {
-		return none, nil, err
+		return zero, nil, err
 	}
 	if !s.entering.Begin() {
-		return none, nil, errEnded
+		return zero, nil, errSessionClosed
 	}
 	defer s.entering.End()
-	backoff := retry.Backoff{Last: lastPause}
+	backoff := retry.Backoff{Last: maxBackoff}
 	for {
-		made, err := s.create(ctx, dir, value)
+		created, err := s.create(ctx, dir, value)
 		if errors.Is(err, driver.ErrSessionFull) {
-			return none, nil, err
+			return zero, nil, err
 		}
 		if err != nil {
-			return none, nil, fmt.Errorf("enter queue: %w", err)
+			return zero, nil, fmt.Errorf("enter queue: %w", err)
 		}
-		own := driver.Entry{Queue: q, ID: path.Base(made.path), Session: s.ID(), Value: value, Handle: &ownNode{path: made.path}}
+		own := driver.Entry{Queue: q, ID: path.Base(created.path), Session: s.ID(), Value: value, Handle: &ownNode{path: created.path}}
 		var ahead *driver.Entry
-		err = untilAnswered(ctx, func() (err error) {
-			ahead, err = s.place(ctx, dir, &own, made)
+		err = retryUntilReply(ctx, func() (err error) {
+			ahead, err = s.locate(ctx, dir, &own, created)
 			return err
 		})
 		switch {
 		case err == nil:
 			return own, ahead, nil
-		case errors.Is(err, driver.ErrGone): // someone removed it before it counted for anything
-			if err = s.unlisted(ctx, made.path, &backoff); err == nil {
+		case errors.Is(err, driver.ErrGone): // not listed; no caller has seen the entry, so start over
+			if err = s.removeUnlisted(ctx, created.path, &backoff); err == nil {
 				continue
 			}
-		case ctx.Err() == nil: // we may not look, so the node must go; Close does it if this fails
-			_ = untilAnswered(ctx, func() error { return s.remove(ctx, made.path) })
+		case ctx.Err() == nil: // the queue is unreadable, so remove the node; if that fails, Close removes it
+			_ = retryUntilReply(ctx, func() error { return s.remove(ctx, created.path) })
 		}
-		return none, nil, fmt.Errorf("enter queue: %w", err)
+		return zero, nil, fmt.Errorf("enter queue: %w", err)
 	}
 }
 
-// mostAbsent is how often a queue's node can be missing right after it was made.
-const mostAbsent = 3
+// maxDirMissing is how many times a newly created queue node may be missing before create switches servers.
+const maxDirMissing = 3
 
-// create makes a node at the end of a queue, exactly one however many answers
-// are lost. On error there is none and will be none, or it is noted as unsettled.
-func (s *session) create(ctx context.Context, dir string, value []byte) (creation, error) {
+// create appends exactly one node to a queue, however many replies are lost. On error, either no node exists or ever
+// will, or the attempt is recorded as unresolved.
+func (s *session) create(ctx context.Context, dir string, value []byte) (createResult, error) {
 	a, budget := &attempt{dir: dir}, s.zk.conn.budget
 	if err := budget.reserve(a, s.store.opts.MaxSessionBytes); err != nil {
-		return creation{}, err
+		return createResult{}, err
 	}
-	absent := 0 // how often there was nothing to make the node in, although that was made
-	backoff := retry.Backoff{Last: lastPause}
+	dirMissing := 0
+	backoff := retry.Backoff{Last: maxBackoff}
 	for {
-		c, err := s.request(ctx, a, value)
-		if err == nil && !refused(c.err) {
-			err = s.zk.check(c.err)
+		c, err := s.sendCreate(ctx, a, value)
+		if err == nil && !isRefused(c.err) {
+			err = s.zk.checkReply(c.err)
 		}
 		switch {
-		case err != nil && (ctx.Err() != nil || permanent(err)):
-			s.noteUnsettled(a)
-			return creation{}, err
+		case err != nil && (ctx.Err() != nil || isPermanent(err)):
+			s.addUnresolved(a)
+			return createResult{}, err
 		case err == nil && c.err == nil:
 			budget.commit(a, s, c.path)
 			return c, nil
-		case errors.Is(c.err, gozk.ErrNoNode) && absent == mostAbsent:
-			absent = 0 // someone removes it all the time, or this server does not have what others have
+		case errors.Is(c.err, gozk.ErrNoNode) && dirMissing == maxDirMissing:
+			dirMissing = 0 // another client keeps deleting the queue's node, or this server has diverged
 			s.switchServer()
 		case errors.Is(c.err, gozk.ErrNoNode):
-			making, cancel := context.WithTimeout(ctx, s.TTL()/4) // a member that has lost the nodes above never answers
-			err := s.store.makeDir(making, s.zk, dir)
+			dirCtx, cancel := context.WithTimeout(ctx, s.TTL()/4) // a server that has lost the ancestors never replies
+			err := s.store.makeDir(dirCtx, s.zk, dir)
 			cancel()
 			switch {
 			case err == nil:
-				absent++ // it may have been empty, and removed
+				dirMissing++ // the server can delete an empty container at any time
 				continue
-			case permanent(err) || ctx.Err() != nil:
+			case isPermanent(err) || ctx.Err() != nil:
 				budget.cancel(a)
-				return creation{}, err
+				return createResult{}, err
 			}
-		case refused(c.err):
+		case isRefused(c.err):
 			budget.cancel(a)
-			return creation{}, at("create node in", dir, translate(c.err))
+			return createResult{}, opError("create node in", dir, mapError(c.err))
 		}
 		backoff.Pause(ctx)
-		path, err := s.settle(ctx, a)
+		path, err := s.resolve(ctx, a)
 		switch {
 		case err != nil:
-			s.noteUnsettled(a)
-			return creation{}, err
+			s.addUnresolved(a)
+			return createResult{}, err
 		case path != "":
 			budget.commit(a, s, path)
-			return creation{path: path}, nil
+			return createResult{path: path}, nil
 		}
 	}
 }
 
-// A creation is the answer to a request to make a node.
-type creation struct {
+// A createResult is the reply to a create request.
+type createResult struct {
 	path string
 	err  error
 
-	czxid uint64  // 0 if it is not known
-	list  listing // of the queue right after it; empty if there is none
+	czxid uint64  // 0 if unknown
+	list  listing // the queue right after the create; empty if it was not listed
 }
 
-// request asks the server to make the node. Its error says that the answer was
-// not awaited.
-func (s *session) request(ctx context.Context, a *attempt, value []byte) (creation, error) {
+// sendCreate sends one create request. It returns an error only if it did not wait for the reply; the request's own
+// error is in the result.
+func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (createResult, error) {
 	prefix := newPrefix()
 	a.prefixes = append(a.prefixes, prefix)
 	path := a.dir + "/" + prefix
-	if p := s.zk.conn.dialer.pipeline(); p != nil { // the listing need not wait for the answer
+	if p := s.zk.conn.dialer.pipeline(); p != nil { // create and list in one round trip
 		create, list := createRequest(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), readRequest(opGetChildren2, a.dir)
 		if err := s.zk.await(ctx, p.send(&s.zk.conn.calls, create, list)); err != nil {
-			return creation{}, err
+			return createResult{}, err
 		}
-		c := creation{czxid: uint64(create.zxid)}
+		c := createResult{czxid: uint64(create.zxid)}
 		c.path, c.err = result(create, (*fields).string)
-		c.list, _ = result(list, (*fields).listing) // or it is asked for again
+		c.list, _ = result(list, (*fields).listing) // on failure, locate lists the queue again
 		return c, nil
 	}
-	answers := make(chan creation, 1)
+	results := make(chan createResult, 1)
 	if !s.zk.conn.calls.Go(func() {
 		path, err := s.zk.conn.lib.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL)
-		answers <- creation{path: path, err: coded(err)}
+		results <- createResult{path: path, err: coded(err)}
 	}) {
-		return creation{}, driver.ErrClosed
+		return createResult{}, driver.ErrClosed
 	}
 	var err error
 	select {
-	case c := <-answers:
+	case c := <-results:
 		return c, nil
 	case <-ctx.Done():
 		err = ctx.Err()
 	case <-s.zk.ctx.Done():
 		err = context.Cause(s.zk.ctx)
 	}
-	a.pending = answers
-	return creation{}, err
+	a.pending = results
+	return createResult{}, err
 }
 
-// place fills in own's revision and returns the entry ahead.
+// locate sets the revision of own and returns its predecessor.
 //
-// A pipeline sees the revision in the answer to the creation. Without one, who is alone in the queue
-// takes that of the last change of the node's children: it is our own creation or later, and whoever enters after the
-// listing changes them later still. The request create2 would tell it too, but a member that has lost the queue's node
-// never answers that.
-func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made creation) (*driver.Entry, error) {
-	queue, list := contenders(made.list.names, false), made.list
-	if find(queue, own.ID) < 0 || ambiguous(queue) {
+// The pipeline provides the revision with the reply to the create. Without it, an entry that is alone in its queue uses
+// the parent's pzxid, which is at least its own czxid and less than that of any entry created after the listing. A
+// create2 request would also return the czxid, but a server that has lost the queue's node never replies to one.
+func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
+	queue, list := parseContenders(created.list.names, false), created.list
+	if indexOf(queue, own.ID) < 0 || ambiguous(queue) {
 		var err error
-		if queue, list, err = s.queue(ctx, dir); err != nil {
+		if queue, list, err = s.listQueue(ctx, dir); err != nil {
 			return nil, err
 		}
 	}
-	i, czxid := find(queue, own.ID), made.czxid
+	i, czxid := indexOf(queue, own.ID), created.czxid
 	if i == 0 {
-		s.zk.turns.noteListing(own.ID, list)
+		s.zk.handoffs.saveListing(own.ID, list)
 	}
 	if czxid == 0 && len(queue) == 1 {
 		czxid = uint64(list.stat.Pzxid)
@@ -187,7 +185,7 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made
 	case i < 0:
 		return nil, driver.ErrGone
 	case czxid != 0:
-		ahead, err := s.nearest(ctx, own.Queue, dir, queue[:i])
+		ahead, err := s.watchPredecessor(ctx, own.Queue, dir, queue[:i])
 		if ahead != nil && ahead.ID == queue[0].name {
 			s.watchOwn(dir, own.Handle.(*ownNode))
 		}
@@ -198,8 +196,8 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made
 		aheadErr error
 		wg       sync.WaitGroup
 	)
-	wg.Go(func() { ahead, aheadErr = s.nearest(ctx, own.Queue, dir, queue[:i]) })
-	stat, err := s.zk.stat(ctx, made.path)
+	wg.Go(func() { ahead, aheadErr = s.watchPredecessor(ctx, own.Queue, dir, queue[:i]) })
+	stat, err := s.zk.stat(ctx, created.path)
 	wg.Wait()
 	switch {
 	case errors.Is(err, gozk.ErrNoNode):
@@ -209,27 +207,26 @@ func (s *session) place(ctx context.Context, dir string, own *driver.Entry, made
 	case aheadErr != nil:
 		return nil, aheadErr
 	}
-	own.Revision, own.Version, own.Created = uint64(stat.Czxid), uint64(stat.Mzxid), created(stat)
+	own.Revision, own.Version, own.Created = uint64(stat.Czxid), uint64(stat.Mzxid), creationTime(stat)
 	return ahead, nil
 }
 
-// queue lists those who stand in a queue, in order.
-func (s *session) queue(ctx context.Context, dir string) ([]contender, listing, error) {
+// listQueue returns the contenders of a queue, in order.
+func (s *session) listQueue(ctx context.Context, dir string) ([]contender, listing, error) {
 	list, err := s.zk.children(ctx, dir)
 	if err != nil {
-		return nil, list, ignoreNoNode(err) // a node without children may be removed at any time
+		return nil, list, ignoreNoNode(err) // the server can delete an empty container at any time
 	}
-	queue := contenders(list.names, false)
+	queue := parseContenders(list.names, false)
 	if ambiguous(queue) {
-		queue, err = s.zk.byCreation(ctx, dir, queue)
+		queue, err = s.zk.sortByCzxid(ctx, dir, queue)
 	}
 	return queue, list, err
 }
 
-// byCreation orders contenders whose numbers don't tell their order. Those that
-// have gone in the meantime are left out.
-func (z *zkSession) byCreation(ctx context.Context, dir string, queue []contender) ([]contender, error) {
-	err := each(ctx, len(queue), func(ctx context.Context, i int) error {
+// sortByCzxid orders contenders whose sequence numbers are ambiguous. It omits those that were deleted in the meantime.
+func (z *zkSession) sortByCzxid(ctx context.Context, dir string, queue []contender) ([]contender, error) {
+	err := forEachParallel(ctx, len(queue), func(ctx context.Context, i int) error {
 		stat, err := z.stat(ctx, dir+"/"+queue[i].name)
 		if err == nil {
 			queue[i].czxid = stat.Czxid
@@ -241,12 +238,11 @@ func (z *zkSession) byCreation(ctx context.Context, dir string, queue []contende
 	return queue, err
 }
 
-// nearest returns the last of the contenders that still exists, with a watch on
-// it if it may be read. Nobody can join in front of others, so a contender that is gone
-// needs no new listing: the one before is next.
-func (s *session) nearest(ctx context.Context, q driver.Queue, dir string, queue []contender) (*driver.Entry, error) {
+// watchPredecessor returns the last contender that still exists, with a watch on it if it is readable. Entries are only
+// appended, so a deleted contender needs no new listing: the one before it is next.
+func (s *session) watchPredecessor(ctx context.Context, q driver.Queue, dir string, queue []contender) (*driver.Entry, error) {
 	for i := len(queue) - 1; i >= 0; i-- {
-		entry, err := s.watched(ctx, q, dir, queue[i].name)
+		entry, err := s.watchEntry(ctx, q, dir, queue[i].name)
 		if !errors.Is(err, gozk.ErrNoNode) {
 			return entry, err
 		}
@@ -254,11 +250,11 @@ func (s *session) nearest(ctx context.Context, q driver.Queue, dir string, queue
 	return nil, nil
 }
 
-func (s *session) watched(ctx context.Context, q driver.Queue, dir, name string) (*driver.Entry, error) {
+func (s *session) watchEntry(ctx context.Context, q driver.Queue, dir, name string) (*driver.Entry, error) {
 	path := dir + "/" + name
 	w, _, err := s.zk.watches.set(ctx, watchData, path)
 	if errors.Is(err, driver.ErrDenied) {
-		n, err := s.zk.closed(ctx, path)
+		n, err := s.zk.statUnreadable(ctx, path)
 		entry := entryOf(q, name, n)
 		return &entry, err
 	}
@@ -270,12 +266,11 @@ func (s *session) watched(ctx context.Context, q driver.Queue, dir, name string)
 	return &entry, nil
 }
 
-// Await implements driver.Session. The watch is on the node's data, because such
-// a watch is refused when there is no node; one that waits for existence would
-// stay behind for a node that never comes back.
+// Await implements driver.Session. It uses a data watch, which the server refuses to set on a missing node. An exists
+// watch would leak, because a deleted entry never returns.
 //
-// A watch that was set before the version came to be should have fired. It has missed
-// that, see lookEvery, or is about to; in either case it is of no use any more.
+// A cached watch that is older than the entry's version has either missed its event (see connCheckInterval) or is about
+// to fire, so Await discards it.
 func (s *session) Await(ctx context.Context, other driver.Entry) error {
 	w, watched := other.Handle.(*watch)
 	if !watched {
@@ -288,7 +283,7 @@ func (s *session) Await(ctx context.Context, other driver.Entry) error {
 		case errors.Is(err, gozk.ErrNoNode):
 			return nil
 		case errors.Is(err, driver.ErrDenied):
-			return s.awaitClosed(ctx, dir, other.ID)
+			return s.awaitUnreadable(ctx, dir, other.ID)
 		case err != nil:
 			return err
 		case uint64(w.stat.Mzxid) < other.Version:
@@ -304,7 +299,7 @@ func (s *session) Await(ctx context.Context, other driver.Entry) error {
 		case <-s.zk.recheck():
 			stat, err := s.zk.stat(ctx, w.key.path)
 			if errors.Is(err, gozk.ErrNoNode) || err == nil && uint64(stat.Mzxid) != other.Version {
-				s.zk.watches.drop(w) // it has missed that
+				s.zk.watches.drop(w) // the watch missed the event
 				return nil
 			}
 		}
@@ -312,11 +307,11 @@ func (s *session) Await(ctx context.Context, other driver.Entry) error {
 	return nil
 }
 
-// awaitClosed waits until an entry is gone that may not be read, and so not be watched: by a watch
-// on the queue. It returns now and then, as the entry may have changed.
-func (s *session) awaitClosed(ctx context.Context, dir, name string) error {
-	late := time.NewTimer(retry.Jitter(deniedEvery))
-	defer late.Stop()
+// awaitUnreadable waits for the deletion of an entry that the client may not read. Such an entry can't be watched, so
+// awaitUnreadable watches the queue instead. It also returns after a delay, because the entry's value may have changed.
+func (s *session) awaitUnreadable(ctx context.Context, dir, name string) error {
+	timer := time.NewTimer(retry.Jitter(deniedRetryInterval))
+	defer timer.Stop()
 	for {
 		names, changed, err := s.zk.watches.children(ctx, dir)
 		if err != nil || !slices.Contains(names, name) {
@@ -324,7 +319,7 @@ func (s *session) awaitClosed(ctx context.Context, dir, name string) error {
 		}
 		select {
 		case <-changed:
-		case <-late.C:
+		case <-timer.C:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -338,12 +333,12 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 	if err != nil {
 		return nil, err
 	}
-	queue, list, err := s.queue(ctx, dir)
+	queue, list, err := s.listQueue(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	i := find(queue, own.ID)
-	if i < 0 { // removed by someone, or with the session, which the server may not have told yet
+	i := indexOf(queue, own.ID)
+	if i < 0 { // deleted by another client, or by a session expiry, which the sync reports
 		if err := s.zk.sync(ctx); err != nil {
 			return nil, err
 		}
@@ -351,9 +346,9 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 		return nil, driver.ErrGone
 	}
 	if i == 0 {
-		s.zk.turns.noteListing(own.ID, list)
+		s.zk.handoffs.saveListing(own.ID, list)
 	}
-	return s.nearest(ctx, own.Queue, dir, queue[:i])
+	return s.watchPredecessor(ctx, own.Queue, dir, queue[:i])
 }
 
 // Update implements driver.Session. A canceled write may still be in flight, so each write is
@@ -385,8 +380,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 	}
 }
 
-// Leave implements driver.Session. The name of a node is never used twice, so
-// deleting it can't hit another's.
+// Leave implements driver.Session. Node names are never reused, so it cannot delete another entry.
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	dir, err := s.store.dir(own.Queue)
 	if err != nil {

@@ -14,47 +14,44 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A queueReader reads the entries of one queue. If it watches, it can read again, and then
-// reads only what has changed.
+// A queueReader reads the entries of one queue. A watching reader caches them, and rereads only those that changed.
 type queueReader struct {
-	zk     *zkSession
-	queue  driver.Queue
-	dir    string
-	first  bool   // only the first entry is wanted
-	behind string // only those behind the entry of this name are, if it is there
+	zk        *zkSession
+	queue     driver.Queue
+	dir       string
+	firstOnly bool   // read only the first entry
+	behind    string // if an entry with this name exists, read only the entries behind it
 
-	seen  map[string]seenEntry // by name
-	fired chan struct{}        // has a value when an entry's watch has fired; nil if it does not watch
+	cache map[string]cachedEntry // by name
+	fired chan struct{}          // receives when an entry's watch fires; nil if the reader does not watch
 }
 
-// A seenEntry is an entry as it was read, with the watch that fires when it is so
-// no more.
-type seenEntry struct {
+// A cachedEntry is an entry and the watch that invalidates it.
+type cachedEntry struct {
 	entry  driver.Entry
-	denied bool        // its value may not be read
+	denied bool        // the client may not read the value
 	watch  *watch      // nil if the reader does not watch
-	stop   func() bool // the watch may outlast the reader, and then says nothing to it
+	stop   func() bool // unsubscribes the reader from the watch, which can outlive it
 }
 
 func newQueueReader(z *zkSession, q driver.Queue, dir string) *queueReader {
-	return &queueReader{zk: z, queue: q, dir: dir, seen: map[string]seenEntry{}}
+	return &queueReader{zk: z, queue: q, dir: dir, cache: map[string]cachedEntry{}}
 }
 
-// read returns the entries of the queue in order. If the reader watches, it also returns a channel
-// that is closed when an entry is added or removed; fired reports changed values.
+// read returns the entries of the queue in order. If the reader watches, it also returns a channel that is closed when
+// an entry is added or removed; fired reports changed values.
 //
-// ZooKeeper can't list a node and read its children atomically, so read provides the property that
-// grants depend on: every value is read after the listing, and after each entry behind it that the
-// result omits was gone. An RWMutex reader that no longer sees a waiting writer therefore sees the
-// Upgrade that relied on that writer to keep readers out.
+// ZooKeeper can't list a node and read its children atomically, so read provides the property that grants depend on:
+// each value is read after the listing, and after the deletion of every later entry that the result omits. An RWMutex
+// reader that no longer sees a waiting writer therefore sees the Upgrade that relied on that writer to keep readers out.
 //
-// If listed entries have disappeared, a short queue is listed again a few times, which usually yields
-// the members of one moment. A long queue seldom stands still for long enough. The result is empty only
-// if a listing was, so a register that is being replaced never appears to have no value.
+// If listed entries have disappeared, a short queue is listed again a few times, which usually yields a consistent
+// snapshot. A long queue changes too often for that. The result is empty only if a listing was empty, so a register
+// that is being replaced never appears to have no value.
 func (r *queueReader) read(ctx context.Context) ([]driver.Entry, <-chan struct{}, error) {
 	for try := 1; ; try++ {
 		entries, changed, listed, err := r.readOnce(ctx)
-		if err != nil || len(entries) == listed || len(entries) > 0 && (try >= mostReads || listed > readers) {
+		if err != nil || len(entries) == listed || len(entries) > 0 && (try >= maxReadAttempts || listed > maxConcurrentReads) {
 			return entries, changed, err
 		}
 		if changed == nil {
@@ -74,24 +71,24 @@ func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, cha
 	if err != nil {
 		return nil, nil, 0, err
 	}
-	queue := contenders(names, r.queue.IsRegister())
-	if r.first && !ambiguous(queue) {
+	queue := parseContenders(names, r.queue.IsRegister())
+	if r.firstOnly && !ambiguous(queue) {
 		queue = queue[:min(1, len(queue))]
 	}
 	if r.behind != "" && !ambiguous(queue) {
-		queue = queue[find(queue, r.behind)+1:]
+		queue = queue[indexOf(queue, r.behind)+1:]
 	}
 	present := make(map[string]bool, len(queue))
 	var unread []string
 	for _, c := range queue {
 		present[c.name] = true
-		if w := r.seen[c.name].watch; w == nil || w.over.Err() != nil { // only a watch keeps a cached value valid
+		if w := r.cache[c.name].watch; w == nil || w.ctx.Err() != nil { // only a watch keeps a cached value valid
 			unread = append(unread, c.name)
 		}
 	}
-	for name := range r.seen {
+	for name := range r.cache {
 		if !present[name] {
-			r.forget(name)
+			r.evict(name)
 		}
 	}
 	if err := r.readBackward(ctx, unread, !ambiguous(queue)); err != nil {
@@ -100,19 +97,18 @@ func (r *queueReader) readOnce(ctx context.Context) (entries []driver.Entry, cha
 	return r.entries(queue), changed, len(queue), nil
 }
 
-// readBackward reads entries in concurrent batches, from the end of the queue to its front. If an
-// entry is gone, the entries of its batch that are ahead of it are read again. Each repetition has one
-// entry fewer, so a busy queue can't starve the caller. Unless ordered is set, any entry may be ahead
-// of any other.
+// readBackward reads entries in concurrent batches, from the end of the queue to its front. If an entry is gone, it
+// rereads the entries ahead of it in the same batch. Each repetition has one entry fewer, so a busy queue can't starve
+// the caller. Unless ordered is set, any entry may be ahead of any other.
 func (r *queueReader) readBackward(ctx context.Context, names []string, ordered bool) error {
 	gone := func(name string) bool {
-		_, ok := r.seen[name]
+		_, ok := r.cache[name]
 		return !ok
 	}
 	for len(names) > 0 {
 		start := 0
 		if ordered {
-			start = max(0, len(names)-readers)
+			start = max(0, len(names)-maxConcurrentReads)
 		}
 		batch := names[start:]
 		if err := r.readEntries(ctx, batch); err != nil {
@@ -133,20 +129,20 @@ func (r *queueReader) readBackward(ctx context.Context, names []string, ordered 
 	return nil
 }
 
-// entries returns the entries that still existed when they were read. The server may withhold the
-// revision of an entry that may not be read; it is larger than its predecessor's. Such an entry is reported
-// as modified, because Upgrade assumes that an unmodified entry that is not shared is a waiting writer.
+// entries returns the entries that still existed when they were read. If the server withholds the revision of an
+// unreadable entry, entries uses the predecessor's plus one. An unreadable entry is also reported as modified, because
+// Upgrade assumes that an unmodified entry that is not shared is a waiting writer.
 func (r *queueReader) entries(queue []contender) []driver.Entry {
 	entries := make([]driver.Entry, 0, len(queue))
 	last := uint64(0)
 	for _, c := range queue {
-		s, ok := r.seen[c.name]
+		s, ok := r.cache[c.name]
 		if !ok {
 			continue
 		}
 		if s.entry.Revision == 0 {
 			s.entry.Revision, s.entry.Version = last+1, last+1
-			r.seen[c.name] = s
+			r.cache[c.name] = s
 		}
 		last = s.entry.Revision
 		if s.denied {
@@ -163,7 +159,7 @@ func (r *queueReader) list(ctx context.Context) ([]string, <-chan struct{}, erro
 		return r.zk.watches.children(ctx, r.dir)
 	}
 	if r.behind != "" {
-		if names := r.zk.turns.takeListing(r.dir, r.behind); names != nil {
+		if names := r.zk.handoffs.takeListing(r.dir, r.behind); names != nil {
 			return names, nil, nil
 		}
 	}
@@ -171,27 +167,27 @@ func (r *queueReader) list(ctx context.Context) ([]string, <-chan struct{}, erro
 	return list.names, nil, err
 }
 
-// readEntries reads entries, of which some may have gone.
+// readEntries reads the named entries into the cache, and evicts those that no longer exist.
 func (r *queueReader) readEntries(ctx context.Context, names []string) error {
 	var mu sync.Mutex
-	return each(ctx, len(names), func(ctx context.Context, i int) error {
+	return forEachParallel(ctx, len(names), func(ctx context.Context, i int) error {
 		s, err := r.readEntry(ctx, names[i])
 		if err != nil && !errors.Is(err, gozk.ErrNoNode) {
 			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		r.forget(names[i])
+		r.evict(names[i])
 		if err == nil {
-			r.seen[names[i]] = s
+			r.cache[names[i]] = s
 		}
 		return nil
 	})
 }
 
-// readEntry reads an entry. One that may not be read is in the queue all the same, without its value;
-// it is tried again now and then. A register is nothing without its value.
-func (r *queueReader) readEntry(ctx context.Context, name string) (s seenEntry, err error) {
+// readEntry reads one entry. An unreadable entry still counts, without its value, and a watching reader retries it
+// periodically. An unreadable register is an error, because a register is useless without its value.
+func (r *queueReader) readEntry(ctx context.Context, name string) (s cachedEntry, err error) {
 	path := r.dir + "/" + name
 	var n node
 	if r.fired == nil {
@@ -201,10 +197,10 @@ func (r *queueReader) readEntry(ctx context.Context, name string) (s seenEntry, 
 	}
 	if errors.Is(err, driver.ErrDenied) && !r.queue.IsRegister() {
 		s.denied = true
-		n, err = r.zk.closed(ctx, path)
+		n, err = r.zk.statUnreadable(ctx, path)
 		if r.fired != nil {
 			s.watch = newWatch(watchKey{})
-			time.AfterFunc(retry.Jitter(deniedEvery), s.watch.fire)
+			time.AfterFunc(retry.Jitter(deniedRetryInterval), s.watch.fire)
 		}
 	}
 	if err != nil {
@@ -212,27 +208,27 @@ func (r *queueReader) readEntry(ctx context.Context, name string) (s seenEntry, 
 	}
 	s.entry = entryOf(r.queue, name, n)
 	if s.watch != nil {
-		s.stop = context.AfterFunc(s.watch.over, func() { poke(r.fired) })
+		s.stop = context.AfterFunc(s.watch.ctx, func() { notify(r.fired) })
 	}
 	return s, nil
 }
 
-func (r *queueReader) forget(name string) {
-	if s := r.seen[name]; s.watch != nil {
+func (r *queueReader) evict(name string) {
+	if s := r.cache[name]; s.watch != nil {
 		s.stop()
 	}
-	delete(r.seen, name)
+	delete(r.cache, name)
 }
 
-// close lets go of the watches, which stay until they fire.
+// close unsubscribes from all watches. They remain set until they fire.
 func (r *queueReader) close() {
-	for name := range r.seen {
-		r.forget(name)
+	for name := range r.cache {
+		r.evict(name)
 	}
 }
 
-// poke has a channel with room for one value hold one.
-func poke(c chan<- struct{}) {
+// notify sends on c without blocking.
+func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -11,37 +11,35 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The nodes of a register, below the node of its queue: one that is there while
-// the register has a value, so that it is made once, and one for the value
-// itself. Each value has a node of a new name. So a comparison with a value
-// cannot succeed on a register that was removed and made again, whose versions
-// start over; and the node above is removed by the server when it is empty.
-// The first is written with each value, without data: the reply to that tells the
-// transaction's zxid, which that to a creation does not.
+// presentNode is the name of a register's marker node. A register with a value has two nodes below its container:
+//
+//   - The marker, which ensures that only one writer creates the first value. Each swap also writes it, without data,
+//     because the reply to a write contains the transaction's zxid and the reply to a create does not.
+//   - The value, which gets a new name on each swap. Node versions restart when a register is deleted and recreated,
+//     so comparing versions would not be safe.
 const presentNode = "present"
 
-// Swap implements driver.Store: one transaction deletes the old value's node and
-// creates the new one's. A register belongs to no session: if the one that is used ends before
-// the reply is in, the outcome is unknown, and can be read in the next one.
+// Swap implements driver.Store. One transaction deletes the old value's node and creates the new one. If the session
+// ends before the reply arrives, the outcome is unknown, and the caller can read it in the next session.
 func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
 	dir, err := s.dir(old.Queue)
 	if err != nil {
 		return driver.Entry{}, err
 	}
-	err = s.promptly(ctx, func(ctx context.Context) error {
-		// A first value goes over a connection that has just worked: who puts an item can't settle a
-		// lost reply in every case.
-		z, err := s.ready(ctx, old.ID == "")
+	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
+		// Before creating a first value, sync to verify the connection. A work queue's Put can't always resolve a
+		// lost reply.
+		z, err := s.awaitSession(ctx, old.ID == "")
 		if err == nil {
 			entry, err = s.swap(ctx, z, dir, old, value)
 		}
-		return resumable(err)
+		return asInterrupted(err)
 	})
 	return entry, err
 }
 
-// swap needs no server that has caught up: the transaction is the leader's. Who made it
-// fail is seen by what the same session reads after that.
+// swap needs no sync, because the leader evaluates the transaction. After a conflict, a read in the same session sees
+// the write that caused it.
 func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.Entry, value []byte) (driver.Entry, error) {
 	name := newName(valueMarker) + "0000000000"
 	ops := s.swapOps(dir, old.ID, name, value)
@@ -56,21 +54,21 @@ func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.E
 		}
 		break
 	}
-	if conflict(err) {
-		now := present(ctx, z, old.Queue, dir)
-		if now.Queue != old.Queue || now.ID != old.ID {
-			return now, driver.ErrConflict
+	if isConflict(err) {
+		current := currentValue(ctx, z, old.Queue, dir)
+		if current.Queue != old.Queue || current.ID != old.ID {
+			return current, driver.ErrConflict
 		}
-		if ops = s.mendingOps(ctx, z, dir, old.ID, ops); ops == nil {
-			return now, driver.ErrConflict
+		if ops = s.repairOps(ctx, z, dir, old.ID, ops); ops == nil {
+			return current, driver.ErrConflict
 		}
 		stat, err = z.multi(ctx, ops)
 	}
 	switch {
-	case conflict(err):
+	case isConflict(err):
 		return driver.Entry{}, driver.ErrConflict
 	case err != nil:
-		return driver.Entry{}, at("write register", dir, declined(err))
+		return driver.Entry{}, opError("write register", dir, markRefused(err))
 	case value == nil:
 		return driver.Entry{Queue: old.Queue}, nil
 	}
@@ -80,31 +78,31 @@ func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.E
 	}, nil
 }
 
-// conflict reports whether a transaction failed because the register was not as it said.
-func conflict(err error) bool {
+// isConflict reports whether a transaction failed because the register was not in the expected state.
+func isConflict(err error) bool {
 	return errors.Is(err, gozk.ErrNoNode) || errors.Is(err, gozk.ErrNodeExists) || errors.Is(err, gozk.ErrBadVersion)
 }
 
-// mendingOps are the operations for a register that is as believed, and half there: someone else has
-// removed one of its two nodes, and no transaction would succeed again. They are nil if that is not so.
-func (s *store) mendingOps(ctx context.Context, z *zkSession, dir, oldName string, ops []any) []any {
+// repairOps adapts ops to a register that has the expected value but is missing one of its two nodes, for example after
+// a manual delete. No swap could otherwise succeed again. repairOps returns nil if the register is in any other state.
+func (s *store) repairOps(ctx context.Context, z *zkSession, dir, oldName string, ops []any) []any {
 	list, err := z.children(ctx, dir)
 	if err != nil {
 		return nil
 	}
-	marked, values := slices.Contains(list.names, presentNode), contenders(list.names, true)
+	marked, values := slices.Contains(list.names, presentNode), parseContenders(list.names, true)
 	switch {
 	case oldName == "" && marked && len(values) == 0:
-		// Of those who do this at the same time the version of the queue's node lets one succeed.
+		// The container's version lets only one of several concurrent repairs succeed.
 		return append([]any{&gozk.SetDataRequest{Path: dir, Version: list.stat.Version}}, ops[1:]...)
-	case oldName != "" && !marked && find(values, oldName) >= 0:
+	case oldName != "" && !marked && indexOf(values, oldName) >= 0:
 		return append([]any{s.presentOp(dir)}, ops...)
 	}
 	return nil
 }
 
-// present is what a register has, or the zero Entry if that can't be read.
-func present(ctx context.Context, z *zkSession, q driver.Queue, dir string) driver.Entry {
+// currentValue returns the register's entry, or the zero Entry if the read fails.
+func currentValue(ctx context.Context, z *zkSession, q driver.Queue, dir string) driver.Entry {
 	entries, _, err := newQueueReader(z, q, dir).read(ctx)
 	switch {
 	case ignoreNoNode(err) != nil:
@@ -135,8 +133,7 @@ func (s *store) presentOp(dir string) any {
 	return &gozk.CreateRequest{Path: dir + "/" + presentNode, Acl: s.opts.ACL, Flags: gozk.FlagPersistent}
 }
 
-// multi runs a transaction, and returns the error of the operation that failed it, or what
-// the last one says of its node.
+// multi runs a transaction. It returns the stat from the last operation, or the error of the operation that failed.
 func (z *zkSession) multi(ctx context.Context, ops []any) (*gozk.Stat, error) {
 	return call(ctx, z, func() (stat *gozk.Stat, err error) {
 		results, err := z.conn.lib.Multi(ops...)

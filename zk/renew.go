@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Renew implements driver.Session. A server on whose connection nothing comes in
-// meanwhile may be paused or cut off; another may be well. The library would
-// notice after two thirds of the timeout, when it is too late for the holds.
+// Renew implements driver.Session. If the renewal times out with no incoming traffic, the server may be paused or
+// partitioned, so Renew switches to another one. go-zookeeper would notice only after two thirds of the session
+// timeout, which is too late to keep the holds.
 func (s *session) Renew(ctx context.Context) error {
 	start := time.Now()
 	err := s.zk.sync(ctx)
@@ -18,91 +18,85 @@ func (s *session) Renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.zk.touch(ctx, start)
+	return s.zk.confirmRenewal(ctx, start)
 }
 
-// ttlOf is what is left of a session's timeout for driver.Session.TTL.
+// effectiveTTL returns the part of a session timeout that driver.Session.TTL can promise.
 //
-// What counts is the leader's clock. A follower passes on that it heard from a
-// session when the leader next pings it, which is every half tick. A session is
-// renewed before its TTL has passed since the last renewal, and the leader knows
-// of the renewal half a tick later. So it doesn't end the session in between if
-// the timeout is at least the TTL and half a tick. The shortest timeout that a
-// server grants is two ticks, unless it is configured otherwise, so half a tick
-// is at most a quarter of the timeout. See touch for renewals that come later.
-func ttlOf(timeout time.Duration) time.Duration { return timeout * 3 / 4 }
+// The leader decides when a session expires. A follower reports session activity when the leader next pings it, which
+// happens every half tick. Renewals are less than one TTL apart, and the leader learns of each one up to half a tick
+// late, so the timeout must be at least the TTL plus half a tick. By default, the shortest timeout is two ticks, so
+// half a tick is at most a quarter of the timeout. See confirmRenewal for late renewals.
+func effectiveTTL(timeout time.Duration) time.Duration { return timeout * 3 / 4 }
 
-// sync returns when the leader has answered and this server has caught up to the
-// moment at which it did. It proves that the session is alive: the leader checks
-// that. A ping proves nothing, because a follower that is cut off from its
-// leader answers it too.
+// sync returns once the leader has replied and the connected server has caught up to that point. It proves that the
+// session is alive, because the leader checks the session. A ping proves nothing, because a follower that is
+// partitioned from its leader still answers pings.
 func (z *zkSession) sync(ctx context.Context) error {
 	e := &exchange{op: opSync, body: appendString(nil, z.root)}
-	_, err := ask(ctx, z, e, (*fields).string, func() (string, error) { return z.conn.lib.Sync(z.root) })
-	return at("sync", z.root, err)
+	_, err := roundTrip(ctx, z, e, (*fields).string, func() (string, error) { return z.conn.lib.Sync(z.root) })
+	return opError("sync", z.root, err)
 }
 
-var errSilent = errors.New("renewal not confirmed: after a gap in traffic, the ZooKeeper leader may not know yet that the session is active")
+var errUnconfirmed = errors.New("renewal not confirmed: after a gap in traffic, the ZooKeeper leader may not know yet that the session is active")
 
-// touch sees to it that the leader keeps the session for the TTL from start on, when a sync began
-// that has succeeded. A follower may die before it has told the leader of that. Then what had
-// arrived before counts, which is not enough after a long silence, as of a process that was
-// paused. So the connection is made again: the leader is asked for the session then, and counts
-// that.
+// confirmRenewal ensures that the leader keeps the session for one TTL from start, when a successful sync began.
 //
-// A user's connection can't be. There the renewal has failed until requests have come for long
-// enough that the leader must know of one.
-func (z *zkSession) touch(ctx context.Context, start time.Time) error {
-	silent, busy := z.silence(start)
+// A follower can crash before it reports the sync to the leader. The leader then counts from earlier activity, which is
+// too old after a long gap, such as a paused process. After such a gap, confirmRenewal reconnects, because the leader
+// itself validates and renews a session that attaches. A user's connection can't be reconnected, so its renewals fail
+// until it has been active for so long that the leader must have learned of a request.
+func (z *zkSession) confirmRenewal(ctx context.Context, start time.Time) error {
+	idle, active := z.recordActivity(start)
 	d := z.conn.dialer
 	switch {
-	case d != nil && silent > z.patience():
-		return d.reattach(ctx, start) // if it fails, the next renewal comes over another connection all the same
-	case d == nil && busy < z.ttl/3: // half a tick at the most
-		return errSilent
+	case d != nil && idle > z.maxIdle():
+		return d.reattach(ctx, start) // even if this fails, the next renewal uses a new connection
+	case d == nil && active < z.ttl/3: // half a tick is at most ttl/3
+		return errUnconfirmed
 	}
 	return nil
 }
 
-// prove returns when the session is known to live. If it has taken so long since began that this was
-// a silence by itself, a user's connection is used until a renewal can succeed: the first one is
-// due at once then.
-func (z *zkSession) prove(ctx context.Context, began time.Time) error {
+// verifyAlive returns once the session is known to be alive. If connecting took longer than maxIdle, the first renewal
+// is due immediately, so on a user's connection verifyAlive keeps syncing until confirmRenewal would succeed.
+func (z *zkSession) verifyAlive(ctx context.Context, connectStart time.Time) error {
 	late := false
-	return untilAnswered(ctx, func() error {
+	return retryUntilReply(ctx, func() error {
 		start := time.Now()
 		if err := z.sync(ctx); err != nil {
 			return err
 		}
-		_, busy := z.silence(start)
-		late = late || time.Since(began) > z.patience()
-		if late && z.conn.dialer == nil && busy < z.ttl/3 {
-			return errSilent
+		_, active := z.recordActivity(start)
+		late = late || time.Since(connectStart) > z.maxIdle()
+		if late && z.conn.dialer == nil && active < z.ttl/3 {
+			return errUnconfirmed
 		}
 		return nil
 	})
 }
 
-// silence returns how long nothing had arrived before a request that began at start, and for how
-// long requests have come without a silence that is too long. Of both clocks the one counts that
-// says more: the monotonic one stands still while the machine is suspended. But no session lives
-// through twice its time: then the wall clock was set.
-func (z *zkSession) silence(start time.Time) (silent, busy time.Duration) {
+// recordActivity records a successful sync that began at start. It returns the gap since the previous sync, and how
+// long the session has been active without a gap longer than maxIdle.
+//
+// The monotonic clock stops while the machine is suspended, so the gap is the larger of the monotonic and wall clock
+// readings. No session survives twice its TTL, so a wall clock gap of that size means that the clock was changed.
+func (z *zkSession) recordActivity(start time.Time) (idle, active time.Duration) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	if !z.last.IsZero() {
-		silent = start.Sub(z.last)
-		if wall := start.Round(0).Sub(z.last.Round(0)); wall < 2*z.ttl {
-			silent = max(silent, wall)
+	if !z.lastActive.IsZero() {
+		idle = start.Sub(z.lastActive)
+		if wall := start.Round(0).Sub(z.lastActive.Round(0)); wall < 2*z.ttl {
+			idle = max(idle, wall)
 		}
 	}
-	if z.last = start; silent > z.patience() {
-		z.busy = start
+	if z.lastActive = start; idle > z.maxIdle() {
+		z.activeSince = start
 	}
-	return silent, start.Sub(z.busy)
+	return idle, start.Sub(z.activeSince)
 }
 
-// patience is how long a silence may be. Renewals begin 3/16 of the timeout apart, and a machine
-// may be busy. Holds end 21/32 of it after the last one; the leader, who may know only of the one
-// before, waits for 11/16.
-func (z *zkSession) patience() time.Duration { return z.ttl * 5 / 12 }
+// maxIdle returns the longest safe gap between syncs, which is 5/16 of the session timeout. Renewals start 3/16 of the
+// timeout apart, which leaves slack for a busy machine. Holds end 21/32 of the timeout after the last renewal. The
+// leader, which may know only of the renewal before that, keeps the session for at least 11/16.
+func (z *zkSession) maxIdle() time.Duration { return z.ttl * 5 / 12 }

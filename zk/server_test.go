@@ -16,63 +16,63 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestServer runs what needs a server but not one of its own.
+// TestServer runs the tests that can share one server.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	for name, test := range map[string]func(*testing.T, *zkserver.Server){
-		"GrantedTTL":               testGrantedTTL,
-		"ConnectRenews":            testConnectRenews,
-		"SameNumber":               testSameNumber,
-		"Revisions":                testRevisions,
-		"Turns":                    testTurns,
-		"SharedWatch":              testSharedWatch,
-		"Refused":                  testRefused,
-		"DisconnectIsLoss":         testDisconnectIsLoss,
-		"BadPath":                  testBadPath,
-		"ErrorsName":               testErrorsName,
-		"Digest":                   testDigest,
-		"RenewedCertificates":      testRenewedCertificates,
-		"GuardAccess":              testGuardAccess,
-		"GuardLeader":              testGuardLeader,
-		"ACL":                      testACL,
-		"ReadOnlyRoot":             testReadOnlyRoot,
-		"ClosedTop":                testClosedTop,
-		"ForeignLocks":             testForeignLocks,
-		"ForeignNodes":             testForeignNodes,
-		"ClosedEntry":              testClosedEntry,
-		"HalfRegister":             testHalfRegister,
-		"Closing":                  testClosing,
-		"TreeOldServer":            testTreeOldServer,
-		"TreeClosedEntry":          testTreeClosedEntry,
-		"TreeAudit":                testTreeAudit,
-		"TreeWhileChanging":        testTreeWhileChanging,
-		"TreeFarAway":              testTreeFarAway,
-		"TreeLargeValues":          testTreeLargeValues,
-		"Open":                     testOpen,
-		"OpenClosed":               testOpenClosed,
-		"OpenExpired":              testOpenExpired,
-		"OpenStray":                testOpenStray,
-		"OpenMissedWatch":          testOpenMissedWatch,
-		"OpenCloseEntering":        testOpenCloseEntering,
-		"ReplaceThroughLoss":       testReplaceThroughLoss,
-		"WatchLooksAgain":          testWatchLooksAgain,
-		"AwaitLooksAgain":          testAwaitLooksAgain,
-		"ReaderSeesUpgrade":        testReaderSeesUpgrade,
-		"ListBusyQueue":            testListBusyQueue,
-		"LateDowngrade":            testLateDowngrade,
-		"UpdateAfterUnknownWrite":  testUpdateAfterUnknownWrite,
-		"UpgradeBesideUnreadable":  testUpgradeBesideUnreadable,
-		"NameNotReused":            testNameNotReused,
-		"FullInEveryRecipe":        testFullInEveryRecipe,
-		"FullAfterJoining":         testFullAfterJoining,
-		"BudgetStaysExact":         testBudgetStaysExact,
-		"BudgetOfNewSession":       testBudgetOfNewSession,
-		"BudgetOfSharedConnection": testBudgetOfSharedConnection,
-		"TreeLongPaths":            testTreeLongPaths,
-		"GoLock":                   testGoLock,
-		"Kazoo":                    testKazoo,
-		"Curator":                  testCurator,
+		"TTLFollowsGrantedTimeout":        testTTLFollowsGrantedTimeout,
+		"DeadlineCountsFromFirstLock":     testDeadlineCountsFromFirstLock,
+		"EqualSequencesOrderedByCzxid":    testEqualSequencesOrderedByCzxid,
+		"RevisionIsCzxid":                 testRevisionIsCzxid,
+		"FastHandoffChecksOwnNode":        testFastHandoffChecksOwnNode,
+		"CanceledWaitsShareWatch":         testCanceledWaitsShareWatch,
+		"DialReportsUnusableServer":       testDialReportsUnusableServer,
+		"DisconnectIsLoss":                testDisconnectIsLoss,
+		"InvalidPathIsRejected":           testInvalidPathIsRejected,
+		"HeldErrorNamesPredecessor":       testHeldErrorNamesPredecessor,
+		"DigestAuthRestrictsAccess":       testDigestAuthRestrictsAccess,
+		"HoldSurvivesCertificateRotation": testHoldSurvivesCertificateRotation,
+		"GuardNeedsReadAccess":            testGuardNeedsReadAccess,
+		"GuardFencesFormerLeader":         testGuardFencesFormerLeader,
+		"ReadOnlyACLDeniesLock":           testReadOnlyACLDeniesLock,
+		"LockUnderReadOnlyParent":         testLockUnderReadOnlyParent,
+		"LockWithUnreadableSlash":         testLockWithUnreadableSlash,
+		"UnreadableObjectsAreOmitted":     testUnreadableObjectsAreOmitted,
+		"ForeignNodesAreIgnored":          testForeignNodesAreIgnored,
+		"UnreadableEntryHoldsLock":        testUnreadableEntryHoldsLock,
+		"SwapRepairsRegister":             testSwapRepairsRegister,
+		"MigrationToACLs":                 testMigrationToACLs,
+		"TreeFallsBackOnOldServer":        testTreeFallsBackOnOldServer,
+		"TreeReportsUnreadableEntry":      testTreeReportsUnreadableEntry,
+		"TreeRelistFindsChanges":          testTreeRelistFindsChanges,
+		"TreeConvergesUnderChurn":         testTreeConvergesUnderChurn,
+		"TreeSyncsOverSlowLink":           testTreeSyncsOverSlowLink,
+		"TreeLimitsReplySize":             testTreeLimitsReplySize,
+		"OpenCloseKeepsUserSession":       testOpenCloseKeepsUserSession,
+		"OpenFailsAfterConnCloses":        testOpenFailsAfterConnCloses,
+		"OpenRecoversFromExpiry":          testOpenRecoversFromExpiry,
+		"OpenRemovesStrayNode":            testOpenRemovesStrayNode,
+		"OpenRechecksMissedWatch":         testOpenRechecksMissedWatch,
+		"OpenCloseRemovesPendingEntry":    testOpenCloseRemovesPendingEntry,
+		"SwapSurvivesSessionLoss":         testSwapSurvivesSessionLoss,
+		"WatchResyncsAfterReconnect":      testWatchResyncsAfterReconnect,
+		"AwaitRecoversFromMissedEvent":    testAwaitRecoversFromMissedEvent,
+		"ReaderSeesUpgrade":               testReaderSeesUpgrade,
+		"ListBusyQueue":                   testListBusyQueue,
+		"LateDowngradeHasNoEffect":        testLateDowngradeHasNoEffect,
+		"UpdateAfterUnknownWrite":         testUpdateAfterUnknownWrite,
+		"UnreadableReaderBlocksUpgrade":   testUnreadableReaderBlocksUpgrade,
+		"NameNotReused":                   testNameNotReused,
+		"FullSessionFailsEveryRecipe":     testFullSessionFailsEveryRecipe,
+		"SessionFillsAfterJoining":        testSessionFillsAfterJoining,
+		"BudgetStaysExact":                testBudgetStaysExact,
+		"BudgetResetsWithSession":         testBudgetResetsWithSession,
+		"BudgetIsSharedPerConnection":     testBudgetIsSharedPerConnection,
+		"TreeLimitsRequestSize":           testTreeLimitsRequestSize,
+		"ExcludesGoZooKeeperLock":         testExcludesGoZooKeeperLock,
+		"ExcludesKazoo":                   testExcludesKazoo,
+		"ExcludesCurator":                 testExcludesCurator,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -81,14 +81,14 @@ func TestServer(t *testing.T) {
 	}
 }
 
-const patience = testwait.Patience
+const waitTimeout = testwait.Patience
 
 var (
-	within     = testwait.Within
+	testCtx    = testwait.Within
 	eventually = testwait.Eventually
 )
 
-// rootFor is a root for one test.
+// rootFor returns a root that is unique to the test.
 func rootFor(t testing.TB) string {
 	return fmt.Sprintf("/%s-%x", strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano())
 }
@@ -97,38 +97,52 @@ func urlFor(s *zkserver.Server, root string) string {
 	return "zk://" + strings.Join(s.Addrs(), ",") + root
 }
 
-// patient are the same options for a machine that is busy.
-func patient(opts *Options) *Options {
+// withLongTimeouts returns a copy of opts with timeouts that tolerate a busy machine.
+func withLongTimeouts(opts *Options) *Options {
 	var o Options
 	if opts != nil {
 		o = *opts
 	}
-	o.Client.ConnectTimeout = patience
+	o.Client.ConnectTimeout = waitTimeout
 	if o.Client.CloseTimeout == 0 {
-		o.Client.CloseTimeout = patience
+		o.Client.CloseTimeout = waitTimeout
 	}
 	return &o
 }
 
-// dial makes a client that is closed, successfully, when the test ends.
+// dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, opts *Options) *recipes.Client {
 	t.Helper()
-	c, err := Dial(within(t), url, patient(opts))
+	c, err := Dial(testCtx(t), url, withLongTimeouts(opts))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
 }
 
+func mutexOf(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {
+	t.Helper()
+	mutex, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	return mutex
+}
+
 func lock(t testing.TB, c *recipes.Client, name string) *recipes.Hold {
 	t.Helper()
-	m, err := c.Mutex(name, nil)
-	require.NoError(t, err)
-	h, err := m.Lock(within(t))
+	h, err := mutexOf(t, c, name).Lock(testCtx(t))
 	require.NoError(t, err)
 	return h
 }
 
-// session makes a driver's session as recipes would.
+func lockQueue(name string) driver.Queue { return driver.Queue{Space: driver.SpaceLock, Name: name} }
+
+func enter(t testing.TB, sess driver.Session, q driver.Queue, value []byte) driver.Entry {
+	t.Helper()
+	entry, _, err := sess.Enter(testCtx(t), q, value)
+	require.NoError(t, err)
+	return entry
+}
+
+// newSession returns a driver session that is closed when the test ends.
 func newSession(t testing.TB, s *zkserver.Server, root string, ttl time.Duration) *session {
 	t.Helper()
 	return newSessionAt(t, s.Addrs(), root, ttl)
@@ -139,57 +153,56 @@ func newSessionAt(t testing.TB, servers []string, root string, ttl time.Duration
 	o, err := (&Options{Root: root, TTL: ttl}).withDefaults(DefaultTTL)
 	require.NoError(t, err)
 	st := newStore(nil, servers, o)
-	sess, err := st.Connect(within(t))
+	sess, err := st.Connect(testCtx(t))
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		require.NoError(t, sess.Close(within(t)))
+		require.NoError(t, sess.Close(testCtx(t)))
 		require.NoError(t, st.Close())
 	})
 	return sess.(*session)
 }
 
-func testGrantedTTL(t *testing.T, s *zkserver.Server) {
+func testTTLFollowsGrantedTimeout(t *testing.T, s *zkserver.Server) {
 	sess := newSession(t, s, rootFor(t), 100*time.Millisecond)
-	require.Equal(t, 2*zkserver.Tick*3/4, sess.TTL(), "what the server granted, which is more than was asked for")
+	require.Equal(t, 2*zkserver.Tick*3/4, sess.TTL(), "the server raises a short timeout")
 	sess = newSession(t, s, rootFor(t), time.Hour)
-	require.Equal(t, 60*time.Second*3/4, sess.TTL(), "and less")
+	require.Equal(t, 60*time.Second*3/4, sess.TTL(), "the server lowers a long timeout")
 }
 
-// testConnectRenews opens a session on a connection that was made long before.
-func testConnectRenews(t *testing.T, s *zkserver.Server) {
+// testDeadlineCountsFromFirstLock takes the first lock on a connection that was opened earlier.
+func testDeadlineCountsFromFirstLock(t *testing.T, s *zkserver.Server) {
 	c := dial(t, urlFor(s, rootFor(t))+"?ttl=2s", nil)
-	_, err := c.Objects(within(t), recipes.Filter{}) // opens the connection
+	_, err := c.Objects(testCtx(t), recipes.Filter{}) // opens the connection
 	require.NoError(t, err)
 	start := time.Now()
 	hold := lock(t, c, "late")
 	require.WithinRange(t, hold.Deadline(), start.Add(time.Second), start.Add(2*time.Second))
-	require.NoError(t, hold.Unlock(within(t)))
+	require.NoError(t, hold.Unlock(testCtx(t)))
 }
 
-// testSameNumber has three nodes in a queue that the server numbered alike, as it
-// does when it has counted to the end.
-func testSameNumber(t *testing.T, s *zkserver.Server) {
+// testEqualSequencesOrderedByCzxid gives three nodes the same sequence number, as a server does once its counter is full.
+func testEqualSequencesOrderedByCzxid(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	sess := newSession(t, s, root, 10*time.Second)
-	q := driver.Queue{Space: driver.SpaceLock, Name: "same"}
+	q := lockQueue("same")
 	dir, err := sess.store.dir(q)
 	require.NoError(t, err)
-	require.NoError(t, sess.store.makeDir(within(t), sess.zk, dir))
-	admin := connect(t, s.Addrs(), 20*time.Second)
+	require.NoError(t, sess.store.makeDir(testCtx(t), sess.zk, dir))
+	admin := connectTo(t, s)
 	var queue []string
-	for _, prefix := range []string{"_c_9", "_c_1", "_c_5"} { // made in this order
+	for _, prefix := range []string{"_c_9", "_c_1", "_c_5"} { // creation order differs from name order
 		path, err := admin.Create(dir+"/"+prefix+"-lock-2147483647", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
 		require.NoError(t, err)
 		queue = append(queue, strings.TrimPrefix(path, dir+"/"))
 	}
-	entries, err := sess.store.List(within(t), driver.Scope{Space: q.Space, Name: q.Name})
+	entries, err := sess.store.List(testCtx(t), driver.Scope{Space: q.Space, Name: q.Name})
 	require.NoError(t, err)
 	require.Len(t, entries, 3)
 	for i, entry := range entries {
 		require.Equal(t, queue[i], entry.ID)
 	}
 	for i, entry := range entries {
-		ahead, err := sess.Ahead(within(t), entry)
+		ahead, err := sess.Ahead(testCtx(t), entry)
 		require.NoError(t, err)
 		if i == 0 {
 			require.Nil(t, ahead)
@@ -197,115 +210,110 @@ func testSameNumber(t *testing.T, s *zkserver.Server) {
 		}
 		require.Equal(t, queue[i-1], ahead.ID)
 	}
-	first, err := sess.store.List(within(t), driver.Scope{Space: q.Space, Name: q.Name, First: true})
+	first, err := sess.store.List(testCtx(t), driver.Scope{Space: q.Space, Name: q.Name, First: true})
 	require.NoError(t, err)
 	require.Equal(t, queue[0], first[0].ID)
 }
 
-// testSharedWatch gives up many waits for the same entry: one watch serves all.
-func testSharedWatch(t *testing.T, s *zkserver.Server) {
+func testCanceledWaitsShareWatch(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	holder, waiter := newSession(t, s, root, 10*time.Second), newSession(t, s, root, 10*time.Second)
-	q := driver.Queue{Space: driver.SpaceLock, Name: "watched"}
-	own, _, err := holder.Enter(within(t), q, nil)
-	require.NoError(t, err)
+	q := lockQueue("watched")
+	own := enter(t, holder, q, nil)
 	for range 20 {
-		ctx, cancel := context.WithTimeout(within(t), time.Millisecond)
+		ctx, cancel := context.WithTimeout(testCtx(t), time.Millisecond)
 		require.ErrorIs(t, waiter.Await(ctx, own), context.DeadlineExceeded)
 		cancel()
 	}
-	count := func() int { return watchesOf(t, s, waiter.ID()) }
-	require.Equal(t, 2, count(), "one on the entry, and the one that tells of the session's end")
-	require.NoError(t, holder.Leave(within(t), own))
-	require.NoError(t, waiter.Await(within(t), own), "there is no such entry")
+	count := func() int { return len(watchedPaths(t, s, waiter.ID())) }
+	require.Equal(t, 2, count(), "one watch on the entry, and the expiry watch")
+	require.NoError(t, holder.Leave(testCtx(t), own))
+	require.NoError(t, waiter.Await(testCtx(t), own), "the entry is gone")
 	eventually(t, "the watch to be gone", func() bool { return count() == 1 })
 	waiter.zk.watches.mu.Lock()
 	defer waiter.zk.watches.mu.Unlock()
-	require.Empty(t, waiter.zk.watches.live)
+	require.Empty(t, waiter.zk.watches.active)
 }
 
-// watchesOf counts a session's watches, as the server tells them: a line with the
-// session's id, then an indented line for each.
-func watchesOf(t *testing.T, s *zkserver.Server, session string) (n int) {
+// watchedPaths returns the paths that a session watches. The wchc command prints each session's ID, followed by one
+// indented line per path.
+func watchedPaths(t *testing.T, s *zkserver.Server, session string) (paths []string) {
 	t.Helper()
 	ours := false
 	for line := range strings.Lines(s.Word(t, 0, "wchc")) {
 		if !strings.HasPrefix(line, "\t") {
 			ours = strings.TrimSpace(line) == session
 		} else if ours {
-			n++
+			paths = append(paths, strings.TrimSpace(line))
 		}
 	}
-	return n
+	return paths
 }
 
-func testRefused(t *testing.T, s *zkserver.Server) {
-	nobody := fmt.Sprintf("127.0.0.1:%d", zkserver.FreePort(t))
+func testDialReportsUnusableServer(t *testing.T, s *zkserver.Server) {
+	closedAddr := fmt.Sprintf("127.0.0.1:%d", zkserver.FreePort(t))
 	start := time.Now()
-	_, err := Dial(within(t), "zk://"+nobody, patient(nil))
+	_, err := Dial(testCtx(t), "zk://"+closedAddr, withLongTimeouts(nil))
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
-	require.ErrorContains(t, err, nobody)
+	require.ErrorContains(t, err, closedAddr)
 	require.ErrorContains(t, err, "refused")
-	require.Less(t, time.Since(start), patience/2, "it does not wait for a server that is not there")
+	require.Less(t, time.Since(start), waitTimeout/2, "a refused connection must fail fast")
 
-	_, err = Dial(within(t), urlFor(s, "")+"?tls=true", nil)
+	_, err = Dial(testCtx(t), urlFor(s, "")+"?tls=true", nil)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "does not use TLS")
 
-	c := dial(t, "zk://"+nobody+","+s.Addrs()[0]+rootFor(t), nil)
-	require.NoError(t, lock(t, c, "one of two").Unlock(within(t)))
+	c := dial(t, "zk://"+closedAddr+","+s.Addrs()[0]+rootFor(t), nil)
+	require.NoError(t, lock(t, c, "one of two").Unlock(testCtx(t)))
 }
 
-func testBadPath(t *testing.T, s *zkserver.Server) {
+func testInvalidPathIsRejected(t *testing.T, s *zkserver.Server) {
 	c := dial(t, urlFor(s, rootFor(t)), nil)
 	m, err := c.Mutex("bad", &recipes.MutexOptions{Path: "no/slash"})
 	require.NoError(t, err)
-	_, err = m.Lock(within(t))
+	_, err = m.Lock(testCtx(t))
 	requireInvalid(t, err, "MutexOptions.Path")
-	_, err = m.TryLock(within(t))
+	_, err = m.TryLock(testCtx(t))
 	requireInvalid(t, err, "MutexOptions.Path")
 }
 
-// testErrorsName looks at whom an error names who waited in the second place.
-func testErrorsName(t *testing.T, s *zkserver.Server) {
+// testHeldErrorNamesPredecessor cancels the wait of c just after its predecessor b has left the queue.
+func testHeldErrorNamesPredecessor(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	labelled := func(label string) *recipes.Client {
+	dialAs := func(label string) *recipes.Client {
 		o := &Options{Client: recipes.ClientOptions{Owner: recipes.Owner{Label: label}}}
 		return dial(t, urlFor(s, root), o)
 	}
-	a, b, c := labelled("a"), labelled("b"), labelled("c")
+	a, b, c := dialAs("a"), dialAs("b"), dialAs("c")
 	hold := lock(t, a, "names")
-	m, err := b.Mutex("names", nil)
-	require.NoError(t, err)
-	middle, giveUp := context.WithCancel(within(t))
-	gaveUp := make(chan error, 1)
+	m := mutexOf(t, b, "names")
+	middle, cancelMiddle := context.WithCancel(testCtx(t))
+	middleErr := make(chan error, 1)
 	go func() {
 		_, err := m.Lock(middle)
-		gaveUp <- err
+		middleErr <- err
 	}()
 	length := func() int {
-		l, err := a.Inspect(within(t), "names")
+		l, err := a.Inspect(testCtx(t), "names")
 		require.NoError(t, err)
 		return len(l.Entries)
 	}
 	eventually(t, "b to wait", func() bool { return length() == 2 })
-	last, cancel := context.WithCancel(within(t))
-	outcome := make(chan error, 1)
-	m, err = c.Mutex("names", nil)
-	require.NoError(t, err)
+	last, cancel := context.WithCancel(testCtx(t))
+	lastErr := make(chan error, 1)
+	m = mutexOf(t, c, "names")
 	go func() {
 		_, err := m.Lock(last)
-		outcome <- err
+		lastErr <- err
 	}()
 	eventually(t, "c to wait", func() bool { return length() == 3 })
-	giveUp() // now a is directly ahead of c
-	require.Error(t, <-gaveUp)
+	cancelMiddle() // now a is directly ahead of c
+	require.Error(t, <-middleErr)
 	eventually(t, "b to be gone", func() bool { return length() == 2 })
-	// c's wait goes on; what it says when given up depends on whether it has looked
-	// again yet, so the error names a or b, and never nobody.
+	// The error names a or b, depending on whether c has reread the queue yet. It always names one of them.
 	cancel()
 	var held *recipes.HeldError
-	require.ErrorAs(t, <-outcome, &held)
+	require.ErrorAs(t, <-lastErr, &held)
 	require.Contains(t, []string{"a", "b"}, held.Holder.Label)
-	require.NoError(t, hold.Unlock(within(t)))
+	require.NoError(t, hold.Unlock(testCtx(t)))
 }

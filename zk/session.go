@@ -12,22 +12,22 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// session implements driver.Session: a ZooKeeper session of our own, or a part in
-// the one of the user's connection. Its part in queues is in queue.go.
+// A session implements driver.Session. With Dial it owns its ZooKeeper session, and with Open it shares the session of
+// the user's connection. Its queue operations are in queue.go.
 type session struct {
 	store *store
 	zk    *zkSession
 
 	entering lifetime.Group // calls to Enter, which Close waits for
 
-	// On the user's connection, Close removes what these attempts may have created, and the nodes in the
-	// budget. The end of a session of our own removes all of its nodes.
-	mu        sync.Mutex
-	unsettled []*attempt
+	// On a user's connection, Close removes the nodes in the budget and any that these attempts created. With Dial,
+	// ending the ZooKeeper session removes all of them.
+	mu         sync.Mutex
+	unresolved []*attempt
 }
 
 // ID implements driver.Session.
-func (s *session) ID() string { return nameOf(s.zk.id) }
+func (s *session) ID() string { return formatSessionID(s.zk.id) }
 
 // TTL implements driver.Session.
 func (s *session) TTL() time.Duration { return s.zk.ttl }
@@ -35,24 +35,24 @@ func (s *session) TTL() time.Duration { return s.zk.ttl }
 // Done implements driver.Session.
 func (s *session) Done() <-chan struct{} { return s.zk.ctx.Done() }
 
-// Prompt implements driver.Prompt: what may block goes on in goroutines of the connection.
+// Prompt implements driver.Prompt. Anything that can block runs in the connection's goroutines.
 func (s *session) Prompt() bool { return true }
 
-// noteUnsettled leaves an attempt for Close to clear up, and its reservation in the budget. The end of the
-// session would not do, because a request that waited through an expiry is done in the connection's next session.
-func (s *session) noteUnsettled(a *attempt) {
-	if s.store.user == nil {
+// addUnresolved leaves an attempt, and its budget reservation, for Close to clean up. Session expiry is not enough,
+// because go-zookeeper sends a request that was queued during the expiry in the connection's next session.
+func (s *session) addUnresolved(a *attempt) {
+	if s.store.userConn == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unsettled = append(s.unsettled, a)
+	s.unresolved = append(s.unresolved, a)
 }
 
-// Close implements driver.Session. On the user's connection it knows what there is to
-// remove when each Enter has returned, as each does when its own context ends.
+// Close implements driver.Session. On a user's connection, it first waits for all calls to Enter, because only then is
+// the set of nodes to remove known. Each call returns when its own context is canceled.
 func (s *session) Close(ctx context.Context) error {
-	if s.store.user == nil {
+	if s.store.userConn == nil {
 		return s.zk.close(ctx)
 	}
 	select {
@@ -65,31 +65,31 @@ func (s *session) Close(ctx context.Context) error {
 		return nil
 	}
 	for _, node := range s.zk.conn.budget.nodesOf(s) {
-		err := untilAnswered(ctx, func() error { return s.remove(ctx, node) })
+		err := retryUntilReply(ctx, func() error { return s.remove(ctx, node) })
 		switch {
 		case err == nil, errors.Is(err, driver.ErrGone):
 		case errors.Is(err, driver.ErrSessionOver), errors.Is(err, driver.ErrClosed):
 			s.sweepLater()
 			return nil
 		default:
-			return at("remove entry from", path.Dir(node), err)
+			return opError("remove entry from", path.Dir(node), err)
 		}
 	}
-	for _, a := range s.unsettled {
-		err := untilAnswered(ctx, func() error { return resumable(s.store.sweep(ctx, a)) })
-		if err != nil && !errors.Is(err, driver.ErrClosed) { // with the connection the session ends
+	for _, a := range s.unresolved {
+		err := retryUntilReply(ctx, func() error { return asInterrupted(s.store.sweep(ctx, a)) })
+		if err != nil && !errors.Is(err, driver.ErrClosed) { // closing the connection ends the session
 			return err
 		}
 	}
 	return nil
 }
 
-// sweepLater sweeps, in the background, after the unsettled attempts of a session that is over.
+// sweepLater cleans up the unresolved attempts of an ended session in the background.
 func (s *session) sweepLater() {
-	for _, a := range s.unsettled {
+	for _, a := range s.unresolved {
 		s.store.sweeps.Go(func() {
-			_ = untilAnswered(s.store.ctx, func() error { // Close reports what takes too long
-				return resumable(s.store.sweep(s.store.ctx, a))
+			_ = retryUntilReply(s.store.ctx, func() error { // store.Close reports a timeout
+				return asInterrupted(s.store.sweep(s.store.ctx, a))
 			})
 		})
 	}

@@ -11,36 +11,35 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// store implements driver.Store. It has one ZooKeeper session at a time, for its driver.Session
-// and for everything that needs none.
+// A store implements driver.Store. It has one current ZooKeeper session, which serves both its driver.Session and the
+// operations that need no session.
 type store struct {
-	opts    Options
-	user    *conn                           // the user's connection; nil with Dial
-	servers []string                        // with Dial
-	order   func(servers []string) []string // in which a connection tries them
+	opts         Options
+	userConn     *conn                           // nil with Dial
+	servers      []string                        // nil with Open
+	orderServers func(servers []string) []string // returns the order in which a connection tries the servers
 
-	ctx    context.Context // ends with Close
-	stop   context.CancelFunc
-	sweeps lifetime.Group // removals in the background
-	others lifetime.Group // what ends by itself, or with ctx
+	ctx        context.Context // canceled by Close
+	stop       context.CancelFunc
+	sweeps     lifetime.Group // background removals of stray nodes
+	background lifetime.Group // other goroutines, which exit on their own or when ctx is canceled
 
-	opening chan struct{} // has a value while someone opens a session, and after Close
-	current *zkSession    // the last one opened; for who fills opening
+	openSem chan struct{} // held while a session is being opened, and permanently after Close
+	current *zkSession    // the most recently opened session; guarded by openSem
 }
 
-var errRefused = errors.New("no server accepts connections")
+var errAllRefused = errors.New("no server accepts connections")
 
-func newStore(user *conn, servers []string, o Options) *store {
-	s := &store{opts: o, user: user, servers: servers, order: shuffled, opening: make(chan struct{}, 1)}
-	if user != nil {
-		user.budget = joinBudget(user.lib) // until Close
+func newStore(userConn *conn, servers []string, o Options) *store {
+	s := &store{opts: o, userConn: userConn, servers: servers, orderServers: shuffled, openSem: make(chan struct{}, 1)}
+	if userConn != nil {
+		userConn.budget = joinBudget(userConn.lib) // until Close
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
 
-// shuffled has the clients of a service divide themselves among its servers, those of one
-// that fails too.
+// shuffled returns the servers in random order. That spreads clients across the ensemble, also when a server fails.
 func shuffled(servers []string) []string {
 	servers = slices.Clone(servers)
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
@@ -50,21 +49,21 @@ func shuffled(servers []string) []string {
 // Engine implements driver.Store.
 func (s *store) Engine() string { return "zookeeper" }
 
-// Connect implements driver.Store. With Dial each driver.Session gets a ZooKeeper session that no
-// earlier one had; on the user's connection they share that.
+// Connect implements driver.Store. With Dial, each driver.Session gets its own ZooKeeper session. With Open, they all
+// share the session of the user's connection.
 func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	for {
-		began := time.Now()
+		start := time.Now()
 		z, err := s.zkSession(ctx, true)
 		if err != nil {
 			return nil, err
 		}
-		// The session may be old. Only a sync from now proves what TTL promises.
-		err = z.prove(ctx, began)
+		// The ZooKeeper session may be old, and the TTL must count from this call.
+		err = z.verifyAlive(ctx, start)
 		switch {
 		case err == nil:
 			return &session{store: s, zk: z}, nil
-		case s.user == nil:
+		case s.userConn == nil:
 			s.discard(z)
 		}
 		if !errors.Is(err, driver.ErrSessionOver) || ctx.Err() != nil {
@@ -73,12 +72,12 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	}
 }
 
-// zkSession returns the live ZooKeeper session, opening one if there is none. One that is taken
-// for a driver.Session is closed by that; with Dial it is not taken twice.
-func (s *store) zkSession(ctx context.Context, take bool) (*zkSession, error) {
+// zkSession returns the live ZooKeeper session, opening one if necessary. If claim is set, the session is for a
+// driver.Session, which must close it. With Dial, a session is claimed at most once.
+func (s *store) zkSession(ctx context.Context, claim bool) (*zkSession, error) {
 	select {
-	case s.opening <- struct{}{}:
-		defer func() { <-s.opening }()
+	case s.openSem <- struct{}{}:
+		defer func() { <-s.openSem }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-s.ctx.Done():
@@ -89,45 +88,45 @@ func (s *store) zkSession(ctx context.Context, take bool) (*zkSession, error) {
 	}
 	old := s.current
 	switch {
-	case old != nil && old.alive() && (!take || !old.taken || s.user != nil):
-		old.taken = old.taken || take
+	case old != nil && old.alive() && (!claim || !old.claimed || s.userConn != nil):
+		old.claimed = old.claimed || claim
 		return old, nil
-	case s.user != nil && old != nil && errors.Is(context.Cause(old.ctx), driver.ErrClosed):
-		return nil, context.Cause(old.ctx) // the user has closed the connection, for good
+	case s.userConn != nil && old != nil && errors.Is(context.Cause(old.ctx), driver.ErrClosed):
+		return nil, context.Cause(old.ctx) // the user has closed the connection
 	}
 
 	fresh, err := s.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	fresh.taken = take
+	fresh.claimed = claim
 	s.current = fresh
-	if old != nil && s.user == nil && !old.taken {
+	if old != nil && s.userConn == nil && !old.claimed {
 		s.discard(old)
 	}
 	return fresh, nil
 }
 
-// open opens a ZooKeeper session. The context bounds it, and Close ends it. The first one
-// fails at once if all servers refuse; later ones wait for servers to come back.
+// open opens a ZooKeeper session, unless ctx is canceled or the store is closed first. The store's first session fails
+// immediately if every server refuses to connect. Later sessions wait for a server to return.
 func (s *store) open(ctx context.Context) (*zkSession, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.ctx, func() { cancel(driver.ErrClosed) })()
 
-	if s.user != nil {
-		z := newZKSession(s.user, s.opts.Root)
+	if s.userConn != nil {
+		z := newZKSession(s.userConn, s.opts.Root)
 		return z, z.open(ctx, &s.opts)
 	}
-	c, err := dialConn(s.order(s.servers), s.opts.TTL, s.opts.tls)
+	c, err := dialConn(s.orderServers(s.servers), s.opts.TTL, s.opts.tls)
 	if err != nil {
 		return nil, err
 	}
 	if s.current == nil {
-		s.others.Go(func() {
+		s.background.Go(func() {
 			select {
 			case <-c.dialer.refused:
-				cancel(errRefused)
+				cancel(errAllRefused)
 			case <-ctx.Done():
 			}
 		})
@@ -135,39 +134,37 @@ func (s *store) open(ctx context.Context) (*zkSession, error) {
 	z := newZKSession(c, s.opts.Root)
 	if err := z.open(ctx, &s.opts); err != nil {
 		s.discard(z)
-		return nil, c.unconnected(err)
+		return nil, c.withDialError(err)
 	}
 	return z, nil
 }
 
-// discard closes, in the background, a session of our own that never had an entry.
-// Whether the server confirms that does not matter.
+// discard closes a session from Dial in the background. The session never had an entry, so it needs no confirmation.
 func (s *store) discard(z *zkSession) {
-	z.end(errEnded)
-	shut := func() {
+	z.cancel(errSessionClosed)
+	closeConn := func() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeWait)
 		defer cancel()
 		z.conn.close(ctx)
 	}
-	if !s.others.Go(shut) {
-		shut() // the store is closed
+	if !s.background.Go(closeConn) {
+		closeConn() // the store is closed
 	}
 }
 
-// probe asks for the root, to find out what stands in the way.
+// probe lists the root node to check connectivity and permissions.
 func (s *store) probe(ctx context.Context) error {
 	z, err := s.zkSession(ctx, false)
 	if err != nil {
 		return err
 	}
-	return untilAnswered(ctx, func() error {
+	return retryUntilReply(ctx, func() error {
 		_, err := z.children(ctx, s.opts.Root)
 		return ignoreNoNode(err)
 	})
 }
 
-// Close implements driver.Store. Removals that go on in the background get
-// CloseTimeout to finish; a call to List that still runs is ended.
+// Close implements driver.Store. It gives background removals CloseTimeout to finish, and cancels running List calls.
 func (s *store) Close() error {
 	var err error
 	select {
@@ -177,17 +174,17 @@ func (s *store) Close() error {
 	}
 	s.stop()
 	<-s.sweeps.Close()
-	s.opening <- struct{}{} // nobody opens a session any more
+	s.openSem <- struct{}{} // never released
 	z := s.current
 	switch {
-	case s.user != nil:
+	case s.userConn != nil:
 		if z != nil {
-			z.end(driver.ErrClosed)
+			z.cancel(driver.ErrClosed)
 		}
-		s.user.detach()
-	case z != nil && !z.taken:
+		s.userConn.detach()
+	case z != nil && !z.claimed:
 		s.discard(z)
 	}
-	<-s.others.Close()
+	<-s.background.Close()
 	return err
 }

@@ -12,21 +12,21 @@ import (
 
 func TestStressLocks(t *testing.T) {
 	soak.Heavy(t)
-	stress.Locks(t, startStressed(t))
+	stress.Locks(t, startStressStore(t))
 }
 
 func TestStressQueue(t *testing.T) {
 	soak.Heavy(t)
-	stress.Queue(t, startStressed(t))
+	stress.Queue(t, startStressStore(t))
 }
 
-// startStressed starts ZooKeeper, as an ensemble in the soak.
-func startStressed(t *testing.T) stress.Store {
+// startStressStore starts one server, or an ensemble in the soak.
+func startStressStore(t *testing.T) stress.Store {
 	root := rootFor(t)
 	return stress.Store{
 		Addrs: zkserver.Start(t, soak.Or(1, 3)).Addrs(),
 		Open: func(t *testing.T, _ int, addr string) *recipes.Client {
-			return dial(t, "zk://"+addr+root, &Options{TTL: 40 * time.Second, Client: recipes.ClientOptions{BreakGrace: patience}})
+			return dial(t, "zk://"+addr+root, &Options{TTL: 40 * time.Second, Client: recipes.ClientOptions{BreakGrace: waitTimeout}})
 		},
 	}
 }

@@ -16,82 +16,82 @@ import (
 )
 
 const (
-	// readFirst is how many of many nodes the first request reads, and readTogether how many a later one does at the most:
-	// fewer where they are large, so that an answer mostly stays below answerSize.
-	readFirst    = 16
-	readTogether = 256
-	answerSize   = 1 << 20
-	// requestSize bounds the paths of one request: a server drops the connection of one above jute.maxbuffer.
-	requestSize = 128 << 10
-	// mostReads is how often nodes are read again that change meanwhile, before what is known is told.
-	mostReads = 4
-	// auditEvery is how often everything is listed again. From ZooKeeper 3.8.4 on a watch says nothing of
-	// nodes that may not be read, and such a one may hold a lock.
-	auditEvery = 30 * time.Second
+	// A batch of reads starts with firstBatchOps nodes and grows to maxBatchOps. It shrinks if the nodes are large, to
+	// keep most replies below targetReplyBytes.
+	firstBatchOps    = 16
+	maxBatchOps      = 256
+	targetReplyBytes = 1 << 20
+	// maxRequestBytes limits the paths in one request. A server closes the connection on a request over jute.maxbuffer.
+	maxRequestBytes = 128 << 10
+	// maxReadAttempts limits the rereads of nodes that keep changing. After that, the last known state is reported.
+	maxReadAttempts = 4
+	// relistInterval is how often the whole tree is listed again. Since ZooKeeper 3.8.4, a watch does not report nodes
+	// that the client may not read, and such a node can hold a lock.
+	relistInterval = 30 * time.Second
 )
 
-// A tree shows all queues of a space, or of all, by one watch on the node above them. It has a connection of
-// its own, as another watch on that node would replace this one before ZooKeeper 3.9.
+// A treeWatcher reports all queues of one space, or of all spaces, using one recursive watch. It needs its own
+// connection, because before ZooKeeper 3.9 any other watch on the same node would replace the recursive one.
 //
-// An event names the node that was made, changed or removed, and follows the answers that don't have the change yet. So
-// each node is read when there was an event since it was last asked for.
-type tree struct {
+// An event names a node that was created, written or deleted, and arrives after all replies that predate the change. It
+// is therefore enough to reread a node if an event for it has arrived since its last read request.
+type treeWatcher struct {
 	store *store
 	conn  *direct
-	top   string // the node with the watch
+	root  string // the watched node
 	scope driver.Scope
 	sink  func(driver.Event)
 
-	queues  map[string]*treeQueue // by their nodes' paths
-	changed map[*treeQueue]bool   // of which the sink has to be told
-	synced  bool
+	queues map[string]*treeQueue // by path
+	dirty  map[*treeQueue]bool   // queues with pending nodes
+	synced bool
 }
 
-// A treeQueue is a queue with its entries, by the names of their nodes.
+// A treeQueue is the cached state of one queue.
 type treeQueue struct {
 	queue    driver.Queue
 	dir      string
-	nodes    map[string]*treeNode
-	news     []*treeNode // of which the sink has to be told
-	replaced bool        // a register's value has gone since the server was last asked: it may be about to tell of the next one
+	nodes    map[string]*treeNode // by name
+	pending  []*treeNode          // nodes with changes that the sink has not received
+	replaced bool                 // a register's value was deleted since the last request, so the next value's event may be in flight
 }
 
-// A treeNode is an entry.
+// A treeNode is the cached state of one entry.
 type treeNode struct {
-	name   string
-	entry  driver.Entry
-	told   uint64 // the version that the sink knows, or 0
-	noted  bool   // it is among the news
-	unread bool   // there was an event since it was asked for
-	gone   bool
+	name        string
+	entry       driver.Entry
+	sentVersion uint64 // the last version sent to the sink, or 0
+	pending     bool   // the node is in treeQueue.pending
+	stale       bool   // an event has arrived since the last read request
+	gone        bool
 }
 
-func newTree(s *store, scope driver.Scope, sink func(driver.Event)) *tree {
-	return &tree{
-		store: s, top: s.space(scope.Space), scope: scope, sink: sink,
-		queues: map[string]*treeQueue{}, changed: map[*treeQueue]bool{},
+func newTreeWatcher(s *store, scope driver.Scope, sink func(driver.Event)) *treeWatcher {
+	return &treeWatcher{
+		store: s, root: s.spacePath(scope.Space), scope: scope, sink: sink,
+		queues: map[string]*treeQueue{}, dirty: map[*treeQueue]bool{},
 	}
 }
 
-// run shows everything until a connection by the dialer breaks. It returns unimplemented or noAuth if a single watch
-// would not tell of everything: the server has no such watches, or some of the nodes may not be read.
-func (t *tree) run(ctx context.Context, d *dialer) (err error) {
-	if t.conn, err = t.store.direct(ctx, d, t.hear); err != nil {
+// run connects and reports changes until the connection breaks. It returns wire.Unimplemented if the server has no
+// recursive watches, and wire.NoAuth if some nodes are unreadable, because one watch is not enough in those cases.
+func (t *treeWatcher) run(ctx context.Context, d *dialer) (err error) {
+	if t.conn, err = t.store.direct(ctx, d, t.handleEvent); err != nil {
 		return err
 	}
 	defer t.store.hangUp(t.conn)
-	if _, err := t.conn.ask(opAddWatch, append(appendString(nil, t.top), 0, 0, 0, recursively)); err != nil {
+	if _, err := t.conn.ask(opAddWatch, append(appendString(nil, t.root), 0, 0, 0, recursively)); err != nil {
 		return err
 	}
-	if _, err := t.conn.ask(opSync, appendString(nil, t.top)); err != nil {
+	if _, err := t.conn.ask(opSync, appendString(nil, t.root)); err != nil {
 		return err
 	}
-	if err := t.list(); err != nil {
+	if err := t.relist(); err != nil {
 		return err
 	}
 	t.sink(driver.Event{Type: driver.Reset})
-	for try := 0; try == 0 || try < mostReads && t.missing(); try++ {
-		if err := t.update(); err != nil {
+	for try := 0; try == 0 || try < maxReadAttempts && t.hasUnsentQueue(); try++ {
+		if err := t.flush(); err != nil {
 			return err
 		}
 	}
@@ -100,97 +100,96 @@ func (t *tree) run(ctx context.Context, d *dialer) (err error) {
 	return t.follow(ctx)
 }
 
-// missing reports whether there is a queue of which the sink knows nothing yet, since its entries were replaced faster
-// than they were read.
-func (t *tree) missing() bool {
-	for q := range t.changed {
-		if !slices.ContainsFunc(slices.Collect(maps.Values(q.nodes)), func(n *treeNode) bool { return n.told != 0 }) {
+// hasUnsentQueue reports whether the sink has received no entry of some queue, because its entries were replaced faster
+// than they could be read.
+func (t *treeWatcher) hasUnsentQueue() bool {
+	for q := range t.dirty {
+		if !slices.ContainsFunc(slices.Collect(maps.Values(q.nodes)), func(n *treeNode) bool { return n.sentVersion != 0 }) {
 			return true
 		}
 	}
 	return false
 }
 
-// follow tells of changes. After each time it rests, and what happens meanwhile comes together.
-func (t *tree) follow(ctx context.Context) error {
-	audit := time.Now().Add(retry.Jitter(auditEvery))
+// follow reports changes as they happen. It pauses after each flush, so that rapid changes are coalesced.
+func (t *treeWatcher) follow(ctx context.Context) error {
+	nextRelist := time.Now().Add(retry.Jitter(relistInterval))
 	for {
-		for len(t.changed) == 0 || t.conn.in.Buffered() > 0 {
-			if _, err := t.conn.read(audit); err != nil {
+		for len(t.dirty) == 0 || t.conn.in.Buffered() > 0 {
+			if _, err := t.conn.read(nextRelist); err != nil {
 				return err
 			}
-			if time.Now().Before(audit) {
+			if time.Now().Before(nextRelist) {
 				continue
 			}
-			audit = time.Now().Add(retry.Jitter(auditEvery))
-			if err := t.list(); err != nil {
+			nextRelist = time.Now().Add(retry.Jitter(relistInterval))
+			if err := t.relist(); err != nil {
 				return err
 			}
 		}
-		if err := t.update(); err != nil {
+		if err := t.flush(); err != nil {
 			return err
 		}
-		if err := retry.Sleep(ctx, listEvery); err != nil {
+		if err := retry.Sleep(ctx, minListInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// hear takes in an event.
-func (t *tree) hear(kind gozk.EventType, path string) {
+func (t *treeWatcher) handleEvent(kind gozk.EventType, path string) {
 	end := strings.LastIndexByte(path, '/')
 	if end < 0 {
 		return
 	}
-	q := t.at(path[:end])
+	q := t.queueAt(path[:end])
 	if q == nil {
 		return
 	}
 	name := path[end+1:]
-	if _, ours := sequence(name, q.queue.IsRegister()); !ours {
+	if _, ours := parseSequence(name, q.queue.IsRegister()); !ours {
 		return
 	}
 	if kind != gozk.EventNodeDeleted {
-		t.doubt(q, name)
+		t.markStale(q, name)
 	} else if n := q.nodes[name]; n != nil {
-		t.remove(q, n)
+		t.markGone(q, n)
 	}
 }
 
-// doubt has an entry read.
-func (t *tree) doubt(q *treeQueue, name string) {
+// markStale schedules an entry to be read.
+func (t *treeWatcher) markStale(q *treeQueue, name string) {
 	n := q.nodes[name]
 	if n == nil {
 		n = &treeNode{name: name}
 		q.nodes[name] = n
 	}
-	n.unread, n.gone = true, false
-	t.note(q, n)
+	n.stale, n.gone = true, false
+	t.markPending(q, n)
 }
 
-func (t *tree) remove(q *treeQueue, n *treeNode) {
-	n.unread, n.gone = false, true
+func (t *treeWatcher) markGone(q *treeQueue, n *treeNode) {
+	n.stale, n.gone = false, true
 	q.replaced = q.queue.IsRegister()
-	t.note(q, n)
+	t.markPending(q, n)
 }
 
-// note has the sink told of an entry.
-func (t *tree) note(q *treeQueue, n *treeNode) {
-	t.changed[q] = true
-	if !n.noted {
-		n.noted = true
-		q.news = append(q.news, n)
+// markPending schedules an entry to be sent to the sink.
+func (t *treeWatcher) markPending(q *treeQueue, n *treeNode) {
+	t.dirty[q] = true
+	if !n.pending {
+		n.pending = true
+		q.pending = append(q.pending, n)
 	}
 }
 
-// at is the queue with this node, or nil if no queue can have it.
-func (t *tree) at(dir string) *treeQueue {
+// queueAt returns the queue at dir, adding it if necessary. It returns nil if dir is not the path of a queue in scope.
+func (t *treeWatcher) queueAt(dir string) *treeQueue {
 	if q := t.queues[dir]; q != nil {
 		return q
 	}
 	below, ok := strings.CutPrefix(dir, t.store.opts.Root+"/")
-	space, element, two := strings.Cut(below, "/")
-	if !ok || !two || strings.Contains(element, "/") {
+	space, element, nested := strings.Cut(below, "/")
+	if !ok || !nested || strings.Contains(element, "/") {
 		return nil
 	}
 	queues := queuesOf([]string{element}, space, t.scope)
@@ -202,11 +201,11 @@ func (t *tree) at(dir string) *treeQueue {
 	return q
 }
 
-// list compares what there is with what is known.
-func (t *tree) list() error {
+// relist lists the whole tree and reconciles the cache with it.
+func (t *treeWatcher) relist() error {
 	spaces := []string{t.scope.Space}
 	if t.scope.Space == "" {
-		top, err := t.children([]string{t.top})
+		top, err := t.children([]string{t.root})
 		if err != nil {
 			return err
 		}
@@ -214,7 +213,7 @@ func (t *tree) list() error {
 	}
 	dirs := make([]string, len(spaces))
 	for i, name := range spaces {
-		dirs[i] = t.store.space(name)
+		dirs[i] = t.store.spacePath(name)
 	}
 	found, err := t.children(dirs)
 	if err != nil {
@@ -222,34 +221,34 @@ func (t *tree) list() error {
 	}
 	for i, elements := range found {
 		for _, element := range elements {
-			t.at(dirs[i] + "/" + element)
+			t.queueAt(dirs[i] + "/" + element)
 		}
 	}
-	dirs = slices.Collect(maps.Keys(t.queues)) // also those that are gone
+	dirs = slices.Collect(maps.Keys(t.queues)) // includes deleted queues
 	entries, err := t.children(dirs)
 	if err != nil {
 		return err
 	}
 	for i, dir := range dirs {
-		t.compare(t.queues[dir], entries[i])
+		t.reconcile(t.queues[dir], entries[i])
 	}
 	return nil
 }
 
-// compare has entries read that are listed and not known, or the other way round.
-func (t *tree) compare(q *treeQueue, names []string) {
+// reconcile marks entries as stale if they are listed but not cached, or cached but not listed.
+func (t *treeWatcher) reconcile(q *treeQueue, names []string) {
 	present := make(map[string]bool, len(names))
 	for _, name := range names {
-		if _, ours := sequence(name, q.queue.IsRegister()); ours {
+		if _, ours := parseSequence(name, q.queue.IsRegister()); ours {
 			present[name] = true
 			if q.nodes[name] == nil {
-				t.doubt(q, name)
+				t.markStale(q, name)
 			}
 		}
 	}
 	for name := range q.nodes {
 		if !present[name] {
-			t.doubt(q, name)
+			t.markStale(q, name)
 		}
 	}
 	if len(q.nodes) == 0 {
@@ -257,8 +256,8 @@ func (t *tree) compare(q *treeQueue, names []string) {
 	}
 }
 
-// children lists what is below each of the nodes.
-func (t *tree) children(dirs []string) ([][]string, error) {
+// children lists the children of each node in dirs.
+func (t *treeWatcher) children(dirs []string) ([][]string, error) {
 	ops := make([]readOp, len(dirs))
 	for i, dir := range dirs {
 		ops[i] = readOp{op: opGetChildren, path: dir}
@@ -271,70 +270,70 @@ func (t *tree) children(dirs []string) ([][]string, error) {
 	return all, err
 }
 
-// read fills in the answers to all, of which some may be that there is no such node.
-func (t *tree) read(ops []readOp) error {
-	for next := readFirst; len(ops) > 0; {
-		some := fitting(ops[:min(next, len(ops))])
-		ops = ops[len(some):]
-		if err := t.conn.readMany(some); err != nil {
+// read runs ops in batches and stores their results. A missing node is not an error.
+func (t *treeWatcher) read(ops []readOp) error {
+	for next := firstBatchOps; len(ops) > 0; {
+		batch := limitBatch(ops[:min(next, len(ops))])
+		ops = ops[len(batch):]
+		if err := t.conn.readMany(batch); err != nil {
 			return err
 		}
-		for _, o := range some {
+		for _, o := range batch {
 			if o.err != nil && !errors.Is(o.err, noNode) {
 				return o.err
 			}
 		}
-		next = max(1, min(2*next, readTogether, answerSize*len(some)/len(t.conn.buf)))
+		next = max(1, min(2*next, maxBatchOps, targetReplyBytes*len(batch)/len(t.conn.buf)))
 	}
 	return nil
 }
 
-// fitting returns the first operations whose paths fit into requestSize, and at least one.
-func fitting(ops []readOp) []readOp {
+// limitBatch returns the longest prefix of ops whose paths fit in maxRequestBytes, but at least one operation.
+func limitBatch(ops []readOp) []readOp {
 	size := 0
 	for i, o := range ops {
-		if size += len(o.path); size > requestSize && i > 0 {
+		if size += len(o.path); size > maxRequestBytes && i > 0 {
 			return ops[:i]
 		}
 	}
 	return ops
 }
 
-// update reads what has changed and tells the sink.
-func (t *tree) update() error {
-	for range mostReads {
-		if more, err := t.readNews(); err != nil {
+// flush reads the stale entries and sends all pending changes to the sink.
+func (t *treeWatcher) flush() error {
+	for range maxReadAttempts {
+		if more, err := t.readStale(); err != nil {
 			return err
 		} else if !more {
 			break
 		}
 	}
-	changed := t.changed
-	t.changed = map[*treeQueue]bool{}
-	for q := range changed {
-		t.tell(q)
+	dirty := t.dirty
+	t.dirty = map[*treeQueue]bool{}
+	for q := range dirty {
+		t.emit(q)
 	}
 	return nil
 }
 
-// readNews reads the entries of which there are events. It reports whether there was anything to ask the server.
-func (t *tree) readNews() (bool, error) {
+// readStale reads the stale entries. It reports whether it sent a request.
+func (t *treeWatcher) readStale() (bool, error) {
 	var nodes []*treeNode
 	var queues []*treeQueue
 	var ops []readOp
 	replaced := false
-	for q := range t.changed {
+	for q := range t.dirty {
 		replaced = replaced || q.replaced
 		q.replaced = false
-		for _, n := range q.news {
-			if n.unread {
-				n.unread = false
+		for _, n := range q.pending {
+			if n.stale {
+				n.stale = false
 				nodes, queues, ops = append(nodes, n), append(queues, q), append(ops, readOp{op: opGetData, path: q.dir + "/" + n.name})
 			}
 		}
 	}
-	if len(ops) == 0 && replaced { // any answer will do
-		return true, t.read([]readOp{{op: opGetData, path: t.top}})
+	if len(ops) == 0 && replaced { // any round trip delivers the events in flight
+		return true, t.read([]readOp{{op: opGetData, path: t.root}})
 	}
 	if err := t.read(ops); err != nil {
 		return true, err
@@ -342,34 +341,34 @@ func (t *tree) readNews() (bool, error) {
 	for i, n := range nodes {
 		if ops[i].err == nil {
 			n.entry = entryOf(queues[i].queue, n.name, ops[i].node)
-		} else if !n.unread {
-			t.remove(queues[i], n)
+		} else if !n.stale {
+			t.markGone(queues[i], n)
 		}
 	}
 	return len(ops) > 0, nil
 }
 
-// tell has the sink know what is new in a queue.
-func (t *tree) tell(q *treeQueue) {
-	news, last := q.news, q.lastValue()
-	q.news = nil
-	slices.SortFunc(news, func(a, b *treeNode) int { return cmp.Compare(a.entry.Revision, b.entry.Revision) })
-	for _, n := range news {
-		n.noted = false
-		if n.unread || n == last && n.gone {
-			t.note(q, n)
+// emit sends a queue's pending changes to the sink.
+func (t *treeWatcher) emit(q *treeQueue) {
+	pending, last := q.pending, q.lastValue()
+	q.pending = nil
+	slices.SortFunc(pending, func(a, b *treeNode) int { return cmp.Compare(a.entry.Revision, b.entry.Revision) })
+	for _, n := range pending {
+		n.pending = false
+		if n.stale || n == last && n.gone {
+			t.markPending(q, n)
 		}
-		if n.entry.Version != n.told && (!n.gone || n == last) {
-			n.told = n.entry.Version
+		if n.entry.Version != n.sentVersion && (!n.gone || n == last) {
+			n.sentVersion = n.entry.Version
 			t.sink(driver.Event{Type: driver.Put, Entry: n.entry})
 		}
 	}
-	for _, n := range news {
+	for _, n := range pending {
 		if !n.gone || n == last {
 			continue
 		}
 		delete(q.nodes, n.name)
-		if n.told != 0 {
+		if n.sentVersion != 0 {
 			t.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: q.queue, ID: n.name}})
 		}
 	}
@@ -378,9 +377,10 @@ func (t *tree) tell(q *treeQueue) {
 	}
 }
 
-// lastValue is the newest value of a register that is being replaced. It counts until the next one is read.
+// lastValue returns the newest value of a register that is being replaced, or nil. That value remains visible until the
+// next one has been read.
 func (q *treeQueue) lastValue() (last *treeNode) {
-	if !q.queue.IsRegister() || !q.replaced && !slices.ContainsFunc(q.news, func(n *treeNode) bool { return n.unread }) {
+	if !q.queue.IsRegister() || !q.replaced && !slices.ContainsFunc(q.pending, func(n *treeNode) bool { return n.stale }) {
 		return nil
 	}
 	for _, n := range q.nodes {

@@ -14,25 +14,21 @@ import (
 )
 
 const (
-	// listEvery bounds how often a busy queue is listed.
-	listEvery = 10 * time.Millisecond
-	// listEach is how much longer it takes for each node in a space, before that is
-	// listed again.
-	listEach = 5 * time.Microsecond
-	// deniedEvery is how often a queue is tried again that may not be read.
-	deniedEvery = 5 * time.Second
+	// minListInterval is the delay between listings of a busy queue.
+	minListInterval = 10 * time.Millisecond
+	// listDelayPerNode extends the delay between listings of a space for each node in it.
+	listDelayPerNode = 5 * time.Microsecond
+	// deniedRetryInterval is the delay before an unreadable node is tried again.
+	deniedRetryInterval = 5 * time.Second
 )
 
 var errDisconnected = errors.New("disconnected")
 
-// Watch implements driver.Store. One watch on a whole tree shows all queues of a space, or of all. For some queues, and
-// where there can be no such watch, there is one on the space's node, for queues that come and go, one on each
-// queue's, and one on each entry's, for its value; and one on the root's for spaces, if
-// all are in scope. An entry is read once, and again when its watch says that it has
-// changed.
+// Watch implements driver.Store. It uses a treeWatcher if the scope covers whole spaces and a recursive watch is
+// possible, and a nodeWatcher otherwise.
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	backoff := retry.Backoff{Last: lastPause}
-	d := newDialer(s.order(s.servers), s.opts.TTL, s.opts.tls) // it learns how long servers take to answer
+	backoff := retry.Backoff{Last: maxBackoff}
+	d := newDialer(s.orderServers(s.servers), s.opts.TTL, s.opts.tls) // shared, so that handshake timeouts adapt
 	defer d.stop()
 	for {
 		synced, err := s.watch(ctx, d, scope, sink)
@@ -49,86 +45,87 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 	}
 }
 
-// watch watches until the connection breaks. It reports whether the sink has had everything.
+// watch runs a watcher until the connection breaks. It reports whether the sink received driver.Synced.
 func (s *store) watch(ctx context.Context, d *dialer, scope driver.Scope, sink func(driver.Event)) (synced bool, err error) {
-	if s.user == nil && scope.Prefix && scope.Name == "" {
-		t := newTree(s, scope, sink)
+	if s.userConn == nil && scope.Prefix && scope.Name == "" {
+		t := newTreeWatcher(s, scope, sink)
 		err := t.run(ctx, d)
-		if errors.Is(err, errHungUp) { // where our own connection is served, the server is there, and takes no more of them
-			if _, err := s.caughtUp(ctx); err != nil {
+		if errors.Is(err, errHungUp) { // if the main connection works and this recurs, the server is at its connection limit
+			if _, err := s.syncedSession(ctx); err != nil {
 				return false, err
 			}
-			t = newTree(s, scope, sink)
+			t = newTreeWatcher(s, scope, sink)
 			err = t.run(ctx, d)
 		}
 		if !errors.Is(err, unimplemented) && !errors.Is(err, noAuth) && !errors.Is(err, errHungUp) {
 			return t.synced, err
 		}
 	}
-	w := &watcher{
+	w := &nodeWatcher{
 		store: s, scope: scope, sink: sink,
-		lists: make(chan spaceList), updates: make(chan update), failed: make(chan error, 1),
-		spaces: map[string]*shownSpace{}, shown: map[string]*shownQueue{},
+		lists: make(chan spaceList), updates: make(chan queueUpdate), failed: make(chan error, 1),
+		spaces: map[string]*spaceState{}, queues: map[string]*queueState{},
 	}
 	err = w.run(ctx)
 	return w.synced, err
 }
 
-// A watcher shows everything in scope until the connection breaks. Workers list
-// and read; the caller's goroutine alone keeps the picture and calls the sink.
-type watcher struct {
+// A nodeWatcher reports the queues in scope, until the connection breaks, by watching individual nodes: the root for
+// new spaces, each space for new queues, each queue for its entries, and each entry for its value. An entry is reread
+// only when its watch fires. Workers list and read nodes. Only the caller's goroutine updates the state and calls sink.
+type nodeWatcher struct {
 	store *store
 	zk    *zkSession
-	conns int // how many connections there were when it began
+	dials int // the session's dial count at the start
 	scope driver.Scope
 	sink  func(driver.Event)
 
-	lists   chan spaceList // from the workers on the root and on spaces
-	updates chan update    // from the workers on queues
+	lists   chan spaceList   // from the workers on the root and on spaces
+	updates chan queueUpdate // from the workers on queues
 	failed  chan error
 	workers sync.WaitGroup
 
-	spaces  map[string]*shownSpace // by name; "" is the root
-	shown   map[string]*shownQueue // by path
-	pending int                    // workers that have not reported since the start
+	spaces  map[string]*spaceState // by name; "" is the root
+	queues  map[string]*queueState // by path
+	pending int                    // workers that have not sent their first report
 	synced  bool
 }
 
-// A spaceList is what there is below the root or a space.
+// A spaceList is a listing of the root or of a space.
 type spaceList struct {
 	space string // "" for the root
 	names []string
 }
 
-// A shownSpace is a space, or the root, that has a worker.
-type shownSpace struct {
-	queues map[string]*shownQueue // by the nodes' names, also of some that are gone; nil for what is not in scope
-	lists  int                    // how many there were
-	relist chan struct{}
-	told   bool // the worker has reported
+// A spaceState is the state of a watched space, or of the root.
+type spaceState struct {
+	queues     map[string]*queueState // by node name; can include deleted queues, and is nil for names out of scope
+	generation int                    // number of listings so far
+	relist     chan struct{}
+	reported   bool // the worker has reported
 }
 
-// A shownQueue is what the sink knows of a queue that has a worker.
-type shownQueue struct {
-	entries map[string]driver.Entry
-	told    bool // the worker has reported
-	over    bool // the worker has ended
-	listed  int  // in which list of its space the queue was last
+// A queueState is the state of a watched queue, as last sent to the sink.
+type queueState struct {
+	entries    map[string]driver.Entry
+	reported   bool // the worker has reported
+	stopped    bool // the worker has exited
+	generation int  // the last generation of its space that listed the queue
 }
 
-// An update is the state of one queue.
-type update struct {
+// A queueUpdate is a worker's snapshot of one queue.
+type queueUpdate struct {
 	queue   driver.Queue
 	dir     string
 	entries []driver.Entry
-	gone    bool // the node does not exist, and the worker has ended
+	gone    bool // the queue's node does not exist, and the worker has exited
 }
 
-func (w *watcher) run(ctx context.Context) (err error) {
-	if w.zk, err = w.store.caughtUp(ctx); err != nil {
+func (w *nodeWatcher) run(ctx context.Context) (err error) {
+	if w.zk, err = w.store.syncedSession(ctx); err != nil {
 		return err
 	}
-	w.conns = w.zk.conns() // before anything is read
+	w.dials = w.zk.dials() // before anything is read
 	ctx, cancel := context.WithCancel(ctx)
 	defer w.workers.Wait()
 	defer cancel()
@@ -142,9 +139,9 @@ func (w *watcher) run(ctx context.Context) (err error) {
 	return w.loop(ctx)
 }
 
-func (w *watcher) loop(ctx context.Context) error {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+func (w *nodeWatcher) loop(ctx context.Context) error {
+	ticker := time.NewTicker(connCheckInterval)
+	defer ticker.Stop()
 	for {
 		if w.pending == 0 && !w.synced {
 			w.synced = true
@@ -152,13 +149,13 @@ func (w *watcher) loop(ctx context.Context) error {
 		}
 		select {
 		case l := <-w.lists:
-			w.list(ctx, l)
+			w.applyList(ctx, l)
 		case u := <-w.updates:
-			w.update(u)
+			w.applyUpdate(u)
 		case err := <-w.failed:
 			return err
-		case <-look.C:
-			if !w.zk.connected() || w.zk.conns() != w.conns {
+		case <-ticker.C:
+			if !w.zk.connected() || w.zk.dials() != w.dials {
 				return errDisconnected
 			}
 		case <-w.zk.ctx.Done():
@@ -169,23 +166,22 @@ func (w *watcher) loop(ctx context.Context) error {
 	}
 }
 
-// startSpace starts a worker for a space, or the root, that has none.
-func (w *watcher) startSpace(ctx context.Context, name string) {
+// startSpace starts the worker for a space or the root, unless it is already running.
+func (w *nodeWatcher) startSpace(ctx context.Context, name string) {
 	if w.spaces[name] != nil {
 		return
 	}
-	space := &shownSpace{relist: make(chan struct{}, 1)}
+	space := &spaceState{relist: make(chan struct{}, 1)}
 	w.spaces[name] = space
 	w.pending++
 	w.workers.Go(func() { w.watchSpace(ctx, name, space.relist) })
 }
 
-// list starts a worker for each queue of a space, or space of the root, that has
-// none.
-func (w *watcher) list(ctx context.Context, l spaceList) {
+// applyList starts workers for the new spaces or queues in a listing.
+func (w *nodeWatcher) applyList(ctx context.Context, l spaceList) {
 	space := w.spaces[l.space]
-	if !space.told {
-		space.told = true
+	if !space.reported {
+		space.reported = true
 		w.pending--
 	}
 	if l.space == "" {
@@ -197,19 +193,19 @@ func (w *watcher) list(ctx context.Context, l spaceList) {
 	w.startQueues(ctx, l, space)
 }
 
-// startQueues starts a worker for each queue of a list that has none. A space may be large and
-// change all the time, so what was seen before has to cost little.
-func (w *watcher) startQueues(ctx context.Context, l spaceList, space *shownSpace) {
-	if len(space.queues) > 2*len(l.names) { // most of them are gone
+// startQueues starts a worker for each listed queue that has none. A space can be large and change constantly, so known
+// names must be cheap to skip.
+func (w *nodeWatcher) startQueues(ctx context.Context, l spaceList, space *spaceState) {
+	if len(space.queues) > 2*len(l.names) { // most cached queues were deleted
 		space.queues = nil
 	}
 	if space.queues == nil {
-		space.queues = make(map[string]*shownQueue, len(l.names))
+		space.queues = make(map[string]*queueState, len(l.names))
 	}
-	space.lists++
+	space.generation++
 	for _, name := range l.names {
 		queue, known := space.queues[name]
-		if !known || queue != nil && queue.over {
+		if !known || queue != nil && queue.stopped {
 			queue = nil
 			if q := queuesOf([]string{name}, l.space, w.scope); len(q) > 0 {
 				queue = w.startQueue(ctx, q[0])
@@ -217,77 +213,76 @@ func (w *watcher) startQueues(ctx context.Context, l spaceList, space *shownSpac
 			space.queues[name] = queue
 		}
 		if queue != nil {
-			queue.listed = space.lists
+			queue.generation = space.generation
 		}
 	}
 }
 
-// startQueue starts a worker for a queue that has none. It returns nil, and the watch ends, if
-// there can be none.
-func (w *watcher) startQueue(ctx context.Context, q driver.Queue) *shownQueue {
+// startQueue starts the worker for a queue, unless it is already running. If the queue's path is invalid, it fails the
+// watch and returns nil.
+func (w *nodeWatcher) startQueue(ctx context.Context, q driver.Queue) *queueState {
 	dir, err := w.store.dir(q)
 	if err != nil {
 		w.fail(err)
 		return nil
 	}
-	if w.shown[dir] == nil {
-		w.shown[dir] = &shownQueue{}
+	if w.queues[dir] == nil {
+		w.queues[dir] = &queueState{}
 		w.pending++
 		r := newQueueReader(w.zk, q, dir)
 		r.fired = make(chan struct{}, 1)
 		w.workers.Go(func() { w.watchQueue(ctx, r) })
 	}
-	return w.shown[dir]
+	return w.queues[dir]
 }
 
-// update tells the sink what is different.
-func (w *watcher) update(u update) {
-	shown := w.shown[u.dir]
-	if !shown.told {
-		shown.told = true
+// applyUpdate sends the differences from the queue's previous state to the sink.
+func (w *nodeWatcher) applyUpdate(u queueUpdate) {
+	state := w.queues[u.dir]
+	if !state.reported {
+		state.reported = true
 		w.pending--
 	}
-	now := make(map[string]driver.Entry, len(u.entries))
+	current := make(map[string]driver.Entry, len(u.entries))
 	for _, e := range u.entries {
-		now[e.ID] = e
-		if old, ok := shown.entries[e.ID]; !ok || old.Version != e.Version {
+		current[e.ID] = e
+		if old, ok := state.entries[e.ID]; !ok || old.Version != e.Version {
 			w.sink(driver.Event{Type: driver.Put, Entry: e})
 		}
 	}
-	for id, e := range shown.entries {
-		if _, ok := now[id]; !ok {
+	for id, e := range state.entries {
+		if _, ok := current[id]; !ok {
 			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: e.Queue, ID: id}})
 		}
 	}
-	shown.entries = now
+	state.entries = current
 	if !u.gone {
 		return
 	}
-	delete(w.shown, u.dir)
-	shown.over = true
-	if space := w.spaces[u.queue.Space]; shown.listed == space.lists { // it may have been made again, or the list is older
-		poke(space.relist)
+	delete(w.queues, u.dir)
+	state.stopped = true
+	if space := w.spaces[u.queue.Space]; state.generation == space.generation { // recreated, or the listing is stale
+		notify(space.relist)
 	}
 }
 
-func (w *watcher) fail(err error) {
+func (w *nodeWatcher) fail(err error) {
 	select {
 	case w.failed <- err:
-	default: // one is enough
+	default: // keep the first error
 	}
 }
 
-// watchSpace reports what there is below a space, or the root, and again when that
-// changes.
-func (w *watcher) watchSpace(ctx context.Context, space string, relist <-chan struct{}) {
-	path := w.store.space(space)
+// watchSpace is the worker that lists a space or the root, initially and after each change.
+func (w *nodeWatcher) watchSpace(ctx context.Context, space string, relist <-chan struct{}) {
+	path := w.store.spacePath(space)
 	for {
 		names, changed, err := w.zk.watches.children(ctx, path)
 		if errors.Is(err, gozk.ErrNoNode) {
 			names = nil
 			changed, err = w.awaitNode(ctx, path)
 		}
-		denied := errors.Is(err, driver.ErrDenied) && space != "" && w.scope.Space == "" // another application's
+		denied := errors.Is(err, driver.ErrDenied) && space != "" && w.scope.Space == "" // belongs to another application
 		if err != nil && !denied {
 			w.fail(err)
 			return
@@ -298,7 +293,7 @@ func (w *watcher) watchSpace(ctx context.Context, space string, relist <-chan st
 			return
 		}
 		if denied {
-			retry.Sleep(ctx, retry.Jitter(deniedEvery))
+			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
 			continue
 		}
 		select {
@@ -308,32 +303,32 @@ func (w *watcher) watchSpace(ctx context.Context, space string, relist <-chan st
 		case <-ctx.Done():
 			return
 		}
-		retry.Sleep(ctx, retry.Jitter(listEvery+time.Duration(len(names))*listEach))
+		retry.Sleep(ctx, retry.Jitter(minListInterval+time.Duration(len(names))*listDelayPerNode))
 	}
 }
 
 // awaitNode returns a channel that is closed when the node exists.
-func (w *watcher) awaitNode(ctx context.Context, path string) (<-chan struct{}, error) {
+func (w *nodeWatcher) awaitNode(ctx context.Context, path string) (<-chan struct{}, error) {
 	set, fresh, err := w.zk.watches.set(ctx, watchExists, path)
 	if err != nil {
 		return nil, err
 	}
-	exists := set.existing
+	exists := set.exists
 	if !fresh {
 		_, err = w.zk.stat(ctx, path)
 		exists, err = err == nil, ignoreNoNode(err)
 	}
 	if exists {
-		now := make(chan struct{})
-		close(now)
-		return now, err
+		closed := make(chan struct{})
+		close(closed)
+		return closed, err
 	}
 	return set.fired(), err
 }
 
-// watchQueue reports the entries of a queue, and again when they change. It ends
-// when the node is gone, unless the queue is all that is wanted.
-func (w *watcher) watchQueue(ctx context.Context, r *queueReader) {
+// watchQueue is the worker that reads a queue, initially and after each change. In a prefix scope, it exits when the
+// queue's node is deleted.
+func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 	defer r.close()
 	for {
 		entries, changed, err := r.read(ctx)
@@ -342,13 +337,13 @@ func (w *watcher) watchQueue(ctx context.Context, r *queueReader) {
 			gone = false
 			changed, err = w.awaitNode(ctx, r.dir)
 		}
-		denied := errors.Is(err, driver.ErrDenied) && w.scope.Prefix // another application's
+		denied := errors.Is(err, driver.ErrDenied) && w.scope.Prefix // belongs to another application
 		if err != nil && !gone && !denied {
 			w.fail(err)
 			return
 		}
 		select {
-		case w.updates <- update{r.queue, r.dir, entries, gone}:
+		case w.updates <- queueUpdate{r.queue, r.dir, entries, gone}:
 		case <-ctx.Done():
 			return
 		}
@@ -356,7 +351,7 @@ func (w *watcher) watchQueue(ctx context.Context, r *queueReader) {
 			return
 		}
 		if denied {
-			retry.Sleep(ctx, retry.Jitter(deniedEvery))
+			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
 			continue
 		}
 		select {
@@ -366,6 +361,6 @@ func (w *watcher) watchQueue(ctx context.Context, r *queueReader) {
 		case <-ctx.Done():
 			return
 		}
-		retry.Sleep(ctx, retry.Jitter(listEvery))
+		retry.Sleep(ctx, retry.Jitter(minListInterval))
 	}
 }

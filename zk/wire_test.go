@@ -40,7 +40,7 @@ func TestReadGreeting(t *testing.T) {
 	g, ok := readGreeting(answer)
 	require.True(t, ok)
 	require.Equal(t, 4*time.Second, g.timeout)
-	require.Equal(t, "0xfedcba9876543210", nameOf(g.session))
+	require.Equal(t, "0xfedcba9876543210", formatSessionID(g.session))
 	require.Equal(t, "pass", string(g.password))
 	for i := range 24 { // cut short
 		_, ok := readGreeting(answer[:i])

@@ -32,16 +32,16 @@ const (
 	DefaultMaxSessionBytes = 1_000_000
 
 	sessionBytesParameter = "max-session-bytes"
-	// longestRoot keeps every request below jute.maxbuffer: a server drops the connection of a larger one.
-	longestRoot = 64 << 10
+	// maxRootLen keeps every request below jute.maxbuffer. A server closes the connection on a larger request.
+	maxRootLen = 64 << 10
 
 	scheme         = "zk"
 	defaultPort    = "2181"
 	connectTimeout = 5 * time.Second
 	closeTimeout   = 5 * time.Second
 
-	shortestTTL = 100 * time.Millisecond
-	longestTTL  = 24 * time.Hour
+	minTTL = 100 * time.Millisecond
+	maxTTL = 24 * time.Hour
 )
 
 // Options configures a client. A nil *Options selects the defaults.
@@ -87,8 +87,8 @@ type Options struct {
 	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
-	tls      *reload.TLS      // for Dial: TLS, or what the URL says; nil without
-	password *reload.Password // Password, or what the URL says
+	tls      *reload.TLS      // from TLS or the URL; nil for Open and for plaintext connections
+	password *reload.Password // from Password or the URL
 }
 
 func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
@@ -105,7 +105,7 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 	if opts.TTL == 0 {
 		opts.TTL = ttl
 	}
-	if opts.TTL < shortestTTL || opts.TTL > longestTTL {
+	if opts.TTL < minTTL || opts.TTL > maxTTL {
 		return opts, invalid("Options.TTL", "must be between 100ms and 24h")
 	}
 	if opts.MaxSessionBytes < 0 {
@@ -115,7 +115,7 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 	if problem := opts.userProblem(); problem != "" {
 		return opts, invalid("Options.User", problem)
 	}
-	if opts.password == nil { // it is for Open
+	if opts.password == nil { // only Dial sets it
 		opts.password = reload.FixedPassword(opts.Password)
 	}
 	opts.ACL = slices.Clone(opts.ACL)
@@ -146,12 +146,12 @@ func (o *Options) userProblem() string {
 	return ""
 }
 
-// rootProblem says what is wrong with a root, or "".
+// rootProblem describes why root is invalid, or returns "".
 func rootProblem(root string) string {
 	if problem := backendurl.RootProblem(root); problem != "" {
 		return problem
 	}
-	if len(root) > longestRoot {
+	if len(root) > maxRootLen {
 		return "is longer than 64 KiB"
 	}
 	if root == "/zookeeper" || strings.HasPrefix(root, "/zookeeper/") {
@@ -168,8 +168,8 @@ func rootProblem(root string) string {
 //
 // Open reads one node to verify the connection. On failure, it returns [recipes.ErrUnavailable],
 // [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
-func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client, error) {
-	if user == nil {
+func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Client, error) {
+	if userConn == nil {
 		return nil, invalid("conn", "is nil")
 	}
 	o, err := opts.withDefaults(DefaultOpenTTL)
@@ -179,7 +179,7 @@ func Open(ctx context.Context, user *gozk.Conn, opts *Options) (*recipes.Client,
 	if o.DisconnectIsLoss {
 		return nil, invalid("Options.DisconnectIsLoss", "is supported only by Dial: Open cannot detect disconnects on your connection")
 	}
-	return open(ctx, newStore(&conn{lib: user}, nil, o), o, reach.Service{Given: true})
+	return open(ctx, newStore(&conn{lib: userConn}, nil, o), o, reach.Service{Given: true})
 }
 
 // Dial connects to ZooKeeper, trying the servers in random order. The URL has the form
@@ -210,7 +210,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	return open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"})
 }
 
-// fromURL fills in what opts leaves open.
+// fromURL returns opts with its unset fields filled in from the URL and the defaults.
 func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	var o Options
 	if opts != nil {
@@ -242,14 +242,14 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	return o.withDefaults(DefaultTTL)
 }
 
-// open proves that the service answers and lets us in, and makes the client.
-func open(ctx context.Context, s *store, o Options, at reach.Service) (*recipes.Client, error) {
+// open creates a client, and verifies that a server responds and grants access.
+func open(ctx context.Context, s *store, o Options, target reach.Service) (*recipes.Client, error) {
 	client, err := recipes.NewClient(s, &o.Client)
 	if err != nil {
 		return nil, oneline.Join(err, s.Close())
 	}
-	at.Protocol = reach.ZooKeeper
-	if err := at.Connect(ctx, o.Client.ConnectTimeout, s.probe); err != nil {
+	target.Protocol = reach.ZooKeeper
+	if err := target.Connect(ctx, o.Client.ConnectTimeout, s.probe); err != nil {
 		_ = client.Close() // the first error is the one to report
 		return nil, err
 	}

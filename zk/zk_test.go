@@ -24,7 +24,7 @@ func TestDefaults(t *testing.T) {
 
 	o, err = (&Options{User: "u", Password: "p"}).withDefaults(DefaultTTL)
 	require.NoError(t, err)
-	require.Equal(t, gozk.AuthACL(gozk.PermAll), o.ACL, "with a user the creator alone has rights")
+	require.Equal(t, gozk.AuthACL(gozk.PermAll), o.ACL, "with a user, only the creator has permissions")
 }
 
 func TestInvalidOptions(t *testing.T) {
@@ -94,7 +94,7 @@ func TestFromURL(t *testing.T) {
 	require.NotNil(t, o.tls)
 
 	o, err = fromURL(u, &Options{Root: "/mine", TTL: time.Second, User: "v", Password: "w"})
-	require.NoError(t, err, "options go before the URL")
+	require.NoError(t, err, "options override the URL")
 	require.Equal(t, "/mine", o.Root)
 	require.Equal(t, time.Second, o.TTL)
 	require.Equal(t, "v", o.User)
@@ -133,6 +133,6 @@ func TestShuffled(t *testing.T) {
 		require.ElementsMatch(t, servers, order)
 		first[order[0]] = true
 	}
-	require.Len(t, first, 3, "each comes first for some")
+	require.Len(t, first, 3, "every server must sometimes be first")
 	require.Equal(t, []string{"a:1", "b:1", "c:1"}, servers)
 }

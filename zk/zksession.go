@@ -13,44 +13,42 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A zkSession is one ZooKeeper session, on a connection. After an expiry go-zookeeper
-// makes a new session on the same connection without asking, so every answer
-// counts only if the connection still has this session's id when it is in.
-// The id never goes back to an earlier one.
+// A zkSession is one ZooKeeper session on a connection. After an expiry, go-zookeeper silently starts a new session on
+// the same connection, so a reply is valid only if the connection still has this session's ID when the reply arrives.
+// A connection never returns to an earlier ID.
 type zkSession struct {
 	conn *conn
 	id   int64         // 0 while the session is being opened
-	ttl  time.Duration // see ttlOf
-	root string        // what sync is asked about
+	ttl  time.Duration // see effectiveTTL
+	root string        // the path for sync requests
 
-	ctx context.Context // ends with the session; its cause is a driver error
-	end context.CancelCauseFunc
+	ctx    context.Context // canceled, with a driver error as the cause, when the session ends
+	cancel context.CancelCauseFunc
 
-	watches watches
-	turns   turns
-	taken   bool // a driver.Session was made of it; guarded by the store
+	watches  watchSet
+	handoffs handoffCache
+	claimed  bool // a driver.Session uses this session; guarded by store.openSem
 
-	mu   sync.Mutex
-	last time.Time // the start of the last request that is known to have arrived
-	busy time.Time // since when such requests have come without a longer silence
+	mu          sync.Mutex
+	lastActive  time.Time // start of the last sync that succeeded
+	activeSince time.Time // start of the first successful sync after the last gap longer than maxIdle
 }
 
 func newZKSession(c *conn, root string) *zkSession {
 	z := &zkSession{conn: c, root: root}
-	z.ctx, z.end = context.WithCancelCause(context.Background())
+	z.ctx, z.cancel = context.WithCancelCause(context.Background())
 	z.watches.zk = z
 	return z
 }
 
-// nameOf is a session id as ZooKeeper's own tools show it.
-func nameOf(id int64) string { return fmt.Sprintf("0x%x", uint64(id)) }
+// formatSessionID formats a session ID as ZooKeeper's own tools do.
+func formatSessionID(id int64) string { return fmt.Sprintf("0x%x", uint64(id)) }
 
-// open waits for the connection to have a session, which was alive at some moment after open was
-// called, and has its end noticed.
+// open waits until the connection has a session that was alive at some point during the call, and starts monitoring it.
 func (z *zkSession) open(ctx context.Context, o *Options) error {
-	z.ttl = ttlOf(o.TTL)
+	z.ttl = effectiveTTL(o.TTL)
 	var fired <-chan gozk.Event
-	err := untilAnswered(ctx, func() (err error) {
+	err := retryUntilReply(ctx, func() (err error) {
 		z.id = 0
 		if err = z.authorize(ctx, o.User, o.password.Now()); err != nil {
 			return err
@@ -59,11 +57,11 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 		if err = z.sync(ctx); err != nil {
 			return err
 		}
-		z.silence(start)
+		z.recordActivity(start)
 		z.id = z.conn.lib.SessionID()
-		fired, err = z.endWatch(ctx) // compares the ids
+		fired, err = z.setExpiryWatch(ctx) // fails if the session ID has changed
 		if z.conn.dialer == nil {
-			err = resumable(err) // the user's connection has a new one
+			err = asInterrupted(err) // a user's connection starts a new session, so retry
 		}
 		return err
 	})
@@ -76,21 +74,20 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	}
 	var loss <-chan struct{}
 	if d := z.conn.dialer; d != nil {
-		z.ttl = ttlOf(d.timeoutGranted())
+		z.ttl = effectiveTTL(d.timeoutGranted())
 		if o.DisconnectIsLoss {
 			loss = d.lost
 		}
 	}
-	conns := z.conns() // before the session has watches
-	if !z.conn.calls.Go(func() { z.watchEnd(fired, loss, conns) }) {
+	dials := z.dials() // must be read before callers can set watches
+	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials) }) {
 		return driver.ErrClosed
 	}
 	return nil
 }
 
-// authorize adds digest credentials, once; the library repeats them whenever it
-// connects. Servers take any credentials: whether they help is seen when an ACL
-// asks for them.
+// authorize adds digest credentials to the connection once; go-zookeeper resends them on each reconnect. Servers accept
+// any credentials, so wrong ones show up only when an ACL rejects a request.
 func (z *zkSession) authorize(ctx context.Context, user, password string) error {
 	if user == "" || z.conn.authorized {
 		return nil
@@ -102,115 +99,113 @@ func (z *zkSession) authorize(ctx context.Context, user, password string) error 
 	return err
 }
 
-// endWatch sets a watch on a node that nobody makes: it is there to be told when the session is
-// over. From ZooKeeper 3.8.4 on a watch on a node that exists needs the right to read it.
-func (z *zkSession) endWatch(ctx context.Context) (<-chan gozk.Event, error) {
-	path := z.root + "/Nothing" // names of spaces have no capitals
+// setExpiryWatch watches a node that is never created, only to be notified when the session ends. An existing node
+// would not work, because since ZooKeeper 3.8.4 watching one requires read permission.
+func (z *zkSession) setExpiryWatch(ctx context.Context) (<-chan gozk.Event, error) {
+	path := z.root + "/Nothing" // space names are lowercase
 	fired, err := call(ctx, z, func() (<-chan gozk.Event, error) {
 		_, _, fired, err := z.conn.lib.ExistsW(path)
 		return fired, err
 	})
-	return fired, at("watch", path, err)
+	return fired, opError("watch", path, err)
 }
 
-// watchEnd notices the end of the session. It uses a watch, because the
-// library drops events when their channel is full, and the channel of the user's
-// connection is the user's. loss, if not nil, is closed when a disconnect is to
-// count as the end.
+// monitor cancels z.ctx when the session ends. It relies on the expiry watch, because go-zookeeper drops session events
+// when their channel is full, and the channel of a user's connection belongs to the user. loss, if not nil, is closed
+// on a disconnect that must end the session.
 //
-// It also looks every lookEvery whether there is another connection than there was,
-// conns, and has those who wait for watches look then.
-func (z *zkSession) watchEnd(fired <-chan gozk.Event, loss <-chan struct{}, conns int) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	defer z.watches.doubt() // the connection may outlast the session
-	away := false
+// monitor also polls for reconnects, starting from the given dial count, and fires all watches after each one.
+func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials int) {
+	ticker := time.NewTicker(connCheckInterval)
+	defer ticker.Stop()
+	defer z.watches.fireAll() // the connection may outlast the session
+	disconnected := false
 	for {
 		select {
-		case <-look.C:
-			now := z.conns() // first, so that one that begins after that is seen the next time
+		case <-ticker.C:
+			current := z.dials() // read first, so that the next tick sees any later dial
 			if !z.connected() {
-				away = true
-			} else if away || now != conns {
-				away, conns = false, now
-				z.watches.doubt()
+				disconnected = true
+			} else if disconnected || current != dials {
+				disconnected, dials = false, current
+				z.watches.fireAll()
 			}
 			continue
 		case ev := <-fired:
 			if ev.Type == gozk.EventNotWatching {
-				z.end(fmt.Errorf("connection: %w", translate(ev.Err)))
+				z.cancel(fmt.Errorf("connection: %w", mapError(ev.Err)))
 				return
 			}
 		case <-loss:
-			z.end(fmt.Errorf("%w: disconnected", driver.ErrSessionOver))
+			z.cancel(fmt.Errorf("%w: disconnected", driver.ErrSessionOver))
 			return
 		case <-z.ctx.Done():
 			return
 		}
-		err := untilAnswered(z.ctx, func() (err error) {
-			fired, err = z.endWatch(z.ctx)
+		err := retryUntilReply(z.ctx, func() (err error) {
+			fired, err = z.setExpiryWatch(z.ctx)
 			return err
 		})
 		if err != nil {
-			if errors.Is(err, driver.ErrDenied) || refused(err) { // which this request is not, by ZooKeeper's rules
+			if errors.Is(err, driver.ErrDenied) || isRefused(err) { // a conforming server never rejects this request
 				err = fmt.Errorf("%w: %w", driver.ErrSessionOver, err)
 			}
-			z.end(err)
+			z.cancel(err)
 			return
 		}
 	}
 }
 
-// alive reports whether nothing is known of the session's end.
+// alive reports whether the session is not known to have ended.
 func (z *zkSession) alive() bool {
 	return z.ctx.Err() == nil && z.conn.lib.SessionID() == z.id
 }
 
-// connected reports whether a server is connected and knows the session.
+// connected reports whether a server is connected and has accepted the session.
 func (z *zkSession) connected() bool {
 	return z.conn.lib.State() == gozk.StateHasSession
 }
 
-// conns is how many connections were begun for the session; the user's connection does not
-// tell.
-func (z *zkSession) conns() int {
+// dials returns the number of connection attempts so far. It returns 0 for a user's connection, which has no count.
+func (z *zkSession) dials() int {
 	if z.conn.dialer == nil {
 		return 0
 	}
 	return z.conn.dialer.conns()
 }
 
-// errEnded is the cause of the end of a session that we have ended ourselves.
-var errEnded = fmt.Errorf("%w: closed", driver.ErrSessionOver)
+// errSessionClosed is the cancellation cause of a session that the driver closed.
+var errSessionClosed = fmt.Errorf("%w: closed", driver.ErrSessionOver)
 
-// close ends a session of our own. It returns nil when the service has confirmed
-// that, by whatever way, and may be called again after an error.
+// close ends a session that Dial created. It returns nil once a server has confirmed that the session has ended, and
+// may be called again after an error.
 func (z *zkSession) close(ctx context.Context) error {
-	z.end(errEnded)
+	z.cancel(errSessionClosed)
 	if z.conn.close(ctx); z.conn.dialer.isOver() {
 		return nil
 	}
 	return z.conn.dialer.endSession(ctx)
 }
 
-// ask is call for a request that goes by the pipeline where there is one.
-func ask[T any](ctx context.Context, z *zkSession, e *exchange, read func(*fields) T, byLibrary func() (T, error)) (T, error) {
+// roundTrip sends a request through the pipeline and decodes its reply. Without a usable pipeline, it calls fallback,
+// which must make the same request through go-zookeeper.
+func roundTrip[T any](ctx context.Context, z *zkSession, e *exchange, read func(*fields) T, byLibrary func() (T, error)) (T, error) {
 	p := z.conn.dialer.pipeline()
 	if p == nil {
 		return call(ctx, z, byLibrary)
 	}
-	var none T
+	var zero T
 	if err := z.await(ctx, p.send(&z.conn.calls, e)); err != nil {
-		return none, err
+		return zero, err
 	}
 	v, err := result(e, read)
-	if err = z.check(err); err != nil {
-		return none, err
+	if err = z.checkReply(err); err != nil {
+		return zero, err
 	}
 	return v, nil
 }
 
-// await returns nil when done is closed, unless the context or the session ends first.
+// await waits until done is closed. It returns an error if ctx is canceled or the session ends first.
 func (z *zkSession) await(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case <-done:
@@ -222,45 +217,44 @@ func (z *zkSession) await(ctx context.Context, done <-chan struct{}) error {
 	}
 }
 
-// call runs a request of the library. When a context ends first the request goes
-// on, and what it does then is not known.
+// call makes a go-zookeeper request cancelable. If ctx is canceled or the session ends first, the request continues in
+// the background and its outcome is unknown.
 func call[T any](ctx context.Context, z *zkSession, request func() (T, error)) (T, error) {
-	type answer struct {
+	type reply struct {
 		v   T
 		err error
 	}
-	answers := make(chan answer, 1)
-	var none T
+	replies := make(chan reply, 1)
+	var zero T
 	if err := z.awaitServer(ctx); err != nil {
-		return none, err
+		return zero, err
 	}
 	if !z.conn.calls.Go(func() {
 		v, err := request()
-		answers <- answer{v, err}
+		replies <- reply{v, err}
 	}) {
-		return none, z.check(driver.ErrClosed)
+		return zero, z.checkReply(driver.ErrClosed)
 	}
 	select {
-	case a := <-answers:
-		if err := z.check(a.err); err != nil {
-			return none, err
+	case r := <-replies:
+		if err := z.checkReply(r.err); err != nil {
+			return zero, err
 		}
-		return a.v, nil
+		return r.v, nil
 	case <-ctx.Done():
-		return none, ctx.Err()
+		return zero, ctx.Err()
 	case <-z.ctx.Done():
-		return none, context.Cause(z.ctx)
+		return zero, context.Cause(z.ctx)
 	}
 }
 
-// awaitServer waits until a server is connected, unless the session is being opened. The library
-// keeps a request that it can't send, and its goroutine, for as long as there is no server,
-// however many callers have given up.
+// awaitServer waits until a server is connected, unless the session is being opened. During an outage, go-zookeeper
+// would otherwise accumulate the requests of callers that have timed out, each with its goroutine.
 func (z *zkSession) awaitServer(ctx context.Context) error {
 	for z.id != 0 && !z.connected() {
 		switch {
 		case ctx.Err() != nil:
-			return z.conn.unconnected(ctx.Err())
+			return z.conn.withDialError(ctx.Err())
 		case z.ctx.Err() != nil:
 			return context.Cause(z.ctx)
 		}
@@ -269,16 +263,16 @@ func (z *zkSession) awaitServer(ctx context.Context) error {
 	return nil
 }
 
-// check is to be called when an answer is in. Whatever it says, it says nothing
-// about this session if the connection has another one by now.
-func (z *zkSession) check(err error) error {
+// checkReply maps the error of a reply, and must be called after the reply has arrived. If the session has ended or
+// was replaced, it returns an error even for a successful reply, which may belong to the new session.
+func (z *zkSession) checkReply(err error) error {
 	if z.ctx.Err() != nil {
 		return context.Cause(z.ctx)
 	}
 	if z.id != 0 && z.conn.lib.SessionID() != z.id {
 		return fmt.Errorf("%w: the connection has started a new session", driver.ErrSessionOver)
 	}
-	return translate(err)
+	return mapError(err)
 }
 
 type listing struct {
@@ -292,24 +286,24 @@ type node struct {
 }
 
 func (z *zkSession) children(ctx context.Context, path string) (listing, error) {
-	v, err := ask(ctx, z, readRequest(opGetChildren2, path), (*fields).listing, func() (v listing, err error) {
+	v, err := roundTrip(ctx, z, readRequest(opGetChildren2, path), (*fields).listing, func() (v listing, err error) {
 		v.names, v.stat, err = z.conn.lib.Children(path)
 		return v, err
 	})
-	return v, at("list", path, err)
+	return v, opError("list", path, err)
 }
 
 func (z *zkSession) get(ctx context.Context, path string) (node, error) {
-	v, err := ask(ctx, z, readRequest(opGetData, path), (*fields).node, func() (v node, err error) {
+	v, err := roundTrip(ctx, z, readRequest(opGetData, path), (*fields).node, func() (v node, err error) {
 		v.data, v.stat, err = z.conn.lib.Get(path)
 		return v, err
 	})
-	return v, at("read", path, err)
+	return v, opError("read", path, err)
 }
 
-// closed is what the service tells of a node that may not be read: from ZooKeeper 3.8.4 on nothing
-// but that it exists.
-func (z *zkSession) closed(ctx context.Context, path string) (node, error) {
+// statUnreadable returns the stat of a node that the client may not read. Since ZooKeeper 3.8.4, the server reveals only
+// that the node exists, and the stat is nil.
+func (z *zkSession) statUnreadable(ctx context.Context, path string) (node, error) {
 	stat, err := z.stat(ctx, path)
 	if errors.Is(err, driver.ErrDenied) {
 		return node{}, nil
@@ -326,10 +320,10 @@ func (z *zkSession) stat(ctx context.Context, path string) (*gozk.Stat, error) {
 		}
 		return stat, err
 	})
-	return v, at("stat", path, err)
+	return v, opError("stat", path, err)
 }
 
-// create makes a node, unless it exists.
+// create creates an empty node, unless it exists.
 func (z *zkSession) create(ctx context.Context, path string, flag int32, acl []gozk.ACL) error {
 	_, err := call(ctx, z, func() (string, error) {
 		if flag == gozk.FlagContainer {
@@ -340,18 +334,18 @@ func (z *zkSession) create(ctx context.Context, path string, flag int32, acl []g
 	if errors.Is(err, gozk.ErrNodeExists) {
 		return nil
 	}
-	return at("create", path, err)
+	return opError("create", path, err)
 }
 
 func (z *zkSession) delete(ctx context.Context, path string) error {
 	e := &exchange{op: opDelete, body: appendInt32(appendString(nil, path), anyVersion)}
-	_, err := ask(ctx, z, e, (*fields).nothing, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
-	return at("delete", path, err)
+	_, err := roundTrip(ctx, z, e, (*fields).nothing, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
+	return opError("delete", path, err)
 }
 
 // set writes a node's data if the node has the given version, and returns gozk.ErrBadVersion otherwise.
 func (z *zkSession) set(ctx context.Context, path string, data []byte, version int32) (*gozk.Stat, error) {
 	e := &exchange{op: opSetData, body: appendInt32(appendData(appendString(nil, path), data), version)}
-	stat, err := ask(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, version) })
-	return stat, at("write", path, declined(err))
+	stat, err := roundTrip(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, version) })
+	return stat, opError("write", path, markRefused(err))
 }

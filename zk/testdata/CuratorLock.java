@@ -8,7 +8,7 @@ import org.apache.curator.retry.RetryOneTime;
 /**
  * Locks with Curator: CuratorLock SERVERS PATH FILE CYCLES.
  *
- * <p>Inside the lock FILE must not exist; it is made and removed there.
+ * <p>While holding the lock, it creates FILE, which must not exist, and removes it.
  */
 public class CuratorLock {
   public static void main(String[] args) throws Exception {

@@ -1,6 +1,6 @@
 """Locks with kazoo: kazoo_lock.py SERVERS PATH FILE CYCLES.
 
-Inside the lock FILE must not exist; it is made and removed there.
+While holding the lock, it creates FILE, which must not exist, and removes it.
 """
 
 import os
