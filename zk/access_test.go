@@ -3,12 +3,10 @@ package zk
 import (
 	"bytes"
 	"encoding/binary"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -201,48 +199,4 @@ func startStrictACLProxy(t *testing.T, server, node string) (address string) {
 			request[7] = 4
 		}
 	})
-}
-
-// startRewriteProxy starts a proxy that lets change modify each request before it is forwarded.
-func startRewriteProxy(t *testing.T, server string, change func(request []byte)) (address string) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	var conns sync.WaitGroup
-	t.Cleanup(func() {
-		require.NoError(t, listener.Close())
-		conns.Wait()
-	})
-	forward := func(client net.Conn) {
-		defer client.Close()
-		behind, err := net.Dial("tcp", server)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		conns.Go(func() {
-			defer client.Close()
-			_, _ = io.Copy(client, behind) // ends with the connection
-		})
-		defer behind.Close()
-		for {
-			request, err := readPacketBody(client)
-			if err != nil {
-				return
-			}
-			change(request)
-			if _, err := behind.Write(packet(request)); err != nil {
-				return
-			}
-		}
-	}
-	conns.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			conns.Go(func() { forward(client) })
-		}
-	})
-	return listener.Addr().String()
 }

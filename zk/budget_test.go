@@ -208,7 +208,7 @@ func watchedBy(t *testing.T, s *zkserver.Server, session, dir string) bool {
 func testBudgetResetsWithSession(t *testing.T, s *zkserver.Server) {
 	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
 		root := rootFor(t)
-		h := &harness{Server: s, sessions: map[int64]greeting{}}
+		h := &harness{Server: s, sessions: map[int64]handshake{}}
 		c := open(h.link(t, s.Addrs()[0]).Addr(), Options{Root: root, MaxSessionBytes: entrySize(root, "job")})
 		hold := lock(t, c, "job")
 		requireRoom(t, c, 0)

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
-	"io"
 	"net"
 	"slices"
 	"sync"
@@ -184,18 +182,4 @@ func (c *gatedConn) forwardReplies() {
 			_, _ = c.client.Write(packet(reply))
 		}
 	}
-}
-
-// readPacketBody reads one packet. It rejects a four-letter command, which Dial sends when a server is slow.
-func readPacketBody(conn io.Reader) ([]byte, error) {
-	var size uint32
-	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
-		return nil, err
-	}
-	if size > 1<<20 {
-		return nil, errors.New("not a packet")
-	}
-	body := make([]byte, size)
-	_, err := io.ReadFull(conn, body)
-	return body, err
 }

@@ -109,5 +109,6 @@ package zk
 //	  watch.go, tree.go   Watch, with one watch per node or one recursive watch
 //	zksession.go          one ZooKeeper session, with cancelable requests; watchset.go holds its watches
 //	conn.go               a go-zookeeper connection and its calls in flight
+//	internal/wire         the parts of the protocol that go-zookeeper lacks
 //
 // layout.go defines node names, and errors.go classifies errors.

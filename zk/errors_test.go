@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // TestErrorCodeClassification uses the error text that go-zookeeper returns for codes that it does not know.
@@ -50,18 +51,18 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 		_, err := admin.Create(n.path, []byte(n.data), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 		require.NoError(t, err)
 	}
-	server, conns := sess.zk.conn.lib.Server(), sess.zk.conn.dialer.conns()
+	server, dials := sess.zk.conn.lib.Server(), sess.zk.conn.transport.Dials()
 	queues := []driver.Queue{existing, {Space: driver.SpaceLock, Name: "new"}}
 	for _, q := range queues {
 		_, _, err := sess.Enter(testCtx(t), q, nil)
-		require.ErrorIs(t, err, quotaExceeded)
+		require.ErrorIs(t, err, wire.QuotaExceeded)
 		require.ErrorContains(t, err, "quota exceeded")
 	}
 	_, err := sess.store.Swap(testCtx(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "new"}}, []byte("value"))
-	require.ErrorIs(t, err, quotaExceeded)
+	require.ErrorIs(t, err, wire.QuotaExceeded)
 	require.ErrorIs(t, err, driver.ErrRefused)
 	require.Equal(t, server, sess.zk.conn.lib.Server())
-	require.Equal(t, conns, sess.zk.conn.dialer.conns(), "the session must not switch servers")
+	require.Equal(t, dials, sess.zk.conn.transport.Dials(), "the session must not switch servers")
 
 	_, err = admin.Set(limits, []byte("count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=-1"), anyVersion)
 	require.NoError(t, err)

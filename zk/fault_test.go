@@ -170,7 +170,7 @@ func TestWatchResumes(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	root := rootFor(t)
-	link, conn, c, greeted := openViaLink(t, s, root)
+	link, conn, c, handshakes := openViaLink(t, s, root)
 	other := dial(t, urlFor(s, root), nil)
 	kept := lock(t, other, "kept")
 
@@ -211,7 +211,11 @@ func TestWatchResumes(t *testing.T) {
 	require.Len(t, next(recipes.ObjectChanged, "missed").Object.Entries, 1)
 
 	session := conn.SessionID()
-	expire(t, s, lastGreeting(greeted, session))
+	h := <-handshakes
+	for h.sessionID() != session {
+		h = <-handshakes
+	}
+	expire(t, s, h)
 	eventually(t, "a new session", func() bool { id := conn.SessionID(); return id != 0 && id != session })
 	require.NoError(t, missed.Unlock(testCtx(t)))
 	for len(next(recipes.ObjectChanged, "missed").Object.Entries) > 0 {
@@ -316,15 +320,6 @@ func testAwaitRecoversFromMissedEvent(t *testing.T, s *zkserver.Server) {
 	link.Cut()
 	require.NoError(t, <-outcome, "Await must return after a reconnect")
 	require.NoError(t, leaveWithRetry(t, holder, updated))
-}
-
-// lastGreeting is the latest that tells of the session.
-func lastGreeting(greeted func() greeting, session int64) greeting {
-	for {
-		if g := greeted(); g.session == session {
-			return g
-		}
-	}
 }
 
 // TestEnterLeavesDivergedServer enters queues through a server that has lost transactions, so it either omits the new

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // When its predecessor is deleted, a waiter normally lists the queue, because other entries may be ahead and its own
@@ -42,9 +43,9 @@ type ownNode struct {
 
 // watchOwn watches the waiter's own node if that is likely to save a listing. It does not wait for the reply.
 func (s *session) watchOwn(dir string, own *ownNode) {
-	if p := s.zk.conn.dialer.pipeline(); p != nil && s.zk.handoffs.contended(dir) {
+	if p := s.zk.conn.pipeline(); p != nil && s.zk.handoffs.contended(dir) {
 		own.watch = newWatch(watchKey{watchData, own.path})
-		p.send(&s.zk.conn.calls, s.zk.watches.exchange(own.watch))
+		p.Send(&s.zk.conn.calls, s.zk.watches.pipelineRequest(own.watch))
 	}
 }
 
@@ -58,10 +59,10 @@ func (s *session) aheadFromWatches(ctx context.Context, dir string, own, ahead d
 		return nil, false
 	}
 	var err error
-	if !w.deleted.Load() && !isClosed(node.watch.fired()) {
+	if !w.deleted.Load() && node.watch.ctx.Err() == nil {
 		next, err = s.watchPredecessor(ctx, own.Queue, dir, []contender{{name: ahead.ID}})
 	}
-	return next, err == nil && !isClosed(node.watch.fired())
+	return next, err == nil && node.watch.ctx.Err() == nil
 }
 
 // contentionWindow is how long a lock counts as contended after the session waited for it and reached the front.
@@ -104,10 +105,10 @@ func (h *handoffCache) contended(dir string) bool {
 }
 
 // saveListing saves a listing in which the entry own is first, because a new leader lists its waiters next.
-func (h *handoffCache) saveListing(own string, list listing) {
+func (h *handoffCache) saveListing(own string, list wire.Listing) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.holder, h.names = own, list.names
+	h.holder, h.names = own, list.Names
 }
 
 // takeListing returns the saved listing once, or nil. A caller that needs listings gains nothing from watchOwn, so

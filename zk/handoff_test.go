@@ -29,7 +29,7 @@ func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
 		require.NotNil(t, own.Handle.(*ownNode).watch)
 		if c.reconnected {
 			waiter.switchServer()
-			testwait.Eventually(t, "a new connection", func() bool { return waiter.zk.conn.dialer.pipeline() != nil })
+			testwait.Eventually(t, "a new connection", func() bool { return waiter.zk.conn.pipeline() != nil })
 		}
 		held, err = holder.Update(ctx, held, []byte("leads"))
 		require.NoError(t, err)

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"log"
 	"math"
 	"strconv"
 	"strings"
@@ -77,11 +79,11 @@ type harness struct {
 	mu       sync.Mutex
 	cost     recipetest.Cost
 	writes   int // requests that write
-	sessions map[int64]greeting
+	sessions map[int64]handshake
 }
 
 func newHarness(t testing.TB, n int) *harness {
-	h := &harness{Server: zkserver.Start(t, n), sessions: map[int64]greeting{}}
+	h := &harness{Server: zkserver.Start(t, n), sessions: map[int64]handshake{}}
 	h.admin = connectTo(t, h.Server)
 	for _, addr := range h.Addrs() {
 		h.links = append(h.links, h.link(t, addr))
@@ -92,7 +94,7 @@ func newHarness(t testing.TB, n int) *harness {
 // connect returns a go-zookeeper connection that is closed when the test ends.
 func connect(t testing.TB, addrs []string, timeout time.Duration) *gozk.Conn {
 	t.Helper()
-	conn, events, err := gozk.Connect(addrs, timeout, gozk.WithLogger(silent{}), gozk.WithDialer(Dialer(timeout)))
+	conn, events, err := gozk.Connect(addrs, timeout, gozk.WithLogger(log.New(io.Discard, "", 0)), gozk.WithDialer(Dialer(timeout)))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		conn.Close()
@@ -111,32 +113,8 @@ func connectTo(t testing.TB, s *zkserver.Server) *gozk.Conn {
 func (h *harness) link(t testing.TB, addr string) *faultlink.Link {
 	t.Helper()
 	link := linkTo(t, addr)
-	type stream struct {
-		conn int
-		dir  faultlink.Direction
-	}
-	streams := map[stream]*listener{}
-	link.Observe(func(conn int, dir faultlink.Direction, data []byte) { // one call at a time
-		s := stream{conn, dir}
-		if streams[s] == nil {
-			streams[s] = &listener{}
-		}
-		streams[s].feed(data, func(first bool, packet []byte) { h.count(dir, first, packet) })
-	})
+	observePackets(link, h.count)
 	return link
-}
-
-// listener cuts one direction of a connection into packets.
-type listener struct {
-	packets packets
-	greeted bool
-}
-
-func (l *listener) feed(data []byte, show func(first bool, packet []byte)) {
-	l.packets.feed(data, func(packet []byte) {
-		show(!l.greeted, packet)
-		l.greeted = true
-	})
 }
 
 func (h *harness) count(dir faultlink.Direction, first bool, packet []byte) {
@@ -144,8 +122,8 @@ func (h *harness) count(dir faultlink.Direction, first bool, packet []byte) {
 	defer h.mu.Unlock()
 	switch {
 	case first && dir == faultlink.Replies:
-		if g, ok := readGreeting(packet); ok && g.session != 0 {
-			h.sessions[g.session] = g
+		if id := handshake(packet).sessionID(); id != 0 {
+			h.sessions[id] = packet
 		}
 	case first:
 	case dir == faultlink.Replies:
@@ -219,10 +197,10 @@ func (h *harness) Expire(t testing.TB, sessionID string) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(sessionID, "0x"), 16, 64)
 	require.NoError(t, err)
 	h.mu.Lock()
-	g, ok := h.sessions[int64(id)]
+	session, ok := h.sessions[int64(id)]
 	h.mu.Unlock()
 	require.True(t, ok, "session %s was not seen", sessionID)
-	expire(t, h.Server, g)
+	expire(t, h.Server, session)
 }
 
 func queueDir(root, name string) string {

@@ -17,6 +17,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // spacePath returns the path of the node that contains a space's queues, or the root if name is empty.
@@ -182,15 +183,15 @@ func indexOf(queue []contender, name string) int {
 }
 
 // entryOf converts a contender's node to an entry. Without a stat, the entry has only its queue and ID.
-func entryOf(q driver.Queue, name string, n node) driver.Entry {
-	if n.stat == nil {
+func entryOf(q driver.Queue, name string, n wire.Node) driver.Entry {
+	if n.Stat == nil {
 		return driver.Entry{Queue: q, ID: name}
 	}
 	entry := driver.Entry{
-		Queue: q, ID: name, Revision: uint64(n.stat.Czxid), Version: uint64(n.stat.Mzxid), Value: n.data, Created: creationTime(n.stat),
+		Queue: q, ID: name, Revision: uint64(n.Stat.Czxid), Version: uint64(n.Stat.Mzxid), Value: n.Data, Created: creationTime(n.Stat),
 	}
-	if n.stat.EphemeralOwner != 0 {
-		entry.Session = formatSessionID(n.stat.EphemeralOwner)
+	if n.Stat.EphemeralOwner != 0 {
+		entry.Session = formatSessionID(n.Stat.EphemeralOwner)
 	}
 	return entry
 }

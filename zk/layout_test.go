@@ -76,6 +76,10 @@ func TestAmbiguous(t *testing.T) {
 	}
 }
 
+func TestSessionIDIsUnsigned(t *testing.T) {
+	require.Equal(t, "0xfedcba9876543210", formatSessionID(-0x0123456789abcdf0))
+}
+
 func TestNewPrefix(t *testing.T) {
 	t.Parallel()
 	a, b := newPrefix(), newPrefix()

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // maxConcurrentReads limits the concurrency of each forEachParallel call.
@@ -58,7 +59,7 @@ func (s *store) withConnectTimeout(ctx context.Context, request func(ctx context
 	defer cancel()
 	err := request(bounded)
 	if err != nil && ctx.Err() == nil && bounded.Err() != nil {
-		err = fmt.Errorf("%w within %v: %w", errNoAnswer, s.opts.Client.ConnectTimeout, err)
+		err = fmt.Errorf("%w within %v: %w", wire.ErrNoResponse, s.opts.Client.ConnectTimeout, err)
 	}
 	return err
 }
@@ -95,7 +96,7 @@ func (s *store) listQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		if err != nil {
 			return nil, ignoreNoNode(err)
 		}
-		spaces = list.names
+		spaces = list.Names
 	}
 	all := make([][]driver.Queue, len(spaces))
 	err := forEachParallel(ctx, len(spaces), func(ctx context.Context, i int) error {
@@ -103,7 +104,7 @@ func (s *store) listQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		if scope.Space == "" && errors.Is(err, driver.ErrDenied) {
 			return nil // belongs to another application
 		}
-		all[i] = queuesOf(list.names, spaces[i], scope)
+		all[i] = queuesOf(list.Names, spaces[i], scope)
 		return ignoreNoNode(err)
 	})
 	return slices.Concat(all...), err

@@ -3,7 +3,6 @@ package zk
 import (
 	"context"
 	"errors"
-	"net"
 	"strconv"
 	"testing"
 	"time"
@@ -87,33 +86,24 @@ func testOpenFailsAfterConnCloses(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, c.Close())
 }
 
-// openViaLink is a user's connection through a link, and a client on it.
-func openViaLink(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link, *gozk.Conn, *recipes.Client, func() greeting) {
+// openViaLink opens a client on a user's connection that passes through a link. The channel receives each handshake.
+func openViaLink(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link, *gozk.Conn, *recipes.Client, <-chan handshake) {
 	t.Helper()
 	link := linkTo(t, s.Addrs()[0])
-	greetings := make(chan greeting, 100)
-	greeters := map[int]*listener{}
-	link.Observe(func(conn int, dir faultlink.Direction, data []byte) {
-		if dir != faultlink.Replies {
-			return
+	handshakes := make(chan handshake, 100)
+	observePackets(link, func(dir faultlink.Direction, first bool, body []byte) {
+		if first && dir == faultlink.Replies {
+			handshakes <- body
 		}
-		if greeters[conn] == nil {
-			greeters[conn] = &listener{}
-		}
-		greeters[conn].feed(data, func(first bool, packet []byte) {
-			if g, ok := readGreeting(packet); first && ok {
-				greetings <- g
-			}
-		})
 	})
 	conn := connect(t, []string{link.Addr()}, 20*time.Second)
 	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return link, conn, c, func() greeting { return <-greetings }
+	return link, conn, c, handshakes
 }
 
-// openStore is the store of a client on a user's connection.
+// openStore returns a store on a user's connection.
 func openStore(t *testing.T, user *gozk.Conn, root string) *store {
 	t.Helper()
 	o, err := (&Options{Root: root, TTL: 20 * time.Second}).withDefaults(DefaultOpenTTL)
@@ -123,24 +113,11 @@ func openStore(t *testing.T, user *gozk.Conn, root string) *store {
 	return st
 }
 
-// expire opens the same session a second time and closes it.
-func expire(t testing.TB, s *zkserver.Server, g greeting) {
-	t.Helper()
-	require.NoError(t, retryUntilReply(testCtx(t), func() error { // the owner may take the session back in between
-		conn, err := net.Dial("tcp", s.Addrs()[0])
-		if err == nil {
-			defer conn.Close()
-			err = endSession(testCtx(t), conn, g)
-		}
-		return err
-	}))
-}
-
 func testOpenRecoversFromExpiry(t *testing.T, s *zkserver.Server) {
-	_, conn, c, greeted := openViaLink(t, s, rootFor(t))
+	_, conn, c, handshakes := openViaLink(t, s, rootFor(t))
 	hold := lock(t, c, "held")
 	old := conn.SessionID()
-	expire(t, s, greeted())
+	expire(t, s, <-handshakes)
 	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	again := lock(t, c, "held")
 	require.NotEqual(t, old, conn.SessionID())
@@ -154,7 +131,7 @@ func testOpenRecoversFromExpiry(t *testing.T, s *zkserver.Server) {
 // the connection's next session, where the node would block the lock for as long as the connection lives.
 func testOpenRemovesStrayNode(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	link, conn, c, greeted := openViaLink(t, s, root)
+	link, conn, c, handshakes := openViaLink(t, s, root)
 	require.NoError(t, lock(t, c, "stray").Unlock(testCtx(t)))
 	old := conn.SessionID()
 	link.Stall(faultlink.Both)
@@ -170,7 +147,7 @@ func testOpenRemovesStrayNode(t *testing.T, s *zkserver.Server) {
 		hold, err := m.Lock(testCtx(t))
 		outcomes <- outcome{hold, err}
 	}()
-	expire(t, s, greeted())
+	expire(t, s, <-handshakes)
 	link.Resume()
 	o := <-outcomes
 	require.NoError(t, o.err, "Lock must succeed in the new session")

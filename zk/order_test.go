@@ -3,6 +3,7 @@ package zk
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -13,8 +14,8 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
-	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -28,9 +29,8 @@ import (
 // below dir, and then forwards the request. rest is the request after the path, and may be modified.
 func startHookProxy(t *testing.T, s *zkserver.Server, dir string, before func(op int32, path string, rest []byte)) string {
 	return startRewriteProxy(t, s.Addrs()[0], func(request []byte) {
-		f := fields{rest: request}
-		if _, op, path := f.int32(), f.int32(), f.string(); !f.bad && strings.HasPrefix(path, dir) {
-			before(op, path, f.rest)
+		if path, rest, ok := cutField(request[8:]); ok && strings.HasPrefix(string(path), dir) { // after the xid and opcode
+			before(int32(binary.BigEndian.Uint32(request[4:])), string(path), rest)
 		}
 	})
 }
@@ -177,9 +177,9 @@ func testLateDowngradeHasNoEffect(t *testing.T, s *zkserver.Server) {
 			if op != opSetData || downgrading.Err() != nil {
 				return
 			}
-			f := fields{rest: rest}
-			withheld <- gozk.SetDataRequest{Path: path, Data: f.bytes(), Version: f.int32()}
-			binary.BigEndian.PutUint32(rest[len(rest)-4:], math.MaxInt32) // a wrong version makes this copy fail
+			data, version, _ := cutField(rest)
+			withheld <- gozk.SetDataRequest{Path: path, Data: data, Version: int32(binary.BigEndian.Uint32(version))}
+			binary.BigEndian.PutUint32(version, math.MaxInt32) // a wrong version makes this copy fail
 			cancel()
 			<-returned
 		})
@@ -258,10 +258,30 @@ func testNameNotReused(t *testing.T, s *zkserver.Server) {
 	require.NotEqual(t, <-removed, own.ID)
 }
 
-func linkTo(t testing.TB, addr string) *faultlink.Link {
-	t.Helper()
-	link, err := faultlink.New(addr)
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
-	return link
+// testRevisionIsCzxid enters one queue concurrently from several sessions. Each entry's revision must be its node's
+// czxid, which is what other clients see.
+func testRevisionIsCzxid(t *testing.T, s *zkserver.Server) {
+	admin, root := connectTo(t, s), rootFor(t)
+	q := lockQueue("job")
+	var all errgroup.Group
+	for range 8 {
+		sess := newSession(t, s, root, 20*time.Second)
+		all.Go(func() error {
+			for range 20 {
+				own, _, err := sess.Enter(testCtx(t), q, nil)
+				if err != nil {
+					return err
+				}
+				_, stat, err := admin.Exists(own.Handle.(*ownNode).path)
+				if err != nil || uint64(stat.Czxid) != own.Revision {
+					return fmt.Errorf("revision %d, node %+v, %w", own.Revision, stat, err)
+				}
+				if err := sess.Leave(testCtx(t), own); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	require.NoError(t, all.Wait())
 }

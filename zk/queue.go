@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // A lock calls Enter, then alternates between Await and Ahead until its entry has no predecessor, and finally calls
@@ -120,8 +121,8 @@ type createResult struct {
 	path string
 	err  error
 
-	czxid uint64  // 0 if unknown
-	list  listing // the queue right after the create; empty if it was not listed
+	czxid uint64       // 0 if unknown
+	list  wire.Listing // the queue right after the create; empty if it was not listed
 }
 
 // sendCreate sends one create request. It returns an error only if it did not wait for the reply; the request's own
@@ -130,20 +131,20 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 	prefix := newPrefix()
 	a.prefixes = append(a.prefixes, prefix)
 	path := a.dir + "/" + prefix
-	if p := s.zk.conn.dialer.pipeline(); p != nil { // create and list in one round trip
-		create, list := createRequest(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), readRequest(opGetChildren2, a.dir)
-		if err := s.zk.await(ctx, p.send(&s.zk.conn.calls, create, list)); err != nil {
+	if p := s.zk.conn.pipeline(); p != nil { // create and list in one round trip
+		create, list := wire.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), wire.Children(a.dir)
+		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, create, list)); err != nil {
 			return createResult{}, err
 		}
-		c := createResult{czxid: uint64(create.zxid)}
-		c.path, c.err = result(create, (*fields).string)
-		c.list, _ = result(list, (*fields).listing) // on failure, locate lists the queue again
+		c := createResult{czxid: uint64(create.Zxid())}
+		c.path, c.err = create.Path()
+		c.list, _ = list.Listing() // on failure, locate lists the queue again
 		return c, nil
 	}
 	results := make(chan createResult, 1)
 	if !s.zk.conn.calls.Go(func() {
 		path, err := s.zk.conn.lib.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL)
-		results <- createResult{path: path, err: coded(err)}
+		results <- createResult{path: path, err: wire.ParseCode(err)}
 	}) {
 		return createResult{}, driver.ErrClosed
 	}
@@ -166,7 +167,7 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 // the parent's pzxid, which is at least its own czxid and less than that of any entry created after the listing. A
 // create2 request would also return the czxid, but a server that has lost the queue's node never replies to one.
 func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
-	queue, list := parseContenders(created.list.names, false), created.list
+	queue, list := parseContenders(created.list.Names, false), created.list
 	if indexOf(queue, own.ID) < 0 || ambiguous(queue) {
 		var err error
 		if queue, list, err = s.listQueue(ctx, dir); err != nil {
@@ -178,7 +179,7 @@ func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, cre
 		s.zk.handoffs.saveListing(own.ID, list)
 	}
 	if czxid == 0 && len(queue) == 1 {
-		czxid = uint64(list.stat.Pzxid)
+		czxid = uint64(list.Stat.Pzxid)
 	}
 	own.Revision, own.Version, own.Alone = czxid, czxid, len(queue) == 1
 	switch {
@@ -212,12 +213,12 @@ func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, cre
 }
 
 // listQueue returns the contenders of a queue, in order.
-func (s *session) listQueue(ctx context.Context, dir string) ([]contender, listing, error) {
+func (s *session) listQueue(ctx context.Context, dir string) ([]contender, wire.Listing, error) {
 	list, err := s.zk.children(ctx, dir)
 	if err != nil {
 		return nil, list, ignoreNoNode(err) // the server can delete an empty container at any time
 	}
-	queue := parseContenders(list.names, false)
+	queue := parseContenders(list.Names, false)
 	if ambiguous(queue) {
 		queue, err = s.zk.sortByCzxid(ctx, dir, queue)
 	}
@@ -261,7 +262,7 @@ func (s *session) watchEntry(ctx context.Context, q driver.Queue, dir, name stri
 	if err != nil {
 		return nil, err
 	}
-	entry := entryOf(q, name, node{w.data, w.stat})
+	entry := entryOf(q, name, wire.Node{Data: w.data, Stat: w.stat})
 	entry.Handle = w
 	return &entry, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // A queueReader reads the entries of one queue. A watching reader caches them, and rereads only those that changed.
@@ -164,7 +165,7 @@ func (r *queueReader) list(ctx context.Context) ([]string, <-chan struct{}, erro
 		}
 	}
 	list, err := r.zk.children(ctx, r.dir)
-	return list.names, nil, err
+	return list.Names, nil, err
 }
 
 // readEntries reads the named entries into the cache, and evicts those that no longer exist.
@@ -189,7 +190,7 @@ func (r *queueReader) readEntries(ctx context.Context, names []string) error {
 // periodically. An unreadable register is an error, because a register is useless without its value.
 func (r *queueReader) readEntry(ctx context.Context, name string) (s cachedEntry, err error) {
 	path := r.dir + "/" + name
-	var n node
+	var n wire.Node
 	if r.fired == nil {
 		n, err = r.zk.get(ctx, path)
 	} else {

@@ -90,11 +90,11 @@ func (s *store) repairOps(ctx context.Context, z *zkSession, dir, oldName string
 	if err != nil {
 		return nil
 	}
-	marked, values := slices.Contains(list.names, presentNode), parseContenders(list.names, true)
+	marked, values := slices.Contains(list.Names, presentNode), parseContenders(list.Names, true)
 	switch {
 	case oldName == "" && marked && len(values) == 0:
 		// The container's version lets only one of several concurrent repairs succeed.
-		return append([]any{&gozk.SetDataRequest{Path: dir, Version: list.stat.Version}}, ops[1:]...)
+		return append([]any{&gozk.SetDataRequest{Path: dir, Version: list.Stat.Version}}, ops[1:]...)
 	case oldName != "" && !marked && indexOf(values, oldName) >= 0:
 		return append([]any{s.presentOp(dir)}, ops...)
 	}

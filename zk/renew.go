@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // Renew implements driver.Session. If the renewal times out with no incoming traffic, the server may be paused or
@@ -12,8 +14,8 @@ import (
 func (s *session) Renew(ctx context.Context) error {
 	start := time.Now()
 	err := s.zk.sync(ctx)
-	if d := s.zk.conn.dialer; d != nil && errors.Is(err, context.DeadlineExceeded) {
-		d.drop(start)
+	if t := s.zk.conn.transport; t != nil && errors.Is(err, context.DeadlineExceeded) {
+		t.DropIfIdle(start)
 	}
 	if err != nil {
 		return err
@@ -33,8 +35,7 @@ func effectiveTTL(timeout time.Duration) time.Duration { return timeout * 3 / 4 
 // session is alive, because the leader checks the session. A ping proves nothing, because a follower that is
 // partitioned from its leader still answers pings.
 func (z *zkSession) sync(ctx context.Context) error {
-	e := &exchange{op: opSync, body: appendString(nil, z.root)}
-	_, err := roundTrip(ctx, z, e, (*fields).string, func() (string, error) { return z.conn.lib.Sync(z.root) })
+	_, err := roundTrip(ctx, z, wire.Sync(z.root), (*wire.Request).Path, func() (string, error) { return z.conn.lib.Sync(z.root) })
 	return opError("sync", z.root, err)
 }
 
@@ -48,11 +49,11 @@ var errUnconfirmed = errors.New("renewal not confirmed: after a gap in traffic, 
 // until it has been active for so long that the leader must have learned of a request.
 func (z *zkSession) confirmRenewal(ctx context.Context, start time.Time) error {
 	idle, active := z.recordActivity(start)
-	d := z.conn.dialer
+	t := z.conn.transport
 	switch {
-	case d != nil && idle > z.maxIdle():
-		return d.reattach(ctx, start) // even if this fails, the next renewal uses a new connection
-	case d == nil && active < z.ttl/3: // half a tick is at most ttl/3
+	case t != nil && idle > z.maxIdle():
+		return t.Reattach(ctx, start) // even if this fails, the next renewal uses a new connection
+	case t == nil && active < z.ttl/3: // half a tick is at most ttl/3
 		return errUnconfirmed
 	}
 	return nil
@@ -69,7 +70,7 @@ func (z *zkSession) verifyAlive(ctx context.Context, connectStart time.Time) err
 		}
 		_, active := z.recordActivity(start)
 		late = late || time.Since(connectStart) > z.maxIdle()
-		if late && z.conn.dialer == nil && active < z.ttl/3 {
+		if late && z.conn.transport == nil && active < z.ttl/3 {
 			return errUnconfirmed
 		}
 		return nil

@@ -61,7 +61,7 @@ func (s *session) resolve(ctx context.Context, a *attempt) (path string, err err
 func (z *zkSession) createdBy(ctx context.Context, a *attempt) ([]string, error) {
 	list, err := z.children(ctx, a.dir)
 	var paths []string
-	for _, name := range list.names {
+	for _, name := range list.Names {
 		if slices.ContainsFunc(a.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			paths = append(paths, a.dir+"/"+name)
 		}
@@ -89,10 +89,10 @@ func (s *session) removeUnlisted(ctx context.Context, path string, backoff *retr
 
 // switchServer moves the session to the next server. It reports false for a user's connection, which can't be moved.
 func (s *session) switchServer() bool {
-	if s.zk.conn.dialer == nil {
+	if s.zk.conn.transport == nil {
 		return false
 	}
-	s.zk.conn.dialer.drop(time.Now())
+	s.zk.conn.transport.DropIfIdle(time.Now())
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // A store implements driver.Store. It has one current ZooKeeper session, which serves both its driver.Session and the
@@ -125,7 +126,7 @@ func (s *store) open(ctx context.Context) (*zkSession, error) {
 	if s.current == nil {
 		s.background.Go(func() {
 			select {
-			case <-c.dialer.refused:
+			case <-c.transport.Refused():
 				cancel(errAllRefused)
 			case <-ctx.Done():
 			}
@@ -143,7 +144,7 @@ func (s *store) open(ctx context.Context) (*zkSession, error) {
 func (s *store) discard(z *zkSession) {
 	z.cancel(errSessionClosed)
 	closeConn := func() {
-		ctx, cancel := context.WithTimeout(context.Background(), closeWait)
+		ctx, cancel := context.WithTimeout(context.Background(), wire.CloseTimeout)
 		defer cancel()
 		z.conn.close(ctx)
 	}

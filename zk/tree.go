@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 const (
@@ -37,7 +38,7 @@ const (
 // is therefore enough to reread a node if an event for it has arrived since its last read request.
 type treeWatcher struct {
 	store *store
-	conn  *direct
+	conn  *wire.TreeConn
 	root  string // the watched node
 	scope driver.Scope
 	sink  func(driver.Event)
@@ -73,17 +74,27 @@ func newTreeWatcher(s *store, scope driver.Scope, sink func(driver.Event)) *tree
 	}
 }
 
+func (s *store) newTreeDialer() *wire.TreeDialer {
+	return wire.NewTreeDialer(wire.TreeConfig{
+		Servers: s.orderServers(s.servers), Timeout: s.opts.TTL, TLS: s.opts.tls,
+		User: s.opts.User, Password: s.opts.password, Closers: &s.background,
+	})
+}
+
 // run connects and reports changes until the connection breaks. It returns wire.Unimplemented if the server has no
 // recursive watches, and wire.NoAuth if some nodes are unreadable, because one watch is not enough in those cases.
-func (t *treeWatcher) run(ctx context.Context, d *dialer) (err error) {
-	if t.conn, err = t.store.direct(ctx, d, t.handleEvent); err != nil {
+func (t *treeWatcher) run(ctx context.Context, d *wire.TreeDialer) (err error) {
+	if t.store.ctx.Err() != nil {
+		return driver.ErrClosed
+	}
+	if t.conn, err = d.Dial(ctx, t.handleEvent); err != nil {
 		return err
 	}
-	defer t.store.hangUp(t.conn)
-	if _, err := t.conn.ask(opAddWatch, append(appendString(nil, t.root), 0, 0, 0, recursively)); err != nil {
+	defer t.conn.Close()
+	if err := t.conn.Watch(t.root); err != nil {
 		return err
 	}
-	if _, err := t.conn.ask(opSync, appendString(nil, t.root)); err != nil {
+	if err := t.conn.Sync(t.root); err != nil {
 		return err
 	}
 	if err := t.relist(); err != nil {
@@ -115,8 +126,8 @@ func (t *treeWatcher) hasUnsentQueue() bool {
 func (t *treeWatcher) follow(ctx context.Context) error {
 	nextRelist := time.Now().Add(retry.Jitter(relistInterval))
 	for {
-		for len(t.dirty) == 0 || t.conn.in.Buffered() > 0 {
-			if _, err := t.conn.read(nextRelist); err != nil {
+		for len(t.dirty) == 0 || t.conn.Buffered() {
+			if err := t.conn.Poll(nextRelist); err != nil {
 				return err
 			}
 			if time.Now().Before(nextRelist) {
@@ -258,41 +269,42 @@ func (t *treeWatcher) reconcile(q *treeQueue, names []string) {
 
 // children lists the children of each node in dirs.
 func (t *treeWatcher) children(dirs []string) ([][]string, error) {
-	ops := make([]readOp, len(dirs))
+	ops := make([]wire.ReadOp, len(dirs))
 	for i, dir := range dirs {
-		ops[i] = readOp{op: opGetChildren, path: dir}
+		ops[i] = wire.ReadOp{Path: dir, List: true}
 	}
 	err := t.read(ops)
 	all := make([][]string, len(dirs))
 	for i, o := range ops {
-		all[i] = o.names
+		all[i] = o.Names
 	}
 	return all, err
 }
 
 // read runs ops in batches and stores their results. A missing node is not an error.
-func (t *treeWatcher) read(ops []readOp) error {
+func (t *treeWatcher) read(ops []wire.ReadOp) error {
 	for next := firstBatchOps; len(ops) > 0; {
 		batch := limitBatch(ops[:min(next, len(ops))])
 		ops = ops[len(batch):]
-		if err := t.conn.readMany(batch); err != nil {
+		size, err := t.conn.MultiRead(batch)
+		if err != nil {
 			return err
 		}
 		for _, o := range batch {
-			if o.err != nil && !errors.Is(o.err, noNode) {
-				return o.err
+			if o.Err != nil && !errors.Is(o.Err, wire.NoNode) {
+				return o.Err
 			}
 		}
-		next = max(1, min(2*next, maxBatchOps, targetReplyBytes*len(batch)/len(t.conn.buf)))
+		next = max(1, min(2*next, maxBatchOps, targetReplyBytes*len(batch)/size))
 	}
 	return nil
 }
 
 // limitBatch returns the longest prefix of ops whose paths fit in maxRequestBytes, but at least one operation.
-func limitBatch(ops []readOp) []readOp {
+func limitBatch(ops []wire.ReadOp) []wire.ReadOp {
 	size := 0
 	for i, o := range ops {
-		if size += len(o.path); size > maxRequestBytes && i > 0 {
+		if size += len(o.Path); size > maxRequestBytes && i > 0 {
 			return ops[:i]
 		}
 	}
@@ -320,7 +332,7 @@ func (t *treeWatcher) flush() error {
 func (t *treeWatcher) readStale() (bool, error) {
 	var nodes []*treeNode
 	var queues []*treeQueue
-	var ops []readOp
+	var ops []wire.ReadOp
 	replaced := false
 	for q := range t.dirty {
 		replaced = replaced || q.replaced
@@ -328,19 +340,19 @@ func (t *treeWatcher) readStale() (bool, error) {
 		for _, n := range q.pending {
 			if n.stale {
 				n.stale = false
-				nodes, queues, ops = append(nodes, n), append(queues, q), append(ops, readOp{op: opGetData, path: q.dir + "/" + n.name})
+				nodes, queues, ops = append(nodes, n), append(queues, q), append(ops, wire.ReadOp{Path: q.dir + "/" + n.name})
 			}
 		}
 	}
 	if len(ops) == 0 && replaced { // any round trip delivers the events in flight
-		return true, t.read([]readOp{{op: opGetData, path: t.root}})
+		return true, t.read([]wire.ReadOp{{Path: t.root}})
 	}
 	if err := t.read(ops); err != nil {
 		return true, err
 	}
 	for i, n := range nodes {
-		if ops[i].err == nil {
-			n.entry = entryOf(queues[i].queue, n.name, ops[i].node)
+		if ops[i].Err == nil {
+			n.entry = entryOf(queues[i].queue, n.name, ops[i].Node)
 		} else if !n.stale {
 			t.markGone(queues[i], n)
 		}

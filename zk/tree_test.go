@@ -11,8 +11,10 @@ import (
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -100,13 +102,12 @@ func testTreeRelistFindsChanges(t *testing.T, s *zkserver.Server) {
 	mirror := &watchMirror{entries: map[string]uint64{}, synced: true}
 	tree := newTreeWatcher(sess.store, allQueues, mirror.apply)
 	var err error
-	tree.conn, err = sess.store.direct(testCtx(t), newDialer(s.Addrs(), waitTimeout, nil), tree.handleEvent)
+	tree.conn, err = sess.store.newTreeDialer().Dial(testCtx(t), tree.handleEvent)
 	require.NoError(t, err)
-	defer sess.store.hangUp(tree.conn)
+	defer tree.conn.Close()
 	relist := func(entries int) {
 		t.Helper()
-		_, err := tree.conn.ask(opSync, appendString(nil, tree.root))
-		require.NoError(t, err)
+		require.NoError(t, tree.conn.Sync(tree.root))
 		require.NoError(t, tree.relist())
 		require.NoError(t, tree.flush())
 		require.True(t, mirror.matchesList(t, sess.store))
@@ -180,8 +181,8 @@ func TestTreeResumesAfterExpiry(t *testing.T) {
 			h.mu.Lock()
 			sessions := maps.Clone(h.sessions)
 			h.mu.Unlock()
-			for _, g := range sessions {
-				expire(t, h.Server, g)
+			for _, session := range sessions {
+				expire(t, h.Server, session)
 			}
 		case change.Kind == recipes.WatchLost:
 			lost = true
@@ -234,8 +235,12 @@ func testTreeSyncsOverSlowLink(t *testing.T, s *zkserver.Server) {
 
 // testTreeLimitsReplySize reads nodes that are too large to be read a few hundred at a time.
 func testTreeLimitsReplySize(t *testing.T, s *zkserver.Server) {
-	sess := newSession(t, s, rootFor(t), waitTimeout)
+	link := linkTo(t, s.Addrs()[0])
 	value := make([]byte, 200<<10)
+	observePackets(link, func(_ faultlink.Direction, _ bool, body []byte) {
+		assert.LessOrEqual(t, len(body), (firstBatchOps+1)*len(value), "packet size")
+	})
+	sess := newSessionAt(t, []string{link.Addr()}, rootFor(t), waitTimeout)
 	for i := range firstBatchOps + 4 {
 		_, err := sess.store.Swap(testCtx(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: itoa(i)}}, value)
 		require.NoError(t, err)
@@ -243,11 +248,10 @@ func testTreeLimitsReplySize(t *testing.T, s *zkserver.Server) {
 	mirror := &watchMirror{entries: map[string]uint64{}, synced: true}
 	tree := newTreeWatcher(sess.store, allQueues, mirror.apply)
 	var err error
-	tree.conn, err = sess.store.direct(testCtx(t), newDialer(s.Addrs(), waitTimeout, nil), tree.handleEvent)
+	tree.conn, err = sess.store.newTreeDialer().Dial(testCtx(t), tree.handleEvent)
 	require.NoError(t, err)
-	defer sess.store.hangUp(tree.conn)
+	defer tree.conn.Close()
 	require.NoError(t, tree.relist())
 	require.NoError(t, tree.flush())
 	require.True(t, mirror.matchesList(t, sess.store))
-	require.LessOrEqual(t, cap(tree.conn.buf), (firstBatchOps+1)*len(value), "the largest answer")
 }

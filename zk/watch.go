@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 const (
@@ -28,8 +29,7 @@ var errDisconnected = errors.New("disconnected")
 // possible, and a nodeWatcher otherwise.
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	backoff := retry.Backoff{Last: maxBackoff}
-	d := newDialer(s.orderServers(s.servers), s.opts.TTL, s.opts.tls) // shared, so that handshake timeouts adapt
-	defer d.stop()
+	d := s.newTreeDialer()
 	for {
 		synced, err := s.watch(ctx, d, scope, sink)
 		switch {
@@ -46,18 +46,18 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 }
 
 // watch runs a watcher until the connection breaks. It reports whether the sink received driver.Synced.
-func (s *store) watch(ctx context.Context, d *dialer, scope driver.Scope, sink func(driver.Event)) (synced bool, err error) {
+func (s *store) watch(ctx context.Context, d *wire.TreeDialer, scope driver.Scope, sink func(driver.Event)) (synced bool, err error) {
 	if s.userConn == nil && scope.Prefix && scope.Name == "" {
 		t := newTreeWatcher(s, scope, sink)
 		err := t.run(ctx, d)
-		if errors.Is(err, errHungUp) { // if the main connection works and this recurs, the server is at its connection limit
+		if errors.Is(err, wire.ErrHungUp) { // if the main connection works and this recurs, the server is at its connection limit
 			if _, err := s.syncedSession(ctx); err != nil {
 				return false, err
 			}
 			t = newTreeWatcher(s, scope, sink)
 			err = t.run(ctx, d)
 		}
-		if !errors.Is(err, unimplemented) && !errors.Is(err, noAuth) && !errors.Is(err, errHungUp) {
+		if !errors.Is(err, wire.Unimplemented) && !errors.Is(err, wire.NoAuth) && !errors.Is(err, wire.ErrHungUp) {
 			return t.synced, err
 		}
 	}

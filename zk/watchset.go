@@ -7,6 +7,8 @@ import (
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 const (
@@ -20,7 +22,7 @@ const (
 
 // recheck returns a channel that receives after recheckInterval on a user's connection. With Dial, it returns nil.
 func (z *zkSession) recheck() <-chan time.Time {
-	if z.conn.dialer != nil {
+	if z.conn.transport != nil {
 		return nil
 	}
 	return time.After(recheckInterval)
@@ -100,29 +102,23 @@ func (ws *watchSet) set(ctx context.Context, kind watchKind, path string) (set *
 // start sends the request that sets w, without waiting for the reply.
 func (ws *watchSet) start(w *watch) {
 	conn := ws.zk.conn
-	if p := conn.dialer.pipeline(); p != nil && w.key.kind == watchData {
-		p.send(&conn.calls, ws.exchange(w))
+	if p := conn.pipeline(); p != nil && w.key.kind == watchData {
+		p.Send(&conn.calls, ws.pipelineRequest(w))
 	} else if !conn.calls.Go(func() { ws.run(w) }) {
 		ws.markReady(w, gozk.ErrClosing)
 	}
 }
 
 // pipelineRequest returns a request that sets the data watch w. Unlike run, it needs no goroutine.
-func (ws *watchSet) exchange(w *watch) *exchange {
-	e := &exchange{op: opGetData, body: append(appendString(nil, w.key.path), 1)}
-	e.watch = &dataWatch{
-		path: w.key.path,
-		answered: func() {
-			n, err := result(e, (*fields).node)
-			w.data, w.stat = n.data, n.stat
-			ws.markReady(w, err)
-		},
-		fired: func(deleted bool) {
-			w.deleted.Store(deleted)
-			ws.drop(w)
-		},
+func (ws *watchSet) pipelineRequest(w *watch) *wire.Request {
+	onReply := func(n wire.Node, err error) {
+		w.data, w.stat = n.Data, n.Stat
+		ws.markReady(w, err)
 	}
-	return e
+	return wire.Watch(w.key.path, onReply, func(deleted bool) {
+		w.deleted.Store(deleted)
+		ws.drop(w)
+	})
 }
 
 // markReady records the result of the request that sets w.
@@ -192,17 +188,17 @@ func (ws *watchSet) children(ctx context.Context, path string) ([]string, <-chan
 		return w.names, w.fired(), nil
 	}
 	list, err := ws.zk.children(ctx, path) // the watch is already set, so no change is missed
-	return list.names, w.fired(), err
+	return list.Names, w.fired(), err
 }
 
 // entry reads a node, and returns a watch that fires when the node is written or deleted.
-func (ws *watchSet) entry(ctx context.Context, path string) (node, *watch, error) {
+func (ws *watchSet) entry(ctx context.Context, path string) (wire.Node, *watch, error) {
 	w, fresh, err := ws.set(ctx, watchData, path)
 	if err != nil {
-		return node{}, nil, err
+		return wire.Node{}, nil, err
 	}
 	if fresh {
-		return node{w.data, w.stat}, w, nil
+		return wire.Node{Data: w.data, Stat: w.stat}, w, nil
 	}
 	n, err := ws.zk.get(ctx, path) // the watch is already set, so no change is missed
 	return n, w, err

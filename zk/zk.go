@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 const (
@@ -181,6 +182,15 @@ func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Cli
 	}
 	return open(ctx, newStore(&conn{lib: userConn}, nil, o), o, reach.Service{Given: true})
 }
+
+// Dialer returns a dialer for a connection that will be passed to [Open]. The timeout is the session timeout:
+//
+//	conn, events, err := gozk.Connect(servers, timeout, gozk.WithDialer(zk.Dialer(timeout)))
+//
+// A server that is paused or still starting can accept a connection and never respond. By default, go-zookeeper
+// then waits for almost seven times the session timeout, and all locks are lost. With this dialer, it tries the
+// next server after a third of the timeout or 5 s, whichever is shorter.
+func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout) }
 
 // Dial connects to ZooKeeper, trying the servers in random order. The URL has the form
 // "zk://host:port,host:port/root?ttl=15s". Its other parameters are user, password-file, tls, cacert, cert, key,

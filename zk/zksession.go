@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 // A zkSession is one ZooKeeper session on a connection. After an expiry, go-zookeeper silently starts a new session on
@@ -60,7 +61,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 		z.recordActivity(start)
 		z.id = z.conn.lib.SessionID()
 		fired, err = z.setExpiryWatch(ctx) // fails if the session ID has changed
-		if z.conn.dialer == nil {
+		if z.conn.transport == nil {
 			err = asInterrupted(err) // a user's connection starts a new session, so retry
 		}
 		return err
@@ -73,10 +74,10 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 		return err
 	}
 	var loss <-chan struct{}
-	if d := z.conn.dialer; d != nil {
-		z.ttl = effectiveTTL(d.timeoutGranted())
+	if t := z.conn.transport; t != nil {
+		z.ttl = effectiveTTL(t.SessionTimeout())
 		if o.DisconnectIsLoss {
-			loss = d.lost
+			loss = t.Lost()
 		}
 	}
 	dials := z.dials() // must be read before callers can set watches
@@ -168,10 +169,10 @@ func (z *zkSession) connected() bool {
 
 // dials returns the number of connection attempts so far. It returns 0 for a user's connection, which has no count.
 func (z *zkSession) dials() int {
-	if z.conn.dialer == nil {
+	if z.conn.transport == nil {
 		return 0
 	}
-	return z.conn.dialer.conns()
+	return z.conn.transport.Dials()
 }
 
 // errSessionClosed is the cancellation cause of a session that the driver closed.
@@ -181,24 +182,22 @@ var errSessionClosed = fmt.Errorf("%w: closed", driver.ErrSessionOver)
 // may be called again after an error.
 func (z *zkSession) close(ctx context.Context) error {
 	z.cancel(errSessionClosed)
-	if z.conn.close(ctx); z.conn.dialer.isOver() {
-		return nil
-	}
-	return z.conn.dialer.endSession(ctx)
+	z.conn.close(ctx)
+	return z.conn.transport.EndSession(ctx)
 }
 
 // roundTrip sends a request through the pipeline and decodes its reply. Without a usable pipeline, it calls fallback,
 // which must make the same request through go-zookeeper.
-func roundTrip[T any](ctx context.Context, z *zkSession, e *exchange, read func(*fields) T, byLibrary func() (T, error)) (T, error) {
-	p := z.conn.dialer.pipeline()
+func roundTrip[T any](ctx context.Context, z *zkSession, req *wire.Request, decode func(*wire.Request) (T, error), fallback func() (T, error)) (T, error) {
+	p := z.conn.pipeline()
 	if p == nil {
-		return call(ctx, z, byLibrary)
+		return call(ctx, z, fallback)
 	}
 	var zero T
-	if err := z.await(ctx, p.send(&z.conn.calls, e)); err != nil {
+	if err := z.await(ctx, p.Send(&z.conn.calls, req)); err != nil {
 		return zero, err
 	}
-	v, err := result(e, read)
+	v, err := decode(req)
 	if err = z.checkReply(err); err != nil {
 		return zero, err
 	}
@@ -275,27 +274,17 @@ func (z *zkSession) checkReply(err error) error {
 	return mapError(err)
 }
 
-type listing struct {
-	names []string
-	stat  *gozk.Stat
-}
-
-type node struct {
-	data []byte
-	stat *gozk.Stat
-}
-
-func (z *zkSession) children(ctx context.Context, path string) (listing, error) {
-	v, err := roundTrip(ctx, z, readRequest(opGetChildren2, path), (*fields).listing, func() (v listing, err error) {
-		v.names, v.stat, err = z.conn.lib.Children(path)
+func (z *zkSession) children(ctx context.Context, path string) (wire.Listing, error) {
+	v, err := roundTrip(ctx, z, wire.Children(path), (*wire.Request).Listing, func() (v wire.Listing, err error) {
+		v.Names, v.Stat, err = z.conn.lib.Children(path)
 		return v, err
 	})
 	return v, opError("list", path, err)
 }
 
-func (z *zkSession) get(ctx context.Context, path string) (node, error) {
-	v, err := roundTrip(ctx, z, readRequest(opGetData, path), (*fields).node, func() (v node, err error) {
-		v.data, v.stat, err = z.conn.lib.Get(path)
+func (z *zkSession) get(ctx context.Context, path string) (wire.Node, error) {
+	v, err := roundTrip(ctx, z, wire.Get(path), (*wire.Request).Node, func() (v wire.Node, err error) {
+		v.Data, v.Stat, err = z.conn.lib.Get(path)
 		return v, err
 	})
 	return v, opError("read", path, err)
@@ -303,12 +292,12 @@ func (z *zkSession) get(ctx context.Context, path string) (node, error) {
 
 // statUnreadable returns the stat of a node that the client may not read. Since ZooKeeper 3.8.4, the server reveals only
 // that the node exists, and the stat is nil.
-func (z *zkSession) statUnreadable(ctx context.Context, path string) (node, error) {
+func (z *zkSession) statUnreadable(ctx context.Context, path string) (wire.Node, error) {
 	stat, err := z.stat(ctx, path)
 	if errors.Is(err, driver.ErrDenied) {
-		return node{}, nil
+		return wire.Node{}, nil
 	}
-	return node{stat: stat}, err
+	return wire.Node{Stat: stat}, err
 }
 
 // stat returns gozk.ErrNoNode if there is no such node.
@@ -338,14 +327,14 @@ func (z *zkSession) create(ctx context.Context, path string, flag int32, acl []g
 }
 
 func (z *zkSession) delete(ctx context.Context, path string) error {
-	e := &exchange{op: opDelete, body: appendInt32(appendString(nil, path), anyVersion)}
-	_, err := roundTrip(ctx, z, e, (*fields).nothing, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
+	req := wire.Delete(path, anyVersion)
+	_, err := roundTrip(ctx, z, req, (*wire.Request).Empty, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
 	return opError("delete", path, err)
 }
 
 // set writes a node's data if the node has the given version, and returns gozk.ErrBadVersion otherwise.
 func (z *zkSession) set(ctx context.Context, path string, data []byte, version int32) (*gozk.Stat, error) {
-	e := &exchange{op: opSetData, body: appendInt32(appendData(appendString(nil, path), data), version)}
-	stat, err := roundTrip(ctx, z, e, (*fields).stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, version) })
+	req := wire.Set(path, data, version)
+	stat, err := roundTrip(ctx, z, req, (*wire.Request).Stat, func() (*gozk.Stat, error) { return z.conn.lib.Set(path, data, version) })
 	return stat, opError("write", path, markRefused(err))
 }

@@ -1,0 +1,111 @@
+package wire
+
+import (
+	"bufio"
+	"encoding/binary"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+// A tappedConn is the network connection that go-zookeeper uses. It inspects the traffic for the handshake, the
+// pipeline's replies and the confirmation of a close. It also enforces the handshake timeout.
+type tappedConn struct {
+	net.Conn
+	in       *bufio.Reader // buffers tap, because go-zookeeper reads each packet in two pieces
+	dialer   *dialer
+	opened   time.Time
+	deadline time.Time // for the handshake
+
+	pipeline    *Pipeline
+	replies     replyStream  // used only by tap
+	established atomic.Bool  // the handshake is complete
+	closing     atomic.Int64 // 1 + the xid of a pending close-session request, or 0
+	readAt      atomic.Int64 // when data last arrived (initially opened), in Unix nanoseconds
+}
+
+func newTappedConn(conn net.Conn, d *dialer, handshakeTimeout time.Duration) *tappedConn {
+	now := time.Now()
+	c := &tappedConn{Conn: conn, dialer: d, opened: now, deadline: now.Add(handshakeTimeout)}
+	c.pipeline, c.replies.whole = newPipeline(conn), true
+	c.readAt.Store(now.UnixNano())
+	c.in = bufio.NewReader(readerFunc(c.tap))
+	return c
+}
+
+type readerFunc func(b []byte) (int, error)
+
+func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
+
+// Read implements net.Conn.
+func (c *tappedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+// tap reads from the network, and handles each packet before go-zookeeper sees it.
+func (c *tappedConn) tap(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.readAt.Store(time.Now().UnixNano())
+		if invalid := c.replies.feed(b[:n], c.handlePacket); invalid != nil {
+			n, err = 0, invalid
+		}
+	}
+	switch {
+	case err == nil:
+	case c.established.Load():
+		_ = c.Close() // go-zookeeper would first wait for its writer, which may be blocked
+	default:
+		c.dialer.handshakeFailed(handshakeError(c.RemoteAddr().String(), err))
+	}
+	return n, err
+}
+
+func (c *tappedConn) handlePacket(packet []byte) {
+	if !c.established.Load() {
+		if h, ok := parseHandshake(packet); ok {
+			c.dialer.handshakeDone(h, c.opened)
+		}
+		c.established.Store(true)
+		return
+	}
+	c.pipeline.handlePacket(packet)
+	if xid := c.closing.Load(); xid != 0 && len(packet) >= 4 && int64(binary.BigEndian.Uint32(packet)) == xid-1 {
+		if c.closing.Swap(0) != 0 {
+			close(c.dialer.confirmed)
+		}
+	}
+}
+
+// Write implements net.Conn. It relies on go-zookeeper writing one whole packet per call.
+func (c *tappedConn) Write(b []byte) (int, error) {
+	if c.established.Load() {
+		head := decoder{rest: b}
+		_, xid, op := head.int32(), head.int32(), head.int32()
+		if op == opCloseSession {
+			c.closing.Store(1 + int64(xid))
+		}
+		return c.pipeline.forward(xid, op, b)
+	}
+	n, err := c.Conn.Write(b)
+	if err != nil {
+		c.dialer.handshakeFailed(handshakeError(c.RemoteAddr().String(), err))
+	}
+	return n, err
+}
+
+// Close implements net.Conn.
+func (c *tappedConn) Close() error { return c.pipeline.close() }
+
+// SetReadDeadline implements net.Conn.
+func (c *tappedConn) SetReadDeadline(t time.Time) error { return c.Conn.SetReadDeadline(c.clamp(t)) }
+
+// SetWriteDeadline implements net.Conn.
+func (c *tappedConn) SetWriteDeadline(t time.Time) error { return c.Conn.SetWriteDeadline(c.clamp(t)) }
+
+func (c *tappedConn) clamp(t time.Time) time.Time {
+	if !c.established.Load() && (t.IsZero() || t.After(c.deadline)) {
+		return c.deadline
+	}
+	return t
+}
+
+func (c *tappedConn) lastRead() time.Time { return time.Unix(0, c.readAt.Load()) }

@@ -1,0 +1,405 @@
+package wire
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+const (
+	// CloseTimeout is how long to wait for a server to confirm a close. go-zookeeper waits equally long.
+	CloseTimeout = time.Second
+
+	parkTimeout  = 200 * time.Millisecond // for go-zookeeper's connect loop to park in pace
+	enqueueDelay = 5 * time.Millisecond   // for go-zookeeper to enqueue its close request
+	maxBackoff   = 500 * time.Millisecond
+)
+
+var errShutdown = errors.New("the connection was shut down")
+
+// A dialer implements Transport by acting as go-zookeeper's Dialer, HostProvider and event callback.
+type dialer struct {
+	servers []string
+	tls     *reload.TLS   // nil without TLS
+	timeout time.Duration // the requested session timeout
+	lib     *gozk.Conn    // nil in a TreeDialer
+
+	ctx     context.Context // canceled by shutdown
+	stop    context.CancelFunc
+	parked  chan struct{} // closed when go-zookeeper's connect loop is waiting for release
+	release chan struct{} // closed when the connect loop may exit
+	exited  chan struct{} // closed when the connect loop has exited
+
+	refused   chan struct{}
+	lost      chan struct{}
+	confirmed chan struct{} // closed when the server has confirmed the close of the session
+
+	mu       sync.Mutex
+	dials    int
+	attempts int       // since the last successful handshake
+	refusals int       // attempts that failed to connect, other than by a timeout
+	stalls   int       // attempts that connected, but got no handshake in time
+	granted  handshake // the handshake that established the session
+	attached time.Time // when the last connection on which a server accepted the session was opened
+	ended    bool      // a server has reported that the session has ended
+	current  *tappedConn
+	err      error // see LastErr
+}
+
+func newDialer(servers []string, timeout time.Duration, secure *reload.TLS) *dialer {
+	d := &dialer{
+		servers: servers, tls: secure, timeout: timeout,
+		parked: make(chan struct{}), release: make(chan struct{}), exited: make(chan struct{}),
+		refused: make(chan struct{}), lost: make(chan struct{}), confirmed: make(chan struct{}),
+	}
+	d.ctx, d.stop = context.WithCancel(context.Background())
+	return d
+}
+
+type nopLogger struct{}
+
+func (nopLogger) Printf(string, ...any) {}
+
+// Connect returns a go-zookeeper connection that tries the servers in order until its Transport is closed. It does not
+// wait for a session. secure is nil for plaintext connections.
+func Connect(servers []string, timeout time.Duration, secure *reload.TLS) (*gozk.Conn, Transport, error) {
+	d := newDialer(servers, timeout, secure)
+	lib, events, err := gozk.Connect(servers, timeout, gozk.WithHostProvider(d), gozk.WithDialer(d.dial),
+		gozk.WithEventCallback(d.handleEvent), gozk.WithLogger(nopLogger{}), gozk.WithLogInfo(false))
+	if err != nil {
+		return nil, nil, err
+	}
+	d.lib = lib
+	go func() { // Close waits for this goroutine
+		defer close(d.exited)
+		for range events {
+			continue // handleEvent has seen it
+		}
+	}()
+	return lib, d, nil
+}
+
+// Init implements gozk.HostProvider. The dialer already has the servers.
+func (d *dialer) Init([]string) error { return nil }
+
+// Len implements gozk.HostProvider.
+func (d *dialer) Len() int { return len(d.servers) }
+
+// Next implements gozk.HostProvider. retryStart makes go-zookeeper fail its unsent requests, sleep for a second and
+// check whether it was closed, so Next sets it only during Close.
+func (d *dialer) Next() (server string, retryStart bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	server = d.servers[d.dials%len(d.servers)]
+	d.dials++
+	return server, isClosed(d.release)
+}
+
+func (d *dialer) Refused() <-chan struct{} { return d.refused }
+func (d *dialer) Lost() <-chan struct{}    { return d.lost }
+
+func (d *dialer) Dials() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.dials
+}
+
+func (d *dialer) Pipeline() *Pipeline {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.current == nil || !d.current.pipeline.usable() {
+		return nil
+	}
+	return d.current.pipeline
+}
+
+// Connected implements gozk.HostProvider.
+func (d *dialer) Connected() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.attempts, d.stalls, d.err = 0, 0, nil
+}
+
+// dial is go-zookeeper's Dialer.
+func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error) {
+	if err := d.pace(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, d.handshakeTimeout())
+	defer cancel()
+	conn, err := d.connect(ctx, network, address)
+	switch {
+	case errors.Is(err, ErrHungUp):
+		d.handshakeFailed(err)
+		return nil, err
+	case err != nil:
+		d.dialFailed(err)
+		return nil, err
+	}
+	tapped := newTappedConn(conn, d, d.handshakeTimeout())
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.current != nil {
+		_ = d.current.Close() // go-zookeeper leaves it open when the session expires
+	}
+	d.current = tapped
+	if d.ctx.Err() != nil {
+		_ = conn.Close() // shut down while dialing; go-zookeeper notices on its next read
+	}
+	return tapped, nil
+}
+
+func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err == nil && d.tls != nil {
+		conn, err = d.tls.Client(ctx, conn, address)
+	}
+	if errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) { // accepted, and then closed
+		return nil, handshakeError(address, err)
+	}
+	return conn, err
+}
+
+// handshakeTimeout returns the timeout for connecting, and separately for the handshake. A paused server accepts
+// connections but never replies, so the timeout must leave time to try other servers before the session expires.
+//
+// A server that has just started can ignore a connection, so reconnects begin with a timeout of one second. A new
+// session gets the full timeout at once, because each abandoned attempt leaves a session behind on a slow server.
+func (d *dialer) handshakeTimeout() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	limit, parts := d.timeout, time.Duration(3)
+	if len(d.servers) > 1 {
+		parts = 6
+	}
+	if d.granted.session == 0 {
+		return limit / parts
+	}
+	limit = d.granted.timeout / parts
+	return min(limit, time.Second<<min(d.stalls/len(d.servers), 10))
+}
+
+// pace delays a connection attempt, longer with each round through the servers. Once the session has ended, it blocks
+// until Close, which keeps go-zookeeper from starting a second session.
+func (d *dialer) pace() error {
+	d.mu.Lock()
+	round := d.attempts / len(d.servers)
+	d.attempts++
+	ended := d.ended
+	d.mu.Unlock()
+
+	switch {
+	case ended:
+		<-d.ctx.Done()
+	case round > 0:
+		retry.Sleep(d.ctx, retry.Jitter(min(retry.First<<min(round, 10), maxBackoff)))
+	}
+	if d.ctx.Err() == nil {
+		return nil
+	}
+	if !isClosed(d.parked) { // no race: only the connect loop calls pace
+		close(d.parked)
+	}
+	<-d.release
+	return errShutdown
+}
+
+// dialFailed records a failure to connect. A timeout does not count as a refusal, because a retry may succeed.
+func (d *dialer) dialFailed(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.err = err
+	var netErr net.Error
+	if errors.As(err, &netErr) && netErr.Timeout() {
+		return
+	}
+	if d.refusals++; d.refusals == len(d.servers) && d.attempts == d.refusals {
+		close(d.refused)
+	}
+}
+
+// handshakeFailed records that a server accepted a connection but did not complete the handshake.
+func (d *dialer) handshakeFailed(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.err = err
+	if !errors.Is(err, ErrHungUp) {
+		d.stalls++
+	}
+}
+
+func (d *dialer) LastErr() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.err
+}
+
+func (d *dialer) SessionTimeout() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.granted.timeout
+}
+
+// handshakeDone records a handshake on a connection that was opened at the given time.
+func (d *dialer) handshakeDone(h handshake, opened time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if h.session != 0 {
+		d.attached = opened
+	}
+	switch {
+	case h.session != 0 && d.granted.session == 0:
+		d.granted = h
+	case h.session == 0 && d.granted.session != 0:
+		d.ended = true
+	}
+}
+
+// sessionEnded reports whether the session is known to have ended, or was never established before shutdown.
+func (d *dialer) sessionEnded() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.ended || d.granted.session == 0 && d.ctx.Err() != nil || isClosed(d.confirmed)
+}
+
+// handleEvent is go-zookeeper's event callback. The event channel is unsuitable, because it drops events when full.
+func (d *dialer) handleEvent(ev gozk.Event) {
+	if ev.Type != gozk.EventSession || ev.State != gozk.StateDisconnected {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.granted.session != 0 && !isClosed(d.lost) {
+		close(d.lost)
+	}
+}
+
+func (d *dialer) DropIfIdle(since time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.current != nil && d.current.lastRead().Before(since) {
+		_ = d.current.Close() // go-zookeeper notices on its next read
+	}
+}
+
+func (d *dialer) Reattach(ctx context.Context, start time.Time) error {
+	d.mu.Lock()
+	if d.current != nil && !d.attached.After(start) {
+		_ = d.current.Close() // go-zookeeper notices on its next read
+	}
+	d.mu.Unlock()
+	for {
+		d.mu.Lock()
+		done, ended := d.attached.After(start), d.ended
+		d.mu.Unlock()
+		switch {
+		case done:
+			return nil
+		case ended:
+			return fmt.Errorf("%w: the server does not recognize the session", driver.ErrSessionOver)
+		case ctx.Err() != nil:
+			return ctx.Err()
+		}
+		retry.Sleep(ctx, retry.First/4)
+	}
+}
+
+func (d *dialer) Close(ctx context.Context) {
+	closed := make(chan struct{})
+	closeLib := func() {
+		d.lib.Close()
+		close(closed)
+	}
+	if d.lib.State() == gozk.StateHasSession {
+		go closeLib()
+		select {
+		case <-d.exited:
+		case <-time.After(CloseTimeout):
+		case <-ctx.Done():
+		}
+		d.shutdown()
+		close(d.release)
+	} else {
+		// Without a server, go-zookeeper's Close waits a second for a reply that can't come, unless its connect loop
+		// finds the close request among the unsent ones. So park the loop until that request is enqueued.
+		d.shutdown()
+		select {
+		case <-d.parked:
+		case <-time.After(parkTimeout):
+		}
+		go closeLib()
+		time.Sleep(enqueueDelay) // if this is too short, Close merely takes a second
+		close(d.release)
+	}
+	<-closed
+	<-d.exited
+}
+
+// shutdown stops all traffic. go-zookeeper's connect loop then parks in pace, or exits if the library was closed.
+func (d *dialer) shutdown() {
+	d.stop()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.current != nil {
+		_ = d.current.Close() // go-zookeeper notices on its next read
+	}
+}
+
+func (d *dialer) EndSession(ctx context.Context) error {
+	var last error
+	backoff := retry.Backoff{Last: maxBackoff}
+	for {
+		for _, server := range d.servers {
+			if d.sessionEnded() {
+				return nil
+			}
+			if last = d.endSessionAt(ctx, server); last == nil {
+				return nil
+			}
+			if ctx.Err() != nil {
+				return fmt.Errorf("end session: %w: %w", ctx.Err(), last)
+			}
+		}
+		backoff.Pause(ctx)
+	}
+}
+
+func (d *dialer) endSessionAt(ctx context.Context, server string) error {
+	ctx, cancel := context.WithTimeout(ctx, d.handshakeTimeout())
+	defer cancel()
+	conn, err := d.connect(ctx, "tcp", server)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	d.mu.Lock()
+	granted := d.granted
+	d.mu.Unlock()
+	if err := closeSession(ctx, conn, granted); err != nil {
+		d.handshakeFailed(err)
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.ended = true
+	return nil
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,54 @@
+// Package wire implements the parts of the ZooKeeper client protocol that the driver needs and go-zookeeper lacks. It is
+// not a general client: use go-zookeeper for everything that it can do.
+//
+// The driver controls a connection through [Transport], and never handles encoded data. Each piece fills one gap:
+//
+//	Piece                  What go-zookeeper can't do
+//	dialer.go              Stop when its session expires: it silently starts a new one. Fail over quickly: it waits
+//	                       almost seven session timeouts for a handshake, and a second before redialing a lone server.
+//	                       Dial by host name, which TLS needs.
+//	conn.go, handshake.go  Report the granted session timeout, on which every hold's deadline depends. Report whether
+//	                       the server confirmed a close, or end a session whose server does not respond.
+//	packet.go              Survive a peer that is not ZooKeeper: it allocates whatever length it reads, and panics on a
+//	                       short reply.
+//	pipeline.go            Send several requests in one write, which saves each Lock a round trip. Return a reply's
+//	                       zxid, which is the source of fencing tokens. Avoid two goroutine switches per request.
+//	tree.go                Set a recursive watch, or read many nodes in one request (both since ZooKeeper 3.6).
+//	code.go                Identify newer error codes, such as an exceeded quota: it returns them only as text.
+//	userdialer.go          The handshake timeout and packet checks from above, for a connection that the user creates.
+//
+// request.go encodes and decodes the messages for pipeline.go and tree.go.
+package wire
+
+import (
+	"context"
+	"time"
+)
+
+// A Transport manages the network connections beneath one go-zookeeper connection, which has at most one session.
+// [Connect] returns both. Its methods are safe for concurrent use.
+type Transport interface {
+	// Pipeline returns the pipeline of the current network connection, or nil if none is ready.
+	Pipeline() *Pipeline
+	// SessionTimeout returns the session timeout that the server granted.
+	SessionTimeout() time.Duration
+	// Dials returns the number of connection attempts so far.
+	Dials() int
+	// LastErr returns the error of the last failed attempt since the last successful one.
+	LastErr() error
+	// Refused returns a channel that is closed if every server refuses the first attempt to connect.
+	Refused() <-chan struct{}
+	// Lost returns a channel that is closed on the first disconnect after the session was established.
+	Lost() <-chan struct{}
+	// DropIfIdle switches to the next server if nothing has been received since the given time.
+	DropIfIdle(since time.Time)
+	// Reattach returns once a server has accepted the session on a connection that was opened after start. It
+	// reconnects if necessary.
+	Reattach(ctx context.Context, start time.Time) error
+	// Close closes the go-zookeeper connection and waits for its goroutines. If a server is connected, that also ends
+	// the session. Close must be called only once.
+	Close(ctx context.Context)
+	// EndSession returns nil once the session is known to have ended. If no server confirmed Close, it closes the
+	// session over a new connection.
+	EndSession(ctx context.Context) error
+}

@@ -1,0 +1,192 @@
+package wire
+
+import (
+	"encoding/binary"
+	"math"
+	"net"
+	"sync"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/internal/lifetime"
+)
+
+// A Pipeline writes requests directly to a network connection of go-zookeeper, between the library's own requests.
+//
+// The server replies in order. go-zookeeper reads the pipeline's replies too. It records their zxids, so it never
+// reconnects to a server that is behind them, and then discards them.
+type Pipeline struct {
+	conn    net.Conn
+	writeMu sync.Mutex // keeps packets whole and in the order of pending; acquired before mu
+
+	mu       sync.Mutex
+	ready    bool // go-zookeeper has sent its credentials
+	closed   bool
+	xid      int32 // for pipelined requests; as far as possible from go-zookeeper's xids
+	pending  []*batch
+	watches  map[string][]dataWatch // by path
+	inFlight int                    // requests without a reply, including go-zookeeper's
+	backlog  int                    // bytes written since inFlight was last 0
+}
+
+// maxInlineBacklog is how many bytes every operating system buffers for a connection without blocking the writer.
+const maxInlineBacklog = 4 << 10
+
+// A dataWatch holds the arguments of [Watch].
+type dataWatch struct {
+	path    string
+	onReply func(Node, error)
+	onFire  func(deleted bool)
+}
+
+// A batch is a group of requests that are sent in one write.
+type batch struct {
+	xid  int32
+	rest []*Request // requests without a reply
+	done chan struct{}
+}
+
+func newPipeline(conn net.Conn) *Pipeline {
+	return &Pipeline{conn: conn, watches: map[string][]dataWatch{}}
+}
+
+func (p *Pipeline) usable() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.ready && !p.closed
+}
+
+// Send sends requests in one write, and returns a channel that is closed when each has a reply or has failed. Send
+// never blocks: if the write could, it runs in a goroutine of group.
+func (p *Pipeline) Send(group *lifetime.Group, requests ...*Request) <-chan struct{} {
+	b := &batch{rest: requests, done: make(chan struct{})}
+	if p.writeMu.TryLock() {
+		defer p.writeMu.Unlock()
+		if p.hasRoom(b) {
+			p.write(b)
+			return b.done
+		}
+	}
+	if !group.Go(func() {
+		p.writeMu.Lock()
+		defer p.writeMu.Unlock()
+		p.write(b)
+	}) {
+		b.fail(gozk.ErrClosing)
+	}
+	return b.done
+}
+
+func (p *Pipeline) hasRoom(b *batch) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	size := p.backlog
+	for _, r := range b.rest {
+		size += len(r.body)
+	}
+	return size <= maxInlineBacklog
+}
+
+// write sends a batch. The caller must hold p.writeMu.
+func (p *Pipeline) write(b *batch) {
+	p.mu.Lock()
+	if p.closed {
+		p.mu.Unlock()
+		b.fail(gozk.ErrConnectionClosed)
+		return
+	}
+	b.xid = p.xid
+	var packets []byte
+	for _, r := range b.rest {
+		packets = append(packets, encodeRequest(b.xid, r.op, r.body)...)
+	}
+	p.pending = append(p.pending, b)
+	p.inFlight += len(b.rest)
+	p.backlog += len(packets)
+	p.mu.Unlock()
+	if _, err := p.conn.Write(packets); err != nil {
+		_ = p.close() // go-zookeeper notices on its next read
+	}
+}
+
+// forward writes one of go-zookeeper's requests. On each connection, go-zookeeper waits for the replies to its
+// credentials before it sends anything else, so its first ordinary request makes the pipeline ready.
+func (p *Pipeline) forward(xid, op int32, packet []byte) (int, error) {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	p.mu.Lock()
+	if xid >= 0 && op != opSetAuth {
+		p.ready, p.xid = true, (xid+1<<30)&math.MaxInt32
+	}
+	p.inFlight++
+	p.backlog += len(packet)
+	p.mu.Unlock()
+	return p.conn.Write(packet)
+}
+
+// handlePacket processes a reply or event of at least replyHeaderLen bytes. It may retain packet.
+func (p *Pipeline) handlePacket(packet []byte) {
+	xid := int32(binary.BigEndian.Uint32(packet))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if xid == xidEvent {
+		d := decoder{rest: packet[replyHeaderLen:]}
+		if kind, path := d.event(); kind == gozk.EventNodeDeleted || kind == gozk.EventNodeDataChanged {
+			p.fire(path, kind == gozk.EventNodeDeleted)
+		}
+		return
+	}
+	if p.inFlight--; p.inFlight == 0 {
+		p.backlog = 0
+	}
+	if len(p.pending) == 0 || p.pending[0].xid != xid {
+		return
+	}
+	b := p.pending[0]
+	r := b.rest[0]
+	r.reply = decoder{rest: packet[4:]}
+	r.zxid = r.reply.int64()
+	r.complete(Code(r.reply.int32()).libraryError())
+	if w := r.watch; w != nil && r.err == nil {
+		p.watches[w.path] = append(p.watches[w.path], *w)
+	}
+	if b.rest = b.rest[1:]; len(b.rest) == 0 {
+		p.pending[0], p.pending = nil, p.pending[1:]
+		close(b.done)
+	}
+}
+
+// fire fires and removes the watches on path. The caller must hold p.mu.
+func (p *Pipeline) fire(path string, deleted bool) {
+	for _, w := range p.watches[path] {
+		w.onFire(deleted)
+	}
+	delete(p.watches, path)
+}
+
+// close closes the connection and fires all watches. Requests without a reply fail, but may have been applied.
+func (p *Pipeline) close() error {
+	p.mu.Lock()
+	for _, b := range p.pending {
+		b.fail(gozk.ErrConnectionClosed)
+	}
+	for path := range p.watches {
+		p.fire(path, false)
+	}
+	p.closed, p.pending = true, nil
+	p.mu.Unlock()
+	return p.conn.Close()
+}
+
+func (b *batch) fail(err error) {
+	for _, r := range b.rest {
+		r.complete(err)
+	}
+	close(b.done)
+}
+
+func (r *Request) complete(err error) {
+	if r.err = err; r.watch != nil {
+		r.watch.onReply(r.Node())
+	}
+}
