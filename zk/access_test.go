@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testcert"
+	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -50,8 +52,7 @@ func testDigestAuthRestrictsAccess(t *testing.T, s *zkserver.Server) {
 		require.NotContains(t, err.Error(), "guess")
 	}
 	same := dial(t, strings.Replace(urlFor(s, root), "://", "://owner:secret@", 1), nil)
-	m := mutexOf(t, same, "private")
-	_, err = m.TryLock(testCtx(t))
+	_, err = mutexOf(t, same, "private").TryLock(testCtx(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }
@@ -67,11 +68,9 @@ func testReadOnlyACLDeniesLock(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, err)
 	require.Len(t, locks, 1)
 	require.Equal(t, owner.Owner(), locks[0].Holders()[0].Owner)
-	m := mutexOf(t, reader, "shown")
-	_, err = m.Lock(testCtx(t))
+	_, err = mutexOf(t, reader, "shown").Lock(testCtx(t))
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	m = mutexOf(t, reader, "new")
-	_, err = m.Lock(testCtx(t))
+	_, err = mutexOf(t, reader, "new").Lock(testCtx(t))
 	require.ErrorIs(t, err, recipes.ErrDenied, "creating a queue must be denied too")
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }
@@ -83,8 +82,7 @@ func testLockUnderReadOnlyParent(t *testing.T, s *zkserver.Server) {
 	_, err := admin.Create(parent, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermRead|gozk.PermAdmin))
 	require.NoError(t, err)
 	c := dial(t, urlFor(s, parent+"/app"), nil)
-	m := mutexOf(t, c, "any")
-	_, err = m.Lock(testCtx(t))
+	_, err = mutexOf(t, c, "any").Lock(testCtx(t))
 	require.ErrorIs(t, err, recipes.ErrDenied)
 
 	_, err = admin.SetACL(parent, gozk.WorldACL(gozk.PermAll), -1)
@@ -99,11 +97,7 @@ func testLockUnderReadOnlyParent(t *testing.T, s *zkserver.Server) {
 // testUnreadableObjectsAreOmitted lists and watches a root in which another user owns one lock and the group space.
 func testUnreadableObjectsAreOmitted(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	admin := connectTo(t, s)
-	for _, path := range []string{root, root + "/lock"} {
-		_, err := admin.Create(path, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
-		require.NoError(t, err)
-	}
+	createAll(t, connectTo(t, s), nil, root+"/lock")
 	other := dial(t, urlFor(s, root), &Options{User: "other", Password: "secret"})
 	theirs := lock(t, other, "theirs")
 	group, err := other.Group("theirs")
@@ -150,13 +144,13 @@ func TestMutualTLS(t *testing.T) {
 	secure := zkserver.FreePort(t)
 	zkserver.Start(t, 1,
 		"serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
-		"secureClientPort="+itoa(secure), "secureClientPortAddress=127.0.0.1",
+		"secureClientPort="+strconv.Itoa(secure), "secureClientPortAddress=127.0.0.1",
 		"ssl.keyStore.location="+storeFile, "ssl.keyStore.type=PEM",
 		"ssl.trustStore.location="+ca, "ssl.trustStore.type=PEM")
-	url := "zk://127.0.0.1:" + itoa(secure) + "/tls?"
+	url := "zk://127.0.0.1:" + strconv.Itoa(secure) + "/tls?"
 	identity := "&cert=" + cert + "&key=" + key
 	eventually(t, "the TLS port to open", func() bool { // the plaintext port opens first
-		conn, err := net.Dial("tcp", "127.0.0.1:"+itoa(secure))
+		conn, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(secure))
 		return err == nil && conn.Close() == nil
 	})
 
@@ -199,4 +193,13 @@ func startStrictACLProxy(t *testing.T, server, node string) (address string) {
 			request[7] = 4
 		}
 	})
+}
+
+// testHoldSurvivesCertificateRotation replaces all certificate files while a lock is held.
+func testHoldSurvivesCertificateRotation(t *testing.T, s *zkserver.Server) {
+	front := tlsfront.Start(t, s.Addrs()[0])
+	c := dial(t, "zk://"+front.Addr()+rootFor(t)+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
+	front.Outlived(t, lock(t, c, "job"))
+	front.Lost(t, lock(t, c, "job"))
+	front.Renew(t) // so that Close can connect and end the session
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -183,7 +182,9 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 			hold = lock(t, other, "job") // a waiter is removed, and never sends a delete
 			waiter := locktest.Aside(testCtx(t), wait)
 			awaitQueued(t, other, 2)
-			eventually(t, "the waiter to watch", func() bool { return watchedBy(t, s, c.SessionID(), queueDir(root, "job")) })
+			eventually(t, "the waiter to watch", func() bool {
+				return strings.Contains(strings.Join(watchedPaths(t, s, c.SessionID()), " "), queueDir(root, "job")+"/")
+			})
 			requireRoom(t, c, 1)
 			remove(1)
 			locktest.Unlock(t, hold)
@@ -197,11 +198,6 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		requireRoom(t, c, 2)
 	})
-}
-
-// watchedBy reports whether a session watches a node below dir.
-func watchedBy(t *testing.T, s *zkserver.Server, session, dir string) bool {
-	return slices.ContainsFunc(watchedPaths(t, s, session), func(path string) bool { return strings.HasPrefix(path, dir+"/") })
 }
 
 // testBudgetResetsWithSession expires a full session. The next session must have the whole budget.

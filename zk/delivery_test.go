@@ -38,7 +38,7 @@ func (h *harness) Leftovers(t testing.TB, namespace string) []string {
 	return h.Left(t, "/"+namespace)
 }
 
-// gatedOps are the requests that a gateProxy presents to its gate. A sync counts as a write because it renews the session.
+// gatedOps are the requests that a gateProxy presents to its gate. A sync renews the session, so it is a write.
 var gatedOps = map[int32]struct {
 	name  string
 	write bool
@@ -147,7 +147,7 @@ func (p *gateProxy) forwardRequests(c *gatedConn) {
 	}
 }
 
-// exchange sends a request and waits for its reply, which it withholds from the client. mute withholds all later replies.
+// exchange sends a request and waits for its reply, which the client never sees. mute withholds all later replies.
 func (c *gatedConn) exchange(request []byte, mute bool) {
 	replied := make(chan struct{})
 	c.mu.Lock()

@@ -93,13 +93,9 @@ func TestSessionSurvivesServerFailures(t *testing.T) {
 	q := lockQueue("held")
 	own := enter(t, sess, q, nil)
 	server := func() int { // the index of the connected server
-		for i, addr := range s.Addrs() {
-			if addr == sess.zk.conn.lib.Server() {
-				return i
-			}
-		}
-		t.Fatal("connected to none of the servers")
-		return 0
+		i := slices.Index(s.Addrs(), sess.zk.conn.lib.Server())
+		require.NotEqual(t, -1, i, "connected to an unknown server")
+		return i
 	}
 	// renewWhile renews the session as recipes does, and fails the test if no renewal succeeds for a whole TTL.
 	renewWhile := func(while func() bool) {

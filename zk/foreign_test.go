@@ -98,8 +98,7 @@ func testUnreadableEntryHoldsLock(t *testing.T, s *zkserver.Server) {
 		require.Len(t, objects, 1)
 		require.Len(t, objects[0].Entries, 1)
 		require.Equal(t, name, objects[0].Entries[0].ID)
-		m := mutexOf(t, c, "job")
-		_, err = m.TryLock(testCtx(t))
+		_, err = mutexOf(t, c, "job").TryLock(testCtx(t))
 		require.ErrorIs(t, err, recipes.ErrHeld)
 	}
 

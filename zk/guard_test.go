@@ -17,16 +17,8 @@ const guardedNode = "/guarded"
 // GuardedWrite implements recipetest.Guarder.
 func (h *harness) GuardedWrite(t testing.TB, value string, holds ...*recipes.Hold) bool {
 	t.Helper()
-	h.guardedOnce.Do(func() { createGuardedNode(t, h.admin) })
+	h.guardedOnce.Do(func() { createAll(t, h.admin, nil, guardedNode) })
 	return guardedSet(t, h.admin, value, holds...)
-}
-
-func createGuardedNode(t testing.TB, conn *gozk.Conn) {
-	t.Helper()
-	_, err := conn.Create(guardedNode, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
-	if err != nil {
-		require.ErrorIs(t, err, gozk.ErrNodeExists)
-	}
 }
 
 func guardedSet(t testing.TB, conn *gozk.Conn, value string, holds ...*recipes.Hold) bool {
@@ -37,15 +29,15 @@ func guardedSet(t testing.TB, conn *gozk.Conn, value string, holds ...*recipes.H
 		require.NoError(t, err)
 		ops = append(ops, guard)
 	}
-	answers, err := conn.Multi(append(ops, &gozk.SetDataRequest{Path: guardedNode, Data: []byte(value), Version: anyVersion})...)
+	results, err := conn.Multi(append(ops, &gozk.SetDataRequest{Path: guardedNode, Data: []byte(value), Version: anyVersion})...)
 	if err == nil {
 		return true
 	}
 	require.ErrorIs(t, err, gozk.ErrNoNode)
-	require.Len(t, answers, len(holds)+1)
-	for _, answer := range answers[:len(holds)] {
-		if answer.Error != nil { // the first hold that has ended
-			require.ErrorIs(t, answer.Error, gozk.ErrNoNode)
+	require.Len(t, results, len(holds)+1)
+	for _, result := range results[:len(holds)] {
+		if result.Error != nil { // the first hold that has ended
+			require.ErrorIs(t, result.Error, gozk.ErrNoNode)
 			return false
 		}
 	}
@@ -84,7 +76,7 @@ func testGuardNeedsReadAccess(t *testing.T, s *zkserver.Server) {
 
 func testGuardFencesFormerLeader(t *testing.T, s *zkserver.Server) {
 	conn := connectTo(t, s)
-	createGuardedNode(t, conn)
+	createAll(t, conn, nil, guardedNode)
 	e, err := election.New(dial(t, urlFor(s, rootFor(t)), nil), "scheduler", nil)
 	require.NoError(t, err)
 	lead, err := e.Campaign(testCtx(t), "a")

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -26,10 +27,7 @@ func checkExclusion(t *testing.T, s *zkserver.Server, peer func(path, file strin
 	root := rootFor(t)
 	path, file := root+"/shared", filepath.Join(t.TempDir(), "inside")
 	admin := connectTo(t, s)
-	for _, p := range []string{root, path} {
-		_, err := admin.Create(p, nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
-		require.NoError(t, err)
-	}
+	createAll(t, admin, nil, path)
 	c := dial(t, urlFor(s, root+"/ours"), nil)
 	m, err := c.Mutex("shared", &recipes.MutexOptions{Path: path})
 	require.NoError(t, err)
@@ -102,7 +100,7 @@ func skipUnlessCI(t *testing.T, what string) {
 // externalPeer returns a peer that runs a program, appending the path, the file and cycles to its arguments.
 func externalPeer(t *testing.T, name string, args ...string) func(path, file string) error {
 	return func(path, file string) error {
-		cmd := exec.CommandContext(testCtx(t), name, append(args, path, file, itoa(cycles))...)
+		cmd := exec.CommandContext(testCtx(t), name, append(args, path, file, strconv.Itoa(cycles))...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return errors.Join(err, errors.New(string(out)))

@@ -3,6 +3,7 @@ package zk
 import (
 	"context"
 	"errors"
+	"net"
 	"strconv"
 	"testing"
 	"time"
@@ -11,13 +12,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-func itoa(n int) string { return strconv.Itoa(n) }
+func awaitChildren(t *testing.T, conn *gozk.Conn, path string, want int) {
+	t.Helper()
+	eventually(t, strconv.Itoa(want)+" children", func() bool {
+		children, _, err := conn.Children(path)
+		return err == nil && len(children) == want
+	})
+}
 
 // testOpenCloseKeepsUserSession checks that Close removes the client's nodes, but not the user's session or nodes.
 func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
@@ -30,19 +38,11 @@ func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 
 	held := lock(t, c, "held")
 	require.Equal(t, formatSessionID(conn.SessionID()), held.SessionID())
-	m := mutexOf(t, c, "held")
-	waiting := make(chan error, 1)
-	go func() {
-		_, err := m.Lock(context.Background())
-		waiting <- err
-	}()
-	eventually(t, "two entries", func() bool {
-		children, _, err := conn.Children(root + "/lock/held")
-		return err == nil && len(children) == 2
-	})
+	waiter := locktest.Aside(context.Background(), mutexOf(t, c, "held").Lock)
+	awaitChildren(t, conn, root+"/lock/held", 2)
 	session := conn.SessionID()
 	require.NoError(t, c.Close())
-	require.ErrorIs(t, <-waiting, recipes.ErrClosed)
+	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrClosed)
 	require.ErrorIs(t, context.Cause(held.Context()), recipes.ErrClosed)
 
 	require.Equal(t, session, conn.SessionID())
@@ -137,26 +137,13 @@ func testOpenRemovesStrayNode(t *testing.T, s *zkserver.Server) {
 	link.Stall(faultlink.Both)
 	link.Cut()
 	eventually(t, "the connection to be down", func() bool { return conn.State() != gozk.StateHasSession })
-	m := mutexOf(t, c, "stray")
-	type outcome struct {
-		hold *recipes.Hold
-		err  error
-	}
-	outcomes := make(chan outcome, 1)
-	go func() {
-		hold, err := m.Lock(testCtx(t))
-		outcomes <- outcome{hold, err}
-	}()
+	waiter := locktest.Aside(testCtx(t), mutexOf(t, c, "stray").Lock)
 	expire(t, s, <-handshakes)
 	link.Resume()
-	o := <-outcomes
-	require.NoError(t, o.err, "Lock must succeed in the new session")
+	hold := waiter.Granted(t)
 	require.NotEqual(t, old, conn.SessionID())
-	eventually(t, "the stray node to be removed", func() bool {
-		children, _, err := conn.Children(root + "/lock/stray")
-		return err == nil && len(children) == 1
-	})
-	require.NoError(t, o.hold.Unlock(testCtx(t)))
+	awaitChildren(t, conn, root+"/lock/stray", 1)
+	require.NoError(t, hold.Unlock(testCtx(t)))
 }
 
 // testOpenCloseRemovesPendingEntry closes a client, and then a session, while the reply to a create is delayed. Unless
@@ -165,13 +152,7 @@ func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	link, conn, c, _ := openViaLink(t, s, root)
 	admin := connectTo(t, s)
-	entered := func(want int) {
-		t.Helper()
-		eventually(t, itoa(want)+" nodes", func() bool {
-			children, _, err := admin.Children(root + "/lock/client")
-			return err == nil && len(children) == want
-		})
-	}
+	dir := queueDir(root, "client")
 	require.NoError(t, lock(t, c, "client").Unlock(testCtx(t))) // creates the queue's node
 	m := mutexOf(t, c, "client")
 	link.Stall(faultlink.Replies)
@@ -180,12 +161,12 @@ func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 		_, err := m.Lock(testCtx(t))
 		locked <- err
 	}()
-	entered(1)
+	awaitChildren(t, admin, dir, 1)
 	go func() { closed <- c.Close() }()
 	require.ErrorIs(t, <-locked, recipes.ErrClosed)
 	link.Resume()
 	require.NoError(t, <-closed)
-	entered(0)
+	awaitChildren(t, admin, dir, 0)
 
 	st := openStore(t, conn, root)
 	sess, err := st.Connect(testCtx(t))
@@ -197,7 +178,7 @@ func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 		_, _, err := sess.Enter(entering, q, nil)
 		locked <- err
 	}()
-	entered(1)
+	awaitChildren(t, admin, dir, 1)
 	go func() { closed <- sess.Close(testCtx(t)) }()
 	canceled, cancel := context.WithCancel(testCtx(t))
 	cancel()
@@ -210,7 +191,7 @@ func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 	require.ErrorIs(t, <-locked, context.Canceled)
 	link.Resume()
 	require.NoError(t, <-closed)
-	entered(0)
+	awaitChildren(t, admin, dir, 0)
 }
 
 func testDisconnectIsLoss(t *testing.T, s *zkserver.Server) {
@@ -244,4 +225,20 @@ func testOpenRechecksMissedWatch(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, leaveWithRetry(t, holder, entered))
 	require.NoError(t, <-waited)
 	require.NoError(t, waiter.Close(testCtx(t)))
+}
+
+func TestDialerAbandonsUnresponsiveServer(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { require.NoError(t, silent.Close()) }()
+	const timeout = 6 * time.Second // without Dialer, the second attempt comes after 40 s
+	start := time.Now()
+	connect(t, []string{silent.Addr().String()}, timeout)
+	for range 2 {
+		conn, err := silent.Accept()
+		require.NoError(t, err)
+		defer conn.Close()
+	}
+	require.Less(t, time.Since(start), 4*timeout)
 }

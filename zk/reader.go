@@ -44,7 +44,7 @@ func newQueueReader(z *zkSession, q driver.Queue, dir string) *queueReader {
 //
 // ZooKeeper can't list a node and read its children atomically, so read provides the property that grants depend on:
 // each value is read after the listing, and after the deletion of every later entry that the result omits. An RWMutex
-// reader that no longer sees a waiting writer therefore sees the Upgrade that relied on that writer to keep readers out.
+// reader that no longer sees a waiting writer therefore sees the Upgrade that relied on that writer to block readers.
 //
 // If listed entries have disappeared, a short queue is listed again a few times, which usually yields a consistent
 // snapshot. A long queue changes too often for that. The result is empty only if a listing was empty, so a register

@@ -10,6 +10,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -180,7 +181,7 @@ func testDeadlineCountsFromFirstLock(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }
 
-// testEqualSequencesOrderedByCzxid gives three nodes the same sequence number, as a server does once its counter is full.
+// testEqualSequencesOrderedByCzxid gives three nodes the same sequence number, as a server with a full counter does.
 func testEqualSequencesOrderedByCzxid(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	sess := newSession(t, s, root, 10*time.Second)
@@ -285,35 +286,20 @@ func testHeldErrorNamesPredecessor(t *testing.T, s *zkserver.Server) {
 		return dial(t, urlFor(s, root), o)
 	}
 	a, b, c := dialAs("a"), dialAs("b"), dialAs("c")
-	hold := lock(t, a, "names")
-	m := mutexOf(t, b, "names")
-	middle, cancelMiddle := context.WithCancel(testCtx(t))
-	middleErr := make(chan error, 1)
-	go func() {
-		_, err := m.Lock(middle)
-		middleErr <- err
-	}()
-	length := func() int {
-		l, err := a.Inspect(testCtx(t), "names")
-		require.NoError(t, err)
-		return len(l.Entries)
-	}
-	eventually(t, "b to wait", func() bool { return length() == 2 })
-	last, cancel := context.WithCancel(testCtx(t))
-	lastErr := make(chan error, 1)
-	m = mutexOf(t, c, "names")
-	go func() {
-		_, err := m.Lock(last)
-		lastErr <- err
-	}()
-	eventually(t, "c to wait", func() bool { return length() == 3 })
-	cancelMiddle() // now a is directly ahead of c
-	require.Error(t, <-middleErr)
-	eventually(t, "b to be gone", func() bool { return length() == 2 })
+	hold := lock(t, a, "job")
+	ctxB, cancelB := context.WithCancel(testCtx(t))
+	waiterB := locktest.Aside(ctxB, mutexOf(t, b, "job").Lock)
+	awaitQueued(t, a, 2)
+	ctxC, cancelC := context.WithCancel(testCtx(t))
+	waiterC := locktest.Aside(ctxC, mutexOf(t, c, "job").Lock)
+	awaitQueued(t, a, 3)
+	cancelB()
+	require.Error(t, waiterB.Wait(t).Err)
+	awaitQueued(t, a, 2)
 	// The error names a or b, depending on whether c has reread the queue yet. It always names one of them.
-	cancel()
+	cancelC()
 	var held *recipes.HeldError
-	require.ErrorAs(t, <-lastErr, &held)
+	require.ErrorAs(t, waiterC.Wait(t).Err, &held)
 	require.Contains(t, []string{"a", "b"}, held.Holder.Label)
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -96,14 +97,20 @@ func (m *watchMirror) matchesList(t *testing.T, st *store) bool {
 	return m.synced && maps.Equal(want.entries, m.entries)
 }
 
+// connectTree returns a connected treeWatcher that has not set its watch, and the mirror that is its sink.
+func connectTree(t *testing.T, st *store) (*treeWatcher, *watchMirror) {
+	mirror := &watchMirror{entries: map[string]uint64{}, synced: true}
+	tree := newTreeWatcher(st, allQueues, mirror.apply)
+	conn, err := st.newTreeDialer().Dial(testCtx(t), tree.handleEvent)
+	require.NoError(t, err)
+	tree.conn = conn
+	return tree, mirror
+}
+
 // testTreeRelistFindsChanges sets no watch, so only relist can find the changes.
 func testTreeRelistFindsChanges(t *testing.T, s *zkserver.Server) {
 	sess := newSession(t, s, rootFor(t), waitTimeout)
-	mirror := &watchMirror{entries: map[string]uint64{}, synced: true}
-	tree := newTreeWatcher(sess.store, allQueues, mirror.apply)
-	var err error
-	tree.conn, err = sess.store.newTreeDialer().Dial(testCtx(t), tree.handleEvent)
-	require.NoError(t, err)
+	tree, mirror := connectTree(t, sess.store)
 	defer tree.conn.Close()
 	relist := func(entries int) {
 		t.Helper()
@@ -144,9 +151,9 @@ func testTreeConvergesUnderChurn(t *testing.T, s *zkserver.Server) {
 	watch()
 	for i := range 4 {
 		changes.Go(func() {
-			value := driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "n" + itoa(i)}}
+			value := driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "n" + strconv.Itoa(i)}}
 			for n := range 50 {
-				own := enter(t, sess, lockQueue("job"+itoa(rand.N(3))), nil)
+				own := enter(t, sess, lockQueue("job"+strconv.Itoa(rand.N(3))), nil)
 				var err error
 				value, err = sess.store.Swap(testCtx(t), value, fmt.Append(nil, n))
 				require.NoError(t, err)
@@ -242,14 +249,10 @@ func testTreeLimitsReplySize(t *testing.T, s *zkserver.Server) {
 	})
 	sess := newSessionAt(t, []string{link.Addr()}, rootFor(t), waitTimeout)
 	for i := range firstBatchOps + 4 {
-		_, err := sess.store.Swap(testCtx(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: itoa(i)}}, value)
+		_, err := sess.store.Swap(testCtx(t), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: strconv.Itoa(i)}}, value)
 		require.NoError(t, err)
 	}
-	mirror := &watchMirror{entries: map[string]uint64{}, synced: true}
-	tree := newTreeWatcher(sess.store, allQueues, mirror.apply)
-	var err error
-	tree.conn, err = sess.store.newTreeDialer().Dial(testCtx(t), tree.handleEvent)
-	require.NoError(t, err)
+	tree, mirror := connectTree(t, sess.store)
 	defer tree.conn.Close()
 	require.NoError(t, tree.relist())
 	require.NoError(t, tree.flush())

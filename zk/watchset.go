@@ -63,7 +63,7 @@ func newWatch(key watchKey) *watch {
 	return w
 }
 
-// fired returns a channel that is closed when the watch fires, when it may have missed an event, or when the session ends.
+// fired returns a channel that is closed when the watch fires or may have missed an event, or when the session ends.
 func (w *watch) fired() <-chan struct{} { return w.ctx.Done() }
 
 // A watchSet holds the watches of a ZooKeeper session. go-zookeeper can't remove a watch, so each one is kept until it

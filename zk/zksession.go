@@ -290,8 +290,8 @@ func (z *zkSession) get(ctx context.Context, path string) (wire.Node, error) {
 	return v, opError("read", path, err)
 }
 
-// statUnreadable returns the stat of a node that the client may not read. Since ZooKeeper 3.8.4, the server reveals only
-// that the node exists, and the stat is nil.
+// statUnreadable returns the stat of a node that the client may not read. Since ZooKeeper 3.8.4, the server reveals
+// only that the node exists, and the stat is nil.
 func (z *zkSession) statUnreadable(ctx context.Context, path string) (wire.Node, error) {
 	stat, err := z.stat(ctx, path)
 	if errors.Is(err, driver.ErrDenied) {

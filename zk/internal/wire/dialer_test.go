@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 )
 
 func TestHandshakeTimeoutStartsShortAndBacksOff(t *testing.T) {
@@ -23,3 +24,5 @@ func TestHandshakeTimeoutStartsShortAndBacksOff(t *testing.T) {
 		d.handshakeFailed(handshakeError("a", io.EOF)) // a starting server hangs up, which must not extend the timeout
 	}
 }
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

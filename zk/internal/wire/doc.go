@@ -1,7 +1,8 @@
-// Package wire implements the parts of the ZooKeeper client protocol that the driver needs and go-zookeeper lacks. It is
-// not a general client: use go-zookeeper for everything that it can do.
+// Package wire implements the parts of the ZooKeeper client protocol that the driver needs and go-zookeeper lacks. It
+// is not a general client: use go-zookeeper for everything that it can do.
 //
-// The driver controls a connection through [Transport], and never handles encoded data. Each piece fills one gap:
+// The driver never handles encoded data. It controls a connection through [Transport], and a recursive watch runs on a
+// separate [TreeConn]. Each piece fills a gap:
 //
 //	Piece                  What go-zookeeper can't do
 //	dialer.go              Stop when its session expires: it silently starts a new one. Fail over quickly: it waits

@@ -57,8 +57,8 @@ type TreeConn struct {
 	buf      []byte // the last packet read
 }
 
-// Dial tries each server once, and returns the first connection that succeeds. Canceling ctx interrupts the connection's
-// methods. They call onEvent for each watch event that they read.
+// Dial tries each server once, and returns the first connection that succeeds. Canceling ctx interrupts the
+// connection's methods, which call onEvent for each watch event that they read.
 func (td *TreeDialer) Dial(ctx context.Context, onEvent func(kind gozk.EventType, path string)) (*TreeConn, error) {
 	var err error
 	for range td.cfg.Servers {
