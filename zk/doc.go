@@ -53,6 +53,8 @@
 //     of a kind if another user owns their parent node. Requesting such a lock by name returns [recipes.ErrDenied].
 //   - An unreadable entry counts like any other, but is shown without its contents. Client.Watch can report it up
 //     to 30 seconds late.
+//   - A client that is connected to the ensemble's leader can briefly miss a write that another client has completed
+//     through a follower. For example, TryLock can return [recipes.ErrHeld] just after the holder's Unlock returned.
 //
 // # TTL
 //
