@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/lockctl/lockctl/internal/cli"
+	"github.com/lockctl/lockctl/internal/cli/serve"
 	"github.com/lockctl/lockctl/internal/etcdserver"
 )
 
@@ -16,6 +17,6 @@ func main() {
 	os.Exit(cli.Main(context.Background(), p))
 }
 
-func startServer(ctx context.Context, o cli.ServerOptions) (cli.Server, error) {
+func startServer(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
 	return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, History: o.History})
 }

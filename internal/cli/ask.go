@@ -8,10 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) askCommand() *cobra.Command {
+func newAskCommand(env *cmdutil.Env) *cobra.Command {
 	var reason string
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -26,35 +28,35 @@ error, and honor it only if they were started with --release-when-asked. To forc
 
 Exits with code 75 if the lock is not released within --timeout.`,
 		Example: `  lockctl ask deploy --reason "urgent fix" --timeout 1m`,
-		Args:    arguments(1, 1),
+		Args:    nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if reason == "" {
-				return usageError("--reason is required: it is sent to the holder")
+				return cmdutil.UsageErrorf("--reason is required: it is sent to the holder")
 			}
-			if err := checkWait(timeout, cmd.Flags().Changed); err != nil {
+			if err := checkWaitFlags(timeout, cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return a.ask(cmd.Context(), args[0], reason, timeout)
+			return runAsk(cmd.Context(), env, args[0], reason, timeout)
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT`: reason to send to the holder (required)")
-	waitFlags(cmd.Flags(), &timeout)
+	addWaitFlags(cmd.Flags(), &timeout)
 	return cmd
 }
 
-// ask asks those who hold the lock, and waits until they have released it.
-func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duration) (err error) {
-	ctx, c, err := a.dial(ctx, untilSignal, dialOptions{allRecipes: true, feature: "release requests"})
+// runAsk asks those who hold the lock, and waits until they have released it.
+func runAsk(ctx context.Context, env *cmdutil.Env, name, reason string, timeout time.Duration) (err error) {
+	ctx, c, err := backend.ConnectWith(ctx, env, backend.NoTimeout, backend.Options{Require: backend.ReleaseRequests})
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
+	defer c.Close(&err)
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	lock, err := c.client.Inspect(ctx, name)
+	lock, err := c.Recipes.Inspect(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -63,15 +65,15 @@ func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duratio
 		what = fmt.Sprintf("%s %q", lock.Kind, name)
 	}
 	if len(lock.Holders()) == 0 {
-		a.say("%s is not held, so no release request was sent", what)
+		env.Logf("%s is not held, so no release request was sent", what)
 		return nil
 	}
-	err = a.operator(c).Ask(ctx, lock, reason, func(lost *recipes.LostError) { a.say("%v; resending the request", requestLost(name, lost)) })
+	err = newOperator(env, c).Ask(ctx, lock, reason, func(lost *recipes.LostError) { env.Logf("%v; resending the request", requestLost(name, lost)) })
 	if held := (*recipes.HeldError)(nil); errors.As(err, &held) && errors.Is(err, context.DeadlineExceeded) {
-		return &exit{exitNotAcquired, contended{fmt.Errorf("%s: timed out after %v; still held by %s", what, timeout, held.Who())}}
+		return cmdutil.Contendedf("%s: timed out after %v; still held by %s", what, timeout, held.Who())
 	}
 	if lost := requestLost(name, err); lost != nil {
-		return &exit{exitUnavailable, lost}
+		return cmdutil.WithCode(cmdutil.ExitUnavailable, lost)
 	}
 	return err
 }
@@ -79,7 +81,7 @@ func (a *app) ask(ctx context.Context, name, reason string, timeout time.Duratio
 // requestLost is the error of a request that was lost, or nil if err says something else.
 func requestLost(name string, err error) error {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
-		return &loss{fmt.Sprintf("the release request for lock %q was", name), lost}
+		return &cmdutil.LostError{What: fmt.Sprintf("the release request for lock %q was", name), LostError: lost}
 	}
 	return nil
 }

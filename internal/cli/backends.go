@@ -10,11 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
-func (a *app) backendsCommand() *cobra.Command {
+func newBackendsCommand(env *cmdutil.Env) *cobra.Command {
 	cycles := 20
 	cmd := &cobra.Command{
 		Use:   "backends",
@@ -26,32 +30,32 @@ If backends are specified with --backend or LOCKCTL_BACKEND, show only those and
 latency by repeatedly acquiring and releasing a lock with a random name.`,
 		Example: `  lockctl backends
   lockctl backends --backend etcd://10.0.0.1:2379 --backend postgres://app@db/app`,
-		Args: arguments(0, 0),
+		Args: nameArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cycles < 1 || cycles > 10000 {
-				return usageError("--cycles must be between 1 and 10000, not %d", cycles)
+				return cmdutil.UsageErrorf("--cycles must be between 1 and 10000, not %d", cycles)
 			}
-			if cmd.Flags().Changed("cycles") && !a.named() {
-				return usageError("--cycles requires a backend: set --backend or LOCKCTL_BACKEND")
+			if cmd.Flags().Changed("cycles") && !backend.Configured(env) {
+				return cmdutil.UsageErrorf("--cycles requires a backend: set --backend or LOCKCTL_BACKEND")
 			}
-			ctx, cancel := interruptible(cmd.Context())
+			ctx, cancel := interrupt.Context(cmd.Context())
 			defer cancel()
-			return because(ctx, a.compare(ctx, cycles))
+			return interrupt.Cause(ctx, runBackends(ctx, env, cycles))
 		},
 	}
 	cmd.Flags().IntVar(&cycles, "cycles", cycles, "`NUMBER` of times to acquire and release the lock on each backend")
 	return cmd
 }
 
-// compared is a system, and how long it took.
-type compared struct {
+// comparisonJSON is a system, and how long it took.
+type comparisonJSON struct {
 	System string `json:"system"` // the scheme of its URLs
-	about
-	*measured
+	backend.Guarantees
+	*latencyJSON
 }
 
-// measured is how long the cycles took on a backend.
-type measured struct {
+// latencyJSON is how long the cycles took on a backend.
+type latencyJSON struct {
 	Backend string `json:"backend"`
 	Cycles  int    `json:"cycles"`
 	// Times are in milliseconds: the median, and the least that 99 % did not exceed.
@@ -60,45 +64,42 @@ type measured struct {
 	Release    float64 `json:"release_ms"`
 }
 
-// named reports whether the user has named a backend.
-func (a *app) named() bool { return len(a.backends) > 0 || a.env("LOCKCTL_BACKEND") != "" }
-
-// compare writes the comparison: of the backends that are named, or else of all kinds.
-func (a *app) compare(ctx context.Context, cycles int) error {
-	var all []compared
-	if !a.named() {
-		for _, e := range engines {
-			all = append(all, compared{System: e.schemes[0], about: e.about})
+// runBackends writes the comparison: of the backends that are named, or else of all kinds.
+func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
+	var all []comparisonJSON
+	if !backend.Configured(env) {
+		for _, e := range backend.Stores() {
+			all = append(all, comparisonJSON{System: e.Schemes[0], Guarantees: e.Guarantees})
 		}
-		return a.writeComparison(all)
+		return writeComparison(env, all)
 	}
-	backends, err := a.allBackends()
+	backends, err := backend.All(env)
 	if err != nil {
 		return err
 	}
 	for _, b := range backends {
-		m, err := b.measure(ctx, cycles)
+		m, err := measureLatency(ctx, b, cycles)
 		if err != nil {
-			return fmt.Errorf("%s: %w", b.called(), err)
+			return fmt.Errorf("%s: %w", b.Label(), err)
 		}
-		all = append(all, compared{b.engine.schemes[0], b.engine.about, m})
+		all = append(all, comparisonJSON{b.Store.Schemes[0], b.Store.Guarantees, m})
 	}
-	return a.writeComparison(all)
+	return writeComparison(env, all)
 }
 
-// measure takes and releases a lock that nobody else wants.
-func (b backend) measure(ctx context.Context, cycles int) (m *measured, err error) {
-	s, err := b.open(ctx, dialOptions{})
+// measureLatency takes and releases a lock that nobody else wants.
+func measureLatency(ctx context.Context, b backend.Backend, cycles int) (m *latencyJSON, err error) {
+	c, err := b.Open(ctx, backend.Options{})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	lock := holdOptions{names: []string{"lockctl-backends-" + rand.Text()}}
+	defer func() { err = errors.Join(err, c.Client.Close()) }()
+	lock := backend.LockOptions{Names: []string{"lockctl-backends-" + rand.Text()}}
 	var acquires, releases []time.Duration
 	for i := range cycles + 1 {
-		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+		ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 		begin := time.Now()
-		held, err := lock.take(ctx, s)
+		held, err := c.Lock(ctx, lock)
 		taken := time.Now()
 		if err == nil {
 			err = held.Unlock(ctx)
@@ -111,26 +112,15 @@ func (b backend) measure(ctx context.Context, cycles int) (m *measured, err erro
 			acquires, releases = append(acquires, taken.Sub(begin)), append(releases, time.Since(taken))
 		}
 	}
-	return &measured{b.called(), cycles, quantile(acquires, 0.5), quantile(acquires, 0.99), quantile(releases, 0.5)}, nil
+	return &latencyJSON{b.Label(), cycles, output.QuantileMillis(acquires, 0.5), output.QuantileMillis(acquires, 0.99), output.QuantileMillis(releases, 0.5)}, nil
 }
 
-// quantile is in milliseconds.
-func quantile(times []time.Duration, q float64) float64 {
-	sorted := slices.Sorted(slices.Values(times))
-	return float64(sorted[int(q*float64(len(sorted)-1)+0.5)].Microseconds()) / 1000
-}
-
-func (a *app) writeComparison(all []compared) error {
-	if a.json() {
-		for _, c := range all {
-			if err := a.writeJSON(c); err != nil {
-				return err
-			}
-		}
-		return nil
+func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
+	if env.JSON() {
+		return output.WriteEachJSON(env, all, func(c comparisonJSON) any { return c })
 	}
 	table := termtext.Table{Header: []string{"STORE", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "LOST ON FAILOVER"}}
-	timed := slices.ContainsFunc(all, func(c compared) bool { return c.measured != nil })
+	timed := slices.ContainsFunc(all, func(c comparisonJSON) bool { return c.latencyJSON != nil })
 	if timed {
 		most := "P99"
 		if all[0].Cycles < statejson.EnoughForP99 { // it is the same
@@ -145,11 +135,9 @@ func (a *app) writeComparison(all []compared) error {
 		row := []string{c.System, c.Consistency, c.Order, c.Fencing, c.WakeUp, c.Failover}
 		if timed {
 			row[0] = termtext.Escape(c.Backend)
-			row = append(row, millis(c.Acquire), millis(c.AcquireP99), millis(c.Release))
+			row = append(row, output.Millis(c.Acquire), output.Millis(c.AcquireP99), output.Millis(c.Release))
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	return table.Write(a.Stdout)
+	return table.Write(env.Stdout)
 }
-
-func millis(ms float64) string { return fmt.Sprintf("%.2f ms", ms) }

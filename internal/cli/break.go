@@ -11,12 +11,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/cli/runner"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) breakCommand() *cobra.Command {
+func newBreakCommand(env *cmdutil.Env) *cobra.Command {
 	var reason, entry string
 	var yes bool
 	cmd := &cobra.Command{
@@ -39,15 +44,15 @@ Exits with code 75 if the lock is not held, the holder has changed, or you do no
 		Example: `  lockctl break jobs/daily --reason "db-1 is stuck"
   lockctl break jobs/daily --reason "db-1 is stuck" --yes
   lockctl break jobs/daily --reason "queued twice" --entry 694d9a1c2f3e4b11-1`,
-		Args: arguments(1, 1),
+		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case reason == "":
-				return usageError("--reason is required: explain why you are breaking the lock")
-			case !yes && !isTerminal(a.Stdin):
-				return usageError("cannot ask for confirmation because standard input is not a terminal: use --yes")
+				return cmdutil.UsageErrorf("--reason is required: explain why you are breaking the lock")
+			case !yes && !cmdutil.IsTerminal(env.Stdin):
+				return cmdutil.UsageErrorf("cannot ask for confirmation because standard input is not a terminal: use --yes")
 			}
-			return a.breakLock(cmd.Context(), args[0], reason, entry, yes)
+			return runBreak(cmd.Context(), env, args[0], reason, entry, yes)
 		},
 	}
 	flags := cmd.Flags()
@@ -58,17 +63,17 @@ Exits with code 75 if the lock is not held, the holder has changed, or you do no
 	return cmd
 }
 
-// breakLock does all of the break command. Each question to the service is asked
+// runBreak does all of the break command. Each question to the service is asked
 // in bounded time; the person who confirms takes as long as it takes.
-func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) (err error) {
-	ctx, c, err := a.look(ctx, untilSignal)
+func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, yes bool) (err error) {
+	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
-	asking, done := context.WithTimeout(ctx, answerTimeout)
+	defer c.Close(&err)
+	asking, done := context.WithTimeout(ctx, backend.RequestTimeout)
 	defer done()
-	lock, err := c.service.Inspect(asking, name)
+	lock, err := c.Client.Inspect(asking, name)
 	if err != nil {
 		return err
 	}
@@ -76,39 +81,39 @@ func (a *app) breakLock(ctx context.Context, name, reason, id string, yes bool) 
 	if err != nil {
 		return err
 	}
-	queued := c.client != nil
-	a.say("%s", describeTarget(lock, entry, queued))
-	if err := a.confirm(ctx, lock, yes); err != nil {
+	queued := c.Backend.Supports(backend.WaitQueue)
+	env.Logf("%s", describeTarget(lock, entry, queued))
+	if err := confirm(ctx, env, lock, yes); err != nil {
 		return err
 	}
-	breaking, done := context.WithTimeout(ctx, answerTimeout+releaseTimeout)
+	breaking, done := context.WithTimeout(ctx, backend.RequestTimeout+runner.ReleaseTimeout)
 	defer done()
 	if !isHolder(lock, entry) { // the waiter may have acquired the lock during the prompt
-		current, err := c.service.Inspect(breaking, name)
+		current, err := c.Client.Inspect(breaking, name)
 		if err != nil {
 			return err
 		}
 		if isHolder(current, entry) {
-			a.say("%s has acquired lock %q in the meantime", who(entry), name)
+			env.Logf("%s has acquired lock %q in the meantime", output.Owner(entry), name)
 			lock = current
 		}
 	}
-	operator := a.operator(c)
+	operator := newOperator(env, c)
 	err = operator.Break(breaking, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
-		return &exit{exitNotAcquired, fmt.Errorf("lock %q: the waiter shown above has already left the wait queue", name)}
+		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q: the waiter shown above has already left the wait queue", name)
 	case errors.Is(err, recipes.ErrConflict):
-		return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the hold shown above has already ended", name)}
+		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q was not broken: the hold shown above has already ended", name)
 	case err != nil:
 		return err
 	}
-	a.say("%s", describeBreak(lock, entry, queued))
-	if !queued && operator.Keep == nil {
-		a.say("the break and its reason were not recorded, because %s has no audit log; to record breaks, set %s to the URL of "+
-			"a history database (sqlite:FILE or postgres://host/db), not of a console", storeName(c.service), recordVariable)
+	env.Logf("%s", describeBreak(lock, entry, queued))
+	if !c.Backend.Supports(backend.AuditLog) && operator.Keep == nil {
+		env.Logf("the break and its reason were not recorded, because %s has no audit log; to record breaks, set %s to the URL of "+
+			"a history database (sqlite:FILE or postgres://host/db), not of a console", c.Backend.Store.Name, history.EnvVar)
 	}
-	return a.writeIfJSON(brokenJSON{c.backend.name(), c.service.Engine(), name, reason, statejson.NewEntry(entry)})
+	return output.WriteIfJSON(env, brokenJSON{output.NewHeader(c, name), reason, statejson.NewEntry(entry)})
 }
 
 func isHolder(lock recipes.Object, entry recipes.Entry) bool {
@@ -125,18 +130,18 @@ func describeTarget(lock recipes.Object, entry recipes.Entry, queued bool) strin
 	if queued {
 		since = "queued"
 	}
-	return fmt.Sprintf("%s %s lock %q (entry %s, %s at %s)", who(entry), verb, lock.Name, entry.ID, since, moment(entry.Since))
+	return fmt.Sprintf("%s %s lock %q (entry %s, %s at %s)", output.Owner(entry), verb, lock.Name, entry.ID, since, output.Time(entry.Since))
 }
 
 // describeBreak reports the result of removing the entry.
 func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string {
 	if !isHolder(lock, entry) {
-		return fmt.Sprintf("removed %s from the wait queue of lock %q", who(entry), lock.Name)
+		return fmt.Sprintf("removed %s from the wait queue of lock %q", output.Owner(entry), lock.Name)
 	}
-	text := fmt.Sprintf("broke lock %q, which was held by %s", lock.Name, who(entry))
+	text := fmt.Sprintf("broke lock %q, which was held by %s", lock.Name, output.Owner(entry))
 	switch others := len(lock.Holders()) - 1; {
 	case others > 0:
-		return fmt.Sprintf("%s; it is still held by %s", text, count(others, "other holder"))
+		return fmt.Sprintf("%s; it is still held by %s", text, output.Count(others, "other holder"))
 	case !queued:
 		return text + "; the holder is not notified and may keep working until its next lease renewal"
 	}
@@ -149,39 +154,39 @@ func chosen(lock recipes.Object, id string) (recipes.Entry, error) {
 	if id != "" {
 		i := slices.IndexFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id })
 		if i < 0 {
-			return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("lock %q has no entry %q; list the entry IDs with: lockctl show %s -o json",
-				lock.Name, id, nameArgument(lock.Name))}
+			return recipes.Entry{}, cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q has no entry %q; list the entry IDs with: lockctl show %s -o json",
+				lock.Name, id, nameArgument(lock.Name))
 		}
 		return lock.Entries[i], nil
 	}
 	switch len(holders) {
 	case 0:
-		return recipes.Entry{}, &exit{exitNotAcquired, fmt.Errorf("lock %q is not held", lock.Name)}
+		return recipes.Entry{}, cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q is not held", lock.Name)
 	case 1:
 		return holders[0], nil
 	}
 	var ids []string
 	for _, e := range holders {
-		ids = append(ids, fmt.Sprintf("%s (%s)", e.ID, who(e)))
+		ids = append(ids, fmt.Sprintf("%s (%s)", e.ID, output.Owner(e)))
 	}
-	return recipes.Entry{}, usageError("lock %q has %d holders; choose one with --entry: %s", lock.Name, len(holders), strings.Join(ids, ", "))
+	return recipes.Entry{}, cmdutil.UsageErrorf("lock %q has %d holders; choose one with --entry: %s", lock.Name, len(holders), strings.Join(ids, ", "))
 }
 
 // confirm prompts for the name of the lock, unless yes is set.
-func (a *app) confirm(ctx context.Context, lock recipes.Object, yes bool) error {
+func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes bool) error {
 	if yes {
 		return nil
 	}
-	_, _ = fmt.Fprintf(a.Stderr, "Type the name of the lock to break it (%s): ", termtext.Escape(lock.Name))
+	_, _ = fmt.Fprintf(env.Stderr, "Type the name of the lock to break it (%s): ", termtext.Escape(lock.Name))
 	typed := make(chan string, 1)
 	go func() { // it ends with the input, or with the process
-		line, _ := bufio.NewReader(io.LimitReader(a.Stdin, 4096)).ReadString('\n')
+		line, _ := bufio.NewReader(io.LimitReader(env.Stdin, 4096)).ReadString('\n')
 		typed <- strings.TrimRight(line, "\r\n")
 	}()
 	select {
 	case line := <-typed:
 		if line != lock.Name {
-			return &exit{exitNotAcquired, fmt.Errorf("lock %q was not broken: the name you typed does not match", lock.Name)}
+			return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q was not broken: the name you typed does not match", lock.Name)
 		}
 		return nil
 	case <-ctx.Done():
@@ -191,9 +196,7 @@ func (a *app) confirm(ctx context.Context, lock recipes.Object, yes bool) error 
 
 // brokenJSON is what break writes.
 type brokenJSON struct {
-	Backend string          `json:"backend"`
-	Engine  string          `json:"engine"`
-	Name    string          `json:"name"`
-	Reason  string          `json:"reason"`
-	Entry   statejson.Entry `json:"entry"`
+	output.Header
+	Reason string          `json:"reason"`
+	Entry  statejson.Entry `json:"entry"`
 }

@@ -19,7 +19,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
@@ -46,7 +48,7 @@ func scriptRefused(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || args[0] != "lockctl" {
 		ts.Fatalf("usage: refused lockctl arguments…")
 	}
-	expect(ts, exitUsage, args)
+	expect(ts, cmdutil.ExitUsage, args)
 }
 
 // expect runs a command that only looks, has its output looked at by what follows, and checks
@@ -66,7 +68,7 @@ func scriptLook(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || args[0] != "lockctl" {
 		ts.Fatalf("usage: look lockctl arguments…")
 	}
-	expect(ts, exitOK, args)
+	expect(ts, cmdutil.ExitOK, args)
 }
 
 // until REGEXP CMD… runs a command that looks at something again and again, until its output
@@ -164,7 +166,7 @@ func scriptStall(ts *testscript.TestScript, neg bool, args []string) {
 func scriptExpire(ts *testscript.TestScript, neg bool, args []string) {
 	s := ts.Value("service").(scriptService)
 	ts.Check(ts.Exec("lockctl", "show", args[0], "-o", "json"))
-	var lock objectJSON
+	var lock struct{ Holders []statejson.Entry }
 	ts.Check(json.Unmarshal([]byte(ts.ReadFile("stdout")), &lock))
 	s.expire(failer{ts: ts}, lock.Holders[0].Session)
 }

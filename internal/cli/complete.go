@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -29,7 +31,7 @@ func nameKinds() map[string][]recipes.Kind {
 
 // completeNames has shells offer names that exist for those that commands take, and never
 // files. What a command takes, its subcommands do.
-func (a *app) completeNames(parent *cobra.Command, ofNames map[string][]recipes.Kind) {
+func completeNames(env *cmdutil.Env, parent *cobra.Command, ofNames map[string][]recipes.Kind) {
 	for _, cmd := range parent.Commands() {
 		kinds, takes := ofNames[cmd.Name()]
 		if ofParent, ok := ofNames[parent.Name()]; ok && cmd.Name() != "enter" {
@@ -38,17 +40,17 @@ func (a *app) completeNames(parent *cobra.Command, ofNames map[string][]recipes.
 		switch {
 		case cmd.ValidArgsFunction != nil:
 		case takes:
-			cmd.ValidArgsFunction = a.completer(kinds)
+			cmd.ValidArgsFunction = completer(env, kinds)
 		default:
 			cmd.ValidArgsFunction = cobra.NoFileCompletions
 		}
-		a.completeNames(cmd, ofNames)
+		completeNames(env, cmd, ofNames)
 	}
 }
 
-func (a *app) completer(kinds []recipes.Kind) cobra.CompletionFunc {
+func completer(env *cmdutil.Env, kinds []recipes.Kind) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begin string) ([]string, cobra.ShellCompDirective) {
-		typed := a.Args[:len(a.Args)-1]
+		typed := env.Args[:len(env.Args)-1]
 		dash := slices.Index(typed, "--")
 		if dash >= 0 && strings.Contains(cmd.Use, "-- CMD") {
 			behind := typed[dash+1:]
@@ -59,7 +61,7 @@ func (a *app) completer(kinds []recipes.Kind) cobra.CompletionFunc {
 		if len(args) > 0 && cmd.Name() != "hold" {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		names := slices.DeleteFunc(a.names(cmd.Context(), kinds, begin), func(name string) bool {
+		names := slices.DeleteFunc(listNames(cmd.Context(), env, kinds, begin), func(name string) bool {
 			return slices.Contains(args, name)
 		})
 		return placed(names, dash >= 0, len(args) == 0), cobra.ShellCompDirectiveNoFileComp
@@ -81,17 +83,17 @@ func placed(names []string, behind, first bool) []string {
 	return names
 }
 
-// names are those that begin so, as far as the service tells in time. Others have written
+// listNames are those that begin so, as far as the service tells in time. Others have written
 // them: one that a shell could take for more than a word, or that can't be seen, is left out.
-func (a *app) names(ctx context.Context, kinds []recipes.Kind, begin string) (names []string) {
+func listNames(ctx context.Context, env *cmdutil.Env, kinds []recipes.Kind, begin string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
-	ctx, c, err := a.look(ctx, untilSignal)
+	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
 		return nil // nobody reads why there are none
 	}
-	defer c.close(&err)
-	objects, _ := c.service.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: begin})
+	defer c.Close(&err)
+	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: begin})
 	for _, o := range objects {
 		if termtext.IsShellWord(o.Name) { // shells insert what several names have in common without any quotes
 			names = append(names, o.Name)

@@ -1,36 +1,20 @@
 package cli
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"net"
-	"net/http"
-	"net/url"
-	"path/filepath"
-	"strconv"
-	"strings"
-	"time"
+	"os"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/serve"
+	"github.com/lockctl/lockctl/problems"
 )
 
-// consoleOptions are the flags of console.
-type consoleOptions struct {
-	listen   string
-	basePath string
-	hosts    []string
-	watching watchOptions
-	record   recordFlag
-	access   accessOptions
-	changes  changeOptions
-}
-
-func (a *app) consoleCommand() *cobra.Command {
-	o := consoleOptions{}
+func newConsoleCommand(env *cmdutil.Env) *cobra.Command {
+	var o serve.ConsoleOptions
+	var rulesFile string
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console",
@@ -45,147 +29,51 @@ without authentication.`,
 		Example: `  lockctl console --backend prod=etcd://10.0.0.1:2379 --backend staging=zk://10.0.0.2:2181
   lockctl console --record sqlite:/var/lib/lockctl/history.db
   lockctl console --listen :8700 --base-path /locks --allow-host ops.example.com`,
-		Args: arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.console(cmd.Context(), o) },
+		Args: nameArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var err error
+			if o.Rules, err = readRules(env, rulesFile); err != nil {
+				return err
+			}
+			o.Version = version()
+			return serve.Console(cmd.Context(), env, o)
+		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.listen, "listen", consoleAddress, "`ADDRESS` to listen on")
-	flags.StringVar(&o.basePath, "base-path", "", "URL `PATH` prefix for all pages, such as /locks")
-	flags.StringArrayVar(&o.hosts, "allow-host", nil, "host `NAME` to accept in requests, in addition to localhost and IP addresses (repeatable)")
-	o.watching.add(flags)
-	o.access.add(flags)
-	o.changes.add(flags)
-	o.record.add(cmd, "`URL` of the database to record history in, such as sqlite:FILE or postgres://host/db\n"+
-		"(default: $"+recordVariable+"; if unset, history is not recorded)")
-	rare(flags, "allow-host", "base-path")
+	flags.StringVar(&o.Listen, "listen", serve.ConsoleAddress, "`ADDRESS` to listen on")
+	flags.StringVar(&o.BasePath, "base-path", "", "URL `PATH` prefix for all pages, such as /locks")
+	flags.StringArrayVar(&o.AllowedHosts, "allow-host", nil, "host `NAME` to accept in requests, in addition to localhost and IP addresses (repeatable)")
+	flags.StringVar(&rulesFile, "rules", "", "`FILE` that defines alerting rules and the webhooks to notify")
+	flags.StringArrayVar(&o.Webhooks, "webhook", nil,
+		"`URL` to notify when a problem is detected or resolved (repeatable; adds to $LOCKCTL_WEBHOOK)")
+	flags.StringVar(&o.AccessFile, "access", "", "access policy `FILE`; enables authentication and RBAC")
+	flags.StringArrayVar(&o.TrustedProxies, "trust-proxy", nil, "IP `ADDRESS` or network (such as 10.0.0.0/8) of a reverse proxy whose identity and "+
+		"forwarded-host headers are trusted (repeatable)")
+	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let anyone who can connect see data that is hidden by default, such as queue payloads, "+
+		"and perform all actions, such as breaking locks and pausing queues; requires a loopback address")
+	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions on a monitored backend "+
+		"(repeatable; adds to $"+serve.ActBackendVariable+")")
+	flags.StringVar(&o.Record, "record", "", "`URL` of the database to record history in, such as sqlite:FILE or postgres://host/db\n"+
+		"(default: $"+history.EnvVar+"; if unset, history is not recorded)")
+	help.MarkAdvanced(flags, "act-backend", "allow-host", "base-path")
 	return cmd
 }
 
-// console serves until it is interrupted, which is not an error.
-func (a *app) console(ctx context.Context, o consoleOptions) (err error) {
-	ctx, cancel := interruptible(ctx)
-	defer cancel()
-	if err := cmp.Or(o.watching.read(a), o.access.read()); err != nil {
-		return err
+// readRules reads a file of rules and logs its warnings; "" is none.
+func readRules(env *cmdutil.Env, file string) (problems.Config, error) {
+	if file == "" {
+		return problems.Config{Rules: problems.Defaults()}, nil
 	}
-	backends, err := a.allBackends()
+	data, err := os.ReadFile(file)
 	if err != nil {
-		return err
+		return problems.Config{}, cmdutil.UsageErrorf("--rules: %w", err)
 	}
-	if err := o.changes.read(a, o.listen, o.access.file != "", backends); err != nil {
-		return err
-	}
-	listener, err := listen(o.listen, "--listen")
+	config, err := problems.Read(file, data)
 	if err != nil {
-		return err
+		return problems.Config{}, cmdutil.WithCode(cmdutil.ExitUsage, err)
 	}
-	defer func() { _ = listener.Close() }() // it was closed before, if all went well
-	kept, err := a.keepRecord(ctx, o.record)
-	if err != nil {
-		return because(ctx, err)
+	for _, warning := range config.Warnings {
+		env.Logf("warning: %s", warning)
 	}
-	defer kept.close()
-	names := consoleNames(backends)
-	open, err := openSome(ctx, backends)
-	if err != nil {
-		return because(ctx, err)
-	}
-	var shown []console.Backend
-	for i, client := range open {
-		defer client.Close()
-		if late, ok := client.(*lateBackend); ok {
-			a.say("%s %s", backends[i].name(), late.state)
-		}
-		b := console.Backend{Name: names[i], Client: client, Recorded: backends[i].name()}
-		if backends[i].given != "" {
-			b.Name, b.Former = backends[i].given, b.Name
-		}
-		o.changes.set(&b, backends[i], kept)
-		shown, o.access.backends = append(shown, b), append(o.access.backends, b.Name)
-	}
-	o.access.warn(a.say)
-	site, err := a.newSite(shown, o, kept)
-	if err != nil {
-		return err
-	}
-	a.say("console at http://%s%s/", reachable(listener.Addr()), strings.TrimSuffix(o.basePath, "/"))
-	a.notifyReady("serving at " + listener.Addr().String())
-	defer o.watching.send(ctx)()
-	defer o.access.follow(ctx, a, site)()
-	return serveConsole(ctx, listener, site)
-}
-
-// newSite makes the console. A nil record is none.
-func (a *app) newSite(backends []console.Backend, o consoleOptions, kept *keptRecord) (*console.Console, error) {
-	options := console.Options{
-		BasePath: strings.TrimSuffix(o.basePath, "/"), AllowedHosts: o.hosts, Version: version(), Rules: o.watching.config.Rules,
-		Access: o.access.policy, TrustedProxies: o.access.networks,
-		AllowChanges: o.changes.allow, OnProblem: o.watching.tell(), Warn: func(problem string) { a.say("%s", problem) },
-	}
-	if kept != nil {
-		options.Record = kept
-	}
-	return console.New(backends, &options)
-}
-
-// reachable is an address that a browser here can ask, and that the console answers
-// under. That of all interfaces is none.
-func reachable(addr net.Addr) string {
-	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
-		return net.JoinHostPort("localhost", strconv.Itoa(tcp.Port))
-	}
-	return addr.String()
-}
-
-const longestName = 50 // of a backend, in bytes
-
-// consoleNames names each backend by its engine and first server, or its file, with a
-// number where that is not enough.
-func consoleNames(backends []backend) []string {
-	seen := map[string]int{}
-	var names []string
-	for _, b := range backends {
-		name := b.name()
-		if u, err := url.Parse(name); err == nil {
-			at, _, _ := strings.Cut(u.Host, ",")
-			if file := u.Opaque + u.Path; at == "" && file != "" {
-				at = filepath.Base(file)
-			}
-			name = strings.TrimSpace(u.Scheme + " " + at)
-		}
-		name = strings.ReplaceAll(name, "/", "-")
-		name = strings.ToValidUTF8(name[:min(len(name), longestName)], "") // it may end within a character
-		if seen[name]++; seen[name] > 1 {
-			name = fmt.Sprintf("%s (%d)", name, seen[name])
-		}
-		names = append(names, name)
-	}
-	return names
-}
-
-// serveConsole serves the console on the listener until the context ends.
-func serveConsole(ctx context.Context, listener net.Listener, site *console.Console) (err error) {
-	// The console gives an answer that is being read more time than WriteTimeout.
-	server := &http.Server{Handler: site, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
-	ctx, cancel := context.WithCancel(ctx)
-	ran := make(chan error, 1)
-	go func() { ran <- site.Run(ctx) }()
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }()
-
-	select {
-	case <-ctx.Done():
-	case err = <-served: // the listener failed
-	}
-	cancel()
-	stopping, stop := context.WithTimeout(context.Background(), releaseTimeout)
-	defer stop()
-	if server.Shutdown(stopping) != nil {
-		_ = server.Close() // a client that keeps its request open has had its time
-	}
-	err = errors.Join(err, <-ran)
-	if errors.Is(err, http.ErrServerClosed) {
-		return nil
-	}
-	return err
+	return config, nil
 }

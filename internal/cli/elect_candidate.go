@@ -12,7 +12,12 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/podlabel"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/cli/runner/podlabel"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
@@ -20,7 +25,7 @@ import (
 
 // A candidate is a lockctl that runs for election.
 type candidate struct {
-	*session
+	*runner.Runner
 	o        electOptions
 	podLabel *podlabel.Label               // nil for none
 	leading  atomic.Pointer[election.Lead] // nil while it doesn't lead
@@ -31,21 +36,21 @@ type candidate struct {
 	absent   time.Time               // no campaign begins before
 }
 
-// elect waits in line until elected, leads while the command runs, and resigns.
-func (a *app) elect(ctx context.Context, o electOptions) (err error) {
+// runElect waits in line until elected, leads while the command runs, and resigns.
+func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error) {
 	if o.again { // a signal ends all rounds, also between two
 		var cancel func()
-		ctx, cancel = interruptible(ctx)
+		ctx, cancel = interrupt.Context(ctx)
 		defer cancel()
 	}
-	s, err := a.startSession(ctx, o.sessionOptions, dialOptions{})
+	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
 	}
-	defer s.close(&err)
-	c := &candidate{session: s, o: o}
+	defer r.Close(&err)
+	c := &candidate{Runner: r, o: o}
 	if o.podLabel != "" {
-		if c.podLabel, err = s.openPodLabel(ctx, o.podLabel); err != nil {
+		if c.podLabel, err = r.OpenPodLabel(ctx, o.podLabel); err != nil {
 			return err
 		}
 		defer c.podLabel.Close()
@@ -65,13 +70,13 @@ func (a *app) elect(ctx context.Context, o electOptions) (err error) {
 			return err
 		case ctx.Err() != nil:
 			return nil
-		case recipes.Retryable(err) || isLost(err):
-			s.say("%v; campaigning again", err)
+		case recipes.Retryable(err) || runner.IsLost(err):
+			r.Env.Logf("%v; campaigning again", err)
 		case err != nil:
-			return untilInterrupted(err)
+			return interrupt.Ignore(err)
 		}
 		for round = nil; round == nil; round = c.nextRound(ctx) {
-			if retry.Sleep(ctx, linePause); ctx.Err() != nil {
+			if retry.Sleep(ctx, runner.RejoinDelay); ctx.Err() != nil {
 				return nil
 			}
 		}
@@ -103,20 +108,20 @@ func (c *candidate) resign(absence time.Duration) <-chan struct{} {
 func (c *candidate) runRound(ctx context.Context) error {
 	defer close(c.ended)
 	defer c.endRound(nil)
-	waiting, stop := cancelOnSignal(ctx, c.signals)
-	lead, err := c.campaign(waiting, c.o)
+	waiting, stop := interrupt.OnSignal(ctx, c.Signals)
+	lead, err := campaign(waiting, c.Runner, c.o)
 	stop()
 	switch {
 	case err != nil && resigned(ctx):
 		return nil
 	case err != nil:
-		return because(waiting, err)
+		return interrupt.Cause(waiting, err)
 	}
-	err = interruption(waiting) // a signal can come with the lead
+	err = interrupt.Err(waiting) // a signal can come with the lead
 	if err == nil && !resigned(ctx) {
 		err = c.lead(ctx, lead)
 	}
-	return c.giveUp(err, releaseTimeout, lead.Resign, fmt.Sprintf("resigned from election %q", c.name))
+	return c.Release(err, runner.ReleaseTimeout, lead.Resign, fmt.Sprintf("resigned from election %q", c.Name))
 }
 
 func resigned(round context.Context) bool {
@@ -124,34 +129,31 @@ func resigned(round context.Context) bool {
 }
 
 // campaign waits in line until elected.
-func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead, error) {
-	switch {
-	case s.client == nil && o.priority != 0:
-		return nil, usageError("%s has no wait queue: --priority requires etcd or ZooKeeper", storeName(s.service))
-	case s.client == nil && o.releaseWhenAsked:
-		return nil, errNotAsked(s.service)
+func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.Lead, error) {
+	if err := r.Conn.Backend.Require(backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)); err != nil {
+		return nil, err
 	}
-	e, err := newElection(s.service, o.name, &election.Options{Priority: o.priority})
+	e, err := r.Conn.Election(o.Name, &election.Options{Priority: o.priority})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkNested(ctx, []string{o.name}, false); err != nil {
+	if err := r.CheckNested(ctx, []string{o.Name}, false); err != nil {
 		return nil, err
 	}
-	if s.tellsWaits() { // if the service doesn't answer, the campaign itself will say so
+	if r.ReportsWaits() { // if the service doesn't answer, the campaign itself will say so
 		if leader, err := e.Leader(ctx); err == nil {
-			s.say("campaigning in election %q, led by %s", o.name, leader.Owner)
+			r.Env.Logf("campaigning in election %q, led by %s", o.Name, leader.Owner)
 		}
 	}
-	what := fmt.Sprintf("election %q", o.name)
+	what := fmt.Sprintf("election %q", o.Name)
 	var held *recipes.HeldError // from the last attempt
-	lead, err := inLine(ctx, s, what, func(ctx context.Context) (*election.Lead, error) {
+	lead, err := runner.Acquire(ctx, r, what, func(ctx context.Context) (*election.Lead, error) {
 		lead, err := e.Campaign(ctx, o.value)
 		held = asHeld(err)
 		return lead, err
 	})
-	if held != nil && errors.As(err, new(contended)) {
-		err = s.timedOut(what, s.leaderText(ctx, held))
+	if held != nil && cmdutil.IsContended(err) {
+		err = timedOut(r, what, leaderText(ctx, r, held))
 	}
 	return lead, err
 }
@@ -159,43 +161,43 @@ func (s *session) campaign(ctx context.Context, o electOptions) (*election.Lead,
 // lead runs the command, or waits for a signal, while it leads.
 func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
 	if c.podLabel != nil {
-		defer c.labelPod(lead.Context(), c.podLabel)()
+		defer c.LabelPod(lead.Context(), c.podLabel)()
 	}
 	c.leading.Store(lead)
 	defer c.leading.Store(nil)
-	asked, stop := c.hearRequests([]askable{lead}, c.o.releaseWhenAsked, c.sayAskedToResign)
+	asked, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
 	defer stop()
 	term := statejson.Token(lead.Term())
-	l := lease{Lease: lead, what: fmt.Sprintf("election %q", c.name), env: []string{"LOCKCTL_NAME=" + c.name, "LOCKCTL_TERM=" + term}}
-	if len(c.command) > 0 {
+	l := runner.Lease{Lease: lead, What: fmt.Sprintf("election %q", c.Name), Env: []string{"LOCKCTL_NAME=" + c.Name, "LOCKCTL_TERM=" + term}}
+	if len(c.Command) > 0 {
 		defer context.AfterFunc(ctx, func() {
 			if resigned(ctx) {
 				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // which is forwarded as any other
 			}
 		})()
-		c.detail("leading %s in term %s", l.what, term)
-		_, err := asked.run(l)
+		c.Verbosef("leading %s in term %s", l.What, term)
+		_, err := asked.Run(l)
 		return err
 	}
-	if !c.json() {
-		c.say("leading %s in term %s until interrupted", l.what, term)
-	} else if err := c.writeJSON(c.elected(lead)); err != nil {
+	if !c.Env.JSON() {
+		c.Env.Logf("leading %s in term %s until interrupted", l.What, term)
+	} else if err := output.WriteJSON(c.Env, c.elected(lead)); err != nil {
 		return err
 	}
-	lost := asked.waitForSignal(ctx, l)
+	lost := asked.WaitForSignal(ctx, l)
 	if lost == nil && !c.o.again {
 		return nil
 	}
 	event := c.event("resigned") // without --again, the end of lockctl says so
 	if event.Term = term; lost == nil {
-		return c.writeIfJSON(event)
+		return output.WriteIfJSON(c.Env, event)
 	}
-	event.Event, event.Error = "lost", lost.Error()
-	return cmp.Or(c.writeIfJSON(event), l.lost(lost, ""))
+	event.Type, event.Error = "lost", lost.Error()
+	return cmp.Or(output.WriteIfJSON(c.Env, event), l.LostError(lost, ""))
 }
 
 func (c *candidate) event(name string) electionJSON {
-	return newElectionJSON(c.backend, c.service.Engine(), c.name, name)
+	return electionJSON{Event: output.NewEvent(c.Conn, c.Name, name)}
 }
 
 func (c *candidate) elected(lead *election.Lead) electionJSON {
@@ -204,13 +206,13 @@ func (c *candidate) elected(lead *election.Lead) electionJSON {
 	return event
 }
 
-// sayAskedToResign tells of a request for the lead.
-func (s *session) sayAskedToResign(lead askable, r recipes.Request) error {
-	s.say("%s requested resignation from election %q: %s", r.By, lead.Name(), r.Why)
-	if len(s.command) > 0 {
-		return nil // which has standard output
+// reportResignRequest logs a request to resign.
+func (c *candidate) reportResignRequest(lead runner.Requestable, request recipes.Request) error {
+	c.Env.Logf("%s requested resignation from election %q: %s", request.By, c.Name, request.Why)
+	if len(c.Command) > 0 {
+		return nil // standard output belongs to the command
 	}
-	event, by := newElectionJSON(s.backend, s.service.Engine(), lead.Name(), "asked"), r.By
-	event.Term, event.By, event.Reason = statejson.Token(lead.(*election.Lead).Term()), &by, r.Why
-	return s.writeIfJSON(event)
+	event := c.event("asked")
+	event.Term, event.By, event.Reason = statejson.Token(lead.(*election.Lead).Term()), &request.By, request.Why
+	return output.WriteIfJSON(c.Env, event)
 }

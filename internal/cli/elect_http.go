@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
 // defaultAbsence is for how long a candidate stays out after /resign: the time that a pod has to end, by default.
@@ -14,7 +17,7 @@ const defaultAbsence = 30 * time.Second
 
 // serve answers at the address of --listen, for probes, hooks and the application beside lockctl.
 func (c *candidate) serve() (stop func(), err error) {
-	listener, err := listen(c.o.listen, "--listen")
+	listener, err := serve.Listen(c.o.listen, "--listen")
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +25,7 @@ func (c *candidate) serve() (stop func(), err error) {
 	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	routes.HandleFunc("GET /leader", c.serveLeader)
 	routes.HandleFunc("POST /resign", c.serveResign)
-	server := &http.Server{Handler: routes, ReadHeaderTimeout: answerTimeout, IdleTimeout: time.Minute}
+	server := &http.Server{Handler: routes, ReadHeaderTimeout: backend.RequestTimeout, IdleTimeout: time.Minute}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(listener) }) // probes tell if it ends early
 	return func() {
@@ -48,7 +51,7 @@ func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
 
 func (c *candidate) serveResign(w http.ResponseWriter, r *http.Request) {
 	// What a service mesh forwards comes from the loopback interface too, and so does what a page has a browser send.
-	if !isLoopback(r.RemoteAddr) || !isLoopback(r.Host) || r.Header.Get("Origin") != "" {
+	if !serve.IsLoopback(r.RemoteAddr) || !serve.IsLoopback(r.Host) || r.Header.Get("Origin") != "" {
 		http.Error(w, "/resign accepts only local, non-browser requests to 127.0.0.1", http.StatusForbidden)
 		return
 	}

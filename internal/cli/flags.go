@@ -1,63 +1,143 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/runner"
 	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/weblink"
+	"github.com/lockctl/lockctl/recipes"
 )
 
-// numberProblem is how the flag library says that a value is no number.
-var numberProblem = regexp.MustCompile(`strconv\.Parse(Int|Uint): parsing ".*": (invalid syntax|value out of range)`)
-
-// flagProblem is an error of the flag library in the words of people.
-func flagProblem(cmd *cobra.Command, err error) error {
-	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 { // the flag belongs to an unknown command
-		return unknownCommand(cmd, args[0])
-	}
-	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
-		flag, value := "--"+invalid.GetFlag().Name, invalid.GetValue()
-		switch invalid.GetFlag().Value.Type() {
-		case "duration":
-			if value == "" || strings.ContainsAny(value, " \t\n") {
-				value = fmt.Sprintf("%q", value)
-			}
-			return usageError("%s %s: %s", flag, value, backendurl.DurationProblem(invalid.GetValue()))
-		case "bool":
-			return usageError("%s=%s: expected true or false", flag, value)
-		}
-	}
-	text := numberProblem.ReplaceAllStringFunc(err.Error(), func(problem string) string {
-		if strings.HasSuffix(problem, "syntax") {
-			return "not an integer"
-		}
-		return "out of range"
-	})
-	text += flagAdvice(cmd, err)
-	// A second argument may be the start of a command to run, as in "hold x ls -l".
-	if errors.As(err, new(*pflag.NotExistError)) && strings.Contains(cmd.Use, "-- CMD") && cmd.Flags().NArg() > 1 {
-		text += `; if the flag belongs to your command, put "--" before the command`
-	}
-	return usageError("%s; see %s --help", termtext.Escape(text), cmd.CommandPath())
+// addWaitFlags adds the flags of commands that wait for what others may have.
+func addWaitFlags(flags *pflag.FlagSet, timeout *time.Duration) {
+	flags.DurationVar(timeout, "timeout", 0, "`DURATION`: maximum time to wait, such as 30s (default: no limit)")
+	addQuietFlag(flags)
 }
 
-// flagAdvice returns a clause that names the equivalent of an unknown flag that other tools have, or "".
-func flagAdvice(cmd *cobra.Command, err error) string {
-	var unknown *pflag.NotExistError
-	if !errors.As(err, &unknown) {
-		return ""
+// checkWaitFlags checks the flags of commands that wait.
+func checkWaitFlags(timeout time.Duration, given func(flag string) bool) error {
+	switch {
+	case given("timeout") && timeout <= 0:
+		return cmdutil.UsageErrorf("--timeout must be positive, not %v", timeout)
+	case given("quiet") && given("verbose"):
+		return cmdutil.UsageErrorf("--quiet and --verbose are mutually exclusive")
 	}
-	switch name := unknown.GetSpecifiedName(); {
-	case (name == "force" || name == "f" || name == "y") && cmd.Flags().Lookup("yes") != nil:
-		return "; use --yes to skip the confirmation prompt"
-	case name == "wait" && cmd.Flags().Lookup("timeout") != nil:
-		return "; use --timeout DURATION to limit the wait"
+	return nil
+}
+
+// addQuietFlag adds the flag that Main looks for.
+func addQuietFlag(flags *pflag.FlagSet) {
+	flags.BoolP("quiet", "q", false, "suppress the error message for exit code 75")
+}
+
+// addReasonFlag is for commands that change what others use.
+func addReasonFlag(flags *pflag.FlagSet, reason *string) {
+	flags.StringVar(reason, "reason", "", "`TEXT`: reason to record in the audit log (see lockctl history)")
+}
+
+// kindsFlag is the flag --kind of commands that show objects. It implements the flag
+// library's Value.
+type kindsFlag []recipes.Kind
+
+func (k *kindsFlag) add(cmd *cobra.Command) {
+	cmd.Flags().Var(k, "kind", "filter by `KIND` (comma-separated): "+kindNames()+"; \"lock\" matches every kind of lock, including elections and jobs")
+}
+
+func kindNames() string {
+	var names []string
+	for _, kind := range recipes.Kinds() {
+		names = append(names, string(kind))
 	}
-	return ""
+	return strings.Join(names, ", ")
+}
+
+// String is the default, as the flag library shows it.
+func (k *kindsFlag) String() string { return "" }
+
+// Type is the kind of value, as the flag library shows it.
+func (k *kindsFlag) Type() string { return "KIND" }
+
+// Set reads a value of the flag.
+func (k *kindsFlag) Set(text string) error {
+	for word := range strings.SplitSeq(text, ",") {
+		kind := recipes.Kind(strings.TrimSpace(word))
+		if !slices.Contains(recipes.Kinds(), kind) {
+			return fmt.Errorf("unknown kind %q; valid kinds are %s", word, kindNames())
+		}
+		*k = append(*k, kind)
+	}
+	return nil
+}
+
+// addRunFlags adds the flags of commands that run a child process, except --timeout. ttl is the help text of --ttl.
+func addRunFlags(flags *pflag.FlagSet, o *runner.Options, ttl string) {
+	flags.DurationVar(&o.TTL, "ttl", 0, ttl+"\n(default: the backend URL's ttl, or 15s)")
+	flags.StringVar(&o.Label, "label", "", "descriptive `TEXT` to show next to the owner")
+	flags.StringVar(&o.Link, "link", "", "`URL` to show next to the owner, such as the page of a CI job\n"+
+		"(default: $"+runner.LinkVariable+", or the current CI job)")
+	flags.BoolVar(&o.AllProcesses, "all-processes", false,
+		"treat all descendants as part of the command, including daemons and processes started by su(1), sudo(8) or script(1): "+
+			"wait for them to exit, and terminate them if the command is terminated")
+	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
+}
+
+// parseRunArgs stores the name and the command in o, and validates them with the flags of addRunFlags. The arguments
+// from index dash on followed "--". For messages, usage is a synopsis such as "hold NAME", and what is a noun such as
+// "lock".
+func parseRunArgs(o *runner.Options, usage, what string, args []string, dash int, given func(flag string) bool) error {
+	args, dash = nameFirst(args, dash)
+	o.Subcommand, _, _ = strings.Cut(usage, " NAME")
+	o.Name, o.Command = args[0], args[1:]
+	switch {
+	case dash == 0:
+		return cmdutil.UsageErrorf("the %s name must come before \"--\": lockctl %s -- CMD", what, usage)
+	case dash < 0 && len(o.Command) > 0, dash > 1:
+		return cmdutil.UsageErrorf("put \"--\" between the %s name and the command: lockctl %s -- CMD", what, usage)
+	case dash == 1 && len(o.Command) == 0:
+		return errNoCommand(usage)
+	case len(o.Command) == 0 && o.AllProcesses:
+		return cmdutil.UsageErrorf("--all-processes requires a command: lockctl %s -- CMD", usage)
+	case given("ttl"):
+		if err := backend.CheckTTL("--ttl", o.TTL); err != nil {
+			return err
+		}
+	}
+	if o.LinkSet = given("link"); o.LinkSet && o.Link != "" {
+		if problem := weblink.Problem(o.Link); problem != "" {
+			return cmdutil.UsageErrorf("--link %s %s", termtext.Escape(o.Link), problem)
+		}
+	}
+	o.Quiet = given("quiet")
+	return checkWaitFlags(o.Timeout, given)
+}
+
+func errNoCommand(usage string) error {
+	return cmdutil.UsageErrorf("missing command: lockctl %s -- CMD", usage)
+}
+
+// addAttemptFlags adds --finish and --max-run. each names one execution of the command: "run" or "attempt".
+func addAttemptFlags(flags *pflag.FlagSet, o *runner.AttemptOptions, each string) {
+	flags.DurationVar(&o.Finish, "finish", 0, fmt.Sprintf("`DURATION`: on a shutdown signal, give the current %s this long to finish\n"+
+		"(default: forward the signal to the command immediately)", each))
+	flags.DurationVar(&o.MaxRun, "max-run", 0, fmt.Sprintf("`DURATION`: time limit for each %s; "+
+		"a command that exceeds it is terminated and counts as failed", each))
+}
+
+func checkAttemptFlags(o runner.AttemptOptions, given func(flag string) bool) error {
+	switch {
+	case given("finish") && o.Finish <= 0:
+		return cmdutil.UsageErrorf("--finish must be positive, not %v", o.Finish)
+	case given("max-run") && o.MaxRun <= 0:
+		return cmdutil.UsageErrorf("--max-run must be positive, not %v", o.MaxRun)
+	}
+	return nil
 }

@@ -6,12 +6,15 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
 )
 
 // TestHelp has all commands stand in a group of lockctl's help, and their helps fit a terminal.
 func TestHelp(t *testing.T) {
 	t.Parallel()
-	root := (&app{}).root()
+	root := newRootCommand(&cmdutil.Env{}, nil)
 	_, out, _ := run(t, nil, "--help")
 	for _, cmd := range root.Commands() {
 		if !cmd.Hidden && cmd.Deprecated == "" {
@@ -22,14 +25,14 @@ func TestHelp(t *testing.T) {
 	require.NotContains(t, out, "\nCommands:\n")
 	var each func(cmd *cobra.Command)
 	each = func(cmd *cobra.Command) {
-		_, help, errs := run(t, nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
+		_, text, errs := run(t, nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
 		require.Empty(t, errs)
-		before, examples, _ := strings.Cut(help, "\nExamples:\n")
+		before, examples, _ := strings.Cut(text, "\nExamples:\n")
 		_, after, _ := strings.Cut(examples, "\n\n")
 		for line := range strings.Lines(before + after) {
-			require.LessOrEqual(t, len(line)-1, helpWidth, "%s: %s", cmd.CommandPath(), line)
+			require.LessOrEqual(t, len(line)-1, help.Width, "%s: %s", cmd.CommandPath(), line)
 		}
-		require.NotRegexp(t, "\\(default [^:]|`|autocompletion", help, cmd.CommandPath())
+		require.NotRegexp(t, "\\(default [^:]|`|autocompletion", text, cmd.CommandPath())
 		for _, sub := range cmd.Commands() {
 			each(sub)
 		}

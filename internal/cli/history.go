@@ -2,41 +2,43 @@ package cli
 
 import (
 	"context"
-	"iter"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
 
-// recordOptions are the flags of commands that read a record.
-type recordOptions struct {
-	record       recordFlag
+// historyOptions are the flags of commands that read a record.
+type historyOptions struct {
+	record       string
 	kinds        kindsFlag
 	user         string
 	since, until string
 }
 
-func (o *recordOptions) add(cmd *cobra.Command) {
-	o.record.add(cmd, "history source: the `URL` of a console (http://host:8700) or of a history database (sqlite:FILE or postgres://host/db)\n"+
-		"(default: $"+recordVariable+", or the backend itself)")
+func (o *historyOptions) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
+	flags.StringVar(&o.record, "record", "", "history source: the `URL` of a console (http://host:8700) or of a history database (sqlite:FILE or postgres://host/db)\n"+
+		"(default: $"+history.EnvVar+", or the backend itself)")
 	flags.StringVar(&o.since, "since", "", "start `TIME` of the period, such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\"")
 	flags.StringVar(&o.until, "until", "", "end `TIME` of the period, in the same formats as --since")
 	flags.StringVar(&o.user, "by", "", "filter by `USER` (a login name)")
 	o.kinds.add(cmd)
-	inCSV(cmd)
+	allowCSV(cmd)
 }
 
 // query is what the flags select. An empty one, as of a variable that is not set, would select everything.
-func (o *recordOptions) query(cmd *cobra.Command) (q record.Query, err error) {
+func (o *historyOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 	for _, name := range []string{"record", "since", "until", "by"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-			return q, usageError("--%s is empty", name)
+			return q, cmdutil.UsageErrorf("--%s is empty", name)
 		}
 	}
 	now := time.Now()
@@ -49,20 +51,20 @@ func (o *recordOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 			continue
 		}
 		if *flag.time, err = when.Parse(flag.text, now); err != nil {
-			return q, usageError("%s %w", flag.name, err)
+			return q, cmdutil.UsageErrorf("%s %w", flag.name, err)
 		}
 	}
 	switch {
 	case q.Since.After(now):
-		return q, usageError("--since %s is in the future", o.since)
+		return q, cmdutil.UsageErrorf("--since %s is in the future", o.since)
 	case !q.Until.IsZero() && !q.Since.Before(q.Until):
-		return q, usageError("--until %s must be later than --since %s", o.until, o.since)
+		return q, cmdutil.UsageErrorf("--until %s must be later than --since %s", o.until, o.since)
 	}
 	return q, nil
 }
 
-func (a *app) historyCommand() *cobra.Command {
-	var o recordOptions
+func newHistoryCommand(env *cmdutil.Env) *cobra.Command {
+	var o historyOptions
 	var prefix string
 	var acts bool
 	limit := record.DefaultLimit
@@ -79,21 +81,21 @@ Output times are in UTC. --since and --until use local time unless they include 
 		Example: `  lockctl history deploy/production --since 7d
   lockctl history --by "$USER" --audit
   lockctl history --prefix jobs/ --since yesterday --until today -o csv >jobs.csv`,
-		Args: arguments(0, 1),
+		Args: nameArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q, err := o.query(cmd)
-			q.Name, q.Prefix = argument(args), prefix
+			q.Name, q.Prefix = optionalArg(args), prefix
 			switch {
 			case err != nil:
 				return err
 			case len(args) > 0 && q.Name == "": // which would be no name in particular
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
 			case len(args) > 0 && cmd.Flags().Changed("prefix"):
-				return usageError("specify either NAME or --prefix, not both")
+				return cmdutil.UsageErrorf("specify either NAME or --prefix, not both")
 			case limit < 0:
-				return usageError("-n must not be negative")
+				return cmdutil.UsageErrorf("-n must not be negative")
 			}
-			return a.history(cmd.Context(), o.record, q, limit, acts)
+			return runHistory(cmd.Context(), env, o.record, q, limit, acts)
 		},
 	}
 	o.add(cmd)
@@ -102,68 +104,29 @@ Output times are in UTC. --since and --until use local time unless they include 
 	flags.BoolVar(&acts, "audit", false, "show the audit log of operator actions, such as breaking a lock")
 	flags.BoolVar(&acts, "acts", false, "alias for --audit")
 	flags.IntVarP(&limit, "number", "n", limit, "`N`: number of entries to show, counted from the newest; 0 shows all")
-	rare(flags, "acts")
+	help.MarkAdvanced(flags, "acts")
 	return cmd
 }
 
-func (a *app) history(ctx context.Context, from recordFlag, q record.Query, limit int, acts bool) (err error) {
-	ctx, r, err := a.openRecord(ctx, from)
+func runHistory(ctx context.Context, env *cmdutil.Env, from string, q record.Query, limit int, acts bool) (err error) {
+	ctx, r, err := history.Open(ctx, env, from)
 	if err != nil {
 		return err
 	}
-	defer r.close(&err)
-	q.Backend = r.backend
+	defer r.Close(&err)
+	q.Backend = r.Backend
 	if q.Limit = limit + 1; limit == 0 { // one more than is shown, to know whether there are more
 		q.Limit = -1
 	}
+	entries, found := holdEntries, false
 	if acts {
-		found, err := writeRows(a, r.source.Acts(ctx, q), limit, actTable(q), statejson.NewAct, actSheet)
-		if err == nil {
-			a.explainHistory(ctx, r, q, auditEntries, found)
-		}
-		return err
+		entries = auditEntries
+		found, err = output.WriteAuditLog(env, r.Acts(ctx, q), q, limit)
+	} else {
+		found, err = output.WriteHolds(env, r.Holds(ctx, q), q, limit)
 	}
-	found, err := writeRows(a, r.source.Holds(ctx, q), limit, holdTable(q, time.Now()), statejson.NewHold, holdSheet)
 	if err == nil {
-		a.explainHistory(ctx, r, q, holdEntries, found)
+		explainHistory(ctx, env, r, q, entries, found)
 	}
 	return err
-}
-
-// writeRows writes up to limit rows in the selected output format, and reports whether there were any.
-func writeRows[T, J any](a *app, all iter.Seq2[T, error], limit int, t table[T], form func(T) J, layout sheetOf[J]) (bool, error) {
-	var w sheet
-	if a.output == formatCSV {
-		w = a.newSheet(layout.head...)
-	}
-	rows, more := 0, false
-	for one, err := range all {
-		if more = err == nil && limit > 0 && rows == limit; more {
-			break
-		}
-		rows++
-		switch {
-		case err != nil:
-		case a.output == formatJSON:
-			err = a.writeJSON(form(one))
-		case a.output == formatCSV:
-			err = w.write(layout.row(form(one)))
-		default:
-			t.rows = append(t.rows, one)
-		}
-		if err != nil {
-			return false, err
-		}
-	}
-	var err error
-	switch a.output {
-	case formatCSV:
-		err = w.flush()
-	case formatText:
-		err = t.write(a)
-	}
-	if err == nil && more {
-		a.say("more entries are available; use -n 0 to show all")
-	}
-	return rows > 0, err
 }

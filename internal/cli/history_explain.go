@@ -4,6 +4,10 @@ import (
 	"context"
 	"iter"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/record"
 )
 
@@ -40,28 +44,28 @@ func nonEmpty[T any](all iter.Seq2[T, error]) (bool, error) {
 
 // explainHistory reports on standard error why a query found nothing, so that a missing history is not mistaken for a
 // period without activity. Text output that is based on the backend alone also gets a notice, because it is incomplete.
-func (a *app) explainHistory(ctx context.Context, r *openRecord, q record.Query, entries entryType, found bool) {
-	const howToRead = howToRecord + " and set " + recordVariable + " to the same URL"
-	own, backendOnly := r.source.(ownRecord)
-	leaseStore := backendOnly && own.client == nil
+func explainHistory(ctx context.Context, env *cmdutil.Env, r *history.Source, q record.Query, entries entryType, found bool) {
+	const howToRead = howToRecord + " and set " + history.EnvVar + " to the same URL"
+	backendOnly := r.Conn != nil
+	leaseStore := backendOnly && !r.Conn.Backend.Supports(backend.AuditLog)
 	switch {
 	case leaseStore && !found:
-		a.say("no history source is configured, so this covers current holders only, and none match; %s", howToRead)
-	case leaseStore && a.output == formatText:
-		a.say("no history source is configured, so this covers current holders only; %s", howToRead)
+		env.Logf("no history source is configured, so this covers current holders only, and none match; %s", howToRead)
+	case leaseStore && env.Format == cmdutil.FormatText:
+		env.Logf("no history source is configured, so this covers current holders only; %s", howToRead)
 	case backendOnly && !found:
-		a.say("no history source is configured, and the backend itself retains no matching %s; %s", entries.plural, howToRead)
-	case backendOnly && a.output == formatText:
-		a.say("no history source is configured, so this covers only the %s that the backend itself retains; %s", entries.plural, howToRead)
+		env.Logf("no history source is configured, and the backend itself retains no matching %s; %s", entries.plural, howToRead)
+	case backendOnly && env.Format == cmdutil.FormatText:
+		env.Logf("no history source is configured, so this covers only the %s that the backend itself retains; %s", entries.plural, howToRead)
 	case !found:
-		a.say("%s", entries.whyEmpty(ctx, r.source, q))
+		env.Logf("%s", entries.whyEmpty(ctx, r, q))
 	}
 }
 
 // whyEmpty explains why a query of a history source matched nothing. It probes the source without the query's filters. If a
 // probe fails, for example because the user's role covers only some names, it reports only that nothing matched.
 func (e entryType) whyEmpty(ctx context.Context, source record.Source, q record.Query) string {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 	defer cancel()
 	noMatch := "the history contains no matching " + e.plural
 	switch found, err := e.exist(ctx, source, record.Query{Limit: 1}); {
@@ -75,6 +79,6 @@ func (e entryType) whyEmpty(ctx context.Context, source record.Source, q record.
 	if found, err := e.exist(ctx, source, record.Query{Until: q.Until, Limit: 1}); err != nil || found {
 		return noMatch
 	}
-	return "the history has no " + e.plural + " as old as " + moment(q.Until) +
+	return "the history has no " + e.plural + " as old as " + output.Time(q.Until) +
 		": the period ends before recording began, or its entries were deleted by the retention limits (keep and size)"
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/recordlist"
 	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -33,6 +35,7 @@ func (s *shelf) Follow(context.Context, string, record.Follower) error { return 
 type idle struct{}
 
 func (idle) Engine() string { return "etcd" }
+
 func (idle) Watch(context.Context, recipes.Filter) iter.Seq2[recipes.Change, error] {
 	return func(func(recipes.Change, error) bool) {}
 }
@@ -86,7 +89,7 @@ func nights() *shelf {
 func TestHistoryTables(t *testing.T) {
 	t.Parallel()
 	url := serveRecord(t, nights())
-	code, out, errs := run(t, []string{recordVariable + "=" + url}, "history", "deploy/production")
+	code, out, errs := run(t, []string{history.EnvVar + "=" + url}, "history", "deploy/production")
 	require.Zero(t, code, errs)
 	require.Empty(t, errs)
 	require.Equal(t, `WHEN                        OWNER              USER       WAITED         HELD  TOKEN  OUTCOME
@@ -130,7 +133,6 @@ func TestStatsOfUnknownOutcomes(t *testing.T) {
 	s.AllHolds = s.AllHolds[:2]
 	_, out, _ := run(t, nil, "stats", "--record", serveRecord(t, s))
 	require.Regexp(t, `^2 holds, 2 with an unknown outcome\n`, out)
-	require.Equal(t, "2 holds, 1 lost when a session ended", statsSummary(record.Stats{Holds: 2, Expired: 1}, ""))
 }
 
 // TestHistoryAuditFlag checks that --audit and its older name --acts are the same flag.
@@ -159,7 +161,7 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 		"too old":            {full, []string{"--until", "2026-11-01T00:00:00Z"}, "the history has no %s as old as 2026-11-01T00:00:00Z: "},
 	} {
 		for command, entries := range map[string]string{"history": "holds", "history --audit": "audit entries", "stats": "holds"} {
-			for _, format := range []string{formatText, formatJSON, formatCSV} {
+			for _, format := range []string{cmdutil.FormatText, cmdutil.FormatJSON, cmdutil.FormatCSV} {
 				code, out, errs := run(t, nil, slices.Concat(strings.Fields(command), c.args, []string{"--record", c.url, "-o", format})...)
 				require.Zero(t, code, errs)
 				require.Contains(t, errs, "lockctl: "+fmt.Sprintf(c.want, entries), "%s: %s -o %s", name, command, format)
@@ -260,19 +262,19 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 		code int
 		says string
 	}{
-		{serve(200, "text/html", "<html>"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
-		{serve(200, "application/json", "{}"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
-		{serve(200, "application/json", `{"holds":[{"back`), exitUnavailable, ": unexpected EOF\n"},
-		{serve(404, "text/html", "<html>"), exitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
-		{serve(404, "text/plain", "There is no record."), exitUsage, ": There is no record.\n"},
-		{serve(401, "text/plain", "log in\x1b[31m\nfirst"), exitDenied, `: log in\x1b[31m` + " (set LOCKCTL_CONSOLE_TOKEN to an API token of this console)\n"},
-		{serve(502, "text/plain", ""), exitUnavailable, ": 502 Bad Gateway\n"},
+		{serve(200, "text/html", "<html>"), cmdutil.ExitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
+		{serve(200, "application/json", "{}"), cmdutil.ExitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
+		{serve(200, "application/json", `{"holds":[{"back`), cmdutil.ExitUnavailable, ": unexpected EOF\n"},
+		{serve(404, "text/html", "<html>"), cmdutil.ExitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
+		{serve(404, "text/plain", "There is no record."), cmdutil.ExitUsage, ": There is no record.\n"},
+		{serve(401, "text/plain", "log in\x1b[31m\nfirst"), cmdutil.ExitDenied, `: log in\x1b[31m` + " (set LOCKCTL_CONSOLE_TOKEN to an API token of this console)\n"},
+		{serve(502, "text/plain", ""), cmdutil.ExitUnavailable, ": 502 Bad Gateway\n"},
 	} {
 		for _, command := range []string{"history", "stats"} {
 			if command == "stats" && c.says == ": unexpected EOF\n" {
 				continue
 			}
-			code, out, errs := run(t, []string{recordVariable + "=" + strings.Replace(c.url, "://", "://ann:secret@", 1)}, command)
+			code, out, errs := run(t, []string{history.EnvVar + "=" + strings.Replace(c.url, "://", "://ann:secret@", 1)}, command)
 			require.Empty(t, out)
 			require.Equal(t, c.code, code, errs)
 			require.True(t, strings.HasPrefix(errs, "lockctl: ") && strings.HasSuffix(errs, c.says), errs)
@@ -285,6 +287,7 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 type past []record.Hold
 
 func (past) Engine() string { return "etcd" }
+
 func (p past) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
 		yield(recipes.Event{Type: recipes.EventBegun}, nil)

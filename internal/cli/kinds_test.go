@@ -6,6 +6,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -17,11 +18,11 @@ func scriptFurnish(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	b, err := newBackend(ts.Getenv("LOCKCTL_BACKEND"))
+	b, err := backend.Parse(ts.Getenv("LOCKCTL_BACKEND"))
 	ts.Check(err)
-	s, err := b.open(ctx, dialOptions{owner: recipes.Owner{Program: "app", Host: "web-1", PID: 7, User: "ann", Label: "here"}})
+	s, err := b.Open(ctx, backend.Options{Owner: recipes.Owner{Program: "app", Host: "web-1", PID: 7, User: "ann", Label: "here"}})
 	ts.Check(err)
-	client := s.(*recipes.Client)
+	client := s.Recipes
 	staying, leave := context.WithCancel(context.Background())
 	ts.Defer(func() {
 		leave()

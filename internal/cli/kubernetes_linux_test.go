@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 )
 
@@ -67,7 +68,7 @@ func testFirstProcess(t *testing.T, n *namespace) {
 func testSidecar(t *testing.T, n *namespace) {
 	breakLead := func() {
 		code, errs := n.lockctl(t, "break", "scheduler", "--yes", "--reason", "a test can't wait for the TTL")
-		require.Equal(t, exitOK, code, errs)
+		require.Equal(t, cmdutil.ExitOK, code, errs)
 	}
 	a := n.run(t, "scheduler", "a", "")
 	n.routes(t, "scheduler-leader", "a")
@@ -89,7 +90,7 @@ func testSidecar(t *testing.T, n *namespace) {
 	n.start(t, a, "")
 	n.routes(t, "scheduler-leader")
 	answers(t, a.addr, "GET /healthz", http.StatusOK)
-	require.Equal(t, exitOK, a.end(t, syscall.SIGTERM))
+	require.Equal(t, cmdutil.ExitOK, a.end(t, syscall.SIGTERM))
 }
 
 func testBadLabels(t *testing.T, n *namespace) {
@@ -103,13 +104,13 @@ func testBadLabels(t *testing.T, n *namespace) {
 		require.Contains(t, contents(p.output), text)
 		require.Equal(t, 1, strings.Count(contents(p.output), "\n"))
 	}
-	refused("app=scheduler", exitUsage, `--pod-label "app" is already set on the pod`)
-	refused("leader", exitUsage, "is not a valid Kubernetes label")
-	refused("leader=a,b", exitUsage, "is not a valid Kubernetes label")
+	refused("app=scheduler", cmdutil.ExitUsage, `--pod-label "app" is already set on the pod`)
+	refused("leader", cmdutil.ExitUsage, "is not a valid Kubernetes label")
+	refused("leader=a,b", cmdutil.ExitUsage, "is not a valid Kubernetes label")
 	p.Name = "other"
-	refused("leader=x", exitUsage, `but pod "other" was not found: set POD_NAME`)
+	refused("leader=x", cmdutil.ExitUsage, `but pod "other" was not found: set POD_NAME`)
 	p.Spec.ServiceAccountName = "default"
-	refused("leader=x", exitDenied, `cannot list resource "pods"`)
+	refused("leader=x", cmdutil.ExitDenied, `cannot list resource "pods"`)
 }
 
 func testMigration(t *testing.T, n *namespace) { takeTurns(t, n, n, "shop", "shop-migration") }
@@ -128,11 +129,11 @@ func takeTurns(t *testing.T, first, second *namespace, workload, lock string) {
 	first.logs(t, "a begins below 1")
 	b := second.run(t, workload, "b", backend)
 	code, errs := first.lockctl(t, "hold", lock, "--try", "--", "true")
-	require.Equal(t, exitNotAcquired, code)
+	require.Equal(t, cmdutil.ExitNotAcquired, code)
 	require.Contains(t, errs, "@a:1 (node node-a)")
 	for _, p := range []*pod{a, b} {
 		require.NoError(t, os.WriteFile(filepath.Join(first.bin, p.Name+".done"), nil, 0o600))
-		require.Equal(t, exitOK, p.end(t, 0))
+		require.Equal(t, cmdutil.ExitOK, p.end(t, 0))
 	}
 	first.logs(t, "a begins below 1", "a ends", "b begins below 1", "b ends")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
@@ -46,15 +47,15 @@ func testPasswords(t *testing.T, backend string) {
 		return runAlone(t, u.String(), args...)
 	}
 	code, errs := as(url.UserPassword("ann", oddPassword), "hold", "x", "--", "sh", "-c", "! env | grep -v ^LOCKCTL_BACKEND= | grep s3cret")
-	require.Equal(t, exitOK, code, errs)
+	require.Equal(t, cmdutil.ExitOK, code, errs)
 	code, errs = as(url.UserPassword("ann", "s3cret"), "ls")
-	require.Equal(t, exitDenied, code)
+	require.Equal(t, cmdutil.ExitDenied, code)
 	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: wrong password for user "ann", or the user does not exist\n$`, errs)
 	if u.Scheme == "redis" { // which takes who gives no password for somebody else
 		return
 	}
 	code, errs = as(url.User("ann"), "ls")
-	require.Equal(t, exitDenied, code)
+	require.Equal(t, cmdutil.ExitDenied, code)
 	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" requires a password.*: set LOCKCTL_PASSWORD or add password-file=PATH to the URL\n$`, errs)
 }
 
@@ -130,7 +131,7 @@ func TestRedisThatEvicts(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + redisserver.Start(t, "--maxmemory-policy", "allkeys-lru").Addr()
 	code, stderr := runAlone(t, url, "hold", "job", "--", "true")
-	require.Equal(t, exitOK, code)
+	require.Equal(t, cmdutil.ExitOK, code)
 	require.Contains(t, stderr, "lockctl: "+url+": the server can evict held locks when it runs out of memory")
 }
 

@@ -26,7 +26,7 @@ func TestExamplesOfRates(t *testing.T) {
 	deeper, err := filepath.Glob("../../docs/*/*/*.md")
 	require.NoError(t, err)
 	examples := 0
-	for _, page := range append(slices.Concat(pages, more, deeper), "../../README.md", "limit.go") {
+	for _, page := range append(slices.Concat(pages, more, deeper), "../../README.md", "limit.go", "limit_take.go") {
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		for _, example := range rateExample.FindAllStringSubmatch(string(text), -1) {

@@ -11,6 +11,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/cli/serve"
 	"github.com/lockctl/lockctl/internal/etcdserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
@@ -45,7 +46,7 @@ func withoutServer() { os.Exit(Main(context.Background(), FromOS())) }
 
 func withServer() {
 	p := FromOS()
-	p.StartServer = func(ctx context.Context, o ServerOptions) (Server, error) {
+	p.StartServer = func(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
 		return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, History: o.History})
 	}
 	os.Exit(Main(context.Background(), p))

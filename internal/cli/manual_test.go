@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
 // TestManualNamesWhatThereIs compares the manual with the commands: each that there is has a place in it,
@@ -37,7 +39,7 @@ func TestManualNamesWhatThereIs(t *testing.T) {
 			assert.True(t, strings.Contains(manual.String(), cmd.CommandPath()), "the manual lacks %s", cmd.CommandPath())
 		}
 	}
-	visit((&app{}).root())
+	visit(newRootCommand(&cmdutil.Env{}, nil))
 	for _, flag := range regexp.MustCompile(`--[a-z][a-z-]+`).FindAllString(manual.String(), -1) {
 		assert.True(t, flags[flag], "the manual names %s, which no command has", flag)
 	}

@@ -10,6 +10,7 @@ import (
 	redsyncgoredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
@@ -32,7 +33,7 @@ func TestRedsync(t *testing.T) {
 			other := redsync.New(pools...).NewMutex("jobs/daily", redsync.WithTries(1), redsync.WithExpiry(time.Minute))
 			require.NoError(t, other.LockContext(testwait.Within(t)))
 			code, errs := runAlone(t, backend, "hold", "jobs/daily", "--try", "--", "true")
-			require.Equal(t, exitNotAcquired, code, errs)
+			require.Equal(t, cmdutil.ExitNotAcquired, code, errs)
 			require.Equal(t, "lockctl: lock \"jobs/daily\" is held by another program\n", errs)
 			_, err := other.UnlockContext(testwait.Within(t))
 			require.NoError(t, err)

@@ -128,20 +128,20 @@ func (n *namespace) start(t *testing.T, p *pod, secret string) {
 		}
 		cmd.Env = append(cmd.Env, v.Name+"="+cmp.Or(v.Value, secret))
 	}
-	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	log, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	require.NoError(t, err)
-	defer output.Close()
-	cmd.Stdout, cmd.Stderr = output, output
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
 	require.NoError(t, cmd.Start())
 	started := &process{cmd, make(chan struct{})}
 	go func() {
 		_ = cmd.Wait() // its code is asked for
 		close(started.done)
 	}()
-	p.process, p.output = started, output.Name()
+	p.process, p.output = started, log.Name()
 	t.Cleanup(func() {
 		processes{"": started}.kill()
-		t.Logf("%s said: %s", p.Name, contents(output.Name()))
+		t.Logf("%s said: %s", p.Name, contents(log.Name()))
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/problems"
@@ -28,7 +33,7 @@ type problemsOptions struct {
 	nagios     bool
 }
 
-func (a *app) problemsCommand() *cobra.Command {
+func newProblemsCommand(env *cmdutil.Env) *cobra.Command {
 	o := problemsOptions{}
 	cmd := &cobra.Command{
 		Use:   "problems [PREFIX]",
@@ -52,12 +57,12 @@ Exit codes:
 		Example: `  lockctl problems
   lockctl problems jobs/ --rules rules.yml
   lockctl problems --console http://127.0.0.1:8700/ -o json`,
-		Args: arguments(0, 1),
+		Args: nameArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.prefix = argument(args)
-			ctx, cancel := interruptible(cmd.Context())
+			o.prefix = optionalArg(args)
+			ctx, cancel := interrupt.Context(cmd.Context())
 			defer cancel()
-			return because(ctx, a.problems(ctx, o))
+			return interrupt.Cause(ctx, runProblems(ctx, env, o))
 		},
 	}
 	flags := cmd.Flags()
@@ -65,82 +70,63 @@ Exit codes:
 	flags.StringVar(&o.console, "console", "", "`URL` of a console to fetch the problems from (default: $LOCKCTL_CONSOLE)")
 	flags.BoolVar(&o.printRules, "print-rules", false, "print the effective rules and exit")
 	flags.BoolVar(&o.nagios, "nagios", false, "use the output format and exit codes of a Nagios plugin (3 if the check failed)")
-	rare(flags, "nagios")
+	help.MarkAdvanced(flags, "nagios")
 	return cmd
 }
 
-// problems lists what is wrong. Its error has the exit code also where nothing has failed.
-func (a *app) problems(ctx context.Context, o problemsOptions) error {
+// runProblems lists what is wrong. Its error has the exit code also where nothing has failed.
+func runProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) error {
 	if o.printRules {
-		return a.writeRules(o)
+		return writeRules(env, o)
 	}
-	found, err := a.findProblems(ctx, o)
+	found, err := findProblems(ctx, env, o)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	open := slices.DeleteFunc(slices.Clone(found), func(p problems.Problem) bool { return p.Acknowledged != nil })
 	if o.nagios {
-		return a.reportToNagios(open, err)
+		return reportToNagios(env, open, err)
 	}
-	if !a.json() {
+	if !env.JSON() {
 		found = open
 	}
-	if written := a.writeProblems(found); written != nil {
+	if written := output.WriteProblems(env, found); written != nil {
 		return written
 	}
-	return verdict(open, err)
+	return problemsResult(open, err)
 }
 
-func (a *app) writeRules(o problemsOptions) error {
-	if _, err := a.consoleOf(o); err != nil {
+func writeRules(env *cmdutil.Env, o problemsOptions) error {
+	if _, err := consoleAddress(env, o); err != nil {
 		return err
 	}
-	config, err := a.readRules(o.rules)
+	config, err := readRules(env, o.rules)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprint(a.Stdout, problems.Format(config.Rules))
+	_, err = fmt.Fprint(env.Stdout, problems.Format(config.Rules))
 	return err
 }
 
 // findProblems asks a console, or looks itself. With an error it returns what it has found all the same.
-func (a *app) findProblems(ctx context.Context, o problemsOptions) ([]problems.Problem, error) {
-	address, err := a.consoleOf(o)
+func findProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) ([]problems.Problem, error) {
+	address, err := consoleAddress(env, o)
 	if err != nil {
 		return nil, err
 	}
 	if address != "" {
-		return a.askConsole(ctx, address, o.prefix)
+		return history.FetchProblems(ctx, env, address, o.prefix)
 	}
-	config, err := a.readRules(o.rules)
+	config, err := readRules(env, o.rules)
 	if err != nil {
 		return nil, err
 	}
-	return a.lookForProblems(ctx, config.Rules, o.prefix)
+	return checkBackends(ctx, env, config.Rules, o.prefix)
 }
 
-// readRules reads a file of rules and logs its warnings; "" is none.
-func (a *app) readRules(file string) (problems.Config, error) {
-	if file == "" {
-		return problems.Config{Rules: problems.Defaults()}, nil
-	}
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return problems.Config{}, usageError("--rules: %w", err)
-	}
-	config, err := problems.Read(file, data)
-	if err != nil {
-		return problems.Config{}, &exit{exitUsage, err}
-	}
-	for _, warning := range config.Warnings {
-		a.say("warning: %s", warning)
-	}
-	return config, nil
-}
-
-// lookForProblems looks at all backends. With an error it returns what it has found on the others.
-func (a *app) lookForProblems(ctx context.Context, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
-	backends, err := a.allBackends()
+// checkBackends looks at all backends. With an error it returns what it has found on the others.
+func checkBackends(ctx context.Context, env *cmdutil.Env, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
+	backends, err := backend.All(env)
 	if err != nil {
 		return nil, err
 	}
@@ -148,9 +134,9 @@ func (a *app) lookForProblems(ctx context.Context, rules []problems.Rule, prefix
 	var looking sync.WaitGroup
 	for i, b := range backends {
 		looking.Go(func() {
-			found[i], errs[i] = b.problems(ctx, rules, prefix)
+			found[i], errs[i] = checkBackend(ctx, b, rules, prefix)
 			if errs[i] != nil && len(backends) > 1 {
-				errs[i] = fmt.Errorf("%s: %w", b.called(), errs[i])
+				errs[i] = fmt.Errorf("%s: %w", b.Label(), errs[i])
 			}
 		})
 	}
@@ -160,86 +146,52 @@ func (a *app) lookForProblems(ctx context.Context, rules []problems.Rule, prefix
 	return all, oneline.Join(errs...)
 }
 
-func (b backend) problems(ctx context.Context, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
-	s, err := b.open(ctx, dialOptions{looks: true})
+func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
+	c, err := b.Open(ctx, backend.Options{NoCreate: true})
 	if err != nil {
 		return nil, err
 	}
-	defer s.Close()
-	answering, stop := whileAnswering(ctx, s)
+	defer c.Client.Close()
+	answering, stop := backend.WhileResponsive(ctx, c.Client)
 	defer stop()
-	objects, err := s.Objects(answering, recipes.Filter{Prefix: prefix})
+	objects, err := c.Client.Objects(answering, recipes.Filter{Prefix: prefix})
 	if err != nil {
-		return nil, because(answering, err)
+		return nil, interrupt.Cause(answering, err)
 	}
-	return problems.Evaluate(rules, problems.Source{Name: b.called(), Engine: s.Engine()}, objects, time.Now()), nil
+	return problems.Evaluate(rules, problems.Source{Name: b.Label(), Engine: c.Client.Engine()}, objects, time.Now()), nil
 }
 
-// verdict is the exit code: something critical counts more than that not everything is known, and that more than
+// problemsResult is the exit code: something critical counts more than that not everything is known, and that more than
 // warnings.
-func verdict(found []problems.Problem, err error) error {
+func problemsResult(found []problems.Problem, err error) error {
 	critical := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Severity == problems.Critical })
 	switch {
 	case critical:
-		return &exit{exitCritical, err}
+		return cmdutil.WithCode(cmdutil.ExitCritical, err)
 	case err != nil:
 		return err
 	case len(found) > 0:
-		return &exit{code: exitWarning}
+		return &cmdutil.ExitError{Code: cmdutil.ExitWarning}
 	}
 	return nil
 }
 
-func (a *app) writeProblems(found []problems.Problem) error {
-	if a.json() {
-		for _, p := range found {
-			if err := a.writeJSON(p); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if len(found) == 0 {
-		return nil
-	}
-	several := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Backend != found[0].Backend })
-	table := termtext.Table{
-		Header: []string{"SEVERITY", "RULE", "NAME", "AGE", "PROBLEM"},
-		Right:  []bool{false, false, false, true, false},
-	}
-	now := time.Now()
-	for _, p := range found {
-		name := cmp.Or(p.Name, p.Backend)
-		if several && p.Name != "" {
-			name += " on " + p.Backend
-		}
-		lasted := ""
-		if !p.Since.IsZero() {
-			lasted = age(p.Since, now)
-		}
-		table.Rows = append(table.Rows, []string{
-			string(p.Severity), p.Rule, termtext.Escape(name), lasted, termtext.Escape(oneline.Text(p.Text)),
-		})
-	}
-	return table.Write(a.Stdout)
-}
-
 // reportToNagios writes a line that sums up, and one for each problem. The exit code is one that plugins have.
-func (a *app) reportToNagios(found []problems.Problem, err error) error {
-	state, code := "OK", exitOK
-	var e *exit
-	switch result := verdict(found, err); {
+func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error {
+	state, code := "OK", cmdutil.ExitOK
+	var e *cmdutil.ExitError
+	switch result := problemsResult(found, err); {
 	case result == nil:
-	case errors.As(result, &e) && e.code == exitCritical:
-		state, code = "CRITICAL", exitCritical
-	case errors.As(result, &e) && e.code == exitWarning:
-		state, code = "WARNING", exitWarning
+	case errors.As(result, &e) && e.Code == cmdutil.ExitCritical:
+		state, code = "CRITICAL", cmdutil.ExitCritical
+	case errors.As(result, &e) && e.Code == cmdutil.ExitWarning:
+		state, code = "WARNING", cmdutil.ExitWarning
 	default:
-		state, code = "UNKNOWN", exitUnknown
+		state, code = "UNKNOWN", cmdutil.ExitUnknown
 	}
-	said := count(len(found), "problem")
+	said := output.Count(len(found), "problem")
 	if err != nil {
-		said += "; " + inFlags(err)
+		said += "; " + errorMessage(err)
 	}
 	lines := []string{"LOCKCTL " + state + " - " + said}
 	for _, p := range found {
@@ -247,12 +199,31 @@ func (a *app) reportToNagios(found []problems.Problem, err error) error {
 	}
 	for _, line := range lines { // what follows a "|" would be taken for measurements
 		line = strings.ReplaceAll(termtext.Escape(oneline.Text(line)), "|", "/")
-		if _, err := fmt.Fprintln(a.Stdout, line); err != nil {
+		if _, err := fmt.Fprintln(env.Stdout, line); err != nil {
 			return err
 		}
 	}
-	if code == exitOK {
+	if code == cmdutil.ExitOK {
 		return nil
 	}
-	return &exit{code: code}
+	return &cmdutil.ExitError{Code: code}
+}
+
+// consoleVariable has the console of who doesn't name one.
+const consoleVariable = "LOCKCTL_CONSOLE"
+
+// consoleAddress is the console whose list is asked for, "" for none.
+func consoleAddress(env *cmdutil.Env, o problemsOptions) (string, error) {
+	itself := o.rules != "" || o.printRules || len(env.Backends) > 0
+	switch {
+	case o.console == "" && itself:
+		return "", nil
+	case o.console == "":
+		return env.Getenv(consoleVariable), nil
+	case itself:
+		return "", cmdutil.UsageErrorf("--console cannot be combined with --rules, --print-rules or --backend, because the console uses its own rules and backends")
+	case backend.HasPassword(o.console):
+		return "", cmdutil.UsageErrorf("--console contains a password, which other users can see in the process list; set the URL in %s instead", consoleVariable)
+	}
+	return o.console, nil
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
 // runInside runs lockctl within this process, in a tenth of the time that a process of its own
@@ -90,7 +92,7 @@ func scriptStart(ts *testscript.TestScript, _ bool, args []string) {
 		cmd = exec.Command("/usr/bin/env", append([]string{"PATH=" + path}, args[1:]...)...)
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), out, errs
-	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", actVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceOptions}
+	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", serve.ActBackendVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceOptions}
 	names = slices.AppendSeq(names, maps.Keys(ts.Value("service").(scriptService).env))
 	for _, e := range names {
 		cmd.Env = append(cmd.Env, e+"="+ts.Getenv(e))

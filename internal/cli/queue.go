@@ -3,48 +3,50 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 type (
-	queue      = recipes.Queue[json.RawMessage]
-	queuedItem = recipes.QueuedItem[json.RawMessage]
-	item       = recipes.Item[json.RawMessage]
+	queue = recipes.Queue[json.RawMessage]
+	item  = recipes.Item[json.RawMessage]
 )
 
-func (a *app) queueCommand() *cobra.Command {
-	return parentCommand("queue", "Add, process and manage work queue items",
+func newQueueCommand(env *cmdutil.Env) *cobra.Command {
+	return newParentCommand("queue", "Add, process and manage work queue items",
 		`A work queue delivers each item to one worker at a time. The worker either acknowledges the item,
 which removes it, or returns it to be retried. If the worker dies, the item is redelivered.
 
 An item that fails too many times becomes a dead letter. Dead letters stay in the queue until you
 remove or requeue them.`,
-		a.queuePutCommand(), a.queueTakeCommand(), a.queueLsCommand(), a.queueShowCommand(), a.queuePauseCommand(), a.queueResumeCommand(),
-		a.itemsCommand("rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker", recipes.ActRemove),
-		a.itemsCommand("requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
+		newQueuePutCommand(env), newQueueTakeCommand(env), newQueueLsCommand(env), newQueueShowCommand(env), newQueuePauseCommand(env), newQueueResumeCommand(env),
+		newItemsCommand(env, "rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker", recipes.ActRemove),
+		newItemsCommand(env, "requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
 }
 
 // withQueue connects, and has do use the queue.
-func (a *app) withQueue(ctx context.Context, name string, until bound, do func(context.Context, *connection, *queue) error) (err error) {
-	ctx, c, err := a.connect(ctx, until)
+func withQueue(ctx context.Context, env *cmdutil.Env, name string, until backend.TimeoutPolicy, do func(context.Context, *backend.Conn, *queue) error) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, until)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
-	q, err := recipes.NewQueue[json.RawMessage](c.client, name, nil)
+	defer c.Close(&err)
+	q, err := recipes.NewQueue[json.RawMessage](c.Recipes, name, nil)
 	if err != nil {
 		return err
 	}
 	return do(ctx, c, q)
 }
 
-func (a *app) queueLsCommand() *cobra.Command {
+func newQueueLsCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls NAME",
 		Short: "List the items in a queue",
@@ -57,9 +59,9 @@ these states:
   dead     a dead letter, for the reason shown`,
 		Example: `  lockctl queue ls emails
   lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id'`,
-		Args: arguments(1, 1),
+		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			return a.withQueue(cmd.Context(), args[0], whileAnswering, func(ctx context.Context, c *connection, q *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
 				items, err := everyItem(ctx, q)
 				if err != nil {
 					return err
@@ -68,52 +70,17 @@ these states:
 				if err != nil {
 					return err
 				}
-				if pause != nil && !a.json() {
-					a.say("queue %q is %s", args[0], termtext.Escape(pause.String()))
+				if pause != nil && !env.JSON() {
+					env.Logf("queue %q is %s", args[0], termtext.Escape(pause.String()))
 				}
-				return a.writeItems(newNamed(c.backend, c.client, args[0]), items, time.Now())
+				return output.WriteItems(env, output.NewHeader(c, args[0]), items, time.Now())
 			})
 		},
 	}
 }
 
-func (a *app) writeItems(named namedJSON, items []queuedItem, now time.Time) error {
-	if a.json() {
-		for _, item := range items {
-			if err := a.writeJSON(itemJSON{named, statejson.NewItem(&item.ItemInfo, now), item.Failures, item.Raw}); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if len(items) == 0 {
-		if isTerminal(a.Stdout) {
-			a.say("queue %q is empty", named.Name)
-		}
-		return nil
-	}
-	var state recipes.QueueState
-	for i := range items {
-		state.Items = append(state.Items, &items[i].ItemInfo)
-	}
-	table := itemsTable(state, now)
-	table.Header, table.Right = append(table.Header, "VALUE"), append(table.Right, false)
-	for i, item := range items {
-		table.Rows[i] = append(table.Rows[i], cell(briefValue(item.Raw)))
-	}
-	return table.Write(a.Stdout)
-}
-
-// itemJSON is an item of a queue as ls shows it.
-type itemJSON struct {
-	namedJSON
-	statejson.Item
-	Failures []recipes.Failure `json:"failures,omitempty"`
-	Value    json.RawMessage   `json:"value,omitempty"`
-}
-
-// itemsCommand does something with items that nobody works on.
-func (a *app) itemsCommand(use, short, refusal string, do recipes.Action) *cobra.Command {
+// newItemsCommand does something with items that nobody works on.
+func newItemsCommand(env *cmdutil.Env, use, short, refusal string, do recipes.Action) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   use + " NAME ID...",
@@ -123,17 +90,54 @@ func (a *app) itemsCommand(use, short, refusal string, do recipes.Action) *cobra
 The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
 code 75. Earlier changes are not undone.`,
 		Example: `  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` emails`,
-		Args:    values("queue "+use+" NAME ID...", 2, 1<<20),
+		Args:    usageArgs("queue "+use+" NAME ID...", 2, 1<<20),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := a.connect(cmd.Context(), untilSignal)
+			ctx, c, err := backend.Connect(cmd.Context(), env, backend.NoTimeout)
 			if err != nil {
 				return err
 			}
-			defer c.close(&err)
-			_, err = a.operator(c).Items(ctx, args[0], do, args[1:], reason)
-			return conflicting(err)
+			defer c.Close(&err)
+			_, err = newOperator(env, c).Items(ctx, args[0], do, args[1:], reason)
+			return conflictAsNotAcquired(err)
 		},
 	}
-	reasonFlag(cmd.Flags(), &reason)
+	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
+}
+
+func newQueueShowCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "show NAME ID",
+		Short: "Show an item and its failed attempts",
+		Long: `Show the value of an item or dead letter, and its last 10 failed attempts. Each attempt includes the
+command's exit code and the last 2 KiB of its standard error.
+
+Exits with code 75 if the item does not exist.`,
+		Example: `  lockctl queue show emails 4f2b`,
+		Args:    usageArgs("queue show NAME ID", 2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
+				item, err := q.Item(ctx, args[1])
+				switch {
+				case errors.Is(err, recipes.ErrConflict):
+					return cmdutil.Errorf(cmdutil.ExitNotAcquired, "queue %q has no item %s", args[0], args[1])
+				case err != nil:
+					return err
+				case env.JSON():
+					return output.WriteItems(env, output.NewHeader(c, args[0]), []output.QueuedItem{item}, time.Now())
+				}
+				return output.WriteItem(env.Stdout, item, time.Now())
+			})
+		},
+	}
+}
+
+// everyItem lists the items of a queue, dead letters last.
+func everyItem(ctx context.Context, q *queue) ([]output.QueuedItem, error) {
+	items, err := q.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	dead, err := q.DeadLetters(ctx)
+	return append(items, dead...), err
 }

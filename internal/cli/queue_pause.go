@@ -2,18 +2,18 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) queuePauseCommand() *cobra.Command {
+func newQueuePauseCommand(env *cmdutil.Env) *cobra.Command {
 	var o recipes.PauseOptions
 	var until string
 	var end time.Time
@@ -29,30 +29,30 @@ workers that it detects.`,
 		Example: `  lockctl queue pause emails --reason "new mail server"
   lockctl queue pause emails --for 90m
   lockctl queue pause emails --until 15:30`,
-		Args: arguments(1, 1),
+		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch given := cmd.Flags().Changed; {
 			case given("for") && given("until"):
-				return usageError("specify either --for or --until, not both")
+				return cmdutil.UsageErrorf("specify either --for or --until, not both")
 			case given("for") && o.For <= 0:
-				return usageError("--for must be positive, not %v", o.For)
+				return cmdutil.UsageErrorf("--for must be positive, not %v", o.For)
 			case given("until"):
 				if end, err = momentAfter(time.Now(), until); err != nil {
 					return err
 				}
 			}
-			return a.withQueue(cmd.Context(), args[0], briefly, func(ctx context.Context, c *connection, _ *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, _ *queue) error {
 				if !end.IsZero() {
 					o.For = max(time.Until(end), time.Nanosecond)
 				}
-				if err := a.operator(c).Pause(ctx, args[0], o); err != nil {
+				if err := newOperator(env, c).Pause(ctx, args[0], o); err != nil {
 					return err
 				}
-				objects, err := c.client.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: args[0]})
+				objects, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: args[0]})
 				if err != nil {
 					return err
 				}
-				return a.writePause(newNamed(c.backend, c.client, args[0]), objects)
+				return writePause(env, output.NewHeader(c, args[0]), objects)
 			})
 		},
 	}
@@ -64,53 +64,34 @@ workers that it detects.`,
 }
 
 // writePause tells how a queue is that was paused.
-func (a *app) writePause(named namedJSON, objects []recipes.Object) error {
+func writePause(env *cmdutil.Env, named output.Header, objects []recipes.Object) error {
 	var state recipes.QueueState
 	for _, o := range objects {
 		state, _ = o.State.(recipes.QueueState)
 	}
 	now := time.Now()
 	if !state.Paused(now) {
-		a.say("queue %q has already resumed", named.Name)
+		env.Logf("queue %q has already resumed", named.Name)
 		return nil
 	}
 	working := state.Count(now)[recipes.ItemTaken]
 	text := `until you run "lockctl queue resume"`
 	if until := state.Pause.Until; !until.IsZero() {
-		text = "until " + moment(until) + " (" + age(now, until.Add(time.Second/2)) + " from now)"
+		text = "until " + output.Time(until) + " (" + output.Age(now, until.Add(time.Second/2)) + " from now)"
 	}
 	if working > 0 {
-		text += "; " + count(working, "item") + " still in progress"
+		text += "; " + output.Count(working, "item") + " still in progress"
 	}
-	a.say("queue %q is paused %s", named.Name, text)
+	env.Logf("queue %q is paused %s", named.Name, text)
 	for _, worker := range state.Pause.IgnoredBy {
-		a.say("%s", heedless(worker))
+		env.Logf("%s", output.PauseIgnored(worker))
 	}
-	return a.writeIfJSON(pauseJSON{named, *statejson.NewPause(state.Pause), working})
-}
-
-// heedless says that a worker does not heed a pause.
-func heedless(worker recipes.Owner) string {
-	return termtext.Escape(worker.String()) + " will keep claiming items because its version does not support pausing"
-}
-
-// unlessPaused is why a worker got no item within its time, and that the queue is paused if it is.
-func (w worker) unlessPaused(ctx context.Context, err error) error {
-	if e := (*exit)(nil); !errors.As(err, &e) || e.code != exitNotAcquired {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
-	defer cancel()
-	pause, unread := w.queue.Paused(ctx)
-	if unread != nil || pause == nil {
-		return err
-	}
-	return &exit{exitNotAcquired, fmt.Errorf("%w; the queue is %s", err, termtext.Escape(pause.String()))}
+	return output.WriteIfJSON(env, pauseJSON{named, *statejson.NewPause(state.Pause), working})
 }
 
 // pauseJSON is what queue pause writes.
 type pauseJSON struct {
-	namedJSON
+	output.Header
 	statejson.Pause
 	Working int `json:"working"` // items that workers have
 }
@@ -145,30 +126,30 @@ func momentAfter(now time.Time, text string) (time.Time, error) {
 	}
 	switch {
 	case err != nil:
-		return at, usageError("--until %q is not a valid time: use a value such as 15:30, \"2026-03-01 15:30\" or 2026-03-01T15:30:00Z", text)
+		return at, cmdutil.UsageErrorf("--until %q is not a valid time: use a value such as 15:30, \"2026-03-01 15:30\" or 2026-03-01T15:30:00Z", text)
 	case !at.After(now):
-		return at, usageError("--until %s is in the past", text)
+		return at, cmdutil.UsageErrorf("--until %s is in the past", text)
 	}
 	return at, nil
 }
 
-func (a *app) queueResumeCommand() *cobra.Command {
+func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "resume NAME",
 		Short:   "Resume a paused queue",
 		Long:    `Resume a paused queue. Workers continue immediately. Resuming a queue that is not paused has no effect.`,
 		Example: `  lockctl queue resume emails`,
-		Args:    arguments(1, 1),
+		Args:    nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			return a.withQueue(cmd.Context(), args[0], briefly, func(ctx context.Context, c *connection, _ *queue) error {
-				pause, err := a.operator(c).Resume(ctx, args[0], "")
+			return withQueue(cmd.Context(), env, args[0], backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, _ *queue) error {
+				pause, err := newOperator(env, c).Resume(ctx, args[0], "")
 				if err != nil {
 					return err
 				}
 				if pause == nil {
-					a.say("queue %q was not paused", args[0])
+					env.Logf("queue %q was not paused", args[0])
 				}
-				return a.writeIfJSON(resumeJSON{newNamed(c.backend, c.client, args[0]), pause != nil})
+				return output.WriteIfJSON(env, resumeJSON{output.NewHeader(c, args[0]), pause != nil})
 			})
 		},
 	}
@@ -176,6 +157,6 @@ func (a *app) queueResumeCommand() *cobra.Command {
 
 // resumeJSON is what queue resume writes.
 type resumeJSON struct {
-	namedJSON
+	output.Header
 	Resumed bool `json:"resumed"` // it was paused
 }

@@ -6,12 +6,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) queuePutCommand() *cobra.Command {
+func newQueuePutCommand(env *cmdutil.Env) *cobra.Command {
 	var o recipes.PutOptions
 	var text bool
 	cmd := &cobra.Command{
@@ -31,26 +34,26 @@ is not retried.`,
   lockctl queue put reports --id 2026-03 --delay 1h --priority 5 - <request.txt
   lockctl queue put webhooks --text - <signed-body.json
   lockctl queue put sync --id user-5 --replace '{"plan": "gold"}'`,
-		Args: values("queue put NAME VALUE|-", 2, 2),
+		Args: usageArgs("queue put NAME VALUE|-", 2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch {
 			case o.Delay < 0:
-				return usageError("--delay must not be negative")
+				return cmdutil.UsageErrorf("--delay must not be negative")
 			case cmd.Flags().Changed("id") && o.ID == "":
-				return usageError("--id is empty")
+				return cmdutil.UsageErrorf("--id is empty")
 			case o.Replace && o.ID == "":
-				return usageError("--replace requires --id")
+				return cmdutil.UsageErrorf("--replace requires --id")
 			}
-			value, err := a.readItem(args[1], text)
+			value, err := readItem(env, args[1], text)
 			if err != nil {
 				return err
 			}
-			return a.withQueue(cmd.Context(), args[0], briefly, func(ctx context.Context, c *connection, q *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, q *queue) error {
 				result, err := q.Add(ctx, value, &o)
 				if err != nil {
 					return err
 				}
-				return a.writePut(newNamed(c.backend, c.client, args[0]), result, time.Now())
+				return writePut(env, output.NewHeader(c, args[0]), result, time.Now())
 			})
 		},
 	}
@@ -59,25 +62,25 @@ is not retried.`,
 	flags.DurationVar(&o.Delay, "delay", 0, "delay delivery by this `DURATION`")
 	flags.StringVar(&o.ID, "id", "", "`ID` of the item (default: generated)")
 	flags.BoolVar(&o.Replace, "replace", false, "replace an existing item that has the same --id")
-	textFlag(flags, &text, "VALUE")
+	addTextFlag(flags, &text, "VALUE")
 	return cmd
 }
 
 // writePut tells what became of an item that was put.
-func (a *app) writePut(named namedJSON, result recipes.PutResult, now time.Time) error {
+func writePut(env *cmdutil.Env, named output.Header, result recipes.PutResult, now time.Time) error {
 	if !result.Added {
-		a.say("queue %q already contains item %s%s, so nothing was added; use --replace to replace it",
+		env.Logf("queue %q already contains item %s%s, so nothing was added; use --replace to replace it",
 			named.Name, termtext.Escape(result.ID), fate(result.Found, now))
 	}
-	if !a.json() {
-		return a.writePlain(result.ID)
+	if !env.JSON() {
+		return output.WriteLine(env, result.ID)
 	}
-	out := putJSON{namedJSON: named, ID: result.ID, Added: result.Added}
+	out := putJSON{Header: named, ID: result.ID, Added: result.Added}
 	if result.Found != nil {
 		found := statejson.NewItem(result.Found, now)
 		out.Found = &found
 	}
-	return a.writeJSON(out)
+	return output.WriteJSON(env, out)
 }
 
 // fate says what becomes of an item that was found, or nothing if that is not known.
@@ -96,7 +99,7 @@ func fate(item *recipes.ItemInfo, now time.Time) string {
 
 // putJSON is what queue put writes.
 type putJSON struct {
-	namedJSON
+	output.Header
 	ID    string          `json:"id"`
 	Added bool            `json:"added"`
 	Found *statejson.Item `json:"found,omitempty"` // the item of that ID that the queue had

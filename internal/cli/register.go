@@ -3,18 +3,19 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) getCommand() *cobra.Command {
+func newGetCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get NAME",
 		Short: "Print the value of a register (a shared value)",
@@ -24,14 +25,14 @@ printed without quotes, and any other value as JSON. On a terminal, control char
 
 Exits with code 75 if the register has no value.`,
 		Example: `  lockctl get config/limit`,
-		Args:    arguments(1, 1),
+		Args:    nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.get(cmd.Context(), args[0])
+			return runGet(cmd.Context(), env, args[0])
 		},
 	}
 }
 
-func (a *app) setCommand() *cobra.Command {
+func newSetCommand(env *cmdutil.Env) *cobra.Command {
 	var text bool
 	cmd := &cobra.Command{
 		Use:   "set NAME VALUE|-",
@@ -45,20 +46,20 @@ value from standard input.`,
 		Example: `  lockctl set config/limit 20
   lockctl set config/hosts - <hosts.json
   lockctl set config/greeting --text "$GREETING"`,
-		Args: values("set NAME VALUE|-", 2, 2),
+		Args: usageArgs("set NAME VALUE|-", 2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			data, err := a.readValue(args[1], text)
+			data, err := readValue(env, args[1], text)
 			if err != nil {
 				return err
 			}
-			return a.set(cmd.Context(), args[0], data, nil)
+			return runSet(cmd.Context(), env, args[0], data, nil)
 		},
 	}
-	textFlag(cmd.Flags(), &text, "VALUE")
+	addTextFlag(cmd.Flags(), &text, "VALUE")
 	return cmd
 }
 
-func (a *app) casCommand() *cobra.Command {
+func newCasCommand(env *cmdutil.Env) *cobra.Command {
 	var text bool
 	cmd := &cobra.Command{
 		Use:   "cas NAME VERSION VALUE|-",
@@ -72,30 +73,30 @@ register that has no value.
 Exits with code 75 if the version does not match.`,
 		Example: `  lockctl cas config/limit 0 20
   lockctl cas config/limit 45 21`,
-		Args: values("cas NAME VERSION VALUE|-", 3, 3),
+		Args: usageArgs("cas NAME VERSION VALUE|-", 3, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			version, err := strconv.ParseUint(args[1], 10, 64)
 			if err != nil {
-				return usageError("version %q is not a number", args[1])
+				return cmdutil.UsageErrorf("version %q is not a number", args[1])
 			}
-			data, err := a.readValue(args[2], text)
+			data, err := readValue(env, args[2], text)
 			if err != nil {
 				return err
 			}
-			return a.set(cmd.Context(), args[0], data, &version)
+			return runSet(cmd.Context(), env, args[0], data, &version)
 		},
 	}
-	textFlag(cmd.Flags(), &text, "VALUE")
+	addTextFlag(cmd.Flags(), &text, "VALUE")
 	return cmd
 }
 
-func (a *app) get(ctx context.Context, name string) (err error) {
-	ctx, c, err := a.connect(ctx, briefly)
+func runGet(ctx context.Context, env *cmdutil.Env, name string) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
-	r, err := recipes.NewRegister[json.RawMessage](c.client, name)
+	defer c.Close(&err)
+	r, err := recipes.NewRegister[json.RawMessage](c.Recipes, name)
 	if err != nil {
 		return err
 	}
@@ -104,60 +105,49 @@ func (a *app) get(ctx context.Context, name string) (err error) {
 	case err != nil:
 		return err
 	case v.Version == 0:
-		return &exit{exitNotAcquired, fmt.Errorf("register %q has no value", name)}
+		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "register %q has no value", name)
 	}
-	return a.writeRegister(c, name, v, briefValue(v.Value))
+	return writeRegister(env, c, name, v, output.CompactValue(v.Value))
 }
 
-// set writes the value of a register, if it is still at the version, nil for any.
-func (a *app) set(ctx context.Context, name string, data json.RawMessage, version *uint64) (err error) {
-	ctx, c, err := a.connect(ctx, briefly)
+// runSet writes the value of a register, if it is still at the version, nil for any.
+func runSet(ctx context.Context, env *cmdutil.Env, name string, data json.RawMessage, version *uint64) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
-	o := a.operator(c)
-	o.Silent = !isTerminal(a.Stderr) // scripts write registers all the time
+	defer c.Close(&err)
+	o := newOperator(env, c)
+	o.Silent = !cmdutil.IsTerminal(env.Stderr) // scripts write registers all the time
 	v, err := o.SetValue(ctx, name, data, version, "")
 	switch {
 	case err != nil && version != nil:
-		return conflicting(err)
+		return conflictAsNotAcquired(err)
 	case err != nil:
 		return err
 	}
-	return a.writeRegister(c, name, v, statejson.Token(v.Version))
+	return writeRegister(env, c, name, v, statejson.Token(v.Version))
 }
 
-type value = recipes.Versioned[json.RawMessage]
+type registerValue = recipes.Versioned[json.RawMessage]
 
 // writeRegister writes the text, and all there is with -o json.
-func (a *app) writeRegister(c *connection, name string, v value, text string) error {
-	if !a.json() {
-		return a.writePlain(text)
+func writeRegister(env *cmdutil.Env, c *backend.Conn, name string, v registerValue, text string) error {
+	if !env.JSON() {
+		return output.WriteLine(env, text)
 	}
 	by := v.By
-	return a.writeJSON(registerJSON{
-		Backend: c.backend.name(), Engine: c.client.Engine(), Name: name,
+	return output.WriteJSON(env, registerJSON{
+		Header:  output.NewHeader(c, name),
 		Version: statejson.Token(v.Version), Value: v.Value, By: &by, At: statejson.Time(v.At),
 	})
 }
 
 // registerJSON is a register: what get, set and cas write.
 type registerJSON struct {
-	Backend string          `json:"backend"`
-	Engine  string          `json:"engine"`
-	Name    string          `json:"name"`
+	output.Header
 	Version string          `json:"version"`
 	Value   json.RawMessage `json:"value"`
 	By      *recipes.Owner  `json:"by"`
 	At      time.Time       `json:"at,omitzero"`
-}
-
-// writePlain writes a line of text that another process wrote.
-func (a *app) writePlain(text string) error {
-	if isTerminal(a.Stdout) {
-		text = termtext.Escape(text)
-	}
-	_, err := fmt.Fprintln(a.Stdout, text)
-	return err
 }

@@ -2,9 +2,11 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"regexp"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -17,52 +19,56 @@ var (
 	shellWord      = regexp.MustCompile(`^\w[\w./-]*$`) // needs no quoting, and is not a flag
 )
 
+// noTable replaces the drivers' advice for Go programs, because lockctl creates the table itself.
+var noTable = strings.NewReplacer("create the table with Migrate", createdOnFirstUse, "create it with Migrate", createdOnFirstUse)
+
+const createdOnFirstUse = "the table is created when the first lock is acquired"
+
+// errorMessage returns the message for err, with flags in place of the Go options that the libraries name.
+func errorMessage(err error) string {
+	text := latchCount.ReplaceAllString(noTable.Replace(err.Error()), "$1 was created with --count $2")
+	var invalid *recipes.InvalidError
+	if errors.As(err, &invalid) {
+		if flag, ok := fieldFlags[invalid.Field]; ok {
+			text = strings.Replace(text, invalid.Field, flag, 1)
+		}
+	}
+	return text
+}
+
+// fieldFlags are the flags that set fields of options.
+var fieldFlags = map[string]string{
+	"PutOptions.ID":        "--id",
+	"Options.BasePath":     "--base-path",
+	"Options.AllowedHosts": "--allow-host",
+	"Options.Root":         "the backend URL's root",
+}
+
+// conflictAsNotAcquired gives a conflict with what is stored the exit code of a condition that
+// is not met, for commands that are there to find that out.
+func conflictAsNotAcquired(err error) error {
+	if errors.Is(err, recipes.ErrConflict) {
+		text := strings.Replace(err.Error(), recipes.ErrConflict.Error()+": ", "", 1) // which goes without saying
+		if rest, ok := strings.CutPrefix(text, "revive "); ok {
+			text = "requeue " + rest // as the command is called
+		}
+		return cmdutil.WithCode(cmdutil.ExitNotAcquired, errors.New(text))
+	}
+	return err
+}
+
 // limitConflict explains the recipes.ErrConflict of an attempt to acquire permits of the named semaphore.
 func limitConflict(name string, err error) error {
 	if strings.HasSuffix(err.Error(), ": no limit has been set") {
-		return usageError("semaphore %q has no limit yet; set one with --at-most N", name)
+		return cmdutil.UsageErrorf("semaphore %q has no limit yet; set one with --at-most N", name)
 	}
 	limits := semaphoreLimit.FindStringSubmatch(err.Error())
 	if limits == nil {
 		return err
 	}
-	return usageError("semaphore %q has limit %s, not %s; change it with: lockctl semaphore %s %[3]s",
+	return cmdutil.UsageErrorf("semaphore %q has limit %s, not %s; change it with: lockctl semaphore %s %[3]s",
 		name, limits[1], limits[2], nameArgument(name))
 }
 
 // nameArgument returns name for use in a suggested command, or a placeholder if name would need quoting.
 func nameArgument(name string) string { return cmp.Or(shellWord.FindString(name), "NAME") }
-
-// storeNames maps the values of Engine to the stores' proper names.
-var storeNames = map[string]string{
-	"dynamodb": "DynamoDB", "kubernetes": "Kubernetes", "mysql": "MySQL", "postgres": "PostgreSQL",
-	"redis": "Redis", "redlock": "Redlock", "sqlite": "SQLite", "zookeeper": "ZooKeeper",
-}
-
-// storeName returns the name of a client's store, for messages.
-func storeName(s service) string { return cmp.Or(storeNames[s.Engine()], s.Engine()) }
-
-// reword describes a loss on a lease store in terms of the lease, because such a store has no queue entries.
-func (s *session) reword(text string) string {
-	if s.client != nil {
-		return text
-	}
-	return strings.Replace(text, "lost: "+recipes.LostUnknown.String(), "lost: the lease no longer exists (it was broken or has expired)", 1)
-}
-
-// A reworded is an error with a different message.
-type reworded struct {
-	error
-	text string
-}
-
-func (e reworded) Error() string { return e.text }
-func (e reworded) Unwrap() error { return e.error }
-
-// rewordError applies reword to the message of err, which may be nil.
-func (s *session) rewordError(err error) error {
-	if err == nil || s.reword(err.Error()) == err.Error() {
-		return err
-	}
-	return reworded{err, s.reword(err.Error())}
-}

@@ -8,13 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // removeTimeout bounds a removal: a queue can have many items.
 const removeTimeout = time.Minute
 
-func (a *app) rmCommand() *cobra.Command {
+func newRmCommand(env *cmdutil.Env) *cobra.Command {
 	var kinds kindsFlag
 	var reason string
 	cmd := &cobra.Command{
@@ -28,25 +30,25 @@ This command does not release a held lock. Use "lockctl ask" or "lockctl break" 
 Exits with code 75, without deleting the object, if the object is in use.`,
 		Example: `  lockctl rm config/old
   lockctl rm emails --kind queue`,
-		Args: arguments(1, 1),
+		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.rm(cmd.Context(), args[0], kinds, reason)
+			return runRm(cmd.Context(), env, args[0], kinds, reason)
 		},
 	}
 	cmd.Flags().Var(&kinds, "kind", "`KIND` of object to delete, if several objects share the name: "+kindNames())
-	reasonFlag(cmd.Flags(), &reason)
+	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
 
-func (a *app) rm(ctx context.Context, name string, kinds []recipes.Kind, reason string) (err error) {
-	ctx, c, err := a.connect(ctx, untilSignal)
+func runRm(ctx context.Context, env *cmdutil.Env, name string, kinds []recipes.Kind, reason string) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, backend.NoTimeout)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
-	asking, done := context.WithTimeout(ctx, answerTimeout)
+	defer c.Close(&err)
+	asking, done := context.WithTimeout(ctx, backend.RequestTimeout)
 	defer done()
-	objects, err := c.client.Objects(asking, recipes.Filter{Kinds: kinds, Name: name})
+	objects, err := c.Recipes.Objects(asking, recipes.Filter{Kinds: kinds, Name: name})
 	if err != nil {
 		return err
 	}
@@ -54,24 +56,24 @@ func (a *app) rm(ctx context.Context, name string, kinds []recipes.Kind, reason 
 	objects = slices.DeleteFunc(objects, func(o recipes.Object) bool { return o.State == nil })
 	switch {
 	case len(objects) == 0 && held:
-		a.say("nothing to delete: %q is a held lock, not a stored object; to force its release, use: lockctl break %s --reason TEXT",
+		env.Logf("nothing to delete: %q is a held lock, not a stored object; to force its release, use: lockctl break %s --reason TEXT",
 			name, nameArgument(name))
 		return nil
 	case len(objects) == 0:
-		a.say("nothing to delete: no stored object is named %q", name)
+		env.Logf("nothing to delete: no stored object is named %q", name)
 		return nil
 	case len(objects) > 1 && len(kinds) == 0:
 		var found []string
 		for _, o := range objects {
 			found = append(found, string(o.Kind))
 		}
-		return usageError("several objects are named %q; choose one with --kind: %s", name, strings.Join(found, ", "))
+		return cmdutil.UsageErrorf("several objects are named %q; choose one with --kind: %s", name, strings.Join(found, ", "))
 	}
 	removing, done := context.WithTimeout(ctx, removeTimeout)
 	defer done()
 	for _, o := range objects {
-		if err := a.operator(c).Remove(removing, o, reason); err != nil {
-			return conflicting(err)
+		if err := newOperator(env, c).Remove(removing, o, reason); err != nil {
+			return conflictAsNotAcquired(err)
 		}
 	}
 	return nil

@@ -4,19 +4,14 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
-// setUp is the title of the group to which the library's own commands belong.
-const setUp = "Setup commands"
-
-// Commands returns lockctl's command tree, for generating documentation. The commands cannot be run.
-func Commands() *cobra.Command {
-	root := (&app{}).root()
-	eachFlag(root, forManPage)
-	return root
-}
-
-func (a *app) root() *cobra.Command {
+func newRootCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.Command {
 	var showsVersion bool
 	root := &cobra.Command{
 		Use:   "lockctl",
@@ -35,14 +30,14 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
   lockctl ls                                # list locks and their holders`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Args:          noArguments,
+		Args:          noArgs,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			a.warnOfWhiteSpace(lockNames(cmd, args))
-			return a.checkOutput(cmd)
+			warnAboutWhiteSpace(env, lockNames(cmd, args))
+			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if showsVersion {
-				return a.writeVersion()
+				return writeVersion(env)
 			}
 			return cmd.Help()
 		},
@@ -50,121 +45,79 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	// The library's own flag takes a template, whose package keeps the linker from leaving out what nobody calls.
 	root.Flags().BoolVarP(&showsVersion, "version", "v", false, "print the version")
 	flags := root.PersistentFlags()
-	flags.StringArrayVar(&a.backends, "backend", nil,
+	flags.StringArrayVar(&env.Backends, "backend", nil,
 		"backend `URL`, such as etcd://host:2379/root or zk://host:2181/root; use NAME=URL to name the backend\n"+
-			"(default: $LOCKCTL_BACKEND, or "+defaultBackend+")")
-	flags.StringVarP(&a.output, "output", "o", formatText, "output `FORMAT`: text, json, or csv (history and stats only)")
-	root.SetFlagErrorFunc(flagProblem)
-	root.SetHelpFunc(a.help)
-	root.SetUsageFunc(writeUsage)
-	addGroup(root, "Lock, election and job commands", a.holdCommand(), a.electCommand(), a.jobCommand())
-	addGroup(root, "Monitoring commands", a.lsCommand(), a.showCommand(), a.watchCommand(), a.historyCommand(), a.statsCommand(),
-		a.problemsCommand(), a.consoleCommand())
-	addGroup(root, "Operator commands", a.askCommand(), a.breakCommand(), a.rmCommand())
-	addGroup(root, "Queue and limit commands", a.queueCommand(), a.limitCommand(), a.semaphoreCommand())
-	addGroup(root, "Synchronization and shared value commands", a.barrierCommand(), a.latchCommand(), a.groupCommand(),
-		a.getCommand(), a.setCommand(), a.casCommand())
-	addGroup(root, setUp, a.devCommand(), a.backendsCommand(), a.versionCommand())
+			"(default: $LOCKCTL_BACKEND, or "+backend.DefaultURL+")")
+	flags.StringVarP(&env.Format, "output", "o", cmdutil.FormatText, "output `FORMAT`: text, json, or csv (history and stats only)")
+	root.SetFlagErrorFunc(explainFlagError)
+	root.SetUsageFunc(help.WriteUsage)
+	help.AddGroup(root, "Lock, election and job commands", newHoldCommand(env), newElectCommand(env), newJobCommand(env))
+	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWatchCommand(env), newHistoryCommand(env), newStatsCommand(env),
+		newProblemsCommand(env), newConsoleCommand(env))
+	help.AddGroup(root, "Operator commands", newAskCommand(env), newBreakCommand(env), newRmCommand(env))
+	help.AddGroup(root, "Queue and limit commands", newQueueCommand(env), newLimitCommand(env), newSemaphoreCommand(env))
+	help.AddGroup(root, "Synchronization and shared value commands", newBarrierCommand(env), newLatchCommand(env), newGroupCommand(env),
+		newGetCommand(env), newSetCommand(env), newCasCommand(env))
+	help.AddGroup(root, setupGroup, newDevCommand(env, startServer), newBackendsCommand(env), newVersionCommand(env))
 	addListAliases(root)
-	root.SetHelpCommandGroupID(setUp)
-	root.SetCompletionCommandGroupID(setUp)
-	strict(root)
-	a.completeNames(root, nameKinds())
-	eachFlag(root, describeFlag)
+	root.SetHelpCommandGroupID(setupGroup)
+	root.SetCompletionCommandGroupID(setupGroup)
+	customizeBuiltins(root)
+	completeNames(env, root, nameKinds())
+	help.DescribeFlags(root)
 	return root
 }
 
-// strict has the library's own commands refuse what they would ignore.
-func strict(root *cobra.Command) {
+// setupGroup is the title of the group to which the library's own commands belong.
+const setupGroup = "Setup commands"
+
+// customizeBuiltins has the library's own commands refuse what they would ignore.
+func customizeBuiltins(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	help, _, _ := root.Find([]string{"help"})
-	help.Short, help.Long = "Show help for a command", ""
-	help.Args = func(_ *cobra.Command, args []string) error {
+	helpCmd, _, _ := root.Find([]string{"help"})
+	helpCmd.Short, helpCmd.Long = "Show help for a command", ""
+	helpCmd.Args = func(_ *cobra.Command, args []string) error {
 		topic, rest, err := root.Find(args)
 		if err != nil {
 			return err
 		}
-		return noArguments(topic, rest)
+		return noArgs(topic, rest)
 	}
 	completion, _, _ := root.Find([]string{"completion"})
 	completion.Short = "Generate a shell completion script"
 	completion.Long = `Generate a completion script for bash, zsh, fish or PowerShell. For installation instructions, run
 "lockctl completion SHELL --help".`
-	completion.Args, completion.RunE = noArguments, root.RunE
+	completion.Args, completion.RunE = noArgs, root.RunE
 	for _, shell := range completion.Commands() {
-		shell.Args = arguments(0, 0)
+		shell.Args = nameArgs(0, 0)
 		shell.Short = "Generate the completion script for " + shell.Name()
 		shell.Long = strings.ReplaceAll(shell.Long, "autocompletion", "completion")
 	}
 }
 
-// The formats of what is written.
-const (
-	formatText = "text"
-	formatJSON = "json"
-	formatCSV  = "csv"
-)
+// csvAnnotation marks commands that know formatCSV.
+const csvAnnotation = "lockctl_csv"
 
-// csvCommand marks commands that know formatCSV.
-const csvCommand = "lockctl_csv"
+// allowCSV has a command know -o csv.
+func allowCSV(cmd *cobra.Command) { cmd.Annotations = map[string]string{csvAnnotation: ""} }
 
-func (a *app) checkOutput(cmd *cobra.Command) error {
-	_, tables := cmd.Annotations[csvCommand]
+func checkOutput(env *cmdutil.Env, cmd *cobra.Command) error {
+	_, tables := cmd.Annotations[csvAnnotation]
 	switch {
-	case a.output == formatText, a.output == formatJSON, a.output == formatCSV && tables:
+	case env.Format == cmdutil.FormatText, env.Format == cmdutil.FormatJSON, env.Format == cmdutil.FormatCSV && tables:
 		return nil
-	case a.output == formatCSV:
-		return usageError("-o csv is supported only by history and stats; use text or json")
+	case env.Format == cmdutil.FormatCSV:
+		return cmdutil.UsageErrorf("-o csv is supported only by history and stats; use text or json")
 	case tables:
-		return usageError("unknown output format %q: expected text, json or csv", a.output)
+		return cmdutil.UsageErrorf("unknown output format %q: expected text, json or csv", env.Format)
 	}
-	return usageError("unknown output format %q: expected text or json", a.output)
+	return cmdutil.UsageErrorf("unknown output format %q: expected text or json", env.Format)
 }
 
-// arguments checks the number of a command's arguments.
-func arguments(least, most int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(args) < least:
-			return usageError("%s requires a name; see %s --help", commandName(cmd), cmd.CommandPath())
-		case len(args) > most:
-			return usageError("%s: unexpected argument %q; see %s --help", commandName(cmd), args[most], cmd.CommandPath())
-		}
-		return nil
-	}
-}
-
-// commandName returns the command's path without "lockctl", which already starts every message.
-func commandName(cmd *cobra.Command) string {
-	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-}
-
-// values checks that a command has as many arguments as its usage says.
-func values(usage string, least, most int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
-			return usageError("usage: lockctl %s; see %s --help", usage, cmd.CommandPath())
-		}
-		return nil
-	}
-}
-
-// parentCommand is a command that is nothing without one of its subcommands.
-func parentCommand(use, short, long string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long,
-		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(subcommands...)
-	return cmd
-}
-
-// noArguments is for commands that have subcommands.
-func noArguments(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return unknownCommand(cmd, args[0])
-	}
-	return nil
+// Commands returns lockctl's command tree, for generating documentation. The commands cannot be run.
+func Commands() *cobra.Command {
+	root := newRootCommand(&cmdutil.Env{}, nil)
+	help.PrepareManPages(root)
+	return root
 }

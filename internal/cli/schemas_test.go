@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/sqldb/postgres"
 )
@@ -24,11 +25,11 @@ func TestPostgresSchemas(t *testing.T) {
 	hold := []string{"hold", "deploy", "--", "true"}
 
 	code, errs := runAlone(t, batch, hold...)
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Contains(t, errs, "table=web.distributed_locks")
 
 	code, errs = runAlone(t, batch, "ls")
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Contains(t, errs, "table=web.distributed_locks")
 	require.NotContains(t, errs, "the first lock", "which is refused")
 
@@ -36,26 +37,26 @@ func TestPostgresSchemas(t *testing.T) {
 	require.Contains(t, errs, "the first lock")
 
 	code, errs = runAlone(t, batch+"&table=web.other", hold...)
-	require.Equal(t, exitDenied, code)
+	require.Equal(t, cmdutil.ExitDenied, code)
 	require.Contains(t, errs, "permission denied for schema web")
 
 	_, err = db.Exec("REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE TABLE batch.orders (id int); GRANT ALL ON batch.orders TO batch")
 	require.NoError(t, err)
 	code, errs = runAlone(t, batch+"&table=public.locks", hold...)
-	require.Equal(t, exitDenied, code)
+	require.Equal(t, cmdutil.ExitDenied, code)
 	require.Regexp(t, `cannot create the lock table public\.locks: permission denied for schema public: .*Migrate.*DDL`, errs)
 
 	code, errs = runAlone(t, batch+"&table=batch.orders", "ls")
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Contains(t, errs, "not a lock table")
 
 	code, errs = runAlone(t, batch+"&table=batch.distributed_locks", hold...)
-	require.Equal(t, exitOK, code)
+	require.Equal(t, cmdutil.ExitOK, code)
 	require.Empty(t, errs)
 
 	for _, args := range [][]string{hold, {"ls"}} {
 		code, errs = runAlone(t, batch, args...)
-		require.Equal(t, exitOK, code)
+		require.Equal(t, cmdutil.ExitOK, code)
 		require.Contains(t, errs, "locks in batch.distributed_locks do not exclude locks in web.distributed_locks")
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
@@ -142,7 +143,7 @@ func scriptCondition(t *testing.T, name string) (bool, error) {
 	default:
 		return false, fmt.Errorf("unknown condition %q", name)
 	}
-	_, text, err := net.SplitHostPort(devAddress)
+	_, text, err := net.SplitHostPort(backend.DevAddress)
 	if err != nil {
 		return false, err
 	}

@@ -8,10 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (a *app) semaphoreCommand() *cobra.Command {
+func newSemaphoreCommand(env *cmdutil.Env) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:     "semaphore NAME [NUMBER]",
@@ -26,42 +29,42 @@ admitted until enough permits have been released.
 Exits with code 75 if no limit has been set.`,
 		Example: `  lockctl semaphore gpus
   lockctl semaphore gpus 8`,
-		Args: values("semaphore NAME [NUMBER]", 1, 2),
+		Args: usageArgs("semaphore NAME [NUMBER]", 1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limit := 0
 			if len(args) == 2 {
 				n, err := strconv.ParseInt(args[1], 10, 32)
 				if err != nil || n < 1 {
-					return usageError("invalid limit %q: expected an integer between 1 and %d", args[1], math.MaxInt32)
+					return cmdutil.UsageErrorf("invalid limit %q: expected an integer between 1 and %d", args[1], math.MaxInt32)
 				}
 				limit = int(n)
 			}
-			return a.semaphore(cmd.Context(), args[0], limit, reason)
+			return runSemaphore(cmd.Context(), env, args[0], limit, reason)
 		},
 	}
-	reasonFlag(cmd.Flags(), &reason)
+	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
 
-// semaphore prints the limit, or changes it if it is not 0.
-func (a *app) semaphore(ctx context.Context, name string, limit int, reason string) (err error) {
-	ctx, c, err := a.connect(ctx, briefly)
+// runSemaphore prints the limit, or changes it if it is not 0.
+func runSemaphore(ctx context.Context, env *cmdutil.Env, name string, limit int, reason string) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
 		return err
 	}
-	defer c.close(&err)
+	defer c.Close(&err)
 	if limit > 0 {
-		err = a.operator(c).SetPermits(ctx, name, limit, reason)
+		err = newOperator(env, c).SetPermits(ctx, name, limit, reason)
 	} else {
-		limit, err = permits(ctx, c.client, name)
+		limit, err = permits(ctx, c.Recipes, name)
 	}
 	switch {
 	case err != nil:
-		return conflicting(err)
-	case a.json():
-		return a.writeJSON(semaphoreJSON{newNamed(c.backend, c.client, name), limit})
+		return conflictAsNotAcquired(err)
+	case env.JSON():
+		return output.WriteJSON(env, semaphoreJSON{output.NewHeader(c, name), limit})
 	}
-	_, err = fmt.Fprintln(a.Stdout, limit)
+	_, err = fmt.Fprintln(env.Stdout, limit)
 	return err
 }
 
@@ -75,6 +78,6 @@ func permits(ctx context.Context, client *recipes.Client, name string) (int, err
 
 // semaphoreJSON is what semaphore writes.
 type semaphoreJSON struct {
-	namedJSON
+	output.Header
 	Limit int `json:"limit"`
 }

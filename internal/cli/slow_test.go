@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -45,13 +47,13 @@ func TestManyLocks(t *testing.T) {
 	code, out, errs := run(t, env, "ls", "job-", "-o", "json")
 	require.Zero(t, code, errs)
 	require.Equal(t, locks, strings.Count(out, "\n"))
-	require.Greater(t, time.Since(start), answerTimeout)
+	require.Greater(t, time.Since(start), backend.RequestTimeout)
 
-	ctx, stop := whileAnswering(t.Context(), client)
+	ctx, stop := backend.WhileResponsive(t.Context(), client)
 	defer stop()
 	server.Stop(t)
 	<-ctx.Done()
-	require.ErrorIs(t, because(ctx, ctx.Err()), recipes.ErrUnavailable)
+	require.ErrorIs(t, interrupt.Cause(ctx, ctx.Err()), recipes.ErrUnavailable)
 }
 
 // TestManyDeadLetters removes more dead letters than a slow service does in the time
@@ -66,7 +68,7 @@ func TestManyDeadLetters(t *testing.T) {
 	require.NoError(t, err)
 	const delay = 300 * time.Millisecond
 	args := []string{"queue", "rm", "jobs"}
-	for i := range int(answerTimeout/(2*delay)) + 1 { // each takes a round trip at least
+	for i := range int(backend.RequestTimeout/(2*delay)) + 1 { // each takes a round trip at least
 		id, err := q.Put(t.Context(), i, &recipes.PutOptions{ID: fmt.Sprint("item-", i)})
 		require.NoError(t, err)
 		item, err := q.Take(t.Context())

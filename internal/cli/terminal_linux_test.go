@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/ptytest"
 	"github.com/lockctl/lockctl/recipes"
@@ -78,10 +79,10 @@ func TestWatchOnTerminal(t *testing.T) {
 	require.NoError(t, hold.Unlock(t.Context()))
 	pty.Type(t, "\x03") // Ctrl-C
 	require.NoError(t, cmd.Wait())
-	shows(leaveScreen)
+	shows("\x1b[?25h\x1b[?1049l")            // shows the cursor and leaves the alternate screen
 	require.NoError(t, pty.Terminal.Close()) // ends the reading
 	reading.Wait()
-	require.True(t, strings.HasPrefix(seen.String(), enterScreen))
+	require.True(t, strings.HasPrefix(seen.String(), "\x1b[?1049h\x1b[?25l"))
 	require.NotContains(t, seen.String(), "\x1b[1m", "NO_COLOR is set")
 }
 
@@ -122,17 +123,17 @@ func TestBreakAtTerminal(t *testing.T) {
 		return cmd.ProcessState.ExitCode()
 	}
 
-	require.Equal(t, exitNotAcquired, breakJob("jobs\n", func() {}))
+	require.Equal(t, cmdutil.ExitNotAcquired, breakJob("jobs\n", func() {}))
 	require.NoError(t, hold.Context().Err())
-	require.Equal(t, exitNotAcquired, breakJob("job\n", func() {
+	require.Equal(t, cmdutil.ExitNotAcquired, breakJob("job\n", func() {
 		require.NoError(t, hold.Unlock(t.Context()))
 		hold, err = mutex.Lock(t.Context())
 		require.NoError(t, err)
 	}))
 	require.NoError(t, hold.Context().Err(), "it was not the one that was shown")
-	require.Equal(t, exitSignal+int(syscall.SIGINT), breakJob("\x03", func() {}))
+	require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), breakJob("\x03", func() {}))
 	require.NoError(t, hold.Context().Err())
-	require.Equal(t, exitOK, breakJob("job\n", func() {}))
+	require.Equal(t, cmdutil.ExitOK, breakJob("job\n", func() {}))
 	<-hold.Context().Done()
 
 	require.NoError(t, pty.Terminal.Close()) // ends the reading
@@ -226,7 +227,7 @@ func TestWaitAtTerminal(t *testing.T) {
 		require.Eventually(t, func() bool { return strings.Contains(seen.String(), says) }, patience, 10*time.Millisecond, says)
 		pty.Type(t, "\x03") // Ctrl-C
 		_ = cmd.Wait()      // the exit code is looked at
-		require.Equal(t, exitSignal+int(syscall.SIGINT), cmd.ProcessState.ExitCode())
+		require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), cmd.ProcessState.ExitCode())
 	}
 	require.NoError(t, pty.Terminal.Close()) // ends the reading
 	reading.Wait()

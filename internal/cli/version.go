@@ -6,24 +6,27 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 )
 
-func (a *app) versionCommand() *cobra.Command {
+func newVersionCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		Args:  arguments(0, 0),
+		Args:  nameArgs(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			if a.json() {
-				return a.writeJSON(map[string]string{"version": version(), "go": goVersion()})
+			if env.JSON() {
+				return output.WriteJSON(env, map[string]string{"version": version(), "go": goVersion()})
 			}
-			return a.writeVersion()
+			return writeVersion(env)
 		},
 	}
 }
 
-func (a *app) writeVersion() error {
-	_, err := fmt.Fprintf(a.Stdout, "lockctl %s (%s)\n", version(), goVersion())
+func writeVersion(env *cmdutil.Env) error {
+	_, err := fmt.Fprintf(env.Stdout, "lockctl %s (%s)\n", version(), goVersion())
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
@@ -33,17 +34,17 @@ func TestPathOnZooKeeper(t *testing.T) {
 		return runAlone(t, "zk://"+server.Addrs()[0], args...)
 	}
 	code, stderr := lockctl("hold", "new", "--path", "/jobs/new", "--", "true")
-	require.Equal(t, exitOK, code, stderr)
+	require.Equal(t, cmdutil.ExitOK, code, stderr)
 
 	other := gozk.NewLock(conn, "/jobs/daily", gozk.WorldACL(gozk.PermAll))
 	require.NoError(t, other.Lock())
 	code, stderr = lockctl("hold", "daily", "--path", "/jobs/daily", "--try", "--", "true")
-	require.Equal(t, exitNotAcquired, code, stderr)
+	require.Equal(t, cmdutil.ExitNotAcquired, code, stderr)
 	require.NoError(t, other.Unlock())
 	code, stderr = lockctl("hold", "daily", "--path", "/jobs/daily", "--try", "--", "true")
-	require.Equal(t, exitOK, code, stderr)
+	require.Equal(t, cmdutil.ExitOK, code, stderr)
 	code, _ = lockctl("hold", "daily", "--path", "jobs/daily", "--", "true")
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cmdutil.ExitUsage, code)
 }
 
 // TestFullSessionOnZooKeeper checks that commands report a full session in one line and don't retry.
@@ -55,7 +56,7 @@ func TestFullSessionOnZooKeeper(t *testing.T) {
 		"job report --every 1h -- true",
 	} {
 		code, stderr := runAlone(t, url, strings.Fields(command)...)
-		require.Equal(t, exitUsage, code, "%s: %s", command, stderr)
+		require.Equal(t, cmdutil.ExitUsage, code, "%s: %s", command, stderr)
 		require.Regexp(t, `^lockctl: .*session is full: .*the limit is 50; .*max-session-bytes.*\n$`, stderr, command)
 	}
 }

@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+)
+
+// nameArgs accepts between least and most arguments, of which the first is a name.
+func nameArgs(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return cmdutil.UsageErrorf("%s requires a name; see %s --help", commandName(cmd), cmd.CommandPath())
+		case len(args) > most:
+			return cmdutil.UsageErrorf("%s: unexpected argument %q; see %s --help", commandName(cmd), args[most], cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+// usageArgs accepts between least and most arguments, and otherwise shows usage in the error.
+func usageArgs(usage string, least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) < least || len(args) > most {
+			return cmdutil.UsageErrorf("usage: lockctl %s; see %s --help", usage, cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+// noArgs is for commands that have subcommands.
+func noArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return unknownCommand(cmd, args[0])
+	}
+	return nil
+}
+
+// newParentCommand is a command that is nothing without one of its subcommands.
+func newParentCommand(use, short, long string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: use, Short: short, Long: long,
+		Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(subcommands...)
+	return cmd
+}
+
+// commandName returns the command's path without "lockctl", which already starts every message.
+func commandName(cmd *cobra.Command) string {
+	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+}
+
+// optionalArg is the only argument of a command, or "".
+func optionalArg(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}
+
+// nameFirst has a name that begins with "-" stand where others do. Such a name is behind a "--"
+// of its own, and the command, if there is one, behind the next. What else stands behind the
+// first "--" is a command that lacks a name.
+func nameFirst(args []string, dash int) ([]string, int) {
+	if dash != 0 {
+		return args, dash
+	}
+	if next := slices.Index(args, "--"); next > 0 {
+		return slices.Delete(slices.Clone(args), next, next+1), next
+	}
+	if strings.HasPrefix(args[0], "-") {
+		return args, -1
+	}
+	return args, dash
+}
+
+// lockNames returns the arguments of cmd that can name a lock, an election or a job.
+func lockNames(cmd *cobra.Command, args []string) []string {
+	if len(args) == 0 {
+		return nil
+	}
+	switch commandName(cmd) {
+	case "hold":
+		names, dash := nameFirst(args, cmd.ArgsLenAtDash())
+		return names[:max(dash, 1)]
+	case "elect", "job", "ask", "break", "show", "history", "rm", "semaphore":
+		return args[:1]
+	case "watch":
+		if exact, _ := cmd.Flags().GetBool("exact"); exact {
+			return args[:1]
+		}
+	}
+	return nil
+}
+
+// warnAboutWhiteSpace warns about names that start or end with white space, which is usually a mistake.
+func warnAboutWhiteSpace(env *cmdutil.Env, names []string) {
+	for _, name := range names {
+		if trimmed := strings.TrimSpace(name); trimmed != name {
+			env.Logf("warning: the name %q has leading or trailing white space, so it is not the same as %q", name, trimmed)
+		}
+	}
+}

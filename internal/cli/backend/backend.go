@@ -1,0 +1,184 @@
+// Package backend parses backend URLs, connects to backends, and knows what each store can do.
+//
+// It is the only CLI package that imports the drivers or distinguishes between their client types. Other packages ask
+// [Backend.Supports] or [Backend.Require] about a [Feature], so giving a store a feature means changing its entry in
+// store.go.
+package backend
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	// DevAddress is where "lockctl dev" serves etcd. It is not etcd's standard port, so that the development server
+	// neither conflicts with a real etcd nor is mistaken for one.
+	DevAddress = "127.0.0.1:23790"
+	// DefaultURL is the backend that is used if the user selects none.
+	DefaultURL = "etcd://" + DevAddress
+
+	maxAliasLength = 64
+)
+
+// A Backend is one configured instance of a store.
+type Backend struct {
+	Alias string // the name that the user gave it with ALIAS=URL, or ""
+	Store Store
+
+	url       string // may contain a password
+	isDefault bool
+	warn      func(problem string)
+}
+
+// Name returns the backend's URL in a form that is safe to show: without the user, the password, and all parameters
+// except the one that identifies a Kubernetes cluster.
+func (b Backend) Name() string {
+	name, _ := backendurl.CutUser(b.url)
+	name, _, _ = strings.Cut(name, "?")
+	if _, err := url.Parse(name); err == nil {
+		return name + b.cluster()
+	}
+	// url.Parse rejects a list of servers with ports. If anything else is invalid, it may be part of a password.
+	_, rest, _ := strings.Cut(name, "://")
+	servers, _, _ := strings.Cut(rest, "/")
+	for server := range strings.SplitSeq(servers, ",") {
+		if _, err := url.Parse("//" + server); err != nil {
+			return Scheme(name) + "://..."
+		}
+	}
+	return name
+}
+
+// cluster returns the query, including its "?", that distinguishes Kubernetes namespaces of the same name, or "".
+func (b Backend) cluster() string {
+	_, query, _ := strings.Cut(b.url, "?")
+	values, _ := url.ParseQuery(query) // the driver reports errors
+	for _, name := range []string{"context", "kubeconfig"} {
+		if values.Has(name) && Scheme(b.url) == "k8s" {
+			return "?" + name + "=" + values.Get(name)
+		}
+	}
+	return ""
+}
+
+// Scheme returns the scheme of the backend's URL.
+func (b Backend) Scheme() string { return Scheme(b.url) }
+
+// Label returns the backend's alias, or its Name if it has none.
+func (b Backend) Label() string { return cmp.Or(b.Alias, b.Name()) }
+
+// SameAs reports whether two backends hold the same locks: their URLs have the same store, the same servers in any
+// order, and the same path.
+func (b Backend) SameAs(other Backend) bool {
+	parts := func(b Backend) (servers []string, rest string) {
+		u, err := url.Parse(b.Name())
+		if err != nil { // several servers with ports
+			_, after, _ := strings.Cut(b.Name(), "://")
+			hosts, path, _ := strings.Cut(after, "/")
+			u = &url.URL{Host: hosts, Path: "/" + path}
+		}
+		servers = strings.Split(u.Host, ",")
+		slices.Sort(servers)
+		return servers, u.Opaque + strings.Trim(u.Path, "/") + b.cluster()
+	}
+	servers, rest := parts(b)
+	others, otherRest := parts(other)
+	return b.Store.Schemes[0] == other.Store.Schemes[0] && slices.Equal(servers, others) && rest == otherRest
+}
+
+// Configured reports whether the user selected a backend, with --backend or LOCKCTL_BACKEND.
+func Configured(env *cmdutil.Env) bool {
+	return len(env.Backends) > 0 || env.Getenv("LOCKCTL_BACKEND") != ""
+}
+
+// One returns the backend for a command that accepts only one.
+func One(env *cmdutil.Env) (Backend, error) {
+	all, err := All(env)
+	if err != nil {
+		return Backend{}, err
+	}
+	if len(all) > 1 {
+		return Backend{}, cmdutil.UsageErrorf("--backend was specified %d times; only console, problems and backends accept more than one", len(all))
+	}
+	return all[0], nil
+}
+
+// All returns the backends in the --backend flags, or else the one in LOCKCTL_BACKEND, or else the default backend.
+func All(env *cmdutil.Env) ([]Backend, error) {
+	urls := env.Backends
+	if variable := env.Getenv("LOCKCTL_BACKEND"); len(urls) == 0 && variable != "" {
+		urls = []string{variable}
+	}
+	isDefault := len(urls) == 0
+	if isDefault {
+		urls = []string{DefaultURL}
+	}
+	all, err := ParseList(env, urls, len(env.Backends) > 0, "--backend", "LOCKCTL_BACKEND")
+	for i := range all {
+		all[i].isDefault = isDefault
+	}
+	return all, err
+}
+
+// ParseList parses backend URLs, each with an optional "ALIAS=" prefix. Other users can see command-line arguments, so
+// if fromFlag is set, it rejects a password and recommends the given environment variable instead of the flag.
+func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable string) ([]Backend, error) {
+	var all []Backend
+	for _, text := range urls {
+		alias, u, err := cutAlias(text)
+		if err != nil {
+			return nil, err
+		}
+		if alias != "" && slices.ContainsFunc(all, func(b Backend) bool { return b.Alias == alias }) {
+			return nil, cmdutil.UsageErrorf("duplicate backend name %q", alias)
+		}
+		b, err := Parse(u)
+		if err != nil {
+			return nil, err
+		}
+		b.Alias = alias
+		if fromFlag && HasPassword(u) {
+			return nil, cmdutil.UsageErrorf("%s contains a password, which other users can see in the process list: "+
+				"set the URL in %s, or omit the password and set LOCKCTL_PASSWORD", flag, variable)
+		}
+		var logged sync.Map // the console reconnects repeatedly to an unreachable backend
+		b.warn = func(problem string) {
+			if _, again := logged.LoadOrStore(problem, true); !again {
+				env.Logf("%s: %s", b.Name(), problem)
+			}
+		}
+		if secret := PasswordParameter(u); secret != "" && fromFlag {
+			b.warn("other users can see the " + secret + " in the process list: set the URL in " + variable + ", or use password-file=")
+		}
+		all = append(all, b)
+	}
+	return all, nil
+}
+
+// Parse returns the backend for a URL. The error for an unknown scheme does not quote the URL, which may contain a
+// password.
+func Parse(backendURL string) (Backend, error) {
+	var schemes []string
+	for _, e := range stores {
+		if slices.Contains(e.Schemes, Scheme(backendURL)) {
+			return Backend{url: backendURL, Store: e}, checkURL(backendURL)
+		}
+		schemes = append(schemes, e.Schemes...)
+	}
+	slices.Sort(schemes)
+	last := len(schemes) - 1
+	return Backend{}, cmdutil.UsageErrorf("backend URL must begin with %s: or %s:", strings.Join(schemes[:last], ":, "), schemes[last])
+}
+
+var (
+	_ Client = (*recipes.Client)(nil)
+	_ Client = (*recipes.LeaseClient)(nil)
+	_ Client = (*recipes.UnfencedClient)(nil)
+)

@@ -1,0 +1,124 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// LockOptions describe the locks to acquire.
+type LockOptions struct {
+	Names     []string // sorted
+	Try       bool     // fail instead of waiting
+	Shared    bool
+	Semaphore bool
+	Permits   int           // number of permits to acquire
+	Limit     int           // total number of permits; 0 uses the stored limit
+	MinHold   time.Duration // 0 for none
+	MaxHold   time.Duration // 0 for none
+	Path      string        // "" derives the path from the name
+
+	ReleaseWhenAsked bool // the caller honors release requests
+}
+
+// features returns the features that the options need.
+func (o LockOptions) features() Feature {
+	return Semaphores.If(o.Semaphore) | SharedLocks.If(o.Shared) | CustomPaths.If(o.Path != "") |
+		ReleaseRequests.If(o.ReleaseWhenAsked) | MultiLocks.If(len(o.Names) > 1)
+}
+
+// Locks are one or more locks that are held together.
+type Locks struct {
+	recipes.Held
+	Holds []Hold // sorted by name
+}
+
+// A Hold is a *recipes.Hold or a *recipes.UnfencedHold.
+type Hold interface {
+	recipes.Held
+	Name() string
+	SessionID() string
+}
+
+// Lock acquires all of the named locks, or none.
+func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
+	if err := c.Backend.Require(o.features()); err != nil {
+		return Locks{}, err
+	}
+	if client, ok := c.Client.(*recipes.UnfencedClient); ok {
+		m, err := client.Mutex(o.Names[0], &recipes.LeaseMutexOptions{MinHold: o.MinHold, MaxHold: o.MaxHold})
+		if err != nil {
+			return Locks{}, err
+		}
+		hold, err := lock(ctx, m, o.Try)
+		return Locks{hold, []Hold{hold}}, err
+	}
+	lockers := map[string]recipes.Locker[*recipes.Hold]{}
+	for _, name := range o.Names {
+		locker, err := c.locker(name, o)
+		if err != nil {
+			return Locks{}, err
+		}
+		lockers[name] = locker
+	}
+	if len(lockers) == 1 {
+		hold, err := lock(ctx, lockers[o.Names[0]], o.Try)
+		return Locks{hold, []Hold{hold}}, err
+	}
+	multi, err := recipes.NewMulti(lockers)
+	if err != nil {
+		return Locks{}, err
+	}
+	hold, err := lock(ctx, multi, o.Try)
+	if err != nil {
+		return Locks{}, err
+	}
+	all := Locks{Held: hold}
+	for _, name := range o.Names {
+		all.Holds = append(all.Holds, hold.Holds()[name])
+	}
+	return all, nil
+}
+
+func lock[H recipes.Held](ctx context.Context, l recipes.Locker[H], try bool) (H, error) {
+	if try {
+		return l.TryLock(ctx)
+	}
+	return l.Lock(ctx)
+}
+
+// locker returns the kind of lock that the options select, on a store with fencing tokens.
+func (c *Conn) locker(name string, o LockOptions) (recipes.Locker[*recipes.Hold], error) {
+	if client, ok := c.Client.(*recipes.LeaseClient); ok {
+		return client.Mutex(name, &recipes.LeaseMutexOptions{MinHold: o.MinHold, MaxHold: o.MaxHold})
+	}
+	options := &recipes.MutexOptions{Path: o.Path, MinHold: o.MinHold, MaxHold: o.MaxHold}
+	switch {
+	case o.Semaphore:
+		s, err := c.Recipes.Semaphore(name, o.Limit, options)
+		if err != nil {
+			return nil, err
+		}
+		return s.Locker(o.Permits), nil
+	case o.Shared:
+		m, err := c.Recipes.RWMutex(name, options)
+		if err != nil {
+			return nil, err
+		}
+		return m.RLocker(), nil
+	}
+	return c.Recipes.Mutex(name, options)
+}
+
+// Election returns the named election.
+func (c *Conn) Election(name string, o *election.Options) (*election.Election, error) {
+	if err := c.Backend.Require(Elections); err != nil {
+		return nil, err
+	}
+	if client, ok := c.Client.(*recipes.LeaseClient); ok {
+		return election.NewOnLeases(client, name, o)
+	}
+	return election.New(c.Recipes, name, o)
+}

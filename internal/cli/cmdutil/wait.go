@@ -1,0 +1,56 @@
+package cmdutil
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Wait calls wait with a timeout, or without one if timeout is 0. It translates the error for the user: a timeout
+// exits with ExitNotAcquired if the object was contended, and with ExitUnavailable if the backend was unreachable.
+// what describes the object in messages, such as `lock "jobs/daily"`.
+func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait func(context.Context) (T, error)) (T, error) {
+	bounded, cancel := ctx, func() {}
+	if timeout > 0 {
+		bounded, cancel = context.WithTimeout(ctx, timeout)
+	}
+	defer cancel()
+	got, err := wait(bounded)
+	late := bounded.Err() != nil && ctx.Err() == nil
+	unreachable := errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) && operate.Retryable(err)
+	switch {
+	case late && unreachable:
+		return got, Errorf(ExitUnavailable, "%s: timed out after %v because the backend is unreachable", what, timeout)
+	case late && errors.Is(err, context.DeadlineExceeded):
+		ahead := ""
+		if held := (*recipes.HeldError)(nil); errors.As(err, &held) {
+			ahead = fmt.Sprintf(" waiting for %s", held.Who())
+		}
+		return got, Contendedf("%s: timed out after %v%s", what, timeout, ahead)
+	case unreachable && errors.Is(err, recipes.ErrLost): // the object may well be free
+		return got, WithCode(ExitUnavailable, QueueEntryLost(what, err))
+	}
+	return got, QueueEntryLost(what, err)
+}
+
+// QueueEntryLost rewords a loss that occurred while waiting for what as the loss of a queue entry, because nothing was
+// held yet. It returns other errors unchanged.
+func QueueEntryLost(what string, err error) error {
+	var lost *recipes.LostError
+	if !errors.As(err, &lost) {
+		return err
+	}
+	entryLost := &LostError{what + ": queue entry", lost}
+	switch {
+	case lost.Why == "":
+		return entryLost
+	case strings.HasPrefix(what, "locks "): // the caller may have acquired this one already
+		return WithMessage(entryLost, fmt.Sprintf("%s: the queue entry for lock %q was removed by %s: %s", what, lost.Name, lost.By, lost.Why))
+	}
+	return WithMessage(entryLost, fmt.Sprintf("%s: removed from the wait queue by %s: %s", what, lost.By, lost.Why))
+}

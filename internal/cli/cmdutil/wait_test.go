@@ -1,0 +1,30 @@
+package cmdutil
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// TestLostWhileTrying has the service go away while a lock is tried, which doesn't say that
+// someone else has it.
+func TestLostWhileTrying(t *testing.T) {
+	t.Parallel()
+	_, err := Wait(t.Context(), 0, `lock "x"`, func(context.Context) (any, error) {
+		return nil, &recipes.LostError{Name: "x", Reason: recipes.LostExpired, Err: errors.New("cut")}
+	})
+	require.Equal(t, ExitUnavailable, ExitCode(err))
+	require.ErrorContains(t, err, `lock "x": queue entry lost: not renewed`)
+}
+
+// TestRemovedWhileWaitingForSeveral checks that the message does not assume that the entry was a waiter.
+func TestRemovedWhileWaitingForSeveral(t *testing.T) {
+	t.Parallel()
+	err := QueueEntryLost(`locks "a", "b"`, &recipes.LostError{Name: "a", Reason: recipes.LostBroken, By: recipes.Owner{Program: "ann"}, Why: "test"})
+	require.EqualError(t, err, `locks "a", "b": the queue entry for lock "a" was removed by ann: test`)
+	require.Equal(t, ExitNotAcquired, ExitCode(err))
+}

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/cli/runner"
+)
+
+// holdOptions are the flags and arguments of hold.
+type holdOptions struct {
+	runner.Options // Name is superseded by Names
+	backend.LockOptions
+}
+
+func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
+	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
+	addWaitFlags(flags, &o.Timeout)
+	addRunFlags(flags, &o.Options, "`DURATION` after which the lock of a crashed holder expires")
+	flags.BoolVar(&o.Shared, "shared", false, "acquire a shared (read) lock, which other --shared holders can hold at the same time")
+	flags.IntVar(&o.Limit, "at-most", 0, "total `NUMBER` of permits in the semaphore; required on first use\n(default: the stored limit)")
+	flags.IntVar(&o.Limit, "limit", 0, "`NUMBER`: deprecated alias for --at-most")
+	flags.IntVarP(&o.Permits, "permits", "n", 1, "`NUMBER` of semaphore permits to acquire")
+	flags.DurationVar(&o.MinHold, "min-hold", 0, "minimum `DURATION` to hold the lock, even if the command exits sooner")
+	flags.DurationVar(&o.MaxHold, "max-hold", 0, "maximum `DURATION` to hold the lock; the command is terminated when the limit is reached")
+	flags.StringVar(&o.Path, "path", "", "etcd or ZooKeeper `PATH` to lock, for sharing a lock with programs such as etcdctl or Curator; "+
+		"NAME is then used only in messages")
+	flags.BoolVar(&o.ReleaseWhenAsked, "release-when-asked", false,
+		"on a release request (lockctl ask), send SIGTERM to the command and release the lock")
+	help.MarkAdvanced(flags, "limit", "min-hold", "max-hold", "path", "release-when-asked")
+}
+
+// parse stores the arguments, of which those from index dash on followed "--", and validates them with the flags.
+func (o *holdOptions) parse(args []string, dash int, given func(flag string) bool) error {
+	args, dash = nameFirst(args, dash)
+	o.Names = slices.Sorted(slices.Values(args[:max(dash, 1)]))
+	limit := "at-most"
+	if given("limit") {
+		limit = "limit"
+	}
+	o.Semaphore = given("permits") || given(limit)
+	several := len(o.Names) > 1
+	if several {
+		args, dash = args[dash-1:], 1
+	}
+	if err := parseRunArgs(&o.Options, "hold NAME", "lock", args, dash, given); err != nil {
+		return err
+	}
+	for i := range o.Names[1:] {
+		if o.Names[i] == o.Names[i+1] {
+			return cmdutil.UsageErrorf("lock %q is specified twice", o.Names[i])
+		}
+	}
+	switch {
+	case given("timeout") && o.Try:
+		return cmdutil.UsageErrorf("--try and --timeout are mutually exclusive")
+	case given("limit") && given("at-most"):
+		return cmdutil.UsageErrorf("--limit is an alias for --at-most: specify only one")
+	case o.Semaphore && o.Shared:
+		return cmdutil.UsageErrorf("--shared cannot be combined with --at-most or --permits")
+	case o.Semaphore && several:
+		return cmdutil.UsageErrorf("--at-most and --permits require a single lock name")
+	case given("path") && o.Path == "":
+		return cmdutil.UsageErrorf("--path must not be empty")
+	case given("path") && (several || o.Semaphore || o.Shared || o.ReleaseWhenAsked):
+		return cmdutil.UsageErrorf("--path requires a single lock name and cannot be combined with --shared, --at-most, --permits or --release-when-asked")
+	case given("permits") && o.Permits < 1:
+		return cmdutil.UsageErrorf("--permits must be at least 1, not %d", o.Permits)
+	case given(limit) && o.Limit < o.Permits:
+		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limit, o.Limit, output.Count(o.Permits, "permit"))
+	case given("min-hold") && o.MinHold <= 0:
+		return cmdutil.UsageErrorf("--min-hold must be positive, not %v", o.MinHold)
+	case given("max-hold") && o.MaxHold < backend.MinTTL:
+		return cmdutil.UsageErrorf("--max-hold must be at least %v, not %v", backend.MinTTL, o.MaxHold)
+	case given("max-hold") && o.MinHold > o.MaxHold:
+		return cmdutil.UsageErrorf("--min-hold %v must not exceed --max-hold %v", o.MinHold, o.MaxHold)
+	}
+	return nil
+}
+
+// what describes the locks in messages.
+func (o holdOptions) what() string {
+	if len(o.Names) == 1 {
+		return fmt.Sprintf("lock %q", o.Names[0])
+	}
+	quoted := make([]string, len(o.Names))
+	for i, name := range o.Names {
+		quoted[i] = fmt.Sprintf("%q", name)
+	}
+	return "locks " + strings.Join(quoted, ", ")
+}

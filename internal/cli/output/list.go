@@ -1,0 +1,119 @@
+package output
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// objectJSON is a lock, or any other object: what ls and show write, and what watch
+// writes in an event.
+type objectJSON struct {
+	Backend string            `json:"backend"`
+	Engine  string            `json:"engine"`
+	Name    string            `json:"name"`
+	Word    string            `json:"state"` // of a lock "held" or "free"
+	Token   string            `json:"token,omitempty"`
+	Since   time.Time         `json:"since,omitzero"`
+	Holders []statejson.Entry `json:"holders"`
+	Waiters []statejson.Entry `json:"waiters"`
+	Kind    string            `json:"kind"`
+	Summary string            `json:"summary"` // for people
+
+	WaitersUnknown bool `json:"waiters_unknown,omitempty"` // Waiters is empty because the backend has no wait queue
+	statejson.State
+}
+
+func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
+	now, o := time.Now(), election.InOrder(o)
+	out := objectJSON{
+		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Word: statejson.Word(o), Since: statejson.Time(o.HeldSince),
+		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: statejson.Summary(o, now),
+		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
+	}
+	for _, e := range o.Holders() {
+		out.Holders = append(out.Holders, statejson.NewEntry(e))
+	}
+	for _, e := range o.Waiters() {
+		out.Waiters = append(out.Waiters, statejson.NewEntry(e))
+	}
+	if isLock(o) && len(out.Holders) > 0 {
+		out.Token = out.Holders[0].Token
+	}
+	return out
+}
+
+// ListObjects writes objects as a table with one row each, or as JSON.
+func ListObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
+	if env.JSON() {
+		return WriteEachJSON(env, objects, func(o recipes.Object) any { return newObjectJSON(c, o) })
+	}
+	return objectsTable(c.Backend, objects, time.Now()).Write(env.Stdout)
+}
+
+// objectsTable shows objects, one a row.
+func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) termtext.Table {
+	table := termtext.Table{
+		Header: []string{"NAME", "KIND", "HELD FOR", "WAITING", "TOKEN", "STATE"},
+		Right:  []bool{false, false, true, true, true, false},
+	}
+	for _, o := range objects {
+		held, waiting, token := "", "", ""
+		if isLock(o) && len(o.Entries) > 0 {
+			held, token = Age(o.HeldSince, now), statejson.Token(o.Entries[0].Token)
+		}
+		switch {
+		case !b.Supports(backend.WaitQueue):
+			waiting = "unknown"
+		case len(o.Entries) > 0 && o.Kind != recipes.KindGroup:
+			waiting = fmt.Sprint(len(o.Waiters()))
+		}
+		table.Rows = append(table.Rows, []string{
+			termtext.Escape(o.Name), termtext.Escape(string(o.Kind)), held, waiting, token, summary(o, now),
+		})
+	}
+	return table
+}
+
+func isLock(o recipes.Object) bool { return o.Kind.Family() == recipes.KindLock }
+
+// summary says how an object is, as it can be written on a terminal.
+func summary(o recipes.Object, now time.Time) string {
+	if isLock(o) && len(o.Entries) > 0 && o.Entries[0].Kind == "" {
+		return "held by " + Owner(o.Entries[0])
+	}
+	return termtext.Escape(statejson.Summary(o, now))
+}
+
+// Owner describes the owner of an entry, escaped for a terminal. For an entry that another program wrote, it shows the
+// entry's value.
+func Owner(e recipes.Entry) string {
+	if e.Kind != "" {
+		return termtext.Escape(e.Owner.String())
+	}
+	if len(e.Value) == 0 { // as etcdctl's
+		return "another program"
+	}
+	return "another program: " + termtext.Clip(termtext.Escape(string(e.Value)), 40)
+}
+
+// maxOwners is the number of owners that Owners names. It only counts the rest.
+const maxOwners = 3
+
+// Owners lists the owners of one or more entries: "a", "a and b" or "a, b, c and 2 others".
+func Owners(entries []recipes.Entry) string {
+	var names []string
+	for _, e := range entries[:min(len(entries), maxOwners)] {
+		names = append(names, Owner(e))
+	}
+	if more := len(entries) - len(names); more > 0 {
+		names = append(names, Count(more, "other"))
+	}
+	return JoinWords(names, "and")
+}

@@ -1,0 +1,244 @@
+package output
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// ShowObjects writes objects in detail, as text or as JSON.
+func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
+	if env.JSON() {
+		return ListObjects(env, c, objects)
+	}
+	now := time.Now()
+	for i, o := range objects {
+		if i > 0 {
+			fmt.Fprintln(env.Stdout)
+		}
+		if err := writeObject(env.Stdout, c.Backend, o, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeObject shows one object with all that takes part in it, in a layout that suits
+// its kind.
+func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time) error {
+	o = election.InOrder(o)
+	if _, err := fmt.Fprintln(w, title(b, o, now)); err != nil {
+		return err
+	}
+	var tables []termtext.Table
+	switch s := o.State.(type) {
+	case recipes.QueueState:
+		tables = []termtext.Table{itemsTable(s, now), entriesTable(o, o.Waiters())}
+	case recipes.OnceState:
+		tables = []termtext.Table{entriesTable(o, o.Entries), keysTable(s)}
+	case recipes.LimiterState:
+		if limiter, err := ratelimit.StateOf(o); err == nil {
+			tables = []termtext.Table{processesTable(limiter), refusedTable(limiter, now)}
+		}
+	default:
+		tables = []termtext.Table{entriesTable(o, o.Entries)}
+	}
+	if err := writeTables(w, tables...); err != nil {
+		return err
+	}
+	if s, ok := o.State.(recipes.RegisterState); ok && s.Value != nil {
+		_, err := fmt.Fprintf(w, "\n%s\n", termtext.Escape(string(s.Value)))
+		return err
+	}
+	return nil
+}
+
+// title says in a line or two how the object is.
+func title(b backend.Backend, o recipes.Object, now time.Time) string {
+	name := termtext.Escape(o.Name)
+	if isLock(o) {
+		return lockTitle(b, name, o, now)
+	}
+	if o.Gone() {
+		return fmt.Sprintf("%s: no such %s", name, o.Kind)
+	}
+	text := fmt.Sprintf("%s (%s): ", name, o.Kind)
+	switch s := o.State.(type) {
+	case recipes.RegisterState:
+		return text + fmt.Sprintf("version %d, written %s", s.Version, writtenText(s.Written))
+	case recipes.LatchState:
+		return text + summary(o, now) + ", last counted down " + writtenText(s.Written)
+	case recipes.BarrierState:
+		return text + "set " + writtenText(s.Written)
+	}
+	text += summary(o, now)
+	if n := len(o.Waiters()); n > 0 {
+		text += ", " + strconv.Itoa(n) + " waiting"
+	}
+	if s, _ := o.State.(recipes.QueueState); s.Paused(now) {
+		text += "\npaused at " + Time(s.Pause.At)
+		for _, worker := range s.Pause.IgnoredBy {
+			text += "\n" + PauseIgnored(worker)
+		}
+	}
+	return text
+}
+
+func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) string {
+	text := name + " is free"
+	switch {
+	case len(o.Entries) == 0:
+	case o.Kind == recipes.KindElection:
+		return electionTitle(b, name, o)
+	case !b.Supports(backend.WaitQueue):
+		text = name + " is held, waiters unknown (this backend has no wait queue)"
+	default:
+		text = fmt.Sprintf("%s is held, %s", name, Count(len(o.Waiters()), "waiter"))
+	}
+	if _, ok := o.State.(recipes.SemaphoreState); ok {
+		return text + "\n" + summary(o, now)
+	}
+	if o.Kind == recipes.KindJob {
+		if s, err := job.StateOf(o); err == nil && s.Schedule != "" {
+			text += "\nschedule " + termtext.Escape(s.Schedule)
+		}
+		return text + "\n" + summary(o, now)
+	}
+	return text
+}
+
+// electionTitle describes an election that has at least one candidate.
+func electionTitle(b backend.Backend, name string, o recipes.Object) string {
+	leader, ok := election.LeaderOf(o)
+	if !ok {
+		return fmt.Sprintf("%s has no leader, %s", name, Count(len(o.Entries), "candidate"))
+	}
+	others := Count(len(o.Entries)-1, "other candidate")
+	if !b.Supports(backend.WaitQueue) {
+		others = "other candidates unknown (this backend has no wait queue)"
+	}
+	return fmt.Sprintf("%s has a leader, %s\nterm %d since %s, value \"%s\"",
+		name, others, leader.Term, Time(leader.Since), termtext.Escape(leader.Value))
+}
+
+// writtenText is who has written something, and when.
+func writtenText(w recipes.Written) string {
+	return fmt.Sprintf("by %s at %s", termtext.Escape(w.By.String()), Time(w.At))
+}
+
+// A column of a table of entries.
+type entryColumn struct {
+	head  string
+	right bool
+	cell  func(i int, e recipes.Entry) string
+}
+
+// entriesTable shows entries of an object.
+func entriesTable(o recipes.Object, entries []recipes.Entry) termtext.Table {
+	columns := entryColumns(o)
+	table := termtext.Table{}
+	for _, c := range columns {
+		table.Header, table.Right = append(table.Header, c.head), append(table.Right, c.right)
+	}
+	first := len(o.Entries) - len(entries) // of those of the object, which end with them
+	for i, e := range entries {
+		var row []string
+		for _, c := range columns {
+			row = append(row, c.cell(first+i, e))
+		}
+		table.Rows = append(table.Rows, row)
+	}
+	return table
+}
+
+// entryColumns are what is worth showing of the entries of an object.
+func entryColumns(o recipes.Object) []entryColumn {
+	columns := []entryColumn{{"ROLE", false, func(i int, e recipes.Entry) string { return role(o, i, e) }}}
+	switch o.Kind {
+	case recipes.KindElection:
+		candidates := election.Candidates(o)
+		columns = append(columns, entryColumn{"PRIORITY", true, func(i int, _ recipes.Entry) string {
+			return strconv.Itoa(candidates[i].Priority)
+		}})
+	case recipes.KindSemaphore:
+		columns = append(columns, entryColumn{"PERMITS", true, func(_ int, e recipes.Entry) string { return strconv.Itoa(e.Permits) }})
+	case recipes.KindOnce:
+		columns = append(columns, entryColumn{"KEY", false, func(_ int, e recipes.Entry) string { return clipCell(e.Part) }})
+	case recipes.KindPartition:
+		columns = append(columns, entryColumn{"SHARD", true, func(_ int, e recipes.Entry) string { return clipCell(e.Part) }})
+	}
+	columns = append(columns,
+		entryColumn{"OWNER", false, func(_ int, e recipes.Entry) string { return Owner(e) }},
+		entryColumn{"USER", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Owner.User) }},
+		entryColumn{"SINCE", false, func(_ int, e recipes.Entry) string { return Time(e.Since) }},
+	)
+	if isLock(o) {
+		columns = append(columns, entryColumn{"TOKEN", true, func(_ int, e recipes.Entry) string { return statejson.Token(e.Token) }})
+	}
+	columns = append(columns, entryColumn{"SESSION", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Session) }})
+	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Link != "" }) {
+		columns = append(columns, entryColumn{"LINK", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Owner.Link) }})
+	}
+	if o.Kind == recipes.KindGroup {
+		columns = append(columns, entryColumn{"METADATA", false, func(_ int, e recipes.Entry) string { return clipCell(string(e.Published)) }})
+	}
+	return columns
+}
+
+// role names the role of an entry: "holder", or "waiter 2" for the second waiter.
+func role(o recipes.Object, i int, e recipes.Entry) string {
+	if o.Kind == recipes.KindElection {
+		return electionRole(o, i)
+	}
+	if i >= o.Holding {
+		if o.Kind == recipes.KindOnce || o.Kind == recipes.KindPartition {
+			return "waiter"
+		}
+		return fmt.Sprintf("waiter %d", i-o.Holding+1)
+	}
+	switch o.Role(i) {
+	case recipes.RoleMember:
+		return "member"
+	case recipes.RoleOwner:
+		return "owner"
+	case recipes.RoleInside:
+		return "entered"
+	case recipes.RoleWorker:
+		return "worker"
+	}
+	if e.Shared {
+		return "shared holder"
+	}
+	return "holder"
+}
+
+// electionRole names the role of an election's entry: "leader", or "candidate 2" for the second other candidate.
+func electionRole(o recipes.Object, i int) string {
+	if _, led := election.LeaderOf(o); !led {
+		i++
+	}
+	if i == 0 {
+		return "leader"
+	}
+	return fmt.Sprintf("candidate %d", i)
+}
+
+// keysTable shows the keys whose results are recorded.
+func keysTable(s recipes.OnceState) termtext.Table {
+	table := termtext.Table{Header: []string{"RECORDED KEY"}, Right: []bool{false}}
+	for _, key := range s.Keys {
+		table.Rows = append(table.Rows, []string{clipCell(key)})
+	}
+	return table
+}

@@ -1,0 +1,95 @@
+package output
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/record"
+)
+
+// busiestHours is how many hours stats shows to people.
+const busiestHours = 5
+
+// statsSummary returns the first line of the text output. It omits outcomes whose count is zero, because most stores do not
+// report them, so zero could mean unknown.
+func statsSummary(s record.Stats, unknown string) string {
+	parts := []string{Count(int(s.Holds), "hold")}
+	if s.Broken > 0 {
+		parts = append(parts, fmt.Sprintf("%d broken", s.Broken))
+	}
+	if s.Expired > 0 {
+		parts = append(parts, fmt.Sprintf("%d lost when a session ended", s.Expired))
+	}
+	if unknown != "" {
+		parts = append(parts, unknown)
+	}
+	if s.GaveUp > 0 {
+		parts = append(parts, Count(int(s.GaveUp), "abandoned wait"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// WriteStats writes statistics as text. unknown describes the holds whose outcome is unknown, or is empty.
+func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
+	fmt.Fprintln(env.Stdout, statsSummary(s, unknown))
+	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, Right: []bool{false, true, true, true, true, true}}
+	for _, row := range []struct {
+		head string
+		record.Times
+	}{{"wait time", s.Waits}, {"hold time", s.Held}} {
+		if row.Count > 0 {
+			times.Rows = append(times.Rows, []string{
+				row.head, strconv.FormatInt(row.Count, 10), shortDuration(row.Mean), percentile(row.P50, row.Count, statejson.EnoughForP50),
+				percentile(row.P99, row.Count, statejson.EnoughForP99), shortDuration(row.Most),
+			})
+		}
+	}
+	hours := termtext.Table{Header: []string{"BUSIEST HOUR", "HOLDS"}, Right: []bool{false, true}}
+	busy := slices.SortedStableFunc(slices.Values(s.Hours), func(a, b record.Hour) int { return cmp.Compare(b.Holds, a.Holds) })
+	for _, h := range busy[:min(busiestHours, len(busy))] {
+		hours.Rows = append(hours.Rows, []string{Time(h.Start), strconv.FormatInt(h.Holds, 10)})
+	}
+	names := table[record.Name]{rows: s.Names, columns: []column[record.Name]{
+		{head: "NAME", cell: func(n record.Name) string { return termtext.Escape(n.Name) }},
+		{head: "KIND", cell: func(n record.Name) string { return termtext.Escape(string(n.Kind)) }},
+		{head: "BACKEND", varies: true, cell: func(n record.Name) string { return termtext.Escape(n.Backend) }},
+		{head: "HOLDS", right: true, cell: func(n record.Name) string { return strconv.FormatInt(n.Holds, 10) }},
+	}}
+	return writeTables(env.Stdout, times, hours, names.layOut())
+}
+
+// WriteStatsCSV writes statistics as CSV, with one figure per row.
+func WriteStatsCSV(env *cmdutil.Env, s statejson.Stats) error {
+	w := newCSVWriter(env, "figure", "backend", "kind", "name", "hour", "value")
+	figure := func(name, value string) { _ = w.write([]string{name, "", "", "", "", value}) } // flush has the error
+	number := func(n int64) string { return strconv.FormatInt(n, 10) }
+	figure("holds", number(s.Holds))
+	figure("gave_up", number(s.GaveUp))
+	figure("broken", number(s.Broken))
+	figure("expired", number(s.Expired))
+	for _, t := range []struct {
+		name string
+		statejson.Times
+	}{{"waited", s.Waited}, {"held", s.Held}} {
+		figure(t.name+"_count", number(t.Count))
+		for _, f := range []struct {
+			name  string
+			value statejson.Seconds
+		}{{"mean", t.Mean}, {"p50", t.P50}, {"p99", t.P99}, {"most", t.Most}} {
+			figure(t.name+"_"+f.name, secondsCell(f.value))
+		}
+	}
+	for _, h := range s.Hours {
+		_ = w.write([]string{"hour", "", "", "", timeCell(h.Start), number(h.Holds)})
+	}
+	for _, n := range s.Names {
+		_ = w.write([]string{"name", n.Backend, n.Kind, n.Name, "", number(n.Holds)})
+	}
+	return w.flush()
+}

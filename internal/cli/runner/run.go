@@ -1,0 +1,174 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A Lease is what the command runs under, such as a lock, a leadership or the claim on a queue item.
+type Lease struct {
+	supervise.Lease
+	What string   // for messages, such as `lock "jobs/daily"`
+	Env  []string // environment variables that are specific to this kind of lease
+
+	Stdin, Stdout, Stderr *os.File // the command's streams; nil for lockctl's own
+
+	MaxHoldAt time.Time // approximately when --max-hold is reached; zero without that flag
+}
+
+// Unlimited is a supervise.Lease that never ends, for a command that holds nothing.
+type Unlimited struct{}
+
+// Context returns a context that is never canceled.
+func (Unlimited) Context() context.Context { return context.Background() }
+
+// Deadline returns a time in the distant future.
+func (Unlimited) Deadline() time.Time { return time.Now().AddDate(100, 0, 0) }
+
+// Run runs the command until it exits or the lease is lost. It returns the last termination signal that it forwarded
+// to the command, if any, and an error that carries lockctl's exit code unless the command succeeded.
+func (r *Runner) Run(l Lease) (ending os.Signal, err error) {
+	c := supervise.Command{
+		Path: r.path, Args: r.Command, Env: r.commandEnv(l),
+		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
+		Signals: r.Signals, AllProcesses: r.AllProcesses, Idle: r.idle, Note: func(what string) { r.Env.Logf("%s", r.reword(l.explain(what))) },
+		Immune: r.warnUnkillable,
+	}
+	if r.Verbose {
+		c.Trace = c.Note
+	}
+	r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))
+	defer r.Env.NotifyStatus("")
+	result, err := supervise.Run(l, c)
+	switch {
+	case err != nil:
+		err = cannotRun(r.Command[0], err)
+	case result.Lost != nil:
+		became := "was terminated"
+		if result.Survived {
+			became = "could not be terminated and kept running"
+		}
+		err = l.LostError(l.lossCause(result.Lost), fmt.Sprintf("; the command %s (exit code %d)", became, result.Code))
+	case result.Code != 0:
+		err = &cmdutil.ExitError{Code: result.Code}
+	}
+	return result.Signal, err
+}
+
+// WaitForSignal takes the place of Run if there is no command. It returns nil when a signal arrives or ctx is canceled,
+// and the cause of the loss if the lease is lost first.
+func (r *Runner) WaitForSignal(ctx context.Context, l Lease) (lost error) {
+	r.Env.NotifyReady("holding " + l.What)
+	select {
+	case <-r.Signals:
+		return nil
+	case <-ctx.Done():
+		return nil
+	case <-l.Context().Done():
+		return context.Cause(l.Context())
+	}
+}
+
+// LostError returns the ExitLost error for the loss of l. Its message names l exactly once, and ends with then.
+func (l Lease) LostError(why error, then string) error {
+	var lost *recipes.LostError
+	switch _, locks := l.Lease.(backend.Locks); {
+	case !errors.As(why, &lost):
+		why = fmt.Errorf("%s: %w", l.What, why)
+	case !locks: // the error for a lock already names it
+		why = &cmdutil.LostError{What: l.What, LostError: lost}
+	}
+	return cmdutil.Errorf(cmdutil.ExitLost, "%w%s", why, then)
+}
+
+// IsLost reports whether an error from Run means that the command was terminated because of its lease.
+func IsLost(result error) bool {
+	return errors.Is(result, recipes.ErrLost) || errors.Is(result, supervise.ErrExpiring)
+}
+
+// explain names --max-hold in a note of the supervisor if that limit, and not a missed renewal, sets the deadline.
+func (l Lease) explain(note string) string {
+	const slack = 250 * time.Millisecond // the lock was acquired shortly before maxHoldAt was computed
+	if l.MaxHoldAt.IsZero() || l.MaxHoldAt.Sub(l.Deadline()) > slack {
+		return note
+	}
+	return strings.Replace(note, supervise.ErrExpiring.Error(), "--max-hold is about to be reached", 1)
+}
+
+// lossCause returns why the command was terminated. A command whose lease is about to expire is terminated before the
+// loss and its reason are known, so lossCause waits briefly for the loss.
+func (l Lease) lossCause(why error) error {
+	if !errors.Is(why, supervise.ErrExpiring) {
+		return why
+	}
+	retry.Sleep(l.Context(), ReleaseTimeout)
+	if cause := context.Cause(l.Context()); errors.Is(cause, recipes.ErrLost) {
+		return cause
+	}
+	return why
+}
+
+// lookPath finds a command's executable.
+func lookPath(command string) (string, error) {
+	found, err := exec.LookPath(command)
+	if err != nil && !errors.Is(err, exec.ErrDot) {
+		return "", cannotRun(command, err)
+	}
+	return found, nil
+}
+
+// cannotRun returns the error for a command that could not be started, with the exit code that a shell would use.
+func cannotRun(command string, err error) error {
+	var cause *exec.Error
+	if errors.As(err, &cause) {
+		err = cause.Err
+	}
+	var pathErr *os.PathError
+	if errors.As(err, &pathErr) {
+		err = pathErr.Err
+	}
+	code := cmdutil.ExitCannotRun
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		code = cmdutil.ExitNotFound
+	}
+	return cmdutil.Errorf(code, "cannot run %q: %w", command, err)
+}
+
+// leaseVariables tell a command of what it runs under.
+var leaseVariables = []string{
+	"LOCKCTL_NAME", "LOCKCTL_NAMES", "LOCKCTL_TOKEN", "LOCKCTL_TOKENS", "LOCKCTL_TERM", "LOCKCTL_OWNER",
+	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED",
+}
+
+// commandEnv is the environment of the command: what lockctl found, but for what
+// tells of the lease of another lockctl around it, and what tells of this one.
+func (r *Runner) commandEnv(l Lease) []string {
+	_, free := l.Lease.(Unlimited)
+	env := slices.DeleteFunc(slices.Clone(r.Env.Environ), func(e string) bool {
+		name, _, _ := strings.Cut(e, "=")
+		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !free
+	})
+	env = append(env, l.Env...)
+	if free {
+		return env
+	}
+	own := r.Conn.Client.Owner()
+	return append(env, "LOCKCTL_OWNER="+own.String(),
+		pidsVariable+"="+strings.TrimSpace(r.Env.Getenv(pidsVariable)+" "+strconv.Itoa(own.PID)),
+		"LOCKCTL_DEADLINE="+l.Deadline().UTC().Format(time.RFC3339Nano),
+		sessionsVariable+"="+r.sessionsWith(l))
+}

@@ -1,0 +1,175 @@
+// Package runner runs a child process for as long as lockctl holds a lock, a leadership, a queue item or another
+// object. A command uses a [Runner] in these steps:
+//
+//  1. [Start] finds the executable, takes over signal handling, and connects to the backend.
+//  2. [Acquire] waits for the object, and rejoins the wait queue after an outage.
+//  3. [Runner.Run] runs the child under a [Lease], using package supervise. If there is no command,
+//     [Runner.WaitForSignal] keeps the object until lockctl is interrupted.
+//  4. [Runner.Release] releases the object, and returns the error that determines the exit code.
+//  5. [Runner.Close] closes the connection.
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// ReleaseTimeout limits how long lockctl waits for the backend to confirm a release.
+const ReleaseTimeout = 5 * time.Second
+
+// Options are the flags and arguments that all commands with a child process share.
+type Options struct {
+	Subcommand string        // such as "hold" or "queue take", for messages
+	Name       string        // name of the object
+	Command    []string      // the child's command line; may be empty
+	Timeout    time.Duration // limits Acquire; 0 for no limit
+	TTL        time.Duration // 0 uses the backend's TTL
+	Label      string
+	Link       string
+	LinkSet    bool // use Link even if it is empty, instead of detecting a CI job
+	Verbose    bool
+	Quiet      bool
+
+	AllProcesses bool // see supervise.Command
+	HoldsNothing bool // the child runs without a lease that could be lost
+}
+
+// A Runner holds the connection and the signal handlers of a command that runs a child process.
+type Runner struct {
+	Options
+	Env     *cmdutil.Env
+	Conn    *backend.Conn
+	Signals <-chan os.Signal // from interrupt.Notify; Run forwards them to the child
+
+	path             string // of the executable; "" if there is no command
+	idle             *supervise.Idle
+	warnedUnkillable *sync.Once
+	restoreSignals   func()
+}
+
+// Start connects to a backend that has the required features. It first finds the executable, so that a typo is reported
+// before the wait. A signal cancels the connection attempt, and later signals are delivered to the Runner's Signals.
+// The caller must defer [Runner.Close].
+func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Feature) (r *Runner, err error) {
+	r = &Runner{Options: o, Env: env, warnedUnkillable: new(sync.Once)}
+	owner := withPodIdentity(env, recipes.Owner{Label: o.Label, Link: o.Link})
+	if !o.LinkSet {
+		owner.Link = jobLink(env)
+	}
+	if len(o.Command) > 0 {
+		if r.path, err = lookPath(o.Command[0]); err != nil {
+			return nil, err
+		}
+		owner.Program = filepath.Base(o.Command[0])
+		r.warnIfChangesUser()
+	}
+	b, err := backend.One(env)
+	if err != nil {
+		return nil, err
+	}
+	r.handleSignals()
+	connecting, stop := interrupt.OnSignal(ctx, r.Signals)
+	r.Conn, err = b.Open(connecting, backend.Options{Require: require, TTL: o.TTL, Owner: owner})
+	stop()
+	if err = cmp.Or(interrupt.Err(connecting), err); err != nil {
+		r.Close(&err)
+		return nil, err
+	}
+	return r, nil
+}
+
+// handleSignals installs the signal handlers that Close removes.
+func (r *Runner) handleSignals() {
+	signals, stop := interrupt.Notify()
+	r.Signals, r.idle = signals, supervise.NewIdle()
+	// Writing a message to a closed pipe would kill lockctl, and the child with it. SIGPIPE is handled instead of
+	// ignored, because the child would inherit an ignored signal.
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	r.restoreSignals = func() {
+		signal.Stop(brokenPipe)
+		r.idle.Stop()
+		stop()
+	}
+}
+
+// WithSignals returns a copy of r that receives signals from another channel, so that the caller can filter or add to
+// the signals that reach the child.
+func (r *Runner) WithSignals(signals <-chan os.Signal) *Runner {
+	copied := *r
+	copied.Signals = signals
+	return &copied
+}
+
+// Release calls release, logs done with --verbose, and returns the command's final error. result is the outcome so far.
+// A loss that the release detects takes precedence over result. An unconfirmed release is only logged, because the
+// object expires by itself.
+func (r *Runner) Release(result error, timeout time.Duration, release func(context.Context) error, done string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	switch err := release(ctx); {
+	case err == nil:
+		r.Verbosef("%s", done)
+	case cmdutil.ExitCode(result) == cmdutil.ExitLost:
+	case errors.Is(err, recipes.ErrLost):
+		return cmdutil.WithCode(cmdutil.ExitLost, err)
+	default:
+		r.Env.Logf("%v", err)
+	}
+	return result
+}
+
+// Close closes the connection and restores signal handling. It may reword the command's error.
+func (r *Runner) Close(err *error) {
+	defer r.restoreSignals()
+	if r.Conn == nil {
+		return
+	}
+	*err = r.rewordError(*err)
+	explained := errors.Is(*err, recipes.ErrLost) || errors.Is(*err, recipes.ErrUnavailable)
+	if closeErr := r.Conn.Client.Close(); closeErr != nil && !explained {
+		r.Env.Logf("the lock may remain held until its TTL expires: %v", closeErr)
+	}
+}
+
+// Verbosef logs a message if --verbose is set.
+func (r *Runner) Verbosef(format string, args ...any) {
+	if r.Verbose {
+		r.Env.Logf(format, args...)
+	}
+}
+
+// ReportsWaits reports whether to log what lockctl is waiting for. On a terminal, silence would look like a hang.
+func (r *Runner) ReportsWaits() bool {
+	return r.Verbose || !r.Quiet && cmdutil.IsTerminal(r.Env.Stderr)
+}
+
+// reword describes a loss in terms of the lease if the store has no queue entries.
+func (r *Runner) reword(text string) string {
+	if r.Conn.Backend.Supports(backend.WaitQueue) {
+		return text
+	}
+	return strings.Replace(text, "lost: "+recipes.LostUnknown.String(), "lost: the lease no longer exists (it was broken or has expired)", 1)
+}
+
+// rewordError applies reword to the message of err, which may be nil.
+func (r *Runner) rewordError(err error) error {
+	if err == nil || r.reword(err.Error()) == err.Error() {
+		return err
+	}
+	return cmdutil.WithMessage(err, r.reword(err.Error()))
+}

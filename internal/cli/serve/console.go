@@ -1,0 +1,177 @@
+// Package serve runs lockctl's servers: the web console ([Console]), and the development environment that adds an
+// embedded etcd server ([Dev]).
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/history"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/problems"
+)
+
+// ConsoleAddress is the console's default address.
+const ConsoleAddress = "127.0.0.1:8700"
+
+// shutdownTimeout limits how long open requests can delay the console's shutdown.
+const shutdownTimeout = 5 * time.Second
+
+// ConsoleOptions configure Console. Most fields are the values of flags.
+type ConsoleOptions struct {
+	Listen       string
+	BasePath     string
+	AllowedHosts []string
+	Record       string // URL of the history database
+	Version      string // lockctl's version, to show in the console
+
+	Rules    problems.Config
+	Webhooks []string // URLs to notify, in addition to those in Rules
+
+	AccessFile     string
+	TrustedProxies []string
+	AllowChanges   bool
+	ActBackends    []string // backend URLs with write credentials
+}
+
+// Console serves the console for the backends that the user selected, until it is interrupted, which is not an error.
+func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
+	ctx, cancel := interrupt.Context(ctx)
+	defer cancel()
+	sender, err := newWebhookSender(env, o)
+	auth := &accessConfig{file: o.AccessFile, proxies: o.TrustedProxies}
+	if err := cmp.Or(err, auth.read()); err != nil {
+		return err
+	}
+	backends, err := backend.All(env)
+	if err != nil {
+		return err
+	}
+	writable, err := actionBackends(env, o, backends)
+	if err != nil {
+		return err
+	}
+	listener, err := Listen(o.Listen, "--listen")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = listener.Close() }() // already closed after a normal shutdown
+	recorder, err := history.OpenRecorder(ctx, env, o.Record)
+	if err != nil {
+		return interrupt.Cause(ctx, err)
+	}
+	defer recorder.Close()
+	watchers, err := openWatchers(ctx, backends)
+	if err != nil {
+		return interrupt.Cause(ctx, err)
+	}
+	var shown []console.Backend
+	for i, name := range consoleNames(backends) {
+		defer watchers[i].Close()
+		if lazy, ok := watchers[i].(*lazyWatcher); ok {
+			env.Logf("%s %s", backends[i].Name(), lazy.status)
+		}
+		b := console.Backend{Name: name, Client: watchers[i], Recorded: backends[i].Name()}
+		if alias := backends[i].Alias; alias != "" {
+			b.Name, b.Former = alias, name
+		}
+		enableActions(&b, writable[i], recorder)
+		shown, auth.backends = append(shown, b), append(auth.backends, b.Name)
+	}
+	auth.warn(env.Logf)
+	options := console.Options{
+		BasePath: strings.TrimSuffix(o.BasePath, "/"), AllowedHosts: o.AllowedHosts, Version: o.Version, Rules: o.Rules.Rules,
+		Access: auth.policy, TrustedProxies: auth.networks, AllowChanges: o.AllowChanges, OnProblem: sender.Tell, Warn: warner(env),
+	}
+	if recorder != nil {
+		options.Record = recorder
+	}
+	site, err := console.New(shown, &options)
+	if err != nil {
+		return err
+	}
+	env.Logf("console at http://%s%s/", browserAddress(listener.Addr()), options.BasePath)
+	env.NotifyReady("serving at " + listener.Addr().String())
+	defer cmdutil.Go(ctx, func(ctx context.Context) { sender.Run(ctx) })()
+	defer cmdutil.Go(ctx, func(ctx context.Context) { auth.watch(ctx, env, site) })()
+	return serveConsole(ctx, listener, site)
+}
+
+// warner returns a function that logs a warning.
+func warner(env *cmdutil.Env) func(problem string) {
+	return func(problem string) { env.Logf("%s", problem) }
+}
+
+// browserAddress returns an address at which a local browser can reach the listener, and that the console accepts as a
+// host name. The unspecified address is neither.
+func browserAddress(addr net.Addr) string {
+	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
+		return net.JoinHostPort("localhost", strconv.Itoa(tcp.Port))
+	}
+	return addr.String()
+}
+
+const maxNameLength = 50 // of a backend, in bytes
+
+// consoleNames names each backend by its engine and first server, or its file, with a
+// number where that is not enough.
+func consoleNames(backends []backend.Backend) []string {
+	seen := map[string]int{}
+	var names []string
+	for _, b := range backends {
+		name := b.Name()
+		if u, err := url.Parse(name); err == nil {
+			at, _, _ := strings.Cut(u.Host, ",")
+			if file := u.Opaque + u.Path; at == "" && file != "" {
+				at = filepath.Base(file)
+			}
+			name = strings.TrimSpace(u.Scheme + " " + at)
+		}
+		name = strings.ReplaceAll(name, "/", "-")
+		name = strings.ToValidUTF8(name[:min(len(name), maxNameLength)], "") // it may end within a character
+		if seen[name]++; seen[name] > 1 {
+			name = fmt.Sprintf("%s (%d)", name, seen[name])
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// serveConsole serves the console on the listener until the context ends.
+func serveConsole(ctx context.Context, listener net.Listener, site *console.Console) (err error) {
+	// The console gives an answer that is being read more time than WriteTimeout.
+	server := &http.Server{Handler: site, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
+	ctx, cancel := context.WithCancel(ctx)
+	ran := make(chan error, 1)
+	go func() { ran <- site.Run(ctx) }()
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(listener) }()
+
+	select {
+	case <-ctx.Done():
+	case err = <-served: // the listener failed
+	}
+	cancel()
+	stopping, stop := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer stop()
+	if server.Shutdown(stopping) != nil {
+		_ = server.Close() // a client that keeps its request open has had its time
+	}
+	err = errors.Join(err, <-ran)
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
+	}
+	return err
+}

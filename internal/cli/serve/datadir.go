@@ -1,0 +1,80 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+)
+
+func logFile(dir string) string { return filepath.Join(dir, "etcd.log") }
+
+func serverDir(dir string) string { return filepath.Join(dir, "etcd") }
+
+// markerFile is a file in each data directory of dev, which is locked while one runs.
+const markerFile = "lockctl-dev.lock"
+
+// checkDataDir refuses a directory in which another program keeps an etcd's data.
+func checkDataDir(dir string) error {
+	_, unmarked := os.Stat(filepath.Join(dir, markerFile))
+	if _, err := os.Stat(serverDir(dir)); err == nil && unmarked != nil {
+		return cmdutil.UsageErrorf("%s was not created by \"lockctl dev\"; choose another directory with --data-dir", serverDir(dir))
+	}
+	return nil
+}
+
+// claimDataDir makes the data directory and makes it this process's own.
+func claimDataDir(o DevOptions) (dir string, release func(), err error) {
+	dir = o.DataDir
+	if dir == "" {
+		cache, err := os.UserCacheDir()
+		if err != nil {
+			return "", nil, cmdutil.UsageErrorf("cannot find the user cache directory (%w); specify a data directory with --data-dir", err)
+		}
+		dir = filepath.Join(cache, "lockctl", "dev")
+	} else if err := checkDataDir(dir); err != nil {
+		return "", nil, err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", nil, fmt.Errorf("create the data directory: %w", err)
+	}
+	release, err = lockFile(filepath.Join(dir, markerFile))
+	switch {
+	case errors.Is(err, errFileLocked):
+		return "", nil, fmt.Errorf("another \"lockctl dev\" is using %s; stop it, or set --data-dir, --listen and "+
+			"--console-listen to run a second instance", dir)
+	case err != nil:
+		return "", nil, fmt.Errorf("lock the data directory: %w", err)
+	}
+	if o.Fresh {
+		if err := os.RemoveAll(serverDir(dir)); err != nil {
+			release()
+			return "", nil, fmt.Errorf("delete the data from previous runs: %w", err)
+		}
+	}
+	return dir, release, nil
+}
+
+// errFileLocked is what lockFile returns when another process has the file.
+var errFileLocked = errors.New("locked by another process")
+
+// lockFile locks a file, making it if need be, until release or the end of the
+// process. It returns errFileLocked at once if another process has it.
+func lockFile(name string) (release func(), err error) {
+	file, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = file.Close() // nothing was written
+		if errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, errFileLocked
+		}
+		return nil, err
+	}
+	return func() { _ = file.Close() }, nil // closing unlocks
+}

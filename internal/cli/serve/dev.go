@@ -1,0 +1,182 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/cli/serve/demo"
+)
+
+const (
+	startTimeout = 5 * time.Minute // allows for compacting a large database
+
+	// serverHistory is how long the server retains old revisions. Without compaction, the demo would fill it within
+	// days. A watch that falls further behind reads everything again.
+	serverHistory = 5 * time.Minute
+	// largeDatabase is the size in bytes above which compaction takes noticeable time.
+	largeDatabase = 500 << 20
+
+	// devProgram is lockctl with an embedded server.
+	devProgram = "lockctl-dev"
+)
+
+// A StartServerFunc starts an embedded etcd server.
+type StartServerFunc func(context.Context, ServerOptions) (Server, error)
+
+// ServerOptions configure the etcd server that "lockctl dev" runs.
+type ServerOptions struct {
+	Dir     string        // data directory
+	Listen  string        // address that clients connect to
+	LogFile string        // file that receives the server's warnings
+	History time.Duration // how long old revisions are retained
+}
+
+// A Server is a running etcd server.
+type Server interface {
+	Err() <-chan error // receives the error if the server fails
+	Close()
+}
+
+// DevOptions configure Dev.
+type DevOptions struct {
+	Listen        string // address of the etcd server
+	ConsoleListen string // address of the console
+	DataDir       string
+	Fresh         bool
+	Demo          bool
+	Version       string // lockctl's version, to show in the console
+
+	StartServer StartServerFunc // if nil, Dev replaces this process with lockctl-dev
+}
+
+// Dev runs an etcd server, the console and optionally the demo until it is interrupted, which is not an error.
+func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
+	if o.StartServer == nil {
+		return execDevProgram(env)
+	}
+	ctx, cancel := interrupt.Context(ctx)
+	defer cancel()
+	dir, release, err := claimDataDir(o)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := checkLoopbackFree(o.Listen, "--listen"); err != nil {
+		return err
+	}
+	listener, err := listenLoopback(o.ConsoleListen, "--console-listen")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = listener.Close() }() // already closed after a normal shutdown
+
+	server, err := startServer(ctx, env, o, dir)
+	if err != nil {
+		return interrupt.Cause(ctx, err)
+	}
+	defer server.Close()
+	b, err := backend.Parse("etcd://" + o.Listen)
+	if err != nil {
+		return err
+	}
+	c, err := b.Open(ctx, backend.Options{})
+	if err != nil {
+		return interrupt.Cause(ctx, err)
+	}
+	defer func() { err = errors.Join(err, c.Client.Close()) }()
+
+	if o.Demo {
+		stop, err := demo.Start(ctx, b, env.Logf)
+		if err != nil {
+			return interrupt.Cause(ctx, err)
+		}
+		defer stop()
+	}
+	if err := writeWelcome(env, o, dir); err != nil {
+		return err
+	}
+	shown := console.Backend{Name: "dev", Client: c.Client, Recorded: b.Name()}
+	enableActions(&shown, b, nil)
+	site, err := console.New([]console.Backend{shown}, &console.Options{Version: o.Version, AllowChanges: true, Warn: warner(env)})
+	if err != nil {
+		return err
+	}
+	serving, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	go func() {
+		select {
+		case err := <-server.Err():
+			end(fmt.Errorf("the etcd server failed (see %s): %w", logFile(dir), err))
+		case <-serving.Done():
+		}
+	}()
+	err = serveConsole(serving, listener, site)
+	if err == nil && ctx.Err() == nil {
+		err = context.Cause(serving)
+	}
+	return err
+}
+
+// execDevProgram replaces this process with lockctl-dev.
+func execDevProgram(env *cmdutil.Env) error {
+	path, err := exec.LookPath(devProgram)
+	if own, ownErr := os.Executable(); ownErr == nil {
+		if beside, besideErr := exec.LookPath(filepath.Join(filepath.Dir(own), devProgram)); besideErr == nil {
+			path, err = beside, nil
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot find %s next to lockctl or in PATH; install it with: "+
+			"go install github.com/lockctl/lockctl/cmd/...@latest", devProgram)
+	}
+	if err := unix.Exec(path, append([]string{devProgram}, env.Args...), env.Environ); err != nil {
+		return fmt.Errorf("run %s: %w", path, err)
+	}
+	return nil
+}
+
+func startServer(ctx context.Context, env *cmdutil.Env, o DevOptions, dir string) (Server, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if data, err := os.Stat(filepath.Join(serverDir(dir), "member", "snap", "db")); err == nil && data.Size() > largeDatabase {
+		env.Logf("compacting the data from previous runs, which can take minutes; use --fresh to delete the data instead")
+	}
+	server, err := o.StartServer(ctx, ServerOptions{
+		Dir: serverDir(dir), Listen: o.Listen, LogFile: logFile(dir), History: serverHistory,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w; see %s, or start over with --fresh", err, logFile(dir))
+	}
+	return server, nil
+}
+
+// writeWelcome tells what runs and what to do next.
+func writeWelcome(env *cmdutil.Env, o DevOptions, dir string) error {
+	with := ""
+	if o.Listen != backend.DevAddress {
+		with = "export LOCKCTL_BACKEND=etcd://" + o.Listen + "\n    "
+	}
+	_, err := fmt.Fprintf(env.Stdout, `lockctl dev is running:
+  console  http://%s/
+  server   etcd://%s
+  data     %s
+
+Try these commands in other terminals:
+    %slockctl watch
+    lockctl hold jobs/daily -- sleep 10
+
+Press Ctrl-C to stop.
+`, o.ConsoleListen, o.Listen, dir, with)
+	return err
+}

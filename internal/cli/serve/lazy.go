@@ -1,0 +1,198 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+)
+
+// A watcher is the part of a client that the console uses to monitor a backend.
+type watcher interface {
+	console.Watcher
+	record.Follower
+	io.Closer
+}
+
+// openWatchers connects to the backends concurrently, and fails unless at least one of them responds. For a backend
+// that is unreachable or has no lock table yet, it returns a *lazyWatcher.
+func openWatchers(ctx context.Context, backends []backend.Backend) ([]watcher, error) {
+	clients := make([]watcher, len(backends))
+	errs := make([]error, len(backends))
+	var wg sync.WaitGroup
+	for i, b := range backends {
+		wg.Go(func() {
+			var c *backend.Conn
+			if c, errs[i] = b.Open(ctx, backend.Options{NoCreate: true}); errs[i] == nil {
+				clients[i] = c.Client
+			}
+		})
+	}
+	wg.Wait()
+	answered := slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, recipes.ErrNoStore) })
+	var failed error
+	for i, err := range errs {
+		switch {
+		case err == nil:
+		case answered && isTemporary(err):
+			late := &lazyWatcher{backend: backends[i], status: "is unreachable; retrying in the background", ready: make(chan struct{})}
+			if errors.Is(err, recipes.ErrNoStore) {
+				late.status = "has no lock table or database file yet; retrying in the background"
+			}
+			clients[i] = late
+		default:
+			failed = cmp.Or(failed, err)
+		}
+	}
+	if failed == nil {
+		return clients, nil
+	}
+	for _, client := range clients {
+		if client != nil {
+			client.Close()
+		}
+	}
+	return nil, failed
+}
+
+// isTemporary reports whether a connection error may go away while the console runs.
+func isTemporary(err error) bool {
+	return errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrNoStore)
+}
+
+// A lazyWatcher connects to its backend when it is watched or followed, and retries until it succeeds. A backend without
+// a lock table or database file appears to have no locks.
+type lazyWatcher struct {
+	backend backend.Backend
+	status  string // why the backend is not connected, as the predicate of a message
+
+	first  sync.Once
+	client backend.Client // the first that has connected, which all share
+	ready  chan struct{}  // is closed when there is one
+}
+
+var _ console.LateWatcher = (*lazyWatcher)(nil)
+
+// redialInterval is the delay between attempts to connect to an unreachable backend.
+const redialInterval = 2 * time.Second
+
+// current returns the client, nil if there is none yet.
+func (b *lazyWatcher) current() backend.Client {
+	select {
+	case <-b.ready:
+		return b.client
+	default:
+		return nil
+	}
+}
+
+// Connected waits until Watch or Follow has connected.
+func (b *lazyWatcher) Connected(ctx context.Context) (console.Watcher, error) {
+	select {
+	case <-b.ready:
+		return b.client, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Close closes the client, if there is one. Call it after Watch and Follow have returned.
+func (b *lazyWatcher) Close() error {
+	if client := b.current(); client != nil {
+		return client.Close()
+	}
+	return nil
+}
+
+// Engine returns the name of the store, or the URL's scheme until the backend has responded.
+func (b *lazyWatcher) Engine() string {
+	if client := b.current(); client != nil {
+		return client.Engine()
+	}
+	return b.backend.Scheme()
+}
+
+// connect returns the client, and dials once if there is none. Callers don't wait for each other, as a dial can take long to fail.
+func (b *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
+	if client := b.current(); client != nil {
+		return client, nil
+	}
+	c, err := b.backend.Open(ctx, backend.Options{NoCreate: true})
+	if err != nil {
+		return nil, err
+	}
+	b.first.Do(func() {
+		b.client = c.Client
+		close(b.ready)
+	})
+	if c.Client != b.client {
+		c.Client.Close()
+	}
+	return b.client, nil
+}
+
+// awaitClient dials until the backend responds. It passes each temporary error to report, and returns nil, nil as soon as
+// report returns false.
+func (b *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (backend.Client, error) {
+	for {
+		client, err := b.connect(ctx)
+		if !isTemporary(err) || ctx.Err() != nil {
+			return client, err
+		}
+		if !report(err) {
+			return nil, nil
+		}
+		retry.Sleep(ctx, redialInterval)
+	}
+}
+
+// Watch dials until the backend responds, and then watches it.
+func (b *lazyWatcher) Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error] {
+	return func(yield func(recipes.Change, error) bool) {
+		client, err := b.awaitClient(ctx, func(err error) bool {
+			if errors.Is(err, recipes.ErrNoStore) {
+				return yield(recipes.Change{Kind: recipes.WatchSynced}, nil)
+			}
+			return yield(recipes.Change{Kind: recipes.WatchLost, Err: err}, nil)
+		})
+		if err != nil {
+			yield(recipes.Change{}, err)
+		}
+		if client == nil {
+			return
+		}
+		for change, err := range client.Watch(ctx, filter) {
+			if !yield(change, err) {
+				return
+			}
+		}
+	}
+}
+
+// Follow dials until the backend responds, and then streams its events.
+func (b *lazyWatcher) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
+	return func(yield func(recipes.Event, error) bool) {
+		client, err := b.awaitClient(ctx, func(err error) bool { return yield(recipes.Event{Type: recipes.EventLost, Err: err}, nil) })
+		if err != nil && ctx.Err() == nil {
+			yield(recipes.Event{}, err)
+		}
+		if client == nil {
+			return
+		}
+		for event, err := range client.Follow(ctx, from) {
+			if !yield(event, err) {
+				return
+			}
+		}
+	}
+}
