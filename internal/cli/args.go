@@ -32,7 +32,7 @@ func usageArgs(usage string, least, most int) cobra.PositionalArgs {
 	}
 }
 
-// noArgs is for commands that have subcommands.
+// noArgs rejects any argument of a parent command as an unknown subcommand.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return unknownCommand(cmd, args[0])
@@ -40,7 +40,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// newParentCommand is a command that is nothing without one of its subcommands.
+// newParentCommand returns a command that only groups subcommands.
 func newParentCommand(use, short, long string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long,
@@ -64,9 +64,8 @@ func optionalArg(args []string) string {
 	return args[0]
 }
 
-// nameFirst has a name that begins with "-" stand where others do. Such a name is behind a "--"
-// of its own, and the command, if there is one, behind the next. What else stands behind the
-// first "--" is a command that lacks a name.
+// nameFirst normalizes the arguments for a name that starts with "-". Such a name follows a "--" of its own, and the
+// command, if any, follows a second one. Anything else directly after the first "--" is a command without a name.
 func nameFirst(args []string, dash int) ([]string, int) {
 	if dash != 0 {
 		return args, dash

@@ -63,7 +63,7 @@ func changeBarrier(ctx context.Context, env *cmdutil.Env, name string, set bool)
 	if set {
 		state = "set"
 	}
-	return output.WriteIfJSON(env, stateJSON{Header: output.NewHeader(c, name), State: state})
+	return output.WriteIfJSON(env, barrierStateJSON{Header: output.NewHeader(c, name), State: state})
 }
 
 func newBarrierWaitCommand(env *cmdutil.Env) *cobra.Command {
@@ -92,7 +92,7 @@ Exits with code 75 if the barrier is still set after --timeout.`,
 			if err := waitFor(ctx, env, fmt.Sprintf("barrier %q", args[0]), barrier.Wait, o); err != nil {
 				return withState(ctx, err, func(context.Context) string { return "the barrier is still set" })
 			}
-			return output.WriteIfJSON(env, stateJSON{Header: output.NewHeader(c, args[0]), State: "lifted"})
+			return output.WriteIfJSON(env, barrierStateJSON{Header: output.NewHeader(c, args[0]), State: "lifted"})
 		},
 	}
 	o.flags(cmd.Flags())
@@ -140,8 +140,8 @@ func checkCount(count int) error {
 	return nil
 }
 
-// stateJSON is what barrier set, lift and wait, and latch write.
-type stateJSON struct {
+// barrierStateJSON is what barrier set, lift and wait, and latch write.
+type barrierStateJSON struct {
 	output.Header
 	State string `json:"state"`
 	Left  *int   `json:"left,omitempty"` // of a latch

@@ -96,7 +96,7 @@ func runBarrierEnter(ctx context.Context, env *cmdutil.Env, o enterOptions) (err
 		_, err = r.Run(runner.Lease{Lease: crossing, What: what, Env: []string{"LOCKCTL_NAME=" + o.Name}})
 		together = !runner.IsLost(err)
 	case err == nil:
-		err = output.WriteIfJSON(r.Env, stateJSON{Header: output.NewHeader(r.Conn, o.Name), State: "entered"})
+		err = output.WriteIfJSON(r.Env, barrierStateJSON{Header: output.NewHeader(r.Conn, o.Name), State: "entered"})
 	}
 	r.Verbosef("leaving %s", what)
 	return leaveBarrier(ctx, r, crossing, err, together)

@@ -113,7 +113,7 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 		env.Logf("the break and its reason were not recorded, because %s has no audit log; to record breaks, set %s to the URL of "+
 			"a history database (sqlite:FILE or postgres://host/db), not of a console", c.Backend.Store.Name, history.EnvVar)
 	}
-	return output.WriteIfJSON(env, brokenJSON{output.NewHeader(c, name), reason, statejson.NewEntry(entry)})
+	return output.WriteIfJSON(env, breakJSON{output.NewHeader(c, name), reason, statejson.NewEntry(entry)})
 }
 
 func isHolder(lock recipes.Object, entry recipes.Entry) bool {
@@ -194,8 +194,8 @@ func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes boo
 	}
 }
 
-// brokenJSON is what break writes.
-type brokenJSON struct {
+// breakJSON is what break writes.
+type breakJSON struct {
 	output.Header
 	Reason string          `json:"reason"`
 	Entry  statejson.Entry `json:"entry"`

@@ -58,8 +58,6 @@ func readInput(env *cmdutil.Env, arg string) ([]byte, error) {
 	return data, nil
 }
 
-const byteOrderMark = operate.ByteOrderMark
-
 // withoutBreak is a single line without what is around it. More than one line stay as they are.
 func withoutBreak(data []byte) []byte {
 	line, ended := bytes.CutSuffix(data, []byte("\n"))
@@ -69,7 +67,7 @@ func withoutBreak(data []byte) []byte {
 	if ended {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 	}
-	return bytes.TrimPrefix(line, []byte(byteOrderMark))
+	return bytes.TrimPrefix(line, []byte(operate.ByteOrderMark))
 }
 
 // parseValue is a value as JSON, see operate.ParseValue.

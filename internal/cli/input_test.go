@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/operate"
 )
 
 // TestNumbers has what is a number, which programs compute with, and what only looks like one.
@@ -75,7 +76,7 @@ func FuzzReadValue(f *testing.F) {
 			return
 		}
 		require.True(t, utf8.Valid(value) && json.Valid(value), "%q", value)
-		doc := strings.Trim(strings.TrimPrefix(string(data), byteOrderMark), " \t\r\n")
+		doc := strings.Trim(strings.TrimPrefix(string(data), operate.ByteOrderMark), " \t\r\n")
 		if plain := output.PlainValue(value); text || plain != doc && string(value) != doc {
 			require.Equal(t, string(data), plain)
 		}

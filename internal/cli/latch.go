@@ -127,10 +127,10 @@ Exits with code 75 if the latch is not open.`,
 	}
 }
 
-func newLatchJSON(c *backend.Conn, name string, left int) stateJSON {
+func newLatchJSON(c *backend.Conn, name string, left int) barrierStateJSON {
 	state := "closed"
 	if left == 0 {
 		state = "open"
 	}
-	return stateJSON{Header: output.NewHeader(c, name), State: state, Left: &left}
+	return barrierStateJSON{Header: output.NewHeader(c, name), State: state, Left: &left}
 }

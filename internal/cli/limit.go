@@ -274,13 +274,13 @@ func runLimitPrune(ctx context.Context, env *cmdutil.Env, name string, unused, t
 	case err != nil:
 		return err
 	case env.JSON():
-		return output.WriteJSON(env, prunedJSON{output.NewHeader(c, name), removed})
+		return output.WriteJSON(env, pruneJSON{output.NewHeader(c, name), removed})
 	}
 	return output.WriteLine(env, strconv.Itoa(removed))
 }
 
-// prunedJSON is what limit prune writes.
-type prunedJSON struct {
+// pruneJSON is what limit prune writes.
+type pruneJSON struct {
 	output.Header
 	Removed int `json:"removed"`
 }

@@ -86,11 +86,11 @@ func writePause(env *cmdutil.Env, named output.Header, objects []recipes.Object)
 	for _, worker := range state.Pause.IgnoredBy {
 		env.Logf("%s", output.PauseIgnored(worker))
 	}
-	return output.WriteIfJSON(env, pauseJSON{named, *statejson.NewPause(state.Pause), working})
+	return output.WriteIfJSON(env, queuePauseJSON{named, *statejson.NewPause(state.Pause), working})
 }
 
-// pauseJSON is what queue pause writes.
-type pauseJSON struct {
+// queuePauseJSON is what queue pause writes.
+type queuePauseJSON struct {
 	output.Header
 	statejson.Pause
 	Working int `json:"working"` // items that workers have

@@ -162,14 +162,14 @@ func (w *queueWorker) print(i *item) error {
 	if !w.Env.JSON() {
 		return output.WriteLine(w.Env, output.CompactValue(i.Value))
 	}
-	return output.WriteJSON(w.Env, takenJSON{
+	return output.WriteJSON(w.Env, takeJSON{
 		Header: output.NewHeader(w.Conn, w.Name),
 		ID:     i.ID(), Attempt: i.Attempt(), Token: statejson.Token(i.Token()), Value: i.Value,
 	})
 }
 
-// takenJSON is what queue take writes without a command.
-type takenJSON struct {
+// takeJSON is what queue take writes without a command.
+type takeJSON struct {
 	output.Header
 	ID      string          `json:"id"`
 	Attempt int             `json:"attempt"`

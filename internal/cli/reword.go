@@ -44,13 +44,13 @@ var fieldFlags = map[string]string{
 	"Options.Root":         "the backend URL's root",
 }
 
-// conflictAsNotAcquired gives a conflict with what is stored the exit code of a condition that
-// is not met, for commands that are there to find that out.
+// conflictAsNotAcquired gives recipes.ErrConflict the exit code ExitNotAcquired, for commands whose precondition is
+// expected to fail at times, such as cas. It also drops the generic part of the message.
 func conflictAsNotAcquired(err error) error {
 	if errors.Is(err, recipes.ErrConflict) {
-		text := strings.Replace(err.Error(), recipes.ErrConflict.Error()+": ", "", 1) // which goes without saying
+		text := strings.Replace(err.Error(), recipes.ErrConflict.Error()+": ", "", 1)
 		if rest, ok := strings.CutPrefix(text, "revive "); ok {
-			text = "requeue " + rest // as the command is called
+			text = "requeue " + rest // the command's name for Queue.Revive
 		}
 		return cmdutil.WithCode(cmdutil.ExitNotAcquired, errors.New(text))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
+// newRootCommand returns the command tree. The global flags are stored in env.
 func newRootCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.Command {
 	var showsVersion bool
 	root := &cobra.Command{
@@ -42,7 +43,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 			return cmd.Help()
 		},
 	}
-	// The library's own flag takes a template, whose package keeps the linker from leaving out what nobody calls.
+	// cobra's own version flag uses text/template, which prevents the linker from removing unused methods.
 	root.Flags().BoolVarP(&showsVersion, "version", "v", false, "print the version")
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&env.Backends, "backend", nil,
@@ -52,12 +53,12 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetUsageFunc(help.WriteUsage)
 	help.AddGroup(root, "Lock, election and job commands", newHoldCommand(env), newElectCommand(env), newJobCommand(env))
-	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWatchCommand(env), newHistoryCommand(env), newStatsCommand(env),
-		newProblemsCommand(env), newConsoleCommand(env))
+	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWatchCommand(env), newHistoryCommand(env),
+		newStatsCommand(env), newProblemsCommand(env), newConsoleCommand(env))
 	help.AddGroup(root, "Operator commands", newAskCommand(env), newBreakCommand(env), newRmCommand(env))
 	help.AddGroup(root, "Queue and limit commands", newQueueCommand(env), newLimitCommand(env), newSemaphoreCommand(env))
-	help.AddGroup(root, "Synchronization and shared value commands", newBarrierCommand(env), newLatchCommand(env), newGroupCommand(env),
-		newGetCommand(env), newSetCommand(env), newCasCommand(env))
+	help.AddGroup(root, "Synchronization and shared value commands", newBarrierCommand(env), newLatchCommand(env),
+		newGroupCommand(env), newGetCommand(env), newSetCommand(env), newCasCommand(env))
 	help.AddGroup(root, setupGroup, newDevCommand(env, startServer), newBackendsCommand(env), newVersionCommand(env))
 	addListAliases(root)
 	root.SetHelpCommandGroupID(setupGroup)
@@ -68,10 +69,10 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	return root
 }
 
-// setupGroup is the title of the group to which the library's own commands belong.
+// setupGroup is the title of the help group that includes cobra's built-in commands.
 const setupGroup = "Setup commands"
 
-// customizeBuiltins has the library's own commands refuse what they would ignore.
+// customizeBuiltins rewords cobra's help and completion commands, and makes them reject arguments that they would ignore.
 func customizeBuiltins(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -96,10 +97,9 @@ func customizeBuiltins(root *cobra.Command) {
 	}
 }
 
-// csvAnnotation marks commands that know formatCSV.
+// csvAnnotation marks the commands that support -o csv.
 const csvAnnotation = "lockctl_csv"
 
-// allowCSV has a command know -o csv.
 func allowCSV(cmd *cobra.Command) { cmd.Annotations = map[string]string{csvAnnotation: ""} }
 
 func checkOutput(env *cmdutil.Env, cmd *cobra.Command) error {

@@ -41,7 +41,8 @@ type Guarantees struct {
 // Stores returns the supported stores.
 func Stores() []Store { return slices.Clone(stores) }
 
-// stores is the only place that lists the stores and their features. To support another store, add an entry.
+// stores is the only place that lists the stores and their features. To support another store, add an entry. A store
+// with Recipes must dial a *recipes.Client.
 var stores = []Store{
 	{
 		Name: "etcd", Schemes: []string{"etcd"}, features: allFeatures,

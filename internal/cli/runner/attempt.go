@@ -61,8 +61,8 @@ type attempt struct {
 
 	// What has happened, to read once the command has ended.
 
-	asked os.Signal // the first signal that asked lockctl to end, nil for none
-	late  bool      // it took longer than maxRun
+	shutdown os.Signal // the first signal that asked lockctl to end, nil for none
+	late     bool      // it took longer than maxRun
 }
 
 // A cancelableLease lease ends early if the command doesn't end by itself.
@@ -82,21 +82,21 @@ func (a *attempt) relaySignals(end <-chan struct{}) {
 	for {
 		select {
 		case sig := <-a.runner.Signals:
-			first := a.asked == nil
+			first := a.shutdown == nil
 			switch {
 			case IsCommandSignal(sig):
 				a.send(sig)
 			case first && a.Finish > 0:
-				a.asked, finish = sig, time.After(a.Finish)
+				a.shutdown, finish = sig, time.After(a.Finish)
 				a.working.Go(func() { // it may block, and the command is to be ended all the same
 					a.runner.Env.Logf("waiting up to %v for %s to finish; send another signal to stop the command now", a.Finish, a.what)
 				})
 			default:
-				a.asked, finish = cmp.Or(a.asked, sig), nil
+				a.shutdown, finish = cmp.Or(a.shutdown, sig), nil
 				a.send(sig)
 			}
 		case <-finish:
-			a.send(a.asked)
+			a.send(a.shutdown)
 		case <-late:
 			a.late, kill = true, time.After(killAfter)
 			a.send(syscall.SIGTERM)
@@ -127,13 +127,13 @@ func IsCommandSignal(sig os.Signal) bool { return slices.Contains(CommandSignals
 func (a *attempt) result(stopped os.Signal, err error) Result {
 	switch {
 	case a.late && !IsLost(err):
-		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", stoppedExit(err), a.MaxRun), Shutdown: a.asked}
-	case a.asked == nil:
+		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", stoppedExit(err), a.MaxRun), Shutdown: a.shutdown}
+	case a.shutdown == nil:
 		stopped = nil
 	case stopped != nil && err == nil && a.Finish > 0:
 		err = &interrupt.Error{Signal: stopped}
 	}
-	return Result{err, a.asked, stopped}
+	return Result{err, a.shutdown, stopped}
 }
 
 // stoppedExit is the exit code of a command that --max-run has ended with TERM, or else with KILL.

@@ -45,11 +45,11 @@ func (r *Runner) Run(l Lease) (ending os.Signal, err error) {
 	c := supervise.Command{
 		Path: r.path, Args: r.Command, Env: r.commandEnv(l),
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
-		Signals: r.Signals, AllProcesses: r.AllProcesses, Idle: r.idle, Note: func(what string) { r.Env.Logf("%s", r.reword(l.explain(what))) },
-		Immune: r.warnUnkillable,
+		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender, Log: func(what string) { r.Env.Logf("%s", r.reword(l.explain(what))) },
+		OnUnkillable: r.warnUnkillable,
 	}
 	if r.Verbose {
-		c.Trace = c.Note
+		c.Trace = c.Log
 	}
 	r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))
 	defer r.Env.NotifyStatus("")

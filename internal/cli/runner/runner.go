@@ -56,7 +56,7 @@ type Runner struct {
 	Signals <-chan os.Signal // from interrupt.Notify; Run forwards them to the child
 
 	path             string // of the executable; "" if there is no command
-	idle             *supervise.Idle
+	suspender        *supervise.Suspender
 	warnedUnkillable *sync.Once
 	restoreSignals   func()
 }
@@ -95,14 +95,14 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 // handleSignals installs the signal handlers that Close removes.
 func (r *Runner) handleSignals() {
 	signals, stop := interrupt.Notify()
-	r.Signals, r.idle = signals, supervise.NewIdle()
+	r.Signals, r.suspender = signals, supervise.NewSuspender()
 	// Writing a message to a closed pipe would kill lockctl, and the child with it. SIGPIPE is handled instead of
 	// ignored, because the child would inherit an ignored signal.
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	r.restoreSignals = func() {
 		signal.Stop(brokenPipe)
-		r.idle.Stop()
+		r.suspender.Stop()
 		stop()
 	}
 }

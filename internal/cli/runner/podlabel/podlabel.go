@@ -1,7 +1,7 @@
-// Package podlabel keeps a label on the pod of an election's leader, for a Service to select.
+// Package podlabel keeps a label on the pod of an election's leader, so that a Service can select that pod.
 //
-// An annotation of the same key names the election. Labels without it are somebody else's and are never
-// touched: a pod that loses a label of its Deployment's selector is replaced, again and again.
+// An annotation with the same key names the election. A label without that annotation belongs to something else and is
+// never changed, because a pod that loses a label in its Deployment's selector would be replaced repeatedly.
 package podlabel
 
 import (
@@ -26,7 +26,7 @@ const (
 	retryPause = time.Second
 )
 
-// A Label is that of one election, as one pod sets it.
+// A Label is the label of one election, as seen from one pod.
 type Label struct {
 	key, value    string
 	election, pod string
@@ -35,8 +35,8 @@ type Label struct {
 	path string // of the namespace's pods
 }
 
-// Open reads a label, KEY=VALUE, and takes it off the pod, where a container that was killed has left it.
-// That also tries the rights, before there is a lead to lose. It returns ErrInvalid, ErrDenied or ErrUnavailable.
+// Open parses a KEY=VALUE label and removes it from the pod, where a killed container may have left it. This also checks
+// the permissions before the campaign starts. Errors wrap recipes.ErrInvalid, ErrDenied or ErrUnavailable.
 func Open(ctx context.Context, label, election, pod string) (*Label, error) {
 	key, value, ok := strings.Cut(label, "=")
 	if !ok || len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
@@ -75,14 +75,14 @@ func (l *Label) prepare(ctx context.Context) error {
 	return l.Remove(ctx)
 }
 
-// Close closes its connections.
+// Close closes the connections to the API server.
 func (l *Label) Close() { l.api.Disconnect() }
 
-// Remove takes the label off the pod.
+// Remove removes the label from the pod.
 func (l *Label) Remove(ctx context.Context) error { return l.patch(ctx, l.pod, "", false) }
 
-// Keep has the label on this pod and on no other, until the context of the lead ends. failed is told of
-// the first of each series of errors.
+// Keep keeps the label on this pod, and off all others, until lead is canceled. It calls failed with the first error of
+// each series of failures.
 func (l *Label) Keep(lead context.Context, failed func(error)) {
 	for failing := false; lead.Err() == nil; {
 		ctx, cancel := context.WithTimeout(lead, checkPause)

@@ -47,12 +47,12 @@ func runner(script string) int {
 	c := shell(script, 100*time.Millisecond)
 	signals, stop := interrupt.Notify()
 	defer stop()
-	c.Idle = supervise.NewIdle()
-	defer c.Idle.Stop()
+	c.Suspender = supervise.NewSuspender()
+	defer c.Suspender.Stop()
 	c.Signals, c.AllProcesses = signals, os.Getenv("ALL") != ""
 	c.Stdin, c.Stdout = os.Stdin, os.Stdout
-	c.Note = func(what string) { fmt.Fprintln(os.Stderr, "note:", what) }
-	c.Immune = func(processes string) { fmt.Fprintln(os.Stderr, "immune:", processes) }
+	c.Log = func(what string) { fmt.Fprintln(os.Stderr, "note:", what) }
+	c.OnUnkillable = func(processes string) { fmt.Fprintln(os.Stderr, "immune:", processes) }
 	result, err := supervise.Run(l, c)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -27,36 +27,36 @@ func listen(size int, signals ...os.Signal) chan os.Signal {
 	return c
 }
 
-// An outcome is what became of a signal.
-type outcome struct {
+// An delivery is what became of a signal.
+type delivery struct {
 	reached bool // a process got it
 	refused bool // a whole group may not be signalled, because it runs as another user
 }
 
 // nobody reports whether the signal reached nobody because it was refused.
-func (o outcome) nobody() bool { return o.refused && !o.reached }
+func (o delivery) nobody() bool { return o.refused && !o.reached }
 
 // send signals each process group of the work once. It can fail only because a group is gone,
 // which the loop finds out by itself, or because it runs as another user.
-func (r *run) send(sig syscall.Signal) (all outcome) {
+func (r *supervisor) send(sig syscall.Signal) (all delivery) {
 	switch sig {
 	case syscall.SIGTSTP:
 		r.suspending = true
 	case syscall.SIGCONT:
 		r.suspending = false
 	case syscall.SIGKILL:
-		all = r.sendTo(slices.Collect(maps.Keys(r.work.groups)), sig) // at once: to look may take a while
+		all = r.sendTo(slices.Collect(maps.Keys(r.tree.groups)), sig) // at once: to look may take a while
 	}
-	r.work.look()
+	r.tree.look()
 	known := map[int]bool{}
-	for _, p := range r.work.members {
+	for _, p := range r.tree.members {
 		known[p.pid] = true
 	}
 	last := newest()
 	late := func(int) bool { return false }
 	for sent := []int{}; ; {
 		var next []int
-		for id, g := range r.work.groups {
+		for id, g := range r.tree.groups {
 			if !slices.Contains(sent, id) && (final(sig) || !g.forwarded && !late(id)) {
 				next = append(next, id)
 			}
@@ -65,11 +65,11 @@ func (r *run) send(sig syscall.Signal) (all outcome) {
 			return all
 		}
 		sending := r.sendTo(next, sig)
-		all = outcome{all.reached || sending.reached, all.refused || sending.refused}
+		all = delivery{all.reached || sending.reached, all.refused || sending.refused}
 		sent = append(sent, next...)
 		// A process that was overlooked, or got a group of its own since, has missed the signal.
 		// One that was started since has not: it may be how the command answers the signal.
-		r.work.look()
+		r.tree.look()
 		now := newest()
 		late = func(id int) bool { return !known[id] && (last == 0 || within(id, last, now)) }
 	}
@@ -87,11 +87,11 @@ func within(pid, first, last int) bool {
 	return first < pid || pid <= last
 }
 
-func (r *run) sendTo(groups []int, sig syscall.Signal) (all outcome) {
-	for _, id := range r.work.parentsFirst(groups) {
+func (r *supervisor) sendTo(groups []int, sig syscall.Signal) (all delivery) {
+	for _, id := range r.tree.parentsFirst(groups) {
 		var err error
 		if sig == syscall.SIGKILL {
-			err = r.work.kill(id)
+			err = r.tree.kill(id)
 		} else {
 			err = syscall.Kill(-id, sig)
 		}
@@ -102,9 +102,9 @@ func (r *run) sendTo(groups []int, sig syscall.Signal) (all outcome) {
 }
 
 // forward has the command get a signal, and reports whether it may.
-func (r *run) forward(sig os.Signal) bool {
+func (r *supervisor) forward(sig os.Signal) bool {
 	s, ok := sig.(syscall.Signal)
-	var sent outcome
+	var sent delivery
 	switch {
 	case !ok:
 		return false
@@ -116,7 +116,7 @@ func (r *run) forward(sig os.Signal) bool {
 	switch {
 	case s == syscall.SIGWINCH:
 	case !sent.nobody():
-		r.teller.say(r.cmd.Trace, fmt.Sprintf("forwarding %s to the command", interrupt.SignalName(s)))
+		r.reporter.send(r.cmd.Trace, fmt.Sprintf("forwarding %s to the command", interrupt.SignalName(s)))
 	case !slices.Contains(r.denied, s):
 		r.denied = append(r.denied, s)
 		r.note(fmt.Sprintf("not permitted to send %s to the command, which runs as another user", interrupt.SignalName(s)))

@@ -13,73 +13,65 @@ import (
 	"time"
 )
 
-// A Lease is what the command may run under. *recipes.Hold is one.
+// A Lease is the time-limited right to run a command. *recipes.Hold implements it.
 type Lease interface {
-	// Context ends when the lease is lost; its cause says why.
+	// Context is canceled when the lease is lost, with the reason as its cause.
 	Context() context.Context
-	// Deadline is when the lease is lost unless it is renewed until then.
+	// Deadline returns the time at which the lease expires unless it is renewed.
 	Deadline() time.Time
 }
 
-// A Command is what to run, and how.
+// A Command describes what to run and how to supervise it.
 type Command struct {
-	Path string   // of the executable
-	Args []string // the first is the name the command sees
-	Env  []string // "name=value" each
+	Path string   // path of the executable
+	Args []string // arguments, starting with the command's name
+	Env  []string // environment variables, as "name=value"
 
-	// Stdin, Stdout and Stderr are handed to the command as they are.
+	// Stdin, Stdout and Stderr are passed directly to the command.
 	Stdin, Stdout, Stderr *os.File
 
-	// Signals are forwarded to the command and what it has started. nil forwards none.
-	// Signals of job control (SIGTSTP, SIGCONT) and SIGWINCH are taken care of
-	// and don't belong here.
+	// Signals are forwarded to the command and its descendants. It may be nil. Don't send SIGTSTP, SIGCONT or
+	// SIGWINCH, which Run handles itself.
 	Signals <-chan os.Signal
 
-	// AllProcesses has everything that the command starts belong to it, also what makes
-	// a session of its own, as daemons, su and script do.
+	// AllProcesses treats all descendants as part of the command, even those that start a new session, as daemons, su
+	// and script do.
 	AllProcesses bool
 
-	// Idle is whether this process can be suspended before and after. nil leaves
-	// that to the Go runtime.
-	Idle *Idle
+	// Suspender handles SIGTSTP before and after Run. If it is nil, the Go runtime does.
+	Suspender *Suspender
 
-	// Grace is the time before the deadline at which SIGTERM is sent. It must be
-	// shorter than the time that a lease has left between two renewals, or a
-	// healthy lease ends the command. Defaults to two sevenths of the longest time
-	// that the lease has been seen to have left: of a hold, which has seven eighths
-	// of its TTL left when it is fresh and five eighths when it is about to be
-	// renewed, that is a quarter of the TTL.
+	// Grace is how long before the deadline SIGTERM is sent. It must be shorter than the time that remains when the
+	// lease is renewed, or a healthy lease terminates the command. The default is 2/7 of the longest remaining time
+	// that Run has observed. A hold has 7/8 of its TTL left after a renewal and 5/8 before the next one, so the default
+	// is a quarter of the TTL.
 	Grace time.Duration
 
-	// Note is told what this package does to the command, Trace which signals it
-	// forwards, after it was done. They are called by one goroutine, and may block:
-	// the command is ended in time nevertheless, and what comes meanwhile may be
-	// dropped. nil discards it.
-	Note, Trace func(what string)
+	// Log reports what Run has done to the command, and Trace reports the signals that it has forwarded. Both are
+	// optional and are called from one goroutine. If they block, the command is still terminated in time, but later
+	// messages may be dropped.
+	Log, Trace func(message string)
 
-	// Immune is told, as Note is, which processes of the command this one can't end when the
-	// lease is lost, because they run as another user: when the first is seen, and once for all.
-	// nil discards it.
-	Immune func(processes string)
+	// OnUnkillable is like Log, but is called at most once, when Run first finds processes that it could not terminate
+	// if the lease were lost, because they run as another user.
+	OnUnkillable func(processes string)
 }
 
-// A Result says how a command ended.
+// A Result describes how a command ended.
 type Result struct {
-	// Code is the exit status of the command, 128 plus the number of the signal
-	// that ended it.
+	// Code is the command's exit code, or 128 plus the number of the signal that killed it.
 	Code int
-	// Lost is nil if the command ended by itself, and otherwise why it was ended.
+	// Lost is the reason why the command was terminated, or nil if it exited by itself.
 	Lost error
-	// Survived is whether the command, or some of it, could not be ended then, because it runs as
-	// another user: it has ended by itself, perhaps when others had the lease.
+	// Survived reports whether some processes could not be terminated after the loss because they ran as another user.
+	// They exited by themselves, possibly after another owner had acquired the lease.
 	Survived bool
-	// Signal is the last of HUP, INT, QUIT and TERM that was forwarded to the
-	// command, nil for none.
+	// Signal is the last SIGHUP, SIGINT, SIGQUIT or SIGTERM that was forwarded to the command, or nil.
 	Signal os.Signal
 }
 
-// ErrExpiring is the reason to end a command whose lease is about to be lost: it
-// was not renewed, or has lasted as long as it may.
+// ErrExpiring is the reason for terminating a command whose lease is about to expire, because it was not renewed or
+// has reached its maximum duration.
 var ErrExpiring = errors.New("the hold is about to expire")
 
 const (
@@ -93,20 +85,18 @@ const (
 	lookShare  = 100                    // looking takes at most this part of the time
 )
 
-// Run starts the command and returns when it and what it has started have ended. The error
-// is not nil if the command could not be started; it then is as from
-// os.StartProcess.
+// Run starts the command and waits until it and its descendants have exited. It returns an error, as from
+// [os.StartProcess], only if the command could not be started.
 //
-// Run reaps the orphans that this process inherits while it runs, so it can run only once
-// at a time. Children in this process's own group are left to whoever started them:
-// the clients of Kubernetes and AWS run programs for credentials, and need their exit codes.
+// Run reaps the orphans that this process inherits, so calls must not overlap. It does not reap children in this
+// process's own group, because the Kubernetes and AWS clients run credential helpers and need their exit codes.
 func Run(lease Lease, c Command) (Result, error) {
 	defer adoptOrphans()()
 
-	defer c.Idle.working()()
+	defer c.Suspender.working()()
 
-	r := &run{lease: lease, cmd: c, grace: c.Grace, tty: openTerminal(), teller: newTeller(), work: newWork(c.AllProcesses)}
-	defer r.teller.close()
+	r := &supervisor{lease: lease, cmd: c, grace: c.Grace, tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses)}
+	defer r.reporter.close()
 	r.children = listen(1, syscall.SIGCHLD)
 	r.jobs = listen(8, syscall.SIGTSTP, syscall.SIGWINCH)
 	r.continued = listen(1, syscall.SIGCONT)
@@ -132,25 +122,25 @@ func Run(lease Lease, c Command) (Result, error) {
 	r.pgid = process.Pid
 	r.watcher.tell([]string{fmt.Sprintf("%d:", r.pgid)}) // at once; more when there is more
 	r.lookAt, r.calm = time.Now().Add(lookSoon), lookSoon
-	r.work.groups[r.pgid] = &group{}
+	r.tree.groups[r.pgid] = &group{}
 	_ = process.Release() // it is waited for with wait4, which tells of stops too
 	defer r.tty.release(r.pgid)
 	return r.loop(), nil
 }
 
-// A run is one command being supervised. One goroutine does everything but telling,
+// A supervisor is one command being supervised. One goroutine does everything but telling,
 // so that what it knows of the command is never out of date by more than one event.
-type run struct {
-	lease   Lease
-	cmd     Command
-	grace   time.Duration // as far as it is known
-	tty     *terminal
-	teller  *teller
-	pgid    int // of the command
-	work    *work
-	watcher *watcher
-	lookAt  time.Time     // at the work again, for the watcher
-	calm    time.Duration // from one look to the next, while nothing is new
+type supervisor struct {
+	lease    Lease
+	cmd      Command
+	grace    time.Duration // as far as it is known
+	tty      *terminal
+	reporter *reporter
+	pgid     int // of the command
+	tree     *processTree
+	watcher  *watcher
+	lookAt   time.Time     // at the work again, for the watcher
+	calm     time.Duration // from one look to the next, while nothing is new
 
 	children  chan os.Signal // SIGCHLD
 	jobs      chan os.Signal // SIGTSTP, SIGWINCH
@@ -167,13 +157,13 @@ type run struct {
 	killed  bool
 	signal  os.Signal // the last forwarded that asks to end
 
-	immune    bool             // it was told that some of the work runs as another user
-	denied    []syscall.Signal // it was told that these may not be forwarded
-	untouched bool             // the lease is about to be lost, and that reached nobody
-	survived  bool             // it was told that something can't be ended
+	warnedUnkillable bool             // it was told that some of the work runs as another user
+	denied           []syscall.Signal // it was told that these may not be forwarded
+	untouched        bool             // the lease is about to be lost, and that reached nobody
+	survived         bool             // it was told that something can't be ended
 }
 
-func (r *run) loop() Result {
+func (r *supervisor) loop() Result {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	lost := r.lease.Context().Done()
@@ -204,17 +194,17 @@ func (r *run) loop() Result {
 }
 
 // look keeps the watcher up to date, and says when to look again.
-func (r *run) look(now time.Time) time.Duration {
+func (r *supervisor) look(now time.Time) time.Duration {
 	if wait := r.lookAt.Sub(now); wait > 0 {
 		return wait
 	}
 	if r.watcher != nil && r.watcher.pid == 0 { // somebody has ended it
 		r.watch()
 	}
-	r.work.look()
-	r.warnImmune()
+	r.tree.look()
+	r.warnUnkillable()
 	r.calm = min(2*r.calm, lookLate)
-	if r.watcher.tell(r.work.landmarks()) {
+	if r.watcher.tell(r.tree.landmarks()) {
 		r.calm = lookSoon
 	}
 	pause := max(r.calm, lookShare*time.Since(now))
@@ -223,9 +213,9 @@ func (r *run) look(now time.Time) time.Duration {
 }
 
 // watch starts the watcher.
-func (r *run) watch() {
-	if r.watcher = startWatcher(r.work.session, r.work.all); r.watcher != nil && r.work.all {
-		r.work.exclude(r.watcher.pid) // which has another session
+func (r *supervisor) watch() {
+	if r.watcher = startWatcher(r.tree.session, r.tree.all); r.watcher != nil && r.tree.all {
+		r.tree.exclude(r.watcher.pid) // which has another session
 	}
 }
 
@@ -236,7 +226,7 @@ func left(t, now time.Time) time.Duration {
 }
 
 // check does what the state of the lease asks for, and says when to look again.
-func (r *run) check(now time.Time) time.Duration {
+func (r *supervisor) check(now time.Time) time.Duration {
 	ctx, deadline := r.lease.Context(), r.lease.Deadline()
 	remaining := left(deadline, now)
 	if r.cmd.Grace == 0 {
@@ -268,7 +258,7 @@ func (r *run) check(now time.Time) time.Duration {
 }
 
 // pause is the longest time not to look at the work or the clock.
-func (r *run) pause() time.Duration {
+func (r *supervisor) pause() time.Duration {
 	if r.ended {
 		return min(endPoll, r.grace/2)
 	}
@@ -277,7 +267,7 @@ func (r *run) pause() time.Duration {
 
 // terminate begins to end the work. What is stopped has to be continued to see the
 // signal; what has no time left to see it is only killed.
-func (r *run) terminate(why error, killAt, now time.Time) {
+func (r *supervisor) terminate(why error, killAt, now time.Time) {
 	r.lost, r.killAt = why, killAt
 	if left(killAt, now) <= 0 {
 		return
@@ -292,26 +282,26 @@ func (r *run) terminate(why error, killAt, now time.Time) {
 }
 
 // kill ends what is left, and says when to do so again.
-func (r *run) kill() time.Duration {
+func (r *supervisor) kill() time.Duration {
 	again := r.killed
 	sent := r.send(syscall.SIGKILL)
 	if sent.reached && !again {
 		r.killed, r.untouched = true, false
 		r.note("sending SIGKILL to the command")
 	}
-	immune := len(r.work.immune())
-	if sent.nobody() || immune > 0 && immune == len(r.work.members) && again {
+	immune := len(r.tree.unkillable())
+	if sent.nobody() || immune > 0 && immune == len(r.tree.members) && again {
 		r.noteSurvivors()
 		return min(lookLate, r.pause()) // nothing but its own end, or a renewal, changes that
 	}
 	return killRepeat
 }
 
-func (r *run) note(what string) { r.teller.say(r.cmd.Note, what) }
+func (r *supervisor) note(what string) { r.reporter.send(r.cmd.Log, what) }
 
 // reap collects the children that have ended, the command among them, and sees
 // whether the command was stopped.
-func (r *run) reap() {
+func (r *supervisor) reap() {
 	known := []int{-r.pgid}
 	if !r.ended {
 		known = append(known, r.pgid)
@@ -325,7 +315,7 @@ func (r *run) reap() {
 }
 
 // collect reaps the children that wait4 takes the number for.
-func (r *run) collect(which int) {
+func (r *supervisor) collect(which int) {
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(which, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
@@ -346,10 +336,10 @@ func (r *run) collect(which int) {
 }
 
 // noteWaiting tells that the command has left something running, unless that is about to end too.
-func (r *run) noteWaiting(now time.Time) {
+func (r *supervisor) noteWaiting(now time.Time) {
 	if r.ended && !r.waiting && now.Sub(r.endedAt) >= endPoll {
 		r.waiting = true
-		who := names(r.work.members)
+		who := names(r.tree.members)
 		if who != "" { // as far as it is known
 			who = ": " + who
 		}
@@ -358,9 +348,9 @@ func (r *run) noteWaiting(now time.Time) {
 }
 
 // gone reports whether nothing is left of the command and what it has started.
-func (r *run) gone() bool { return r.ended && !r.work.left() }
+func (r *supervisor) gone() bool { return r.ended && !r.tree.left() }
 
-func (r *run) result() Result {
+func (r *supervisor) result() Result {
 	code := r.status.ExitStatus()
 	if r.status.Signaled() {
 		code = 128 + int(r.status.Signal())

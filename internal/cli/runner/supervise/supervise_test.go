@@ -162,7 +162,7 @@ func TestNobodyReadsWhatIsTold(t *testing.T) {
 	c := shell("trap '' TERM; yes >&2 & while :; do echo x >>beats; sleep 0.02; done", 4*time.Second)
 	c.Stderr = w
 	told, ended := make(chan struct{}), make(chan struct{})
-	c.Note = func(what string) {
+	c.Log = func(what string) {
 		fmt.Fprintln(w, what)
 		select {
 		case <-ended:

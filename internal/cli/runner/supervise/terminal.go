@@ -76,7 +76,7 @@ func (t *terminal) release(from int) {
 
 // stopped decides what to do about a command that was stopped. Editors and this package
 // suspend themselves with SIGSTOP, when they have seen the keyboard's signal or key.
-func (r *run) stopped(by syscall.Signal) {
+func (r *supervisor) stopped(by syscall.Signal) {
 	wantsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU
 	switch {
 	case r.lost != nil:
@@ -91,10 +91,9 @@ func (r *run) stopped(by syscall.Signal) {
 	}
 }
 
-// An Idle has SIGTSTP, which is Ctrl-Z, suspend this process while no command runs. Without
-// it the signal does so only until the first Run, which listens for it: the Go runtime drops
-// it from then on. Run itself takes care of it while it runs.
-type Idle struct {
+// A Suspender makes SIGTSTP (Ctrl-Z) suspend this process while no command is running. Without one, the signal works
+// only until the first call of Run, which handles it while it runs. After that, the Go runtime discards it.
+type Suspender struct {
 	signals chan os.Signal
 	quit    chan struct{}
 	ended   chan struct{}
@@ -103,21 +102,21 @@ type Idle struct {
 	busy bool       // with a command
 }
 
-// NewIdle begins to listen. Call Stop when the process has no more to do.
-func NewIdle() *Idle {
-	i := &Idle{signals: listen(1, syscall.SIGTSTP), quit: make(chan struct{}), ended: make(chan struct{})}
+// NewSuspender starts handling SIGTSTP. Call Stop before the process exits.
+func NewSuspender() *Suspender {
+	i := &Suspender{signals: listen(1, syscall.SIGTSTP), quit: make(chan struct{}), ended: make(chan struct{})}
 	go i.listen()
 	return i
 }
 
-// Stop has SIGTSTP do nothing any more.
-func (i *Idle) Stop() {
+// Stop stops handling SIGTSTP.
+func (i *Suspender) Stop() {
 	signal.Stop(i.signals)
 	close(i.quit)
 	<-i.ended
 }
 
-func (i *Idle) listen() {
+func (i *Suspender) listen() {
 	defer close(i.ended)
 	for {
 		select {
@@ -129,7 +128,7 @@ func (i *Idle) listen() {
 	}
 }
 
-func (i *Idle) suspend() {
+func (i *Suspender) suspend() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.busy || !jobControl() {
@@ -143,7 +142,7 @@ func (i *Idle) suspend() {
 }
 
 // working says that a command runs, until done is called.
-func (i *Idle) working() (done func()) {
+func (i *Suspender) working() (done func()) {
 	if i == nil {
 		return func() {}
 	}
@@ -159,14 +158,14 @@ func (i *Idle) working() (done func()) {
 // suspend stops this process's own group, as the shell expects of a job, and goes
 // on where the command was when the job is continued. By then the lock may be
 // lost; the command then is not continued but ended.
-func (r *run) suspend(wantsTerminal bool) {
+func (r *supervisor) suspend(wantsTerminal bool) {
 	// Only the command itself has stopped so far. What it has started may ignore what
 	// stopped it, and would work on when the lock is not renewed any more.
 	asleep := r.asleep()
 	r.send(syscall.SIGSTOP)
 	wantsTerminal = wantsTerminal || r.tty.given
 	r.tty.takeBack(r.pgid)
-	r.cmd.Note("suspended; the lock will not be renewed until lockctl is resumed")
+	r.cmd.Log("suspended; the lock will not be renewed until lockctl is resumed")
 
 	select {
 	case <-r.continued: // an old one
@@ -190,10 +189,10 @@ func (r *run) suspend(wantsTerminal bool) {
 
 // asleep are the groups that were stopped by others before this process stops the rest: by the
 // command, as a shell does with its jobs, or by another lockctl. Those also continue them.
-func (r *run) asleep() []int {
-	r.work.look()
+func (r *supervisor) asleep() []int {
+	r.tree.look()
 	var asleep []int
-	for id, g := range r.work.groups {
+	for id, g := range r.tree.groups {
 		// Without the terminal the command was stopped by this process, and they with it.
 		if g.stopped && id != r.pgid && (g.forwarded || r.tty.given) {
 			asleep = append(asleep, id)
@@ -203,9 +202,9 @@ func (r *run) asleep() []int {
 }
 
 // resume continues the work, but for what others had stopped.
-func (r *run) resume(asleep []int) {
+func (r *supervisor) resume(asleep []int) {
 	r.suspending = false
-	r.work.look()
-	groups := slices.Collect(maps.Keys(r.work.groups))
+	r.tree.look()
+	groups := slices.Collect(maps.Keys(r.tree.groups))
 	r.sendTo(slices.DeleteFunc(groups, func(id int) bool { return slices.Contains(asleep, id) }), syscall.SIGCONT)
 }

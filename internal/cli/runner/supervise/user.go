@@ -16,8 +16,8 @@ import (
 // Other set-uid programs, such as ping, remain their caller's: he may signal them.
 var userChangers = []string{"doas", "dzdo", "ksu", "pkexec", "su", "sudo", "sudo-rs"}
 
-// ChangesUser reports whether an executable is known to run as another user whom this process may
-// not signal, as sudo does. Of others that turns out when they run: see Command.Immune.
+// ChangesUser reports whether an executable, such as sudo, is known to run as a user whose processes this one cannot
+// signal. Other such programs are detected only once they run; see Command.OnUnkillable.
 func ChangesUser(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode()&os.ModeSetuid == 0 || !slices.Contains(userChangers, filepath.Base(path)) {
@@ -27,31 +27,31 @@ func ChangesUser(path string) bool {
 	return ok && os.Geteuid() != 0 && int(stat.Uid) != os.Getuid() && heedsSetUID(path)
 }
 
-// findImmune finds out which processes this one may not signal, and which can hand signals on to
+// markUnkillable finds out which processes this one may not signal, and which can hand signals on to
 // those. Parents come first.
-func (w *work) findImmune(processes []process) {
+func (w *processTree) markUnkillable(processes []process) {
 	above := map[int]bool{} // an immune process
 	for i := range slices.Backward(processes) {
 		p := &processes[i]
-		p.immune = errors.Is(syscall.Kill(p.pid, 0), syscall.EPERM)
-		if !p.immune && above[p.pid] && slices.Contains(userChangers, p.name) {
+		p.unkillable = errors.Is(syscall.Kill(p.pid, 0), syscall.EPERM)
+		if !p.unkillable && above[p.pid] && slices.Contains(userChangers, p.name) {
 			w.relays[p.pid] = p.start // also when the other ends, and it is about to
 		}
 		start, relay := w.relays[p.pid]
 		p.relay = relay && start == p.start
-		above[p.parent] = above[p.parent] || p.immune || above[p.pid]
+		above[p.parent] = above[p.parent] || p.unkillable || above[p.pid]
 	}
 }
 
-// immune are the members that can't be ended: those that may not be signalled, and those that can
+// unkillable are the members that can't be ended: those that may not be signalled, and those that can
 // only ask them to end.
-func (w *work) immune() []process {
-	return slices.DeleteFunc(slices.Clone(w.members), func(p process) bool { return !p.immune && !p.relay })
+func (w *processTree) unkillable() []process {
+	return slices.DeleteFunc(slices.Clone(w.members), func(p process) bool { return !p.unkillable && !p.relay })
 }
 
 // kill is SIGKILL for a process group. Relays are spared: without them nobody could ask the
 // processes behind them to end, and a terminal may stay as they have set it.
-func (w *work) kill(group int) error {
+func (w *processTree) kill(group int) error {
 	members := slices.DeleteFunc(slices.Clone(w.members), func(p process) bool { return p.group != group })
 	if !slices.ContainsFunc(members, func(p process) bool { return p.relay }) {
 		return syscall.Kill(-group, syscall.SIGKILL)
@@ -65,14 +65,14 @@ func (w *work) kill(group int) error {
 	return err
 }
 
-// warnImmune tells once that this process can't end some of the work.
-func (r *run) warnImmune() {
-	immune := r.work.immune()
-	if r.immune || len(immune) == 0 {
+// warnUnkillable tells once that this process can't end some of the work.
+func (r *supervisor) warnUnkillable() {
+	immune := r.tree.unkillable()
+	if r.warnedUnkillable || len(immune) == 0 {
 		return
 	}
-	r.immune = true
-	r.teller.say(r.cmd.Immune, names(immune))
+	r.warnedUnkillable = true
+	r.reporter.send(r.cmd.OnUnkillable, names(immune))
 	// Keys such as Ctrl-C may not be forwarded. The terminal itself may signal everybody, but
 	// what shares a pipeline with this process may need it.
 	if r.tty != nil && !r.tty.given && isTerminal(r.cmd.Stdin) && isTerminal(r.cmd.Stdout) && r.tty.foreground() {
@@ -89,12 +89,12 @@ func isTerminal(f *os.File) bool {
 }
 
 // noteSurvivors tells once that some of the work can't be ended.
-func (r *run) noteSurvivors() {
+func (r *supervisor) noteSurvivors() {
 	if r.survived {
 		return
 	}
 	r.survived = true
-	who := names(r.work.immune())
+	who := names(r.tree.unkillable())
 	if who == "" {
 		who = "the command"
 	}

@@ -23,14 +23,14 @@ type process struct {
 	stopped bool
 	ended   bool // but its parent has not waited for it
 
-	forwarded bool // another lockctl above it forwards signals to it
-	immune    bool // this process may not signal it
-	relay     bool // it can hand on signals to one that is immune, as sudo does
+	forwarded  bool // another lockctl above it forwards signals to it
+	unkillable bool // this process may not signal it
+	relay      bool // it can hand on signals to one that is immune, as sudo does
 }
 
-// The work is the command and what it has started: the processes below this one that are in its
+// The processTree is the command and what it has started: the processes below this one that are in its
 // session. What was there before the command, and what that starts, is not part of it.
-type work struct {
+type processTree struct {
 	all     bool           // whatever the session
 	session int            // of this process
 	name    string         // of this process, by which another lockctl is known
@@ -46,9 +46,9 @@ type group struct {
 	stopped   bool
 }
 
-// newWork notes what there is before the command.
-func newWork(all bool) *work {
-	w := &work{all: all, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
+// newProcessTree notes what there is before the command.
+func newProcessTree(all bool) *processTree {
+	w := &processTree{all: all, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
 	w.session, _ = unix.Getsid(0)  // can't fail
 	self, _ := lookAt(os.Getpid()) // without a table nothing is compared with it
 	w.name = self.name
@@ -62,13 +62,13 @@ func newWork(all bool) *work {
 }
 
 // exclude takes a child of this process out of the work.
-func (w *work) exclude(pid int) {
+func (w *processTree) exclude(pid int) {
 	p, _ := lookAt(pid) // without a table nothing is compared with it
 	w.foreign[pid] = p.start
 }
 
 // look brings the members and groups up to date.
-func (w *work) look() {
+func (w *processTree) look() {
 	living, ended, err := descendants()
 	w.members = w.own(living)
 	// What a process had started that ended just now may have been missed. When nothing seems to
@@ -99,7 +99,7 @@ func (w *work) look() {
 }
 
 // left reports whether anything is left of the work when the command has ended.
-func (w *work) left() bool {
+func (w *processTree) left() bool {
 	if inheritsOrphans {
 		w.look()
 	} else {
@@ -110,7 +110,7 @@ func (w *work) left() bool {
 
 // parentsFirst is the order in which groups get a signal. A script that sees its child die before it is
 // signalled itself goes on with its next line.
-func (w *work) parentsFirst(groups []int) []int {
+func (w *processTree) parentsFirst(groups []int) []int {
 	first := map[int]int{}
 	for i, p := range slices.Backward(w.members) {
 		first[p.group] = i
@@ -127,7 +127,7 @@ func subset(some, all []int) bool {
 }
 
 // own returns which of the processes below this one are part of the work.
-func (w *work) own(living []process) []process {
+func (w *processTree) own(living []process) []process {
 	foreign, forwarded := map[int]bool{}, map[int]bool{}
 	var below []process
 	for _, p := range living {
@@ -140,13 +140,13 @@ func (w *work) own(living []process) []process {
 		forwarded[p.pid] = p.forwarded || p.name == w.name
 		below = append(below, p)
 	}
-	w.findImmune(below)
+	w.markUnkillable(below)
 	return slices.DeleteFunc(below, func(p process) bool { return !w.all && p.session != w.session })
 }
 
 // landmarks are the processes by which the watcher finds the work: children of this process,
 // which nothing else leads to when it has died, and the leaders of groups.
-func (w *work) landmarks() []string {
+func (w *processTree) landmarks() []string {
 	var marks []string
 	led := map[int]bool{}
 	for _, p := range w.members {
