@@ -29,7 +29,8 @@ func (r *Record) backendID(ctx context.Context, tx *sql.Tx, name, service string
 	}
 	const add = `INSERT INTO lockctl_backends (name, service, epoch, revision, at) VALUES ($1, $2, 0, 0, 0)
 ON CONFLICT (name, service) DO UPDATE SET name = excluded.name RETURNING id, COALESCE(same, id)`
-	return id, canonical, tx.QueryRowContext(ctx, r.dialect.expand(add), blob(name), blob(service)).Scan(&id, &canonical)
+	err = tx.QueryRowContext(ctx, r.dialect.expand(add), blob(name), blob(service)).Scan(&id, &canonical)
+	return id, canonical, err
 }
 
 // loadPosition returns a service's saved position and the keys of its open holds. The map is nil if the service was
