@@ -124,8 +124,9 @@ type leadership struct {
 	Since time.Time `json:"since"`
 }
 
-// Leader returns the current leader, or [ErrNoLeader] if there is none. The read is linearizable, so it
-// reflects every election that completed before the call. It does not need a session.
+// Leader returns the current leader, or [ErrNoLeader] if there is none. The result reflects every
+// election that completed before the call, except for a brief lag on ZooKeeper (see package zk). Leader does not need
+// a session.
 //
 // Leader can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or the
 // context's error.

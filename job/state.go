@@ -41,7 +41,7 @@ type State struct {
 }
 
 // Inspect returns the current state of the named job. The caller does not need to know the schedule. Inspect
-// makes two reads, each of which is linearizable, and does not need a session.
+// makes two separate reads, and does not need a session.
 //
 // It returns [recipes.ErrInvalid] if the name is invalid, and [recipes.ErrConflict] if the stored value is
 // not a job's state. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or

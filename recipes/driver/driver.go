@@ -55,6 +55,9 @@ type Store interface {
 	// List is linearizable: it reflects every Enter and Leave that returned before it was called. The result
 	// need not be a snapshot. However, if it omits an entry that was removed during the call, the values of
 	// the entries ahead of that entry must be no older than the removal. RWMutex depends on this.
+	//
+	// Mutual exclusion needs only a weaker guarantee, which is what ZooKeeper provides: the result reflects the
+	// Store's own writes and every write that was ordered before them.
 	List(ctx context.Context, scope Scope) ([]Entry, error)
 
 	// Watch reports the entries in scope and every change to them until ctx is done, and then returns the

@@ -167,7 +167,7 @@ func testWaitTimeout(t *testing.T, env *testEnv) {
 
 // testTryLockAfterGivingUp checks that a canceled wait leaves no entry that blocks the client's next TryLock.
 func testTryLockAfterGivingUp(t *testing.T, env *testEnv) {
-	a, b := env.client(t, Options{}), env.client(t, Options{})
+	a, b := env.client(t, Options{}), env.client(t, Options{Label: "holder"})
 	for range 20 {
 		hold := lock(t, mutex(t, b, "given-up"))
 		ctx, cancel := context.WithCancel(context.Background())
@@ -176,7 +176,12 @@ func testTryLockAfterGivingUp(t *testing.T, env *testEnv) {
 		cancel()
 		require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 		unlock(t, hold)
-		hold, err := mutex(t, a, "given-up").TryLock(context.Background())
+		var err error
+		eventually(t, "a to see the release", func() bool { // a read on ZooKeeper's leader can lag briefly
+			hold, err = mutex(t, a, "given-up").TryLock(context.Background())
+			held := (*recipes.HeldError)(nil)
+			return !errors.As(err, &held) || held.Holder.Label != "holder"
+		})
 		require.NoError(t, err)
 		unlock(t, hold)
 	}
