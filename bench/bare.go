@@ -18,24 +18,25 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// Bare clients send what no lock can do without, by the service's client library: a commit to enter, one to
-// leave, and among several clients the event that tells that the one before has left.
+// The baselines in this file use the store's client library directly, and don't handle failures.
 //
-// Those with the same commits enter and leave by transactions as lockctl does. Those with the same requests also send the reads
-// that its guarantees take, and so tell what the requests cost from what its code does. None handles a failure.
+// A bare client sends the minimum that any lock needs: one commit to join the queue and one to leave it. Under
+// contention, it also waits for its predecessor's delete event. The "same commits" baseline uses lockctl's transactions
+// instead. The "same requests" baseline adds the reads that lockctl's guarantees require, which separates the cost of
+// the requests from the cost of lockctl's code.
 
-// note has the size of what tells of an owner.
-var note = strings.Repeat("n", 150)
+// ownerMetadata is a placeholder with the size of typical owner metadata.
+var ownerMetadata = strings.Repeat("n", 150)
 
-// withoutPings has a bare client connect as lockctl does.
-var withoutPings = []grpc.DialOption{grpc.WithStaticStreamWindowSize(16 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
+// staticWindows fixes gRPC's flow-control windows, as lockctl does, which disables the pings that size them.
+var staticWindows = []grpc.DialOption{grpc.WithStaticStreamWindowSize(16 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 
-func bareEtcd(_ context.Context, c *crew, at site) (turn, error) {
-	session, err := dialSession(c, at, withoutPings...)
+func bareEtcd(_ context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	session, err := dialSession(c, env, staticWindows...)
 	if err != nil {
 		return nil, err
 	}
-	own := bareKey{session: session, key: "/bare/" + at.name}
+	own := bareEntry{session: session, key: "/bare/" + env.name}
 	return func(ctx context.Context, granted func()) error {
 		if err := own.enter(ctx); err != nil {
 			return err
@@ -45,155 +46,155 @@ func bareEtcd(_ context.Context, c *crew, at site) (turn, error) {
 	}, nil
 }
 
-// A bareKey is a bare client's entry in a queue.
-type bareKey struct {
-	session *concurrency.Session
-	key     string
-	entered bool
-	before  clientv3.WatchChan // tells that the key of the one before is gone; nil for a client alone
+// A bareEntry is a bare client's entry in a wait queue.
+type bareEntry struct {
+	session     *concurrency.Session
+	key         string
+	entered     bool
+	predecessor clientv3.WatchChan // deletions of the predecessor's key; nil for a single client
 
-	// With the same commits:
-	tail   string
-	number int                // of the entry, which has a new key each time
-	next   string             // the key at which the next client is told that it is the first
-	told   clientv3.WatchChan // of the own such key
+	// Only the "same commits" baseline sets these fields.
+	tail     string
+	seq      int                // gives each new entry a distinct key
+	nextKey  string             // written on release to notify the successor
+	notified clientv3.WatchChan // the predecessor's writes to its nextKey
 }
 
-// successors has about the size of the IDs that a release passes on.
-var successors = strings.Repeat("s", 200)
+// successorIDs is a placeholder with about the size of the IDs that a release passes on.
+var successorIDs = strings.Repeat("s", 200)
 
-func (k *bareKey) name() string { return k.key + strconv.Itoa(k.number) }
+func (e *bareEntry) currentKey() string { return e.key + strconv.Itoa(e.seq) }
 
-func (k *bareKey) enter(ctx context.Context) error {
-	client, lease := k.session.Client(), clientv3.WithLease(k.session.Lease())
-	k.entered = true
-	if k.tail == "" {
-		_, err := client.Put(ctx, k.name(), "", lease)
+func (e *bareEntry) enter(ctx context.Context) error {
+	client, lease := e.session.Client(), clientv3.WithLease(e.session.Lease())
+	e.entered = true
+	if e.tail == "" {
+		_, err := client.Put(ctx, e.currentKey(), "", lease)
 		return err
 	}
-	k.number++
-	_, err := client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.name()), "=", 0)).
-		Then(clientv3.OpGet(k.tail), clientv3.OpPut(k.tail, k.name(), lease), clientv3.OpPut(k.name(), note, lease)).Commit()
+	e.seq++
+	_, err := client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(e.currentKey()), "=", 0)).
+		Then(clientv3.OpGet(e.tail), clientv3.OpPut(e.tail, e.currentKey(), lease), clientv3.OpPut(e.currentKey(), ownerMetadata, lease)).Commit()
 	return err
 }
 
-func (k *bareKey) leave(ctx context.Context) (err error) {
-	k.entered = false
-	if k.tail == "" {
-		_, err = k.session.Client().Delete(ctx, k.name())
+func (e *bareEntry) leave(ctx context.Context) (err error) {
+	e.entered = false
+	if e.tail == "" {
+		_, err = e.session.Client().Delete(ctx, e.currentKey())
 		return err
 	}
-	_, err = k.session.Client().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k.next), ">", 0)).
-		Then(clientv3.OpDelete(k.name()), clientv3.OpPut(k.next, successors, clientv3.WithIgnoreLease())).Commit()
+	_, err = e.session.Client().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(e.nextKey), ">", 0)).
+		Then(clientv3.OpDelete(e.currentKey()), clientv3.OpPut(e.nextKey, successorIDs, clientv3.WithIgnoreLease())).Commit()
 	return err
 }
 
-// watch returns a watch once it is made.
-func (k *bareKey) watch(ctx context.Context, key string, opts ...clientv3.OpOption) (clientv3.WatchChan, error) {
-	events := k.session.Client().Watch(ctx, key, append(opts, clientv3.WithCreatedNotify())...)
-	made := <-events
-	return events, made.Err()
+// watch starts a watch and waits until the server has created it.
+func (e *bareEntry) watch(ctx context.Context, key string, opts ...clientv3.OpOption) (clientv3.WatchChan, error) {
+	events := e.session.Client().Watch(ctx, key, append(opts, clientv3.WithCreatedNotify())...)
+	created := <-events
+	return events, created.Err()
 }
 
-// A ring is a runner of bare clients of etcd, which take turns in an order that they know beforehand: so none of
-// them has to read, and each keeps one watch.
+// A ring is a runner of bare etcd clients that acquire the lock in a fixed order. Because the order is known, no client
+// reads the queue, and each keeps one watch on its predecessor.
 type ring struct {
-	crew // for what it closes
-	keys []bareKey
+	clientSet // used for its closers and stats
+	entries   []bareEntry
 }
 
-// ringOf is a floor by its name: bare or sameCommits.
-func ringOf(name string) contender {
-	return contender{name, report.Floor, func(_ context.Context, at site) (runner, error) { return openRing(at, name == sameCommits) }}
+// ringContender returns the baseline with the given name, which is bare or sameCommits.
+func ringContender(name string) contender {
+	return contender{name, report.Floor, func(_ context.Context, env benchEnv) (runner, error) { return openRing(env, name == sameCommits) }}
 }
 
-func openRing(at site, sameCommits bool) (runner, error) {
-	r := &ring{keys: make([]bareKey, at.clients)}
+func openRing(env benchEnv, withTxns bool) (runner, error) {
+	r := &ring{entries: make([]bareEntry, env.clients)}
 	ctx, cancel := context.WithCancel(context.Background()) // the watches last until close
 	r.closers = append(r.closers, func() error { cancel(); return nil })
 	keyOf := func(space string, i int) string {
-		return fmt.Sprintf("/bare/%s/%s/%d-", space, at.name, (i+at.clients)%at.clients)
+		return fmt.Sprintf("/bare/%s/%s/%d-", space, env.name, (i+env.clients)%env.clients)
 	}
-	for i := range r.keys {
-		k := &r.keys[i]
-		session, err := dialSession(&r.crew, at, withoutPings...)
+	for i := range r.entries {
+		e := &r.entries[i]
+		session, err := dialSession(&r.clientSet, env, staticWindows...)
 		if err == nil {
-			*k = bareKey{session: session, key: keyOf("lock", i)}
-			k.before, err = k.watch(ctx, keyOf("lock", i-1), clientv3.WithPrefix(), clientv3.WithFilterPut())
+			*e = bareEntry{session: session, key: keyOf("lock", i)}
+			e.predecessor, err = e.watch(ctx, keyOf("lock", i-1), clientv3.WithPrefix(), clientv3.WithFilterPut())
 		}
-		if err == nil && sameCommits {
-			k.tail, k.next = keyOf("tail", 0), keyOf("session", i+1)
+		if err == nil && withTxns {
+			e.tail, e.nextKey = keyOf("tail", 0), keyOf("session", i+1)
 			if _, err = session.Client().Put(ctx, keyOf("session", i), "", clientv3.WithLease(session.Lease())); err == nil {
-				k.told, err = k.watch(ctx, keyOf("session", i))
+				e.notified, err = e.watch(ctx, keyOf("session", i))
 			}
 		}
 		if err != nil {
 			return nil, errors.Join(err, r.close())
 		}
 	}
-	last := &r.keys[at.clients-1] // it has had its turn
+	last := &r.entries[env.clients-1] // its release lets the first client start
 	if err := errors.Join(last.enter(ctx), last.leave(ctx)); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
 	return r, nil
 }
 
-// measure leaves the clients in the queue, where the next one finds them.
+// measure leaves the clients in the queue, so that the next call resumes from there.
 func (r *ring) measure(ctx context.Context, d time.Duration) ([]time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, d+patience)
+	ctx, cancel := context.WithTimeout(ctx, d+cycleTimeout)
 	defer cancel()
-	over, end := context.WithTimeout(ctx, d)
-	defer end()
+	window, cancelWindow := context.WithTimeout(ctx, d)
+	defer cancelWindow()
 	g, ctx := errgroup.WithContext(ctx)
-	moments := make([][]time.Duration, len(r.keys))
+	times := make([][]time.Duration, len(r.entries))
 	start := time.Now()
-	for i := range r.keys {
+	for i := range r.entries {
 		g.Go(func() error {
-			return r.keys[i].takeTurns(ctx, over, func() { moments[i] = append(moments[i], time.Since(start)) })
+			return r.entries[i].runCycles(ctx, window, func() { times[i] = append(times[i], time.Since(start)) })
 		})
 	}
 	err := g.Wait()
-	r.changes = changesHands(moments)
-	return sorted(slices.Concat(moments...)), err
+	r.holderChanges = holderChangePercent(times)
+	return sorted(slices.Concat(times...)), err
 }
 
-func (k *bareKey) takeTurns(ctx, over context.Context, granted func()) error {
+func (e *bareEntry) runCycles(ctx, window context.Context, granted func()) error {
 	for {
-		if !k.entered {
-			if err := k.enter(ctx); err != nil {
+		if !e.entered {
+			if err := e.enter(ctx); err != nil {
 				return err
 			}
 		}
 		select {
-		case resp := <-k.before:
+		case resp := <-e.predecessor:
 			if resp.Err() != nil || len(resp.Events) != 1 {
 				return fmt.Errorf("expected one event, got %d, %w", len(resp.Events), resp.Err())
 			}
-		case <-over.Done():
+		case <-window.Done():
 			return ctx.Err()
 		}
-		if k.told != nil {
+		if e.notified != nil {
 			select {
-			case <-k.told:
+			case <-e.notified:
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		}
 		granted()
-		if err := k.leave(ctx); err != nil {
+		if err := e.leave(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// bareZK knows whom it follows by the number that the service gives to its node: nodes are numbered without gaps.
-func bareZK(ctx context.Context, c *crew, at site) (turn, error) {
-	conn, err := dialZK(ctx, c, at)
+// bareZK derives its predecessor from its own node's sequence number, because the numbers have no gaps.
+func bareZK(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	conn, err := dialZK(ctx, c, env)
 	if err != nil {
 		return nil, err
 	}
-	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+at.name
-	if err := makeBareDir(conn, dir); err != nil {
+	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+env.name
+	if err := createBareDir(conn, dir); err != nil {
 		return nil, err
 	}
 	return func(_ context.Context, granted func()) error {
@@ -201,8 +202,8 @@ func bareZK(ctx context.Context, c *crew, at site) (turn, error) {
 		if err != nil {
 			return err
 		}
-		if at.clients > 1 {
-			if err := awaitNodeBefore(conn, dir, own); err != nil {
+		if env.clients > 1 {
+			if err := awaitPredecessor(conn, dir, own); err != nil {
 				return err
 			}
 		}
@@ -211,7 +212,7 @@ func bareZK(ctx context.Context, c *crew, at site) (turn, error) {
 	}, nil
 }
 
-func awaitNodeBefore(conn *gozk.Conn, dir, own string) error {
+func awaitPredecessor(conn *gozk.Conn, dir, own string) error {
 	number, err := strconv.Atoi(own[len(dir)+1:])
 	if err != nil {
 		return err
@@ -226,7 +227,7 @@ func awaitNodeBefore(conn *gozk.Conn, dir, own string) error {
 	return (<-gone).Err
 }
 
-func makeBareDir(conn *gozk.Conn, dir string) error {
+func createBareDir(conn *gozk.Conn, dir string) error {
 	for _, node := range []string{"/bare", dir} {
 		if _, err := conn.Create(node, nil, 0, gozk.WorldACL(gozk.PermAll)); err != nil && !errors.Is(err, gozk.ErrNodeExists) {
 			return err
@@ -235,15 +236,16 @@ func makeBareDir(conn *gozk.Conn, dir string) error {
 	return nil
 }
 
-// sameElectionOnZK waits until it is the first, reads the waiters for their priorities, and writes that it leads.
-func sameElectionOnZK(ctx context.Context, c *crew, at site) (turn, error) {
-	conn, err := dialZK(ctx, c, at)
+// sameElectionOnZK sends the requests of a lockctl candidate. It waits until it is first in the queue, reads the
+// waiters' priorities, and announces its leadership.
+func sameElectionOnZK(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	conn, err := dialZK(ctx, c, env)
 	if err != nil {
 		return nil, err
 	}
-	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+at.name
+	acl, dir := gozk.WorldACL(gozk.PermAll), "/bare/"+env.name
 	return func(_ context.Context, granted func()) error {
-		own, err := conn.Create(dir+"/", []byte(note), gozk.FlagEphemeralSequential, acl)
+		own, err := conn.Create(dir+"/", []byte(ownerMetadata), gozk.FlagEphemeralSequential, acl)
 		if err != nil {
 			return err
 		}
@@ -256,12 +258,12 @@ func sameElectionOnZK(ctx context.Context, c *crew, at site) (turn, error) {
 				return err
 			}
 		}
-		if _, err := conn.Set(own, []byte(note), -1); err != nil {
+		if _, err := conn.Set(own, []byte(ownerMetadata), -1); err != nil {
 			return err
 		}
 		granted()
 		return conn.Delete(own, -1)
-	}, makeBareDir(conn, dir)
+	}, createBareDir(conn, dir)
 }
 
 func awaitFirst(conn *gozk.Conn, dir, own string) (waiters []string, err error) {
@@ -273,7 +275,7 @@ func awaitFirst(conn *gozk.Conn, dir, own string) (waiters []string, err error) 
 		if slices.Sort(names); dir+"/"+names[0] == own {
 			return names[1:], nil
 		}
-		if err := awaitNodeBefore(conn, dir, own); err != nil {
+		if err := awaitPredecessor(conn, dir, own); err != nil {
 			return nil, err
 		}
 	}

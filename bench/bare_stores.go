@@ -10,18 +10,18 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// bareRedis sets a key that is not there, and deletes it and says so. Who finds it there waits for the message.
-func bareRedis(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
+// bareRedis locks with SET NX, and unlocks with DEL and PUBLISH. A waiter retries when it receives the message.
+func bareRedis(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	client := dialGoRedis(c, addrs[0])
-	name := "bare:" + at.name
+	name := "bare:" + env.name
 	var released <-chan *goredis.Message
-	if at.clients > 1 {
-		heard := client.Subscribe(ctx, name)
-		c.closers = append(c.closers, heard.Close)
-		if _, err := heard.Receive(ctx); err != nil { // that it has subscribed
+	if env.clients > 1 {
+		sub := client.Subscribe(ctx, name)
+		c.closers = append(c.closers, sub.Close)
+		if _, err := sub.Receive(ctx); err != nil { // the subscription confirmation
 			return nil, err
 		}
-		released = heard.Channel()
+		released = sub.Channel()
 	}
 	return func(ctx context.Context, granted func()) error {
 		for {
@@ -39,19 +39,19 @@ func bareRedis(ctx context.Context, c *crew, at site, addrs []string) (turn, err
 			}
 		}
 		granted()
-		_, err := client.Pipelined(ctx, func(both goredis.Pipeliner) error {
-			both.Del(ctx, name)
-			both.Publish(ctx, name, "")
+		_, err := client.Pipelined(ctx, func(pipe goredis.Pipeliner) error {
+			pipe.Del(ctx, name)
+			pipe.Publish(ctx, name, "")
 			return nil
 		})
 		return err
 	}, nil
 }
 
-// What the stored form of a lock asks of a server: a note of the owner, a token unless it is one of a Redlock, and a
-// release that compares and tells.
+// These scripts do the work that lockctl's stored format requires. Acquiring stores the owner's metadata and, except
+// for Redlock, a fencing token. Releasing checks the owner and publishes a notification.
 var (
-	takeScript = goredis.NewScript(`
+	acquireScript = goredis.NewScript(`
 if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
 local time = redis.call('TIME')
 local now = time[1] .. string.format('%06d', time[2])
@@ -66,10 +66,10 @@ redis.call('PUBLISH', KEYS[1], '')
 return 1`)
 )
 
-// sameOnRedis runs those scripts on one server, or on all of a Redlock. A waiter tries again when a majority has told of
-// a release.
-func sameOnRedis(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
-	name, quorum := "same:"+at.name, len(addrs)/2+1
+// sameRequestsOnRedis runs acquireScript and releaseScript on one server, or on every server of a Redlock. A waiter
+// retries after a majority of the servers have reported a release.
+func sameRequestsOnRedis(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
+	name, quorum := "same:"+env.name, len(addrs)/2+1
 	keys := []string{name, name + ":note", name + ":token"}
 	if len(addrs) > 1 {
 		keys = keys[:2]
@@ -79,50 +79,51 @@ func sameOnRedis(ctx context.Context, c *crew, at site, addrs []string) (turn, e
 		servers = append(servers, dialGoRedis(c, addr))
 	}
 	released := make(chan struct{}, quorum)
-	for i := 0; i < len(servers) && at.clients > 1; i++ {
-		heard := servers[i].Subscribe(ctx, name)
-		if _, err := heard.Receive(ctx); err != nil { // that it has subscribed
-			return nil, errors.Join(err, heard.Close())
+	for i := 0; i < len(servers) && env.clients > 1; i++ {
+		sub := servers[i].Subscribe(ctx, name)
+		if _, err := sub.Receive(ctx); err != nil { // the subscription confirmation
+			return nil, errors.Join(err, sub.Close())
 		}
-		c.listen(released, heard.Close, func() error { _, err := heard.Receive(context.Background()); return err })
+		c.listen(released, sub.Close, func() error { _, err := sub.Receive(context.Background()); return err })
 	}
 	id, ttl := rand.Text(), strconv.FormatInt(sessionTTL.Milliseconds(), 10)
 	return func(ctx context.Context, granted func()) error {
 		for {
 			drain(released)
-			votes, err := onEach(ctx, servers, takeScript, keys, id, ttl, note)
+			votes, err := runOnAll(ctx, servers, acquireScript, keys, id, ttl, ownerMetadata)
 			if votes >= quorum {
 				granted()
 			}
 			if votes > 0 && err == nil {
-				_, err = onEach(ctx, servers, releaseScript, keys[:2], id)
+				_, err = runOnAll(ctx, servers, releaseScript, keys[:2], id)
 			}
 			if votes >= quorum || err != nil {
 				return err
 			}
-			if err := await(ctx, released, quorum); err != nil {
+			if err := awaitNotifications(ctx, released, quorum); err != nil {
 				return err
 			}
 		}
 	}, nil
 }
 
-// onEach runs a script on all servers at the same time, and returns the sum of what they say.
-func onEach(ctx context.Context, servers []*goredis.Client, s *goredis.Script, keys []string, args ...any) (sum int, err error) {
+// runOnAll runs a script on all servers concurrently, and returns the sum of the results.
+func runOnAll(ctx context.Context, servers []*goredis.Client, s *goredis.Script, keys []string, args ...any) (sum int, err error) {
 	replies := make(chan *goredis.Cmd, len(servers))
 	for _, server := range servers[1:] {
-		go func() { replies <- s.Run(ctx, server, keys, args...) }() // waited for below
+		go func() { replies <- s.Run(ctx, server, keys, args...) }()
 	}
 	replies <- s.Run(ctx, servers[0], keys, args...)
 	for range servers {
-		n, failed := (<-replies).Int()
-		sum, err = sum+n, errors.Join(err, failed)
+		n, replyErr := (<-replies).Int()
+		sum, err = sum+n, errors.Join(err, replyErr)
 	}
 	return sum, err
 }
 
-// barePostgres takes a row and counts its token, and frees it and says so. Who finds it taken waits for that.
-func barePostgres(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
+// barePostgres locks by marking a row as held and incrementing its fencing token, and unlocks by clearing the mark and
+// sending a notification. A waiter retries when it is notified.
+func barePostgres(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	conn, err := pgx.Connect(ctx, postgresURL(addrs, ""))
 	if err != nil {
 		return nil, err
@@ -132,70 +133,70 @@ func barePostgres(ctx context.Context, c *crew, at site, addrs []string) (turn, 
 		return nil, err
 	}
 	released := make(chan struct{}, 1)
-	if at.clients > 1 {
-		heard, err := pgx.Connect(ctx, postgresURL(addrs, ""))
+	if env.clients > 1 {
+		sub, err := pgx.Connect(ctx, postgresURL(addrs, ""))
 		if err != nil {
 			return nil, err
 		}
-		if _, err := heard.Exec(ctx, "LISTEN bare"); err != nil {
-			return nil, errors.Join(err, heard.Close(ctx))
+		if _, err := sub.Exec(ctx, "LISTEN bare"); err != nil {
+			return nil, errors.Join(err, sub.Close(ctx))
 		}
-		c.listen(released, heard.PgConn().Conn().Close, func() error { _, err := heard.WaitForNotification(context.Background()); return err })
+		c.listen(released, sub.PgConn().Conn().Close, func() error { _, err := sub.WaitForNotification(context.Background()); return err })
 	}
 	const (
-		take    = "UPDATE bare SET held = true, token = token + 1 WHERE name = $1 AND NOT held"
+		acquire = "UPDATE bare SET held = true, token = token + 1 WHERE name = $1 AND NOT held"
 		release = "UPDATE bare SET held = false WHERE name = $1 RETURNING pg_notify('bare', name)"
 	)
-	if _, err := conn.Exec(ctx, "INSERT INTO bare VALUES ($1, false, 0) ON CONFLICT DO NOTHING", at.name); err != nil {
+	if _, err := conn.Exec(ctx, "INSERT INTO bare VALUES ($1, false, 0) ON CONFLICT DO NOTHING", env.name); err != nil {
 		return nil, err
 	}
 	return func(ctx context.Context, granted func()) error {
 		for {
 			drain(released)
-			done, err := conn.Exec(ctx, take, at.name)
+			tag, err := conn.Exec(ctx, acquire, env.name)
 			if err != nil {
 				return err
 			}
-			if done.RowsAffected() > 0 {
+			if tag.RowsAffected() > 0 {
 				granted()
-				_, err = conn.Exec(ctx, release, at.name)
+				_, err = conn.Exec(ctx, release, env.name)
 				return err
 			}
-			if err := await(ctx, released, 1); err != nil {
+			if err := awaitNotifications(ctx, released, 1); err != nil {
 				return err
 			}
 		}
 	}, nil
 }
 
-// listen tells of each message that next receives, as far as there is room, until the crew is closed.
-func (c *crew) listen(told chan<- struct{}, hangUp, next func() error) {
-	ended := make(chan struct{})
+// listen signals notify for each message that next receives, until c is closed. It drops signals if notify is full.
+func (c *clientSet) listen(notify chan<- struct{}, closeConn, next func() error) {
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		for next() == nil {
 			select {
-			case told <- struct{}{}:
+			case notify <- struct{}{}:
 			default:
 			}
 		}
 	}()
 	c.closers = append(c.closers, func() error {
-		defer func() { <-ended }()
-		return hangUp()
+		defer func() { <-done }()
+		return closeConn()
 	})
 }
 
-func drain(told <-chan struct{}) {
-	for len(told) > 0 {
-		<-told
+func drain(notify <-chan struct{}) {
+	for len(notify) > 0 {
+		<-notify
 	}
 }
 
-func await(ctx context.Context, told <-chan struct{}, times int) error {
-	for range times {
+func awaitNotifications(ctx context.Context, notify <-chan struct{}, n int) error {
+	for range n {
 		select {
-		case <-told:
+		case <-notify:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

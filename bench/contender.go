@@ -12,151 +12,149 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// A contender does what a scenario is about in one way.
+// A contender is one implementation that is measured in a scenario.
 type contender struct {
 	name string
 	role report.Role
-	// open makes the contender ready. It returns a missing error if what it needs is
-	// not installed.
-	open func(ctx context.Context, at site) (runner, error)
+	// open connects the contender. It returns a notInstalledError if a dependency is not installed.
+	open func(ctx context.Context, env benchEnv) (runner, error)
 }
 
-// A site is where a contender works.
-type site struct {
-	service   service
+// A benchEnv is the environment in which a contender runs.
+type benchEnv struct {
+	backend   backend
 	workspace *workspace
-	name      string // of the lock: its own in this scenario
-	clients   int    // how many work at the same time
+	name      string // lock name, unique to this contender and scenario
+	clients   int    // number of concurrent clients
 }
 
-// A runner is a contender that is ready: connected, its sessions open.
+// A runner is a connected contender whose sessions are open.
 type runner interface {
-	// measure has the clients work for about d. It returns the moments at which an
-	// operation was completed, as times since the start, in order. Operations begun
-	// within d are completed, so that what they cost can be counted.
+	// measure runs the clients for about d, and returns the sorted completion times of the operations, relative to the
+	// start. Operations that start within d run to completion, so that their cost can be counted.
 	measure(ctx context.Context, d time.Duration) ([]time.Duration, error)
 	close() error
 }
 
-// A spanner is a runner whose operations don't follow one another: what measure
-// returns is how long each of them took.
-type spanner interface{ spans() }
+// A latencyRunner is a runner whose operations don't run back to back. Its measure method returns the duration of each
+// operation instead of completion times.
+type latencyRunner interface{ returnsLatencies() }
 
-// A teller is a runner that knows more than measure tells.
-type teller interface {
-	// figures are what is known after the last round.
-	figures() []report.Count
+// A statsReporter is a runner that reports additional measurements.
+type statsReporter interface {
+	// stats is called after the last round.
+	stats() []report.Count
 }
 
-// A surveyor is a runner that finds out more than measure tells.
-type surveyor interface {
-	teller
-	// survey takes about d. It is called before each round that counts.
-	survey(ctx context.Context, d time.Duration) error
+// A prober is a runner that needs a separate phase to collect its stats.
+type prober interface {
+	statsReporter
+	// probe runs for about d. It is called before each measured round.
+	probe(ctx context.Context, d time.Duration) error
 }
 
-// missing is the error of a contender or a service that is not installed.
-type missing string
+// A notInstalledError reports that a library or server is not installed.
+type notInstalledError string
 
-func (m missing) Error() string { return string(m) }
+func (e notInstalledError) Error() string { return string(e) }
 
-// A turn locks, calls granted, and unlocks.
-type turn func(ctx context.Context, granted func()) error
+// A cycleFunc acquires a lock, calls granted, and releases the lock.
+type cycleFunc func(ctx context.Context, granted func()) error
 
-// leastTurns is how many turns a client has, however long they take: what is
-// timed is from one to the next.
-const leastTurns = 2
+// minCycles is the minimum number of cycles per client, however slow they are. Timing needs an interval between two.
+const minCycles = 2
 
-// patience is how long a turn may take after the time for it has passed.
-const patience = 30 * time.Second
+// cycleTimeout is how long a cycle may continue after the measurement window has ended.
+const cycleTimeout = 30 * time.Second
 
-// A crew is a runner of clients in this process.
-type crew struct {
-	turns   []turn // one for each client
+// A clientSet is a runner whose clients run in this process.
+type clientSet struct {
+	cycles  []cycleFunc // one per client
 	closers []func() error
-	// What the last measure timed, if there is one client.
-	locks, unlocks []time.Duration
-	trips          []report.Count // requests of one cycle, if they were counted
-	// In how many of 100 turns of the last measure another client had the lock than in the turn before.
-	changes float64
+	// Durations from the last measure call. They are recorded only for a single client.
+	lockTimes, unlockTimes []time.Duration
+	roundTrips             []report.Count // requests per cycle, if counted
+	// holderChanges is the percentage of grants in the last measure call that went to a different client.
+	holderChanges float64
 }
 
-// figures tells of one client what a cycle is made of, and of several whether they do take turns.
-func (c *crew) figures() []report.Count {
-	if len(c.turns) != 1 {
-		return []report.Count{{What: "holder changes, %", Each: c.changes}}
+// stats returns the breakdown of a cycle for a single client, or the percentage of holder changes for several.
+func (c *clientSet) stats() []report.Count {
+	if len(c.cycles) != 1 {
+		return []report.Count{{Name: "holder changes, %", Value: c.holderChanges}}
 	}
-	micros := func(spans []time.Duration) float64 {
-		return math.Round(float64(report.Quantile(spans, 0.5))/float64(time.Microsecond)*100) / 100
+	micros := func(latencies []time.Duration) float64 {
+		return math.Round(float64(report.Quantile(latencies, 0.5))/float64(time.Microsecond)*100) / 100
 	}
-	return append([]report.Count{{What: report.MicrosToLock, Each: micros(c.locks)}, {What: report.MicrosToUnlock, Each: micros(c.unlocks)}}, c.trips...)
+	return append([]report.Count{{Name: report.MicrosToLock, Value: micros(c.lockTimes)}, {Name: report.MicrosToUnlock, Value: micros(c.unlockTimes)}}, c.roundTrips...)
 }
 
-func (c *crew) measure(ctx context.Context, d time.Duration) ([]time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, d+patience)
+func (c *clientSet) measure(ctx context.Context, d time.Duration) ([]time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, d+cycleTimeout)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
-	moments := make([][]time.Duration, len(c.turns))
-	alone := len(c.turns) == 1
-	c.locks, c.unlocks = nil, nil
+	times := make([][]time.Duration, len(c.cycles))
+	single := len(c.cycles) == 1
+	c.lockTimes, c.unlockTimes = nil, nil
 	start := time.Now()
-	for i, turn := range c.turns {
+	for i, cycle := range c.cycles {
 		g.Go(func() error {
 			var last time.Duration
 			granted := func() {
 				last = time.Since(start)
-				moments[i] = append(moments[i], last)
+				times[i] = append(times[i], last)
 			}
-			begun := time.Duration(0)
-			for n := 1; n <= leastTurns || begun < d; n++ {
-				if err := turn(ctx, granted); err != nil {
+			began := time.Duration(0)
+			for n := 1; n <= minCycles || began < d; n++ {
+				if err := cycle(ctx, granted); err != nil {
 					return err
 				}
 				now := time.Since(start)
-				if alone {
-					c.locks, c.unlocks = append(c.locks, last-begun), append(c.unlocks, now-last)
+				if single {
+					c.lockTimes, c.unlockTimes = append(c.lockTimes, last-began), append(c.unlockTimes, now-last)
 				}
-				begun = now
+				began = now
 			}
 			return nil
 		})
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- g.Wait() }()
-	limit := time.NewTimer(d + 2*patience) // some clients' calls take no context
+	done := make(chan error, 1)
+	go func() { done <- g.Wait() }()
+	limit := time.NewTimer(d + 2*cycleTimeout) // some libraries don't accept a context
 	defer limit.Stop()
 	select {
-	case err := <-ended:
-		c.changes = changesHands(moments)
-		return sorted(slices.Concat(moments...)), err
+	case err := <-done:
+		c.holderChanges = holderChangePercent(times)
+		return sorted(slices.Concat(times...)), err
 	case <-limit.C:
-		return nil, fmt.Errorf("some clients are still waiting after %v", d+2*patience)
+		return nil, fmt.Errorf("some clients are still waiting after %v", d+2*cycleTimeout)
 	}
 }
 
-// changesHands is the percentage of grants that follow one to another client, given the moments of each client's.
-func changesHands(moments [][]time.Duration) float64 {
-	all := sorted(slices.Concat(moments...))
+// holderChangePercent returns the percentage of grants that went to a different client than the previous grant. times
+// holds each client's grant times.
+func holderChangePercent(times [][]time.Duration) float64 {
+	all := sorted(slices.Concat(times...))
 	if len(all) < 2 {
 		return 0
 	}
-	again := 0
-	for _, own := range moments {
+	repeats := 0
+	for _, own := range times {
 		for i := 1; i < len(own); i++ {
-			if at, _ := slices.BinarySearch(all, own[i-1]); all[at+1] == own[i] {
-				again++
+			if pos, _ := slices.BinarySearch(all, own[i-1]); all[pos+1] == own[i] {
+				repeats++
 			}
 		}
 	}
-	return math.Round(100 - 100*float64(again)/float64(len(all)-1))
+	return math.Round(100 - 100*float64(repeats)/float64(len(all)-1))
 }
 
-func sorted(moments []time.Duration) []time.Duration {
-	slices.Sort(moments)
-	return moments
+func sorted(times []time.Duration) []time.Duration {
+	slices.Sort(times)
+	return times
 }
 
-func (c *crew) close() error {
+func (c *clientSet) close() error {
 	var first error
 	for _, f := range slices.Backward(c.closers) {
 		if err := f(); first == nil {
@@ -166,21 +164,21 @@ func (c *crew) close() error {
 	return first
 }
 
-// newCrew makes a crew of clients that enlist makes one by one.
-func newCrew(ctx context.Context, at site, enlist func(ctx context.Context, c *crew, at site) (turn, error)) (runner, error) {
-	c := &crew{}
-	for range at.clients {
-		t, err := enlist(ctx, c, at)
+// newClientSet returns a clientSet with env.clients clients, each created by newClient.
+func newClientSet(ctx context.Context, env benchEnv, newClient func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error)) (runner, error) {
+	c := &clientSet{}
+	for range env.clients {
+		t, err := newClient(ctx, c, env)
 		if err != nil {
 			_ = c.close() // the first error is the one to report
 			return nil, err
 		}
-		c.turns = append(c.turns, t)
+		c.cycles = append(c.cycles, t)
 	}
 	return c, nil
 }
 
-// crewOf is a contender's open for clients in this process.
-func crewOf(enlist func(ctx context.Context, c *crew, at site) (turn, error)) func(context.Context, site) (runner, error) {
-	return func(ctx context.Context, at site) (runner, error) { return newCrew(ctx, at, enlist) }
+// inProcess returns an open function for a contender whose clients run in this process.
+func inProcess(newClient func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error)) func(context.Context, benchEnv) (runner, error) {
+	return func(ctx context.Context, env benchEnv) (runner, error) { return newClientSet(ctx, env, newClient) }
 }

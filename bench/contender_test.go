@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCrew(t *testing.T) {
+func TestClientSetReturnsSortedGrantTimes(t *testing.T) {
 	t.Parallel()
 	var done atomic.Int64
 	client := func(_ context.Context, granted func()) error {
@@ -20,77 +20,77 @@ func TestCrew(t *testing.T) {
 		done.Add(1)
 		return nil
 	}
-	c := &crew{turns: []turn{client, client, client}}
-	moments, err := c.measure(context.Background(), 20*time.Millisecond)
+	c := &clientSet{cycles: []cycleFunc{client, client, client}}
+	times, err := c.measure(context.Background(), 20*time.Millisecond)
 	require.NoError(t, err)
-	require.Len(t, moments, int(done.Load()))
-	require.True(t, slices.IsSorted(moments))
-	require.GreaterOrEqual(t, moments[len(moments)-1], 10*time.Millisecond)
+	require.Len(t, times, int(done.Load()))
+	require.True(t, slices.IsSorted(times))
+	require.GreaterOrEqual(t, times[len(times)-1], 10*time.Millisecond)
 }
 
-func TestCrewOfSlowTurns(t *testing.T) {
+func TestClientSetRunsMinCyclesWhenSlow(t *testing.T) {
 	t.Parallel()
-	c := &crew{turns: []turn{func(_ context.Context, granted func()) error {
+	c := &clientSet{cycles: []cycleFunc{func(_ context.Context, granted func()) error {
 		time.Sleep(20 * time.Millisecond)
 		granted()
 		return nil
 	}}}
-	moments, err := c.measure(context.Background(), time.Millisecond)
+	times, err := c.measure(context.Background(), time.Millisecond)
 	require.NoError(t, err)
-	require.Len(t, moments, leastTurns)
+	require.Len(t, times, minCycles)
 }
 
-func TestCrewError(t *testing.T) {
+func TestClientSetStopsAtFirstError(t *testing.T) {
 	t.Parallel()
-	c := &crew{turns: []turn{
-		func(context.Context, func()) error { return errors.New("no more") },
+	c := &clientSet{cycles: []cycleFunc{
+		func(context.Context, func()) error { return errors.New("injected failure") },
 		func(ctx context.Context, _ func()) error { <-ctx.Done(); return ctx.Err() },
 	}}
 	_, err := c.measure(context.Background(), time.Hour)
-	require.EqualError(t, err, "no more")
+	require.EqualError(t, err, "injected failure")
 }
 
-func TestCrewCloses(t *testing.T) {
+func TestClientSetClosesInReverseOrder(t *testing.T) {
 	t.Parallel()
 	var order []int
 	closer := func(i int, err error) func() error {
 		return func() error { order = append(order, i); return err }
 	}
-	c := &crew{closers: []func() error{closer(1, errors.New("first made")), closer(2, errors.New("last made")), closer(3, nil)}}
-	require.EqualError(t, c.close(), "last made")
+	c := &clientSet{closers: []func() error{closer(1, errors.New("first opened")), closer(2, errors.New("last opened")), closer(3, nil)}}
+	require.EqualError(t, c.close(), "last opened")
 	require.Equal(t, []int{3, 2, 1}, order)
 }
 
-func TestProcess(t *testing.T) {
+func TestProcessExchangesLines(t *testing.T) {
 	t.Parallel()
 	p, err := startProcess(exec.Command("cat"))
 	require.NoError(t, err)
 	for _, text := range []string{"one", "two"} {
-		require.NoError(t, p.say(text))
-		line, err := p.line(time.Minute)
+		require.NoError(t, p.writeLine(text))
+		line, err := p.readLine(time.Minute)
 		require.NoError(t, err)
 		require.Equal(t, text, line)
 	}
-	_, err = p.line(time.Millisecond)
+	_, err = p.readLine(time.Millisecond)
 	require.ErrorContains(t, err, "cat did not respond within 1ms")
-	require.NoError(t, p.say("unread"))
-	require.NoError(t, p.end())
+	require.NoError(t, p.writeLine("unread"))
+	require.NoError(t, p.stop())
 }
 
-func TestProcessThatFails(t *testing.T) {
+func TestProcessFailureIncludesStderr(t *testing.T) {
 	t.Parallel()
 	p, err := startProcess(exec.Command("sh", "-c", "echo that is why >&2; exit 3"))
 	require.NoError(t, err)
-	_, err = p.line(time.Minute)
+	_, err = p.readLine(time.Minute)
 	require.ErrorContains(t, err, "sh exited unexpectedly")
-	err = p.end()
+	err = p.stop()
 	require.ErrorContains(t, err, "exit status 3")
 	require.ErrorContains(t, err, "that is why")
 }
 
-func TestTail(t *testing.T) {
+func TestTailBufferLimitsSize(t *testing.T) {
 	t.Parallel()
-	var out tail
+	var out tailBuffer
 	for range tailSize {
 		_, err := out.Write([]byte("ab\n"))
 		require.NoError(t, err)
@@ -99,16 +99,16 @@ func TestTail(t *testing.T) {
 	require.True(t, len(out.String()) > tailSize-10)
 }
 
-func TestReadMoments(t *testing.T) {
+func TestParseGrantTimes(t *testing.T) {
 	t.Parallel()
-	moments, err := readMoments("[3, 1000, 2]")
+	times, err := parseGrantTimes("[3, 1000, 2]")
 	require.NoError(t, err)
-	require.Equal(t, []time.Duration{2, 3, time.Microsecond}, moments)
-	_, err = readMoments("Traceback")
+	require.Equal(t, []time.Duration{2, 3, time.Microsecond}, times)
+	_, err = parseGrantTimes("Traceback")
 	require.Error(t, err)
 }
 
-func TestReadMetrics(t *testing.T) {
+func TestParseCounters(t *testing.T) {
 	t.Parallel()
 	page := `# TYPE etcd_server_proposals_applied_total gauge
 etcd_server_proposals_applied_total 1.25e+06
@@ -118,14 +118,14 @@ grpc_server_msg_sent_total{grpc_method="Range",grpc_service="etcdserverpb.KV",gr
 grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 5
 grpc_server_msg_sent_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 6
 `
-	require.Equal(t, []float64{1.25e6, 7, 5, 6}, readMetrics(page))
+	require.Equal(t, []float64{1.25e6, 7, 5, 6}, parseCounters(page))
 }
 
-func TestHost(t *testing.T) {
+func TestHostConvertsFailuresToErrors(t *testing.T) {
 	t.Parallel()
-	h := &host{}
-	var lacking missing
-	require.ErrorAs(t, h.try(func() { h.Skipf("no %s", "java") }), &lacking)
+	h := &testHost{}
+	var notInstalled notInstalledError
+	require.ErrorAs(t, h.try(func() { h.Skipf("no %s", "java") }), &notInstalled)
 	require.EqualError(t, h.try(func() { h.Fatal("it ", "broke") }), "it broke")
 	require.Panics(t, func() { _ = h.try(func() { panic("a bug") }) })
 	var order []int
@@ -135,33 +135,33 @@ func TestHost(t *testing.T) {
 	require.Equal(t, []int{2, 1}, order)
 }
 
-func TestReadStat(t *testing.T) {
+func TestParseProcStat(t *testing.T) {
 	t.Parallel()
-	total, ok := readStat("42 (a (b) c) S 1 42 42 0 -1 4194560 1 2 3 4 150 25 9 9 20 0 1 0 100 1 1")
+	total, ok := parseProcStat("42 (a (b) c) S 1 42 42 0 -1 4194560 1 2 3 4 150 25 9 9 20 0 1 0 100 1 1")
 	require.True(t, ok)
 	require.Equal(t, 1750*time.Millisecond, total)
-	_, ok = readStat("42 (a) S 1")
+	_, ok = parseProcStat("42 (a) S 1")
 	require.False(t, ok)
 }
 
-func TestCPU(t *testing.T) {
+func TestMeasureCPU(t *testing.T) {
 	t.Parallel()
-	c := &crew{turns: []turn{func(_ context.Context, granted func()) error {
+	c := &clientSet{cycles: []cycleFunc{func(_ context.Context, granted func()) error {
 		granted()
 		return nil
 	}}}
-	stop := cpuOf(c)
-	moments, err := c.measure(context.Background(), 50*time.Millisecond)
+	stop := measureCPU(c)
+	times, err := c.measure(context.Background(), 50*time.Millisecond)
 	require.NoError(t, err)
-	counts := stop(len(moments))
+	counts := stop(len(times))
 	require.Len(t, counts, 1)
-	require.Positive(t, counts[0].Each)
-	require.Empty(t, cpuOf(&fakeRunner{})(1))
+	require.Positive(t, counts[0].Value)
+	require.Empty(t, measureCPU(&fakeRunner{})(1))
 }
 
-func TestCrewOfOne(t *testing.T) {
+func TestSingleClientReportsLockAndUnlockTimes(t *testing.T) {
 	t.Parallel()
-	c := &crew{turns: []turn{func(_ context.Context, granted func()) error {
+	c := &clientSet{cycles: []cycleFunc{func(_ context.Context, granted func()) error {
 		time.Sleep(2 * time.Millisecond)
 		granted()
 		time.Sleep(8 * time.Millisecond)
@@ -169,16 +169,16 @@ func TestCrewOfOne(t *testing.T) {
 	}}}
 	_, err := c.measure(context.Background(), time.Millisecond)
 	require.NoError(t, err)
-	figures := c.figures()
-	require.Len(t, figures, 2)
-	require.GreaterOrEqual(t, figures[0].Each, 2000.0)
-	require.GreaterOrEqual(t, figures[1].Each, 8000.0)
-	c.turns = append(c.turns, c.turns[0])
-	require.Len(t, c.figures(), 1, "of several it says only how often the lock changes hands")
+	stats := c.stats()
+	require.Len(t, stats, 2)
+	require.GreaterOrEqual(t, stats[0].Value, 2000.0)
+	require.GreaterOrEqual(t, stats[1].Value, 8000.0)
+	c.cycles = append(c.cycles, c.cycles[0])
+	require.Len(t, c.stats(), 1, "several clients report only the holder changes")
 }
 
-func TestChangesHands(t *testing.T) {
-	require.InDelta(t, 100, changesHands([][]time.Duration{{1, 3, 5}, {2, 4}}), 0)
-	require.InDelta(t, 25, changesHands([][]time.Duration{{1, 2, 3}, {4, 5}}), 0)
-	require.Zero(t, changesHands([][]time.Duration{{1}, nil}))
+func TestHolderChangePercent(t *testing.T) {
+	require.InDelta(t, 100, holderChangePercent([][]time.Duration{{1, 3, 5}, {2, 4}}), 0)
+	require.InDelta(t, 25, holderChangePercent([][]time.Duration{{1, 2, 3}, {4, 5}}), 0)
+	require.Zero(t, holderChangePercent([][]time.Duration{{1}, nil}))
 }

@@ -10,33 +10,31 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// cpuCount is what is counted of the clients, where the system tells it.
-const cpuCount = "client CPU, ms"
+// clientCPU names the count of the clients' CPU time, which is not available on every operating system.
+const clientCPU = "client CPU, ms"
 
-// A worker is a runner whose CPU time is known.
-type worker interface {
-	// cpu is the time that all CPUs have spent for the clients so far.
+// A cpuReporter is a runner that can report its CPU time.
+type cpuReporter interface {
+	// cpu returns the clients' total CPU time across all cores, and reports whether it is available.
 	cpu() (time.Duration, bool)
 }
 
-// cpu counts this process, in which one contender works at a time, and the
-// commands that have ended.
-func (c *crew) cpu() (time.Duration, bool) { return ownCPU() }
+// cpu returns the CPU time of this process and its exited children. Only one contender runs at a time.
+func (c *clientSet) cpu() (time.Duration, bool) { return selfCPU() }
 
-func (p *peer) cpu() (time.Duration, bool) { return p.process.cpu() }
+func (p *peerRunner) cpu() (time.Duration, bool) { return p.process.cpu() }
 
 func (p *process) cpu() (time.Duration, bool) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
 	if err != nil {
 		return 0, false
 	}
-	return readStat(string(stat))
+	return parseProcStat(string(stat))
 }
 
-// readStat finds the CPU time in the kernel's line about a process, which has it
-// in hundredths of a second.
-func readStat(line string) (time.Duration, bool) {
-	const user, system = 11, 12 // of the fields behind the command's name
+// parseProcStat returns the CPU time from a /proc/PID/stat line, which counts in hundredths of a second.
+func parseProcStat(line string) (time.Duration, bool) {
+	const user, system = 11, 12 // field indexes after the command name
 	fields := strings.Fields(line[strings.LastIndexByte(line, ')')+1:])
 	if len(fields) <= system {
 		return 0, false
@@ -52,20 +50,19 @@ func readStat(line string) (time.Duration, bool) {
 	return total, true
 }
 
-// cpuOf measures the CPU time of a runner's clients from now until stop is called
-// with the number of operations done meanwhile.
-func cpuOf(r runner) (stop func(operations int) []report.Count) {
-	w, ok := r.(worker)
+// measureCPU starts measuring r's CPU time. stop returns the time per operation, given the number of operations.
+func measureCPU(r runner) (stop func(operations int) []report.Count) {
+	w, ok := r.(cpuReporter)
 	if !ok {
 		return func(int) []report.Count { return nil }
 	}
-	before, known := w.cpu()
+	before, okBefore := w.cpu()
 	return func(operations int) []report.Count {
-		after, still := w.cpu()
-		if !known || !still {
+		after, okAfter := w.cpu()
+		if !okBefore || !okAfter {
 			return nil
 		}
 		each := (after - before).Seconds() * 1000 / float64(operations)
-		return []report.Count{{What: cpuCount, Each: each}}
+		return []report.Count{{Name: clientCPU, Value: each}}
 	}
 }

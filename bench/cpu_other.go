@@ -4,4 +4,4 @@ package main
 
 import "time"
 
-func ownCPU() (time.Duration, bool) { return 0, false }
+func selfCPU() (time.Duration, bool) { return 0, false }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func ownCPU() (time.Duration, bool) {
+func selfCPU() (time.Duration, bool) {
 	var total time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var usage syscall.Rusage

@@ -18,8 +18,8 @@
 // # Adding a scenario
 //
 // A scenario is an entry in one of the tables in scenarios.go. It has a name, a number of clients, contenders
-// and goals. Each contender opens a runner. Most runners are of type crew, which has one function per client.
-// That function acquires the lock, reports the grant and releases the lock. See the types contender and crew.
+// and goals. Each contender opens a runner. Most runners are of type clientSet, which has one function per client.
+// That function acquires the lock, reports the grant and releases the lock. See the types contender and clientSet.
 //
 // scale.go defines the scenarios with many waiters, many held locks or many console viewers. stores.go defines
 // the scenarios for lease stores, and storepeers.go has the other libraries for those stores.

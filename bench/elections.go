@@ -8,15 +8,15 @@ import (
 	"github.com/lockctl/lockctl/election"
 )
 
-// lockctlElection is a candidate of ours, which resigns as soon as it leads.
-func lockctlElection(dial dialer) func(ctx context.Context, c *crew, at site) (turn, error) {
-	return func(ctx context.Context, c *crew, at site) (turn, error) {
-		client, err := dial(ctx, at, sessionTTL)
+// lockctlElection returns a constructor for a lockctl candidate that resigns as soon as it is elected.
+func lockctlElection(dial dialer) func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	return func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+		client, err := dial(ctx, env, sessionTTL)
 		if err != nil {
 			return nil, err
 		}
 		c.closers = append(c.closers, client.Close)
-		e, err := election.New(client, at.name, nil)
+		e, err := election.New(client, env.name, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -31,12 +31,12 @@ func lockctlElection(dial dialer) func(ctx context.Context, c *crew, at site) (t
 	}
 }
 
-func concurrencyElection(_ context.Context, c *crew, at site) (turn, error) {
-	session, err := dialSession(c, at)
+func concurrencyElection(_ context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	session, err := dialSession(c, env)
 	if err != nil {
 		return nil, err
 	}
-	e := concurrency.NewElection(session, "/concurrency/"+at.name)
+	e := concurrency.NewElection(session, "/concurrency/"+env.name)
 	return func(ctx context.Context, granted func()) error {
 		if err := e.Campaign(ctx, ""); err != nil {
 			return err

@@ -18,32 +18,32 @@ import (
 // sessionTTL is the TTL of all contenders' sessions.
 const sessionTTL = 15 * time.Second
 
-// takeTurns is the turn of a client of ours.
-func takeTurns(c *crew, client *recipes.Client, at site) (turn, error) {
-	mutex, err := client.Mutex(at.name, nil)
-	return enlisted(c, client.Close, mutex, err)
+// lockctlCycle adds client to c, and returns a cycleFunc for its mutex.
+func lockctlCycle(c *clientSet, client *recipes.Client, env benchEnv) (cycleFunc, error) {
+	mutex, err := client.Mutex(env.name, nil)
+	return addClient(c, client.Close, mutex, err)
 }
 
-// dialer makes a client of ours.
-type dialer func(ctx context.Context, at site, ttl time.Duration) (*recipes.Client, error)
+// A dialer connects a lockctl client.
+type dialer func(ctx context.Context, env benchEnv, ttl time.Duration) (*recipes.Client, error)
 
-func dialEtcdClient(ctx context.Context, at site, ttl time.Duration) (*recipes.Client, error) {
-	return etcd.Dial(ctx, etcdURL(at), &etcd.Options{TTL: ttl})
+func dialEtcdClient(ctx context.Context, env benchEnv, ttl time.Duration) (*recipes.Client, error) {
+	return etcd.Dial(ctx, etcdURL(env), &etcd.Options{TTL: ttl})
 }
 
-func lockctlOnEtcd(ctx context.Context, c *crew, at site) (turn, error) {
-	client, err := dialEtcdClient(ctx, at, sessionTTL)
+func lockctlOnEtcd(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	client, err := dialEtcdClient(ctx, env, sessionTTL)
 	if err != nil {
 		return nil, err
 	}
-	return takeTurns(c, client, at)
+	return lockctlCycle(c, client, env)
 }
 
-func etcdURL(at site) string { return "etcd://" + strings.Join(at.service.addrs(), ",") }
+func etcdURL(env benchEnv) string { return "etcd://" + strings.Join(env.backend.addrs(), ",") }
 
-func dialEtcd(c *crew, at site, options ...grpc.DialOption) (*clientv3.Client, error) {
+func dialEtcd(c *clientSet, env benchEnv, options ...grpc.DialOption) (*clientv3.Client, error) {
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: at.service.addrs(), DialTimeout: startTimeout, Logger: zap.NewNop(), DialOptions: options,
+		Endpoints: env.backend.addrs(), DialTimeout: startTimeout, Logger: zap.NewNop(), DialOptions: options,
 	})
 	if err != nil {
 		return nil, err
@@ -52,9 +52,9 @@ func dialEtcd(c *crew, at site, options ...grpc.DialOption) (*clientv3.Client, e
 	return client, nil
 }
 
-// dialSession returns the session of a new client of etcd.
-func dialSession(c *crew, at site, options ...grpc.DialOption) (*concurrency.Session, error) {
-	client, err := dialEtcd(c, at, options...)
+// dialSession connects a new etcd client and opens a session on it.
+func dialSession(c *clientSet, env benchEnv, options ...grpc.DialOption) (*concurrency.Session, error) {
+	client, err := dialEtcd(c, env, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -66,12 +66,12 @@ func dialSession(c *crew, at site, options ...grpc.DialOption) (*concurrency.Ses
 	return session, nil
 }
 
-func concurrencyMutex(_ context.Context, c *crew, at site) (turn, error) {
-	session, err := dialSession(c, at)
+func concurrencyMutex(_ context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	session, err := dialSession(c, env)
 	if err != nil {
 		return nil, err
 	}
-	mutex := concurrency.NewMutex(session, "/concurrency/"+at.name)
+	mutex := concurrency.NewMutex(session, "/concurrency/"+env.name)
 	return func(ctx context.Context, granted func()) error {
 		if err := mutex.Lock(ctx); err != nil {
 			return err
@@ -81,38 +81,37 @@ func concurrencyMutex(_ context.Context, c *crew, at site) (turn, error) {
 	}, nil
 }
 
-// commandCrew is a crew of one that runs a command again and again; the moment
-// of a grant is its end.
-func commandCrew(command func(ctx context.Context) *exec.Cmd) runner {
-	return &crew{turns: []turn{func(ctx context.Context, granted func()) error {
-		err := output(command(ctx))
+// commandRunner returns a runner with one client that runs a command repeatedly. Each exit counts as a grant.
+func commandRunner(command func(ctx context.Context) *exec.Cmd) runner {
+	return &clientSet{cycles: []cycleFunc{func(ctx context.Context, granted func()) error {
+		err := runQuietly(command(ctx))
 		granted()
 		return err
 	}}}
 }
 
-func lockctlHold(ctx context.Context, at site) (runner, error) {
-	lockctl, err := at.workspace.lockctl(ctx)
+func lockctlHold(ctx context.Context, env benchEnv) (runner, error) {
+	lockctl, err := env.workspace.lockctl(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return commandCrew(func(ctx context.Context) *exec.Cmd {
-		return exec.CommandContext(ctx, lockctl, "hold", "--backend", etcdURL(at), at.name, "--", "true")
+	return commandRunner(func(ctx context.Context) *exec.Cmd {
+		return exec.CommandContext(ctx, lockctl, "hold", "--backend", etcdURL(env), env.name, "--", "true")
 	}), nil
 }
 
-func etcdctlLock(_ context.Context, at site) (runner, error) {
-	etcdctl, err := installed("etcdctl")
+func etcdctlLock(_ context.Context, env benchEnv) (runner, error) {
+	etcdctl, err := findProgram("etcdctl")
 	if err != nil {
 		return nil, err
 	}
-	endpoints := strings.Join(at.service.addrs(), ",")
-	return commandCrew(func(ctx context.Context) *exec.Cmd {
-		return exec.CommandContext(ctx, etcdctl, "--endpoints", endpoints, "lock", at.name, "true")
+	endpoints := strings.Join(env.backend.addrs(), ",")
+	return commandRunner(func(ctx context.Context) *exec.Cmd {
+		return exec.CommandContext(ctx, etcdctl, "--endpoints", endpoints, "lock", env.name, "true")
 	}), nil
 }
 
-// onlyTrue is the command without a lock.
-func onlyTrue(context.Context, site) (runner, error) {
-	return commandCrew(func(ctx context.Context) *exec.Cmd { return exec.CommandContext(ctx, "true") }), nil
+// unlockedCommand is the baseline that runs the command without a lock.
+func unlockedCommand(context.Context, benchEnv) (runner, error) {
+	return commandRunner(func(ctx context.Context) *exec.Cmd { return exec.CommandContext(ctx, "true") }), nil
 }

@@ -11,27 +11,27 @@ import (
 	"github.com/lockctl/lockctl/zk"
 )
 
-func dialZKClient(ctx context.Context, at site, ttl time.Duration) (*recipes.Client, error) {
-	return zk.Dial(ctx, zkURL(at), &zk.Options{TTL: ttl})
+func dialZKClient(ctx context.Context, env benchEnv, ttl time.Duration) (*recipes.Client, error) {
+	return zk.Dial(ctx, zkURL(env), &zk.Options{TTL: ttl})
 }
 
-func zkURL(at site) string { return "zk://" + strings.Join(at.service.addrs(), ",") }
+func zkURL(env benchEnv) string { return "zk://" + strings.Join(env.backend.addrs(), ",") }
 
-func lockctlOnZK(ctx context.Context, c *crew, at site) (turn, error) {
-	client, err := dialZKClient(ctx, at, sessionTTL)
+func lockctlOnZK(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	client, err := dialZKClient(ctx, env, sessionTTL)
 	if err != nil {
 		return nil, err
 	}
-	return takeTurns(c, client, at)
+	return lockctlCycle(c, client, env)
 }
 
-type silent struct{}
+type nopLogger struct{}
 
-func (silent) Printf(string, ...any) {}
+func (nopLogger) Printf(string, ...any) {}
 
-// dialZK returns a connection that has its session.
-func dialZK(ctx context.Context, c *crew, at site) (*gozk.Conn, error) {
-	conn, events, err := gozk.Connect(at.service.addrs(), sessionTTL, gozk.WithLogger(silent{}))
+// dialZK connects to ZooKeeper and waits until the session is established.
+func dialZK(ctx context.Context, c *clientSet, env benchEnv) (*gozk.Conn, error) {
+	conn, events, err := gozk.Connect(env.backend.addrs(), sessionTTL, gozk.WithLogger(nopLogger{}))
 	if err != nil {
 		return nil, err
 	}
@@ -48,12 +48,12 @@ func dialZK(ctx context.Context, c *crew, at site) (*gozk.Conn, error) {
 	}
 }
 
-func goZooKeeperLock(ctx context.Context, c *crew, at site) (turn, error) {
-	conn, err := dialZK(ctx, c, at)
+func goZooKeeperLock(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+	conn, err := dialZK(ctx, c, env)
 	if err != nil {
 		return nil, err
 	}
-	lock := gozk.NewLock(conn, "/go/"+at.name, gozk.WorldACL(gozk.PermAll))
+	lock := gozk.NewLock(conn, "/go/"+env.name, gozk.WorldACL(gozk.PermAll))
 	return func(_ context.Context, granted func()) error {
 		if err := lock.Lock(); err != nil {
 			return err

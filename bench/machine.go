@@ -14,15 +14,15 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// machine tells what decides the figures. dir is where the servers keep their data.
-func machine(dir string) ([]report.Fact, error) {
+// machineFacts describes the hardware and software that affect the results. dir is the servers' data directory.
+func machineFacts(dir string) ([]report.Fact, error) {
 	flush, err := flushTime(dir)
 	if err != nil {
 		return nil, err
 	}
 	return []report.Fact{
-		{Name: "CPU", Value: fmt.Sprintf("%s, %d cores", lineOf("/proc/cpuinfo", "model name"), runtime.NumCPU())},
-		{Name: "Memory", Value: lineOf("/proc/meminfo", "MemTotal")},
+		{Name: "CPU", Value: fmt.Sprintf("%s, %d cores", procField("/proc/cpuinfo", "model name"), runtime.NumCPU())},
+		{Name: "Memory", Value: procField("/proc/meminfo", "MemTotal")},
 		{Name: "Kernel", Value: runtime.GOOS + " " + firstLine("/proc/sys/kernel/osrelease") + " " + runtime.GOARCH},
 		{Name: "Disk", Value: report.Duration(flush) + " to write and flush 4 KiB (median)"},
 		{Name: "Load average at start", Value: firstLine("/proc/loadavg")},
@@ -31,8 +31,7 @@ func machine(dir string) ([]report.Fact, error) {
 	}, nil
 }
 
-// flushTime is how long it takes to append a block to a file and flush it, which
-// is what servers do for each commit.
+// flushTime returns the median time to append a block to a file and flush it, as the servers do for each commit.
 func flushTime(dir string) (time.Duration, error) {
 	const blocks, size = 101, 4096
 	f, err := os.Create(filepath.Join(dir, "flush"))
@@ -54,8 +53,8 @@ func flushTime(dir string) (time.Duration, error) {
 	return report.Median(times), errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-// busyness says that others use the machine, or nothing.
-func busyness() string {
+// loadWarning returns a warning if the machine is busy, or "" otherwise.
+func loadWarning() string {
 	load, _, _ := strings.Cut(firstLine("/proc/loadavg"), " ")
 	if value, err := strconv.ParseFloat(load, 64); err != nil || value < float64(runtime.NumCPU())/4 {
 		return ""
@@ -65,8 +64,8 @@ func busyness() string {
 
 const unknown = "unknown"
 
-// lineOf is the value behind a key in one of the kernel's tables.
-func lineOf(file, key string) string {
+// procField returns the value of key in a /proc file of "key: value" lines.
+func procField(file, key string) string {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return unknown
@@ -88,7 +87,7 @@ func firstLine(file string) string {
 	return strings.TrimSpace(line)
 }
 
-// moduleVersion is the version of a module that this program was built with.
+// moduleVersion returns the version of a module that this program was built with.
 func moduleVersion(path string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {

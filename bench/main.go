@@ -27,10 +27,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(os.Args) > 1 && os.Args[1] == ratesCommand {
-		exitOn(rates(ctx, os.Args[2:], os.Stdout, os.Stderr))
+		exitOn(runRates(ctx, os.Args[2:], os.Stdout, os.Stderr))
 		return
 	}
-	s, err := parse(os.Args[1:], os.Stderr)
+	s, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
@@ -45,22 +45,22 @@ func exitOn(err error) {
 	}
 }
 
-// settings are what the flags say.
+// settings holds the parsed flags.
 type settings struct {
 	rounds     int
-	duration   time.Duration // of one contender's turn
-	nodes      []int         // sizes of the clusters to measure on
+	duration   time.Duration // per contender and round
+	nodes      []int         // cluster sizes
 	scenarios  *regexp.Regexp
 	contenders *regexp.Regexp
-	output     string // file of the page, "" for a table on standard output
-	dir        string // where the servers keep their data
-	cpuProfile string // files for profiles of this process, "" for none
+	output     string // report file; "" prints tables to standard output
+	dir        string // the servers' data directory
+	cpuProfile string // profile files; "" disables the profile
 	memProfile string
-	command    string // as it was given
+	command    string // the command line, for the report
 }
 
-// command is what a shell must be given to run the same again.
-func command(args []string) string {
+// commandLine returns a shell command that reproduces this run.
+func commandLine(args []string) string {
 	words := []string{"go run ./bench"}
 	for _, arg := range args {
 		if arg == "" || strings.ContainsAny(arg, " \t\n\\\"'`$&|;<>()[]{}*?!#~") {
@@ -71,8 +71,8 @@ func command(args []string) string {
 	return strings.Join(words, " ")
 }
 
-func parse(args []string, usage io.Writer) (settings, error) {
-	s := settings{command: command(args)}
+func parseFlags(args []string, usage io.Writer) (settings, error) {
+	s := settings{command: commandLine(args)}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
 	flags.IntVar(&s.rounds, "rounds", 5, "number of measured rounds; each contender runs once per round")
@@ -99,10 +99,10 @@ func parse(args []string, usage io.Writer) (settings, error) {
 	case s.duration < 10*time.Millisecond:
 		return s, fmt.Errorf("-duration must be at least 10ms, not %v", s.duration)
 	}
-	return s, s.patterns(*nodes, *scenarios, *contenders)
+	return s, s.parseSelectors(*nodes, *scenarios, *contenders)
 }
 
-func (s *settings) patterns(nodes, scenarios, contenders string) error {
+func (s *settings) parseSelectors(nodes, scenarios, contenders string) error {
 	for text := range strings.SplitSeq(nodes, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n%2 == 0 {

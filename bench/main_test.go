@@ -17,8 +17,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
-// TestMain is the program itself when it is called to run a member of etcd, and lockctl when
-// it is called by that name.
+// TestMain lets the test binary act as an etcd member, as a rate worker, or as lockctl if it is run under that name.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "lockctl" {
 		os.Exit(cli.Main(context.Background(), cli.FromOS()))
@@ -34,9 +33,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func TestParse(t *testing.T) {
+func TestParseFlags(t *testing.T) {
 	t.Parallel()
-	s, err := parse([]string{"-nodes", "1,3", "-run", "etcd/", "-o", "page.md"}, io.Discard)
+	s, err := parseFlags([]string{"-nodes", "1,3", "-run", "etcd/", "-o", "page.md"}, io.Discard)
 	require.NoError(t, err)
 	require.Equal(t, []int{1, 3}, s.nodes)
 	require.Equal(t, 5, s.rounds)
@@ -45,17 +44,17 @@ func TestParse(t *testing.T) {
 	require.False(t, s.scenarios.MatchString("zookeeper/cycle"))
 	require.True(t, s.contenders.MatchString("anyone"))
 	require.Equal(t, "go run ./bench -nodes 1,3 -run etcd/ -o page.md", s.command)
-	s, err = parse([]string{"-run", "/(cycle|handoff-2)$"}, io.Discard)
+	s, err = parseFlags([]string{"-run", "/(cycle|handoff-2)$"}, io.Discard)
 	require.NoError(t, err)
 	require.Equal(t, "go run ./bench -run '/(cycle|handoff-2)$'", s.command)
 
-	s, err = parse([]string{"-quick"}, io.Discard)
+	s, err = parseFlags([]string{"-quick"}, io.Discard)
 	require.NoError(t, err)
 	require.Equal(t, 2, s.rounds)
 	require.Equal(t, 200*time.Millisecond, s.duration)
 }
 
-func TestParseBadInput(t *testing.T) {
+func TestParseFlagsRejectsBadInput(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
 		{"-rounds", "0"},
@@ -67,15 +66,15 @@ func TestParseBadInput(t *testing.T) {
 		{"more"},
 		{"-unknown"},
 	} {
-		_, err := parse(args, io.Discard)
+		_, err := parseFlags(args, io.Discard)
 		require.Error(t, err, "%v", args)
 	}
 }
 
-// bench runs the program and returns what it printed.
+// runBench runs the benchmark and returns its output.
 func runBench(t *testing.T, args ...string) string {
 	t.Helper()
-	s, err := parse(append([]string{"-dir", t.TempDir()}, args...), io.Discard)
+	s, err := parseFlags(append([]string{"-dir", t.TempDir()}, args...), io.Discard)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -84,11 +83,11 @@ func runBench(t *testing.T, args ...string) string {
 	require.NoError(t, err, "%s", &progress)
 	left, err := os.ReadDir(s.dir)
 	require.NoError(t, err)
-	require.Empty(t, left, "nothing is left behind")
+	require.Empty(t, left, "the run must remove its files")
 	return out.String()
 }
 
-func TestEtcd(t *testing.T) {
+func TestEtcdReportHasCountsAndChart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out := runBench(t, "-rounds", "1", "-duration", "100ms", "-run", "^etcd/(cycle|handoff-2)$",
@@ -98,14 +97,14 @@ func TestEtcd(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `\| lockctl \| .* \| 1.00 × \| 2 \| 0 \| 0 \| 0 \| \d`, string(page))
 	require.Regexp(t, `\| bare client \| .* × \| 2 \| 0 \| 0 \| 0 \| \d`, string(page))
-	// The end of an earlier contender's watch can be counted late.
+	// The server may count the cancellation of an earlier contender's watch late.
 	require.Regexp(t, `\| bare client \| .* × \| 2(\.0\d)? \| 0 \| 0(\.0\d)? \| 1(\.0\d)? \| \d`, string(page))
 	require.Contains(t, string(page), "| etcd/cycle | commits ≤ 2, reads ≤ 0 | commits 2, reads 0 | met |")
 	require.NotContains(t, string(page), "failed")
 	require.FileExists(t, filepath.Join(dir, "performance-etcd.svg"))
 }
 
-func TestEtcdCluster(t *testing.T) {
+func TestEtcdClusterCountsEachCommitOnce(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	out := runBench(t, "-rounds", "1", "-duration", "100ms", "-nodes", "3", "-run", "^etcd3/cycle$", "-contenders", "lockctl")
@@ -113,21 +112,20 @@ func TestEtcdCluster(t *testing.T) {
 	require.NotContains(t, out, "failed")
 }
 
-// TestZooKeeper has the peers in other languages too, as far as they are installed.
-func TestZooKeeper(t *testing.T) {
+// The Java and Python contenders run too, if they are installed.
+func TestZooKeeperCycleRunsAllContenders(t *testing.T) {
 	t.Parallel()
 	out := runBench(t, "-rounds", "1", "-duration", "50ms", "-run", "^zookeeper/cycle$")
 	if os.Getenv("CI") == "" && !bytes.Contains([]byte(out), []byte("lockctl")) {
 		t.Skip(out)
 	}
-	// The end of an earlier contender's session can be counted late.
+	// The server may count the close of an earlier contender's session late.
 	require.Regexp(t, `commits 2(\.\d+)?, reads 1(\.\d+)? `, out)
 	require.NotContains(t, out, "failed")
 }
 
-// TestStores has every store of leases, with its peers, each beside SQLite: that has no
-// server, and only several systems are compared.
-func TestStores(t *testing.T) {
+// The report compares stores only if there are several, so each store is paired with SQLite, which needs no server.
+func TestLeaseStoresAppearInComparison(t *testing.T) {
 	t.Parallel()
 	const compared = `(?m)^\| %s( \| [0-9.]+ (ns|µs|ms|s)){5} \| %s \|$`
 	for name, store := range map[string]struct{ title, cost string }{
@@ -153,9 +151,9 @@ func TestStores(t *testing.T) {
 	}
 }
 
-func TestNoScenario(t *testing.T) {
+func TestUnmatchedRunFlagListsScenarios(t *testing.T) {
 	t.Parallel()
-	s, err := parse([]string{"-dir", t.TempDir(), "-run", "nothing"}, io.Discard)
+	s, err := parseFlags([]string{"-dir", t.TempDir(), "-run", "nothing"}, io.Discard)
 	require.NoError(t, err)
 	err = run(context.Background(), s, io.Discard, io.Discard)
 	require.ErrorContains(t, err, "the scenarios are etcd/cycle, etcd/handoff-2")

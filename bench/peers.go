@@ -17,59 +17,57 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
-// peerFiles are programs in other languages. Each is called with the servers'
-// addresses, a path and the number of clients. It says "ready" when all clients
-// have a session, and answers each line of its input, a number of milliseconds to
-// work for, by one line: the moments of the grants as a JSON array of nanoseconds
-// since it began, in any order. Each client has two turns at the least. It ends when its
-// input does.
+// peerFiles holds the contenders that are written in other languages. Each takes the server addresses, a path and the
+// number of clients as arguments, and prints "ready" once every client has a session. Each input line is a number of
+// milliseconds to run for. The program replies with one line: an unsorted JSON array of grant times, in nanoseconds
+// since the round started. Every client runs at least two cycles. The program exits at the end of its input.
 //
 //go:embed peers
 var peerFiles embed.FS
 
-const peerPatience = time.Minute
+const peerTimeout = time.Minute
 
-// A peer is a runner in a process of its own.
-type peer struct{ process *process }
+// A peerRunner runs a contender in a separate process.
+type peerRunner struct{ process *process }
 
 func startPeer(cmd *exec.Cmd) (runner, error) {
 	p, err := startProcess(cmd)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := p.line(peerPatience); err != nil {
-		return nil, errors.Join(err, p.end())
+	if _, err := p.readLine(peerTimeout); err != nil {
+		return nil, errors.Join(err, p.stop())
 	}
-	return &peer{p}, nil
+	return &peerRunner{p}, nil
 }
 
-func (p *peer) measure(_ context.Context, d time.Duration) ([]time.Duration, error) {
-	if err := p.process.say(strconv.FormatInt(d.Milliseconds(), 10)); err != nil {
+func (p *peerRunner) measure(_ context.Context, d time.Duration) ([]time.Duration, error) {
+	if err := p.process.writeLine(strconv.FormatInt(d.Milliseconds(), 10)); err != nil {
 		return nil, err
 	}
-	line, err := p.process.line(d + peerPatience)
+	line, err := p.process.readLine(d + peerTimeout)
 	if err != nil {
 		return nil, err
 	}
-	return readMoments(line)
+	return parseGrantTimes(line)
 }
 
-func (p *peer) close() error { return p.process.end() }
+func (p *peerRunner) close() error { return p.process.stop() }
 
-func readMoments(line string) ([]time.Duration, error) {
-	var moments []time.Duration
-	if err := json.Unmarshal([]byte(line), &moments); err != nil {
+func parseGrantTimes(line string) ([]time.Duration, error) {
+	var times []time.Duration
+	if err := json.Unmarshal([]byte(line), &times); err != nil {
 		return nil, fmt.Errorf("parse the contender's output: %w", err)
 	}
-	return sorted(moments), nil
+	return sorted(times), nil
 }
 
-// peerArgs are the arguments that each peer's program takes.
-func peerArgs(at site, namespace string) []string {
-	return []string{strings.Join(at.service.addrs(), ","), "/" + namespace + "/" + at.name, strconv.Itoa(at.clients)}
+// peerArgs returns the arguments that every program in peerFiles takes.
+func peerArgs(env benchEnv, namespace string) []string {
+	return []string{strings.Join(env.backend.addrs(), ","), "/" + namespace + "/" + env.name, strconv.Itoa(env.clients)}
 }
 
-func unpack(dir, name string) (string, error) {
+func extractPeerFile(dir, name string) (string, error) {
 	data, err := peerFiles.ReadFile("peers/" + name)
 	if err != nil {
 		return "", err
@@ -78,74 +76,74 @@ func unpack(dir, name string) (string, error) {
 	return path, os.WriteFile(path, data, 0o600)
 }
 
-// jarDir is where Debian's packages put jars.
+// jarDir is where Debian packages install jars.
 const jarDir = "/usr/share/java"
 
-// curatorJars are in Debian's package libcurator-recipes-java and what it needs.
+// curatorJars come from Debian's libcurator-recipes-java package and its dependencies.
 var curatorJars = []string{"curator-recipes", "curator-framework", "curator-client", "guava"}
 
-// curator is a contender's open for a program of Curator's.
-func curator(program string) func(ctx context.Context, at site) (runner, error) {
-	return func(ctx context.Context, at site) (runner, error) {
+// curator returns an open function that compiles and starts the named Java program.
+func curator(program string) func(ctx context.Context, env benchEnv) (runner, error) {
+	return func(ctx context.Context, env benchEnv) (runner, error) {
 		var classPath string
-		h := &host{workspace: at.workspace}
+		h := &testHost{workspace: env.workspace}
 		for _, jar := range curatorJars {
 			if _, err := os.Stat(filepath.Join(jarDir, jar+".jar")); err != nil {
-				return nil, missing("Curator is not installed: " + err.Error())
+				return nil, notInstalledError("Curator is not installed: " + err.Error())
 			}
 		}
 		if err := h.try(func() { classPath = zkserver.ClassPath(h, curatorJars...) }); err != nil {
 			return nil, err
 		}
-		classes, err := at.workspace.once(program, func(dir string) (string, error) {
-			javac, err := installed("javac")
+		classes, err := env.workspace.buildOnce(program, func(dir string) (string, error) {
+			javac, err := findProgram("javac")
 			if err != nil {
 				return "", err
 			}
-			source, err := unpack(dir, program+".java")
+			source, err := extractPeerFile(dir, program+".java")
 			if err != nil {
 				return "", err
 			}
-			return dir, output(exec.CommandContext(ctx, javac, "-d", dir, "-cp", classPath, source))
+			return dir, runQuietly(exec.CommandContext(ctx, javac, "-d", dir, "-cp", classPath, source))
 		})
 		if err != nil {
 			return nil, err
 		}
 		args := append([]string{
 			"-cp", classes + string(os.PathListSeparator) + classPath, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", program,
-		}, peerArgs(at, strings.ToLower(program))...)
+		}, peerArgs(env, strings.ToLower(program))...)
 		return startPeer(exec.Command("java", args...))
 	}
 }
 
-// kazooPython is a Python that has kazoo: the system's is where packages put it,
-// which need not be the first one in the path.
+// kazooPython returns a Python interpreter that can import kazoo. Distribution packages install kazoo for the system's
+// interpreter, which may not be the first in PATH.
 func kazooPython(ctx context.Context) (string, error) {
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
 		if exec.CommandContext(ctx, python, "-c", "import kazoo").Run() == nil {
 			return python, nil
 		}
 	}
-	return "", missing("kazoo is not installed")
+	return "", notInstalledError("kazoo is not installed")
 }
 
-func kazooLock(ctx context.Context, at site) (runner, error) {
+func kazooLock(ctx context.Context, env benchEnv) (runner, error) {
 	python, err := kazooPython(ctx)
 	if err != nil {
 		return nil, err
 	}
-	script, err := at.workspace.once("kazoo", func(dir string) (string, error) { return unpack(dir, "kazoo_lock.py") })
+	script, err := env.workspace.buildOnce("kazoo", func(dir string) (string, error) { return extractPeerFile(dir, "kazoo_lock.py") })
 	if err != nil {
 		return nil, err
 	}
-	return startPeer(exec.Command(python, append([]string{script}, peerArgs(at, "kazoo")...)...))
+	return startPeer(exec.Command(python, append([]string{script}, peerArgs(env, "kazoo")...)...))
 }
 
-// peerVersions are of the peers of ZooKeeper that are installed.
+// peerVersions returns the versions of the installed ZooKeeper libraries.
 func peerVersions(ctx context.Context) []report.Fact {
 	var facts []report.Fact
-	if found, _ := filepath.Glob(filepath.Join(jarDir, "curator-recipes-*.jar")); len(found) > 0 {
-		version := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(found[0]), "curator-recipes-"), ".jar")
+	if matches, _ := filepath.Glob(filepath.Join(jarDir, "curator-recipes-*.jar")); len(matches) > 0 {
+		version := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(matches[0]), "curator-recipes-"), ".jar")
 		facts = append(facts, report.Fact{Name: "Apache Curator", Value: version + ", on " + javaVersion(ctx)})
 	}
 	if python, err := kazooPython(ctx); err == nil {

@@ -13,19 +13,19 @@ import (
 	"time"
 )
 
-// endTimeout is how long a process may take to end when its input has ended.
-const endTimeout = 15 * time.Second
+// exitTimeout is how long a process may take to exit after its input is closed.
+const exitTimeout = 15 * time.Second
 
-// A process is a child that is told what to do by lines on its standard input,
-// answers by lines, and ends when its input does.
+// A process is a child that reads commands from standard input and replies on standard output, one per line. It exits
+// at the end of its input.
 type process struct {
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	lines  chan string // closed when the output ends
-	stderr tail
+	lines  chan string // closed at the end of the output
+	stderr tailBuffer
 }
 
-// startProcess runs a child. Its owner calls end.
+// startProcess starts cmd. The caller must call stop.
 func startProcess(cmd *exec.Cmd) (*process, error) {
 	p := &process{cmd: cmd, lines: make(chan string)}
 	stdin, err := cmd.StdinPipe()
@@ -54,14 +54,13 @@ func startProcess(cmd *exec.Cmd) (*process, error) {
 	return p, nil
 }
 
-// say writes a line to the child.
-func (p *process) say(line string) error {
+func (p *process) writeLine(line string) error {
 	_, err := io.WriteString(p.stdin, line+"\n")
 	return err
 }
 
-// line is the child's next line.
-func (p *process) line(timeout time.Duration) (string, error) {
+// readLine returns the child's next line of output.
+func (p *process) readLine(timeout time.Duration) (string, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -75,24 +74,23 @@ func (p *process) line(timeout time.Duration) (string, error) {
 	}
 }
 
-// end ends the child's input and waits for the child, which is killed if it does
-// not end by itself.
-func (p *process) end() error {
-	_ = p.stdin.Close() // fails if the child is gone, which Wait tells
+// stop closes the child's input and waits for it to exit. It kills the child after exitTimeout.
+func (p *process) stop() error {
+	_ = p.stdin.Close() // fails only if the child has exited, which Wait reports
 	killed := false
-	timer := time.NewTimer(endTimeout)
+	timer := time.NewTimer(exitTimeout)
 	defer timer.Stop()
 	for open := true; open; {
 		select {
-		case _, open = <-p.lines: // what it still says is of no use
+		case _, open = <-p.lines: // discard the remaining output
 		case <-timer.C:
 			killed = true
-			_ = p.cmd.Process.Kill() // fails if it has just ended
+			_ = p.cmd.Process.Kill() // fails only if the child has just exited
 		}
 	}
 	err := p.cmd.Wait()
 	if killed {
-		err = errors.Join(err, fmt.Errorf("did not exit within %v", endTimeout))
+		err = errors.Join(err, fmt.Errorf("did not exit within %v", exitTimeout))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w: %s", p.cmd.Args[0], err, p.stderr.String())
@@ -100,22 +98,22 @@ func (p *process) end() error {
 	return nil
 }
 
-// terminate is end for a child that takes no notice of its input.
+// terminate is like stop, for a child that ignores its input.
 func (p *process) terminate() error {
-	// A child ignores interrupts if this process does, as in a script's background.
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // fails if the child is gone, which Wait tells
-	return p.end()
+	// Don't use SIGINT: the child ignores it if this process does, as in a script's background job.
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // fails only if the child has exited, which Wait reports
+	return p.stop()
 }
 
-// tail keeps the end of what is written to it.
-type tail struct {
+// A tailBuffer keeps the last tailSize bytes written to it.
+type tailBuffer struct {
 	mu   sync.Mutex
 	data []byte
 }
 
 const tailSize = 2000
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.data = append(t.data, p...)
@@ -125,7 +123,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *tail) String() string {
+func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return strings.TrimSpace(string(t.data))

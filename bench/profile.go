@@ -7,8 +7,8 @@ import (
 	"runtime/pprof"
 )
 
-// profile begins the profiles that are wanted. stop writes them.
-func profile(cpu, mem string) (stop func() error, err error) {
+// startProfiles enables each profile whose file name is not empty. stop writes the files.
+func startProfiles(cpu, mem string) (stop func() error, err error) {
 	stopCPU := func() error { return nil }
 	if cpu != "" {
 		f, err := os.Create(cpu)
@@ -32,7 +32,7 @@ func profile(cpu, mem string) (stop func() error, err error) {
 		if createErr != nil {
 			return errors.Join(err, createErr)
 		}
-		runtime.GC() // so that what was allocated last is in the profile
+		runtime.GC() // include the most recent allocations
 		return errors.Join(err, pprof.Lookup("allocs").WriteTo(f, 0), f.Close())
 	}, nil
 }

@@ -18,25 +18,25 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-// ratesCommand measures limits that processes share. It has a page of its own: what counts
-// there is not the time of an operation.
+// ratesCommand is the subcommand that benchmarks shared rate limits. It has a separate report, because time per
+// operation is not its main measure.
 const ratesCommand = "rates"
 
-// A rateScenario is a limit that is kept by some contenders.
+// A rateScenario is a limit, a load, and the contenders that enforce the limit.
 type rateScenario struct {
 	name, title string
 	limit       rateLimit
 	processes   []int
 	contenders  []string
-	zk          bool // lockctl on ZooKeeper too
+	zk          bool // also run lockctl on ZooKeeper
 	// load is the evenly paced traffic, in percent of the rate; 0 for an overload scenario.
 	load int64
-	// falsePercent is the goal for paced traffic: false refusals stay below this percentage of
-	// the requests. 0 allows none.
-	falsePercent int64
+	// maxFalsePercent is the goal for paced traffic: false rejections must stay below this percentage of the requests.
+	// 0 allows none.
+	maxFalsePercent int64
 	// The goals under overload, for lockctl on etcd with 8 processes.
-	utilisation float64
-	p99         time.Duration // 0 for none
+	utilization float64
+	p99         time.Duration // 0 means no goal
 }
 
 func (s *rateScenario) paced() bool { return s.load > 0 }
@@ -47,35 +47,35 @@ var rateScenarios = append([]rateScenario{
 		name: "million", title: "Overload at 1,000,000 per second, with slack",
 		limit:     rateLimit{Rate: 1_000_000, Burst: 1_000_000, Slack: 1_000_000, Period: 500 * time.Millisecond},
 		processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateLocal, rateRedis, rateEtcdCAS}, zk: true,
-		utilisation: 0.99, p99: 10 * time.Microsecond,
+		utilization: 0.99, p99: 10 * time.Microsecond,
 	},
 	{
 		name: "strict", title: "Overload at 5,000 per second, without slack",
 		limit:     rateLimit{Rate: 5_000, Burst: 5_000, Period: time.Second},
 		processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateExact, rateLocal, rateRedis, rateEtcdCAS}, zk: true,
-		utilisation: 0.98,
+		utilization: 0.98,
 	},
 }, pacedScenarios()...)
 
-// A rateRow is what one contender has done in a scenario, with so many processes.
+// A rateRow holds the results for one scenario, contender and number of processes.
 type rateRow struct {
 	scenario  *rateScenario
 	contender string
 	processes int
 	seconds   float64
 
-	admitted, denied int64
-	over, atMost     float64 // tokens above burst and rate in the worst window
-	fair             float64
-	commits          float64 // a second; negative if they are not counted
-	p50, p99         time.Duration
-	absent           string
+	admitted, denied        int64
+	overshoot, maxOvershoot float64 // tokens above burst + rate in the worst window: certain and possible
+	fairness                float64
+	commits                 float64 // per second; negative if not counted
+	p50, p99                time.Duration
+	skipReason              string
 
-	falseRefusals, skipped int64 // only for paced traffic
+	falseRejections, skipped int64 // only for paced traffic
 }
 
-// rates runs the scenarios.
-func rates(ctx context.Context, args []string, out, progress io.Writer) (err error) {
+// runRates implements the rates subcommand.
+func runRates(ctx context.Context, args []string, out, progress io.Writer) (err error) {
 	flags := flag.NewFlagSet("bench "+ratesCommand, flag.ContinueOnError)
 	measure := flags.Duration("duration", 20*time.Second, "measurement time per row")
 	warm := flags.Duration("warm", 4*time.Second, "warm-up time per overload row, to use up the burst")
@@ -94,17 +94,17 @@ func rates(ctx context.Context, args []string, out, progress io.Writer) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	facts, err := machine(w.dir)
+	facts, err := machineFacts(w.dir)
 	if err != nil {
 		return err
 	}
-	b := &rateBench{w: w, warm: *warm, measure: *measure, progress: progress}
+	b := &rateBench{workspace: w, warm: *warm, measure: *measure, progress: progress}
 	defer func() { err = errors.Join(err, b.close()) }()
 	var rows []rateRow
 	for i := range rateScenarios {
 		s := &rateScenarios[i]
 		for _, n := range s.processes {
-			for _, c := range s.all() {
+			for _, c := range s.allContenders() {
 				if !match.MatchString(fmt.Sprintf("%s/%d/%s", s.name, n, c)) {
 					continue
 				}
@@ -120,7 +120,7 @@ func rates(ctx context.Context, args []string, out, progress io.Writer) (err err
 		}
 	}
 	page := ratePage{
-		command: command(append([]string{ratesCommand}, args...)),
+		command: commandLine(append([]string{ratesCommand}, args...)),
 		facts:   append(facts, b.versions(ctx)...), rows: rows, measure: *measure, warm: *warm,
 	}
 	if *file == "" {
@@ -135,7 +135,7 @@ func rates(ctx context.Context, args []string, out, progress io.Writer) (err err
 
 const onZooKeeper = " on ZooKeeper"
 
-func (s *rateScenario) all() []string {
+func (s *rateScenario) allContenders() []string {
 	all := slices.Clone(s.contenders)
 	if s.zk {
 		all = slices.Insert(all, 1, rateLeased+onZooKeeper)
@@ -143,12 +143,12 @@ func (s *rateScenario) all() []string {
 	return all
 }
 
-// A rateBench is one run. Servers start when they are needed first.
+// A rateBench is one run of the rates subcommand. It starts each server on first use.
 type rateBench struct {
-	w             *workspace
+	workspace     *workspace
 	warm, measure time.Duration
 	progress      io.Writer
-	etcd, zk      service
+	etcd, zk      backend
 	redis         *exec.Cmd
 	redisURL      string
 	runs          int
@@ -156,41 +156,41 @@ type rateBench struct {
 
 func (b *rateBench) close() error {
 	var err error
-	for _, s := range []service{b.etcd, b.zk} {
+	for _, s := range []backend{b.etcd, b.zk} {
 		if s != nil {
 			err = errors.Join(err, s.close())
 		}
 	}
 	if b.redis != nil {
 		err = errors.Join(err, b.redis.Process.Kill())
-		_ = b.redis.Wait() // it was killed
+		_ = b.redis.Wait() // reports the kill
 	}
 	return err
 }
 
-// row measures a contender. What is not installed is left out by name.
+// row measures one contender. If a dependency is not installed, the row records that instead.
 func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender string) (rateRow, error) {
 	row := rateRow{scenario: s, contender: contender, processes: n, commits: -1, seconds: b.measure.Seconds()}
 	b.runs++
-	work := rateWork{
+	work := rateWorkerConfig{
 		Contender: strings.TrimSuffix(contender, onZooKeeper), Name: fmt.Sprint("rate-", b.runs), Processes: n, Limit: s.limit,
 		Load: s.load, Measure: b.measure,
 	}
 	if !s.paced() {
 		work.Warm = b.warm
 	}
-	url, on, err := b.service(ctx, contender)
-	var lacking missing
-	if errors.As(err, &lacking) {
-		row.absent = lacking.Error()
-		fmt.Fprintf(b.progress, "%s, %d, %s: not measured: %v\n", s.name, n, contender, lacking)
+	url, store, err := b.backendFor(ctx, contender)
+	var notInstalled notInstalledError
+	if errors.As(err, &notInstalled) {
+		row.skipReason = notInstalled.Error()
+		fmt.Fprintf(b.progress, "%s, %d, %s: not measured: %v\n", s.name, n, contender, notInstalled)
 		return row, nil
 	}
 	if err != nil {
 		return row, err
 	}
 	work.URL = url
-	results, commits, err := b.run(ctx, work, on)
+	results, commits, err := b.run(ctx, work, store)
 	if err != nil {
 		return row, fmt.Errorf("%s, %d, %s: %w", s.name, n, contender, err)
 	}
@@ -204,8 +204,8 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 	return row, nil
 }
 
-// service is the URL of what the contender works on, and the service whose commits count.
-func (b *rateBench) service(ctx context.Context, contender string) (string, service, error) {
+// backendFor returns the URL that the contender connects to, and the backend whose commits are counted, if any.
+func (b *rateBench) backendFor(ctx context.Context, contender string) (string, backend, error) {
 	var err error
 	switch {
 	case contender == rateLocal:
@@ -214,7 +214,7 @@ func (b *rateBench) service(ctx context.Context, contender string) (string, serv
 		return b.startRedis()
 	case strings.HasSuffix(contender, onZooKeeper):
 		if b.zk == nil {
-			if b.zk, err = startZK(ctx, b.w, 1); err != nil {
+			if b.zk, err = startZK(ctx, b.workspace, 1); err != nil {
 				b.zk = nil
 				return "", nil, err
 			}
@@ -222,19 +222,19 @@ func (b *rateBench) service(ctx context.Context, contender string) (string, serv
 		return "zk://" + b.zk.addrs()[0] + "/bench", b.zk, nil
 	}
 	if b.etcd == nil {
-		if b.etcd, err = startEtcd(ctx, b.w, 1); err != nil {
+		if b.etcd, err = startEtcd(ctx, b.workspace, 1); err != nil {
 			return "", nil, err
 		}
 	}
 	return "etcd://" + b.etcd.addrs()[0] + "/bench", b.etcd, nil
 }
 
-// startRedis starts a server that flushes once a second, as it does by default.
-func (b *rateBench) startRedis() (string, service, error) {
+// startRedis starts a server with an append-only file, which Redis flushes once per second by default.
+func (b *rateBench) startRedis() (string, backend, error) {
 	if b.redisURL != "" {
 		return b.redisURL, nil, nil
 	}
-	path, err := installed("redis-server")
+	path, err := findProgram("redis-server")
 	if err != nil {
 		return "", nil, err
 	}
@@ -242,7 +242,7 @@ func (b *rateBench) startRedis() (string, service, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	dir, err := b.w.sub("redis")
+	dir, err := b.workspace.mkdir("redis")
 	if err != nil {
 		return "", nil, err
 	}
@@ -255,8 +255,8 @@ func (b *rateBench) startRedis() (string, service, error) {
 	return b.redisURL, nil, nil
 }
 
-// run starts the processes, has them begin at the same moment, and collects what they did.
-func (b *rateBench) run(ctx context.Context, work rateWork, on service) (results []rateResult, commits float64, err error) {
+// run launches the workers, gives them a common start time, and collects their results.
+func (b *rateBench) run(ctx context.Context, work rateWorkerConfig, store backend) (results []rateResult, commits float64, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, 0, err
@@ -264,7 +264,7 @@ func (b *rateBench) run(ctx context.Context, work rateWork, on service) (results
 	var processes []*process
 	defer func() {
 		for _, p := range processes {
-			err = errors.Join(err, p.end())
+			err = errors.Join(err, p.stop())
 		}
 	}()
 	for i := range work.Processes {
@@ -280,22 +280,22 @@ func (b *rateBench) run(ctx context.Context, work rateWork, on service) (results
 		processes = append(processes, p)
 	}
 	for _, p := range processes {
-		if _, err := p.line(startTimeout); err != nil {
+		if _, err := p.readLine(startTimeout); err != nil {
 			return nil, 0, err
 		}
 	}
-	begin := time.Now().Add(500 * time.Millisecond)
+	startAt := time.Now().Add(500 * time.Millisecond)
 	for _, p := range processes {
-		if err := p.say(strconv.FormatInt(begin.UnixNano(), 10)); err != nil {
+		if err := p.writeLine(strconv.FormatInt(startAt.UnixNano(), 10)); err != nil {
 			return nil, 0, err
 		}
 	}
-	commits, err = commitsBetween(ctx, on, begin.Add(work.Warm), work.Measure)
+	commits, err = commitRate(ctx, store, startAt.Add(work.Warm), work.Measure)
 	if err != nil {
 		return nil, 0, err
 	}
 	for _, p := range processes {
-		line, err := p.line(work.Warm + work.Measure + startTimeout)
+		line, err := p.readLine(work.Warm + work.Measure + startTimeout)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -308,29 +308,30 @@ func (b *rateBench) run(ctx context.Context, work rateWork, on service) (results
 	return results, commits, nil
 }
 
-// commitsBetween is how many commits a second a service makes, from that moment on.
-func commitsBetween(ctx context.Context, on service, from time.Time, d time.Duration) (float64, error) {
-	if on == nil {
+// commitRate waits until from, and returns the backend's commits per second over about d. It returns -1 if store is
+// nil.
+func commitRate(ctx context.Context, store backend, from time.Time, d time.Duration) (float64, error) {
+	if store == nil {
 		return -1, nil
 	}
 	time.Sleep(time.Until(from))
-	before, err := on.counts(ctx)
+	before, err := store.counts(ctx)
 	if err != nil {
 		return 0, err
 	}
-	begun := time.Now()
+	began := time.Now()
 	time.Sleep(d - 100*time.Millisecond)
-	after, err := on.counts(ctx)
+	after, err := store.counts(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return (after[0].Each - before[0].Each) / time.Since(begun).Seconds(), nil
+	return (after[0].Value - before[0].Value) / time.Since(began).Seconds(), nil
 }
 
 // evaluate computes the figures of an overload row from the results of all processes.
 func (r *rateRow) evaluate(results []rateResult) {
 	var times histogram
-	var sure, both []int64
+	var certain, possible []int64
 	var sum, squares float64
 	for _, p := range results {
 		r.admitted += p.Admitted
@@ -338,28 +339,27 @@ func (r *rateRow) evaluate(results []rateResult) {
 		times.merge(p.Times)
 		sum += float64(p.Admitted)
 		squares += float64(p.Admitted) * float64(p.Admitted)
-		for len(sure) < len(p.Sure) {
-			sure, both = append(sure, 0), append(both, 0)
+		for len(certain) < len(p.Sure) {
+			certain, possible = append(certain, 0), append(possible, 0)
 		}
 		for i := range p.Sure {
-			sure[i] += p.Sure[i]
-			both[i] += p.Sure[i] + p.Unsure[i]
+			certain[i] += p.Sure[i]
+			possible[i] += p.Sure[i] + p.Unsure[i]
 		}
 	}
 	r.p50, r.p99 = times.quantile(0.5), times.quantile(0.99)
-	r.over, r.atMost = overshoot(sure, r.scenario.limit), overshoot(both, r.scenario.limit)
+	r.overshoot, r.maxOvershoot = overshoot(certain, r.scenario.limit), overshoot(possible, r.scenario.limit)
 	if squares > 0 {
-		r.fair = sum * sum / (float64(len(results)) * squares)
+		r.fairness = sum * sum / (float64(len(results)) * squares)
 	}
 }
 
-// overshoot is by how much more than burst and rate was spent in the worst window of whole
-// milliseconds.
+// overshoot returns the most tokens spent above burst + rate × window, in any window of whole milliseconds.
 func overshoot(byMilli []int64, limit rateLimit) float64 {
-	each := float64(limit.Rate) / 1000
+	perMilli := float64(limit.Rate) / 1000
 	level, worst := 0.0, 0.0
 	for _, n := range byMilli {
-		level = max(level, 0) + float64(n) - each
+		level = max(level, 0) + float64(n) - perMilli
 		worst = max(worst, level)
 	}
 	return max(worst-float64(limit.Burst), 0)

@@ -14,17 +14,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
-// TestRates measures for moments, to see that everything works. What is not installed is
-// left out by name.
-func TestRates(t *testing.T) {
+// This is a smoke test with very short runs. Contenders that are not installed still get a row.
+func TestRateReportCoversAllContenders(t *testing.T) {
 	t.Parallel()
 	var out, progress bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	// Goals are about lockctl in 8 processes.
+	// The goals apply to lockctl with 8 processes.
 	run := soak.Or("strict/(8/"+rateLeased+"|1/.*)$", "strict/8/|million/1/lockctl$")
 	run += "|paced-100-90/" + soak.Or("8/lockctl$", "8/")
-	err := rates(ctx, []string{"-dir", t.TempDir(), "-duration", "300ms", "-warm", "200ms", "-run", run}, &out, &progress)
+	err := runRates(ctx, []string{"-dir", t.TempDir(), "-duration", "300ms", "-warm", "200ms", "-run", run}, &out, &progress)
 	require.NoError(t, err, "%s", &progress)
 	for _, contender := range []string{rateLeased, rateExact, rateLocal, rateRedis, rateEtcdCAS} {
 		require.Regexp(t, `\| `+contender+` \| `+soak.Or("1", "8")+` \| `, out.String())
@@ -37,7 +36,7 @@ func TestRates(t *testing.T) {
 	skipped, _ := strconv.Atoi(paced[2])
 	require.Equal(t, 27, sent+skipped)
 	require.Contains(t, out.String(), "| paced-100-90 | lockctl | false rejections under 1% | 8 | ")
-	require.Error(t, rates(ctx, []string{"-run", "("}, &out, &progress))
+	require.Error(t, runRates(ctx, []string{"-run", "("}, &out, &progress))
 	require.Error(t, rateWorker("{", nil, nil))
 }
 
@@ -48,7 +47,7 @@ func TestOvershoot(t *testing.T) {
 	require.InDelta(t, 3, overshoot([]int64{0, 7, 0, 9, 0, 0, 0, 0, 0, 0, 5}, limit), 1e-9)
 }
 
-func TestHistogram(t *testing.T) {
+func TestHistogramQuantiles(t *testing.T) {
 	var h, other histogram
 	for ns := int64(1); ns <= 1_000_000; ns += 7 {
 		if ns%2 == 0 {

@@ -14,7 +14,7 @@ import (
 // timer resolution, and well below the time that either limit needs to refill half of its burst.
 const maxLateness = 50 * time.Millisecond
 
-// pacedScenarios returns the scenarios that stay within the limit and count false refusals.
+// pacedScenarios returns the scenarios that stay within the limit and count false rejections.
 func pacedScenarios() []rateScenario {
 	var scenarios []rateScenario
 	for _, limit := range []rateLimit{{Rate: 5_000, Burst: 5_000, Period: time.Second}, {Rate: 100, Burst: 20, Period: time.Second}} {
@@ -26,7 +26,7 @@ func pacedScenarios() []rateScenario {
 				processes: []int{1, 8, 32}, contenders: []string{rateLeased, rateExact, rateRedis}, zk: true,
 			}
 			if load > 50 {
-				s.falsePercent = 1
+				s.maxFalsePercent = 1
 			}
 			scenarios = append(scenarios, s)
 		}
@@ -42,27 +42,27 @@ type pacedRequest struct {
 
 // schedule returns the times at which this process sends requests, since the start of the run. The
 // fleet's requests are evenly spaced and assigned to the processes round robin.
-func (w rateWork) schedule() []time.Duration {
+func (w rateWorkerConfig) schedule() []time.Duration {
 	var times []time.Duration
 	for i := int64(w.Index); ; i += int64(w.Processes) {
-		at := time.Duration(i * 100 * int64(time.Second) / (w.Limit.Rate * w.Load))
-		if at >= w.Measure {
+		due := time.Duration(i * 100 * int64(time.Second) / (w.Limit.Rate * w.Load))
+		if due >= w.Measure {
 			return times
 		}
-		times = append(times, at)
+		times = append(times, due)
 	}
 }
 
-// runPaced sends the scheduled requests, starting at begin, in Unix nanoseconds. Each request has
-// its own goroutine, as in a server, so that a slow limiter cannot reduce the load on itself.
-func (w rateWork) runPaced(ctx context.Context, begin int64, allow allowFunc) (rateResult, error) {
+// runPaced sends the scheduled requests, starting at startAt, in Unix nanoseconds. Each request has its own goroutine,
+// as in a server, so that a slow limiter cannot reduce the load on itself.
+func (w rateWorkerConfig) runPaced(ctx context.Context, startAt int64, allow allowFunc) (rateResult, error) {
 	var (
-		wg     sync.WaitGroup
-		mu     sync.Mutex
-		r      rateResult
-		failed error
+		wg       sync.WaitGroup
+		mu       sync.Mutex
+		r        rateResult
+		firstErr error
 	)
-	start := time.Unix(0, begin)
+	start := time.Unix(0, startAt)
 	for _, due := range w.schedule() {
 		time.Sleep(time.Until(start.Add(due)))
 		wg.Go(func() {
@@ -77,7 +77,7 @@ func (w rateWork) runPaced(ctx context.Context, begin int64, allow allowFunc) (r
 			took := time.Since(sent)
 			mu.Lock()
 			defer mu.Unlock()
-			failed = cmp.Or(failed, err)
+			firstErr = cmp.Or(firstErr, err)
 			r.Times.add(int64(took))
 			r.Trace = append(r.Trace, pacedRequest{Sent: sent.Sub(start), OK: ok})
 		})
@@ -85,7 +85,7 @@ func (w rateWork) runPaced(ctx context.Context, begin int64, allow allowFunc) (r
 	wg.Wait()
 	// Closing the limiter early would return its tokens to the processes that are still sending.
 	time.Sleep(time.Until(start.Add(w.Measure)))
-	return r, failed
+	return r, firstErr
 }
 
 // evaluatePaced computes the row's figures from the traces of all processes.
@@ -105,12 +105,12 @@ func (r *rateRow) evaluatePaced(results []rateResult) {
 		}
 	}
 	r.p50, r.p99 = times.quantile(0.5), times.quantile(0.99)
-	r.falseRefusals = falseRefusals(trace, r.scenario.limit)
+	r.falseRejections = falseRejections(trace, r.scenario.limit)
 }
 
-// falseRefusals counts the refused requests that an ideal central token bucket admits. The bucket
+// falseRejections counts the rejected requests that an ideal central token bucket admits. The bucket
 // starts full and decides every request at its send time, regardless of the actual decision.
-func falseRefusals(trace []pacedRequest, limit rateLimit) int64 {
+func falseRejections(trace []pacedRequest, limit rateLimit) int64 {
 	trace = slices.SortedStableFunc(slices.Values(trace), func(a, b pacedRequest) int { return cmp.Compare(a.Sent, b.Sent) })
 	// Counting in billionths of a token keeps the arithmetic exact.
 	const token = int64(time.Second)

@@ -10,32 +10,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFalseRefusals(t *testing.T) {
+func TestFalseRejections(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	limit := rateLimit{Rate: 100, Burst: 2} // one token every 10 ms
-	admitted := func(at time.Duration) pacedRequest { return pacedRequest{Sent: at, OK: true} }
-	refused := func(at time.Duration) pacedRequest { return pacedRequest{Sent: at} }
+	admitted := func(sent time.Duration) pacedRequest { return pacedRequest{Sent: sent, OK: true} }
+	rejected := func(sent time.Duration) pacedRequest { return pacedRequest{Sent: sent} }
 	for name, c := range map[string]struct {
 		trace []pacedRequest
 		want  int64
 	}{
-		"empty":                             {nil, 0},
-		"the first request counts":          {[]pacedRequest{refused(0)}, 1},
-		"refusal beyond the burst":          {[]pacedRequest{admitted(0), admitted(0), refused(0)}, 0},
-		"just before the refill":            {[]pacedRequest{admitted(0), admitted(0), refused(10*ms - 1)}, 0},
-		"exactly at the refill":             {[]pacedRequest{admitted(0), admitted(0), refused(10 * ms)}, 1},
-		"catch-up burst after a stall":      {[]pacedRequest{admitted(0), admitted(900 * ms), admitted(900 * ms), refused(900 * ms)}, 0},
-		"false refusals spend ideal tokens": {[]pacedRequest{refused(0), refused(0), refused(0)}, 2},
-		"ideal refusals spend no tokens":    {[]pacedRequest{admitted(0), admitted(0), admitted(5 * ms), refused(10 * ms)}, 1},
-		"traces are merged by send time":    {[]pacedRequest{refused(2 * ms), admitted(0), admitted(ms)}, 0},
+		"empty":                               {nil, 0},
+		"the first request counts":            {[]pacedRequest{rejected(0)}, 1},
+		"rejection beyond the burst":          {[]pacedRequest{admitted(0), admitted(0), rejected(0)}, 0},
+		"just before the refill":              {[]pacedRequest{admitted(0), admitted(0), rejected(10*ms - 1)}, 0},
+		"exactly at the refill":               {[]pacedRequest{admitted(0), admitted(0), rejected(10 * ms)}, 1},
+		"catch-up burst after a stall":        {[]pacedRequest{admitted(0), admitted(900 * ms), admitted(900 * ms), rejected(900 * ms)}, 0},
+		"false rejections spend ideal tokens": {[]pacedRequest{rejected(0), rejected(0), rejected(0)}, 2},
+		"ideal rejections spend no tokens":    {[]pacedRequest{admitted(0), admitted(0), admitted(5 * ms), rejected(10 * ms)}, 1},
+		"traces are merged by send time":      {[]pacedRequest{rejected(2 * ms), admitted(0), admitted(ms)}, 0},
 	} {
-		require.Equal(t, c.want, falseRefusals(c.trace, limit), name)
+		require.Equal(t, c.want, falseRejections(c.trace, limit), name)
 	}
 }
 
-// TestEvaluatePaced checks that all processes share one ideal bucket.
-func TestEvaluatePaced(t *testing.T) {
+func TestPacedProcessesShareOneIdealBucket(t *testing.T) {
 	t.Parallel()
 	row := rateRow{scenario: &rateScenario{limit: rateLimit{Rate: 1, Burst: 2}, load: 50}, contender: rateLeased, processes: 2}
 	row.evaluatePaced([]rateResult{
@@ -50,9 +49,9 @@ func TestPacedScheduleIsEvenAcrossTheFleet(t *testing.T) {
 	for _, processes := range []int{1, 8, 32} {
 		total := 0
 		for index := range processes {
-			w := rateWork{Processes: processes, Index: index, Limit: rateLimit{Rate: 100}, Load: 50, Measure: time.Second}
-			for i, at := range w.schedule() {
-				require.Equal(t, time.Duration(i*processes+index)*20*time.Millisecond, at)
+			w := rateWorkerConfig{Processes: processes, Index: index, Limit: rateLimit{Rate: 100}, Load: 50, Measure: time.Second}
+			for i, due := range w.schedule() {
+				require.Equal(t, time.Duration(i*processes+index)*20*time.Millisecond, due)
 				total++
 			}
 		}
@@ -63,7 +62,7 @@ func TestPacedScheduleIsEvenAcrossTheFleet(t *testing.T) {
 // TestPacedSkipsOverdueRequests starts a process late, as if it had been descheduled.
 func TestPacedSkipsOverdueRequests(t *testing.T) {
 	t.Parallel()
-	w := rateWork{Processes: 1, Limit: rateLimit{Rate: 100}, Load: 50, Measure: 2 * time.Second}
+	w := rateWorkerConfig{Processes: 1, Limit: rateLimit{Rate: 100}, Load: 50, Measure: 2 * time.Second}
 	const stall = time.Second
 	var calls atomic.Int64
 	r, err := w.runPaced(t.Context(), time.Now().Add(-stall).UnixNano(), func(context.Context) (bool, error) {
@@ -82,15 +81,15 @@ func TestPacedSkipsOverdueRequests(t *testing.T) {
 // TestPacedDoesNotWaitForDecisions blocks the first decision until a second request arrives.
 func TestPacedDoesNotWaitForDecisions(t *testing.T) {
 	t.Parallel()
-	w := rateWork{Processes: 1, Limit: rateLimit{Rate: 100}, Load: 50, Measure: 2 * time.Second}
+	w := rateWorkerConfig{Processes: 1, Limit: rateLimit{Rate: 100}, Load: 50, Measure: 2 * time.Second}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	overlap := errors.New("two requests overlapped")
-	meet := make(chan struct{})
+	rendezvous := make(chan struct{})
 	_, err := w.runPaced(ctx, time.Now().UnixNano(), func(ctx context.Context) (bool, error) {
 		select {
-		case meet <- struct{}{}:
-		case <-meet:
+		case rendezvous <- struct{}{}:
+		case <-rendezvous:
 			cancel()
 			return false, overlap
 		case <-ctx.Done():
@@ -114,9 +113,9 @@ func TestPacedGoal(t *testing.T) {
 		{0, 0, 60, "inconclusive"},
 		{0, 1, 60, "missed"},
 	} {
-		s := &rateScenario{load: 50, falsePercent: c.falsePercent}
+		s := &rateScenario{load: 50, maxFalsePercent: c.falsePercent}
 		row := pacedGoal([]rateRow{
-			{scenario: s, admitted: 900, denied: 100, falseRefusals: c.falseRefusals, skipped: c.skipped},
+			{scenario: s, admitted: 900, denied: 100, falseRejections: c.falseRefusals, skipped: c.skipped},
 			{scenario: s, admitted: 1000},
 		})
 		require.Equal(t, c.want, row[len(row)-1], "%+v", c)

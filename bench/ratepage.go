@@ -99,14 +99,14 @@ func (p ratePage) sections() []rateSection {
 			}
 			table.Rows = append(table.Rows, r.cells())
 			switch {
-			case r.absent != "":
+			case r.skipReason != "":
 			case !s.paced():
 				overload.Rows = append(overload.Rows, r.goals()...)
 			case strings.HasPrefix(r.contender, rateLeased):
 				byContender[r.contender] = append(byContender[r.contender], r)
 			}
 		}
-		for _, c := range s.all() {
+		for _, c := range s.allContenders() {
 			if rows := byContender[c]; len(rows) > 0 {
 				paced.Rows = append(paced.Rows, pacedGoal(rows))
 			}
@@ -127,28 +127,28 @@ func (s *rateScenario) header() []string {
 	return []string{"Limiter", "Processes", "Decisions/s", "Utilization", "Overshoot", "Fairness", "Commits/s", "p50", "p99"}
 }
 
-// requests is the number of decisions that were measured.
+// requests returns the number of measured decisions.
 func (r *rateRow) requests() int64 { return r.admitted + r.denied }
 
-// used is the number of admitted requests, as a fraction of what the rate allows.
-func (r *rateRow) used() float64 {
+// utilization returns the admitted requests as a fraction of what the rate allows.
+func (r *rateRow) utilization() float64 {
 	return float64(r.admitted) / (float64(r.scenario.limit.Rate) * r.seconds)
 }
 
 func (r *rateRow) cells() []string {
 	cells := []string{r.contender, fmt.Sprint(r.processes)}
-	if r.absent != "" {
-		return append(cells, r.absent, "", "", "", "", "", "")
+	if r.skipReason != "" {
+		return append(cells, r.skipReason, "", "", "", "", "", "")
 	}
 	if r.scenario.paced() {
-		cells = append(cells, fmt.Sprint(r.requests()), fmt.Sprint(r.skipped), fmt.Sprint(r.denied), r.falseRefusalsCell())
+		cells = append(cells, fmt.Sprint(r.requests()), fmt.Sprint(r.skipped), fmt.Sprint(r.denied), r.falseRejectionsCell())
 	} else {
-		over := fmt.Sprintf("%.0f", r.over)
-		if most := fmt.Sprintf("%.0f", r.atMost); most != over {
-			over += " (" + most + ")"
+		window := fmt.Sprintf("%.0f", r.overshoot)
+		if most := fmt.Sprintf("%.0f", r.maxOvershoot); most != window {
+			window += " (" + most + ")"
 		}
-		cells = append(cells, fmt.Sprintf("%.0f", float64(r.requests())/r.seconds), fmt.Sprintf("%.1f%%", 100*r.used()), over,
-			fmt.Sprintf("%.3f", r.fair))
+		cells = append(cells, fmt.Sprintf("%.0f", float64(r.requests())/r.seconds), fmt.Sprintf("%.1f%%", 100*r.utilization()), window,
+			fmt.Sprintf("%.3f", r.fairness))
 	}
 	commits := "–"
 	if r.commits >= 0 {
@@ -157,11 +157,11 @@ func (r *rateRow) cells() []string {
 	return append(cells, commits, r.p50.String(), r.p99.String())
 }
 
-func (r *rateRow) falseRefusalsCell() string {
-	if r.falseRefusals == 0 {
+func (r *rateRow) falseRejectionsCell() string {
+	if r.falseRejections == 0 {
 		return "0"
 	}
-	return fmt.Sprintf("%d (%.3g%%)", r.falseRefusals, 100*float64(r.falseRefusals)/float64(r.requests()))
+	return fmt.Sprintf("%d (%.3g%%)", r.falseRejections, 100*float64(r.falseRejections)/float64(r.requests()))
 }
 
 // pacedGoal returns the goal row for one contender in one paced scenario. The goal must hold for
@@ -172,13 +172,13 @@ func pacedGoal(rows []rateRow) []string {
 	var missed, inconclusive bool
 	for _, r := range rows {
 		processes = append(processes, fmt.Sprint(r.processes))
-		measured = append(measured, r.falseRefusalsCell())
-		missed = missed || r.falseRefusals > 0 && 100*r.falseRefusals >= s.falsePercent*r.requests()
+		measured = append(measured, r.falseRejectionsCell())
+		missed = missed || r.falseRejections > 0 && 100*r.falseRejections >= s.maxFalsePercent*r.requests()
 		inconclusive = inconclusive || 100*r.skipped > maxSkippedPercent*(r.requests()+r.skipped)
 	}
 	goal, result := "no false rejections", "met"
-	if s.falsePercent > 0 {
-		goal = fmt.Sprintf("false rejections under %d%%", s.falsePercent)
+	if s.maxFalsePercent > 0 {
+		goal = fmt.Sprintf("false rejections under %d%%", s.maxFalsePercent)
 	}
 	switch {
 	case missed:
@@ -196,20 +196,20 @@ func (r *rateRow) goals() [][]string {
 		return nil
 	}
 	row := func(met bool, goal, measured string) []string {
-		word := "missed"
+		result := "missed"
 		if met {
-			word = "met"
+			result = "met"
 		}
-		return []string{s.name, goal, measured, word}
+		return []string{s.name, goal, measured, result}
 	}
 	rows := [][]string{
-		row(r.used() >= s.utilisation, fmt.Sprintf("utilization ≥ %.0f%%", 100*s.utilisation), fmt.Sprintf("%.1f%%", 100*r.used())),
-		row(r.over <= float64(s.limit.Slack), fmt.Sprintf("overshoot ≤ %d in every window", s.limit.Slack), r.cells()[4]),
+		row(r.utilization() >= s.utilization, fmt.Sprintf("utilization ≥ %.0f%%", 100*s.utilization), fmt.Sprintf("%.1f%%", 100*r.utilization())),
+		row(r.overshoot <= float64(s.limit.Slack), fmt.Sprintf("overshoot ≤ %d in every window", s.limit.Slack), r.cells()[4]),
 	}
 	if s.p99 > 0 {
-		most := 2 * float64(r.processes) / s.limit.Period.Seconds()
+		maxCommits := 2 * float64(r.processes) / s.limit.Period.Seconds()
 		rows = append(rows,
-			row(r.commits < most, fmt.Sprintf("commits/s < 2 × processes / period = %.0f", most), fmt.Sprintf("%.1f", r.commits)),
+			row(r.commits < maxCommits, fmt.Sprintf("commits/s < 2 × processes / period = %.0f", maxCommits), fmt.Sprintf("%.1f", r.commits)),
 			row(r.p99 < s.p99, fmt.Sprintf("p99 latency < %v", s.p99), r.p99.String()))
 	}
 	return rows
@@ -218,7 +218,7 @@ func (r *rateRow) goals() [][]string {
 // versions returns the versions of the servers and libraries that were measured.
 func (b *rateBench) versions(ctx context.Context) []report.Fact {
 	var facts []report.Fact
-	for _, s := range []service{b.etcd, b.zk} {
+	for _, s := range []backend{b.etcd, b.zk} {
 		if s == nil {
 			continue
 		}

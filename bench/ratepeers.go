@@ -20,7 +20,7 @@ import (
 	"github.com/lockctl/lockctl/zk"
 )
 
-// The contenders that share a limit.
+// Names of the rate-limit contenders.
 const (
 	rateLeased  = "lockctl"
 	rateExact   = "lockctl, exact"
@@ -31,8 +31,8 @@ const (
 
 type allowFunc = func(context.Context) (bool, error)
 
-// openRate opens a contender in a process.
-func openRate(ctx context.Context, w rateWork) (allowFunc, func() error, error) {
+// openRate opens a worker's limiter, and returns functions that make a decision and close the limiter.
+func openRate(ctx context.Context, w rateWorkerConfig) (allowFunc, func() error, error) {
 	switch w.Contender {
 	case rateLeased, rateExact:
 		return openLimiter(ctx, w)
@@ -54,7 +54,7 @@ func openRate(ctx context.Context, w rateWork) (allowFunc, func() error, error) 
 	return nil, nil, fmt.Errorf("unknown contender %q", w.Contender)
 }
 
-func openLimiter(ctx context.Context, w rateWork) (allowFunc, func() error, error) {
+func openLimiter(ctx context.Context, w rateWorkerConfig) (allowFunc, func() error, error) {
 	var client *recipes.Client
 	var err error
 	if strings.HasPrefix(w.URL, "zk:") {
@@ -75,16 +75,16 @@ func openLimiter(ctx context.Context, w rateWork) (allowFunc, func() error, erro
 	if err != nil {
 		return nil, nil, errors.Join(err, client.Close())
 	}
-	end := func() error { return errors.Join(l.Close(ctx), client.Close()) }
+	closeAll := func() error { return errors.Join(l.Close(ctx), client.Close()) }
 	return func(ctx context.Context) (bool, error) {
 		d, err := l.Allow(ctx, "")
 		return d.OK, err
-	}, end, nil
+	}, closeAll, nil
 }
 
-// openRateCAS is the textbook limiter: a key with the time at which the bucket will be full,
-// by the processes' clocks, and a compare-and-swap for each decision.
-func openRateCAS(w rateWork) (allowFunc, func() error, error) {
+// openRateCAS opens the textbook limiter, which does one compare-and-swap per decision. Its key stores the time at
+// which the bucket will be full, according to the processes' clocks.
+func openRateCAS(w rateWorkerConfig) (allowFunc, func() error, error) {
 	u, err := url.Parse(w.URL)
 	if err != nil {
 		return nil, nil, err
@@ -94,20 +94,20 @@ func openRateCAS(w rateWork) (allowFunc, func() error, error) {
 		return nil, nil, err
 	}
 	key := "/bench/" + w.Name
-	each := int64(time.Second) / w.Limit.Rate
-	var full, revision int64
+	interval := int64(time.Second) / w.Limit.Rate
+	var fullAt, revision int64
 	allow := func(ctx context.Context) (bool, error) {
 		for {
 			now := time.Now().UnixNano()
-			next := max(full, now) + each
-			if next-now > each*w.Limit.Burst {
-				resp, err := client.Get(ctx, key) // what is known may be out of date
+			next := max(fullAt, now) + interval
+			if next-now > interval*w.Limit.Burst {
+				resp, err := client.Get(ctx, key) // the cached value may be stale
 				if err != nil {
 					return false, err
 				}
 				if len(resp.Kvs) > 0 && resp.Kvs[0].ModRevision != revision {
 					revision = resp.Kvs[0].ModRevision
-					if err := json.Unmarshal(resp.Kvs[0].Value, &full); err != nil {
+					if err := json.Unmarshal(resp.Kvs[0].Value, &fullAt); err != nil {
 						return false, err
 					}
 					continue
@@ -120,12 +120,12 @@ func openRateCAS(w rateWork) (allowFunc, func() error, error) {
 			case err != nil:
 				return false, err
 			case resp.Succeeded:
-				full, revision = next, resp.Header.Revision
+				fullAt, revision = next, resp.Header.Revision
 				return true, nil
 			}
 			kv := resp.Responses[0].GetResponseRange().Kvs[0]
 			revision = kv.ModRevision
-			if err := json.Unmarshal(kv.Value, &full); err != nil {
+			if err := json.Unmarshal(kv.Value, &fullAt); err != nil {
 				return false, err
 			}
 		}

@@ -11,37 +11,35 @@ import (
 	"time"
 )
 
-// rateWorkerCommand is the command of this program that is one process of those that share
-// a limit.
+// rateWorkerCommand is the internal subcommand that runs one of the processes that share a limit.
 const rateWorkerCommand = "rate-worker"
 
-// rateWork says what a process of those does.
-type rateWork struct {
+// A rateWorkerConfig is the JSON argument of rateWorkerCommand.
+type rateWorkerConfig struct {
 	Contender string
-	URL       string // of the service
-	Name      string // of the limiter
+	URL       string // backend URL
+	Name      string // limiter name
 	Processes int
-	Index     int // of this process, from 0
+	Index     int // this worker's index, from 0
 	Limit     rateLimit
 	Load      int64         // evenly paced traffic, in percent of the rate; 0 for overload
-	Warm      time.Duration // with which to begin, at a multiple of the rate
+	Warm      time.Duration // warm-up time, at offeredWarm times the rate
 	Measure   time.Duration
 }
 
-// rateLimit is what is to be kept.
+// A rateLimit is the limit that the contenders enforce.
 type rateLimit struct {
 	Rate, Burst, Slack int64
 	Period             time.Duration
 }
 
-// rateResult is what a process has done while it was measured.
+// A rateResult holds one worker's measurements.
 type rateResult struct {
 	Admitted, Denied int64
-	// Begun is when measuring began, in milliseconds of the machine's clock.
+	// Begun is unused.
 	Begun int64
-	// Sure are the tokens by the millisecond in which they were spent, from the beginning of
-	// the warming up; Unsure are those of decisions that took longer, by the one in which the
-	// decision came back.
+	// Sure and Unsure count the admitted tokens per millisecond, from the start of the warm-up. Sure counts decisions
+	// that started and returned in the same millisecond. Unsure counts the others, by the time of their return.
 	Sure, Unsure []int64
 	Times        histogram
 	// Trace lists the paced requests that were sent, and Skipped counts the overdue ones that were
@@ -50,22 +48,21 @@ type rateResult struct {
 	Skipped int64
 }
 
-// offered is how much is asked for, as a multiple of the rate: while it warms up, so that the
-// burst is spent, and while it is measured.
+// The offered load, as a multiple of the rate. The warm-up offers more in order to use up the burst.
 const (
 	offeredWarm    = 3.0
 	offeredMeasure = 1.3
 )
 
-// rateWorker makes decisions. It says that it is ready, waits for the moment at which all
-// begin, and writes its result.
+// rateWorker implements rateWorkerCommand. It prints "ready", reads the common start time, runs the load, and prints
+// the result as JSON.
 func rateWorker(text string, stdin io.Reader, stdout io.Writer) error {
-	var w rateWork
+	var w rateWorkerConfig
 	if err := json.Unmarshal([]byte(text), &w); err != nil {
 		return err
 	}
 	ctx := context.Background()
-	allow, end, err := openRate(ctx, w)
+	allow, closeLimiter, err := openRate(ctx, w)
 	if err != nil {
 		return err
 	}
@@ -77,16 +74,16 @@ func rateWorker(text string, stdin io.Reader, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var begin int64
-	if _, err := fmt.Sscan(line, &begin); err != nil {
+	var startAt int64
+	if _, err := fmt.Sscan(line, &startAt); err != nil {
 		return err
 	}
-	run := w.run
+	run := w.runOverload
 	if w.Load > 0 {
 		run = w.runPaced
 	}
-	result, err := run(ctx, begin, allow)
-	if err := errors.Join(err, end()); err != nil {
+	result, err := run(ctx, startAt, allow)
+	if err := errors.Join(err, closeLimiter()); err != nil {
 		return err
 	}
 	if err := json.NewEncoder(stdout).Encode(result); err != nil {
@@ -96,27 +93,27 @@ func rateWorker(text string, stdin io.Reader, stdout io.Writer) error {
 	return err
 }
 
-// run offers load from the moment begin on, in nanoseconds of the machine's clock, which all
-// processes share. A decision that is still waiting when more is due is not made up for.
-func (w rateWork) run(ctx context.Context, begin int64, allow func(context.Context) (bool, error)) (rateResult, error) {
+// runOverload offers load from startAt, in Unix nanoseconds on the wall clock that all workers share. Decisions are
+// sequential, and a worker that falls behind catches up on at most 250 ms of load.
+func (w rateWorkerConfig) runOverload(ctx context.Context, startAt int64, allow func(context.Context) (bool, error)) (rateResult, error) {
 	millis := int((w.Warm+w.Measure)/time.Millisecond) + 1
 	r := rateResult{Sure: make([]int64, millis), Unsure: make([]int64, millis)}
-	time.Sleep(time.Until(time.Unix(0, begin)))
+	time.Sleep(time.Until(time.Unix(0, startAt)))
 	share := float64(w.Limit.Rate) / float64(w.Processes) / float64(time.Second)
 	before := time.Now().UnixNano()
-	due, at := 0.0, before
+	due, accruedAt := 0.0, before
 	for {
-		passed := before - begin
-		if passed >= int64(w.Warm+w.Measure) {
+		elapsed := before - startAt
+		if elapsed >= int64(w.Warm+w.Measure) {
 			return r, nil
 		}
-		measured := passed >= int64(w.Warm)
+		measured := elapsed >= int64(w.Warm)
 		offered := offeredWarm
 		if measured {
 			offered = offeredMeasure
 		}
-		due = min(due+offered*share*float64(before-at), offered*share*float64(250*time.Millisecond)+1)
-		at = before
+		due = min(due+offered*share*float64(before-accruedAt), offered*share*float64(250*time.Millisecond)+1)
+		accruedAt = before
 		if due < 1 {
 			time.Sleep(time.Millisecond)
 			before = time.Now().UnixNano()
@@ -128,12 +125,12 @@ func (w rateWork) run(ctx context.Context, begin int64, allow func(context.Conte
 		if err != nil {
 			return r, err
 		}
-		w.count(&r, ok, measured, before-begin, after-begin)
+		w.record(&r, ok, measured, before-startAt, after-startAt)
 		before = after
 	}
 }
 
-func (w rateWork) count(r *rateResult, ok, measured bool, from, to int64) {
+func (w rateWorkerConfig) record(r *rateResult, ok, measured bool, from, to int64) {
 	milli := int(to / int64(time.Millisecond))
 	switch {
 	case !ok || milli >= len(r.Sure):
@@ -153,22 +150,22 @@ func (w rateWork) count(r *rateResult, ok, measured bool, from, to int64) {
 	}
 }
 
-// A histogram counts times to a sixteenth of each.
+// A histogram counts durations in logarithmic buckets, with a relative precision of 1/16.
 type histogram []int64
 
-const perDoubling = 16
+const bucketsPerDoubling = 16
 
 func (h *histogram) add(ns int64) {
-	ns = max(ns, perDoubling)
+	ns = max(ns, bucketsPerDoubling)
 	shift := bits.Len64(uint64(ns)) - 5
-	i := shift*perDoubling + int(ns>>shift)
+	i := shift*bucketsPerDoubling + int(ns>>shift)
 	for len(*h) <= i {
 		*h = append(*h, 0)
 	}
 	(*h)[i]++
 }
 
-// merge adds another's counts.
+// merge adds other's counts to h.
 func (h *histogram) merge(other histogram) {
 	for len(*h) < len(other) {
 		*h = append(*h, 0)
@@ -178,7 +175,7 @@ func (h *histogram) merge(other histogram) {
 	}
 }
 
-// quantile is a time that so large a part of the times don't exceed.
+// quantile returns the upper bound of the bucket that contains the q-quantile.
 func (h histogram) quantile(q float64) time.Duration {
 	total := int64(0)
 	for _, n := range h {
@@ -187,8 +184,8 @@ func (h histogram) quantile(q float64) time.Duration {
 	want, sum := int64(q*float64(total)), int64(0)
 	for i, n := range h {
 		if sum += n; sum > want {
-			shift := (i - perDoubling) / perDoubling
-			return time.Duration(int64(i-shift*perDoubling+1) << shift)
+			shift := (i - bucketsPerDoubling) / bucketsPerDoubling
+			return time.Duration(int64(i-shift*bucketsPerDoubling+1) << shift)
 		}
 	}
 	return 0

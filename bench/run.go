@@ -15,12 +15,12 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// A bench is one run.
+// A bench is one run of the lock benchmarks.
 type bench struct {
 	settings
 	workspace *workspace
 	progress  io.Writer
-	matched   bool // by a scenario
+	matched   bool // whether -run matched any scenario
 }
 
 func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
@@ -29,22 +29,22 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	stop, err := profile(s.cpuProfile, s.memProfile)
+	stop, err := startProfiles(s.cpuProfile, s.memProfile)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	b := &bench{settings: s, workspace: w, progress: progress}
 	page := report.Page{Command: s.command}
-	facts, err := machine(w.dir)
+	facts, err := machineFacts(w.dir)
 	if err != nil {
 		return err
 	}
-	if busy := busyness(); busy != "" {
-		b.say("warning: the results will be unreliable because %s", busy)
+	if busy := loadWarning(); busy != "" {
+		b.logf("warning: the results will be unreliable because %s", busy)
 	}
 	for _, g := range groups(s.nodes) {
-		group, versions, err := b.group(ctx, g)
+		group, versions, err := b.runGroup(ctx, g)
 		if err != nil {
 			return err
 		}
@@ -52,13 +52,13 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 			page.Groups = append(page.Groups, *group)
 		}
 		for _, v := range versions {
-			if !slices.Contains(facts, v) { // groups differ in the size of the cluster only
+			if !slices.Contains(facts, v) { // clusters of different sizes report the same versions
 				facts = append(facts, v)
 			}
 		}
 	}
 	if !b.matched {
-		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(names(s.nodes), ", "))
+		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(scenarioNames(s.nodes), ", "))
 	}
 	page.Facts = append(facts, report.Fact{
 		Name:  "Rounds",
@@ -67,11 +67,11 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 	if s.output == "" {
 		return page.Text(out)
 	}
-	return write(page, s.output)
+	return writeReport(page, s.output)
 }
 
-// group measures the scenarios on one service. It returns nil if none is wanted.
-func (b *bench) group(ctx context.Context, g group) (result *report.Group, versions []report.Fact, err error) {
+// runGroup starts the group's backend and runs the selected scenarios. It returns nil if none is selected.
+func (b *bench) runGroup(ctx context.Context, g group) (result *report.Group, versions []report.Fact, err error) {
 	var wanted []scenario
 	for _, s := range g.scenarios {
 		if b.scenarios.MatchString(g.name + "/" + s.name) {
@@ -83,44 +83,44 @@ func (b *bench) group(ctx context.Context, g group) (result *report.Group, versi
 	}
 	b.matched = true
 	result = &report.Group{Title: g.title, Chart: chartFile(b.output, g.name)}
-	service, err := g.start(ctx, b.workspace, g.nodes)
-	var lacking missing
-	if errors.As(err, &lacking) {
-		b.say("%s: not measured: %v", g.name, lacking)
-		result.Absent = lacking.Error()
+	store, err := g.start(ctx, b.workspace, g.nodes)
+	var notInstalled notInstalledError
+	if errors.As(err, &notInstalled) {
+		b.logf("%s: not measured: %v", g.name, notInstalled)
+		result.SkipReason = notInstalled.Error()
 		return result, nil, nil
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", g.name, err)
 	}
-	defer func() { err = errors.Join(err, service.close()) }()
+	defer func() { err = errors.Join(err, store.close()) }()
 	for _, s := range wanted {
-		measured, err := b.scenario(ctx, service, g.name, s)
+		measured, err := b.runScenario(ctx, store, g.name, s)
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s/%s: %w", g.name, s.name, err)
 		}
 		result.Scenarios = append(result.Scenarios, measured)
 	}
-	versions, err = service.versions(ctx)
+	versions, err = store.versions(ctx)
 	return result, versions, err
 }
 
-// An entrant is a contender in a scenario.
-type entrant struct {
+// An activeContender is a contender's state while a scenario runs.
+type activeContender struct {
 	contender
-	at     site
-	runner runner // nil if it is out
+	env    benchEnv
+	runner runner // nil once the contender is dropped
 	result *report.Result
 }
 
-// drop takes the entrant out, because of an error. Ours must not fail.
-func (e *entrant) drop(err error) error {
+// drop removes a failed contender from the scenario. If the contender is lockctl, drop returns the error instead.
+func (e *activeContender) drop(err error) error {
 	if e.role == report.Ours {
 		return fmt.Errorf("%s: %w", e.name, err)
 	}
-	var lacking missing
-	if e.result.Absent = "failed: " + err.Error(); errors.As(err, &lacking) {
-		e.result.Absent = lacking.Error()
+	var notInstalled notInstalledError
+	if e.result.SkipReason = "failed: " + err.Error(); errors.As(err, &notInstalled) {
+		e.result.SkipReason = notInstalled.Error()
 	}
 	e.result.Samples, e.result.Counts = nil, nil
 	if e.runner != nil {
@@ -130,13 +130,12 @@ func (e *entrant) drop(err error) error {
 	return nil
 }
 
-// scenario measures all contenders: a round that does not count, the rounds, and
-// a round in which the servers' work is counted.
-func (b *bench) scenario(ctx context.Context, service service, group string, s scenario) (_ *report.Scenario, err error) {
+// runScenario runs a warm-up round, the measured rounds, and a final round that counts the servers' work.
+func (b *bench) runScenario(ctx context.Context, store backend, group string, s scenario) (_ *report.Scenario, err error) {
 	result := &report.Scenario{Name: group + "/" + s.name, Title: s.title, Operation: s.operation, Goals: s.goals}
-	var entrants []*entrant
+	var active []*activeContender
 	defer func() {
-		for _, e := range entrants {
+		for _, e := range active {
 			if e.runner != nil {
 				err = errors.Join(err, e.runner.close())
 			}
@@ -146,26 +145,26 @@ func (b *bench) scenario(ctx context.Context, service service, group string, s s
 		if !b.contenders.MatchString(c.name) {
 			continue
 		}
-		e := &entrant{contender: c, result: &report.Result{Name: c.name, Role: c.role}}
-		e.at = site{service: service, workspace: b.workspace, clients: s.clients, name: s.name + "-" + slug(c.name)}
-		entrants = append(entrants, e)
+		e := &activeContender{contender: c, result: &report.Result{Name: c.name, Role: c.role}}
+		e.env = benchEnv{backend: store, workspace: b.workspace, clients: s.clients, name: s.name + "-" + slug(c.name)}
+		active = append(active, e)
 		result.Results = append(result.Results, e.result)
-		opened, err := c.open(ctx, e.at)
+		opened, err := c.open(ctx, e.env)
 		if err == nil {
 			e.runner = opened
 		} else if err := e.drop(err); err != nil {
 			return nil, err
 		}
 	}
-	err = b.each(ctx, entrants, 0, func(e *entrant) error {
+	err = b.runRound(ctx, active, 0, func(e *activeContender) error {
 		_, err := e.runner.measure(ctx, b.duration)
 		return err
 	})
 	for round := 0; round < b.rounds && err == nil; round++ {
-		err = b.each(ctx, entrants, round, func(e *entrant) error { return b.sample(ctx, e) })
+		err = b.runRound(ctx, active, round, func(e *activeContender) error { return b.sample(ctx, e) })
 	}
 	if err == nil {
-		err = b.each(ctx, entrants, 0, func(e *entrant) error { return b.count(ctx, e) })
+		err = b.runRound(ctx, active, 0, func(e *activeContender) error { return b.countCosts(ctx, e) })
 	}
 	if err != nil {
 		return nil, err
@@ -174,15 +173,14 @@ func (b *bench) scenario(ctx context.Context, service service, group string, s s
 	return result, nil
 }
 
-// each lets every entrant that is still in have its turn, beginning with another
-// one each round.
-func (b *bench) each(ctx context.Context, entrants []*entrant, round int, do func(e *entrant) error) error {
-	for i := range entrants {
-		e := entrants[(i+round)%len(entrants)]
+// runRound calls do for every contender that has not been dropped. The order rotates with round.
+func (b *bench) runRound(ctx context.Context, active []*activeContender, round int, do func(e *activeContender) error) error {
+	for i := range active {
+		e := active[(i+round)%len(active)]
 		if e.runner == nil {
 			continue
 		}
-		runtime.GC() // what others have left is not this one's to clean up
+		runtime.GC() // don't charge this contender for the previous one's garbage
 		err := do(e)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -197,89 +195,89 @@ func (b *bench) each(ctx context.Context, entrants []*entrant, round int, do fun
 	return nil
 }
 
-func (b *bench) sample(ctx context.Context, e *entrant) error {
-	if s, ok := e.runner.(surveyor); ok {
-		if err := s.survey(ctx, b.duration); err != nil {
+func (b *bench) sample(ctx context.Context, e *activeContender) error {
+	if s, ok := e.runner.(prober); ok {
+		if err := s.probe(ctx, b.duration); err != nil {
 			return err
 		}
 	}
 	window := b.duration
-	moments, err := e.runner.measure(ctx, window)
-	for err == nil && len(moments) < leastMeasured && window < longestWindow*b.duration { // the machine is busy
+	times, err := e.runner.measure(ctx, window)
+	for err == nil && len(times) < minSampleOps && window < maxWindowFactor*b.duration { // the machine is busy
 		window *= 2
-		moments, err = e.runner.measure(ctx, window)
+		times, err = e.runner.measure(ctx, window)
 	}
 	if err != nil {
 		return err
 	}
 	var sample report.Sample
-	if _, ok := e.runner.(spanner); ok {
-		sample, err = report.NewSpans(moments)
+	if _, ok := e.runner.(latencyRunner); ok {
+		sample, err = report.NewLatencySample(times)
 	} else {
-		sample, err = report.NewSample(moments, window)
+		sample, err = report.NewSample(times, window)
 	}
 	e.result.Samples = append(e.result.Samples, sample)
 	return err
 }
 
-// What sessions send by themselves is counted too, so that a count is of many operations. Turns
-// in which there are few are repeated, but not for ever.
+// Limits for repeating a measurement that completed too few operations. Server counts include background traffic from
+// the sessions, so they must be averaged over many operations.
 const (
-	leastMeasured = 2
-	longestWindow = 16 // times the duration that was asked for
-	leastCounted  = 20
-	mostTurns     = 10
+	minSampleOps     = 2
+	maxWindowFactor  = 16 // multiple of -duration
+	minCountedOps    = 20
+	maxCountAttempts = 10
 )
 
-// count finds what one operation costs the servers, and the clients.
-func (b *bench) count(ctx context.Context, e *entrant) error {
-	before, err := settled(ctx, e.at.service)
+// countCosts measures the server and client costs per operation.
+func (b *bench) countCosts(ctx context.Context, e *activeContender) error {
+	before, err := settledCounts(ctx, e.env.backend)
 	if err != nil {
 		return err
 	}
-	stop := cpuOf(e.runner)
+	stop := measureCPU(e.runner)
 	operations := 0
-	for turn := 0; operations < leastCounted && turn < mostTurns; turn++ {
-		moments, err := e.runner.measure(ctx, min(b.duration, time.Second))
+	for attempt := 0; operations < minCountedOps && attempt < maxCountAttempts; attempt++ {
+		times, err := e.runner.measure(ctx, min(b.duration, time.Second))
 		if err != nil {
 			return err
 		}
-		operations += len(moments)
+		operations += len(times)
 	}
 	cpu := stop(operations)
-	after, err := settled(ctx, e.at.service)
+	after, err := settledCounts(ctx, e.env.backend)
 	if err != nil {
 		return err
 	}
 	for i := range after {
-		each := (after[i].Each - before[i].Each) / float64(operations)
-		e.result.Counts = append(e.result.Counts, report.Count{What: after[i].What, Each: each})
+		each := (after[i].Value - before[i].Value) / float64(operations)
+		e.result.Counts = append(e.result.Counts, report.Count{Name: after[i].Name, Value: each})
 	}
 	e.result.Counts = append(e.result.Counts, cpu...)
-	if t, ok := e.runner.(teller); ok {
-		e.result.Counts = append(e.result.Counts, t.figures()...)
+	if t, ok := e.runner.(statsReporter); ok {
+		e.result.Counts = append(e.result.Counts, t.stats()...)
 	}
 	return nil
 }
 
-// summarize tells of a scenario as soon as it is measured.
+// summarize logs a one-line summary of a finished scenario.
 func (b *bench) summarize(s *report.Scenario) {
 	var parts []string
 	for _, r := range s.Results {
-		what := r.Absent
+		what := r.SkipReason
 		if len(r.Samples) > 0 {
 			what = report.Duration(r.Time())
 		}
 		parts = append(parts, r.Name+" "+what)
 	}
-	b.say("%s: %s", s.Name, strings.Join(parts, ", "))
+	b.logf("%s: %s", s.Name, strings.Join(parts, ", "))
 }
 
-func (b *bench) say(format string, args ...any) {
+func (b *bench) logf(format string, args ...any) {
 	fmt.Fprintf(b.progress, format+"\n", args...)
 }
 
-// slug is a name in lower case letters, digits and hyphens.
+// slug converts name to lowercase letters, digits and hyphens.
 func slug(name string) string {
 	return strings.Trim(strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
@@ -289,17 +287,17 @@ func slug(name string) string {
 	}, strings.ToLower(name)), "-")
 }
 
-// chartFile is the name of a group's chart, beside the page.
+// chartFile returns the file name of a group's chart, relative to the report.
 func chartFile(page, group string) string {
 	return strings.TrimSuffix(filepath.Base(page), filepath.Ext(page)) + "-" + group + ".svg"
 }
 
-// write makes the page's files.
-func write(page report.Page, file string) error {
-	err := create(file, page.Markdown)
+// writeReport writes the Markdown report and its charts.
+func writeReport(page report.Page, file string) error {
+	err := writeFile(file, page.Markdown)
 	for _, g := range page.Groups {
 		if err == nil && len(g.Scenarios) > 0 {
-			err = create(filepath.Join(filepath.Dir(file), g.Chart), func(w io.Writer) error {
+			err = writeFile(filepath.Join(filepath.Dir(file), g.Chart), func(w io.Writer) error {
 				return report.Chart(w, "Time per operation on "+g.Title, g.Scenarios)
 			})
 		}
@@ -307,7 +305,7 @@ func write(page report.Page, file string) error {
 	return err
 }
 
-func create(file string, write func(io.Writer) error) error {
+func writeFile(file string, write func(io.Writer) error) error {
 	f, err := os.Create(file)
 	if err != nil {
 		return err

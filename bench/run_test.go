@@ -13,23 +13,23 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// fakeService counts what its runners do.
-type fakeService struct{ done int }
+// fakeBackend reports three commits for each operation of its runners.
+type fakeBackend struct{ done int }
 
-func (s *fakeService) addrs() []string { return nil }
-func (s *fakeService) counts(context.Context) ([]report.Count, error) {
-	return []report.Count{{What: "commits", Each: float64(3 * s.done)}}, nil
+func (s *fakeBackend) addrs() []string { return nil }
+func (s *fakeBackend) counts(context.Context) ([]report.Count, error) {
+	return []report.Count{{Name: "commits", Value: float64(3 * s.done)}}, nil
 }
-func (s *fakeService) sum(context.Context, ...string) (float64, error) { return 0, nil }
-func (s *fakeService) versions(context.Context) ([]report.Fact, error) { return nil, nil }
-func (s *fakeService) close() error                                    { return nil }
+func (s *fakeBackend) sum(context.Context, ...string) (float64, error) { return 0, nil }
+func (s *fakeBackend) versions(context.Context) ([]report.Fact, error) { return nil, nil }
+func (s *fakeBackend) close() error                                    { return nil }
 
-// fakeRunner does four operations in the time given.
+// fakeRunner completes four operations in each measure call.
 type fakeRunner struct {
 	name    string
-	service *fakeService
+	backend *fakeBackend
 	calls   *[]string
-	fail    int // the call that fails, from 1
+	fail    int // which measure call fails, counting from 1
 	closed  int
 	n       int
 }
@@ -37,9 +37,9 @@ type fakeRunner struct {
 func (r *fakeRunner) measure(_ context.Context, d time.Duration) ([]time.Duration, error) {
 	*r.calls = append(*r.calls, r.name)
 	if r.n++; r.n == r.fail {
-		return nil, errors.New("out of luck")
+		return nil, errors.New("injected failure")
 	}
-	r.service.done += 4
+	r.backend.done += 4
 	return []time.Duration{d / 4, d / 2, d * 3 / 4, d}, nil
 }
 
@@ -48,26 +48,26 @@ func (r *fakeRunner) close() error {
 	return nil
 }
 
-// fakeSurveyor has done something else before each round that counts.
-type fakeSurveyor struct {
+// fakeProber is a latencyRunner that counts its probe calls.
+type fakeProber struct {
 	fakeRunner
-	surveys int
+	probes int
 }
 
-func (r *fakeSurveyor) spans() {}
-func (r *fakeSurveyor) survey(ctx context.Context, _ time.Duration) error {
-	r.surveys++
+func (r *fakeProber) returnsLatencies() {}
+func (r *fakeProber) probe(ctx context.Context, _ time.Duration) error {
+	r.probes++
 	return ctx.Err()
 }
-func (r *fakeSurveyor) figures() []report.Count {
-	return []report.Count{{What: "surveys", Each: float64(r.surveys)}}
+func (r *fakeProber) stats() []report.Count {
+	return []report.Count{{Name: "probes", Value: float64(r.probes)}}
 }
 
-func opens(r runner, err error) func(context.Context, site) (runner, error) {
-	return func(context.Context, site) (runner, error) { return r, err }
+func stubOpen(r runner, err error) func(context.Context, benchEnv) (runner, error) {
+	return func(context.Context, benchEnv) (runner, error) { return r, err }
 }
 
-func testBench() *bench {
+func newTestBench() *bench {
 	everything := regexp.MustCompile("")
 	return &bench{
 		settings: settings{rounds: 2, duration: 40 * time.Millisecond, scenarios: everything, contenders: everything},
@@ -75,57 +75,57 @@ func testBench() *bench {
 	}
 }
 
-func TestScenario(t *testing.T) {
+func TestScenarioRotatesAndDropsFailedPeers(t *testing.T) {
 	t.Parallel()
-	service := &fakeService{}
+	store := &fakeBackend{}
 	var calls []string
-	a := &fakeRunner{name: "a", service: service, calls: &calls}
-	b := &fakeRunner{name: "b", service: service, calls: &calls}
-	failing := &fakeRunner{name: "c", service: service, calls: &calls, fail: 2}
+	a := &fakeRunner{name: "a", backend: store, calls: &calls}
+	b := &fakeRunner{name: "b", backend: store, calls: &calls}
+	failing := &fakeRunner{name: "c", backend: store, calls: &calls, fail: 2}
 	s := scenario{name: "cycle", title: "title", operation: "cycle", clients: 1, contenders: []contender{
-		{"a", report.Ours, opens(a, nil)},
-		{"b", report.Peer, opens(b, nil)},
-		{"c", report.Peer, opens(failing, nil)},
-		{"d", report.Peer, opens(nil, missing("d is not installed"))},
+		{"a", report.Ours, stubOpen(a, nil)},
+		{"b", report.Peer, stubOpen(b, nil)},
+		{"c", report.Peer, stubOpen(failing, nil)},
+		{"d", report.Peer, stubOpen(nil, notInstalledError("d is not installed"))},
 	}}
-	result, err := testBench().scenario(context.Background(), service, "fake", s)
+	result, err := newTestBench().runScenario(context.Background(), store, "fake", s)
 	require.NoError(t, err)
-	require.Equal(t, []string{"a", "b", "c", "a", "b", "c", "b", "a"}, calls[:8], "taking turns, in an order that rotates")
-	require.Equal(t, []string{"a", "a", "a", "a", "a", "b", "b", "b", "b", "b"}, calls[8:], "until there are enough to count")
+	require.Equal(t, []string{"a", "b", "c", "a", "b", "c", "b", "a"}, calls[:8], "the order must rotate between rounds")
+	require.Equal(t, []string{"a", "a", "a", "a", "a", "b", "b", "b", "b", "b"}, calls[8:], "the counting round must repeat until it has enough operations")
 	require.Equal(t, "fake/cycle", result.Name)
 	require.Equal(t, 10*time.Millisecond, result.Results[0].Time())
 	require.Len(t, result.Results[1].Samples, 2)
-	require.Equal(t, []report.Count{{What: "commits", Each: 3}}, result.Results[0].Counts)
-	require.Equal(t, "failed: out of luck", result.Results[2].Absent)
+	require.Equal(t, []report.Count{{Name: "commits", Value: 3}}, result.Results[0].Counts)
+	require.Equal(t, "failed: injected failure", result.Results[2].SkipReason)
 	require.Empty(t, result.Results[2].Samples)
-	require.Equal(t, "d is not installed", result.Results[3].Absent)
+	require.Equal(t, "d is not installed", result.Results[3].SkipReason)
 	require.Equal(t, []int{1, 1, 1}, []int{a.closed, b.closed, failing.closed})
 }
 
-func TestScenarioThatIsSurveyed(t *testing.T) {
+func TestScenarioProbesBeforeEachRound(t *testing.T) {
 	t.Parallel()
-	service := &fakeService{}
-	r := &fakeSurveyor{fakeRunner: fakeRunner{name: "a", service: service, calls: new([]string)}}
-	s := scenario{name: "crowd", contenders: []contender{{"a", report.Ours, opens(r, nil)}}}
-	result, err := testBench().scenario(context.Background(), service, "fake", s)
+	store := &fakeBackend{}
+	r := &fakeProber{fakeRunner: fakeRunner{name: "a", backend: store, calls: new([]string)}}
+	s := scenario{name: "waiters", contenders: []contender{{"a", report.Ours, stubOpen(r, nil)}}}
+	result, err := newTestBench().runScenario(context.Background(), store, "fake", s)
 	require.NoError(t, err)
-	require.Equal(t, 25*time.Millisecond, result.Results[0].Time(), "the mean of what each took, not of the time in between")
-	require.Equal(t, []report.Count{{What: "commits", Each: 3}, {What: "surveys", Each: 2}}, result.Results[0].Counts)
+	require.Equal(t, 25*time.Millisecond, result.Results[0].Time(), "the mean of the latencies, not of the intervals")
+	require.Equal(t, []report.Count{{Name: "commits", Value: 3}, {Name: "probes", Value: 2}}, result.Results[0].Counts)
 }
 
-func TestScenarioInWhichOursFails(t *testing.T) {
+func TestScenarioFailsIfLockctlFails(t *testing.T) {
 	t.Parallel()
-	service := &fakeService{}
+	store := &fakeBackend{}
 	var calls []string
-	a := &fakeRunner{name: "a", service: service, calls: &calls, fail: 1}
-	b := &fakeRunner{name: "b", service: service, calls: &calls}
-	s := scenario{contenders: []contender{{"b", report.Peer, opens(b, nil)}, {"a", report.Ours, opens(a, nil)}}}
-	_, err := testBench().scenario(context.Background(), service, "fake", s)
-	require.ErrorContains(t, err, "a: out of luck")
+	a := &fakeRunner{name: "a", backend: store, calls: &calls, fail: 1}
+	b := &fakeRunner{name: "b", backend: store, calls: &calls}
+	s := scenario{contenders: []contender{{"b", report.Peer, stubOpen(b, nil)}, {"a", report.Ours, stubOpen(a, nil)}}}
+	_, err := newTestBench().runScenario(context.Background(), store, "fake", s)
+	require.ErrorContains(t, err, "a: injected failure")
 	require.Equal(t, []int{1, 1}, []int{a.closed, b.closed})
 }
 
-func TestNames(t *testing.T) {
+func TestScenarioAndLockNamesAreUnique(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	for _, g := range groups([]int{1, 3}) {
@@ -135,8 +135,8 @@ func TestNames(t *testing.T) {
 			seen[name] = true
 			slugs := map[string]bool{}
 			for i, c := range s.contenders {
-				require.Equal(t, i == 0, c.role == report.Ours, "%s: ours comes first", name)
-				require.False(t, slugs[slug(c.name)], "%s: %s has a lock of its own", name, c.name)
+				require.Equal(t, i == 0, c.role == report.Ours, "%s: lockctl must be the first contender", name)
+				require.False(t, slugs[slug(c.name)], "%s: %s must have its own lock", name, c.name)
 				slugs[slug(c.name)] = true
 			}
 		}

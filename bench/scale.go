@@ -7,68 +7,68 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// etcdScale are the scenarios with many of something, on one server.
-func etcdScale() []scenario {
+// etcdScaleScenarios returns the scenarios with many waiters, locks or viewers. They run on a single server.
+func etcdScaleScenarios() []scenario {
 	return []scenario{
-		waiters("10,000", []contender{
-			{ours, report.Ours, crowdOf(manyWaiters, overFew, etcdEvents(), enterEtcd)},
-			{oursFewWaiting, report.Floor, crowdOf(fewWaiters, overFew, etcdEvents(), enterEtcd)},
-		}, report.AtMostCount(3, msToEnter, oursFewWaiting), report.Costs(report.Count{What: eventsEach, Each: 2})), // both for the next one
-		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialEtcdClient, etcdURL, etcdWatchers)}),
-		browsing(contender{ours, report.Ours, browsedOf(browsedObjects, browsedViewers, dialEtcdClient, etcdURL)}),
-		held("100,000", manyLocks, dialEtcdClient, etcdSessions),
+		// A release sends two events, both to the successor.
+		waitersScenario("10,000", []contender{
+			{ours, report.Ours, openWaitersRunner(manyWaiters, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer)},
+			{oursFewWaiting, report.Floor, openWaitersRunner(fewWaiters, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer)},
+		}, report.AtMostCount(3, msToEnqueue, oursFewWaiting), report.CountsAtMost(report.Count{Name: eventsPerRelease, Value: 2})),
+		consoleScenario(contender{ours, report.Ours, openConsoleRunner(consoleLocks, dialEtcdClient, etcdURL, etcdWatchers)}),
+		browserScenario(contender{ours, report.Ours, openBrowserRunner(browserLocks, browserViewers, dialEtcdClient, etcdURL)}),
+		heldScenario("100,000", manyLocks, dialEtcdClient, etcdSessions),
 	}
 }
 
-func zkScale() []scenario {
+func zkScaleScenarios() []scenario {
 	return []scenario{
-		waiters("1,000", []contender{
-			{ours, report.Ours, crowdOf(manyWaitersZK, eachItsOwn, zkEvents(), nil)},
-			{oursFewWaiting, report.Floor, crowdOf(fewWaiters, eachItsOwn, zkEvents(), nil)},
-		}, report.Costs(report.Count{What: eventsEach, Each: 1})),
-		watching(contender{ours, report.Ours, watchedOf(watchedLocks, dialZKClient, zkURL, zkWatches)}),
-		held("8,000", manyLocksZK, dialZKClient, zkSessions),
+		waitersScenario("1,000", []contender{
+			{ours, report.Ours, openWaitersRunner(manyWaitersZK, dedicatedZKConns, zkEvents(), nil)},
+			{oursFewWaiting, report.Floor, openWaitersRunner(fewWaiters, dedicatedZKConns, zkEvents(), nil)},
+		}, report.CountsAtMost(report.Count{Name: eventsPerRelease, Value: 1})),
+		consoleScenario(contender{ours, report.Ours, openConsoleRunner(consoleLocks, dialZKClient, zkURL, zkWatches)}),
+		heldScenario("8,000", manyLocksZK, dialZKClient, zkSessions),
 	}
 }
 
-// watching is what it takes to show what happens.
-func watching(console contender) scenario {
+// consoleScenario measures the cost and latency of streaming changes to console viewers.
+func consoleScenario(console contender) scenario {
 	return scenario{
 		"watched-10000", "the console shows 10,000 locks to 4 viewers, with 1,000 changes per second", "update", 1,
 		[]contender{console}, []report.Goal{
-			report.Costs(report.Count{What: consoleWatches, Each: 10}, report.Count{What: consoleCPU, Each: 15}),
-			report.Costs(report.Count{What: unseenChanges, Each: 0}), report.Mostly(0.99, 250*time.Millisecond),
+			report.CountsAtMost(report.Count{Name: consoleWatches, Value: 10}, report.Count{Name: consoleCPU, Value: 15}),
+			report.CountsAtMost(report.Count{Name: missedChanges, Value: 0}), report.QuantileWithin(0.99, 250*time.Millisecond),
 		},
 	}
 }
 
-// browsing is what operators see of a large fleet.
-func browsing(console contender) scenario {
+// browserScenario measures the console as an operator of a large fleet sees it.
+func browserScenario(console contender) scenario {
 	return scenario{
 		"browsed-50000", "the console shows 50,000 locks to 200 viewers and a browser, with 1,000 changes per second", "painted update", 1,
 		[]contender{console}, []report.Goal{
-			report.Mostly(0.99, 250*time.Millisecond),
-			report.Costs(report.Count{What: firstPage, Each: 1000}, report.Count{What: bytesToFirst, Each: 200}, report.Count{What: filterTime, Each: 150}),
-			report.Costs(report.Count{What: consoleRSS, Each: 300}, report.Count{What: pageHeap, Each: 60}, report.Count{What: unseenChanges, Each: 0}),
+			report.QuantileWithin(0.99, 250*time.Millisecond),
+			report.CountsAtMost(report.Count{Name: firstPageLoad, Value: 1000}, report.Count{Name: firstPageSize, Value: 200}, report.Count{Name: filterLatency, Value: 150}),
+			report.CountsAtMost(report.Count{Name: consoleRSS, Value: 300}, report.Count{Name: pageHeap, Value: 60}, report.Count{Name: missedChanges, Value: 0}),
 		},
 	}
 }
 
-// waiters is what it costs that many wait for one lock.
-func waiters(many string, contenders []contender, goals ...report.Goal) scenario {
+// waitersScenario measures the cost of many waiters for one lock.
+func waitersScenario(count string, contenders []contender, goals ...report.Goal) scenario {
 	return scenario{
-		"waiters-" + strings.ReplaceAll(many, ",", ""), many + " sessions wait for one lock and acquire it in turn", "handoff", 1,
+		"waiters-" + strings.ReplaceAll(count, ",", ""), count + " sessions wait for one lock and acquire it in turn", "handoff", 1,
 		contenders, goals,
 	}
 }
 
-// held is what it costs to hold many locks. That is the same whatever the size of the
-// service.
-func held(many string, n int, dial dialer, sessions sessionCounter) scenario {
+// heldScenario measures the cost of holding many locks, which does not depend on the cluster size.
+func heldScenario(count string, n int, dial dialer, sessions sessionCounter) scenario {
 	return scenario{
-		"held-" + strings.ReplaceAll(many, ",", ""), "a process locks and unlocks while it holds " + many + " other locks", "cycle", 1,
-		[]contender{{ours, report.Ours, holderOf(n, dial, &sessions)}, {oursHoldingFew, report.Floor, holderOf(fewLocks, dial, nil)}},
-		[]report.Goal{report.Costs(report.Count{What: holdsSessions, Each: 1}), report.Costs(report.Count{What: bytesPerLock, Each: 1536}),
-			report.NoMore(renewalsMany, renewalsFew, 1)},
+		"held-" + strings.ReplaceAll(count, ",", ""), "a process locks and unlocks while it holds " + count + " other locks", "cycle", 1,
+		[]contender{{ours, report.Ours, openHolderRunner(n, dial, &sessions)}, {oursHoldingFew, report.Floor, openHolderRunner(fewLocks, dial, nil)}},
+		[]report.Goal{report.CountsAtMost(report.Count{Name: sessionsUsed, Value: 1}), report.CountsAtMost(report.Count{Name: bytesPerLock, Value: 1536}),
+			report.CountWithin(renewalsMany, renewalsFew, 1)},
 	}
 }

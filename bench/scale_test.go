@@ -13,125 +13,125 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
-// self is the test's own program, which can be lockctl.
-func self(t *testing.T) string {
+// testBinary returns the path of the test binary, which can act as lockctl.
+func testBinary(t *testing.T) string {
 	path, err := os.Executable()
 	require.NoError(t, err)
 	return path
 }
 
-// scaled runs a contender on a service, a smaller one than those of the scenarios.
-func scaled(t *testing.T, start func(ctx context.Context, w *workspace, nodes int) (service, error),
-	open func(ctx context.Context, at site) (runner, error)) (spans []time.Duration, figures map[string]float64) {
+// runScaledDown runs a small version of a scale scenario's contender, and returns its measurements and stats.
+func runScaledDown(t *testing.T, start func(ctx context.Context, w *workspace, nodes int) (backend, error),
+	open func(ctx context.Context, env benchEnv) (runner, error)) (latencies []time.Duration, stats map[string]float64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	w, err := newWorkspace(t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, w.close()) }()
-	if !soak.On() { // there it is built, which takes longer than all else here
-		_, err = w.once("lockctl", func(dir string) (string, error) {
+	if !soak.On() { // building lockctl takes longer than the test itself, so only soak runs do it
+		_, err = w.buildOnce("lockctl", func(dir string) (string, error) {
 			path := filepath.Join(dir, "lockctl")
-			return path, os.Symlink(self(t), path)
+			return path, os.Symlink(testBinary(t), path)
 		})
 		require.NoError(t, err)
 	}
 	s, err := start(ctx, w, 1)
-	var lacking missing
-	if errors.As(err, &lacking) && os.Getenv("CI") == "" {
-		t.Skip(lacking)
+	var notInstalled notInstalledError
+	if errors.As(err, &notInstalled) && os.Getenv("CI") == "" {
+		t.Skip(notInstalled)
 	}
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.close()) }()
-	r, err := open(ctx, site{service: s, workspace: w, name: "scaled", clients: 1})
+	r, err := open(ctx, benchEnv{backend: s, workspace: w, name: "scaled", clients: 1})
 	require.NoError(t, err)
-	require.NoError(t, r.(surveyor).survey(ctx, 50*time.Millisecond))
-	spans, err = r.measure(ctx, 50*time.Millisecond)
+	require.NoError(t, r.(prober).probe(ctx, 50*time.Millisecond))
+	latencies, err = r.measure(ctx, 50*time.Millisecond)
 	require.NoError(t, err)
-	figures = map[string]float64{}
-	for _, c := range r.(surveyor).figures() {
-		figures[c.What] = c.Each
+	stats = map[string]float64{}
+	for _, c := range r.(prober).stats() {
+		stats[c.Name] = c.Value
 	}
 	require.NoError(t, r.close())
-	return spans, figures
+	return latencies, stats
 }
 
-func TestCrowdOnEtcd(t *testing.T) {
+func TestWaitersRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
-	spans, figures := scaled(t, startEtcd, crowdOf(20, overFew, etcdEvents(), enterEtcd))
-	require.NotEmpty(t, spans)
-	require.Contains(t, []float64{1, 2}, figures[eventsEach], "one is woken, and told that it is the first")
-	require.Positive(t, figures[msToEnter])
-	require.Positive(t, figures[kibPerWaiter])
+	latencies, stats := runScaledDown(t, startEtcd, openWaitersRunner(20, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer))
+	require.NotEmpty(t, latencies)
+	require.Contains(t, []float64{1, 2}, stats[eventsPerRelease], "only the successor receives events: the deletion and a notification")
+	require.Positive(t, stats[msToEnqueue])
+	require.Positive(t, stats[kibPerWaiter])
 }
 
-func TestCrowdOnZooKeeper(t *testing.T) {
+func TestWaitersRunnerOnZooKeeper(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	spans, figures := scaled(t, startZK, crowdOf(20, eachItsOwn, zkEvents(), nil))
-	require.NotEmpty(t, spans)
-	require.InDelta(t, 1, figures[eventsEach], 0, "one is woken")
-	require.NotContains(t, figures, msToEnter)
+	latencies, stats := runScaledDown(t, startZK, openWaitersRunner(20, dedicatedZKConns, zkEvents(), nil))
+	require.NotEmpty(t, latencies)
+	require.InDelta(t, 1, stats[eventsPerRelease], 0, "only the successor is woken")
+	require.NotContains(t, stats, msToEnqueue)
 }
 
-func TestHolderOnEtcd(t *testing.T) {
+func TestHolderRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
 	counter := etcdSessions
-	counter.during = holderTTL / 2
-	moments, figures := scaled(t, startEtcd, holderOf(200, dialEtcdClient, &counter))
-	require.GreaterOrEqual(t, len(moments), leastTurns)
-	require.InDelta(t, 1, figures[holdsSessions], 0)
-	require.InDelta(t, 2, figures[renewalsMany], 1)
-	require.InDelta(t, 2, figures[renewalsFew], 1)
-	require.Contains(t, figures, bytesPerLock)
+	counter.window = holderTTL / 2
+	times, stats := runScaledDown(t, startEtcd, openHolderRunner(200, dialEtcdClient, &counter))
+	require.GreaterOrEqual(t, len(times), minCycles)
+	require.InDelta(t, 1, stats[sessionsUsed], 0)
+	require.InDelta(t, 2, stats[renewalsMany], 1)
+	require.InDelta(t, 2, stats[renewalsFew], 1)
+	require.Contains(t, stats, bytesPerLock)
 }
 
-func TestHolderOnZooKeeper(t *testing.T) {
+func TestHolderRunnerOnZooKeeper(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	counter := zkSessions
-	counter.during = holderTTL / 2
-	_, figures := scaled(t, startZK, holderOf(200, dialZKClient, &counter))
-	require.InDelta(t, 1, figures[holdsSessions], 0)
-	require.Positive(t, figures[renewalsMany])
-	require.InDelta(t, figures[renewalsFew], figures[renewalsMany], 2)
+	counter.window = holderTTL / 2
+	_, stats := runScaledDown(t, startZK, openHolderRunner(200, dialZKClient, &counter))
+	require.InDelta(t, 1, stats[sessionsUsed], 0)
+	require.Positive(t, stats[renewalsMany])
+	require.InDelta(t, stats[renewalsFew], stats[renewalsMany], 2)
 }
 
-func TestWatchedOnEtcd(t *testing.T) {
+func TestConsoleRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
-	spans, figures := scaled(t, startEtcd, watchedOf(60, dialEtcdClient, etcdURL, etcdWatchers))
-	require.NotEmpty(t, spans)
-	// One is of all that exists, one of how holds end, and one of what people do.
-	require.LessOrEqual(t, figures[consoleWatches], 3.0, "not one for each lock")
-	require.Zero(t, figures[unseenChanges])
+	latencies, stats := runScaledDown(t, startEtcd, openConsoleRunner(60, dialEtcdClient, etcdURL, etcdWatchers))
+	require.NotEmpty(t, latencies)
+	// The console has one watch each for the objects, the history and the audit log.
+	require.LessOrEqual(t, stats[consoleWatches], 3.0, "the number of watches must not depend on the number of locks")
+	require.Zero(t, stats[missedChanges])
 }
 
-func TestWatchedOnZooKeeper(t *testing.T) {
+func TestConsoleRunnerOnZooKeeper(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	spans, figures := scaled(t, startZK, watchedOf(60, dialZKClient, zkURL, zkWatches))
-	require.NotEmpty(t, spans)
-	require.Zero(t, figures[unseenChanges])
+	latencies, stats := runScaledDown(t, startZK, openConsoleRunner(60, dialZKClient, zkURL, zkWatches))
+	require.NotEmpty(t, latencies)
+	require.Zero(t, stats[missedChanges])
 }
 
-func TestShown(t *testing.T) {
+func TestRowIsCurrentOnlyAfterLastChange(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	held, free := &watchedLock{shows: "77"}, &watchedLock{}
-	require.False(t, held.shown(seenRow{}), "nothing has come")
-	require.True(t, held.shown(seenRow{"<code>77</code>", now}))
-	require.False(t, held.shown(seenRow{"<code>78</code>", now}))
-	require.False(t, held.shown(seenRow{"", now}))
-	require.True(t, free.shown(seenRow{"", now}))
-	require.False(t, free.shown(seenRow{"<code>77</code>", now}))
-	require.False(t, free.shown(seenRow{}))
+	held, free := &trackedLock{want: "77"}, &trackedLock{}
+	require.False(t, held.isCurrent(receivedRow{}), "no row has been received")
+	require.True(t, held.isCurrent(receivedRow{"<code>77</code>", now}))
+	require.False(t, held.isCurrent(receivedRow{"<code>78</code>", now}))
+	require.False(t, held.isCurrent(receivedRow{"", now}))
+	require.True(t, free.isCurrent(receivedRow{"", now}))
+	require.False(t, free.isCurrent(receivedRow{"<code>77</code>", now}))
+	require.False(t, free.isCurrent(receivedRow{}))
 }
 
-func TestBrowsedOnEtcd(t *testing.T) {
+func TestBrowserRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
-	spans, figures := scaled(t, startEtcd, browsedOf(200, 4, dialEtcdClient, etcdURL))
-	require.NotEmpty(t, spans)
-	require.Zero(t, figures[unseenChanges])
-	require.Positive(t, figures[filterTime])
-	require.Positive(t, figures[bytesToFirst])
+	latencies, stats := runScaledDown(t, startEtcd, openBrowserRunner(200, 4, dialEtcdClient, etcdURL))
+	require.NotEmpty(t, latencies)
+	require.Zero(t, stats[missedChanges])
+	require.Positive(t, stats[filterLatency])
+	require.Positive(t, stats[firstPageSize])
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// A group is the scenarios on one service.
+// A group is the set of scenarios that run on one backend.
 type group struct {
 	name, title string
 	nodes       int
-	start       func(ctx context.Context, w *workspace, nodes int) (service, error)
+	start       func(ctx context.Context, w *workspace, nodes int) (backend, error)
 	scenarios   []scenario
 }
 
-// A scenario is something that several contenders can do.
+// A scenario is a workload that several contenders run.
 type scenario struct {
 	name, title string
-	operation   string // what is timed
+	operation   string // the name of the timed operation
 	clients     int
 	contenders  []contender
 	goals       []report.Goal
 }
 
-// groups are all scenarios, on services of the given sizes.
+// groups returns all scenarios, with an etcd and a ZooKeeper group for each cluster size.
 func groups(nodes []int) []group {
 	var all []group
 	for _, n := range nodes {
@@ -34,8 +34,8 @@ func groups(nodes []int) []group {
 			suffix, title = fmt.Sprint(n), fmt.Sprintf(", %d servers", n)
 		}
 		onEtcd, onZK := etcdScenarios(), zkScenarios()
-		if n == 1 { // it is the client, and one server, that have many of something
-			onEtcd, onZK = append(onEtcd, etcdScale()...), append(onZK, zkScale()...)
+		if n == 1 { // the scale scenarios stress the client and a single server
+			onEtcd, onZK = append(onEtcd, etcdScaleScenarios()...), append(onZK, zkScaleScenarios()...)
 		}
 		all = append(all,
 			group{"etcd" + suffix, "etcd" + title, n, startEtcd, onEtcd},
@@ -45,7 +45,7 @@ func groups(nodes []int) []group {
 	return append(all, storeGroups()...)
 }
 
-func names(nodes []int) []string {
+func scenarioNames(nodes []int) []string {
 	var all []string
 	for _, g := range groups(nodes) {
 		for _, s := range g.scenarios {
@@ -55,13 +55,13 @@ func names(nodes []int) []string {
 	return all
 }
 
-// The contenders' names, where goals speak of them.
+// Names of the contenders that goals refer to.
 const (
 	ours         = "lockctl"
 	etcdMutex    = "concurrency.Mutex"
 	bare         = "bare client"
 	sameCommits  = "same commits"
-	same         = "same requests"
+	sameRequests = "same requests"
 	etcdctl      = "etcdctl lock NAME true"
 	etcdElection = "concurrency.Election"
 	curatorLatch = "Curator LeaderLatch"
@@ -70,71 +70,71 @@ const (
 	oursFewWaiting = "lockctl, 10 waiters"
 )
 
-// Why goals are missed, where they are.
+// Explanations that the report prints for missed goals.
 const (
 	whyCycle = "lockctl acquires the lock with a transaction that also reads the wait queue, which is slower than a put. The request " +
 		"also runs in a separate goroutine, so that the call can return when its context is canceled"
-	whyTurns = "the baseline's clients know their order in advance. lockctl reads the wait queue on every acquisition, or once in up to " +
+	whyHandoffBaseline = "the baseline's clients know their order in advance. lockctl reads the wait queue on every acquisition, or once in up to " +
 		"32 acquisitions if the queue is long, and creates a watch whenever its predecessor is a different session"
-	whyHandOff2  = "a handoff takes two commits, one to release and one to rejoin the wait queue, and etcd usually flushes them separately"
-	whyHandOff16 = "both libraries need two commits per handoff, and those commits alone take at least about a fifth of concurrency.Mutex's time"
-	whyHandOff64 = "with this many clients, both libraries spend their time on the same two commits and on reads. concurrency.Mutex waits " +
+	whyHandoff2  = "a handoff takes two commits, one to release and one to rejoin the wait queue, and etcd usually flushes them separately"
+	whyHandoff16 = "both libraries need two commits per handoff, and those commits alone take at least about a fifth of concurrency.Mutex's time"
+	whyHandoff64 = "with this many clients, both libraries spend their time on the same two commits and on reads. concurrency.Mutex waits " +
 		"up to 100 ms for a watch event, but that wait overlaps with the other clients' holds"
 	whyCommand = "lockctl links a client library for every store, and each one initializes at startup. lockctl also starts a watchdog " +
 		"shell that kills the command if lockctl is killed. Both programs wait for the same three commits"
-	whyZKCycle    = "every contender makes two sequential writes. lockctl lists the wait queue along with the first write, and waits for that reply too"
-	whyZKHandOff  = "lockctl and go-zookeeper send the same requests. With few clients, a lockctl waiter also watches its own node, which saves a listing later"
-	whyRedisCycle = "lockctl also stores a fencing token and the owner's metadata, and publishes each release"
-	whyRedisTurns = "the other library's waiter sleeps while the holder repeatedly reacquires the lock. lockctl polls more often, and stores each owner's metadata"
-	whyZKElection = "a new lockctl leader makes an extra write to publish its term, and Curator does not"
+	whyZKCycle      = "every contender makes two sequential writes. lockctl lists the wait queue along with the first write, and waits for that reply too"
+	whyZKHandoff    = "lockctl and go-zookeeper send the same requests. With few clients, a lockctl waiter also watches its own node, which saves a listing later"
+	whyRedisCycle   = "lockctl also stores a fencing token and the owner's metadata, and publishes each release"
+	whyRedisHandoff = "the other library's waiter sleeps while the holder repeatedly reacquires the lock. lockctl polls more often, and stores each owner's metadata"
+	whyZKElection   = "a new lockctl leader makes an extra write to publish its term, and Curator does not"
 )
 
 func etcdScenarios() []scenario {
-	lockctl := contender{ours, report.Ours, crewOf(lockctlOnEtcd)}
-	stock := contender{etcdMutex, report.Peer, crewOf(concurrencyMutex)}
-	floor := ringOf(bare)
-	many := []contender{lockctl, stock, floor, ringOf(sameCommits)}
+	lockctl := contender{ours, report.Ours, inProcess(lockctlOnEtcd)}
+	stock := contender{etcdMutex, report.Peer, inProcess(concurrencyMutex)}
+	floor := ringContender(bare)
+	many := []contender{lockctl, stock, floor, ringContender(sameCommits)}
 	return []scenario{
 		{
-			"cycle", "one client locks and unlocks", "cycle", 1, []contender{lockctl, stock, {bare, report.Floor, crewOf(bareEtcd)}},
-			[]report.Goal{report.Costs(report.Count{What: "commits", Each: 2}, report.Count{What: "reads", Each: 0}),
+			"cycle", "one client locks and unlocks", "cycle", 1, []contender{lockctl, stock, {bare, report.Floor, inProcess(bareEtcd)}},
+			[]report.Goal{report.CountsAtMost(report.Count{Name: "commits", Value: 2}, report.Count{Name: "reads", Value: 0}),
 				report.AtMost(1, etcdMutex), report.AtMost(1.1, bare).Because(whyCycle)},
 		},
 		{
 			"handoff-2", "two clients compete for one lock", "handoff", 2, []contender{lockctl, stock, floor},
-			[]report.Goal{report.AtMost(1.15, bare).Because(whyTurns), report.Faster(30, etcdMutex).Because(whyHandOff2)},
+			[]report.Goal{report.AtMost(1.15, bare).Because(whyHandoffBaseline), report.Faster(30, etcdMutex).Because(whyHandoff2)},
 		},
 		{
 			"handoff-16", "16 clients compete for one lock", "handoff", 16, many,
-			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(5, etcdMutex).Because(whyHandOff16)},
+			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyHandoffBaseline), report.Faster(5, etcdMutex).Because(whyHandoff16)},
 		},
 		{
 			"handoff-64", "64 clients compete for one lock", "handoff", 64, many,
-			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyTurns), report.Faster(1.5, etcdMutex).Because(whyHandOff64)},
+			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyHandoffBaseline), report.Faster(1.5, etcdMutex).Because(whyHandoff64)},
 		},
 		{
 			"inside-64", "64 goroutines in one process compete for one lock (concurrency.Mutex uses 64 sessions)", "handoff", 64,
-			[]contender{{ours, report.Ours, lockctlInside}, stock},
+			[]contender{{ours, report.Ours, lockctlSharedMutex}, stock},
 			[]report.Goal{report.Faster(10, etcdMutex)},
 		},
 		{
 			"retained", "one client repeatedly locks and unlocks an uncontended lock, with Retain", "cycle", 1,
 			[]contender{{ours, report.Ours, lockctlRetained}},
-			[]report.Goal{report.Within(2 * time.Microsecond),
-				report.Costs(report.Count{What: "commits", Each: 0}, report.Count{What: "reads", Each: 0})},
+			[]report.Goal{report.TimeWithin(2 * time.Microsecond),
+				report.CountsAtMost(report.Count{Name: "commits", Value: 0}, report.Count{Name: "reads", Value: 0})},
 		},
 		{
 			"command", "the CLI runs a command while holding a lock", "command", 1,
 			[]contender{
 				{"lockctl hold NAME -- true", report.Ours, lockctlHold},
 				{etcdctl, report.Peer, etcdctlLock},
-				{"true, without a lock", report.Floor, onlyTrue},
+				{"true, without a lock", report.Floor, unlockedCommand},
 			},
 			[]report.Goal{report.AtMost(0.9, etcdctl).Because(whyCommand)},
 		},
 		{
 			"election", "the leader resigns and the other candidate takes over", "handover", 2,
-			[]contender{{ours, report.Ours, crewOf(lockctlElection(dialEtcdClient))}, {etcdElection, report.Peer, crewOf(concurrencyElection)}},
+			[]contender{{ours, report.Ours, inProcess(lockctlElection(dialEtcdClient))}, {etcdElection, report.Peer, inProcess(concurrencyElection)}},
 			[]report.Goal{report.AtMost(1, etcdElection)},
 		},
 	}
@@ -142,27 +142,27 @@ func etcdScenarios() []scenario {
 
 func zkScenarios() []scenario {
 	contenders := []contender{
-		{ours, report.Ours, crewOf(lockctlOnZK)},
-		{"go-zookeeper Lock", report.Peer, crewOf(goZooKeeperLock)},
+		{ours, report.Ours, inProcess(lockctlOnZK)},
+		{"go-zookeeper Lock", report.Peer, inProcess(goZooKeeperLock)},
 		{"Curator InterProcessMutex", report.Peer, curator("CuratorMutex")},
 		{"kazoo Lock", report.Peer, kazooLock},
-		{bare, report.Floor, crewOf(bareZK)},
+		{bare, report.Floor, inProcess(bareZK)},
 	}
 	scenarios := []scenario{{
 		"cycle", "one client locks and unlocks", "cycle", 1, contenders,
-		[]report.Goal{report.Costs(report.Count{What: "commits", Each: 2}, report.Count{What: "reads", Each: 1}),
+		[]report.Goal{report.CountsAtMost(report.Count{Name: "commits", Value: 2}, report.Count{Name: "reads", Value: 1}),
 			report.AtMostBest(0.9).Because(whyZKCycle), report.AtMost(1.1, bare).Because(whyZKCycle)},
 	}}
 	for _, n := range []int{2, 16, 64} {
 		scenarios = append(scenarios, scenario{
 			fmt.Sprintf("handoff-%d", n), fmt.Sprintf("%d clients compete for one lock", n), "handoff", n, contenders,
-			[]report.Goal{report.AtMostBest(1).Because(whyZKHandOff)},
+			[]report.Goal{report.AtMostBest(1).Because(whyZKHandoff)},
 		})
 	}
 	return append(scenarios, scenario{
 		"election", "the leader resigns and the other candidate takes over", "handover", 2,
-		[]contender{{ours, report.Ours, crewOf(lockctlElection(dialZKClient))}, {curatorLatch, report.Peer, curator("CuratorLatch")},
-			{same, report.Floor, crewOf(sameElectionOnZK)}},
-		[]report.Goal{report.AtMost(1, curatorLatch).Because(whyZKElection), report.AtMost(1.15, same)},
+		[]contender{{ours, report.Ours, inProcess(lockctlElection(dialZKClient))}, {curatorLatch, report.Peer, curator("CuratorLatch")},
+			{sameRequests, report.Floor, inProcess(sameElectionOnZK)}},
+		[]report.Goal{report.AtMost(1, curatorLatch).Because(whyZKElection), report.AtMost(1.15, sameRequests)},
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// What a user would take otherwise.
+// Names of the alternatives to lockctl on lease stores.
 const (
 	advisoryLock  = "pg_advisory_lock (one connection per lock)"
 	getLock       = "GET_LOCK (one connection per lock)"
@@ -24,11 +24,11 @@ const (
 	redsyncName   = "redsync"
 )
 
-// retryEvery is how often those look again who wait for a lock of redislock or redsync.
-const retryEvery = 5 * time.Millisecond
+// retryInterval is the polling interval of redislock and redsync waiters.
+const retryInterval = 5 * time.Millisecond
 
-// onConnection is a peer that locks and unlocks by a statement on a connection of its own.
-func onConnection(ctx context.Context, c *crew, driver, dsn, lock, unlock string, args ...any) (turn, error) {
+// sqlLockCycle returns a cycleFunc that runs the lock and unlock statements on a dedicated connection.
+func sqlLockCycle(ctx context.Context, c *clientSet, driver, dsn, lock, unlock string, args ...any) (cycleFunc, error) {
 	db, err := sql.Open(driver, dsn)
 	if err != nil {
 		return nil, err
@@ -49,26 +49,26 @@ func onConnection(ctx context.Context, c *crew, driver, dsn, lock, unlock string
 	}, nil
 }
 
-func pgAdvisoryLock(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
-	return onConnection(ctx, c, "pgx", postgresURL(addrs, ""),
-		"SELECT pg_advisory_lock(hashtext($1))::text", "SELECT pg_advisory_unlock(hashtext($1))::text", at.name)
+func pgAdvisoryLock(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
+	return sqlLockCycle(ctx, c, "pgx", postgresURL(addrs, ""),
+		"SELECT pg_advisory_lock(hashtext($1))::text", "SELECT pg_advisory_unlock(hashtext($1))::text", env.name)
 }
 
-func mariaGetLock(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
-	return onConnection(ctx, c, "mysql", "root@tcp("+addrs[0]+")/?interpolateParams=true", "SELECT GET_LOCK(?, 30)", "SELECT RELEASE_LOCK(?)", at.name)
+func mariaGetLock(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
+	return sqlLockCycle(ctx, c, "mysql", "root@tcp("+addrs[0]+")/?interpolateParams=true", "SELECT GET_LOCK(?, 30)", "SELECT RELEASE_LOCK(?)", env.name)
 }
 
-func dialGoRedis(c *crew, addr string) *goredis.Client {
+func dialGoRedis(c *clientSet, addr string) *goredis.Client {
 	client := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true})
 	c.closers = append(c.closers, client.Close)
 	return client
 }
 
-func redislockPeer(_ context.Context, c *crew, at site, addrs []string) (turn, error) {
+func redislockPeer(_ context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	locks := redislock.New(dialGoRedis(c, addrs[0]))
-	options := &redislock.Options{RetryStrategy: redislock.LinearBackoff(retryEvery)}
+	options := &redislock.Options{RetryStrategy: redislock.LinearBackoff(retryInterval)}
 	return func(ctx context.Context, granted func()) error {
-		lock, err := locks.Obtain(ctx, "redislock:"+at.name, sessionTTL, options)
+		lock, err := locks.Obtain(ctx, "redislock:"+env.name, sessionTTL, options)
 		if err != nil {
 			return err
 		}
@@ -77,13 +77,13 @@ func redislockPeer(_ context.Context, c *crew, at site, addrs []string) (turn, e
 	}, nil
 }
 
-func redsyncPeer(_ context.Context, c *crew, at site, addrs []string) (turn, error) {
+func redsyncPeer(_ context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	var pools []redsyncredis.Pool
 	for _, addr := range addrs {
 		pools = append(pools, redsyncgoredis.NewPool(dialGoRedis(c, addr)))
 	}
-	mutex := redsync.New(pools...).NewMutex("redsync:"+at.name, redsync.WithExpiry(sessionTTL),
-		redsync.WithTries(int(patience/retryEvery)), redsync.WithRetryDelay(retryEvery))
+	mutex := redsync.New(pools...).NewMutex("redsync:"+env.name, redsync.WithExpiry(sessionTTL),
+		redsync.WithTries(int(cycleTimeout/retryInterval)), redsync.WithRetryDelay(retryInterval))
 	return func(ctx context.Context, granted func()) error {
 		if err := mutex.LockContext(ctx); err != nil {
 			return err
@@ -94,8 +94,8 @@ func redsyncPeer(_ context.Context, c *crew, at site, addrs []string) (turn, err
 	}, nil
 }
 
-// program is what a program says of its version.
-func program(name, path string, args ...string) report.Fact {
+// programVersion runs a program and returns the first line of its output as its version.
+func programVersion(name, path string, args ...string) report.Fact {
 	out, err := exec.Command(path, args...).Output()
 	first, _, _ := strings.Cut(string(out), "\n")
 	if err != nil || first == "" {

@@ -28,36 +28,36 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// redlockNodes are the servers of a Redlock.
+// redlockNodes is the number of Redis servers in the Redlock.
 const redlockNodes = 5
 
-// storeGroups are the stores of leases.
+// storeGroups returns one group for each lease store.
 func storeGroups() []group {
 	return []group{
-		storeGroup("postgres", "PostgreSQL", startPostgres, leases(postgresURL, dialPostgres), contender{advisoryLock, report.Peer, onStore(pgAdvisoryLock)},
-			contender{bare, report.Floor, onStore(barePostgres)},
-		).with("handoff-2", report.Within(800*time.Microsecond), report.Mostly(0.99, 3*time.Millisecond), report.AtMost(1.15, bare)),
-		storeGroup("mariadb", "MariaDB", startMaria, leases(mariaURL, dialMySQL), contender{getLock, report.Peer, onStore(mariaGetLock)}),
-		storeGroup("sqlite", "SQLite", startSQLite, leases(sqliteURL, dialSQLite)),
-		storeGroup("redis", "Redis", startRedisStore, leases(redisURL, dialRedis),
-			contender{redislockName, report.Peer, onStore(redislockPeer)}, contender{redsyncName, report.Peer, onStore(redsyncPeer)},
-			contender{bare, report.Floor, onStore(bareRedis)}, contender{same, report.Floor, onStore(sameOnRedis)},
-		).with("cycle", report.AtMost(1.1, redislockName).Because(whyRedisCycle), report.AtMost(1.15, same)).
-			with("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisTurns), report.AtMost(1.15, same)).withMany(),
+		storeGroup("postgres", "PostgreSQL", startPostgres, fencedClient(postgresURL, dialPostgres), contender{advisoryLock, report.Peer, onLeaseStore(pgAdvisoryLock)},
+			contender{bare, report.Floor, onLeaseStore(barePostgres)},
+		).withGoals("handoff-2", report.TimeWithin(800*time.Microsecond), report.QuantileWithin(0.99, 3*time.Millisecond), report.AtMost(1.15, bare)),
+		storeGroup("mariadb", "MariaDB", startMaria, fencedClient(mariaURL, dialMySQL), contender{getLock, report.Peer, onLeaseStore(mariaGetLock)}),
+		storeGroup("sqlite", "SQLite", startSQLite, fencedClient(sqliteURL, dialSQLite)),
+		storeGroup("redis", "Redis", startRedisStore, fencedClient(redisURL, dialRedis),
+			contender{redislockName, report.Peer, onLeaseStore(redislockPeer)}, contender{redsyncName, report.Peer, onLeaseStore(redsyncPeer)},
+			contender{bare, report.Floor, onLeaseStore(bareRedis)}, contender{sameRequests, report.Floor, onLeaseStore(sameRequestsOnRedis)},
+		).withGoals("cycle", report.AtMost(1.1, redislockName).Because(whyRedisCycle), report.AtMost(1.15, sameRequests)).
+			withGoals("handoff-2", report.AtMost(1.1, redislockName).Because(whyRedisHandoff), report.AtMost(1.15, sameRequests)).withHandoff16(),
 		storeGroup("redlock", fmt.Sprintf("Redlock, %d servers", redlockNodes), startRedlock, dialRedlock,
-			contender{redsyncName, report.Peer, onStore(redsyncPeer)}, contender{same, report.Floor, onStore(sameOnRedis)},
-		).with("cycle", report.AtMost(1, redsyncName)).
-			with("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisTurns), report.AtMost(1.15, same)).withMany(),
-		storeGroup("dynamodb", "DynamoDB (dynalite)", startDynalite, leases(dynamoURL, dialDynamo)),
+			contender{redsyncName, report.Peer, onLeaseStore(redsyncPeer)}, contender{sameRequests, report.Floor, onLeaseStore(sameRequestsOnRedis)},
+		).withGoals("cycle", report.AtMost(1, redsyncName)).
+			withGoals("handoff-2", report.AtMost(1, redsyncName).Because(whyRedisHandoff), report.AtMost(1.15, sameRequests)).withHandoff16(),
+		storeGroup("dynamodb", "DynamoDB (dynalite)", startDynalite, fencedClient(dynamoURL, dialDynamo)),
 		storeGroup("kubernetes", "Kubernetes", startKubernetes, dialKubernetes),
 	}
 }
 
-func storeGroup(name, title string, start func(h *host) *storeService, dial storeDial, peers ...contender) group {
-	contenders := append([]contender{{ours, report.Ours, onStore(dial)}}, peers...)
+func storeGroup(name, title string, start func(h *testHost) *leaseBackend, dial storeDial, peers ...contender) group {
+	contenders := append([]contender{{ours, report.Ours, onLeaseStore(dial)}}, peers...)
 	return group{
 		name, title, 1,
-		func(_ context.Context, w *workspace, _ int) (service, error) { return startStore(w, name, start) },
+		func(_ context.Context, w *workspace, _ int) (backend, error) { return startStore(w, name, start) },
 		[]scenario{
 			{"cycle", "one client locks and unlocks", "cycle", 1, contenders, nil},
 			{"handoff-2", "two clients compete for one lock", "handoff", 2, contenders, nil},
@@ -65,14 +65,14 @@ func storeGroup(name, title string, start func(h *host) *storeService, dial stor
 	}
 }
 
-// withMany adds turns of many clients.
-func (g group) withMany() group {
+// withHandoff16 adds a scenario with 16 competing clients.
+func (g group) withHandoff16() group {
 	g.scenarios = append(g.scenarios, scenario{"handoff-16", "16 clients compete for one lock", "handoff", 16, g.scenarios[0].contenders, nil})
 	return g
 }
 
-// with adds goals to a scenario.
-func (g group) with(name string, goals ...report.Goal) group {
+// withGoals adds goals to the named scenario.
+func (g group) withGoals(name string, goals ...report.Goal) group {
 	for i := range g.scenarios {
 		if g.scenarios[i].name == name {
 			g.scenarios[i].goals = append(g.scenarios[i].goals, goals...)
@@ -81,18 +81,17 @@ func (g group) with(name string, goals ...report.Goal) group {
 	return g
 }
 
-// A storeService is the servers of a store of leases. They flush what they confirm as they
-// do by default.
-type storeService struct {
-	host *host
-	at   []string // addresses
-	file string   // of a store that has none; for Kubernetes, that of its authority
-	fact report.Fact
+// A leaseBackend is the set of servers for a lease store. The servers use their default durability settings.
+type leaseBackend struct {
+	host      *testHost
+	endpoints []string
+	file      string // SQLite's database file, or the Kubernetes CA certificate
+	version   report.Fact
 }
 
-func startStore(w *workspace, name string, start func(h *host) *storeService) (service, error) {
-	h := &host{workspace: w, name: name}
-	var s *storeService
+func startStore(w *workspace, name string, start func(h *testHost) *leaseBackend) (backend, error) {
+	h := &testHost{workspace: w, name: name}
+	var s *leaseBackend
 	if err := h.try(func() { s = start(h) }); err != nil {
 		return nil, errors.Join(err, h.close())
 	}
@@ -100,63 +99,65 @@ func startStore(w *workspace, name string, start func(h *host) *storeService) (s
 	return s, nil
 }
 
-func (s *storeService) addrs() []string                                { return s.at }
-func (s *storeService) close() error                                   { return s.host.close() }
-func (s *storeService) counts(context.Context) ([]report.Count, error) { return nil, nil }
-func (s *storeService) sum(context.Context, ...string) (float64, error) {
+func (s *leaseBackend) addrs() []string                                { return s.endpoints }
+func (s *leaseBackend) close() error                                   { return s.host.close() }
+func (s *leaseBackend) counts(context.Context) ([]report.Count, error) { return nil, nil }
+func (s *leaseBackend) sum(context.Context, ...string) (float64, error) {
 	return 0, errors.New("the benchmark collects no metrics from lease stores")
 }
-func (s *storeService) versions(context.Context) ([]report.Fact, error) {
-	return []report.Fact{s.fact}, nil
+func (s *leaseBackend) versions(context.Context) ([]report.Fact, error) {
+	return []report.Fact{s.version}, nil
 }
 
-func startPostgres(h *host) *storeService {
+func startPostgres(h *testHost) *leaseBackend {
 	server := pgserver.StartDurable(h)
 	server.Database(h)
-	return &storeService{at: []string{server.Addr()}, fact: program("PostgreSQL", server.Program(), "--version")}
+	return &leaseBackend{endpoints: []string{server.Addr()}, version: programVersion("PostgreSQL", server.Program(), "--version")}
 }
 
-func startMaria(h *host) *storeService {
+func startMaria(h *testHost) *leaseBackend {
 	server := mariaserver.StartDurable(h)
 	server.Database(h)
-	return &storeService{at: []string{server.Addr()}, fact: program("MariaDB", "mariadbd", "--version")}
+	return &leaseBackend{endpoints: []string{server.Addr()}, version: programVersion("MariaDB", "mariadbd", "--version")}
 }
 
-func startSQLite(h *host) *storeService {
-	return &storeService{
-		file: filepath.Join(h.TempDir(), "locks.db"),
-		fact: report.Fact{Name: "SQLite", Value: "modernc.org/sqlite " + moduleVersion("modernc.org/sqlite")},
+func startSQLite(h *testHost) *leaseBackend {
+	return &leaseBackend{
+		file:    filepath.Join(h.TempDir(), "locks.db"),
+		version: report.Fact{Name: "SQLite", Value: "modernc.org/sqlite " + moduleVersion("modernc.org/sqlite")},
 	}
 }
 
-// everySecond is when Redis flushes by default, if it keeps a file of commands.
-func everySecond(h *host) string { return redisserver.Start(h, "--appendfsync", "everysec").Addr() }
-
-func startRedisStore(h *host) *storeService {
-	return &storeService{at: []string{everySecond(h)}, fact: program("Redis", "redis-server", "--version")}
+// startRedisServer starts a server that flushes once per second, which is the default for an append-only file.
+func startRedisServer(h *testHost) string {
+	return redisserver.Start(h, "--appendfsync", "everysec").Addr()
 }
 
-func startRedlock(h *host) *storeService {
-	s := &storeService{fact: report.Fact{Name: "redsync", Value: moduleVersion("github.com/go-redsync/redsync/v4")}}
+func startRedisStore(h *testHost) *leaseBackend {
+	return &leaseBackend{endpoints: []string{startRedisServer(h)}, version: programVersion("Redis", "redis-server", "--version")}
+}
+
+func startRedlock(h *testHost) *leaseBackend {
+	s := &leaseBackend{version: report.Fact{Name: "redsync", Value: moduleVersion("github.com/go-redsync/redsync/v4")}}
 	for range redlockNodes {
-		s.at = append(s.at, everySecond(h))
+		s.endpoints = append(s.endpoints, startRedisServer(h))
 	}
 	return s
 }
 
-func startDynalite(h *host) *storeService {
-	return &storeService{at: []string{dynaserver.Start(h).Addr()}, fact: report.Fact{Name: "dynalite", Value: "a DynamoDB emulator on Node.js and LevelDB"}}
+func startDynalite(h *testHost) *leaseBackend {
+	return &leaseBackend{endpoints: []string{dynaserver.Start(h).Addr()}, version: report.Fact{Name: "dynalite", Value: "a DynamoDB emulator on Node.js and LevelDB"}}
 }
 
-func startKubernetes(h *host) *storeService {
+func startKubernetes(h *testHost) *leaseBackend {
 	server := kubeserver.Start(h)
 	var version struct{ GitVersion string }
 	server.Do(h, http.MethodGet, "/version", nil, &version)
-	return &storeService{at: []string{server.Addr}, file: server.CA, fact: report.Fact{Name: "Kubernetes", Value: version.GitVersion}}
+	return &leaseBackend{endpoints: []string{server.Addr}, file: server.CA, version: report.Fact{Name: "Kubernetes", Value: version.GitVersion}}
 }
 
-// A storeDial has one more client in a crew, at these addresses.
-type storeDial func(ctx context.Context, c *crew, at site, addrs []string) (turn, error)
+// A storeDial connects a client to addrs and adds it to c.
+type storeDial func(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error)
 
 func postgresURL(addrs []string, _ string) string {
 	return "postgres://postgres@" + addrs[0] + "/test1?sslmode=disable"
@@ -187,7 +188,7 @@ func dialRedis(ctx context.Context, url string) (*recipes.LeaseClient, error) {
 	return redis.Dial(ctx, url, nil)
 }
 
-// dialDynamo has credentials, which dynalite does not check, but the SDK asks for.
+// dialDynamo sets placeholder credentials if there are none. The SDK requires them, but dynalite doesn't check them.
 func dialDynamo(ctx context.Context, url string) (*recipes.LeaseClient, error) {
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} {
 		if os.Getenv(name) == "" {
@@ -199,78 +200,78 @@ func dialDynamo(ctx context.Context, url string) (*recipes.LeaseClient, error) {
 	return dynamodb.Dial(ctx, url, nil)
 }
 
-// leases is a client of ours of a store with fencing tokens.
-func leases(url func(addrs []string, file string) string, dial leaseDial) storeDial {
-	return func(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
-		client, err := dial(ctx, url(addrs, at.service.(*storeService).file))
+// fencedClient returns a storeDial for a lockctl client of a store with fencing tokens.
+func fencedClient(url func(addrs []string, file string) string, dial leaseDial) storeDial {
+	return func(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
+		client, err := dial(ctx, url(addrs, env.backend.(*leaseBackend).file))
 		if err != nil {
 			return nil, err
 		}
-		mutex, err := client.Mutex(at.name, nil)
-		return enlisted(c, client.Close, mutex, err)
+		mutex, err := client.Mutex(env.name, nil)
+		return addClient(c, client.Close, mutex, err)
 	}
 }
 
-func dialRedlock(ctx context.Context, c *crew, at site, addrs []string) (turn, error) {
+func dialRedlock(ctx context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	client, err := redis.DialRedlock(ctx, redlockURL(addrs, ""), nil)
 	if err != nil {
 		return nil, err
 	}
-	mutex, err := client.Mutex(at.name, nil)
-	return enlisted(c, client.Close, mutex, err)
+	mutex, err := client.Mutex(env.name, nil)
+	return addClient(c, client.Close, mutex, err)
 }
 
-func dialKubernetes(_ context.Context, c *crew, at site, addrs []string) (turn, error) {
-	server := kubeserver.Server{CA: at.service.(*storeService).file}
+func dialKubernetes(_ context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
+	server := kubeserver.Server{CA: env.backend.(*leaseBackend).file}
 	config := server.Config(addrs[0], kubeserver.Admin)
-	if addrs[0] != at.service.addrs()[0] { // countTrips can't tell the requests of HTTP/2 apart
+	if addrs[0] != env.backend.addrs()[0] { // countRoundTrips can't separate HTTP/2 requests
 		config.NextProtos = []string{"http/1.1"}
 	}
 	client, err := k8s.Open(config, nil)
 	if err != nil {
 		return nil, err
 	}
-	mutex, err := client.Mutex(at.name, nil)
-	return enlisted(c, client.Close, mutex, err)
+	mutex, err := client.Mutex(env.name, nil)
+	return addClient(c, client.Close, mutex, err)
 }
 
-// enlisted is the turn of a client that the crew closes.
-func enlisted[H recipes.Held](c *crew, closing func() error, mutex recipes.Locker[H], err error) (turn, error) {
-	c.closers = append(c.closers, closing)
+// addClient arranges for c to close a client, and returns a cycleFunc for the client's mutex. err is the error from
+// creating the mutex.
+func addClient[H recipes.Held](c *clientSet, closeClient func() error, mutex recipes.Locker[H], err error) (cycleFunc, error) {
+	c.closers = append(c.closers, closeClient)
 	if err != nil {
 		return nil, err
 	}
-	return turnsOf(mutex), nil
+	return mutexCycle(mutex), nil
 }
 
-// onStore makes a contender's open. Of one client it also finds how many requests a cycle
-// is made of.
-func onStore(dial storeDial) func(context.Context, site) (runner, error) {
-	return func(ctx context.Context, at site) (runner, error) {
-		r, err := newCrew(ctx, at, func(ctx context.Context, c *crew, at site) (turn, error) {
-			return dial(ctx, c, at, at.service.addrs())
+// onLeaseStore returns an open function for a contender. With a single client, it also counts the requests per cycle.
+func onLeaseStore(dial storeDial) func(context.Context, benchEnv) (runner, error) {
+	return func(ctx context.Context, env benchEnv) (runner, error) {
+		r, err := newClientSet(ctx, env, func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error) {
+			return dial(ctx, c, env, env.backend.addrs())
 		})
-		if err != nil || at.clients > 1 || len(at.service.addrs()) == 0 {
+		if err != nil || env.clients > 1 || len(env.backend.addrs()) == 0 {
 			return r, err
 		}
-		c := r.(*crew)
-		if c.trips, err = countTrips(ctx, at, dial); err != nil {
+		c := r.(*clientSet)
+		if c.roundTrips, err = countRoundTrips(ctx, env, dial); err != nil {
 			return nil, errors.Join(err, c.close())
 		}
 		return c, nil
 	}
 }
 
-// countTrips counts the requests of a few cycles, of a client of its own whose connections
-// go by a proxy: how often the client speaks after the server has.
-func countTrips(ctx context.Context, at site, dial storeDial) (_ []report.Count, err error) {
+// countRoundTrips returns the mean number of requests to lock and to unlock, using a separate client behind a proxy. A
+// request is counted whenever the client sends data after the server did.
+func countRoundTrips(ctx context.Context, env benchEnv, dial storeDial) (_ []report.Count, err error) {
 	const cycles = 8
 	var mu sync.Mutex
 	var requests int
-	type line struct{ link, conn int }
-	spoke := map[line]faultlink.Direction{} // who has, last
+	type connID struct{ link, conn int }
+	lastDir := map[connID]faultlink.Direction{} // the direction of each connection's latest data
 	var addrs []string
-	for i, target := range at.service.addrs() {
+	for i, target := range env.backend.addrs() {
 		link, err := faultlink.New(target)
 		if err != nil {
 			return nil, err
@@ -279,37 +280,37 @@ func countTrips(ctx context.Context, at site, dial storeDial) (_ []report.Count,
 		link.Observe(func(conn int, dir faultlink.Direction, _ []byte) {
 			mu.Lock()
 			defer mu.Unlock()
-			if dir == faultlink.Requests && spoke[line{i, conn}] != dir {
+			if dir == faultlink.Requests && lastDir[connID{i, conn}] != dir {
 				requests++
 			}
-			spoke[line{i, conn}] = dir
+			lastDir[connID{i, conn}] = dir
 		})
 		addrs = append(addrs, link.Addr())
 	}
-	soFar := func() int {
+	requestCount := func() int {
 		mu.Lock()
 		defer mu.Unlock()
 		return requests
 	}
-	c := &crew{}
+	c := &clientSet{}
 	defer func() { err = errors.Join(err, c.close()) }()
-	at.name += "-counted"
-	turn, err := dial(ctx, c, at, addrs)
+	env.name += "-counted"
+	cycle, err := dial(ctx, c, env, addrs)
 	if err != nil {
 		return nil, err
 	}
-	if err := turn(ctx, func() {}); err != nil { // opens connections, prepares statements
+	if err := cycle(ctx, func() {}); err != nil { // open connections and prepare statements
 		return nil, err
 	}
 	var locks, unlocks int
 	for range cycles {
-		begun := soFar()
-		granted := begun
-		if err := turn(ctx, func() { granted = soFar() }); err != nil {
+		began := requestCount()
+		granted := began
+		if err := cycle(ctx, func() { granted = requestCount() }); err != nil {
 			return nil, err
 		}
-		locks, unlocks = locks+granted-begun, unlocks+soFar()-granted
+		locks, unlocks = locks+granted-began, unlocks+requestCount()-granted
 	}
 	each := func(n int) float64 { return math.Round(float64(n)/cycles*10) / 10 }
-	return []report.Count{{What: report.RequestsToLock, Each: each(locks)}, {What: report.RequestsToUnlock, Each: each(unlocks)}}, nil
+	return []report.Count{{Name: report.RequestsToLock, Value: each(locks)}, {Name: report.RequestsToUnlock, Value: each(unlocks)}}, nil
 }

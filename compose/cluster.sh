@@ -30,15 +30,15 @@ console_image() {
 	docker build --quiet --tag "${LOCKCTL_IMAGE:-lockctl:dev}" --file "$here/Dockerfile" "$dir" >/dev/null
 }
 
-# healthy waits until every server passes its health check. docker-compose 1.29 lacks "up --wait".
-healthy() {
+# wait_healthy waits until every server passes its health check. docker-compose 1.29 lacks "up --wait".
+wait_healthy() {
 	for _ in $(seq 120); do
-		sick=
+		unhealthy=
 		for id in $(compose ps --quiet etcd1 etcd2 etcd3 zk1 zk2 zk3); do
 			state=$(docker inspect --format '{{.State.Health.Status}}' "$id")
-			[ "$state" = healthy ] || sick=$id
+			[ "$state" = healthy ] || unhealthy=$id
 		done
-		[ -n "$sick" ] || return 0
+		[ -n "$unhealthy" ] || return 0
 		sleep 1
 	done
 	compose ps >&2
@@ -50,7 +50,7 @@ case ${1:-} in
 up)
 	console_image
 	compose up -d
-	healthy
+	wait_healthy
 	echo "etcd:      etcd://127.0.0.1:${ETCD1_PORT:-12379},127.0.0.1:${ETCD2_PORT:-22379},127.0.0.1:${ETCD3_PORT:-32379}"
 	echo "ZooKeeper: zk://127.0.0.1:${ZK1_PORT:-12181},127.0.0.1:${ZK2_PORT:-22181},127.0.0.1:${ZK3_PORT:-32181}"
 	echo "console:   http://127.0.0.1:${CONSOLE_PORT:-8700}/"

@@ -38,13 +38,13 @@ final class CuratorLatch {
             long start = System.nanoTime();
             List<Callable<List<Long>>> work = new ArrayList<>();
             for (CuratorFramework client : clients) {
-                work.add(() -> takeTurns(client, args[1], start, limit));
+                work.add(() -> runCycles(client, args[1], start, limit));
             }
-            List<Long> moments = new ArrayList<>();
+            List<Long> times = new ArrayList<>();
             for (Future<List<Long>> own : threads.invokeAll(work)) {
-                moments.addAll(own.get());
+                times.addAll(own.get());
             }
-            System.out.println(moments);
+            System.out.println(times);
         }
         threads.shutdown();
         for (CuratorFramework client : clients) {
@@ -52,16 +52,16 @@ final class CuratorLatch {
         }
     }
 
-    /** A latch that was closed can't be started again, so each turn has its own. */
-    private static List<Long> takeTurns(CuratorFramework client, String path, long start, long limit) throws Exception {
-        List<Long> moments = new ArrayList<>();
+    /** A closed latch can't be restarted, so each cycle creates a new one. */
+    private static List<Long> runCycles(CuratorFramework client, String path, long start, long limit) throws Exception {
+        List<Long> times = new ArrayList<>();
         do {
             LeaderLatch latch = new LeaderLatch(client, path);
             latch.start();
             latch.await();
-            moments.add(System.nanoTime() - start);
+            times.add(System.nanoTime() - start);
             latch.close();
-        } while (moments.size() < 2 || System.nanoTime() - start < limit);
-        return moments;
+        } while (times.size() < 2 || System.nanoTime() - start < limit);
+        return times;
     }
 }

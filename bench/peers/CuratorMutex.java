@@ -40,13 +40,13 @@ final class CuratorMutex {
             long start = System.nanoTime();
             List<Callable<List<Long>>> work = new ArrayList<>();
             for (InterProcessMutex mutex : mutexes) {
-                work.add(() -> takeTurns(mutex, start, limit));
+                work.add(() -> runCycles(mutex, start, limit));
             }
-            List<Long> moments = new ArrayList<>();
+            List<Long> times = new ArrayList<>();
             for (Future<List<Long>> own : threads.invokeAll(work)) {
-                moments.addAll(own.get());
+                times.addAll(own.get());
             }
-            System.out.println(moments);
+            System.out.println(times);
         }
         threads.shutdown();
         for (CuratorFramework client : clients) {
@@ -54,13 +54,13 @@ final class CuratorMutex {
         }
     }
 
-    private static List<Long> takeTurns(InterProcessMutex mutex, long start, long limit) throws Exception {
-        List<Long> moments = new ArrayList<>();
+    private static List<Long> runCycles(InterProcessMutex mutex, long start, long limit) throws Exception {
+        List<Long> times = new ArrayList<>();
         do {
             mutex.acquire();
-            moments.add(System.nanoTime() - start);
+            times.add(System.nanoTime() - start);
             mutex.release();
-        } while (moments.size() < 2 || System.nanoTime() - start < limit);
-        return moments;
+        } while (times.size() < 2 || System.nanoTime() - start < limit);
+        return times;
     }
 }

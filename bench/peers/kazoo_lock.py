@@ -8,13 +8,13 @@ import time
 from kazoo.client import KazooClient
 
 
-def work(client, path, seconds, start, moments):
+def work(client, path, seconds, start, times):
     lock = client.Lock(path)
     while True:
         lock.acquire()
-        moments.append(time.monotonic_ns() - start)
+        times.append(time.monotonic_ns() - start)
         lock.release()
-        if len(moments) >= 2 and time.monotonic_ns() - start >= seconds * 1e9:
+        if len(times) >= 2 and time.monotonic_ns() - start >= seconds * 1e9:
             return
 
 
@@ -26,17 +26,17 @@ def main():
     clients[0].ensure_path(path)
     print("ready", flush=True)
     for line in sys.stdin:
-        moments = [[] for _ in clients]
+        times = [[] for _ in clients]
         start = time.monotonic_ns()
         threads = [
             threading.Thread(target=work, args=(client, path, int(line) / 1e3, start, own))
-            for client, own in zip(clients, moments)
+            for client, own in zip(clients, times)
         ]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
-        print(json.dumps([moment for own in moments for moment in own]), flush=True)
+        print(json.dumps([t for own in times for t in own]), flush=True)
     for client in clients:
         client.stop()
         client.close()

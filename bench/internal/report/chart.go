@@ -7,19 +7,18 @@ import (
 	"strings"
 )
 
-// The chart's measures, in pixels.
+// Chart dimensions, in pixels.
 const (
 	chartWidth  = 760
 	labelWidth  = 230
-	barWidth    = 330 // of the longest
+	barWidth    = 330 // the longest bar
 	barHeight   = 16
 	rowHeight   = 24
-	groupHeight = 34 // of a scenario's heading, with the space above
+	groupHeight = 34 // a scenario's heading and the space above it
 	margin      = 16
 )
 
-// chartStyle follows the reader's light or dark setting; the background is the
-// page's own.
+// chartStyle follows the reader's light or dark theme. The background is transparent.
 const chartStyle = `
 text{font:13px system-ui,sans-serif;fill:#1f2328}
 .head{font-weight:600}
@@ -40,7 +39,7 @@ func Chart(w io.Writer, title string, scenarios []*Scenario) error {
 	var b strings.Builder
 	y := margin
 	for _, s := range scenarios {
-		y = s.bars(&b, y)
+		y = s.drawBars(&b, y)
 	}
 	height := y + margin
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img">
@@ -51,8 +50,8 @@ func Chart(w io.Writer, title string, scenarios []*Scenario) error {
 	return err
 }
 
-// bars draws a scenario's group from y downwards and returns where it ends.
-func (s *Scenario) bars(b *strings.Builder, y int) int {
+// drawBars draws the scenario's group of bars starting at y, and returns the y coordinate below the group.
+func (s *Scenario) drawBars(b *strings.Builder, y int) int {
 	var longest float64
 	for _, r := range s.Results {
 		_, slowest := r.Range()
@@ -71,15 +70,15 @@ func (s *Scenario) bars(b *strings.Builder, y int) int {
 		}
 		value := Duration(r.Time())
 		if ours != nil && r != ours {
-			value += "  (" + Ratio(r.Against(ours)) + ")"
+			value += "  (" + Ratio(r.RatioTo(ours)) + ")"
 		}
-		r.bar(b, y, barWidth/longest, value)
+		r.drawBar(b, y, barWidth/longest, value)
 		y += rowHeight
 	}
 	return y
 }
 
-func (r *Result) bar(b *strings.Builder, y int, scale float64, value string) {
+func (r *Result) drawBar(b *strings.Builder, y int, scale float64, value string) {
 	class := map[Role]string{Ours: "ours", Peer: "peer", Floor: "floor"}[r.Role]
 	low, high := r.Range()
 	left, middle := float64(margin+labelWidth), float64(y)+barHeight/2

@@ -8,14 +8,14 @@ import (
 
 // A Goal is a performance target for a scenario.
 type Goal struct {
-	Text  string
-	why   string // it is missed where it is, "" if nobody has said
-	check func(s *Scenario) Outcome
+	Text   string
+	reason string // explains a miss; may be empty
+	check  func(s *Scenario) Outcome
 }
 
 // Because returns a copy of the goal with an explanation, which the report prints if the goal is missed.
-func (g Goal) Because(why string) Goal {
-	g.why = why
+func (g Goal) Because(reason string) Goal {
+	g.reason = reason
 	return g
 }
 
@@ -50,7 +50,7 @@ func AtMost(limit float64, other string) Goal {
 	return Goal{
 		Text: fmt.Sprintf("at most %.3g × the time of %s", limit, other),
 		check: func(s *Scenario) Outcome {
-			return atMost(limit, s.Ours(), s.measured(other))
+			return atMost(limit, s.Ours(), s.resultOf(other))
 		},
 	}
 }
@@ -60,7 +60,7 @@ func AtMostBest(limit float64) Goal {
 	return Goal{
 		Text: fmt.Sprintf("at most %.3g × the time of the fastest alternative", limit),
 		check: func(s *Scenario) Outcome {
-			best := s.best()
+			best := s.fastestPeer()
 			outcome := atMost(limit, s.Ours(), best)
 			if best != nil {
 				outcome.Figure += " (" + best.Name + ")"
@@ -74,7 +74,7 @@ func atMost(limit float64, ours, other *Result) Outcome {
 	if other == nil {
 		return Outcome{}
 	}
-	ratio := ours.Against(other)
+	ratio := ours.RatioTo(other)
 	return Outcome{Figure: fmt.Sprintf("%.2f ×", ratio), Met: ratio <= limit}
 }
 
@@ -83,29 +83,28 @@ func Faster(factor float64, other string) Goal {
 	return Goal{
 		Text: fmt.Sprintf("at least %.3g × faster than %s", factor, other),
 		check: func(s *Scenario) Outcome {
-			peer := s.measured(other)
+			peer := s.resultOf(other)
 			if peer == nil {
 				return Outcome{}
 			}
-			ratio := peer.Against(s.Ours())
+			ratio := peer.RatioTo(s.Ours())
 			return Outcome{Figure: Ratio(ratio), Met: ratio >= factor}
 		},
 	}
 }
 
-// AtMostCount returns a goal that lockctl's value for the count named what is at most limit times the other
-// contender's value.
-func AtMostCount(limit float64, what, other string) Goal {
+// AtMostCount returns a goal that lockctl's value for the named count is at most limit times the other contender's.
+func AtMostCount(limit float64, name, other string) Goal {
 	return Goal{
-		Text: fmt.Sprintf("%s: at most %.3g × that of %s", what, limit, other),
+		Text: fmt.Sprintf("%s: at most %.3g × that of %s", name, limit, other),
 		check: func(s *Scenario) Outcome {
-			peer := s.measured(other)
+			peer := s.resultOf(other)
 			if peer == nil {
 				return Outcome{}
 			}
-			own, counted := s.Ours().Count(what)
-			theirs, also := peer.Count(what)
-			if !counted || !also || theirs == 0 {
+			own, counted := s.Ours().Count(name)
+			theirs, ok := peer.Count(name)
+			if !counted || !ok || theirs == 0 {
 				return Outcome{}
 			}
 			return Outcome{Figure: fmt.Sprintf("%.2f ×", own/theirs), Met: own <= limit*theirs}
@@ -113,23 +112,23 @@ func AtMostCount(limit float64, what, other string) Goal {
 	}
 }
 
-// NoMore returns a goal that lockctl's count named what exceeds its count named than by at most slack.
-func NoMore(what, than string, slack float64) Goal {
+// CountWithin returns a goal that lockctl's named count exceeds its count named than by at most slack.
+func CountWithin(name, than string, slack float64) Goal {
 	return Goal{
-		Text: fmt.Sprintf("%s ≤ %s + %s", what, than, number2(slack)),
+		Text: fmt.Sprintf("%s ≤ %s + %s", name, than, formatCount(slack)),
 		check: func(s *Scenario) Outcome {
-			own, counted := s.Ours().Count(what)
-			other, also := s.Ours().Count(than)
-			if !counted || !also {
+			own, counted := s.Ours().Count(name)
+			other, ok := s.Ours().Count(than)
+			if !counted || !ok {
 				return Outcome{}
 			}
-			return Outcome{Figure: number2(own) + ", " + number2(other), Met: own <= other+slack}
+			return Outcome{Figure: formatCount(own) + ", " + formatCount(other), Met: own <= other+slack}
 		},
 	}
 }
 
-// Within returns a goal that lockctl takes at most d per operation.
-func Within(d time.Duration) Goal {
+// TimeWithin returns a goal that lockctl takes at most d per operation.
+func TimeWithin(d time.Duration) Goal {
 	return Goal{
 		Text: "at most " + Duration(d),
 		check: func(s *Scenario) Outcome {
@@ -139,8 +138,8 @@ func Within(d time.Duration) Goal {
 	}
 }
 
-// Mostly returns a goal that the q-quantile of lockctl's operation times, such as 0.99, is at most d.
-func Mostly(q float64, d time.Duration) Goal {
+// QuantileWithin returns a goal that the q-quantile of lockctl's operation times, such as 0.99, is at most d.
+func QuantileWithin(q float64, d time.Duration) Goal {
 	return Goal{
 		Text: fmt.Sprintf("p%.3g at most %s", 100*q, Duration(d)),
 		check: func(s *Scenario) Outcome {
@@ -150,14 +149,14 @@ func Mostly(q float64, d time.Duration) Goal {
 	}
 }
 
-// countTolerance allows for what a server does by itself during a measurement.
+// countTolerance allows for a server's background activity during a measurement.
 const countTolerance = 0.005
 
-// Costs returns a goal that none of lockctl's counts exceeds its limit.
-func Costs(limits ...Count) Goal {
+// CountsAtMost returns a goal that none of lockctl's counts exceeds its limit.
+func CountsAtMost(limits ...Count) Goal {
 	var text []string
 	for _, limit := range limits {
-		text = append(text, fmt.Sprintf("%s ≤ %s", limit.What, number2(limit.Each)))
+		text = append(text, fmt.Sprintf("%s ≤ %s", limit.Name, formatCount(limit.Value)))
 	}
 	return Goal{
 		Text: strings.Join(text, ", "),
@@ -165,12 +164,12 @@ func Costs(limits ...Count) Goal {
 			outcome := Outcome{Met: true}
 			var figures []string
 			for _, limit := range limits {
-				each, counted := s.Ours().Count(limit.What)
+				value, counted := s.Ours().Count(limit.Name)
 				if !counted {
 					return Outcome{}
 				}
-				outcome.Met = outcome.Met && each <= limit.Each+countTolerance
-				figures = append(figures, limit.What+" "+number2(each))
+				outcome.Met = outcome.Met && value <= limit.Value+countTolerance
+				figures = append(figures, limit.Name+" "+formatCount(value))
 			}
 			outcome.Figure = strings.Join(figures, ", ")
 			return outcome

@@ -11,10 +11,10 @@ type Fact struct{ Name, Value string }
 
 // A Group holds the scenarios for one backend.
 type Group struct {
-	Title     string
-	Chart     string // the chart's file name, relative to the report
-	Scenarios []*Scenario
-	Absent    string // the reason why the group was not measured, if any
+	Title      string
+	Chart      string // the chart's file name, relative to the report
+	Scenarios  []*Scenario
+	SkipReason string // the reason why the group was not measured, if any
 }
 
 // A Page is a complete report.
@@ -85,7 +85,7 @@ browser has painted the row.
 ## Environment
 `
 
-const systemsIntro = `This table shows lockctl's results for each store. Times are medians, except for the p99 column and for handoffs.
+const storesIntro = `This table shows lockctl's results for each store. Times are medians, except for the p99 column and for handoffs.
 A handoff is the mean time from one grant to the next, with two competing clients. A proxy counts the requests, and
 the servers count the commits and reads.
 
@@ -113,16 +113,16 @@ func (p Page) Markdown(w io.Writer) error {
 			fmt.Fprintf(b, "- %s: %s.\n", r[0], r[1])
 		}
 	}
-	if systems := Systems(p.Groups); len(systems.Rows) > 1 {
-		b.WriteString("\n## Stores compared\n\n" + systemsIntro)
-		if err := systems.Markdown(b); err != nil {
+	if stores := StoreComparison(p.Groups); len(stores.Rows) > 1 {
+		b.WriteString("\n## Stores compared\n\n" + storesIntro)
+		if err := stores.Markdown(b); err != nil {
 			return err
 		}
 	}
 	for _, g := range p.Groups {
 		fmt.Fprintf(b, "\n## %s\n", g.Title)
-		if g.Absent != "" {
-			fmt.Fprintf(b, "\nNot measured: %s.\n", g.Absent)
+		if g.SkipReason != "" {
+			fmt.Fprintf(b, "\nNot measured: %s.\n", g.SkipReason)
 			continue
 		}
 		fmt.Fprintf(b, "\n![Time per operation on %s; the tables below have the same figures](%s)\n", g.Title, g.Chart)
@@ -145,8 +145,8 @@ func (p Page) Text(w io.Writer) error {
 		}
 	}
 	for _, g := range p.Groups {
-		if g.Absent != "" {
-			if _, err := fmt.Fprintf(w, "\n%s: not measured: %s\n", g.Title, g.Absent); err != nil {
+		if g.SkipReason != "" {
+			if _, err := fmt.Fprintf(w, "\n%s: not measured: %s\n", g.Title, g.SkipReason); err != nil {
 				return err
 			}
 		}

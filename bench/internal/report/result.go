@@ -17,8 +17,8 @@ const (
 
 // A Count is a named measurement, such as the number of commits per operation.
 type Count struct {
-	What string // such as "commits"
-	Each float64
+	Name  string // such as "commits"
+	Value float64
 }
 
 // Names of the client-side counts for a single client's lock and unlock calls.
@@ -31,11 +31,11 @@ const (
 
 // A Result holds one contender's measurements in one scenario.
 type Result struct {
-	Name    string
-	Role    Role
-	Samples []Sample // one per round; empty if the contender was not measured
-	Counts  []Count
-	Absent  string // the reason why the contender was not measured, if any
+	Name       string
+	Role       Role
+	Samples    []Sample // one per round; empty if the contender was not measured
+	Counts     []Count
+	SkipReason string // the reason why the contender was not measured, if any
 }
 
 // Time returns the mean time per operation in the median round.
@@ -60,16 +60,16 @@ func (r *Result) means() []time.Duration {
 
 // Quantile returns the q-quantile of the operation times in all rounds.
 func (r *Result) Quantile(q float64) time.Duration {
-	var each []time.Duration
+	var times []time.Duration
 	for _, s := range r.Samples {
-		each = append(each, s.Each...)
+		times = append(times, s.Times...)
 	}
-	return Quantile(each, q)
+	return Quantile(times, q)
 }
 
-// Against returns the median of the per-round ratios of r's time to other's time. It returns 0 if either
+// RatioTo returns the median of the per-round ratios of r's time to other's time. It returns 0 if either
 // contender was not measured.
-func (r *Result) Against(other *Result) float64 {
+func (r *Result) RatioTo(other *Result) float64 {
 	var ratios []float64
 	for i := range min(len(r.Samples), len(other.Samples)) {
 		ratios = append(ratios, float64(r.Samples[i].Mean)/float64(other.Samples[i].Mean))
@@ -78,10 +78,10 @@ func (r *Result) Against(other *Result) float64 {
 }
 
 // Count returns the value of the named count, and reports whether the result has that count.
-func (r *Result) Count(what string) (each float64, counted bool) {
+func (r *Result) Count(name string) (value float64, counted bool) {
 	for _, c := range r.Counts {
-		if c.What == what {
-			return c.Each, true
+		if c.Name == name {
+			return c.Value, true
 		}
 	}
 	return 0, false
@@ -106,8 +106,8 @@ func (s *Scenario) Ours() *Result {
 	return nil
 }
 
-// measured is the result of a contender, nil if it was not measured.
-func (s *Scenario) measured(name string) *Result {
+// resultOf returns the named contender's result, or nil if it was not measured.
+func (s *Scenario) resultOf(name string) *Result {
 	for _, r := range s.Results {
 		if r.Name == name && len(r.Samples) > 0 {
 			return r
@@ -116,8 +116,8 @@ func (s *Scenario) measured(name string) *Result {
 	return nil
 }
 
-// best is the fastest of the peers, nil if none was measured.
-func (s *Scenario) best() *Result {
+// fastestPeer returns the fastest peer's result, or nil if no peer was measured.
+func (s *Scenario) fastestPeer() *Result {
 	var best *Result
 	for _, r := range s.Results {
 		if r.Role == Peer && len(r.Samples) > 0 && (best == nil || r.Time() < best.Time()) {

@@ -9,8 +9,8 @@ import (
 
 // A Sample holds one contender's measurements in one round.
 type Sample struct {
-	Mean time.Duration   // the mean of Each
-	Each []time.Duration // the intervals between completed operations, or each operation's duration
+	Mean  time.Duration   // the mean of Times
+	Times []time.Duration // the intervals between completed operations, or each operation's duration
 }
 
 // NewSample returns a sample of the intervals between completion times, which must be sorted and relative to
@@ -22,26 +22,25 @@ func NewSample(at []time.Duration, window time.Duration) (Sample, error) {
 	}
 	n, _ := slices.BinarySearch(at, window+1)
 	n = max(n, 2)
-	each := make([]time.Duration, n-1)
-	for i := range each {
-		each[i] = at[i+1] - at[i]
+	intervals := make([]time.Duration, n-1)
+	for i := range intervals {
+		intervals[i] = at[i+1] - at[i]
 	}
-	return Sample{Mean: (at[n-1] - at[0]) / time.Duration(n-1), Each: each}, nil
+	return Sample{Mean: (at[n-1] - at[0]) / time.Duration(n-1), Times: intervals}, nil
 }
 
-// NewSpans returns a sample of operation durations. Use it for operations that don't run back to back.
-func NewSpans(each []time.Duration) (Sample, error) {
-	if len(each) == 0 {
+// NewLatencySample returns a sample of operation durations. Use it for operations that don't run back to back.
+func NewLatencySample(latencies []time.Duration) (Sample, error) {
+	if len(latencies) == 0 {
 		return Sample{}, errors.New("a round completed no operations: increase -duration")
 	}
 	var sum time.Duration
-	for _, d := range each {
+	for _, d := range latencies {
 		sum += d
 	}
-	return Sample{Mean: sum / time.Duration(len(each)), Each: each}, nil
+	return Sample{Mean: sum / time.Duration(len(latencies)), Times: latencies}, nil
 }
 
-// number is what statistics are computed of.
 type number interface{ ~int64 | ~float64 }
 
 // Median returns the median of the values, or 0 if there are none. For an even number of values, it returns

@@ -11,28 +11,28 @@ import (
 
 const ms = time.Millisecond
 
-func TestNewSample(t *testing.T) {
+func TestNewSampleIgnoresTimesAfterWindow(t *testing.T) {
 	t.Parallel()
 	s, err := report.NewSample([]time.Duration{1 * ms, 2 * ms, 5 * ms, 7 * ms, 90 * ms}, 7*ms)
 	require.NoError(t, err)
-	require.Equal(t, report.Sample{Mean: 2 * ms, Each: []time.Duration{1 * ms, 3 * ms, 2 * ms}}, s)
+	require.Equal(t, report.Sample{Mean: 2 * ms, Times: []time.Duration{1 * ms, 3 * ms, 2 * ms}}, s)
 }
 
-func TestNewSampleOfSlowOperations(t *testing.T) {
+func TestNewSampleAlwaysUsesFirstTwoTimes(t *testing.T) {
 	t.Parallel()
 	s, err := report.NewSample([]time.Duration{30 * ms, 70 * ms, 80 * ms}, 7*ms)
 	require.NoError(t, err)
-	require.Equal(t, report.Sample{Mean: 40 * ms, Each: []time.Duration{40 * ms}}, s)
+	require.Equal(t, report.Sample{Mean: 40 * ms, Times: []time.Duration{40 * ms}}, s)
 	_, err = report.NewSample([]time.Duration{ms}, 7*ms)
 	require.Error(t, err)
 }
 
-func TestNewSpans(t *testing.T) {
+func TestNewLatencySample(t *testing.T) {
 	t.Parallel()
-	s, err := report.NewSpans([]time.Duration{3 * ms, 1 * ms, 5 * ms})
+	s, err := report.NewLatencySample([]time.Duration{3 * ms, 1 * ms, 5 * ms})
 	require.NoError(t, err)
-	require.Equal(t, report.Sample{Mean: 3 * ms, Each: []time.Duration{3 * ms, 1 * ms, 5 * ms}}, s)
-	_, err = report.NewSpans(nil)
+	require.Equal(t, report.Sample{Mean: 3 * ms, Times: []time.Duration{3 * ms, 1 * ms, 5 * ms}}, s)
+	_, err = report.NewLatencySample(nil)
 	require.Error(t, err)
 }
 
@@ -53,6 +53,6 @@ func TestQuantile(t *testing.T) {
 	require.Equal(t, 50*ms, report.Quantile(values, 0.5))
 	require.Equal(t, 99*ms, report.Quantile(values, 0.99))
 	require.Equal(t, 100*ms, report.Quantile(values, 1))
-	require.Equal(t, 100*ms, values[0], "the values stay in their order")
+	require.Equal(t, 100*ms, values[0], "Quantile must not reorder its input")
 	require.Equal(t, 0*ms, report.Quantile[time.Duration](nil, 0.5))
 }

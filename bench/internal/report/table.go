@@ -22,8 +22,8 @@ func (t Table) Text(w io.Writer) error {
 	width := make([]int, len(t.Header))
 	for _, row := range append([][]string{t.Header}, t.Rows...) {
 		for i, cell := range row {
-			if alone := i > 0 && strings.Join(row[i+1:], "") == ""; alone && i+1 < len(row) {
-				break // what has the rest of the row to itself needs no column as wide
+			if lastCell := i > 0 && strings.Join(row[i+1:], "") == ""; lastCell && i+1 < len(row) {
+				break // a cell followed by empty cells may overflow its column
 			}
 			width[i] = max(width[i], utf8.RuneCountInString(cell))
 		}
@@ -32,7 +32,7 @@ func (t Table) Text(w io.Writer) error {
 		var line strings.Builder
 		for i, cell := range row {
 			space := strings.Repeat(" ", max(0, width[i]-utf8.RuneCountInString(cell)))
-			if t.left(i) {
+			if t.isLeftAligned(i) {
 				line.WriteString(cell + space + "  ")
 			} else {
 				line.WriteString(space + cell + "  ")
@@ -51,7 +51,7 @@ var markdownText = strings.NewReplacer("|", `\|`, "<", "&lt;")
 func (t Table) Markdown(w io.Writer) error {
 	rule := make([]string, len(t.Header))
 	for i := range rule {
-		if rule[i] = "---:"; t.left(i) {
+		if rule[i] = "---:"; t.isLeftAligned(i) {
 			rule[i] = "---"
 		}
 	}
@@ -67,7 +67,7 @@ func (t Table) Markdown(w io.Writer) error {
 	return nil
 }
 
-func (t Table) left(column int) bool {
+func (t Table) isLeftAligned(column int) bool {
 	for _, l := range t.Left {
 		if l == column {
 			return true
@@ -79,14 +79,14 @@ func (t Table) left(column int) bool {
 // Table returns the scenario's results. The row of a contender that was not measured gives the reason.
 func (s *Scenario) Table() Table {
 	t := Table{Header: []string{"contender", "time per " + s.Operation, "range", "p50", "p99", "× lockctl"}}
-	counted := s.counted()
+	counted := s.countNames()
 	t.Header = append(t.Header, counted...)
 	ours := s.Ours()
 	for _, r := range s.Results {
 		row := make([]string, len(t.Header))
 		row[0] = r.Name
 		if len(r.Samples) == 0 {
-			row[1] = "not measured: " + r.Absent
+			row[1] = "not measured: " + r.SkipReason
 			t.Rows = append(t.Rows, row)
 			continue
 		}
@@ -96,11 +96,11 @@ func (s *Scenario) Table() Table {
 			Duration(r.Quantile(0.5)), Duration(r.Quantile(0.99)),
 		})
 		if ours != nil {
-			row[5] = Ratio(r.Against(ours))
+			row[5] = Ratio(r.RatioTo(ours))
 		}
-		for i, what := range counted {
-			if each, ok := r.Count(what); ok {
-				row[6+i] = number2(each)
+		for i, name := range counted {
+			if value, ok := r.Count(name); ok {
+				row[6+i] = formatCount(value)
 			}
 		}
 		t.Rows = append(t.Rows, row)
@@ -108,45 +108,45 @@ func (s *Scenario) Table() Table {
 	return t
 }
 
-// counted are the names of all that was counted, in order of appearance.
-func (s *Scenario) counted() []string {
+// countNames returns the distinct names of the results' counts, in order of appearance.
+func (s *Scenario) countNames() []string {
 	var names []string
 	seen := map[string]bool{}
 	for _, r := range s.Results {
 		for _, c := range r.Counts {
-			if !seen[c.What] {
-				seen[c.What] = true
-				names = append(names, c.What)
+			if !seen[c.Name] {
+				seen[c.Name] = true
+				names = append(names, c.Name)
 			}
 		}
 	}
 	return names
 }
 
-// Systems returns a table that compares the stores. Each row has lockctl's results in one group's cycle and
+// StoreComparison returns a table that compares the stores. Each row has lockctl's results in one group's cycle and
 // handoff-2 scenarios.
-func Systems(groups []Group) Table {
+func StoreComparison(groups []Group) Table {
 	t := Table{Header: []string{"Store", "Lock + unlock", "p99", "Lock", "Unlock", "Handoff", "Cost of lock + unlock"}, Left: []int{6}}
 	for _, g := range groups {
-		cycle, handOff := g.ours("cycle"), g.ours("handoff-2")
+		cycle, handoff := g.ours("cycle"), g.ours("handoff-2")
 		if cycle == nil {
 			continue
 		}
 		row := []string{g.Title, Duration(cycle.Quantile(0.5)), Duration(cycle.Quantile(0.99)), "", "", "", cycle.cost()}
-		for i, what := range []string{MicrosToLock, MicrosToUnlock} {
-			if micros, ok := cycle.Count(what); ok {
+		for i, name := range []string{MicrosToLock, MicrosToUnlock} {
+			if micros, ok := cycle.Count(name); ok {
 				row[3+i] = Duration(time.Duration(micros * float64(time.Microsecond)))
 			}
 		}
-		if handOff != nil {
-			row[5] = Duration(handOff.Time())
+		if handoff != nil {
+			row[5] = Duration(handoff.Time())
 		}
 		t.Rows = append(t.Rows, row)
 	}
 	return t
 }
 
-// ours is the result of ours in a scenario of the group, nil if there is none.
+// ours returns lockctl's result in the named scenario, or nil if there is none.
 func (g *Group) ours(scenario string) *Result {
 	for _, s := range g.Scenarios {
 		if strings.HasSuffix(s.Name, "/"+scenario) {
@@ -156,17 +156,17 @@ func (g *Group) ours(scenario string) *Result {
 	return nil
 }
 
-// cost is what was counted of a cycle.
+// cost formats the requests per cycle or, if they were not counted, the commits and reads.
 func (r *Result) cost() string {
 	lock, ok := r.Count(RequestsToLock)
 	unlock, _ := r.Count(RequestsToUnlock)
 	if ok {
-		return fmt.Sprintf("%s + %s requests", number2(lock), number2(unlock))
+		return fmt.Sprintf("%s + %s requests", formatCount(lock), formatCount(unlock))
 	}
 	var parts []string
-	for _, what := range []string{"commits", "reads"} {
-		if each, ok := r.Count(what); ok {
-			parts = append(parts, number2(each)+" "+what)
+	for _, name := range []string{"commits", "reads"} {
+		if value, ok := r.Count(name); ok {
+			parts = append(parts, formatCount(value)+" "+name)
 		}
 	}
 	return strings.Join(parts, ", ")
@@ -189,8 +189,8 @@ func Missed(scenarios []*Scenario) [][2]string {
 	var reasons [][2]string
 	for _, s := range scenarios {
 		for _, g := range s.Goals {
-			reason := [2]string{s.Name, g.why}
-			if o := g.Check(s); o.Figure != "" && !o.Met && g.why != "" && !slices.Contains(reasons, reason) {
+			reason := [2]string{s.Name, g.reason}
+			if o := g.Check(s); o.Figure != "" && !o.Met && g.reason != "" && !slices.Contains(reasons, reason) {
 				reasons = append(reasons, reason)
 			}
 		}
@@ -204,20 +204,19 @@ func Duration(d time.Duration) string {
 	case d < time.Microsecond:
 		return fmt.Sprintf("%d ns", d.Nanoseconds())
 	case d < time.Millisecond:
-		return digits(float64(d)/float64(time.Microsecond)) + " µs"
+		return threeDigits(float64(d)/float64(time.Microsecond)) + " µs"
 	case d < time.Second:
-		return digits(float64(d)/float64(time.Millisecond)) + " ms"
+		return threeDigits(float64(d)/float64(time.Millisecond)) + " ms"
 	default:
-		return digits(d.Seconds()) + " s"
+		return threeDigits(d.Seconds()) + " s"
 	}
 }
 
 // Ratio formats a ratio, such as "1.50 ×".
-func Ratio(r float64) string { return digits(r) + " ×" }
+func Ratio(r float64) string { return threeDigits(r) + " ×" }
 
-// digits formats a number with three digits that count, but none is left out in
-// front of the point.
-func digits(x float64) string {
+// threeDigits formats x with about three significant digits, but never truncates the integer part.
+func threeDigits(x float64) string {
 	switch {
 	case x < 9.995:
 		return fmt.Sprintf("%.2f", x)
@@ -228,7 +227,7 @@ func digits(x float64) string {
 	}
 }
 
-// number2 formats a number with two decimals, or none if it is whole.
-func number2(x float64) string {
+// formatCount formats x with two decimals, or with none if they are both zero.
+func formatCount(x float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.2f", x), ".00")
 }

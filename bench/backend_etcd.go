@@ -20,22 +20,21 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-// serveEtcdCommand is the command of this program that runs one member of etcd.
-// It is for the program itself: servers are processes of their own, so that
-// they share neither memory nor scheduler with the clients.
+// serveEtcdCommand is the internal subcommand that runs one etcd member. Servers run as separate processes so that they
+// don't share a heap or a scheduler with the clients.
 const serveEtcdCommand = "serve-etcd"
 
 const startTimeout = time.Minute
 
-// member says what member to run.
-type member struct {
+// An etcdMember is the JSON argument of serveEtcdCommand.
+type etcdMember struct {
 	Dir, Name string
 	Members   map[string]string
 }
 
-// serveEtcd runs a member until stdin ends. It writes the address for clients.
+// serveEtcd starts a member, prints its client address, and runs until stdin is closed.
 func serveEtcd(text string, stdin io.Reader, stdout io.Writer) error {
-	var m member
+	var m etcdMember
 	if err := json.Unmarshal([]byte(text), &m); err != nil {
 		return err
 	}
@@ -53,13 +52,13 @@ func serveEtcd(text string, stdin io.Reader, stdout io.Writer) error {
 	return err
 }
 
-// etcdService is a service of etcd.
-type etcdService struct {
+// An etcdBackend is an etcd cluster with one process per member.
+type etcdBackend struct {
 	processes []*process
-	clients   []string
+	endpoints []string
 }
 
-func startEtcd(_ context.Context, w *workspace, nodes int) (service, error) {
+func startEtcd(_ context.Context, w *workspace, nodes int) (backend, error) {
 	members := map[string]string{}
 	for i := range nodes {
 		addr, err := freeport.Addr()
@@ -72,13 +71,13 @@ func startEtcd(_ context.Context, w *workspace, nodes int) (service, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := w.sub("etcd")
+	dir, err := w.mkdir("etcd")
 	if err != nil {
 		return nil, err
 	}
-	s := &etcdService{}
-	for name := range members { // a member waits for the others
-		text, err := json.Marshal(member{Dir: filepath.Join(dir, name), Name: name, Members: members})
+	s := &etcdBackend{}
+	for name := range members { // start them all first, because each member waits for the others
+		text, err := json.Marshal(etcdMember{Dir: filepath.Join(dir, name), Name: name, Members: members})
 		if err != nil {
 			return nil, err
 		}
@@ -89,82 +88,82 @@ func startEtcd(_ context.Context, w *workspace, nodes int) (service, error) {
 		s.processes = append(s.processes, p)
 	}
 	for _, p := range s.processes {
-		addr, err := p.line(startTimeout)
+		addr, err := p.readLine(startTimeout)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("etcd: %w", err), s.close())
 		}
-		s.clients = append(s.clients, addr)
+		s.endpoints = append(s.endpoints, addr)
 	}
 	return s, nil
 }
 
-func (s *etcdService) addrs() []string { return s.clients }
+func (s *etcdBackend) addrs() []string { return s.endpoints }
 
-func (s *etcdService) close() error {
+func (s *etcdBackend) close() error {
 	var err error
 	for _, p := range s.processes {
-		err = errors.Join(err, p.end())
+		err = errors.Join(err, p.stop())
 	}
 	return err
 }
 
-// counted are the counters, by the metric's beginning. A commit is applied by
-// each member, all else is done by one.
-var counted = []struct{ what, metric string }{
+// etcdCounters maps each count to a metric prefix. Every member applies each commit, but only one member handles each
+// of the other requests.
+var etcdCounters = []struct{ what, metric string }{
 	{"commits", `etcd_server_proposals_applied_total `},
 	{"reads", `grpc_server_msg_received_total{grpc_method="Range",`},
 	{"watch requests", `grpc_server_msg_received_total{grpc_method="Watch",`},
 	{"watch replies", `grpc_server_msg_sent_total{grpc_method="Watch",`},
 }
 
-func (s *etcdService) counts(ctx context.Context) ([]report.Count, error) {
-	counts := make([]report.Count, len(counted))
-	for i, c := range counted {
-		counts[i].What = c.what
+func (s *etcdBackend) counts(ctx context.Context) ([]report.Count, error) {
+	counts := make([]report.Count, len(etcdCounters))
+	for i, c := range etcdCounters {
+		counts[i].Name = c.what
 	}
-	for _, addr := range s.clients {
-		body, err := get(ctx, "http://"+addr+"/metrics")
+	for _, addr := range s.endpoints {
+		body, err := httpGet(ctx, "http://"+addr+"/metrics")
 		if err != nil {
 			return nil, err
 		}
-		for i, value := range readMetrics(body) {
+		for i, value := range parseCounters(body) {
 			if i == 0 {
-				counts[i].Each = max(counts[i].Each, value)
+				counts[i].Value = max(counts[i].Value, value)
 			} else {
-				counts[i].Each += value
+				counts[i].Value += value
 			}
 		}
 	}
 	return counts, nil
 }
 
-func (s *etcdService) sum(ctx context.Context, metrics ...string) (total float64, err error) {
-	for _, addr := range s.clients {
-		body, err := get(ctx, "http://"+addr+"/metrics")
+func (s *etcdBackend) sum(ctx context.Context, metrics ...string) (total float64, err error) {
+	for _, addr := range s.endpoints {
+		body, err := httpGet(ctx, "http://"+addr+"/metrics")
 		if err != nil {
 			return 0, err
 		}
 		for _, m := range metrics {
-			total += sum(body, m)
+			total += sumMetric(body, m)
 		}
 	}
 	return total, nil
 }
 
-// readMetrics finds the counters in a page of metrics.
-func readMetrics(page string) []float64 {
-	values := make([]float64, len(counted))
-	for i, c := range counted {
-		values[i] = sum(page, c.metric)
+// parseCounters returns the values of etcdCounters in a Prometheus metrics page.
+func parseCounters(page string) []float64 {
+	values := make([]float64, len(etcdCounters))
+	for i, c := range etcdCounters {
+		values[i] = sumMetric(page, c.metric)
 	}
 	return values
 }
 
-// sum adds up the values of the lines of a page of metrics that begin so.
-func sum(page, beginning string) (total float64) {
+// sumMetric returns the sum of the values on the lines of a Prometheus metrics page that start with prefix.
+func sumMetric(page, prefix string) (total float64) {
 	lines := bufio.NewScanner(strings.NewReader(page))
 	for lines.Scan() {
-		if !strings.HasPrefix(lines.Text(), beginning) {
+		if !strings.HasPrefix(lines.Text(), prefix) {
 			continue
 		}
 		text := lines.Text()[strings.LastIndexByte(lines.Text(), ' ')+1:]
@@ -175,7 +174,7 @@ func sum(page, beginning string) (total float64) {
 	return total
 }
 
-func get(ctx context.Context, url string) (string, error) {
+func httpGet(ctx context.Context, url string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err
@@ -193,8 +192,8 @@ func get(ctx context.Context, url string) (string, error) {
 	return string(body), err
 }
 
-func (s *etcdService) versions(ctx context.Context) ([]report.Fact, error) {
-	body, err := get(ctx, "http://"+s.clients[0]+"/version")
+func (s *etcdBackend) versions(ctx context.Context) ([]report.Fact, error) {
+	body, err := httpGet(ctx, "http://"+s.endpoints[0]+"/version")
 	if err != nil {
 		return nil, err
 	}

@@ -12,32 +12,31 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
-// zkService is a service of ZooKeeper.
-type zkService struct {
-	host   *host
+// A zkBackend is a ZooKeeper ensemble.
+type zkBackend struct {
+	host   *testHost
 	server *zkserver.Server
 }
 
-func startZK(_ context.Context, w *workspace, nodes int) (service, error) {
-	s := &zkService{host: &host{workspace: w, name: "zookeeper"}}
+func startZK(_ context.Context, w *workspace, nodes int) (backend, error) {
+	s := &zkBackend{host: &testHost{workspace: w, name: "zookeeper"}}
 	if err := s.host.try(func() { s.server = zkserver.StartFast(s.host, nodes) }); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
 }
 
-func (s *zkService) addrs() []string { return s.server.Addrs() }
+func (s *zkBackend) addrs() []string { return s.server.Addrs() }
 
-func (s *zkService) close() error { return s.host.close() }
+func (s *zkBackend) close() error { return s.host.close() }
 
-// readCounter is the server's count of what was read below one top level node, with
-// a watch or without.
+// readCounter matches the metrics that count reads under one top-level node, with or without a watch.
 var readCounter = regexp.MustCompile(`^zk_cnt_.+_read_per_namespace$`)
 
-func (s *zkService) counts(context.Context) ([]report.Count, error) {
-	commits, reads := report.Count{What: "commits"}, report.Count{What: "reads"}
+func (s *zkBackend) counts(context.Context) ([]report.Count, error) {
+	commits, reads := report.Count{Name: "commits"}, report.Count{Name: "reads"}
 	err := s.host.try(func() {
-		commits.Each = float64(s.server.Zxid(s.host) & 0xffffffff)
+		commits.Value = float64(s.server.Zxid(s.host) & 0xffffffff)
 		for i := range s.server.Addrs() {
 			for key, value := range s.server.Mntr(s.host, i) {
 				if !readCounter.MatchString(key) {
@@ -47,14 +46,14 @@ func (s *zkService) counts(context.Context) ([]report.Count, error) {
 				if err != nil {
 					s.host.Fatal(err)
 				}
-				reads.Each += n
+				reads.Value += n
 			}
 		}
 	})
 	return []report.Count{commits, reads}, err
 }
 
-func (s *zkService) sum(_ context.Context, metrics ...string) (total float64, err error) {
+func (s *zkBackend) sum(_ context.Context, metrics ...string) (total float64, err error) {
 	err = s.host.try(func() {
 		for i := range s.server.Addrs() {
 			for key, value := range s.server.Mntr(s.host, i) {
@@ -72,7 +71,7 @@ func (s *zkService) sum(_ context.Context, metrics ...string) (total float64, er
 	return total, err
 }
 
-func (s *zkService) versions(ctx context.Context) ([]report.Fact, error) {
+func (s *zkBackend) versions(ctx context.Context) ([]report.Fact, error) {
 	var version string
 	err := s.host.try(func() { version, _, _ = strings.Cut(s.server.Mntr(s.host, 0)["zk_version"], "-") })
 	facts := []report.Fact{

@@ -9,22 +9,21 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 )
 
-// A service is what contenders work on: one server or a cluster.
-type service interface {
-	// addrs are the members' addresses, host:port each.
+// A backend is the server or cluster that the contenders use.
+type backend interface {
+	// addrs returns each server's host:port.
 	addrs() []string
-	// counts are what the service has done so far.
+	// counts returns the cumulative counters, such as commits and reads.
 	counts(ctx context.Context) ([]report.Count, error)
-	// sum adds up metrics of all members: the values of the lines that begin so.
+	// sum returns the total, across all servers, of the metrics with the given prefixes.
 	sum(ctx context.Context, metrics ...string) (float64, error)
-	// versions are of the servers, and of the peers that work on them.
+	// versions returns the versions of the servers and of the libraries that use them.
 	versions(ctx context.Context) ([]report.Fact, error)
 	close() error
 }
 
-// settled returns a service's counts as soon as they don't change any more:
-// servers answer before they count.
-func settled(ctx context.Context, s service) ([]report.Count, error) {
+// settledCounts polls the backend's counts until they stop changing. Servers update their counters after they reply.
+func settledCounts(ctx context.Context, s backend) ([]report.Count, error) {
 	const pause, limit = 20 * time.Millisecond, 10 * time.Second
 	deadline := time.Now().Add(limit)
 	last, err := s.counts(ctx)
