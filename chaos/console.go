@@ -24,64 +24,62 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-// serveConsole is the process of a run's console: "lockctl console" with these arguments.
+// serveConsole runs "lockctl console" with the space-separated arguments in text, and returns its exit code.
 func serveConsole(text string) int {
 	p := cli.FromOS()
 	p.Args = append([]string{"console"}, strings.Fields(text)...)
 	return cli.Main(context.Background(), p)
 }
 
-// A site is the console of a run, and who reads in it all the time.
-type site struct {
+// A consoleProcess is a run's console, with a goroutine that keeps checking its responses.
+type consoleProcess struct {
 	url     string
 	cmd     *exec.Cmd
 	log     *recorder
-	patient time.Duration // the longest for which it may give no right answer
+	timeout time.Duration // the longest permitted time without a valid response
 	stop    context.CancelFunc
-	reading sync.WaitGroup
+	polling sync.WaitGroup
 }
 
-// startConsole runs the console and reads in it until it is closed. The command is that of a worker
-// for another child of this program.
-func startConsole(ctx context.Context, program, backend string, patient time.Duration, log *recorder, stderr io.Writer) (*site, error) {
+// startConsole starts the console as a child process, and polls it until close is called. program is this executable.
+func startConsole(ctx context.Context, program, backend string, timeout time.Duration, log *recorder, stderr io.Writer) (*consoleProcess, error) {
 	addr, err := freeport.Addr()
 	if err != nil {
 		return nil, err
 	}
-	s := &site{url: "http://" + addr, log: log, patient: patient}
-	s.cmd = exec.Command(program, consoleCommand, "--listen "+addr+" --backend "+backend)
-	s.cmd.Stdout, s.cmd.Stderr = stderr, stderr
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // Ctrl-C is for the harness
-	if err := s.cmd.Start(); err != nil {
+	c := &consoleProcess{url: "http://" + addr, log: log, timeout: timeout}
+	c.cmd = exec.Command(program, consoleCommand, "--listen "+addr+" --backend "+backend)
+	c.cmd.Stdout, c.cmd.Stderr = stderr, stderr
+	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // shield it from Ctrl-C
+	if err := c.cmd.Start(); err != nil {
 		return nil, err
 	}
-	ctx, s.stop = context.WithCancel(ctx)
-	s.reading.Go(func() { s.read(ctx) })
-	return s, nil
+	ctx, c.stop = context.WithCancel(ctx)
+	c.polling.Go(func() { c.poll(ctx) })
+	return c, nil
 }
 
-// close ends the console.
-func (s *site) close() {
-	s.stop()
-	s.reading.Wait()
-	_ = s.cmd.Process.Kill() // it may have ended, which was noticed
-	_ = s.cmd.Wait()
+// close stops polling and kills the console.
+func (c *consoleProcess) close() {
+	c.stop()
+	c.polling.Wait()
+	_ = c.cmd.Process.Kill() // if it has already exited, poll has noticed
+	_ = c.cmd.Wait()
 }
 
-// read looks at the list of all objects and at the page of one of them, again and again. It records
-// what is wrong when there was no right answer for too long.
-func (s *site) read(ctx context.Context) {
+// poll calls checkPages once per second. It records a violation if there is no valid response within the timeout.
+func (c *consoleProcess) poll(ctx context.Context) {
 	const pause = time.Second
-	for good := history.Now(); ; {
-		err := s.look(ctx)
+	for lastOK := history.Now(); ; {
+		err := c.checkPages(ctx)
 		now := history.Now()
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			good = now
-		case now-s.log.calm(good) > s.patient:
-			s.log.wrong("console", "the console gave no valid response for %v: %v", now-good, err)
+			lastOK = now
+		case now-c.log.stallFreeSince(lastOK) > c.timeout:
+			c.log.violation("console", "the console gave no valid response for %v: %v", now-lastOK, err)
 			return
 		}
 		select {
@@ -91,9 +89,9 @@ func (s *site) read(ctx context.Context) {
 	}
 }
 
-// look reads the list as a strict reader does, and some pages.
-func (s *site) look(ctx context.Context) error {
-	list, err := s.get(ctx, "/api/objects")
+// checkPages validates the API's object list, and fetches the pages of a few random objects.
+func (c *consoleProcess) checkPages(ctx context.Context) error {
+	list, err := c.get(ctx, "/api/objects")
 	if err != nil {
 		return err
 	}
@@ -108,12 +106,12 @@ func (s *site) look(ctx context.Context) error {
 	case len(all.Objects) == 0:
 		return errors.New("the object list is empty")
 	}
-	const pages, most = 10, 2 << 20
+	const pages, maxPageSize = 10, 2 << 20
 	for range pages {
 		o := all.Objects[rand.IntN(len(all.Objects))]
 		query := url.Values{"backend": {o.Backend}, "kind": {o.Kind}, "name": {o.Name}}
-		page, err := s.get(ctx, "/object?"+query.Encode())
-		if err == nil && len(page) > most {
+		page, err := c.get(ctx, "/object?"+query.Encode())
+		if err == nil && len(page) > maxPageSize {
 			err = fmt.Errorf("the page for %s %q is too large (%d bytes)", o.Kind, o.Name, len(page))
 		}
 		if err != nil {
@@ -123,58 +121,58 @@ func (s *site) look(ctx context.Context) error {
 	return nil
 }
 
-func (s *site) get(ctx context.Context, path string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.patient)
+func (c *consoleProcess) get(ctx context.Context, path string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", path, answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s", path, resp.Status)
 	}
-	return io.ReadAll(answer.Body)
+	return io.ReadAll(resp.Body)
 }
 
-// memory is the most that a process has had in memory, in bytes; 0 if it is gone.
-func memory(pid int) int {
+// peakRSS returns a process's peak resident memory in bytes, or 0 if the process has exited.
+func peakRSS(pid int) int {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0
 	}
 	kilobytes := 0
 	_, rest, _ := strings.Cut(string(status), "VmHWM:")
-	_, _ = fmt.Sscan(rest, &kilobytes) // a process that has ended has none
+	_, _ = fmt.Sscan(rest, &kilobytes) // a zombie has no VmHWM line
 	return kilobytes << 10
 }
 
-// A footprint is the most memory that the console has had, and any worker.
-type footprint struct{ console, worker int }
+// A memoryUsage holds the peak memory of the console and of the largest worker, in bytes.
+type memoryUsage struct{ console, worker int }
 
-func (f footprint) String() string {
+func (f memoryUsage) String() string {
 	return fmt.Sprintf("console %d MB, worker %d MB", f.console>>20, f.worker>>20)
 }
 
-func (r *run) footprint() footprint {
-	f := footprint{console: memory(r.site.cmd.Process.Pid)}
-	for _, h := range r.crew.workers {
-		f.worker = max(f.worker, memory(h.cmd.Process.Pid))
+func (r *run) peakMemory() memoryUsage {
+	f := memoryUsage{console: peakRSS(r.console.cmd.Process.Pid)}
+	for _, w := range r.pool.workers {
+		f.worker = max(f.worker, peakRSS(w.cmd.Process.Pid))
 	}
 	return f
 }
 
-// compareMemory records memory that has grown by more than what comes and goes.
-func (r *run) compareMemory(before footprint) {
-	const spare = 100 << 20
-	after := r.footprint()
+// checkMemoryGrowth records a violation if peak memory has grown by more than normal fluctuation.
+func (r *run) checkMemoryGrowth(before memoryUsage) {
+	const slack = 100 << 20
+	after := r.peakMemory()
 	r.log.note("peak memory before faults: %v; after faults: %v", before, after)
-	r.say("peak memory before faults: %v; after faults: %v", before, after)
-	if after.console > 2*before.console+spare || after.worker > 2*before.worker+spare {
-		r.log.wrong("memory", "peak memory grew too much (before faults: %v; after faults: %v)", before, after)
+	r.logf("peak memory before faults: %v; after faults: %v", before, after)
+	if after.console > 2*before.console+slack || after.worker > 2*before.worker+slack {
+		r.log.violation("memory", "peak memory grew too much (before faults: %v; after faults: %v)", before, after)
 	}
 }

@@ -30,8 +30,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 )
 
-// The commands of this program that are its own processes: they run nothing by
-// themselves that a person would want.
+// Internal subcommands, with which a run starts its child processes.
 const (
 	workerCommand  = "chaos-worker"
 	memberCommand  = "chaos-member"
@@ -39,24 +38,24 @@ const (
 )
 
 func main() {
-	if isChild(os.Args[1:], os.Stdin, os.Stderr) {
+	if runIfChild(os.Args[1:], os.Stdin, os.Stderr) {
 		return
 	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	ctx, cancel := context.WithCancel(context.Background())
-	enough := make(chan struct{})
-	go func() { // ends with the program
+	stopFaults := make(chan struct{})
+	go func() { // runs until the program exits
 		<-signals
-		close(enough)
+		close(stopFaults)
 		<-signals
 		cancel()
 	}()
-	os.Exit(command(ctx, enough, os.Args[1:], os.Stderr))
+	os.Exit(runCommand(ctx, stopFaults, os.Args[1:], os.Stderr))
 }
 
-// isChild runs a process of a run, if this is one.
-func isChild(args []string, stdin io.Reader, stderr io.Writer) bool {
+// runIfChild runs the internal subcommand in args, if there is one, and reports whether it did.
+func runIfChild(args []string, stdin io.Reader, stderr io.Writer) bool {
 	if len(args) != 2 {
 		return false
 	}
@@ -78,9 +77,9 @@ func isChild(args []string, stdin io.Reader, stderr io.Writer) bool {
 	return true
 }
 
-// defaultOptions are those of a run by this program's own processes.
+// defaultOptions returns the options for a run whose child processes use this executable.
 func defaultOptions(engine string) (Options, error) {
-	program, err := self()
+	program, err := os.Executable()
 	if err != nil {
 		return Options{}, err
 	}
@@ -89,17 +88,16 @@ func defaultOptions(engine string) (Options, error) {
 		Worker: []string{program, workerCommand}, Member: []string{program, memberCommand}, Console: program,
 	}
 	if engine == "zookeeper" {
-		o.TTL = 4 * time.Second // of which holders use three quarters
+		o.TTL = 4 * time.Second // holders can use only three quarters of it
 	}
 	return o, nil
 }
 
-// command is the program; it returns the exit code. There are no more faults once enough
-// is closed.
-func command(ctx context.Context, enough <-chan struct{}, args []string, stderr io.Writer) int {
-	c, err := parse(args, stderr)
+// runCommand runs the program and returns its exit code. Closing stopFaults ends fault injection early.
+func runCommand(ctx context.Context, stopFaults <-chan struct{}, args []string, stderr io.Writer) int {
+	c, err := parseFlags(args, stderr)
 	switch {
-	case errors.Is(err, errSaid):
+	case errors.Is(err, errUsagePrinted):
 		return 2
 	case err != nil:
 		fmt.Fprintln(stderr, err)
@@ -107,10 +105,10 @@ func command(ctx context.Context, enough <-chan struct{}, args []string, stderr 
 	}
 	o := c.options
 	var out *Outcome
-	if c.again != "" {
-		out, err = Recheck(c.again, stderr)
+	if c.recheckDir != "" {
+		out, err = Recheck(c.recheckDir, stderr)
 	} else {
-		o.Enough = enough
+		o.StopFaults = stopFaults
 		fmt.Fprintf(stderr, "testing %s for %v with seed %d; files are in %s\n", o.Engine, o.Duration, o.Seed, o.Dir)
 		out, err = Run(ctx, o)
 	}
@@ -119,8 +117,8 @@ func command(ctx context.Context, enough <-chan struct{}, args []string, stderr 
 		return 2
 	}
 	printOutcome(stderr, out)
-	if c.page != "" {
-		if err := writeReport(c.page, out); err != nil {
+	if c.reportFile != "" {
+		if err := writeReport(c.reportFile, out); err != nil {
 			fmt.Fprintln(stderr, err)
 			return 2
 		}
@@ -128,24 +126,24 @@ func command(ctx context.Context, enough <-chan struct{}, args []string, stderr 
 	if !out.Passed() {
 		return 1
 	}
-	if c.temporary {
-		_ = os.RemoveAll(o.Dir) // a directory of temporary files
+	if c.removeDir {
+		_ = os.RemoveAll(o.Dir) // best effort
 	}
 	return 0
 }
 
-// A commandLine is what the program was told.
+// A commandLine holds the parsed flags.
 type commandLine struct {
-	options   Options
-	page      string // where the report goes; "" for none
-	again     string // a directory with a run that is to be checked again, instead of a new one
-	temporary bool   // the directory is not to be kept if nothing was found
+	options    Options
+	reportFile string // "" for no report
+	recheckDir string // a saved run to check instead of starting a new one
+	removeDir  bool   // remove the run's directory if there are no violations
 }
 
-// errSaid says that what is wrong was printed.
-var errSaid = errors.New("the usage was printed")
+// errUsagePrinted means that the flag package has already reported the error.
+var errUsagePrinted = errors.New("the usage was printed")
 
-func parse(args []string, stderr io.Writer) (c commandLine, err error) {
+func parseFlags(args []string, stderr io.Writer) (c commandLine, err error) {
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	engine := flags.String("engine", "etcd", "`store` to test: etcd or zookeeper")
@@ -153,21 +151,21 @@ func parse(args []string, stderr io.Writer) (c commandLine, err error) {
 	seed := flags.Uint64("seed", 0, "seed for the sequence of faults (default: random)")
 	kinds := flags.String("faults", "", "comma-separated `list` of faults to inject (default: all): "+strings.Join(faultNames(), ","))
 	workers := flags.Int("workers", 0, "number of client processes (default 4)")
-	does := flags.String("loops", "", "comma-separated `list` of workloads to run (default: all): "+strings.Join(loopKinds(), ","))
+	workloads := flags.String("loops", "", "comma-separated `list` of workloads to run (default: all): "+strings.Join(loopKinds(), ","))
 	each := flags.Bool("each", false, "continue past -duration until every fault has been injected")
 	dir := flags.String("dir", "", "`directory` for data, logs and the history (default: a temporary directory)")
-	broken := flags.String("mutant", "", "test a minimal driver with this deliberate `bug`: "+strings.Join(mutant.Names(), ","))
-	flags.StringVar(&c.again, "check", "", "recheck the run saved in `directory` instead of starting a new run")
-	flags.StringVar(&c.page, "report", "", "write an HTML report to `file`")
-	margin := flags.Duration("margin", usualMargin, "extra time allowed for recovery after a fault; increase it on a busy machine")
+	mutation := flags.String("mutant", "", "test a minimal driver with this deliberate `bug`: "+strings.Join(mutant.Names(), ","))
+	flags.StringVar(&c.recheckDir, "check", "", "recheck the run saved in `directory` instead of starting a new run")
+	flags.StringVar(&c.reportFile, "report", "", "write an HTML report to `file`")
+	margin := flags.Duration("margin", defaultMargin, "extra time allowed for recovery after a fault; increase it on a busy machine")
 	keep := flags.Bool("keep", false, "keep the temporary directory even if the run finds no violations")
 	if flags.Parse(args) != nil {
-		return c, errSaid
+		return c, errUsagePrinted
 	}
 	if flags.NArg() > 0 {
 		return c, fmt.Errorf("unexpected argument %q: chaos accepts only flags", flags.Arg(0))
 	}
-	if c.again != "" {
+	if c.recheckDir != "" {
 		return c, nil
 	}
 	o, err := defaultOptions(*engine)
@@ -185,34 +183,34 @@ func parse(args []string, stderr io.Writer) (c commandLine, err error) {
 	if *kinds != "" {
 		o.Faults = strings.Split(*kinds, ",")
 	}
-	if *does != "" {
-		if o.Loops, err = loopsOf(strings.Split(*does, ",")); err != nil {
+	if *workloads != "" {
+		if o.Loops, err = loopsOf(strings.Split(*workloads, ",")); err != nil {
 			return c, err
 		}
 	}
-	if *broken != "" {
-		i := slices.IndexFunc(trials(), func(t trial) bool { return t.mutation == *broken })
+	if *mutation != "" {
+		i := slices.IndexFunc(mutationTests(), func(t mutationTest) bool { return t.mutation == *mutation })
 		if i < 0 {
-			return c, fmt.Errorf("unknown mutation %q: use one of %s", *broken, strings.Join(mutant.Names(), ", "))
+			return c, fmt.Errorf("unknown mutation %q: use one of %s", *mutation, strings.Join(mutant.Names(), ", "))
 		}
-		o = trials()[i].options(o)
+		o = mutationTests()[i].options(o)
 	}
 	if o.Seed == 0 {
-		o.Seed = drawSeed()
+		o.Seed = randomSeed()
 	}
-	if c.temporary = o.Dir == "" && !*keep; o.Dir == "" {
+	if c.removeDir = o.Dir == "" && !*keep; o.Dir == "" {
 		o.Dir, err = os.MkdirTemp("", "chaos")
 	}
 	c.options = o
 	return c, err
 }
 
-func drawSeed() uint64 { return rand.Uint64N(1e6) + 1 }
+func randomSeed() uint64 { return rand.Uint64N(1e6) + 1 }
 
-// parseSeed reads a seed; without a text it draws one.
+// parseSeed parses a seed, or returns a random one if text is empty.
 func parseSeed(text string) (uint64, error) {
 	if text == "" {
-		return drawSeed(), nil
+		return randomSeed(), nil
 	}
 	return strconv.ParseUint(text, 10, 64)
 }
@@ -222,26 +220,26 @@ func printOutcome(w io.Writer, out *Outcome) {
 	fmt.Fprintln(w, out.Service)
 	fmt.Fprintf(w, "operations: %d, grants: %v, failures: %v\n", c.Operations, c.Grants, c.Failures)
 	fmt.Fprintf(w, "lost holds: %d, broken by operators: %d, pending when killed: %d, unconfirmed releases: %d, queue items: %d\n",
-		c.Lost, c.Broken, c.Killed, c.Late, c.Items)
-	fmt.Fprintf(w, "permitted overlaps while the previous holder was not running: %d, accesses rejected by fencing: %d\n", c.Unaware, c.Refused)
+		c.Lost, c.Broken, c.Killed, c.LateReleases, c.Items)
+	fmt.Fprintf(w, "permitted overlaps while the previous holder was not running: %d, accesses rejected by fencing: %d\n", c.PermittedOverlaps, c.FenceRejections)
 	for name, r := range out.Registers {
 		fmt.Fprintf(w, "register %s: %d writes accepted, %d stale writes rejected, %d updates would have been lost without fencing\n", name, r.Writes, r.Late, r.Lost)
 	}
-	fmt.Fprintf(w, "stalls: %d, longest stall: %v, longest recovery: %v, operations checked for linearizability: %d\n", c.Stalls, c.LongStall, c.LongWait, c.Checked)
-	if c.Renewed > 0 {
-		fmt.Fprintf(w, "server resynchronizations after data loss: %d\n", c.Renewed)
+	fmt.Fprintf(w, "stalls: %d, longest stall: %v, longest recovery: %v, operations checked for linearizability: %d\n", c.Stalls, c.MaxStall, c.MaxRecovery, c.ModelOps)
+	if c.Resyncs > 0 {
+		fmt.Fprintf(w, "server resynchronizations after data loss: %d\n", c.Resyncs)
 	}
 	total := 0
 	for _, n := range c.Faults {
 		total += n
 	}
-	fmt.Fprintf(w, "cases examined by each check: %v\n", c.Looked)
-	if c.Unserved > 0 {
-		fmt.Fprintf(w, "calls that failed with \"backend unavailable\" while no fault was active: %d\n", c.Unserved)
+	fmt.Fprintf(w, "cases examined by each check: %v\n", c.Cases)
+	if c.Unavailable > 0 {
+		fmt.Fprintf(w, "calls that failed with \"backend unavailable\" while no fault was active: %d\n", c.Unavailable)
 	}
 	fmt.Fprintf(w, "injected faults: %d %v", total, c.Faults)
-	if c.Failed > 0 {
-		fmt.Fprintf(w, ", failed and retried: %d", c.Failed)
+	if c.FailedFaults > 0 {
+		fmt.Fprintf(w, ", failed and retried: %d", c.FailedFaults)
 	}
 	if len(out.Left) > 0 {
 		fmt.Fprintf(w, ", not supported here: %v", out.Left)

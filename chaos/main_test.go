@@ -21,25 +21,25 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if isChild(os.Args[1:], os.Stdin, os.Stderr) {
+	if runIfChild(os.Args[1:], os.Stdin, os.Stderr) {
 		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// options are those of a short run, by processes of the test's own binary.
-func options(t *testing.T, engine string) Options {
+// testOptions returns the options for a short run whose child processes use the test binary.
+func testOptions(t *testing.T, engine string) Options {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("chaos runs take minutes")
 	}
 	if engine == "zookeeper" {
-		zkserver.ClassPath(t) // skips, or fails in CI, without it
+		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
 	}
 	o, err := defaultOptions(engine)
 	require.NoError(t, err)
 	o.Log = testLog{t}
-	o.Dir, err = os.MkdirTemp("", "chaos") // a test's own directory has too long a name for sockets
+	o.Dir, err = os.MkdirTemp("", "chaos") // t.TempDir's path is too long for a Unix socket
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if !t.Failed() {
@@ -49,8 +49,8 @@ func options(t *testing.T, engine string) Options {
 	return o
 }
 
-// seed is a new one for each run, or the one that the environment gives.
-func seed(t *testing.T) uint64 {
+// testSeed returns CHAOS_SEED, or a random seed if it is not set.
+func testSeed(t *testing.T) uint64 {
 	t.Helper()
 	s, err := parseSeed(os.Getenv("CHAOS_SEED"))
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func seed(t *testing.T) uint64 {
 	return s
 }
 
-// testLog has what a run says in the test's log.
+// testLog forwards a run's output to the test log.
 type testLog struct{ t *testing.T }
 
 func (l testLog) Write(p []byte) (int, error) {
@@ -66,10 +66,10 @@ func (l testLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// runTimeout is far more than a short run takes.
+// runTimeout is far longer than a short run should take.
 const runTimeout = 15 * time.Minute
 
-func runAll(t *testing.T, o Options) *Outcome {
+func runToCompletion(t *testing.T, o Options) *Outcome {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), runTimeout)
 	defer cancel()
@@ -79,28 +79,27 @@ func runAll(t *testing.T, o Options) *Outcome {
 	return out
 }
 
-// TestShortRun has locks, a server that is killed, a holder that is paused and a program that leaves
-// rubbish: enough to see between soaks that runs still work.
-func TestShortRun(t *testing.T) {
+// This is a smoke test of the harness, for use between soak runs. It kills a server, pauses a holder and writes
+// malformed data.
+func TestShortRunFindsNoViolations(t *testing.T) {
 	t.Parallel()
-	o := options(t, "etcd")
+	o := testOptions(t, "etcd")
 	o.Seed = 1
 	o.Workers = 2
 	o.Loops = []worker.Loop{{Kind: history.Mutex, Name: "crowded", Times: 6, Apart: true}, {Kind: history.Queue, Name: "work"}}
 	o.Faults, o.Each = []string{"kill-leader", "pause-client", "rubbish"}, true
-	o.Margin = 2 * time.Minute // it does not have the machine for itself
-	out := runAll(t, o)
+	o.Margin = 2 * time.Minute // other tests share the machine
+	out := runToCompletion(t, o)
 	require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
 	for _, name := range []string{"exclusion", "tokens", "model", "items"} {
-		require.Positive(t, out.Result.Counts.Looked[name], "check %s examined no cases", name)
+		require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 	}
 	for _, name := range o.Faults {
 		require.Positive(t, out.Result.Counts.Faults[name], name)
 	}
 }
 
-// TestFaults has each kind of fault at least once. A run in which the service itself had lost
-// data says nothing of its clients if something was found; there is another then.
+// TestFaults injects every fault at least once. It repeats a run that is inconclusive because a server lost data.
 func TestFaults(t *testing.T) {
 	soak.Only(t)
 	const runs = 3
@@ -109,19 +108,19 @@ func TestFaults(t *testing.T) {
 			var o Options
 			var out *Outcome
 			for i := range runs {
-				o = options(t, engine)
+				o = testOptions(t, engine)
 				o.Each = true
-				o.Seed = seed(t) + uint64(i)
-				if out = runAll(t, o); !out.Inconclusive() {
+				o.Seed = testSeed(t) + uint64(i)
+				if out = runToCompletion(t, o); !out.Inconclusive() {
 					break
 				}
 			}
 			require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
 			for _, name := range check.Checks {
-				require.Positive(t, out.Result.Counts.Looked[name], "check %s examined no cases", name)
+				require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 			}
 			for _, f := range faults() {
-				if left := strings.Contains(strings.Join(out.Left, " "), f.name); !left {
+				if unsupported := strings.Contains(strings.Join(out.Left, " "), f.name); !unsupported {
 					require.Positive(t, out.Result.Counts.Faults[f.name], f.name)
 				}
 			}
@@ -129,33 +128,33 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestMutants shows that a run finds what it is there to find, and only that. A mistake
-// takes the right moment to show. Faults look for it, and may miss it in one short run.
+// TestMutants checks that the harness detects each mutation, and finds nothing in the correct driver. The bugs depend
+// on timing, so a mutation gets several runs.
 func TestMutants(t *testing.T) {
 	soak.Only(t)
 	const runs = 3
-	for _, trial := range trials() {
-		t.Run(trial.mutation, func(t *testing.T) {
+	for _, tc := range mutationTests() {
+		t.Run(tc.mutation, func(t *testing.T) {
 			for i := range runs {
-				o := options(t, "etcd")
-				o.Seed = seed(t) + uint64(i)
-				out := runAll(t, trial.options(o))
-				if len(trial.found) == 0 {
+				o := testOptions(t, "etcd")
+				o.Seed = testSeed(t) + uint64(i)
+				out := runToCompletion(t, tc.options(o))
+				if len(tc.wantChecks) == 0 {
 					require.Empty(t, out.Result.Violations)
 					return
 				}
 				if slices.ContainsFunc(out.Result.Violations, func(v check.Violation) bool {
-					return slices.Contains(trial.found, v.Check)
+					return slices.Contains(tc.wantChecks, v.Check)
 				}) {
 					return
 				}
 			}
-			t.Errorf("none of the checks %v detected the bug in %d runs", trial.found, runs)
+			t.Errorf("none of the checks %v detected the bug in %d runs", tc.wantChecks, runs)
 		})
 	}
 }
 
-func TestReport(t *testing.T) {
+func TestReportShowsViolationAndCommand(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/page.html"
 	require.NoError(t, writeReport(path, exampleOutcome()))
@@ -166,12 +165,12 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestCommandLine(t *testing.T) {
+func TestBadFlagsExitWithCode2(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"-engine"}, {"-faults", "rain"}, {"-mutant", "rain"}, {"-engine", "rain"}, {"-margin", "-1s"}, {"-loops", "rain"}, {"extra"}} {
-		var said strings.Builder
+	for _, args := range [][]string{{"-engine"}, {"-faults", "bogus"}, {"-mutant", "bogus"}, {"-engine", "bogus"}, {"-margin", "-1s"}, {"-loops", "bogus"}, {"extra"}} {
+		var stderr strings.Builder
 		dir := t.TempDir()
-		require.Equal(t, 2, command(t.Context(), nil, append([]string{"-dir", dir}, args...), &said), args)
-		require.NotEmpty(t, said.String())
+		require.Equal(t, 2, runCommand(t.Context(), nil, append([]string{"-dir", dir}, args...), &stderr), args)
+		require.NotEmpty(t, stderr.String())
 	}
 }

@@ -17,38 +17,37 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 )
 
-// A nemesis has things go wrong, one or two at a time, and after each waits until
-// everybody is served again. What it does is drawn from a seed; which member leads at
-// that moment is not.
+// A nemesis injects one or two faults at a time, and after each step waits until every workload makes progress again.
+// The seed determines the faults and their targets, but not which member is the leader.
 type nemesis struct {
-	run    *run
-	seed   uint64
-	deck   [][]fault // what is to come; what is in one hand comes together
-	faults []fault
-	rand   *rand.Rand
-	steps  int
-	times  map[string]uint64 // how often each kind has come
-	left   []string          // kinds that can't be had on this machine or service
+	run         *run
+	seed        uint64
+	schedule    [][]fault // the remaining steps; the faults of a step are concurrent
+	faults      []fault
+	rand        *rand.Rand
+	steps       int
+	injected    map[string]uint64 // number of injections, by fault name
+	unsupported []string          // faults that this machine or store does not support
 }
 
-// together is how often, of ten, two faults come together.
-const together = 4
+// pairsInTen is the probability, in tenths, that a step has two faults.
+const pairsInTen = 4
 
 func newNemesis(r *run, seed uint64, only []string) *nemesis {
-	n := &nemesis{run: r, seed: seed, rand: rand.New(rand.NewPCG(seed, 1)), times: map[string]uint64{}}
+	n := &nemesis{run: r, seed: seed, rand: rand.New(rand.NewPCG(seed, 1)), injected: map[string]uint64{}}
 	for _, f := range faults() {
 		if len(only) == 0 || slices.Contains(only, f.name) {
 			n.faults = append(n.faults, f)
 		}
 	}
 	if r.cluster.Disk < 0 {
-		n.drop("disk-full")
+		n.markUnsupported("disk-full")
 	}
 	if r.options.Engine != "etcd" {
-		n.drop("compact")
+		n.markUnsupported("compact")
 	}
 	if !wallclock.Supported() {
-		n.drop("shift-clock")
+		n.markUnsupported("shift-clock")
 	}
 	return n
 }
@@ -61,100 +60,99 @@ func faultNames() []string {
 	return names
 }
 
-func (n *nemesis) drop(name string) {
+func (n *nemesis) markUnsupported(name string) {
 	if slices.ContainsFunc(n.faults, func(f fault) bool { return f.name == name }) {
-		n.left = append(n.left, name)
+		n.unsupported = append(n.unsupported, name)
 	}
 }
 
-// draw takes what comes next: all kinds in a random order, some of them in pairs, then all
-// again.
-func (n *nemesis) draw() []fault {
-	if len(n.deck) == 0 {
-		n.deck = n.deal()
+// nextFaults returns the faults for the next step. It creates a new schedule when the current one is used up.
+func (n *nemesis) nextFaults() []fault {
+	if len(n.schedule) == 0 {
+		n.schedule = n.newSchedule()
 	}
-	hand := n.deck[0]
-	n.deck = n.deck[1:]
-	return hand
+	batch := n.schedule[0]
+	n.schedule = n.schedule[1:]
+	return batch
 }
 
-// deal leaves out what can't be had only when all is dealt, so that a seed deals the same
-// everywhere.
-func (n *nemesis) deal() [][]fault {
+// newSchedule returns all faults in random order, some of them in pairs. It removes the unsupported faults last, so
+// that a seed produces the same schedule on every machine.
+func (n *nemesis) newSchedule() [][]fault {
 	all := slices.Clone(n.faults)
 	n.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	var deck [][]fault
+	var schedule [][]fault
 	for len(all) > 0 {
 		size := 1
-		if n.rand.IntN(10) < together {
+		if n.rand.IntN(10) < pairsInTen {
 			size = min(2, len(all))
 		}
-		hand := slices.DeleteFunc(slices.Clone(all[:size]), func(f fault) bool { return slices.Contains(n.left, f.name) })
-		if len(hand) > 0 {
-			deck = append(deck, hand)
+		batch := slices.DeleteFunc(slices.Clone(all[:size]), func(f fault) bool { return slices.Contains(n.unsupported, f.name) })
+		if len(batch) > 0 {
+			schedule = append(schedule, batch)
 		}
 		all = all[size:]
 	}
-	return deck
+	return schedule
 }
 
-// dice are those of a fault, which are the same whatever else comes.
-func (n *nemesis) dice(f fault) *rand.Rand {
-	n.times[f.name]++
+// faultRand returns the random source for f's next injection, which is independent of the other faults.
+func (n *nemesis) faultRand(f fault) *rand.Rand {
+	n.injected[f.name]++
 	hash := fnv.New64a()
 	_, _ = hash.Write([]byte(f.name)) // never fails
-	return rand.New(rand.NewPCG(n.seed, hash.Sum64()+n.times[f.name]))
+	return rand.New(rand.NewPCG(n.seed, hash.Sum64()+n.injected[f.name]))
 }
 
-// all reports whether each kind was there.
-func (n *nemesis) all() bool { return n.steps > 0 && len(n.deck) == 0 }
+// injectedAll reports whether every supported fault has been injected.
+func (n *nemesis) injectedAll() bool { return n.steps > 0 && len(n.schedule) == 0 }
 
-// step has one or two faults, and returns when everybody was served again.
+// step injects one or two faults, heals them, and waits for recovery.
 func (n *nemesis) step(ctx context.Context) error {
 	n.steps++
-	var stages []*stage
-	kinds := n.draw()
+	var injections []*injection
+	kinds := n.nextFaults()
 	r := n.run
 	var length time.Duration
 	for _, f := range kinds {
-		s := &stage{cluster: r.cluster, crew: r.crew, log: r.log, ttl: r.options.TTL, rand: n.dice(f)}
-		s.over, s.end = context.WithCancel(ctx)
-		least := f.least(s.ttl)
-		length = max(length, least+time.Duration(s.rand.Int64N(int64(least)/2)))
-		next := time.Duration(s.rand.Int64N(int64(500 * time.Millisecond)))
-		begin := history.Event{T: history.Now(), What: history.Begin, Name: f.name}
-		if slices.Contains(ofClients, f.name) {
-			begin.Kind = history.OfClients
+		in := &injection{cluster: r.cluster, pool: r.pool, log: r.log, ttl: r.options.TTL, rand: n.faultRand(f)}
+		in.active, in.cancel = context.WithCancel(ctx)
+		minDuration := f.minDuration(in.ttl)
+		length = max(length, minDuration+time.Duration(in.rand.Int64N(int64(minDuration)/2)))
+		gap := time.Duration(in.rand.Int64N(int64(500 * time.Millisecond)))
+		begin := history.Event{T: history.Now(), Type: history.FaultBegin, Name: f.name}
+		if slices.Contains(clientFaults, f.name) {
+			begin.Kind = history.ClientFault
 		}
 		var err error
-		if begin.ID, err = f.begin(ctx, s); err != nil {
+		if begin.ID, err = f.inject(ctx, in); err != nil {
 			begin.Err = err.Error()
-			n.deck = append(n.deck, []fault{f}) // it is tried again
+			n.schedule = append(n.schedule, []fault{f}) // retry later
 		}
 		r.log.Add(begin)
-		r.say("step %d: %s: %s", n.steps, f.name, strings.TrimSpace(begin.ID+" "+begin.Err))
-		stages = append(stages, s)
-		retry.Sleep(ctx, next)
+		r.logf("step %d: %s: %s", n.steps, f.name, strings.TrimSpace(begin.ID+" "+begin.Err))
+		injections = append(injections, in)
+		retry.Sleep(ctx, gap)
 	}
 	retry.Sleep(ctx, length)
-	for _, s := range stages {
-		s.end()
+	for _, in := range injections {
+		in.cancel()
 	}
-	r.cluster.Network.Heal() // what still acts, such as a restart of all, may need it
-	for i, s := range stages {
-		if err := s.heal(); err != nil {
+	r.cluster.Network.Heal() // first, because background work such as a rolling restart needs the network
+	for i, in := range injections {
+		if err := in.heal(); err != nil {
 			r.log.note("cannot undo fault %s: %v", kinds[i].name, err)
 		}
 	}
-	for i, s := range stages {
-		s.acting.Wait()
-		r.log.Add(history.Event{What: history.End, Name: kinds[i].name})
+	for i, in := range injections {
+		in.background.Wait()
+		r.log.Add(history.Event{Type: history.FaultEnd, Name: kinds[i].name})
 	}
 	return n.recover(ctx)
 }
 
-// recover undoes everything, and waits until each loop was granted something once most
-// members serve.
+// recover heals the network and restarts or resumes all processes. It then waits for a quorum, and for every loop to be
+// granted something.
 func (n *nemesis) recover(ctx context.Context) error {
 	r := n.run
 	r.cluster.Network.Heal()
@@ -162,8 +160,8 @@ func (n *nemesis) recover(ctx context.Context) error {
 	for i := range cluster.Size {
 		err = errors.Join(err, r.cluster.Resume(i))
 	}
-	for i := range r.crew.workers {
-		err = errors.Join(err, r.crew.resume(i), r.crew.start(i))
+	for i := range r.pool.workers {
+		err = errors.Join(err, r.pool.resume(i), r.pool.start(i))
 	}
 	if err == nil {
 		err = r.cluster.AwaitQuorum(ctx)
@@ -172,12 +170,12 @@ func (n *nemesis) recover(ctx context.Context) error {
 		return err
 	}
 	healed := history.Now()
-	r.log.Add(history.Event{T: healed, What: history.Healed})
-	if err := r.awaitService(ctx, healed); err != nil {
+	r.log.Add(history.Event{T: healed, Type: history.Healed})
+	if err := r.awaitProgress(ctx, healed); err != nil {
 		return err
 	}
-	if _, err = r.renew(ctx); err != nil { // the next fault is for a cluster that is whole
+	if _, err = r.resyncDiverged(ctx); err != nil { // the next step needs a consistent cluster
 		return err
 	}
-	return r.cluster.Tidy(ctx)
+	return r.cluster.Purge(ctx)
 }

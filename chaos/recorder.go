@@ -15,32 +15,31 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A recorder writes the history of a run to a file: what workers send it, and what the
-// harness adds. It keeps only what the harness has to know while the run goes on. What a
-// worker has sent before it is killed arrives all the same.
+// A recorder writes the events of the workers and the harness to the history file. It keeps in memory only what the
+// harness needs during the run. Events that a worker sent before it was killed still arrive.
 type recorder struct {
 	listener net.Listener
 	wg       sync.WaitGroup
-	changed  chan struct{} // has a value after events were added
+	changed  chan struct{} // signaled after each event
 
-	mu       sync.Mutex
-	file     *os.File
-	out      *bufio.Writer
-	served   map[loopKey]time.Duration // the last grant
-	grants   map[loopKey]int
-	kinds    map[string]int           // grants
-	sessions map[string]string        // the last one of each process
-	waiting  map[string]chan struct{} // closed when a process keeps what it was granted
-	long     time.Duration            // stalls of this length disturb what is measured
-	stalled  time.Duration            // the end of the last of them
-	problem  error
-	failed   bool // something wrong was recorded
+	mu             sync.Mutex
+	file           *os.File
+	out            *bufio.Writer
+	lastGrant      map[loopKey]time.Duration
+	grants         map[loopKey]int
+	kindGrants     map[string]int           // number of grants, by kind
+	sessions       map[string]string        // the latest session, by process
+	longHolds      map[string]chan struct{} // by process; closed when it starts a long hold
+	stallThreshold time.Duration            // stalls of this length or more restart timeouts
+	lastStallEnd   time.Duration            // the end of the latest such stall
+	err            error
+	failed         bool // a violation was recorded
 }
 
-// A loopKey names a loop of a process.
+// A loopKey identifies a loop in one process.
 type loopKey struct{ proc, loop string }
 
-func newRecorder(socket, file string, long time.Duration) (*recorder, error) {
+func newRecorder(socket, file string, stallThreshold time.Duration) (*recorder, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create the history file (each run needs its own directory): %w", err)
@@ -51,9 +50,9 @@ func newRecorder(socket, file string, long time.Duration) (*recorder, error) {
 		return nil, err
 	}
 	r := &recorder{
-		listener: listener, file: f, long: long, out: bufio.NewWriter(f), changed: make(chan struct{}, 1),
-		served: map[loopKey]time.Duration{}, grants: map[loopKey]int{}, kinds: map[string]int{}, sessions: map[string]string{},
-		waiting: map[string]chan struct{}{},
+		listener: listener, file: f, stallThreshold: stallThreshold, out: bufio.NewWriter(f), changed: make(chan struct{}, 1),
+		lastGrant: map[loopKey]time.Duration{}, grants: map[loopKey]int{}, kindGrants: map[string]int{}, sessions: map[string]string{},
+		longHolds: map[string]chan struct{}{},
 	}
 	r.wg.Go(r.accept)
 	return r, nil
@@ -70,7 +69,7 @@ func (r *recorder) accept() {
 			if err := history.Read(conn, r.Add); err != nil {
 				r.mu.Lock()
 				defer r.mu.Unlock()
-				r.problem = err
+				r.err = err
 			}
 		})
 	}
@@ -87,26 +86,26 @@ func (r *recorder) Add(e history.Event) {
 	if err == nil {
 		_, err = r.out.Write(append(line, '\n'))
 	}
-	if err != nil && r.problem == nil {
-		r.problem = err
+	if err != nil && r.err == nil {
+		r.err = err
 	}
-	switch key := (loopKey{e.Proc, e.Loop}); e.What {
+	switch key := (loopKey{e.Proc, e.Loop}); e.Type {
 	case history.Granted:
-		r.served[key] = e.T
+		r.lastGrant[key] = e.T
 		r.grants[key]++
-		r.kinds[e.Kind]++
-	case history.Keeping:
-		if keeping := r.waiting[e.Proc]; keeping != nil {
-			close(keeping)
-			delete(r.waiting, e.Proc)
+		r.kindGrants[e.Kind]++
+	case history.LongHold:
+		if started := r.longHolds[e.Proc]; started != nil {
+			close(started)
+			delete(r.longHolds, e.Proc)
 		}
 	case history.Stalled:
-		if e.T-e.Since >= r.long {
-			r.stalled = max(r.stalled, e.T)
+		if e.T-e.Since >= r.stallThreshold {
+			r.lastStallEnd = max(r.lastStallEnd, e.T)
 		}
 	case history.Session:
 		r.sessions[e.Proc] = e.ID
-	case history.Wrong:
+	case history.Violation:
 		r.failed = true
 	}
 	select {
@@ -115,89 +114,88 @@ func (r *recorder) Add(e history.Event) {
 	}
 }
 
-// note adds a remark.
+// note records a note for the report.
 func (r *recorder) note(format string, args ...any) {
-	r.Add(history.Event{What: history.Note, Name: fmt.Sprintf(format, args...)})
+	r.Add(history.Event{Type: history.Note, Name: fmt.Sprintf(format, args...)})
 }
 
-// wrong adds a violation that the harness itself saw.
-func (r *recorder) wrong(check, format string, args ...any) {
-	r.Add(history.Event{What: history.Wrong, Name: check, Err: fmt.Sprintf(format, args...)})
+// violation records a violation that the harness detected.
+func (r *recorder) violation(check, format string, args ...any) {
+	r.Add(history.Event{Type: history.Violation, Name: check, Err: fmt.Sprintf(format, args...)})
 }
 
-// calm is the later one of a moment and the end of the last time for which a worker did
-// not run for long. On a machine that is so busy, sessions end without any other fault.
-func (r *recorder) calm(since time.Duration) time.Duration {
+// stallFreeSince returns since or the end of the latest long worker stall, whichever is later. Timeouts count from that
+// time, because sessions expire without any injected fault on a machine that is so busy.
+func (r *recorder) stallFreeSince(since time.Duration) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return max(since, r.stalled)
+	return max(since, r.lastStallEnd)
 }
 
-// hasFailed reports whether something wrong was seen.
+// hasFailed reports whether a violation has been recorded.
 func (r *recorder) hasFailed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failed
 }
 
-// unserved are those of the loops that were granted nothing since.
-func (r *recorder) unserved(loops []loopKey, since time.Duration) []loopKey {
+// idleSince returns the loops that have had no grant after the given time.
+func (r *recorder) idleSince(loops []loopKey, since time.Duration) []loopKey {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var left []loopKey
+	var idle []loopKey
 	for _, l := range loops {
-		if r.served[l] <= since {
-			left = append(left, l)
+		if r.lastGrant[l] <= since {
+			idle = append(idle, l)
 		}
 	}
-	return left
+	return idle
 }
 
-// below are those of the loops that were granted less than n times, and the kinds less
-// than of times.
-func (r *recorder) below(loops []loopKey, n, of int) []loopKey {
+// belowMinGrants returns the loops with fewer than perLoop grants, and the kinds with fewer than perKind grants.
+func (r *recorder) belowMinGrants(loops []loopKey, perLoop, perKind int) []loopKey {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var left []loopKey
-	for kind, grants := range r.kinds {
-		if grants < of {
-			left = append(left, loopKey{loop: kind})
+	var lagging []loopKey
+	for kind, grants := range r.kindGrants {
+		if grants < perKind {
+			lagging = append(lagging, loopKey{loop: kind})
 		}
 	}
 	for _, l := range loops {
-		if r.grants[l] < n {
-			left = append(left, l)
+		if r.grants[l] < perLoop {
+			lagging = append(lagging, l)
 		}
 	}
-	return left
+	return lagging
 }
 
-// keeping is closed when the process says that it keeps what it was granted.
-func (r *recorder) keeping(proc string) <-chan struct{} {
+// longHoldStarted returns a channel that is closed when the process starts a long hold.
+func (r *recorder) longHoldStarted(proc string) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.waiting[proc] == nil {
-		r.waiting[proc] = make(chan struct{})
+	if r.longHolds[proc] == nil {
+		r.longHolds[proc] = make(chan struct{})
 	}
-	return r.waiting[proc]
+	return r.longHolds[proc]
 }
 
-// session is the last session of a process, as far as it was recorded.
+// session returns the latest recorded session of a process.
 func (r *recorder) session(proc string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.sessions[proc]
 }
 
-// close waits for what was sent.
+// close waits for the workers' connections to end, and flushes the history file.
 func (r *recorder) close() error {
-	_ = r.listener.Close() // it was open
+	_ = r.listener.Close()
 	r.wg.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.out.Flush()
-	if r.problem != nil {
-		err = r.problem
+	if r.err != nil {
+		err = r.err
 	}
 	return errors.Join(err, r.file.Close())
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/report"
 )
 
-// writeReport writes the page of a run.
+// writeReport writes a run's HTML report to path.
 func writeReport(path string, out *Outcome) error {
 	o := out.Options
 	page := report.Page{
-		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Left: out.Left, Facts: append(machine(), report.Fact{Name: "Servers", Value: out.Service}),
+		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Unsupported: out.Left, Facts: append(machineFacts(), report.Fact{Name: "Servers", Value: out.Service}),
 		Command: o.command(),
 		Events:  out.History,
 	}
@@ -34,13 +34,13 @@ func writeReport(path string, out *Outcome) error {
 		return err
 	}
 	if err := page.Write(file); err != nil {
-		_ = file.Close() // what matters is why it could not be written
+		_ = file.Close() // the first error is the one to report
 		return err
 	}
 	return file.Close()
 }
 
-// command is how a run with these options is begun.
+// command returns the command line that repeats a run with these options.
 func (o *Options) command() string {
 	text := fmt.Sprintf("go run ./chaos -engine %s -duration %v -seed %d -margin %v", o.Engine, o.Duration, o.Seed, o.Margin)
 	if jars := os.Getenv("ZOOKEEPER_JARS"); jars != "" && o.Engine == "zookeeper" {
@@ -49,7 +49,7 @@ func (o *Options) command() string {
 	if o.Each {
 		text += " -each"
 	}
-	if o.Mutant != "" { // which has loops and faults of its own
+	if o.Mutant != "" { // a mutation implies its own loops and faults
 		return text + " -mutant " + o.Mutant
 	}
 	if len(o.Faults) > 0 {
@@ -66,8 +66,8 @@ func (o *Options) command() string {
 	return text
 }
 
-// machine is what a run depends on.
-func machine() []report.Fact {
+// machineFacts describes the hardware and software of a run.
+func machineFacts() []report.Fact {
 	facts := []report.Fact{
 		{Name: "CPU cores", Value: fmt.Sprint(runtime.NumCPU())},
 		{Name: "Go", Value: runtime.Version()},

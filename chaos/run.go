@@ -23,45 +23,46 @@ import (
 
 // Options configure a run.
 type Options struct {
-	Engine   string        // "etcd" or "zookeeper"
-	Duration time.Duration // how long to inject faults
-	Seed     uint64
-	Faults   []string // the faults to inject; the default is all
-	Each     bool     // continue past Duration until every fault has been injected
-	Dir      string   // the directory for data, logs and the history
-	TTL      time.Duration
-	Workers  int
-	Mutant   string        // the mutation to test; see package mutant
-	Long     int           // one in every Long holds is a long hold; the default is 20
-	LongFor  time.Duration // the maximum duration of a long hold; the default is 1.2 s
-	Margin   time.Duration // extra time allowed for recovery after a fault; the default is 10 s
-	Loops    []worker.Loop
-	Log      io.Writer       `json:"-"`
-	Enough   <-chan struct{} `json:"-"` // close it to stop injecting faults early
+	Engine     string        // "etcd" or "zookeeper"
+	Duration   time.Duration // how long to inject faults
+	Seed       uint64
+	Faults     []string // the faults to inject; the default is all
+	Each       bool     // continue past Duration until every fault has been injected
+	Dir        string   // the directory for data, logs and the history
+	TTL        time.Duration
+	Workers    int
+	Mutant     string        // the mutation to test; see package mutant
+	Long       int           // one in every Long holds is a long hold; the default is 20
+	LongFor    time.Duration // the maximum duration of a long hold; the default is 1.2 s
+	Margin     time.Duration // extra time allowed for recovery after a fault; the default is 10 s
+	Loops      []worker.Loop
+	Log        io.Writer       `json:"-"`
+	StopFaults <-chan struct{} `json:"-"` // close it to stop injecting faults early
 	// Worker and Member are the commands that run a worker and an etcd server. Console is the program that
 	// runs the console.
 	Worker, Member []string `json:"-"`
 	Console        string   `json:"-"`
 }
 
-// The times of a run.
+// Timing parameters of a run.
 const (
-	warmUp      = 5 * time.Second
-	warmUpLimit = 30 * time.Second
-	warmGrants  = 3                       // of each loop
-	usualMargin = 10 * time.Second        // of liveness, unless the options say otherwise
-	longestHold = 1200 * time.Millisecond // unless the options say otherwise
-	handOff     = 100 * time.Millisecond  // with the usual hold
-	clockLook   = 10 * time.Second        // see package job
-	longStall   = 8                       // a stall of this part of the TTL starts the count anew
-	tooBusy     = 10 * time.Minute        // after which a machine that stalls so is given up
+	minWarmUp       = 5 * time.Second
+	warmUpTimeout   = 30 * time.Second
+	minLoopGrants   = 3                       // grants that each loop needs during the warm-up
+	defaultMargin   = 10 * time.Second        // the default for Options.Margin
+	defaultLongHold = 1200 * time.Millisecond // the default for Options.LongFor
+	handoffTime     = 100 * time.Millisecond  // one typical hold and its handoff
+	jobClockCheck   = 10 * time.Second        // how often package job rechecks the wall clock
+	stallDivisor    = 8                       // a stall of TTL/stallDivisor restarts timeouts
+	busyTimeout     = 10 * time.Minute        // abort if stalls prolong a wait this much
 )
 
-// activity is how many grants of each kind there must be before the first fault.
-const activity = 10
+// minKindGrants is the number of grants that each kind needs before the first fault.
+const minKindGrants = 10
 
-// crowd is how many contenders keep a queue at the 8 entries that make it a crowded one on etcd.
-const crowd = 12
+// crowdedContenders is enough contenders to keep a queue at the 8 entries from which the etcd driver treats it as
+// crowded.
+const crowdedContenders = 12
 
 // An Outcome is the result of a run.
 type Outcome struct {
@@ -79,14 +80,14 @@ func (o *Outcome) Passed() bool { return len(o.Result.Violations) == 0 }
 
 // Inconclusive reports whether the checks found violations in a run in which a server lost data. The data
 // loss may have caused those violations.
-func (o *Outcome) Inconclusive() bool { return !o.Passed() && o.Result.Counts.Renewed > 0 }
+func (o *Outcome) Inconclusive() bool { return !o.Passed() && o.Result.Counts.Resyncs > 0 }
 
-// A run is one run.
+// A run holds the components of a running chaos test.
 type run struct {
 	options Options
 	cluster *cluster.Cluster
-	crew    *crew
-	site    *site
+	pool    *workerPool
+	console *consoleProcess
 	log     *recorder
 	vault   *vault.Server
 }
@@ -103,10 +104,10 @@ func (o *Options) validate() error {
 	return nil
 }
 
-// loops are what each worker does, if nothing else was said. Two goroutines share a
-// mutex, so that holds are passed on inside a process too; another stays with a process
-// until someone else wants it. A third has enough waiters for etcd's holders to notify their successors.
-func loops() []worker.Loop {
+// defaultLoops returns each worker's default workloads. Two goroutines share the "hot" mutex, to exercise handoffs
+// within a process. The "kept" mutex is retained until another process wants it. The "crowded" mutex has enough waiters
+// for holders on etcd to notify their successors.
+func defaultLoops() []worker.Loop {
 	return []worker.Loop{
 		{Kind: history.Mutex, Name: "hot", Times: 2},
 		{Kind: history.Mutex, Name: "cool"},
@@ -126,33 +127,33 @@ func loops() []worker.Loop {
 		{Kind: history.Seized, Name: "seized"},
 		{Kind: history.Operator, Name: "seized"},
 		{Kind: history.Barrier, Name: "gate"},
-		{Kind: history.Passer, Name: "gate"},
+		{Kind: history.BarrierWait, Name: "gate"},
 		{Kind: history.Latch, Name: "ready"},
-		{Kind: history.Awaiter, Name: "ready"},
+		{Kind: history.LatchWait, Name: "ready"},
 		{Kind: history.Job, Name: "nightly"},
 	}
 }
 
-// loopsOf are those of some kinds.
+// loopsOf returns the default loops of the given kinds.
 func loopsOf(kinds []string) ([]worker.Loop, error) {
-	var some []worker.Loop
+	var selected []worker.Loop
 	for _, kind := range kinds {
-		before := len(some)
-		for _, l := range loops() {
+		before := len(selected)
+		for _, l := range defaultLoops() {
 			if l.Kind == kind {
-				some = append(some, l)
+				selected = append(selected, l)
 			}
 		}
-		if len(some) == before {
+		if len(selected) == before {
 			return nil, fmt.Errorf("unknown workload %q: use one of %s", kind, strings.Join(loopKinds(), ", "))
 		}
 	}
-	return some, nil
+	return selected, nil
 }
 
 func loopKinds() []string {
 	var kinds []string
-	for _, l := range loops() {
+	for _, l := range defaultLoops() {
 		if !slices.Contains(kinds, l.Kind) {
 			kinds = append(kinds, l.Kind)
 		}
@@ -164,16 +165,16 @@ func loopKinds() []string {
 // it cannot complete the run. Violations are reported in the [Outcome].
 func Run(ctx context.Context, o Options) (_ *Outcome, err error) {
 	if o.Loops == nil {
-		o.Loops = loops()
+		o.Loops = defaultLoops()
 	}
 	if o.Margin == 0 {
-		o.Margin = usualMargin
+		o.Margin = defaultMargin
 	}
 	if o.Long == 0 {
 		o.Long = 20
 	}
 	if o.LongFor == 0 {
-		o.LongFor = longestHold
+		o.LongFor = defaultLongHold
 	}
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -182,11 +183,11 @@ func Run(ctx context.Context, o Options) (_ *Outcome, err error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	if r.log, err = newRecorder(filepath.Join(o.Dir, "events.sock"), filepath.Join(o.Dir, historyFile), o.TTL/longStall); err != nil {
+	if r.log, err = newRecorder(filepath.Join(o.Dir, "events.sock"), filepath.Join(o.Dir, historyFile), o.TTL/stallDivisor); err != nil {
 		return nil, err
 	}
 	out := &Outcome{Options: o}
-	err = errors.Join(r.live(ctx, out), r.tearDown(out), out.save())
+	err = errors.Join(r.execute(ctx, out), r.tearDown(out), out.save())
 	if err == nil {
 		err = out.readHistory()
 	}
@@ -197,19 +198,19 @@ func Run(ctx context.Context, o Options) (_ *Outcome, err error) {
 	return out, nil
 }
 
-// check decides what the history shows.
+// check runs all checks on the history and sets o.Result.
 func (o *Outcome) check() {
 	fmt.Fprintf(o.Options.Log, "checking %d events\n", len(o.History))
-	limit := worker.LimiterConfig("") // all allow the same
+	limit := worker.LimiterConfig("") // all limiters have the same rate and burst
 	o.Result = check.Run(o.History, check.Options{
-		Limit: worker.SemaphoreLimit, Crew: worker.RoundSize, TTL: o.Options.TTL, Activity: activity,
+		Limit: worker.SemaphoreLimit, RoundSize: worker.RoundSize, TTL: o.Options.TTL, MinGrants: minKindGrants,
 		StaleReads: o.Options.Engine == "zookeeper",
 		Rate:       float64(limit.Rate.Tokens) / limit.Rate.Per.Seconds(), Burst: float64(limit.Burst + limit.Slack),
 	})
 }
 
-// live is the run up to its end.
-func (r *run) live(ctx context.Context, out *Outcome) error {
+// execute starts all processes, injects the faults, and stops the workers. The caller must call tearDown.
+func (r *run) execute(ctx context.Context, out *Outcome) error {
 	listener, err := net.Listen("unix", filepath.Join(r.options.Dir, "vault.sock"))
 	if err != nil {
 		return err
@@ -230,24 +231,24 @@ func (r *run) live(ctx context.Context, out *Outcome) error {
 	for i := range r.options.Workers {
 		configs = append(configs, r.workerConfig(i, r.options.Loops))
 	}
-	r.crew = newCrew(r.options.Worker, configs, r.log, r.options.Log)
+	r.pool = newWorkerPool(r.options.Worker, configs, r.log, r.options.Log)
 	for i := range configs {
-		if err := r.crew.start(i); err != nil {
+		if err := r.pool.start(i); err != nil {
 			return err
 		}
 	}
-	patient := r.options.TTL + r.options.Margin
-	if r.site, err = startConsole(ctx, r.options.Console, r.cluster.URL(r.options.Workers+1)+worker.Root, patient, r.log, r.options.Log); err != nil {
+	timeout := r.options.TTL + r.options.Margin
+	if r.console, err = startConsole(ctx, r.options.Console, r.cluster.URL(r.options.Workers+1)+worker.Root, timeout, r.log, r.options.Log); err != nil {
 		return err
 	}
 	if err := r.warmUp(ctx); err != nil {
 		return err
 	}
-	before := r.footprint()
-	if err := r.disturb(ctx, out); err != nil {
+	before := r.peakMemory()
+	if err := r.injectFaults(ctx, out); err != nil {
 		return err
 	}
-	r.compareMemory(before)
+	r.checkMemoryGrowth(before)
 	return r.finish(ctx)
 }
 
@@ -261,27 +262,27 @@ func (r *run) workerConfig(i int, loops []worker.Loop) worker.Config {
 
 var errBusy = errors.New("the machine is too busy for a meaningful result: workers stall too often and for too long")
 
-// warmUp waits until each loop was granted something, and some time has passed.
+// warmUp waits until minWarmUp has passed and every loop has had enough grants.
 func (r *run) warmUp(ctx context.Context) error {
 	begin := history.Now()
 	for {
-		idle := r.log.below(r.crew.loops(), warmGrants, activity)
-		missed := r.crowded() && !r.cluster.NotifiesSuccessors(ctx, worker.Root)
+		idle := r.log.belowMinGrants(r.pool.loops(), minLoopGrants, minKindGrants)
+		noFastHandoff := r.crowded() && !r.cluster.NotifiesSuccessors(ctx, worker.Root)
 		now := history.Now()
 		switch {
-		case len(idle) == 0 && !missed && now-begin > warmUp:
+		case len(idle) == 0 && !noFastHandoff && now-begin > minWarmUp:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case now-begin > tooBusy:
+		case now-begin > busyTimeout:
 			return errBusy
-		case now-r.log.calm(begin) > warmUpLimit+r.options.Margin:
+		case now-r.log.stallFreeSince(begin) > warmUpTimeout+r.options.Margin:
 			if len(idle) == 0 {
-				r.log.wrong("activity", "the crowded lock never used fast handoffs: no holder notified its successor")
+				r.log.violation("activity", "the crowded lock never used fast handoffs: no holder notified its successor")
 				return nil
 			}
-			// Not an error of the run: the locks don't work.
-			r.log.wrong("liveness", "these workloads made too little progress before the first fault: %v", idle)
+			// Broken locks are a violation, not a failure of the harness.
+			r.log.violation("liveness", "these workloads made too little progress before the first fault: %v", idle)
 			return nil
 		}
 		r.awaitEvent(ctx, time.Second)
@@ -291,24 +292,24 @@ func (r *run) warmUp(ctx context.Context) error {
 // crowded reports whether a lock has so many contenders that etcd's holders must notify their successors.
 func (r *run) crowded() bool {
 	return r.options.Engine == "etcd" && r.options.Mutant == "" && slices.ContainsFunc(r.options.Loops, func(l worker.Loop) bool {
-		return l.Apart && l.Times*r.options.Workers >= crowd
+		return l.Apart && l.Times*r.options.Workers >= crowdedContenders
 	})
 }
 
-// disturb has faults for as long as the run is to last.
-func (r *run) disturb(ctx context.Context, out *Outcome) error {
+// injectFaults runs the nemesis for the duration of the run.
+func (r *run) injectFaults(ctx context.Context, out *Outcome) error {
 	n := newNemesis(r, r.options.Seed, r.options.Faults)
-	if len(n.left) == len(n.faults) {
-		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.left, ", "))
+	if len(n.unsupported) == len(n.faults) {
+		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.unsupported, ", "))
 	}
-	out.Left = n.left
-	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.all(); {
+	out.Left = n.unsupported
+	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.injectedAll(); {
 		if r.log.hasFailed() {
-			r.say("stopping the faults early because of a violation")
+			r.logf("stopping the faults early because of a violation")
 			break
 		}
-		if isClosed(r.options.Enough) {
-			r.say("stopping the faults early on request")
+		if isClosed(r.options.StopFaults) {
+			r.logf("stopping the faults early on request")
 			break
 		}
 		if err := n.step(ctx); err != nil {
@@ -319,69 +320,69 @@ func (r *run) disturb(ctx context.Context, out *Outcome) error {
 	return nil
 }
 
-// bound is within what time a loop is served once faults are over: what a dead process
-// holds lasts for a fresh TTL at the most, then the queue moves on. A job's moves on with
-// its ticks, once its process has looked at a clock that was wrong.
-func (r *run) bound(loop string) time.Duration {
+// recoveryTimeout returns how soon a loop must be granted something after the faults end. A dead process's holds last
+// for at most one fresh TTL, and then the queue advances. A job's queue advances once per tick, and only after its
+// process has noticed that a shifted clock was restored.
+func (r *run) recoveryTimeout(loop string) time.Duration {
 	queue := 0
 	for _, l := range r.options.Loops {
 		queue = max(queue, r.options.Workers*max(1, l.Times))
 	}
-	d := r.options.TTL + time.Duration(queue)*handOff + 2*r.options.LongFor + r.options.Margin
+	d := r.options.TTL + time.Duration(queue)*handoffTime + 2*r.options.LongFor + r.options.Margin
 	if strings.HasPrefix(loop, history.Job+"/") {
-		d += time.Duration(r.options.Workers)*worker.TickEvery + clockLook
+		d += time.Duration(r.options.Workers)*worker.TickEvery + jobClockCheck
 	}
 	return d
 }
 
-// awaitService waits until every loop was granted something after a moment.
-func (r *run) awaitService(ctx context.Context, since time.Duration) error {
+// awaitProgress waits until every loop has had a grant after since. It records a violation if that takes too long.
+func (r *run) awaitProgress(ctx context.Context, since time.Duration) error {
 	for begin := since; ; {
-		waiting := r.log.unserved(r.crew.loops(), since)
+		waiting := r.log.idleSince(r.pool.loops(), since)
 		now := history.Now()
 		switch {
 		case len(waiting) == 0:
-			r.log.Add(history.Event{T: now, What: history.Served, Since: since})
+			r.log.Add(history.Event{T: now, Type: history.Recovered, Since: since})
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case now-since > tooBusy:
+		case now-since > busyTimeout:
 			return errBusy
-		case slices.ContainsFunc(waiting, func(l loopKey) bool { return now-r.log.calm(begin) > r.bound(l.loop) }):
-			if renewed, err := r.renew(ctx); err != nil {
+		case slices.ContainsFunc(waiting, func(l loopKey) bool { return now-r.log.stallFreeSince(begin) > r.recoveryTimeout(l.loop) }):
+			if resynced, err := r.resyncDiverged(ctx); err != nil {
 				return err
-			} else if renewed {
+			} else if resynced {
 				begin = history.Now()
 				continue
 			}
-			r.log.wrong("liveness", "these workloads made no progress within %v after the faults ended: %v", now-begin, waiting)
+			r.log.violation("liveness", "these workloads made no progress within %v after the faults ended: %v", now-begin, waiting)
 			return nil
 		}
 		r.awaitEvent(ctx, 100*time.Millisecond)
 	}
 }
 
-// renew gives a member that has lost data the data of the others, as an operator would, and
-// reports whether there was one. A service that is not one is no fault of its clients.
-func (r *run) renew(ctx context.Context) (bool, error) {
+// resyncDiverged resynchronizes a member that has lost data, as an operator would, and reports whether there was one.
+// The clients are not to blame for an inconsistent cluster.
+func (r *run) resyncDiverged(ctx context.Context) (bool, error) {
 	if err := r.cluster.AwaitHealth(ctx); err != nil {
 		return false, err
 	}
-	member, what, err := r.cluster.Diverged(ctx, worker.Root)
+	member, diff, err := r.cluster.Diverged(ctx, worker.Root)
 	if err != nil {
 		r.log.note("cannot compare the servers' data: %v", err)
 	}
-	if err != nil || member == cluster.Nobody {
+	if err != nil || member == cluster.NoMember {
 		return false, ctx.Err()
 	}
-	r.say("resynchronizing server %d, which has lost data: %s", member+1, what)
-	r.log.Add(history.Event{What: history.Renewed, Name: memberName(member), Err: what})
-	return true, r.cluster.Renew(ctx, member)
+	r.logf("resynchronizing server %d, which has lost data: %s", member+1, diff)
+	r.log.Add(history.Event{Type: history.Resynced, Name: memberName(member), Err: diff})
+	return true, r.cluster.Resync(ctx, member)
 }
 
-// awaitEvent waits for something to be recorded, or for a while.
-func (r *run) awaitEvent(ctx context.Context, most time.Duration) {
-	timer := time.NewTimer(most)
+// awaitEvent waits until an event is recorded or the timeout passes.
+func (r *run) awaitEvent(ctx context.Context, timeout time.Duration) {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-r.log.changed:
@@ -390,69 +391,69 @@ func (r *run) awaitEvent(ctx context.Context, most time.Duration) {
 	}
 }
 
-// finish ends workers in order, works the queue off, and looks at what is left.
+// finish stops the workers, drains the work queues, and checks that no data is left behind.
 func (r *run) finish(ctx context.Context) error {
-	r.say("stopping workers")
-	if err := r.crew.stop(); err != nil {
-		r.log.wrong("close", "%v", err)
+	r.logf("stopping workers")
+	if err := r.pool.stop(); err != nil {
+		r.log.violation("close", "%v", err)
 	}
 	if err := r.drain(); err != nil {
 		return err
 	}
 	begin := history.Now()
 	for {
-		left, err := r.left(ctx)
-		over := history.Now()-begin > r.options.TTL+r.options.Margin
+		left, err := r.leftovers(ctx)
+		timedOut := history.Now()-begin > r.options.TTL+r.options.Margin
 		switch {
 		case err == nil && len(left) == 0:
 			return nil
-		case over && err != nil:
+		case timedOut && err != nil:
 			return err
-		case over:
-			r.log.wrong("left", "data remains after all clients were closed or expired: %s", strings.Join(left[:min(len(left), 20)], ", "))
+		case timedOut:
+			r.log.violation("left", "data remains after all clients were closed or expired: %s", strings.Join(left[:min(len(left), 20)], ", "))
 			return nil
 		}
 		r.awaitEvent(ctx, 200*time.Millisecond)
 	}
 }
 
-func (r *run) left(ctx context.Context) ([]string, error) {
+func (r *run) leftovers(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	return r.cluster.Left(ctx, worker.Root)
+	return r.cluster.Leftovers(ctx, worker.Root)
 }
 
-// drainLimit is how long it may take to work off what an hour has left in a queue. Who
-// does so ends earlier if it gets nothing any more.
-const drainLimit = 15 * time.Minute
+// drainTimeout is enough time to process the items that an hour-long run leaves in a queue. The worker exits sooner if
+// it stops receiving items.
+const drainTimeout = 15 * time.Minute
 
-// drain has one more worker take the items that are left in queues.
+// drain starts an extra worker for each work queue, to process the remaining items.
 func (r *run) drain() error {
 	for _, l := range r.options.Loops {
 		if l.Kind != history.Queue {
 			continue
 		}
 		config := r.workerConfig(r.options.Workers, []worker.Loop{{Kind: worker.Drain, Name: l.Name}})
-		last := newCrew(r.options.Worker, []worker.Config{config}, r.log, r.options.Log)
-		last.workers[0].number = 1000 // a name that no other worker has
-		if err := last.start(0); err != nil {
+		drainer := newWorkerPool(r.options.Worker, []worker.Config{config}, r.log, r.options.Log)
+		drainer.workers[0].generation = 1000 // gives the process a unique name
+		if err := drainer.start(0); err != nil {
 			return err
 		}
-		if err := last.await(drainLimit); err != nil {
-			r.log.wrong("close", "%v", err)
+		if err := drainer.awaitExit(drainTimeout); err != nil {
+			r.log.violation("close", "%v", err)
 		}
 	}
 	return nil
 }
 
-// tearDown ends what runs and collects what was recorded.
+// tearDown stops all processes, collects the registers and closes the history.
 func (r *run) tearDown(out *Outcome) error {
 	var err error
-	if r.site != nil {
-		r.site.close()
+	if r.console != nil {
+		r.console.close()
 	}
-	if r.crew != nil {
-		r.crew.end()
+	if r.pool != nil {
+		r.pool.killAll()
 	}
 	if r.cluster != nil {
 		if logs := r.cluster.Logs(40); r.log.hasFailed() {
@@ -467,7 +468,7 @@ func (r *run) tearDown(out *Outcome) error {
 	return errors.Join(err, r.log.close())
 }
 
-// isClosed reports whether a channel is there and closed, on which nothing is sent.
+// isClosed reports whether c, which may be nil, is closed. Nothing may be sent on c.
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -477,6 +478,6 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-func (r *run) say(format string, args ...any) {
+func (r *run) logf(format string, args ...any) {
 	fmt.Fprintf(r.options.Log, format+"\n", args...)
 }

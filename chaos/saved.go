@@ -12,15 +12,14 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// What a run leaves in its directory, from which it can be checked again: its history, a
-// line for each event, and the rest of its outcome. The latter is written when the run
-// begins and when it ends.
+// The files from which a run can be rechecked. The history has one event per line. The outcome file holds everything
+// else, and is written at the start and at the end of the run.
 const (
 	historyFile = "history.jsonl"
 	outcomeFile = "run.json"
 )
 
-// save writes what is known of a run, but for its history.
+// save writes the outcome file.
 func (o *Outcome) save() error {
 	text, err := json.MarshalIndent(o, "", "\t")
 	if err != nil {
@@ -29,7 +28,7 @@ func (o *Outcome) save() error {
 	return os.WriteFile(filepath.Join(o.Options.Dir, outcomeFile), append(text, '\n'), 0o600)
 }
 
-// readHistory reads the history that the run has written.
+// readHistory loads the history file into o.History.
 func (o *Outcome) readHistory() error {
 	file, err := os.Open(filepath.Join(o.Options.Dir, historyFile))
 	if err != nil {
@@ -49,7 +48,7 @@ func Recheck(dir string, log io.Writer) (*Outcome, error) {
 	if err := json.Unmarshal(text, out); err != nil {
 		return nil, fmt.Errorf("%s: %w", outcomeFile, err)
 	}
-	out.Options.Dir, out.Options.Log = dir, log // it may have been moved
+	out.Options.Dir, out.Options.Log = dir, log // the directory may have been moved
 	if err := out.readHistory(); err != nil {
 		return nil, err
 	}

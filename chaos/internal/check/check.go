@@ -21,26 +21,26 @@ type Violation struct {
 
 // Counts are the statistics of a run.
 type Counts struct {
-	Operations int            // operations that were started
-	Grants     map[string]int // operations that succeeded, by kind
-	Failures   map[string]int // operations that ended without a grant, by kind
-	Lost       int            // holds that were lost
-	Broken     int            // holds and queue entries that operators broke, as reported to their owners
-	Killed     int            // operations that were still pending when their process was killed
-	Unaware    int            // holds that overlapped the next hold while their process was not running
-	Refused    int            // register accesses that fencing rejected
-	Items      int            // items that were put into queues
-	Late       int            // releases that were unconfirmed or came after the hold was lost
-	Unserved   int            // calls that failed with ErrUnavailable while no fault was active
-	Renewed    int            // resynchronizations of servers that had lost data
-	Stalls     int            // periods in which a worker process was not running
-	LongStall  time.Duration  // the longest stall
-	Faults     map[string]int // injected faults, by kind
-	Failed     int            // faults that could not be injected; Faults does not include them
-	Waits      []time.Duration
-	LongWait   time.Duration  // the longest time until every workload made progress after a fault
-	Checked    int            // operations that were checked for linearizability
-	Looked     map[string]int // the number of cases that each check examined
+	Operations        int            // operations that were started
+	Grants            map[string]int // operations that succeeded, by kind
+	Failures          map[string]int // operations that ended without a grant, by kind
+	Lost              int            // holds that were lost
+	Broken            int            // holds and queue entries that operators broke, as reported to their owners
+	Killed            int            // operations that were still pending when their process was killed
+	PermittedOverlaps int            // holds that overlapped the next hold while their process was not running
+	FenceRejections   int            // register accesses that fencing rejected
+	Items             int            // items that were put into queues
+	LateReleases      int            // releases that were unconfirmed or came after the hold was lost
+	Unavailable       int            // calls that failed with ErrUnavailable while no fault was active
+	Resyncs           int            // resynchronizations of servers that had lost data
+	Stalls            int            // periods in which a worker process was not running
+	MaxStall          time.Duration  // the longest stall
+	Faults            map[string]int // injected faults, by kind
+	FailedFaults      int            // faults that could not be injected; Faults does not include them
+	Recoveries        []time.Duration
+	MaxRecovery       time.Duration  // the longest time until every workload made progress after a fault
+	ModelOps          int            // operations that were checked for linearizability
+	Cases             map[string]int // the number of cases that each check examined
 }
 
 // A Result is the outcome of checking a history.
@@ -51,17 +51,17 @@ type Result struct {
 
 // Options describe the expected behavior of a run.
 type Options struct {
-	Limit    int           // the limit of semaphores
-	Crew     int           // the number of members in a round of a double barrier
-	TTL      time.Duration // the session TTL
-	Rate     float64       // the rate of limiters, in tokens per second
-	Burst    float64       // the burst of limiters, including their slack
-	Activity int           // the minimum number of grants of each kind before the first fault
+	Limit     int           // the limit of semaphores
+	RoundSize int           // the number of members in a round of a double barrier
+	TTL       time.Duration // the session TTL
+	Rate      float64       // the rate of limiters, in tokens per second
+	Burst     float64       // the burst of limiters, including their slack
+	MinGrants int           // the minimum number of grants of each kind before the first fault
 	// StaleReads permits stale reads while servers are partitioned. A ZooKeeper leader that has not yet
 	// detected a partition still confirms to its clients that it is up to date.
 	StaleReads bool
-	// Patience is the timeout for each linearizability check. The default is one minute.
-	Patience time.Duration
+	// SearchTimeout is the timeout for each linearizability check. The default is one minute.
+	SearchTimeout time.Duration
 }
 
 // Checks lists the checks that must examine at least one case in a run with all faults. It omits checks
@@ -73,48 +73,48 @@ var Checks = []string{
 
 // Run sorts events by time, in place, and runs all checks on them.
 func Run(events []history.Event, o Options) Result {
-	if o.Patience == 0 {
-		o.Patience = time.Minute
+	if o.SearchTimeout == 0 {
+		o.SearchTimeout = time.Minute
 	}
-	c := &checker{record: read(events, o.TTL), opts: o, unaware: map[*op]bool{}, told: map[*op]bool{}}
+	c := &checker{timeline: newTimeline(events, o.TTL), opts: o, permitted: map[*op]bool{}, reported: map[*op]bool{}}
 	c.count()
-	c.activity()
-	c.exclusion()
-	c.tokens()
-	c.fence()
-	c.expiries()
-	c.terms()
-	c.items()
-	c.limits()
-	c.counters()
-	c.onces()
-	c.groups()
-	c.rounds()
-	c.barriers()
-	c.latches()
-	c.ticks()
-	c.asked()
-	c.seized()
-	c.own()
-	c.models()
-	c.counts.Unaware = len(c.unaware)
+	c.checkActivity()
+	c.checkExclusion()
+	c.checkTokens()
+	c.checkFencing()
+	c.checkExpiries()
+	c.checkTerms()
+	c.checkItems()
+	c.checkLimits()
+	c.checkCounters()
+	c.checkOnces()
+	c.checkGroups()
+	c.checkRounds()
+	c.checkBarriers()
+	c.checkLatches()
+	c.checkTicks()
+	c.checkReleaseRequests()
+	c.checkBreaks()
+	c.checkSelfReported()
+	c.checkLinearizability()
+	c.counts.PermittedOverlaps = len(c.permitted)
 	return Result{Violations: c.violations, Counts: c.counts}
 }
 
-// A checker is a check that runs.
+// A checker runs the checks on one history and collects the results.
 type checker struct {
-	*record
+	*timeline
 	opts       Options
 	violations []Violation
 	counts     Counts
-	unaware    map[*op]bool
-	told       map[*op]bool // a violation of exclusion was found
+	permitted  map[*op]bool
+	reported   map[*op]bool // holds that already have an exclusion violation
 }
 
-// look counts that a check had something to look at.
-func (c *checker) look(check string) { c.counts.Looked[check]++ }
+// countCase records that a check examined one case.
+func (c *checker) countCase(check string) { c.counts.Cases[check]++ }
 
-func (c *checker) found(check string, at time.Duration, format string, args ...any) {
+func (c *checker) violation(check string, at time.Duration, format string, args ...any) {
 	c.violations = append(c.violations, Violation{Check: check, At: at, Text: fmt.Sprintf(format, args...)})
 }
 
@@ -123,7 +123,7 @@ func (o *op) String() string {
 }
 
 func (c *checker) count() {
-	c.counts.Grants, c.counts.Failures, c.counts.Faults, c.counts.Looked = map[string]int{}, map[string]int{}, map[string]int{}, map[string]int{}
+	c.counts.Grants, c.counts.Failures, c.counts.Faults, c.counts.Cases = map[string]int{}, map[string]int{}, map[string]int{}, map[string]int{}
 	for _, o := range c.ops {
 		c.counts.Operations++
 		switch {
@@ -134,86 +134,86 @@ func (c *checker) count() {
 		default:
 			c.counts.Killed++
 		}
-		if o.ended != never {
+		if o.lost != never {
 			c.counts.Lost++
 		}
-		if o.err != "" {
-			c.counts.Late++
+		if o.releaseErr != "" {
+			c.counts.LateReleases++
 		}
-		if o.isUnserved() && c.calm(o.key.proc, o.called, o.failed) {
-			c.counts.Unserved++
+		if o.failedUnavailable() && c.faultFree(o.key.proc, o.called, o.failed) {
+			c.counts.Unavailable++
 		}
 	}
 	for _, e := range c.events {
-		switch e.What {
-		case history.Begin:
+		switch e.Type {
+		case history.FaultBegin:
 			if e.Err != "" {
-				c.counts.Failed++
+				c.counts.FailedFaults++
 			} else {
 				c.counts.Faults[e.Name]++
 			}
 		case history.Stalled:
 			c.counts.Stalls++
-			c.counts.LongStall = max(c.counts.LongStall, e.T-e.Since)
-		case history.Renewed:
-			c.counts.Renewed++
+			c.counts.MaxStall = max(c.counts.MaxStall, e.T-e.Since)
+		case history.Resynced:
+			c.counts.Resyncs++
 		case history.Put:
 			c.counts.Items++
-		case history.Served:
-			c.counts.Waits = append(c.counts.Waits, e.T-e.Since)
-			c.counts.LongWait = max(c.counts.LongWait, e.T-e.Since)
+		case history.Recovered:
+			c.counts.Recoveries = append(c.counts.Recoveries, e.T-e.Since)
+			c.counts.MaxRecovery = max(c.counts.MaxRecovery, e.T-e.Since)
 		}
 	}
 }
 
-// isUnserved reports whether the op was told that the service is unavailable, although it had
-// not given up itself.
-func (o *op) isUnserved() bool {
+// failedUnavailable reports whether o failed with ErrUnavailable before its own context ended.
+func (o *op) failedUnavailable() bool {
 	return strings.Contains(o.failErr, recipes.ErrUnavailable.Error()) &&
 		!strings.Contains(o.failErr, context.DeadlineExceeded.Error()) && !strings.Contains(o.failErr, context.Canceled.Error())
 }
 
-// activity: a run in which too little happened before the first fault proves nothing.
-func (c *checker) activity() {
+// checkActivity requires enough grants before the first fault. An idle run proves nothing.
+func (c *checker) checkActivity() {
 	grants := map[string]int{}
 	for _, o := range c.ops {
 		grants[o.kind] += 0
 	}
 	for _, e := range c.events {
-		if e.What == history.Begin {
+		if e.Type == history.FaultBegin {
 			break
 		}
-		if e.What == history.Granted {
+		if e.Type == history.Granted {
 			grants[e.Kind]++
 		}
 	}
 	for kind, n := range grants {
-		if n < c.opts.Activity {
-			c.found("activity", 0, "only %d %s grants before the first fault; at least %d are required", n, kind, c.opts.Activity)
+		if n < c.opts.MinGrants {
+			c.violation("activity", 0, "only %d %s grants before the first fault; at least %d are required", n, kind, c.opts.MinGrants)
 		}
 	}
 	if len(grants) == 0 {
-		c.found("activity", 0, "the history contains no operations")
+		c.violation("activity", 0, "the history contains no operations")
 	}
 }
 
-// own: what workers and the harness say themselves.
-func (c *checker) own() {
+// checkSelfReported collects the violations that the workers and the harness recorded. It also checks that every
+// reported break matches an operator's action.
+func (c *checker) checkSelfReported() {
 	for _, e := range c.events {
 		switch {
-		case e.What == history.Wrong:
-			c.found(e.Name, e.T, "%s", e.Err)
-		case e.What == history.Stopped && e.Err != "":
-			c.found("close", e.T, "%s did not shut down cleanly: %s", e.Proc, e.Err)
-		case e.What == history.Stopped && len(e.Left) > 0:
-			c.found("goroutines", e.T, "%s leaked goroutines: %v", e.Proc, e.Left)
-		case tellsOfBreak(e.Err) && c.wasBroken(e):
-			c.look("broken")
-			if e.What != history.Released { // it has been counted
+		case e.Type == history.Violation:
+			c.violation(e.Name, e.T, "%s", e.Err)
+		case e.Type == history.Stopped && e.Err != "":
+			c.violation("close", e.T, "%s did not shut down cleanly: %s", e.Proc, e.Err)
+		case e.Type == history.Stopped && len(e.Leaked) > 0:
+			c.violation("goroutines", e.T, "%s leaked goroutines: %v", e.Proc, e.Leaked)
+		case reportsBreak(e.Err) && c.matchesBreak(e):
+			c.countCase("broken")
+			if e.Type != history.Released { // already counted when the hold was lost
 				c.counts.Broken++
 			}
-		case tellsOfBreak(e.Err):
-			c.found("broken", e.T, "%s %q (%s op %d) reported a break that matches no operator action: %s", e.Kind, e.Name, e.Proc, e.Op, e.Err)
+		case reportsBreak(e.Err):
+			c.violation("broken", e.T, "%s %q (%s op %d) reported a break that matches no operator action: %s", e.Kind, e.Name, e.Proc, e.Op, e.Err)
 		}
 	}
 }

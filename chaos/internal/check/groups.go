@@ -10,9 +10,9 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// groups: who looks at a group sees everyone who had joined and takes himself for a member,
-// each once, and nobody who has left, or has not come yet.
-func (c *checker) groups() {
+// checkGroups checks each read of a group. The read must list every running member that has joined and still considers
+// itself a member, exactly once, and no member that has left or has not yet joined.
+func (c *checker) checkGroups() {
 	for _, name := range c.names(history.Group) {
 		members := map[string]*op{}
 		var joined []*op
@@ -22,49 +22,48 @@ func (c *checker) groups() {
 				joined = append(joined, o)
 			}
 		}
-		for _, look := range c.grantedOf(name, history.View) {
-			if c.stale(look) {
+		for _, read := range c.grants(name, history.GroupRead) {
+			if c.mayBeStale(read) {
 				continue
 			}
-			c.strangers(look, members)
-			c.look("group")
+			c.checkListedMembers(read, members)
+			c.countCase("group")
 			for _, o := range joined {
-				if o.granted < look.called && o.known() > look.granted && !slices.Contains(look.ids, o.key.String()) &&
-					c.until(o) > look.granted && c.present(o, look.called, look.granted) {
-					c.found("group", look.granted, "%v did not list %v, which was a member throughout the read", look, o)
+				if o.granted < read.called && o.observedEnd() > read.granted && !slices.Contains(read.ids, o.key.String()) &&
+					c.holdEnd(o) > read.granted && c.ranThroughout(o, read.called, read.granted) {
+					c.violation("group", read.granted, "%v did not list %v, which was a member throughout the read", read, o)
 				}
 			}
 		}
 	}
 }
 
-// stale reports whether what the op saw may have been the past.
-func (c *checker) stale(o *op) bool {
-	return c.opts.StaleReads && slices.ContainsFunc(c.partitions, func(s span) bool { return s.hits(o.called-c.ttl, o.granted) })
+// mayBeStale reports whether o was permitted to read stale data, because of a recent partition.
+func (c *checker) mayBeStale(o *op) bool {
+	return c.opts.StaleReads && slices.ContainsFunc(c.partitions, func(s span) bool { return s.overlaps(o.called-c.ttl, o.granted) })
 }
 
-// strangers finds who was seen and was not there.
-func (c *checker) strangers(look *op, members map[string]*op) {
-	for i, id := range look.ids {
+// checkListedMembers checks that a read lists no duplicates, and only members that could have been in the group.
+func (c *checker) checkListedMembers(read *op, members map[string]*op) {
+	for i, id := range read.ids {
 		switch o := members[id]; {
-		case o == nil || o.called > look.granted:
-			c.found("group", look.granted, "%v listed member %s, which had not joined", look, id)
-		case o.err == "" && o.released < look.called:
-			c.found("group", look.granted, "%v listed %v, which had already left", look, o)
-		case slices.Contains(look.ids[:i], id):
-			c.found("group", look.granted, "%v listed %v twice", look, o)
+		case o == nil || o.called > read.granted:
+			c.violation("group", read.granted, "%v listed member %s, which had not joined", read, id)
+		case o.releaseErr == "" && o.released < read.called:
+			c.violation("group", read.granted, "%v listed %v, which had already left", read, o)
+		case slices.Contains(read.ids[:i], id):
+			c.violation("group", read.granted, "%v listed %v twice", read, o)
 		}
 	}
 }
 
-// lingers is for how many TTLs the entry of a member may be there that was killed, or gave
-// up without an answer, or had lost its session: a new leader begins each TTL anew.
-const lingers = 10
+// lingerTTLs is how many TTLs a member's entry may remain after the member was killed, abandoned an unanswered request
+// or lost its session. It is generous because each new leader restarts all TTLs.
+const lingerTTLs = 10
 
-// rounds: nobody begins a round of a double barrier alone, and who is told that all have left
-// does not leave anyone behind. That no two rounds are under way at a time is a matter of
-// exclusion.
-func (c *checker) rounds() {
+// checkRounds checks the double barriers. No round may start with too few members, and Leave must not return while
+// another member remains. checkExclusion ensures that rounds don't overlap.
+func (c *checker) checkRounds() {
 	for _, name := range c.names(history.Round) {
 		var all []*op
 		for _, o := range c.ops {
@@ -73,56 +72,55 @@ func (c *checker) rounds() {
 			}
 		}
 		slices.SortStableFunc(all, func(a, b *op) int { return cmp.Compare(a.called, b.called) })
-		var before []*op // what is not gone
+		var earlier []*op // earlier members whose entries may still exist
 		for i, o := range all {
-			before = slices.DeleteFunc(before, func(p *op) bool { return c.gone(p) <= o.called })
-			if o.granted != never && !c.unheard(o) {
-				c.look("round")
-				c.round(o, before, all[i+1:])
+			earlier = slices.DeleteFunc(earlier, func(p *op) bool { return c.removedBy(p) <= o.called })
+			if o.granted != never && !c.grantedAfterExpiry(o) {
+				c.countCase("round")
+				c.checkRound(o, earlier, all[i+1:])
 			}
-			before = append(before, o)
+			earlier = append(earlier, o)
 		}
 	}
 }
 
-// round looks at who was there when a member's round began and ended: of those who were there
-// when the member came, and those who came later.
-func (c *checker) round(o *op, before, later []*op) {
-	with := 1 + len(before)
+// checkRound checks the start and the end of o's round, given the members that arrived before and after o.
+func (c *checker) checkRound(o *op, earlier, later []*op) {
+	members := 1 + len(earlier)
 	for _, p := range later {
 		if p.called >= o.granted {
 			break
 		}
-		with++
+		members++
 	}
-	if with < c.opts.Crew {
-		c.found("round", o.granted, "%v started a round with only %d members", o, with)
+	if members < c.opts.RoundSize {
+		c.violation("round", o.granted, "%v started a round with only %d members", o, members)
 	}
-	if o.released == never || o.err != "" || c.until(o) != o.release {
+	if o.released == never || o.releaseErr != "" || c.holdEnd(o) != o.release {
 		return
 	}
 	n := slices.IndexFunc(later, func(p *op) bool { return p.called >= o.release })
 	if n < 0 {
 		n = len(later)
 	}
-	for _, p := range slices.Concat(before, later[:n]) {
-		if p.granted < o.release && p.known() > o.released && c.until(p) > o.released && c.present(p, o.release, o.released) {
-			c.found("round", o.released, "%v reported that all members had left, but %v had not", o, p)
+	for _, p := range slices.Concat(earlier, later[:n]) {
+		if p.granted < o.release && p.observedEnd() > o.released && c.holdEnd(p) > o.released && c.ranThroughout(p, o.release, o.released) {
+			c.violation("round", o.released, "%v reported that all members had left, but %v had not", o, p)
 		}
 	}
 }
 
-// gone is when nothing was left of the op.
-func (c *checker) gone(o *op) time.Duration {
-	if o.released != never && o.err == "" {
+// removedBy returns the time by which o's entry was certainly removed.
+func (c *checker) removedBy(o *op) time.Duration {
+	if o.released != never && o.releaseErr == "" {
 		return o.released
 	}
-	end := min(o.failed, o.ended)
+	end := min(o.failed, o.lost)
 	if at, ok := c.killed[o.key.proc]; ok {
 		end = min(end, at)
 	}
 	if end == never {
 		return never
 	}
-	return end + lingers*c.opts.TTL
+	return end + lingerTTLs*c.opts.TTL
 }

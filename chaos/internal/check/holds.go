@@ -10,22 +10,22 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A stay is a time for which a process took itself for a holder.
-type stay struct {
+// A holdInterval is a period in which a process considered itself a holder.
+type holdInterval struct {
 	op       *op
 	from, to time.Duration
 	units    int
 }
 
-// lockKinds are the kinds that share a name.
+// lockKinds groups the kinds that refer to the same lock when they have the same name.
 var lockKinds = [][]string{
 	{history.Mutex}, {history.Election}, {history.Writer, history.Reader}, {history.Semaphore}, {history.Shard}, {history.Seized}, {history.Round}, {history.Job},
 }
 
-// all is as many units as there are, for an exclusive hold.
-const all = 1 << 20
+// exclusiveUnits is the number of units that an exclusive hold takes, which is the lock's entire capacity.
+const exclusiveUnits = 1 << 20
 
-// units is how much of its object an op takes, of what limit says there is.
+// units returns how much of its lock's capacity o takes. See checker.limit.
 func units(o *op) int {
 	switch o.kind {
 	case history.Reader:
@@ -33,7 +33,7 @@ func units(o *op) int {
 	case history.Semaphore, history.Round:
 		return o.n
 	}
-	return all
+	return exclusiveUnits
 }
 
 func (c *checker) limit(kind string) int {
@@ -41,58 +41,57 @@ func (c *checker) limit(kind string) int {
 	case history.Semaphore:
 		return c.opts.Limit
 	case history.Round:
-		return c.opts.Crew
+		return c.opts.RoundSize
 	}
-	return all
+	return exclusiveUnits
 }
 
-// ordered reports whether tokens grow from grant to grant. Those who hold something together
-// are told so in any order.
-func ordered(kind string) bool { return kind != history.Semaphore && kind != history.Round }
+// hasOrderedTokens reports whether tokens of this kind must increase from grant to grant. Concurrent holders can record
+// their grants in any order.
+func hasOrderedTokens(kind string) bool { return kind != history.Semaphore && kind != history.Round }
 
-// stays are the times for which the op's process held. A writer that becomes a reader
-// has two, and is neither for certain in between.
-func (c *checker) stays(o *op) []stay {
+// intervals returns the periods in which o was held. A downgraded writer has two, with a gap during the downgrade, when
+// its mode is uncertain.
+func (c *checker) intervals(o *op) []holdInterval {
 	units := units(o)
-	end := c.until(o)
-	if o.changing >= end {
-		return []stay{{o, o.granted, end, units}}
+	end := c.holdEnd(o)
+	if o.downgrading >= end {
+		return []holdInterval{{o, o.granted, end, units}}
 	}
-	stays := []stay{{o, o.granted, o.changing, units}}
-	if o.changed < end {
-		stays = append(stays, stay{o, o.changed, end, 1})
+	intervals := []holdInterval{{o, o.granted, o.downgrading, units}}
+	if o.downgraded < end {
+		intervals = append(intervals, holdInterval{o, o.downgraded, end, 1})
 	}
-	return stays
+	return intervals
 }
 
-// exclusion: whoever is granted something, no earlier holder that it conflicts with
-// takes itself for one, unless that is not running. So a holder's context has ended
-// before the next grant.
-func (c *checker) exclusion() {
+// checkExclusion checks that no lock is granted while a running process still considers itself a conflicting holder. In
+// other words, a holder's context must be canceled before the next grant.
+func (c *checker) checkExclusion() {
 	for _, kinds := range lockKinds {
 		for _, name := range c.names(kinds...) {
-			var stays, present []stay
-			for _, o := range c.grantedOf(name, kinds...) {
-				if !c.lateRecord(o) {
-					stays = append(stays, c.stays(o)...)
+			var intervals, active []holdInterval
+			for _, o := range c.grants(name, kinds...) {
+				if !c.recordedLate(o) {
+					intervals = append(intervals, c.intervals(o)...)
 				}
 			}
-			slices.SortStableFunc(stays, func(a, b stay) int { return cmp.Compare(a.from, b.from) })
-			for _, s := range stays {
-				present = c.enter(present, s)
+			slices.SortStableFunc(intervals, func(a, b holdInterval) int { return cmp.Compare(a.from, b.from) })
+			for _, s := range intervals {
+				active = c.checkOverlap(active, s)
 			}
 		}
 	}
 }
 
-// enter adds a stay to those that are present when it begins.
-func (c *checker) enter(present []stay, s stay) []stay {
-	c.look("exclusion")
+// checkOverlap checks s against the active intervals, and returns those that are still active when s starts, plus s.
+func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInterval {
+	c.countCase("exclusion")
 	limit := c.limit(s.op.kind)
-	kept := present[:0:0]
+	kept := active[:0:0]
 	sum := s.units
 	var other *op
-	for _, p := range present {
+	for _, p := range active {
 		if p.to <= s.from {
 			continue
 		}
@@ -100,9 +99,9 @@ func (c *checker) enter(present []stay, s stay) []stay {
 		if p.op == s.op {
 			continue
 		}
-		if p.to <= c.awake(p.op.key.proc, s.from) {
+		if p.to <= c.caughtUpAt(p.op.key.proc, s.from) {
 			if p.units+s.units > limit {
-				c.unaware[p.op] = true
+				c.permitted[p.op] = true
 			}
 			continue
 		}
@@ -111,33 +110,33 @@ func (c *checker) enter(present []stay, s stay) []stay {
 			other = p.op
 		}
 	}
-	if sum > limit && other != nil && !c.told[other] { // what follows from the same hold says no more
-		c.told[other] = true
-		c.found("exclusion", s.from, "%v was granted while a running process still held %v; the holds overlapped by up to %v",
-			s.op, other, c.until(other)-s.from)
+	if sum > limit && other != nil && !c.reported[other] { // report each hold only once
+		c.reported[other] = true
+		c.violation("exclusion", s.from, "%v was granted while a running process still held %v; the holds overlapped by up to %v",
+			s.op, other, c.holdEnd(other)-s.from)
 	}
 	return append(kept, s)
 }
 
-// tokens: each exclusive grant has a larger token than all before.
-func (c *checker) tokens() {
+// checkTokens checks that each exclusive grant has a larger fencing token than all earlier grants.
+func (c *checker) checkTokens() {
 	for _, kinds := range lockKinds {
-		if !ordered(kinds[0]) {
+		if !hasOrderedTokens(kinds[0]) {
 			continue
 		}
 		for _, name := range c.names(kinds...) {
 			var largest, writers uint64
-			for _, o := range c.grantedOf(name, kinds...) {
-				if c.lateRecord(o) {
+			for _, o := range c.grants(name, kinds...) {
+				if c.recordedLate(o) {
 					continue
 				}
-				least := largest
+				floor := largest
 				if o.kind == history.Reader {
-					least = writers // readers that hold together have tokens in any order
+					floor = writers // concurrent readers' tokens can be in any order
 				}
-				c.look("tokens")
-				if o.token <= least {
-					c.found("tokens", o.granted, "%v was granted after a hold with token %d, but tokens must increase", o, least)
+				c.countCase("tokens")
+				if o.token <= floor {
+					c.violation("tokens", o.granted, "%v was granted after a hold with token %d, but tokens must increase", o, floor)
 				}
 				largest = max(largest, o.token)
 				if o.kind != history.Reader {
@@ -148,51 +147,51 @@ func (c *checker) tokens() {
 	}
 }
 
-// fence: whom the register refuses is not a holder any more, unless its process did
-// not run. What the fence has refused is counted.
-func (c *checker) fence() {
+// checkFencing counts the accesses that the registers rejected. A rejected process must no longer consider itself the
+// holder, unless it was not running.
+func (c *checker) checkFencing() {
 	for _, e := range c.events {
-		if e.Err != history.RefusedByFence {
+		if e.Err != history.StaleToken {
 			continue
 		}
-		c.counts.Refused++
-		c.look("fence")
+		c.counts.FenceRejections++
+		c.countCase("fence")
 		o := c.byKey[opKey{e.Proc, e.Op}]
-		if o != nil && c.until(o) > e.T && c.ran(o.key.proc, e.T) {
-			c.found("fence", e.T, "fencing rejected %v while its process was running and still considered itself the holder", o)
+		if o != nil && c.holdEnd(o) > e.T && c.wasRunning(o.key.proc, e.T) {
+			c.violation("fence", e.T, "fencing rejected %v while its process was running and still considered itself the holder", o)
 		}
 	}
 }
 
-// expiries: a holder whose session was ended by hand hears of it within a time in which
-// it would have learned it without a word from the service.
-func (c *checker) expiries() {
+// checkExpiries checks that a holder detects the termination of its session within one TTL, which it must do even
+// without any response from the servers.
+func (c *checker) checkExpiries() {
 	for _, o := range c.ops {
-		for _, at := range c.expired[o.key.proc] {
-			end, last := o.known(), at+c.opts.TTL
+		for _, at := range c.expireConfirmed[o.key.proc] {
+			end, last := o.observedEnd(), at+c.opts.TTL
 			if o.granted > at || end < at || end == never {
 				continue
 			}
-			c.look("expiry")
-			if end > last && c.ran(o.key.proc, last) && c.outage(o, last) == last {
-				c.found("expiry", at, "%v took %v to detect that its session had been terminated", o, end-at)
+			c.countCase("expiry")
+			if end > last && c.wasRunning(o.key.proc, last) && c.firstStall(o, last) == last {
+				c.violation("expiry", at, "%v took %v to detect that its session had been terminated", o, end-at)
 			}
 		}
 	}
 }
 
-// terms: an observer never sees an earlier leader after a later one.
-func (c *checker) terms() {
+// checkTerms checks that an observer never sees an earlier leader after a later one.
+func (c *checker) checkTerms() {
 	latest := map[string]uint64{}
 	for _, e := range c.events {
-		if e.What != history.Saw {
+		if e.Type != history.SawLeader {
 			continue
 		}
-		c.look("terms")
-		of := e.Proc + " " + e.Name
-		if e.Token < latest[of] {
-			c.found("terms", e.T, "%s observed term %d of election %q after term %d", e.Proc, e.Token, e.Name, latest[of])
+		c.countCase("terms")
+		key := e.Proc + " " + e.Name
+		if e.Token < latest[key] {
+			c.violation("terms", e.T, "%s observed term %d of election %q after term %d", e.Proc, e.Token, e.Name, latest[key])
 		}
-		latest[of] = max(latest[of], e.Token)
+		latest[key] = max(latest[key], e.Token)
 	}
 }

@@ -9,24 +9,24 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// resets is what it may take to reset a job.
-const resets = 10 * time.Second
+// resetTime is how long a job's reset may take.
+const resetTime = 10 * time.Second
 
-// ticks: the work for a tick is started once at the most, unless the job was reset since.
-func (c *checker) ticks() {
+// checkTicks checks that each tick starts at most once, unless the job was reset in between.
+func (c *checker) checkTicks() {
 	for _, name := range c.names(history.Job) {
 		first := map[string]*op{}
 		for _, o := range c.ops {
 			if o.kind != history.Job || o.name != name || o.granted == never {
 				continue
 			}
-			c.look("ticks")
+			c.countCase("ticks")
 			other := first[o.id]
 			first[o.id] = o
 			if other != nil && !slices.ContainsFunc(c.resets[name], func(at time.Duration) bool {
-				return at > other.granted-resets && at < o.granted
+				return at > other.granted-resetTime && at < o.granted
 			}) {
-				c.found("ticks", o.granted, "%v ran tick %s, which %v had already run", o, o.id, other)
+				c.violation("ticks", o.granted, "%v ran tick %s, which %v had already run", o, o.id, other)
 			}
 		}
 	}

@@ -4,10 +4,10 @@ package check_test
 
 import "testing"
 
-func TestJobs(t *testing.T) {
+func TestJobChecks(t *testing.T) {
 	t.Parallel()
-	tryAll(t, map[string]trial{
-		"ticks in turn": {nil, `
+	runHistoryTests(t, map[string]historyTest{
+		"sequential ticks": {nil, `
 			1 a.1 1 called job j
 			2 b.1 1 called job j
 			3 a.1 1 granted job j token=5 id=12:00
@@ -16,7 +16,7 @@ func TestJobs(t *testing.T) {
 			6 b.1 1 granted job j token=6 id=12:01
 			7 b.1 1 release job j
 			8 b.1 1 released job j`},
-		"two ticks at a time": {[]string{"exclusion", "model"}, `
+		"overlapping ticks": {[]string{"exclusion", "model"}, `
 			1 a.1 1 called job j
 			2 b.1 1 called job j
 			3 a.1 1 granted job j token=5 id=12:00
@@ -25,7 +25,7 @@ func TestJobs(t *testing.T) {
 			6 a.1 1 released job j
 			7 b.1 1 release job j
 			8 b.1 1 released job j`},
-		"a tick that is run twice": {[]string{"ticks"}, `
+		"tick runs twice": {[]string{"ticks"}, `
 			1 a.1 1 called job j
 			2 b.1 1 called job j
 			3 a.1 1 granted job j token=5 id=12:00
@@ -34,7 +34,7 @@ func TestJobs(t *testing.T) {
 			6 b.1 1 granted job j token=6 id=12:00
 			7 b.1 1 release job j
 			8 b.1 1 released job j`},
-		"a tick that is run again after a reset": {nil, `
+		"tick runs again after a reset": {nil, `
 			1 a.1 1 called job j
 			2 b.1 1 called job j
 			3 a.1 1 granted job j token=5 id=12:00

@@ -4,10 +4,10 @@ package check_test
 
 import "testing"
 
-func TestLatches(t *testing.T) {
+func TestBarrierAndLatchChecks(t *testing.T) {
 	t.Parallel()
-	tryAll(t, map[string]trial{
-		"a barrier": {nil, `
+	runHistoryTests(t, map[string]historyTest{
+		"waiters pass a lifted barrier": {nil, `
 			1 a.1 1 called barrier b id=set
 			2 a.1 1 granted barrier b id=set
 			3 b.1 1 called passer b
@@ -16,14 +16,14 @@ func TestLatches(t *testing.T) {
 			6 a.1 2 granted barrier b id=lift
 			7 b.1 2 called passer b
 			8 b.1 2 granted passer b`},
-		"a barrier that does not keep": {[]string{"barrier"}, `
+		"waiter passes a set barrier": {[]string{"barrier"}, `
 			1 a.1 1 called barrier b id=set
 			2 a.1 1 granted barrier b id=set
 			3 b.1 1 called passer b
 			4 b.1 1 granted passer b
 			5 a.1 2 called barrier b id=lift
 			6 a.1 2 granted barrier b id=lift`},
-		"a barrier that was set by another and that is not lifted again": {[]string{"barrier"}, `
+		"waiter passes a barrier that was set again": {[]string{"barrier"}, `
 			1 a.1 1 called barrier b id=set
 			2 a.1 1 granted barrier b id=set
 			3 a.1 2 called barrier b id=lift
@@ -32,14 +32,14 @@ func TestLatches(t *testing.T) {
 			6 c.1 1 granted barrier b id=set
 			7 b.1 1 called passer b
 			8 b.1 1 granted passer b`},
-		"a barrier that is perhaps lifted": {nil, `
+		"unconfirmed lift is applied late": {nil, `
 			1 a.1 1 called barrier b id=lift
 			2 a.1 1 failed barrier b err=unavailable
 			3 c.1 1 called barrier b id=set
 			4 c.1 1 granted barrier b id=set
 			7 b.1 1 called passer b
 			8 b.1 1 granted passer b`},
-		"a barrier that was perhaps lifted before it was": {[]string{"barrier"}, `
+		"unconfirmed lift is superseded by a confirmed one": {[]string{"barrier"}, `
 			1 a.1 1 called barrier b id=lift
 			2 a.1 1 failed barrier b err=unavailable
 			3 a.1 2 called barrier b id=lift
@@ -48,14 +48,14 @@ func TestLatches(t *testing.T) {
 			6 c.1 1 granted barrier b id=set
 			7 b.1 1 called passer b
 			8 b.1 1 granted passer b`},
-		"a barrier that one is killed who lifts it": {nil, `
+		"killed process's lift is applied late": {nil, `
 			1 a.1 1 called barrier b id=lift
 			2 a.1 0 killed
 			3 c.1 1 called barrier b id=set
 			4 c.1 1 granted barrier b id=set
 			7 b.1 1 called passer b
 			8 b.1 1 granted passer b`},
-		"a latch": {nil, `
+		"latch opens, is removed and restarts": {nil, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=2
 			3 b.1 1 called awaiter l
@@ -70,14 +70,14 @@ func TestLatches(t *testing.T) {
 			11 a.1 4 granted latch l id=remove
 			12 a.1 5 called latch l id=count_down
 			13 a.1 5 granted latch l id=count_down value=2`},
-		"a latch that opens too early": {[]string{"latch"}, `
+		"latch opens too early": {[]string{"latch"}, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=2
 			3 b.1 1 called awaiter l
 			4 a.1 2 called latch l id=count_down
 			5 a.1 2 granted latch l id=count_down value=1
 			7 b.1 1 granted awaiter l`},
-		"a latch that was perhaps counted down": {nil, `
+		"unconfirmed countdown opens the latch": {nil, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=2
 			3 b.1 1 called awaiter l
@@ -86,7 +86,7 @@ func TestLatches(t *testing.T) {
 			6 a.1 2 called latch l id=count_down
 			7 a.1 2 granted latch l id=count_down value=1
 			8 b.1 1 granted awaiter l`},
-		"a latch that was perhaps counted down before somebody was told": {[]string{"latch"}, `
+		"unconfirmed countdown is superseded by a confirmed one": {[]string{"latch"}, `
 			1 c.1 1 called latch l id=count_down
 			2 c.1 1 failed latch l err=unavailable
 			3 a.1 1 called latch l id=count_down
@@ -95,17 +95,17 @@ func TestLatches(t *testing.T) {
 			6 a.1 2 granted latch l id=count_down value=1
 			7 b.1 1 called awaiter l
 			8 b.1 1 granted awaiter l`},
-		"a latch that loses a count": {[]string{"latch"}, `
+		"latch loses a countdown": {[]string{"latch"}, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=2
 			3 b.1 1 called latch l id=count_down
 			4 b.1 1 granted latch l id=count_down value=2`},
-		"a latch that counts twice": {[]string{"latch"}, `
+		"countdown is applied twice": {[]string{"latch"}, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=5
 			3 b.1 1 called latch l id=count_down
 			4 b.1 1 granted latch l id=count_down value=3`},
-		"a latch that closes by itself": {[]string{"latch"}, `
+		"open latch closes without being removed": {[]string{"latch"}, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=0
 			3 b.1 1 called latch l id=count_down

@@ -14,60 +14,61 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A window has so many rounds; half of them are in the next window too. The memory
-// that the search needs grows with the square of it.
-const window = 3000
+// searchWindow is the number of operations per linearizability search. Consecutive windows of a lock overlap by half. A
+// search's memory grows with the square of the window.
+const searchWindow = 3000
 
-// models: the histories of locks and registers are linearizable.
-func (c *checker) models() {
+// checkLinearizability checks the histories of the locks and the registers against their models.
+func (c *checker) checkLinearizability() {
 	for _, kinds := range lockKinds {
 		for _, name := range c.names(kinds...) {
-			ops := c.grantedOf(name, kinds...)
-			for from := 0; from == 0 || from+window/2 < len(ops); from += window / 2 {
-				c.search(kinds[0]+" "+name, c.lockModel(kinds[0]), c.lockHistory(ops[from:min(from+window, len(ops))]))
+			ops := c.grants(name, kinds...)
+			for from := 0; from == 0 || from+searchWindow/2 < len(ops); from += searchWindow / 2 {
+				c.search(kinds[0]+" "+name, c.lockModel(kinds[0]), c.lockHistory(ops[from:min(from+searchWindow, len(ops))]))
 			}
 		}
 	}
 	for name, accesses := range c.accesses() {
-		for _, part := range quiet(accesses) {
+		for _, part := range splitAtIdle(accesses) {
 			c.search("register "+name, registerModel(), part)
 		}
 	}
 }
 
-func (c *checker) search(what string, model porcupine.Model, ops []porcupine.Operation) {
-	c.counts.Checked += len(ops)
-	c.look("model")
-	switch porcupine.CheckOperationsTimeout(model, ops, c.opts.Patience) {
+func (c *checker) search(object string, model porcupine.Model, ops []porcupine.Operation) {
+	c.counts.ModelOps += len(ops)
+	c.countCase("model")
+	switch porcupine.CheckOperationsTimeout(model, ops, c.opts.SearchTimeout) {
 	case porcupine.Illegal:
-		c.found("model", time.Duration(ops[0].Call), "%s: the %d operations from this time on are not linearizable", what, len(ops))
+		c.violation("model", time.Duration(ops[0].Call), "%s: the %d operations from this time on are not linearizable", object, len(ops))
 	case porcupine.Unknown:
-		c.found("model", time.Duration(ops[0].Call), "%s: the linearizability check of %d operations timed out after %v, so its result is unknown", what, len(ops), c.opts.Patience)
+		c.violation("model", time.Duration(ops[0].Call), "%s: the linearizability check of %d operations timed out after %v, so its result is unknown", object, len(ops), c.opts.SearchTimeout)
 	}
 }
 
-// A lockInput is one operation of the model of locks.
+// A lockInput is an operation in the lock model.
 type lockInput struct {
-	what  string // "acquire", "release", or "share" of a writer that becomes a reader
-	id    string
-	units int
-	token uint64
+	action string // "acquire", "release", or "share" for a downgrade
+	id     string
+	units  int
+	token  uint64
 }
 
-// A lockState is who holds how much, sorted, and the tokens so far.
+// A lockState is the state of the lock model. It is comparable, so the holders are encoded as a string.
 type lockState struct {
-	holders string // "id units\n"…
+	holders string // sorted lines of "id units"
 	sum     int
-	largest uint64 // of all tokens
-	writers uint64 // of the exclusive ones
+	largest uint64 // the largest token so far
+	writers uint64 // the largest token of an exclusive hold
 }
 
-// lockHistory turns grants into pairs of an acquire and a release. To leave a pair out
-// never makes a good history a bad one, so windows can be looked at by themselves.
+// lockHistory converts each grant to an acquire and a release. Omitting a pair never makes a valid history invalid, so
+// windows can be checked independently.
 //
-// If any order explains a history, one does in which each grant took effect as late and each release as early as it
-// could: who holds for a shorter time is in nobody's way, and no grant whose token matters is passed. So no other
-// orders are searched. There are far too many where readers come and go.
+// If a history has any valid order, it has one in which every acquire takes effect as late as possible and every
+// release as early as possible: a shorter hold blocks no other hold, and doesn't reorder grants whose tokens matter.
+// lockHistory therefore narrows the operations to those instants. With concurrent readers, there would otherwise be far
+// too many orders to search.
 func (c *checker) lockHistory(ops []*op) []porcupine.Operation {
 	var all []porcupine.Operation
 	add := func(call, ret time.Duration, in lockInput) {
@@ -76,17 +77,17 @@ func (c *checker) lockHistory(ops []*op) []porcupine.Operation {
 	for _, o := range ops {
 		id := fmt.Sprintf("%s/%d", o.key.proc, o.key.op)
 		from, to := o.granted, o.release
-		if o.err != "" || o.released == never || c.until(o) != o.release {
-			to = c.outage(o, c.until(o)) // the service takes it away, after its process was sure to know
+		if o.releaseErr != "" || o.released == never || c.holdEnd(o) != o.release {
+			to = c.firstStall(o, c.holdEnd(o)) // the servers remove the hold only after a running holder would know
 		}
-		if to < o.granted { // which was recorded late
+		if to < o.granted { // the grant was recorded late
 			from = o.called
 		}
-		add(from, o.granted, lockInput{what: "acquire", id: id, units: units(o), token: o.token})
-		if o.changing < c.until(o) {
-			add(o.changing, o.changing, lockInput{what: "share", id: id})
+		add(from, o.granted, lockInput{action: "acquire", id: id, units: units(o), token: o.token})
+		if o.downgrading < c.holdEnd(o) {
+			add(o.downgrading, o.downgrading, lockInput{action: "share", id: id})
 		}
-		add(to, max(to, o.granted), lockInput{what: "release", id: id})
+		add(to, max(to, o.granted), lockInput{action: "release", id: id})
 	}
 	return all
 }
@@ -96,7 +97,7 @@ func (c *checker) lockModel(kind string) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return lockState{} },
 		Step: func(state, input, _ any) (bool, any) {
-			return state.(lockState).step(input.(lockInput), limit, ordered(kind))
+			return state.(lockState).step(input.(lockInput), limit, hasOrderedTokens(kind))
 		},
 		Equal: func(a, b any) bool { return a == b },
 	}
@@ -104,13 +105,13 @@ func (c *checker) lockModel(kind string) porcupine.Model {
 
 func (s lockState) step(in lockInput, limit int, ordered bool) (bool, lockState) {
 	held, units, rest := s.find(in.id)
-	switch in.what {
+	switch in.action {
 	case "acquire":
-		least := s.largest
+		floor := s.largest
 		if in.units < limit {
-			least = s.writers
+			floor = s.writers
 		}
-		if held || s.sum+in.units > limit || ordered && in.token <= least {
+		if held || s.sum+in.units > limit || ordered && in.token <= floor {
 			return false, s
 		}
 		s = s.with(rest, in.id, in.units, in.units)
@@ -121,7 +122,7 @@ func (s lockState) step(in lockInput, limit int, ordered bool) (bool, lockState)
 		return true, s
 	case "share":
 		if !held {
-			return true, s // it was lost before
+			return true, s // the hold was lost before the downgrade
 		}
 		return true, s.with(rest, in.id, 1, 1-units)
 	}
@@ -133,13 +134,13 @@ func (s lockState) step(in lockInput, limit int, ordered bool) (bool, lockState)
 	return true, s
 }
 
-// find is how much id holds, and what the others do.
+// find returns the units that id holds, and the encoding of the other holders.
 func (s lockState) find(id string) (held bool, units int, rest string) {
 	var b strings.Builder
 	for line := range strings.Lines(s.holders) {
-		if who, n, _ := strings.Cut(strings.TrimSpace(line), " "); who == id {
+		if holder, n, _ := strings.Cut(strings.TrimSpace(line), " "); holder == id {
 			held = true
-			_, _ = fmt.Sscan(n, &units) // it was printed
+			_, _ = fmt.Sscan(n, &units) // written by with, so always valid
 			continue
 		}
 		b.WriteString(line)
@@ -147,29 +148,29 @@ func (s lockState) find(id string) (held bool, units int, rest string) {
 	return held, units, b.String()
 }
 
-func (s lockState) with(rest, id string, units, more int) lockState {
+func (s lockState) with(rest, id string, units, delta int) lockState {
 	lines := append(slices.Collect(strings.Lines(rest)), fmt.Sprintf("%s %d\n", id, units))
 	slices.Sort(lines)
 	s.holders = strings.Join(lines, "")
-	s.sum += more
+	s.sum += delta
 	return s
 }
 
-// An accessInput is one operation of the model of registers.
+// An accessInput is an operation in the register model.
 type accessInput struct {
 	write bool
 	token uint64
 	value int64
 }
 
-// An accessOutput is what it was told.
+// An accessOutput is the result of an accessInput.
 type accessOutput struct {
-	unknown bool
-	refused bool
-	value   int64
+	unknown  bool
+	rejected bool
+	value    int64
 }
 
-// accesses are the operations on registers, by name.
+// accesses returns the register operations, by register name.
 func (c *checker) accesses() map[string][]porcupine.Operation {
 	type key struct {
 		opKey
@@ -178,7 +179,7 @@ func (c *checker) accesses() map[string][]porcupine.Operation {
 	began := map[key]history.Event{}
 	all := map[string][]porcupine.Operation{}
 	add := func(b history.Event, ret time.Duration, out accessOutput) {
-		in := accessInput{write: b.What == history.Writing, token: b.Token, value: b.Value}
+		in := accessInput{write: b.Type == history.Writing, token: b.Token, value: b.Value}
 		all[b.Name] = append(all[b.Name], porcupine.Operation{
 			ClientId: len(all[b.Name]), Input: in, Output: out, Call: int64(b.T), Return: int64(ret),
 		})
@@ -187,49 +188,49 @@ func (c *checker) accesses() map[string][]porcupine.Operation {
 		if e.Kind != history.Register {
 			continue
 		}
-		k := key{opKey{e.Proc, e.Op}, e.What == history.Writing || e.What == history.Wrote}
-		switch e.What {
+		k := key{opKey{e.Proc, e.Op}, e.Type == history.Writing || e.Type == history.Wrote}
+		switch e.Type {
 		case history.Opening, history.Writing:
 			began[k] = e
 		case history.Opened, history.Wrote:
-			unknown := e.Err != "" && e.Err != history.RefusedByFence
+			unknown := e.Err != "" && e.Err != history.StaleToken
 			ret := e.T
 			if unknown {
 				ret = never
 			}
-			add(began[k], ret, accessOutput{unknown: unknown, refused: e.Err == history.RefusedByFence, value: e.Value})
+			add(began[k], ret, accessOutput{unknown: unknown, rejected: e.Err == history.StaleToken, value: e.Value})
 			delete(began, k)
 		}
 	}
-	for _, b := range began { // of processes that were killed
+	for _, b := range began { // their processes were killed
 		add(b, never, accessOutput{unknown: true})
 	}
 	return all
 }
 
-// quiet cuts a history where nothing is under way, into parts that are not too long.
-// What may be applied for ever is in each part that comes after it.
-func quiet(ops []porcupine.Operation) [][]porcupine.Operation {
+// splitAtIdle splits ops into parts of about searchWindow operations, at points where none is in progress. An operation
+// that never returned may take effect at any time, so it is included in all later parts.
+func splitAtIdle(ops []porcupine.Operation) [][]porcupine.Operation {
 	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	var parts [][]porcupine.Operation
-	var part, open []porcupine.Operation
-	busy := int64(0)
+	var part, pending []porcupine.Operation
+	busyUntil := int64(0)
 	for _, o := range ops {
-		if len(part) >= window && o.Call > busy {
+		if len(part) >= searchWindow && o.Call > busyUntil {
 			parts = append(parts, part)
-			part = slices.Clone(open)
+			part = slices.Clone(pending)
 		}
 		part = append(part, o)
 		if o.Return == int64(never) {
-			open = append(open, o)
+			pending = append(pending, o)
 		} else {
-			busy = max(busy, o.Return)
+			busyUntil = max(busyUntil, o.Return)
 		}
 	}
 	return append(parts, part)
 }
 
-// A registerState is a fenced register. At the beginning of a part it is not known.
+// A registerState is the state of the register model. It is unknown at the start of each part.
 type registerState struct {
 	known bool
 	token uint64
@@ -247,13 +248,13 @@ func registerModel() porcupine.Model {
 }
 
 func (s registerState) step(in accessInput, out accessOutput) (bool, registerState) {
-	late := s.known && in.token < s.token
+	stale := s.known && in.token < s.token
 	switch {
-	case out.unknown && (late || !s.known):
+	case out.unknown && (stale || !s.known):
 		return true, s
-	case out.refused:
-		return late || !s.known, s
-	case late:
+	case out.rejected:
+		return stale || !s.known, s
+	case stale:
 		return false, s
 	case in.write:
 		return true, registerState{true, in.token, in.value}

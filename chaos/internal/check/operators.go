@@ -12,34 +12,32 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// isTarget reports whether an operator was about to break what the op was granted.
+// isTarget reports whether the Breaking event b refers to o's entry.
 func (o *op) isTarget(b history.Event) bool {
-	return o.kind == history.Seized && o.token>>passBits == b.Token>>passBits
+	return o.kind == history.Seized && o.token>>localHandoffBits == b.Token>>localHandoffBits
 }
 
-// What a worker is told whose entry was removed by hand, which operators do to one lock:
-// that alone, or by whom and why. Who takes an entry for gone that is there leaves it
-// behind, in everybody's way.
+// The errors that a worker receives when its entry is broken, without and with the operator and reason. False reports
+// matter: a client that wrongly believes that its entry is gone leaves it behind, blocking the queue.
 var (
-	removed  = recipes.LostBroken.String()
-	brokenBy = regexp.MustCompile(`lost: broken by .*: (\S+)$`)
+	brokenText = recipes.LostBroken.String()
+	brokenBy   = regexp.MustCompile(`lost: broken by .*: (\S+)$`)
 )
 
-func tellsOfBreak(err string) bool {
-	return strings.Contains(err, removed) || brokenBy.MatchString(err)
+func reportsBreak(err string) bool {
+	return strings.Contains(err, brokenText) || brokenBy.MatchString(err)
 }
 
-// wasBroken reports whether an operator was about to remove the entry that its owner was
-// told was removed by hand, and for the reason that it was told. One who waits knows no
-// token yet.
-func (c *checker) wasBroken(e history.Event) bool {
+// matchesBreak reports whether the break that e reports matches an operator's earlier action, including the reason if e
+// has one. A waiter has no token yet, so it is matched by process.
+func (c *checker) matchesBreak(e history.Event) bool {
 	o := c.byKey[opKey{e.Proc, e.Op}]
 	if o == nil || o.kind != history.Seized {
 		return false
 	}
-	why := brokenBy.FindStringSubmatch(e.Err)
+	reason := brokenBy.FindStringSubmatch(e.Err)
 	return slices.ContainsFunc(c.breaking[o.name], func(b history.Event) bool {
-		if why != nil && why[1] != (opKey{b.Proc, b.Op}).String() {
+		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
 		}
 		if o.granted == never {
@@ -49,58 +47,57 @@ func (c *checker) wasBroken(e history.Event) bool {
 	})
 }
 
-// seized: a holder whose lock an operator has broken learns of it within a TTL, if nothing
-// else is wrong.
-func (c *checker) seized() {
+// checkBreaks checks that a holder detects a break within one TTL, if no fault is active.
+func (c *checker) checkBreaks() {
 	for name, all := range c.breaking {
-		holds := c.grantedOf(name, history.Seized)
+		holds := c.grants(name, history.Seized)
 		for _, b := range all {
-			by := c.byKey[opKey{b.Proc, b.Op}]
-			if by == nil || by.granted == never || by.token == 0 {
+			operator := c.byKey[opKey{b.Proc, b.Op}]
+			if operator == nil || operator.granted == never || operator.token == 0 {
 				continue
 			}
-			c.look("seized")
-			last := by.granted + c.opts.TTL
+			c.countCase("seized")
+			last := operator.granted + c.opts.TTL
 			for _, o := range holds {
-				if o.isTarget(b) && o.known() > last && c.present(o, b.T, last) && c.calm(b.Proc, b.T, last) {
-					c.found("seized", by.granted, "%v was still held more than %v after an operator broke it", o, c.opts.TTL)
+				if o.isTarget(b) && o.observedEnd() > last && c.ranThroughout(o, b.T, last) && c.faultFree(b.Proc, b.T, last) {
+					c.violation("seized", operator.granted, "%v was still held more than %v after an operator broke it", o, c.opts.TTL)
 				}
 			}
 		}
 	}
 }
 
-// asked: when an operator is told that those have released a lock whom it asked to, nobody
-// who held it when it asked takes itself for its holder.
-func (c *checker) asked() {
+// checkReleaseRequests checks that a release request succeeds only after every process that held the lock at the time
+// of the request has stopped considering itself a holder.
+func (c *checker) checkReleaseRequests() {
 	holds := map[string][]*op{}
 	for _, name := range c.names(history.Seized) {
-		holds[name] = c.grantedOf(name, history.Seized)
+		holds[name] = c.grants(name, history.Seized)
 	}
 	for _, e := range c.events {
-		if e.What != history.Asking {
+		if e.Type != history.Asking {
 			continue
 		}
-		by := c.byKey[opKey{e.Proc, e.Op}]
-		if by == nil || by.granted == never || c.stale(by) {
+		operator := c.byKey[opKey{e.Proc, e.Op}]
+		if operator == nil || operator.granted == never || c.mayBeStale(operator) {
 			continue
 		}
-		c.look("asked")
+		c.countCase("asked")
 		for _, o := range holds[e.Name] {
-			if o.granted < e.T && o.known() > by.granted && c.until(o) > by.granted && c.present(o, e.T, by.granted) {
-				c.found("asked", by.granted, "%v was held throughout an operator's release request, but the request reported success", o)
+			if o.granted < e.T && o.observedEnd() > operator.granted && c.holdEnd(o) > operator.granted && c.ranThroughout(o, e.T, operator.granted) {
+				c.violation("asked", operator.granted, "%v was held throughout an operator's release request, but the request reported success", o)
 			}
 		}
 	}
 }
 
-// known is when the op's process knew that it was over.
-func (o *op) known() time.Duration { return min(o.release, o.ended) }
+// observedEnd returns the time at which o's process released the hold or detected its loss.
+func (o *op) observedEnd() time.Duration { return min(o.release, o.lost) }
 
-// present reports whether the op's process ran all the time.
-func (c *checker) present(o *op, from, to time.Duration) bool {
+// ranThroughout reports whether o's process was running for the entire period.
+func (c *checker) ranThroughout(o *op, from, to time.Duration) bool {
 	if killed, ok := c.killed[o.key.proc]; ok && killed <= to {
 		return false
 	}
-	return !slices.ContainsFunc(c.down[o.key.proc], func(s span) bool { return s.from <= to && from <= s.to+catchUp })
+	return !slices.ContainsFunc(c.down[o.key.proc], func(s span) bool { return s.from <= to && from <= s.to+catchUpTime })
 }

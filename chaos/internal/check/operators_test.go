@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestOperators(t *testing.T) {
+func TestBreakAndReleaseRequestChecks(t *testing.T) {
 	t.Parallel()
-	tryAll(t, map[string]trial{
-		"a lock that an operator has broken": {nil, `
+	runHistoryTests(t, map[string]historyTest{
+		"overlap after a break": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			3 b.1 1 called seized m
@@ -20,7 +20,7 @@ func TestOperators(t *testing.T) {
 			8 a.1 1 release seized m
 			9 a.1 1 released seized m err=the_entry_was_removed_by_someone_else
 			10 c.1 1 granted operator m token=4096`},
-		"a lock that was granted while it was broken": {nil, `
+		"grant during a break": {nil, `
 			1 a.1 1 called seized m
 			4 c.1 1 called operator m
 			5 c.1 1 breaking operator m token=4096 id=a.1
@@ -28,7 +28,7 @@ func TestOperators(t *testing.T) {
 			7 b.1 1 called seized m
 			8 b.1 1 granted seized m token=8192
 			9 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else`},
-		"a lock that was broken while the grant was on its way": {nil, `
+		"grant in flight when the entry was broken": {nil, `
 			1 a.1 1 called seized m
 			2 b.1 1 called seized m
 			4 c.1 1 called operator m
@@ -38,7 +38,7 @@ func TestOperators(t *testing.T) {
 			8 a.1 1 granted seized m token=4096
 			9 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			10 b.1 1 release seized m`},
-		"a lock that is granted long after it was broken": {[]string{"exclusion", "tokens", "model"}, `
+		"grant long after the entry was broken": {[]string{"exclusion", "tokens", "model"}, `
 			1 a.1 1 called seized m
 			2 b.1 1 called seized m
 			4 c.1 1 called operator m
@@ -48,7 +48,7 @@ func TestOperators(t *testing.T) {
 			300 a.1 1 granted seized m token=4096
 			301 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			310 b.1 1 release seized m`},
-		"a lock of which an operator has broken another hold": {[]string{"exclusion", "broken", "model"}, `
+		"operator broke a different hold": {[]string{"exclusion", "broken", "model"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			3 b.1 1 called seized m
@@ -57,7 +57,7 @@ func TestOperators(t *testing.T) {
 			6 b.1 1 granted seized m token=8192
 			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			10 c.1 1 granted operator m token=12288`},
-		"a holder who did not hear that its lock was broken": {[]string{"seized"}, `
+		"holder does not detect the break": {[]string{"seized"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
@@ -65,7 +65,7 @@ func TestOperators(t *testing.T) {
 			10 c.1 1 granted operator m token=4096
 			3100 a.1 1 release seized m
 			3101 a.1 1 released seized m`},
-		"the same while it did not run": {nil, `
+		"paused holder does not detect the break": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
@@ -74,7 +74,7 @@ func TestOperators(t *testing.T) {
 			3100 a.1 0 paused since=3
 			3101 a.1 1 release seized m
 			3102 a.1 1 released seized m`},
-		"a lock that could not be broken": {nil, `
+		"break fails": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
@@ -82,29 +82,29 @@ func TestOperators(t *testing.T) {
 			10 c.1 1 failed operator m err=unavailable
 			3100 a.1 1 release seized m
 			3101 a.1 1 released seized m`},
-		"a lock that was broken for the reason that its holder was told": {nil, `
+		"holder receives the operator's reason": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			5 c.1 2 called operator m
 			6 c.1 2 breaking operator m token=4096 id=a.1
 			7 a.1 1 ended seized m err=lost:_broken_by_c:_c.1/2`},
-		"a lock that was broken for another reason": {[]string{"broken"}, `
+		"holder receives a different reason": {[]string{"broken"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			5 c.1 2 called operator m
 			6 c.1 2 breaking operator m token=4096 id=a.1
 			7 a.1 1 ended seized m err=lost:_broken_by_c:_c.1/3`},
-		"a place in line that was broken": {nil, `
+		"waiter's entry is broken": {nil, `
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
 			6 c.1 1 breaking operator m token=4096 id=a.1
 			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
-		"a place in line of which another was broken": {[]string{"broken"}, `
+		"operator broke a different waiter's entry": {[]string{"broken"}, `
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
 			6 c.1 1 breaking operator m token=4096 id=b.1
 			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
-		"a lock that was asked for": {nil, `
+		"holder honors a release request": {nil, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
@@ -112,7 +112,7 @@ func TestOperators(t *testing.T) {
 			7 a.1 1 release seized m
 			8 a.1 1 released seized m
 			10 c.1 1 granted operator m`},
-		"a lock that was asked for, and not released": {[]string{"asked"}, `
+		"release request succeeds while the lock is still held": {[]string{"asked"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m

@@ -19,37 +19,37 @@ import (
 const Size = 3
 
 const (
-	startTimeout = 90 * time.Second // for Java processes on a busy machine, and an election
-	askTimeout   = 2 * time.Second
-	stopTimeout  = 15 * time.Second
+	startTimeout  = 90 * time.Second // allows for starting JVMs on a busy machine, and for an election
+	statusTimeout = 2 * time.Second
+	stopTimeout   = 15 * time.Second
 )
 
-// An engine is what is different between services.
-type engine interface {
-	// command is the process of a member.
+// A store implements the operations that differ between etcd and ZooKeeper.
+type store interface {
+	// command returns the command that runs member i.
 	command(i int) *exec.Cmd
-	// url is the service for a client of the addresses.
+	// url returns the backend URL for the given server addresses.
 	url(addrs []string) string
-	// state asks a member whether it serves, and leads.
-	state(ctx context.Context, i int) (leads bool, err error)
-	// version asks a member what it is.
+	// isLeader reports whether member i is the leader. It returns an error if the member is not ready.
+	isLeader(ctx context.Context, i int) (leader bool, err error)
+	// version returns the store's name and member i's version.
 	version(ctx context.Context, i int) (string, error)
-	// expire ends a session as the service itself would.
+	// expire terminates a session as if it had timed out.
 	expire(ctx context.Context, session string) error
-	// compact forgets the past.
+	// compact discards old revisions.
 	compact(ctx context.Context) error
-	// tidy removes what a member keeps of the past if its data takes more bytes than that.
-	tidy(ctx context.Context, i int, most int64) error
-	// left is what clients have left behind below a root.
-	left(ctx context.Context, root string) ([]string, error)
-	foreign(ctx context.Context) (Foreign, error)
+	// purge removes member i's old snapshots and logs if its data exceeds maxBytes.
+	purge(ctx context.Context, i int, maxBytes int64) error
+	// leftovers lists the data that clients have left behind under root.
+	leftovers(ctx context.Context, root string) ([]string, error)
+	foreign(ctx context.Context) (ForeignWriter, error)
 	close() error
 }
 
-// ErrNotHere means that the store or the machine does not support an operation.
-var ErrNotHere = errors.New("not supported by this store or machine")
+// ErrUnsupported means that the store or the machine does not support an operation.
+var ErrUnsupported = errors.New("not supported by this store or machine")
 
-// A member is one server process, or the place for one.
+// A member is one server's directory and its current process, if any.
 type member struct {
 	dir     string
 	cmd     *exec.Cmd
@@ -64,7 +64,7 @@ type Cluster struct {
 	// Disk is the index of the server whose disk can be filled, or -1 if there is none.
 	Disk int
 
-	engine  engine
+	store   store
 	mu      sync.Mutex
 	members []*member
 }
@@ -78,8 +78,8 @@ type Options struct {
 	Serve []string
 }
 
-// attempts is how often a cluster is started whose ports others have taken.
-const attempts = 3
+// startAttempts is how many times Start tries if other processes take the servers' ports.
+const startAttempts = 3
 
 // Start starts a cluster and waits until all of its servers are ready.
 func Start(ctx context.Context, o Options) (*Cluster, error) {
@@ -88,15 +88,14 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 		switch {
 		case err == nil:
 			return c, nil
-		case attempt == attempts || !errors.Is(err, errEnded):
+		case attempt == startAttempts || !errors.Is(err, errExitedEarly):
 			return nil, err
 		}
 	}
 }
 
-// errEnded says that a member has ended by itself before it served: its port was free
-// when it was looked for, and is not any more.
-var errEnded = errors.New("a server exited while the cluster was starting")
+// errExitedEarly means that a member exited before it was ready, usually because another process took its port.
+var errExitedEarly = errors.New("a server exited while the cluster was starting")
 
 func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) {
 	c := &Cluster{Network: newNetwork(Size, o.Clients), Disk: -1}
@@ -118,9 +117,9 @@ func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) 
 	}
 	switch o.Engine {
 	case "etcd":
-		c.engine, err = newEtcd(c, o.Serve)
+		c.store, err = newEtcd(c, o.Serve)
 	case "zookeeper":
-		c.engine, err = newZooKeeper(c)
+		c.store, err = newZooKeeper(c)
 	default:
 		err = fmt.Errorf("unknown store %q: use etcd or zookeeper", o.Engine)
 	}
@@ -135,31 +134,31 @@ func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) 
 	return c, c.awaitStart(ctx)
 }
 
-// awaitStart returns when all members serve, or one has ended.
+// awaitStart waits until all members are ready or one has exited.
 func (c *Cluster) awaitStart(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
 	for _, m := range c.members {
-		exited := m.exited // by now nobody else starts members
+		exited := m.exited // read before AwaitHealth can restart members
 		watching.Go(func() {
 			select {
 			case <-exited:
-				cancel(errEnded)
+				cancel(errExitedEarly)
 			case <-ctx.Done():
 			}
 		})
 	}
 	err := c.AwaitHealth(ctx)
-	if errors.Is(context.Cause(ctx), errEnded) {
-		return errEnded
+	if errors.Is(context.Cause(ctx), errExitedEarly) {
+		return errExitedEarly
 	}
 	return err
 }
 
 // URL returns the backend URL that connects a client through its own links.
-func (c *Cluster) URL(client int) string { return c.engine.url(c.Network.Client(client)) }
+func (c *Cluster) URL(client int) string { return c.store.url(c.Network.Client(client)) }
 
 // Run starts server i unless it is already running. It does not wait until the server is ready.
 func (c *Cluster) Run(i int) error {
@@ -173,16 +172,16 @@ func (c *Cluster) Run(i int) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
-	cmd := c.engine.command(i)
+	defer log.Close() // the child has its own descriptor
+	cmd := c.store.command(i)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // Ctrl-C is for the harness
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // shield it from Ctrl-C
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start server %d: %w", i+1, err)
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // ends by a signal
+		_ = cmd.Wait() // servers normally exit because of a signal
 		close(exited)
 	}()
 	m.cmd, m.exited, m.stopped = cmd, exited, false
@@ -208,7 +207,7 @@ func (c *Cluster) Running(i int) bool {
 	return c.members[i].running()
 }
 
-// pids are the processes of the members, 0 for one that is down.
+// pids returns the members' process IDs, with 0 for members that are down.
 func (c *Cluster) pids() []int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -227,7 +226,7 @@ func (c *Cluster) Stop(i int, sig syscall.Signal) error {
 	m := c.members[i]
 	running, exited := m.running(), m.exited
 	if running {
-		_ = m.cmd.Process.Signal(sig)             // it may just have ended
+		_ = m.cmd.Process.Signal(sig)             // it may have just exited
 		_ = m.cmd.Process.Signal(syscall.SIGCONT) // in case it is paused
 	}
 	c.mu.Unlock()
@@ -240,7 +239,7 @@ func (c *Cluster) Stop(i int, sig syscall.Signal) error {
 	case <-exited:
 		return nil
 	case <-timer.C:
-		_ = m.cmd.Process.Kill() // the same
+		_ = m.cmd.Process.Kill() // it may have just exited
 		<-exited
 		return fmt.Errorf("server %d did not exit within %v", i+1, stopTimeout)
 	}
@@ -263,15 +262,15 @@ func (c *Cluster) signal(i int, sig syscall.Signal) error {
 }
 
 // Version returns the store's name and the version that the servers report, such as "etcd 3.7.3".
-func (c *Cluster) Version(ctx context.Context) (string, error) { return c.engine.version(ctx, 0) }
+func (c *Cluster) Version(ctx context.Context) (string, error) { return c.store.version(ctx, 0) }
 
 // Leader returns the index of the first server that considers itself the leader, or an error if none does.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	for i := range c.members {
-		ask, cancel := context.WithTimeout(ctx, askTimeout)
-		leads, err := c.engine.state(ask, i)
+		statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+		leader, err := c.store.isLeader(statusCtx, i)
 		cancel()
-		if err == nil && leads {
+		if err == nil && leader {
 			return i, nil
 		}
 	}
@@ -284,44 +283,44 @@ func (c *Cluster) AwaitHealth(ctx context.Context) error { return c.await(ctx, S
 // AwaitQuorum is like [Cluster.AwaitHealth], but requires only a majority of the servers to be ready.
 func (c *Cluster) AwaitQuorum(ctx context.Context) error { return c.await(ctx, Size/2+1) }
 
-func (c *Cluster) await(ctx context.Context, members int) error {
+func (c *Cluster) await(ctx context.Context, minReady int) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		sick := c.sick(ctx, members)
-		if sick == nil {
+		unhealthy := c.checkHealth(ctx, minReady)
+		if unhealthy == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the cluster is not ready after %v: %w", startTimeout, sick)
+			return fmt.Errorf("the cluster is not ready after %v: %w", startTimeout, unhealthy)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }
 
-// sick says why less than so many members serve, or not exactly one leads.
-func (c *Cluster) sick(ctx context.Context, members int) error {
-	type answer struct {
+// checkHealth restarts stopped members. It returns an error unless at least minReady are ready and exactly one leads.
+func (c *Cluster) checkHealth(ctx context.Context, minReady int) error {
+	type status struct {
 		leads bool
 		err   error
 	}
-	answers := make([]answer, len(c.members))
+	statuses := make([]status, len(c.members))
 	var all sync.WaitGroup
 	for i := range c.members {
 		all.Go(func() {
-			a := &answers[i]
+			a := &statuses[i]
 			if a.err = c.Run(i); a.err == nil {
-				ask, cancel := context.WithTimeout(ctx, askTimeout)
+				statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 				defer cancel()
-				a.leads, a.err = c.engine.state(ask, i)
+				a.leads, a.err = c.store.isLeader(statusCtx, i)
 			}
 		})
 	}
 	all.Wait()
 	serving, leaders := 0, 0
 	var err error
-	for i, a := range answers {
+	for i, a := range statuses {
 		if a.err != nil {
 			err = errors.Join(err, fmt.Errorf("server %d: %w", i+1, a.err))
 			continue
@@ -331,7 +330,7 @@ func (c *Cluster) sick(ctx context.Context, members int) error {
 			leaders++
 		}
 	}
-	if serving >= members && leaders == 1 {
+	if serving >= minReady && leaders == 1 {
 		return nil
 	}
 	return errors.Join(err, fmt.Errorf("ready servers: %d, leaders: %d", serving, leaders))
@@ -339,24 +338,24 @@ func (c *Cluster) sick(ctx context.Context, members int) error {
 
 // Expire terminates a session on the servers, as if it had expired.
 func (c *Cluster) Expire(ctx context.Context, session string) error {
-	return c.engine.expire(ctx, session)
+	return c.store.expire(ctx, session)
 }
 
-// Compact compacts etcd's revision history. On ZooKeeper, it returns [ErrNotHere].
-func (c *Cluster) Compact(ctx context.Context) error { return c.engine.compact(ctx) }
+// Compact compacts etcd's revision history. On ZooKeeper, it returns [ErrUnsupported].
+func (c *Cluster) Compact(ctx context.Context) error { return c.store.compact(ctx) }
 
-// Tidy removes old snapshots and transaction logs from servers whose data takes up much of a small disk.
-func (c *Cluster) Tidy(ctx context.Context) error {
+// Purge removes old snapshots and transaction logs from servers whose data takes up much of a small disk.
+func (c *Cluster) Purge(ctx context.Context) error {
 	var err error
 	for i := range Size {
-		err = errors.Join(err, c.engine.tidy(ctx, i, tidyFrom))
+		err = errors.Join(err, c.store.purge(ctx, i, purgeThreshold))
 	}
 	return err
 }
 
-// Left returns the queue entries, sessions and items that clients have left behind under root.
-func (c *Cluster) Left(ctx context.Context, root string) ([]string, error) {
-	return c.engine.left(ctx, root)
+// Leftovers returns the queue entries, sessions and items that clients have left behind under root.
+func (c *Cluster) Leftovers(ctx context.Context, root string) ([]string, error) {
+	return c.store.leftovers(ctx, root)
 }
 
 // Close kills the servers and releases the cluster's resources.
@@ -365,8 +364,8 @@ func (c *Cluster) Close() error {
 	for i := range c.members {
 		err = errors.Join(err, c.Stop(i, syscall.SIGKILL))
 	}
-	if c.engine != nil {
-		err = errors.Join(err, c.engine.close())
+	if c.store != nil {
+		err = errors.Join(err, c.store.close())
 	}
 	c.Network.close()
 	if c.Disk >= 0 {

@@ -13,20 +13,20 @@ import (
 // diskSize is the size of the disk that can be filled.
 const diskSize = "192m"
 
-// tidyFrom is from how many bytes on a member is to remove what it does not need.
-const tidyFrom = 64 << 20
+// purgeThreshold is the data size, in bytes, above which Purge removes a member's old files.
+const purgeThreshold = 64 << 20
 
 const ballastName = "ballast"
 
-// mountDisk makes the directory a small disk of its own. It needs root.
+// mountDisk mounts a small tmpfs on dir. It requires root.
 func mountDisk(dir string) error {
 	return syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+diskSize)
 }
 
-// FillDisk fills the disk of the server c.Disk. It returns [ErrNotHere] if there is no such server.
+// FillDisk fills the disk of the server c.Disk. It returns [ErrUnsupported] if there is no such server.
 func (c *Cluster) FillDisk() error {
 	if c.Disk < 0 {
-		return ErrNotHere
+		return ErrUnsupported
 	}
 	file, err := os.Create(filepath.Join(c.members[c.Disk].dir, ballastName))
 	if err != nil {

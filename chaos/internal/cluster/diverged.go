@@ -15,8 +15,8 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 )
 
-// Nobody is the index that [Cluster.Diverged] returns if no server has diverged.
-const Nobody = -1
+// NoMember is the index that [Cluster.Diverged] returns if no server has diverged.
+const NoMember = -1
 
 // Diverged returns the index of a server whose data differs permanently from the other servers' data, and a
 // description of the difference. All servers must be running.
@@ -24,18 +24,18 @@ const Nobody = -1
 // Bugs in ZooKeeper 3.8.0 can make a server lose transactions, for example when it is paused or its
 // connections are reset. The gap remains in its log, and confirmed writes are lost once that server becomes
 // the leader. ZooKeeper 3.9.6 also diverges occasionally.
-func (c *Cluster) Diverged(ctx context.Context, root string) (member int, what string, err error) {
-	z, ok := c.engine.(*zkEngine)
+func (c *Cluster) Diverged(ctx context.Context, root string) (member int, diff string, err error) {
+	z, ok := c.store.(*zkStore)
 	if !ok {
-		return Nobody, "", nil
+		return NoMember, "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	return z.diverged(ctx, root)
 }
 
-// Renew deletes the data of server i and restarts it, so that it resynchronizes from the other servers.
-func (c *Cluster) Renew(ctx context.Context, i int) error {
+// Resync deletes the data of server i and restarts it, so that it resynchronizes from the other servers.
+func (c *Cluster) Resync(ctx context.Context, i int) error {
 	if err := c.Stop(i, syscall.SIGKILL); err != nil {
 		return err
 	}
@@ -45,24 +45,24 @@ func (c *Cluster) Renew(ctx context.Context, i int) error {
 	return c.AwaitHealth(ctx)
 }
 
-// A reader is a connection to one member of ZooKeeper.
-type reader struct {
+// A memberConn is a connection to one ZooKeeper server.
+type memberConn struct {
 	conn   *gozk.Conn
 	events <-chan gozk.Event
 }
 
-func (r reader) close() {
+func (r memberConn) close() {
 	r.conn.Close()
-	for range r.events { // until the library has ended
+	for range r.events { // wait for the library's goroutines to exit
 		continue
 	}
 }
 
-// readEach runs f for each member, at the same time, after that has caught up with its leader.
-func readEach(readers []reader, f func(i int, conn *gozk.Conn) error) error {
-	errs := make([]error, len(readers))
+// readEach syncs each member with the leader and then calls f for it. The calls are concurrent.
+func readEach(conns []memberConn, f func(i int, conn *gozk.Conn) error) error {
+	errs := make([]error, len(conns))
 	var all sync.WaitGroup
-	for i, r := range readers {
+	for i, r := range conns {
 		all.Go(func() {
 			if _, errs[i] = r.conn.Sync("/"); errs[i] == nil {
 				errs[i] = f(i, r.conn)
@@ -73,13 +73,13 @@ func readEach(readers []reader, f func(i int, conn *gozk.Conn) error) error {
 	return errors.Join(errs...)
 }
 
-// copies are the zxids at which each member's copy of a node was made, 0 for none.
-type copies [Size]int64
+// czxids holds a node's creation zxid on each member, or 0 where the node does not exist.
+type czxids [Size]int64
 
-func (c copies) agree() bool { return c[0] == c[1] && c[1] == c[2] }
+func (c czxids) agree() bool { return c[0] == c[1] && c[1] == c[2] }
 
-// odd is the member that the others don't agree with.
-func (c copies) odd() int {
+// outlier returns the member that disagrees with the other two.
+func (c czxids) outlier() int {
 	for i := range c {
 		if c[(i+1)%Size] == c[(i+2)%Size] {
 			return i
@@ -88,44 +88,44 @@ func (c copies) odd() int {
 	return 0
 }
 
-// Nodes come and go meanwhile. One that a member has, or has not, before and after another
-// was seen to differ while it had caught up, is not of those.
+// Nodes are created and deleted during a comparison. A difference is permanent only if it is the same in several
+// comparisons, each of which starts with a sync.
 const (
-	looks     = 3
-	lookPause = 300 * time.Millisecond
+	comparisons        = 3
+	comparisonInterval = 300 * time.Millisecond
 )
 
-func (z *zkEngine) diverged(ctx context.Context, root string) (int, string, error) {
-	var readers []reader
+func (z *zkStore) diverged(ctx context.Context, root string) (int, string, error) {
+	var conns []memberConn
 	for _, m := range z.members {
-		conn, events, err := gozk.Connect([]string{m.client}, startTimeout, gozk.WithLogger(silent{}))
+		conn, events, err := gozk.Connect([]string{m.client}, startTimeout, gozk.WithLogger(nopLogger{}))
 		if err != nil {
-			return Nobody, "", err
+			return NoMember, "", err
 		}
-		r := reader{conn, events}
+		r := memberConn{conn, events}
 		defer r.close()
 		defer context.AfterFunc(ctx, conn.Close)()
-		readers = append(readers, r)
+		conns = append(conns, r)
 	}
-	suspects, err := differences(readers, root)
-	for range looks - 1 {
+	suspects, err := differences(conns, root)
+	for range comparisons - 1 {
 		if err != nil || len(suspects) == 0 {
-			return Nobody, "", err
+			return NoMember, "", err
 		}
-		time.Sleep(lookPause)
-		err = confirm(readers, suspects)
+		time.Sleep(comparisonInterval)
+		err = confirm(conns, suspects)
 	}
 	for path, c := range suspects {
-		return c.odd(), fmt.Sprintf("node %s has the creation zxids %x on the three servers (%d more nodes differ)", path, c, len(suspects)-1), err
+		return c.outlier(), fmt.Sprintf("node %s has the creation zxids %x on the three servers (%d more nodes differ)", path, c, len(suspects)-1), err
 	}
-	return Nobody, "", err
+	return NoMember, "", err
 }
 
-// differences are the nodes that not all members have.
-func differences(readers []reader, root string) (map[string]copies, error) {
+// differences returns the nodes under root on which the members disagree.
+func differences(conns []memberConn, root string) (map[string]czxids, error) {
 	var mu sync.Mutex
-	nodes := map[string]copies{}
-	err := readEach(readers, func(i int, conn *gozk.Conn) error {
+	nodes := map[string]czxids{}
+	err := readEach(conns, func(i int, conn *gozk.Conn) error {
 		return walk(conn, root, func(path string, stat *gozk.Stat) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -142,7 +142,7 @@ func differences(readers []reader, root string) (map[string]copies, error) {
 	return nodes, err
 }
 
-// walk visits all nodes from the path on.
+// walk calls visit for path and all of its descendants.
 func walk(conn *gozk.Conn, path string, visit func(string, *gozk.Stat)) error {
 	children, stat, err := conn.Children(path)
 	if errors.Is(err, gozk.ErrNoNode) {
@@ -160,11 +160,11 @@ func walk(conn *gozk.Conn, path string, visit func(string, *gozk.Stat)) error {
 	return nil
 }
 
-// confirm leaves those suspects about which nothing has changed.
-func confirm(readers []reader, suspects map[string]copies) error {
+// confirm rereads the suspects, and removes those that have changed on any member.
+func confirm(conns []memberConn, suspects map[string]czxids) error {
 	var mu sync.Mutex
-	now := map[string]copies{}
-	err := readEach(readers, func(i int, conn *gozk.Conn) error {
+	now := map[string]czxids{}
+	err := readEach(conns, func(i int, conn *gozk.Conn) error {
 		for path := range suspects {
 			exists, stat, err := conn.Exists(path)
 			if err != nil {

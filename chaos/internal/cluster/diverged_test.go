@@ -17,25 +17,25 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
-// TestDiverged has a member lose all its data and not know it: that is found, and mended,
-// while nodes come and go.
-func TestDiverged(t *testing.T) {
+// The test deletes a member's logs and relabels its empty snapshot as current, so the member is unaware of the loss.
+// After the repair, concurrent writes must not be mistaken for divergence.
+func TestDivergedFindsLostDataAndResyncRepairsIt(t *testing.T) {
 	t.Parallel()
 	ctx, c := startZooKeeper(t)
-	z := c.engine.(*zkEngine)
+	z := c.store.(*zkStore)
 	leader, err := c.Leader(ctx)
 	require.NoError(t, err)
-	conn, events, err := gozk.Connect([]string{z.members[leader].client}, 20*time.Second, gozk.WithLogger(silent{}))
+	conn, events, err := gozk.Connect([]string{z.members[leader].client}, 20*time.Second, gozk.WithLogger(nopLogger{}))
 	require.NoError(t, err)
-	defer reader{conn, events}.close()
+	defer memberConn{conn, events}.close()
 	require.NoError(t, create(conn, "/lost"))
 	require.NoError(t, create(conn, "/lost/too"))
 
 	victim := (leader + 1) % Size
 	require.NoError(t, c.Stop(victim, syscall.SIGKILL))
-	answer, err := word(ctx, z.members[leader].client, "srvr")
+	reply, err := fourLetterWord(ctx, z.members[leader].client, "srvr")
 	require.NoError(t, err)
-	_, zxid, _ := strings.Cut(answer, "Zxid: 0x")
+	_, zxid, _ := strings.Cut(reply, "Zxid: 0x")
 	zxid, _, _ = strings.Cut(zxid, "\n")
 	data := filepath.Join(c.members[victim].dir, "version-2")
 	logs, err := filepath.Glob(filepath.Join(data, "log.*"))
@@ -46,10 +46,10 @@ func TestDiverged(t *testing.T) {
 	require.NoError(t, os.Rename(filepath.Join(data, "snapshot.0"), filepath.Join(data, "snapshot."+zxid)))
 	require.NoError(t, c.AwaitHealth(ctx))
 
-	member, what, err := c.Diverged(ctx, "/lost")
+	member, diff, err := c.Diverged(ctx, "/lost")
 	require.NoError(t, err)
-	require.Equal(t, victim, member, what)
-	require.NoError(t, c.Renew(ctx, victim))
+	require.Equal(t, victim, member, diff)
+	require.NoError(t, c.Resync(ctx, victim))
 
 	require.NoError(t, create(conn, "/busy"))
 	stop, stopped := make(chan struct{}), make(chan error, 1)
@@ -69,19 +69,19 @@ func TestDiverged(t *testing.T) {
 		stopped <- err
 	}()
 	for _, root := range []string{"/lost", "/busy"} {
-		member, what, err = c.Diverged(ctx, root)
+		member, diff, err = c.Diverged(ctx, root)
 		require.NoError(t, err)
-		require.Equal(t, Nobody, member, what)
+		require.Equal(t, NoMember, member, diff)
 	}
 	close(stop)
 	require.NoError(t, <-stopped)
 }
 
-// startZooKeeper has a cluster for as long as the test lasts.
+// startZooKeeper starts a cluster that is closed when the test ends.
 func startZooKeeper(t *testing.T) (context.Context, *Cluster) {
 	t.Helper()
-	zkserver.ClassPath(t)                   // skips, or fails in CI, without it
-	dir, err := os.MkdirTemp("", "cluster") // a test's own directory has too long a name for sockets
+	zkserver.ClassPath(t)                   // skips the test, or fails in CI, if ZooKeeper is not installed
+	dir, err := os.MkdirTemp("", "cluster") // t.TempDir's path is too long for a Unix socket
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -27,11 +27,11 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
-// walSegment is the size of etcd's log files. It is small, so that a disk that is
-// full is noticed soon, and so that files change while things go wrong.
+// walSegment is the size of etcd's write-ahead log files. It is small so that etcd notices a full disk quickly, and so
+// that the files rotate during faults.
 const walSegment = 256 << 10
 
-// etcdMember says what member to run.
+// An etcdMember is the JSON argument of ServeEtcd.
 type etcdMember struct {
 	Dir, Name, Listen, ListenPeer string
 	Members                       map[string]string
@@ -61,14 +61,14 @@ func ServeEtcd(text string) error {
 	}
 }
 
-type etcdEngine struct {
+type etcdStore struct {
 	serve   []string
 	members []etcdMember
 	admin   *clientv3.Client
 }
 
-func newEtcd(c *Cluster, serve []string) (engine, error) {
-	e := &etcdEngine{serve: serve}
+func newEtcd(c *Cluster, serve []string) (store, error) {
+	e := &etcdStore{serve: serve}
 	public := map[string]string{}
 	var addrs []string
 	for i := range Size {
@@ -80,7 +80,7 @@ func newEtcd(c *Cluster, serve []string) (engine, error) {
 		if err != nil {
 			return nil, err
 		}
-		door, err := listen("127.0.0.1:0")
+		listener, err := listen("127.0.0.1:0")
 		if err != nil {
 			return nil, err
 		}
@@ -93,22 +93,22 @@ func newEtcd(c *Cluster, serve []string) (engine, error) {
 			return nil, err
 		}
 		name := fmt.Sprintf("m%d", i+1)
-		public[name] = door.Addr().String()
+		public[name] = listener.Addr().String()
 		addrs = append(addrs, client)
 		e.members = append(e.members, etcdMember{
 			Dir: filepath.Join(c.members[i].dir, "data"), Name: name, Listen: client, ListenPeer: peer, Members: public,
 		})
-		c.Network.door(door, func(conn net.Conn) (int, bool) { return owner(conn, c.pids()) }, i)
+		c.Network.route(listener, func(conn net.Conn) (int, bool) { return peerProcess(conn, c.pids()) }, i)
 	}
 	var err error
-	e.admin, err = clientv3.New(clientv3.Config{Endpoints: addrs, DialTimeout: askTimeout, Logger: zap.NewNop()})
+	e.admin, err = clientv3.New(clientv3.Config{Endpoints: addrs, DialTimeout: statusTimeout, Logger: zap.NewNop()})
 	return e, err
 }
 
-func (e *etcdEngine) command(i int) *exec.Cmd {
+func (e *etcdStore) command(i int) *exec.Cmd {
 	text, err := json.Marshal(e.members[i])
 	if err != nil {
-		panic(err) // of strings
+		panic(err) // the value contains only strings
 	}
 	args := append(e.serve[1:len(e.serve):len(e.serve)], string(text))
 	cmd := exec.Command(e.serve[0], args...)
@@ -116,9 +116,9 @@ func (e *etcdEngine) command(i int) *exec.Cmd {
 	return cmd
 }
 
-func (e *etcdEngine) url(addrs []string) string { return "etcd://" + strings.Join(addrs, ",") }
+func (e *etcdStore) url(addrs []string) string { return "etcd://" + strings.Join(addrs, ",") }
 
-func (e *etcdEngine) state(ctx context.Context, i int) (bool, error) {
+func (e *etcdStore) isLeader(ctx context.Context, i int) (bool, error) {
 	status, err := e.admin.Status(ctx, e.members[i].Listen)
 	switch {
 	case err != nil:
@@ -129,7 +129,7 @@ func (e *etcdEngine) state(ctx context.Context, i int) (bool, error) {
 	return status.Leader == status.Header.MemberId, nil
 }
 
-func (e *etcdEngine) version(ctx context.Context, i int) (string, error) {
+func (e *etcdStore) version(ctx context.Context, i int) (string, error) {
 	status, err := e.admin.Status(ctx, e.members[i].Listen)
 	if err != nil {
 		return "", err
@@ -137,7 +137,7 @@ func (e *etcdEngine) version(ctx context.Context, i int) (string, error) {
 	return "etcd " + status.Version, nil
 }
 
-func (e *etcdEngine) expire(ctx context.Context, session string) error {
+func (e *etcdStore) expire(ctx context.Context, session string) error {
 	id, err := strconv.ParseInt(session, 16, 64)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (e *etcdEngine) expire(ctx context.Context, session string) error {
 	return err
 }
 
-func (e *etcdEngine) compact(ctx context.Context) error {
+func (e *etcdStore) compact(ctx context.Context) error {
 	got, err := e.admin.Get(ctx, "compaction")
 	if err != nil {
 		return err
@@ -155,11 +155,11 @@ func (e *etcdEngine) compact(ctx context.Context) error {
 	return err
 }
 
-func (e *etcdEngine) tidy(context.Context, int, int64) error { return nil } // it does so by itself
+func (e *etcdStore) purge(context.Context, int, int64) error { return nil } // etcd purges automatically
 
-// left: everything that is bound to a lease, items, and the leases.
-func (e *etcdEngine) left(ctx context.Context, root string) ([]string, error) {
-	keys, err := e.admin.Get(ctx, root+"/", clientv3.WithPrefix()) // with keys only, leases are left out
+// leftovers lists the keys that have a lease, the work queue items, and the leases.
+func (e *etcdStore) leftovers(ctx context.Context, root string) ([]string, error) {
+	keys, err := e.admin.Get(ctx, root+"/", clientv3.WithPrefix()) // WithKeysOnly would omit the lease IDs
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (e *etcdEngine) left(ctx context.Context, root string) ([]string, error) {
 
 // NotifiesSuccessors reports whether a holder on etcd has notified a successor, by writing to its session's key.
 func (c *Cluster) NotifiesSuccessors(ctx context.Context, root string) bool {
-	e, ok := c.engine.(*etcdEngine)
+	e, ok := c.store.(*etcdStore)
 	if !ok {
 		return false
 	}
@@ -189,4 +189,4 @@ func (c *Cluster) NotifiesSuccessors(ctx context.Context, root string) bool {
 	return err == nil && slices.ContainsFunc(sessions.Kvs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) > 0 })
 }
 
-func (e *etcdEngine) close() error { return e.admin.Close() }
+func (e *etcdStore) close() error { return e.admin.Close() }

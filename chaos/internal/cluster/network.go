@@ -14,11 +14,11 @@ import (
 
 // A Network holds the links between servers, and between clients and servers. It is safe for concurrent use.
 type Network struct {
-	peers   [][][]*faultlink.Link // from the member that connects to the one that is connected to
-	clients [][]*faultlink.Link   // from the client to the member
+	peers   [][][]*faultlink.Link // indexed by the connecting member, then the target member
+	clients [][]*faultlink.Link   // indexed by client, then member
 
-	wg    sync.WaitGroup
-	doors []net.Listener
+	wg        sync.WaitGroup
+	listeners []net.Listener
 }
 
 func newNetwork(members, clients int) *Network {
@@ -29,7 +29,7 @@ func newNetwork(members, clients int) *Network {
 	return n
 }
 
-// addClients makes links from each client to a member, in the order of members.
+// addClients creates a link from each client to a member's address. It must be called in member order.
 func (n *Network) addClients(member string) error {
 	for c := range n.clients {
 		link, err := faultlink.New(member)
@@ -50,10 +50,9 @@ func (n *Network) Client(c int) []string {
 	return addrs
 }
 
-// door accepts connections to a member and gives each to the link of the member
-// that it comes from.
-func (n *Network) door(listener net.Listener, from func(net.Conn) (int, bool), to int) {
-	n.doors = append(n.doors, listener)
+// route accepts connections for member to, and passes each one to the link of the member that from identifies.
+func (n *Network) route(listener net.Listener, from func(net.Conn) (int, bool), to int) {
+	n.listeners = append(n.listeners, listener)
 	n.wg.Go(func() {
 		for {
 			conn, err := listener.Accept()
@@ -63,7 +62,7 @@ func (n *Network) door(listener net.Listener, from func(net.Conn) (int, bool), t
 			if i, ok := from(conn); ok && i != to {
 				n.peers[i][to][0].Serve(conn)
 			} else {
-				_ = conn.Close() // of a process that has just died
+				_ = conn.Close() // its process has just exited
 			}
 		}
 	})
@@ -129,15 +128,15 @@ func (p Path) Reset() {
 	}
 }
 
-// Lose drops the next reply on each link of the path, and any replies that follow it within d.
-func (p Path) Lose(d time.Duration) {
+// DropReplies drops the next reply on each link of the path, and any replies that follow it within d.
+func (p Path) DropReplies(d time.Duration) {
 	for _, link := range p {
 		link.Lose(d)
 	}
 }
 
-// Silence blocks traffic from server a to server b, but not from b to a.
-func (n *Network) Silence(a, b int) {
+// BlockOneWay blocks traffic from server a to server b, but not from b to a.
+func (n *Network) BlockOneWay(a, b int) {
 	Path(n.peers[a][b]).Stall(faultlink.Requests)
 	Path(n.peers[b][a]).Stall(faultlink.Replies)
 }
@@ -152,8 +151,8 @@ func (n *Network) Heal() {
 }
 
 func (n *Network) close() {
-	for _, door := range n.doors {
-		_ = door.Close() // it was open
+	for _, listener := range n.listeners {
+		_ = listener.Close()
 	}
 	n.wg.Wait()
 	for _, link := range slices.Concat(n.AllPeers(), n.AllClients()) {
@@ -161,7 +160,7 @@ func (n *Network) close() {
 	}
 }
 
-// listen is a listener on a port of the loopback interface.
+// listen opens a listener for peer connections.
 func listen(addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {

@@ -11,15 +11,15 @@ import (
 	"strings"
 )
 
-// owner is the process, of those given, that has the other end of a connection that
-// was accepted on this machine. It reports false if none of them has it.
-func owner(conn net.Conn, pids []int) (index int, ok bool) {
+// peerProcess returns the index in pids of the process that owns the other end of the local connection conn. ok is
+// false if none of them does.
+func peerProcess(conn net.Conn, pids []int) (index int, ok bool) {
 	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
 	local, isTCP2 := conn.LocalAddr().(*net.TCPAddr)
 	if !isTCP || !isTCP2 {
 		return 0, false
 	}
-	inode := inodeOf(procAddr(remote), procAddr(local))
+	inode := socketInode(procAddr(remote), procAddr(local))
 	if inode == "" {
 		return 0, false
 	}
@@ -31,7 +31,7 @@ func owner(conn net.Conn, pids []int) (index int, ok bool) {
 		dir := fmt.Sprintf("/proc/%d/fd", pid)
 		entries, err := os.ReadDir(dir)
 		if err != nil {
-			continue // it has just died
+			continue // the process has just exited
 		}
 		for _, e := range entries {
 			if target, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && target == want {
@@ -42,7 +42,7 @@ func owner(conn net.Conn, pids []int) (index int, ok bool) {
 	return 0, false
 }
 
-// procAddr is an IPv4 address as the kernel's table has it.
+// procAddr formats an IPv4 address as /proc/net/tcp does.
 func procAddr(a *net.TCPAddr) string {
 	ip := a.IP.To4()
 	if ip == nil {
@@ -51,8 +51,8 @@ func procAddr(a *net.TCPAddr) string {
 	return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], a.Port)
 }
 
-// inodeOf finds the socket with these two ends, its own first.
-func inodeOf(own, other string) string {
+// socketInode returns the inode of the socket with local address own and remote address other, or "".
+func socketInode(own, other string) string {
 	table, err := os.Open("/proc/net/tcp")
 	if err != nil {
 		return ""

@@ -13,22 +13,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestOwner(t *testing.T) {
+func TestPeerProcessFindsOwnerOfOtherEnd(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer func() { _ = listener.Close() }() // it was open
+	defer func() { _ = listener.Close() }()
 	client, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)
 	conn, err := listener.Accept()
 	require.NoError(t, err)
 	defer conn.Close()
-	index, ok := owner(conn, []int{0, 1, os.Getpid()})
+	index, ok := peerProcess(conn, []int{0, 1, os.Getpid()})
 	require.True(t, ok)
 	require.Equal(t, 2, index)
-	_, ok = owner(conn, []int{1})
+	_, ok = peerProcess(conn, []int{1})
 	require.False(t, ok)
 	require.NoError(t, client.Close())
-	_, ok = owner(conn, []int{os.Getpid()})
+	_, ok = peerProcess(conn, []int{os.Getpid()})
 	require.False(t, ok)
 }

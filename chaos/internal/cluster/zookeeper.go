@@ -25,8 +25,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
-// zkConfig has sessions from 400 ms on, and followers that give a leader up after
-// two seconds without a word.
+// zkConfig allows session timeouts from 400 ms, and makes followers abandon a leader that is silent for two seconds.
 const zkConfig = `tickTime=200
 initLimit=50
 syncLimit=10
@@ -37,23 +36,23 @@ admin.enableServer=false
 dataDir=%s
 `
 
-// zkMember is where a server listens.
+// A zkMember holds a server's directory and listen addresses.
 type zkMember struct{ dir, client, quorum, election string }
 
-type zkEngine struct {
+type zkStore struct {
 	classPath string
 	members   []zkMember
 
 	mu       sync.Mutex
-	sessions map[string]greeting // by ID
+	sessions map[string]handshake // by ID
 }
 
-func newZooKeeper(c *Cluster) (engine, error) {
+func newZooKeeper(c *Cluster) (store, error) {
 	classPath, err := zkserver.FindClassPath()
 	if err != nil {
 		return nil, err
 	}
-	z := &zkEngine{classPath: classPath, sessions: map[string]greeting{}}
+	z := &zkStore{classPath: classPath, sessions: map[string]handshake{}}
 	for i := range Size {
 		m := zkMember{dir: c.members[i].dir}
 		for _, addr := range []*string{&m.client, &m.quorum, &m.election} {
@@ -68,7 +67,7 @@ func newZooKeeper(c *Cluster) (engine, error) {
 	}
 	for _, links := range c.Network.clients {
 		for _, link := range links {
-			z.listen(link)
+			z.captureHandshakes(link)
 		}
 	}
 	if err := z.connect(c.Network); err != nil {
@@ -82,8 +81,8 @@ func newZooKeeper(c *Cluster) (engine, error) {
 	return z, nil
 }
 
-// connect makes the links between servers: for the quorum and for elections.
-func (z *zkEngine) connect(n *Network) error {
+// connect creates the quorum and election links between the servers.
+func (z *zkStore) connect(n *Network) error {
 	for from := range Size {
 		for to, m := range z.members {
 			if from == to {
@@ -103,8 +102,8 @@ func (z *zkEngine) connect(n *Network) error {
 			if from == to {
 				continue
 			}
-			// A server begins with its own address for elections, to which it wants to
-			// be called back. Addresses have the same length.
+			// A server's first message contains its own election address, which the peer uses to connect back. Replace
+			// it with the proxy's address, which has the same length.
 			own, seen := []byte(m.election), []byte(n.peers[to][from][1].Addr())
 			n.peers[from][to][1].Rewrite(func(first []byte) []byte { return bytes.Replace(first, own, seen, 1) })
 		}
@@ -112,8 +111,8 @@ func (z *zkEngine) connect(n *Network) error {
 	return nil
 }
 
-// configure writes a server's file, in which the others are where its links are.
-func (z *zkEngine) configure(i int, m zkMember, n *Network) error {
+// configure writes server i's configuration, using its links as the addresses of the other servers.
+func (z *zkStore) configure(i int, m zkMember, n *Network) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, zkConfig, m.dir)
 	port := func(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
@@ -130,43 +129,43 @@ func (z *zkEngine) configure(i int, m zkMember, n *Network) error {
 	)
 }
 
-func (z *zkEngine) command(i int) *exec.Cmd {
+func (z *zkStore) command(i int) *exec.Cmd {
 	return exec.Command("java", "-cp", z.classPath, "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-		"-Dzookeeper.preAllocSize=64", // kilobytes, so that a disk that is full is noticed soon
-		"-Dzookeeper.snapCount=20000", // so that there is not much between the snapshots that are kept
+		"-Dzookeeper.preAllocSize=64", // in KB; small so that a full disk is noticed quickly
+		"-Dzookeeper.snapCount=20000", // limits the size of the logs between snapshots
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
 		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(z.members[i].dir, "zoo.cfg"))
 }
 
-func (z *zkEngine) url(addrs []string) string { return "zk://" + strings.Join(addrs, ",") }
+func (z *zkStore) url(addrs []string) string { return "zk://" + strings.Join(addrs, ",") }
 
-func (z *zkEngine) state(ctx context.Context, i int) (bool, error) {
-	answer, err := word(ctx, z.members[i].client, "srvr")
+func (z *zkStore) isLeader(ctx context.Context, i int) (bool, error) {
+	reply, err := fourLetterWord(ctx, z.members[i].client, "srvr")
 	if err != nil {
 		return false, err
 	}
-	_, mode, ok := strings.Cut(answer, "\nMode: ")
+	_, mode, ok := strings.Cut(reply, "\nMode: ")
 	if !ok {
 		return false, errors.New("no quorum")
 	}
 	return strings.HasPrefix(mode, "leader"), nil
 }
 
-func (z *zkEngine) version(ctx context.Context, i int) (string, error) {
-	answer, err := word(ctx, z.members[i].client, "srvr")
+func (z *zkStore) version(ctx context.Context, i int) (string, error) {
+	reply, err := fourLetterWord(ctx, z.members[i].client, "srvr")
 	if err != nil {
 		return "", err
 	}
-	_, version, ok := strings.Cut(answer, "Zookeeper version: ")
+	_, version, ok := strings.Cut(reply, "Zookeeper version: ")
 	if !ok {
-		return "", fmt.Errorf("the server's reply contains no version: %.100q", answer)
+		return "", fmt.Errorf("the server's reply contains no version: %.100q", reply)
 	}
-	version, _, _ = strings.Cut(version, "-") // what follows is the build
+	version, _, _ = strings.Cut(version, "-") // drop the build ID
 	return "ZooKeeper " + version, nil
 }
 
-// word sends one of ZooKeeper's four letter words.
-func word(ctx context.Context, addr, letters string) (string, error) {
+// fourLetterWord sends one of ZooKeeper's four-letter commands and returns the reply.
+func fourLetterWord(ctx context.Context, addr, command string) (string, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return "", err
@@ -177,19 +176,18 @@ func word(ctx context.Context, addr, letters string) (string, error) {
 			return "", err
 		}
 	}
-	if _, err := io.WriteString(conn, letters); err != nil {
+	if _, err := io.WriteString(conn, command); err != nil {
 		return "", err
 	}
-	answer, err := io.ReadAll(conn)
-	return string(answer), err
+	reply, err := io.ReadAll(conn)
+	return string(reply), err
 }
 
-// kept is how many snapshots, and what came after, a member keeps: the fewest that the
-// tool allows.
-const kept = "3"
+// keptSnapshots is the number of snapshots that purge keeps, with their logs. It is PurgeTxnLog's minimum.
+const keptSnapshots = "3"
 
-// tidy has ZooKeeper's own tool do what the servers do once an hour at the most.
-func (z *zkEngine) tidy(ctx context.Context, i int, most int64) error {
+// purge runs ZooKeeper's PurgeTxnLog tool, because the servers purge automatically at most once per hour.
+func (z *zkStore) purge(ctx context.Context, i int, maxBytes int64) error {
 	dir := z.members[i].dir
 	files, err := os.ReadDir(filepath.Join(dir, "version-2"))
 	if err != nil {
@@ -197,36 +195,36 @@ func (z *zkEngine) tidy(ctx context.Context, i int, most int64) error {
 	}
 	size := int64(0)
 	for _, f := range files {
-		if info, err := f.Info(); err == nil { // else it is gone already
+		if info, err := f.Info(); err == nil { // the file may have been removed
 			size += info.Size()
 		}
 	}
-	if size <= most {
+	if size <= maxBytes {
 		return nil
 	}
-	said, err := exec.CommandContext(ctx, "java", "-cp", z.classPath, "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-		"org.apache.zookeeper.server.PurgeTxnLog", dir, "-n", kept).CombinedOutput()
+	output, err := exec.CommandContext(ctx, "java", "-cp", z.classPath, "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		"org.apache.zookeeper.server.PurgeTxnLog", dir, "-n", keptSnapshots).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("remove old snapshots of server %d: %w: %s", i+1, err, said)
+		return fmt.Errorf("remove old snapshots of server %d: %w: %s", i+1, err, output)
 	}
 	return nil
 }
 
-func (z *zkEngine) compact(context.Context) error { return ErrNotHere }
+func (z *zkStore) compact(context.Context) error { return ErrUnsupported }
 
-// left: everything that is bound to a session, and items.
-func (z *zkEngine) left(ctx context.Context, root string) ([]string, error) {
+// leftovers lists the ephemeral nodes and the work queue items.
+func (z *zkStore) leftovers(ctx context.Context, root string) ([]string, error) {
 	var addrs []string
 	for _, m := range z.members {
 		addrs = append(addrs, m.client)
 	}
-	conn, events, err := gozk.Connect(addrs, 10*time.Second, gozk.WithLogger(silent{}))
+	conn, events, err := gozk.Connect(addrs, 10*time.Second, gozk.WithLogger(nopLogger{}))
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		conn.Close()
-		for range events { // until the library has ended
+		for range events { // wait for the library's goroutines to exit
 			continue
 		}
 	}()
@@ -234,10 +232,10 @@ func (z *zkEngine) left(ctx context.Context, root string) ([]string, error) {
 	if _, err := conn.Sync("/"); err != nil {
 		return nil, err
 	}
-	return leftBelow(conn, root, root)
+	return leftoversUnder(conn, root, root)
 }
 
-func leftBelow(conn *gozk.Conn, root, path string) ([]string, error) {
+func leftoversUnder(conn *gozk.Conn, root, path string) ([]string, error) {
 	children, stat, err := conn.Children(path)
 	if errors.Is(err, gozk.ErrNoNode) {
 		return nil, nil
@@ -246,7 +244,7 @@ func leftBelow(conn *gozk.Conn, root, path string) ([]string, error) {
 		return nil, err
 	}
 	var left []string
-	const container = -1 << 63 // the owner of nodes that the server removes when they are empty
+	const container = -1 << 63 // the EphemeralOwner of container nodes
 	if stat.EphemeralOwner != 0 && stat.EphemeralOwner != container {
 		left = append(left, path)
 	}
@@ -255,7 +253,7 @@ func leftBelow(conn *gozk.Conn, root, path string) ([]string, error) {
 		if strings.HasPrefix(child, root+"/item/") && strings.Contains(name, "-value-") {
 			left = append(left, child)
 		}
-		below, err := leftBelow(conn, root, child)
+		below, err := leftoversUnder(conn, root, child)
 		if err != nil {
 			return nil, err
 		}
@@ -264,19 +262,19 @@ func leftBelow(conn *gozk.Conn, root, path string) ([]string, error) {
 	return left, nil
 }
 
-type silent struct{}
+type nopLogger struct{}
 
-func (silent) Printf(string, ...any) {}
+func (nopLogger) Printf(string, ...any) {}
 
-// A greeting is what a server says first: the session and its password.
-type greeting struct {
+// A handshake holds the session ID and password from a server's first reply.
+type handshake struct {
 	session  int64
 	password []byte
 }
 
-// listen learns the sessions' passwords, with which they can be ended.
-func (z *zkEngine) listen(link *faultlink.Link) {
-	heads := map[int][]byte{} // of the replies of connections; nil once it was read
+// captureHandshakes records the session passwords that pass through link, which expire needs.
+func (z *zkStore) captureHandshakes(link *faultlink.Link) {
+	heads := map[int][]byte{} // the first reply bytes, by connection; nil once parsed
 	link.Observe(func(conn int, dir faultlink.Direction, data []byte) {
 		if dir != faultlink.Replies {
 			return
@@ -287,30 +285,30 @@ func (z *zkEngine) listen(link *faultlink.Link) {
 		}
 		head = append(head, data...)
 		heads[conn] = head
-		const fixed = 4 + 4 + 4 + 8 + 4 // length, protocol, timeout, session, length of the password
+		const fixed = 4 + 4 + 4 + 8 + 4 // length, protocol, timeout, session, password length
 		if len(head) < fixed {
 			return
 		}
 		size := int(binary.BigEndian.Uint32(head[20:]))
 		if size > 16 {
-			heads[conn] = nil // not a greeting
+			heads[conn] = nil // not a handshake
 			return
 		}
 		if len(head) < fixed+size {
 			return
 		}
 		heads[conn] = nil
-		g := greeting{session: int64(binary.BigEndian.Uint64(head[12:])), password: bytes.Clone(head[fixed : fixed+size])}
+		h := handshake{session: int64(binary.BigEndian.Uint64(head[12:])), password: bytes.Clone(head[fixed : fixed+size])}
 		z.mu.Lock()
 		defer z.mu.Unlock()
-		z.sessions[fmt.Sprintf("0x%x", uint64(g.session))] = g
+		z.sessions[fmt.Sprintf("0x%x", uint64(h.session))] = h
 	})
 }
 
-// expire opens the same session a second time and closes it.
-func (z *zkEngine) expire(ctx context.Context, session string) error {
+// expire attaches to the session from a second connection, and closes the session.
+func (z *zkStore) expire(ctx context.Context, session string) error {
 	z.mu.Lock()
-	g, ok := z.sessions[session]
+	h, ok := z.sessions[session]
 	z.mu.Unlock()
 	if !ok {
 		return fmt.Errorf("the proxy did not observe the handshake of session %s", session)
@@ -328,22 +326,22 @@ func (z *zkEngine) expire(ctx context.Context, session string) error {
 	connect := binary.BigEndian.AppendUint32(nil, 0)      // protocol
 	connect = binary.BigEndian.AppendUint64(connect, 0)   // last zxid seen
 	connect = binary.BigEndian.AppendUint32(connect, 4e3) // timeout
-	connect = binary.BigEndian.AppendUint64(connect, uint64(g.session))
-	connect = binary.BigEndian.AppendUint32(connect, uint32(len(g.password)))
-	connect = append(connect, g.password...)
+	connect = binary.BigEndian.AppendUint64(connect, uint64(h.session))
+	connect = binary.BigEndian.AppendUint32(connect, uint32(len(h.password)))
+	connect = append(connect, h.password...)
 	if err := send(conn, connect); err != nil {
 		return err
 	}
-	answer, err := receive(conn)
+	reply, err := receive(conn)
 	if err != nil {
 		return err
 	}
-	if len(answer) < 16 || int64(binary.BigEndian.Uint64(answer[8:])) != g.session {
+	if len(reply) < 16 || int64(binary.BigEndian.Uint64(reply[8:])) != h.session {
 		return fmt.Errorf("session %s has already expired", session)
 	}
 	const closeSession = -11
-	bye := binary.BigEndian.AppendUint32(nil, 1)
-	if err := send(conn, binary.BigEndian.AppendUint32(bye, uint32(0x100000000+closeSession))); err != nil {
+	header := binary.BigEndian.AppendUint32(nil, 1)
+	if err := send(conn, binary.BigEndian.AppendUint32(header, uint32(0x100000000+closeSession))); err != nil {
 		return err
 	}
 	_, err = receive(conn)
@@ -369,4 +367,4 @@ func receive(conn io.Reader) ([]byte, error) {
 	return packet, err
 }
 
-func (z *zkEngine) close() error { return nil }
+func (z *zkStore) close() error { return nil }

@@ -22,7 +22,7 @@ import (
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		panic(err) // every Linux has this clock
+		panic(err) // Linux always has this clock
 	}
 	return time.Duration(ts.Nano())
 }
@@ -31,87 +31,87 @@ func Now() time.Duration {
 func Wall() time.Time {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_REALTIME, &ts); err != nil {
-		panic(err) // every Linux has this clock
+		panic(err) // Linux always has this clock
 	}
 	return time.Unix(ts.Unix())
 }
 
-// What is the type of an event.
-type What string
+// An EventType identifies what happened in an event.
+type EventType string
 
 // The events of an operation, in order. Locks, semaphores, elections and queue items are all requested,
 // granted, held and released.
 const (
-	Called   What = "called"   // the request is about to be sent
-	Granted  What = "granted"  // the request succeeded; Token is the fencing token
-	Failed   What = "failed"   // the request was rejected or abandoned; Err is the reason
-	Ended    What = "ended"    // the holder detected that the hold was lost; Err is the reason
-	Changed  What = "changed"  // a write lock was downgraded to a read lock
-	Release  What = "release"  // the hold is about to be released
-	Released What = "released" // the release returned; Err is set if its outcome is uncertain
+	Called     EventType = "called"   // the request is about to be sent
+	Granted    EventType = "granted"  // the request succeeded; Token is the fencing token
+	Failed     EventType = "failed"   // the request was rejected or abandoned; Err is the reason
+	Lost       EventType = "ended"    // the holder detected that the hold was lost; Err is the reason
+	Downgraded EventType = "changed"  // a write lock was downgraded to a read lock
+	Release    EventType = "release"  // the hold is about to be released
+	Released   EventType = "released" // the release returned; Err is set if its outcome is uncertain
 )
 
 // The other events.
 const (
-	Opening What = "opening" // a holder is about to read a fenced register with Token
-	Opened  What = "opened"  // the read returned Value, or was rejected with Err
-	Writing What = "writing" // a holder is about to write Value to a fenced register with Token
-	Wrote   What = "wrote"   // the write succeeded, or was rejected with Err
+	Opening EventType = "opening" // a holder is about to read a fenced register with Token
+	Opened  EventType = "opened"  // the read returned Value, or was rejected with Err
+	Writing EventType = "writing" // a holder is about to write Value to a fenced register with Token
+	Wrote   EventType = "wrote"   // the write succeeded, or was rejected with Err
 
-	Asking   What = "asking"   // an operator is about to send a release request
-	Breaking What = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
+	Asking   EventType = "asking"   // an operator is about to send a release request
+	Breaking EventType = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
 
-	Resetting What = "resetting" // a job is about to be reset; ID is its next tick
+	Resetting EventType = "resetting" // a job is about to be reset; ID is its next tick
 
-	Putting What = "putting" // item ID is about to be put into a queue
-	Put     What = "put"     // the put returned; Err is set if its outcome is uncertain
+	Putting EventType = "putting" // item ID is about to be put into a queue
+	Put     EventType = "put"     // the put returned; Err is set if its outcome is uncertain
 
-	Saw What = "saw" // an observer saw the leader of term Token
+	SawLeader EventType = "saw" // an observer saw the leader of term Token
 
-	Started What = "started" // the process started, with the given PID
-	Session What = "session" // the process opened session ID
-	Stalled What = "stalled" // the process was not running from Since until T
-	Ran     What = "ran"     // the function of a Once is running for key ID
-	Keeping What = "keeping" // the process started a long hold, as the harness requested
-	Stopped What = "stopped" // the process is exiting; Err and Left report errors and leaked goroutines
+	Started  EventType = "started" // the process started, with the given PID
+	Session  EventType = "session" // the process opened session ID
+	Stalled  EventType = "stalled" // the process was not running from Since until T
+	Ran      EventType = "ran"     // the function of a Once is running for key ID
+	LongHold EventType = "keeping" // the process started a long hold, as the harness requested
+	Stopped  EventType = "stopped" // the process is exiting; Err and Leaked report errors and leaked goroutines
 
-	Begin   What = "begin"   // fault Name started
-	End     What = "end"     // fault Name ended
-	Killed  What = "killed"  // the process was killed after T
-	Paused  What = "paused"  // the process was paused from Since until T
-	Expire  What = "expire"  // the harness is about to terminate the process's session
-	Expired What = "expired" // the backend confirmed the termination before T
-	Woken   What = "woken"   // a server resumed after a pause; see pauseMember
-	Renewed What = "renewed" // a server that had lost data was resynchronized; Err describes the difference
-	Healed  What = "healed"  // all faults have ended, and a majority of the servers is ready
-	Served  What = "served"  // every loop has made progress since Healed
-	Note    What = "note"    // a free-form note for the report
-	Wrong   What = "wrong"   // the harness or a worker detected a violation; Err describes it
+	FaultBegin    EventType = "begin"   // fault Name started
+	FaultEnd      EventType = "end"     // fault Name ended
+	Killed        EventType = "killed"  // the process was killed after T
+	Paused        EventType = "paused"  // the process was paused from Since until T
+	Expire        EventType = "expire"  // the harness is about to terminate the process's session
+	Expired       EventType = "expired" // the backend confirmed the termination before T
+	ServerResumed EventType = "woken"   // a server resumed after a pause; see pauseMember
+	Resynced      EventType = "renewed" // a server that had lost data was resynchronized; Err describes the difference
+	Healed        EventType = "healed"  // all faults have ended, and a majority of the servers is ready
+	Recovered     EventType = "served"  // every loop has made progress since Healed
+	Note          EventType = "note"    // a free-form note for the report
+	Violation     EventType = "wrong"   // the harness or a worker detected a violation; Err describes it
 )
 
 // The kinds of objects.
 const (
-	Mutex     = "mutex"
-	Writer    = "writer" // a writer of a read-write lock
-	Reader    = "reader" // a reader of a read-write lock
-	Semaphore = "semaphore"
-	Election  = "election"
-	Queue     = "queue"
-	Limiter   = "limiter"
-	Counter   = "counter"
-	Once      = "once"
-	Shard     = "shard"
-	Seized    = "seized"   // a mutex that operators break and send release requests to
-	Operator  = "operator" // an operator who acts on a Seized mutex
-	Group     = "group"
-	View      = "view"  // a read of a group's members
-	Round     = "round" // a round of a double barrier
-	Barrier   = "barrier"
-	Passer    = "passer" // a wait for a barrier to be lifted
-	Latch     = "latch"
-	Awaiter   = "awaiter" // a wait for a latch to open
-	Job       = "job"
-	Register  = "register"
+	Mutex       = "mutex"
+	Writer      = "writer" // a writer of a read-write lock
+	Reader      = "reader" // a reader of a read-write lock
+	Semaphore   = "semaphore"
+	Election    = "election"
+	Queue       = "queue"
+	Limiter     = "limiter"
+	Counter     = "counter"
+	Once        = "once"
+	Shard       = "shard"
+	Seized      = "seized"   // a mutex that operators break and send release requests to
+	Operator    = "operator" // an operator who acts on a Seized mutex
+	Group       = "group"
+	GroupRead   = "view"  // a read of a group's members
+	Round       = "round" // a round of a double barrier
+	Barrier     = "barrier"
+	BarrierWait = "passer" // a wait for a barrier to be lifted
+	Latch       = "latch"
+	LatchWait   = "awaiter" // a wait for a latch to open
+	Job         = "job"
+	Register    = "register"
 )
 
 // The operations on barriers and latches, which are stored in an event's ID.
@@ -122,33 +122,33 @@ const (
 	Remove    = "remove"
 )
 
-// OfClients is the Kind of faults that leave the servers and the links between them intact.
-const OfClients = "clients"
+// ClientFault is the Kind of faults that leave the servers and the links between them intact.
+const ClientFault = "clients"
 
 // ExpireSession is the name of the fault that terminates a live session.
 const ExpireSession = "expire-session"
 
-// RefusedByFence is the Err of a register access that was rejected because of a stale fencing token.
-const RefusedByFence = "stale token"
+// StaleToken is the Err of a register access that was rejected because of a stale fencing token.
+const StaleToken = "stale token"
 
 // An Event is one line of a history.
 type Event struct {
-	T     time.Duration `json:"t"`              // the time of the event; see Now
-	Proc  string        `json:"proc,omitempty"` // the process, such as w1.2 for the second process of worker w1
-	Loop  string        `json:"loop,omitempty"` // the goroutine within the process, such as mutex/hot/0
-	Op    int64         `json:"op,omitempty"`   // the operation's sequence number within its process
-	What  What          `json:"what"`
-	Kind  string        `json:"kind,omitempty"`
-	Name  string        `json:"name,omitempty"`
-	Token uint64        `json:"token,omitempty"`
-	N     int           `json:"n,omitempty"` // permits, rate-limit tokens, an increment, or an item's attempt number
-	Value int64         `json:"value,omitempty"`
-	ID    string        `json:"id,omitempty"`
-	IDs   []string      `json:"ids,omitempty"` // the members that a read of a group returned
-	Since time.Duration `json:"since,omitempty"`
-	PID   int           `json:"pid,omitempty"`
-	Err   string        `json:"err,omitempty"`
-	Left  []string      `json:"left,omitempty"`
+	T      time.Duration `json:"t"`              // the time of the event; see Now
+	Proc   string        `json:"proc,omitempty"` // the process, such as w1.2 for the second process of worker w1
+	Loop   string        `json:"loop,omitempty"` // the goroutine within the process, such as mutex/hot/0
+	Op     int64         `json:"op,omitempty"`   // the operation's sequence number within its process
+	Type   EventType     `json:"what"`
+	Kind   string        `json:"kind,omitempty"`
+	Name   string        `json:"name,omitempty"`
+	Token  uint64        `json:"token,omitempty"`
+	N      int           `json:"n,omitempty"` // permits, rate-limit tokens, an increment, or an item's attempt number
+	Value  int64         `json:"value,omitempty"`
+	ID     string        `json:"id,omitempty"`
+	IDs    []string      `json:"ids,omitempty"` // the members that a read of a group returned
+	Since  time.Duration `json:"since,omitempty"`
+	PID    int           `json:"pid,omitempty"`
+	Err    string        `json:"err,omitempty"`
+	Leaked []string      `json:"left,omitempty"`
 }
 
 // A Log writes events to a writer, with one Write call per event. It is safe for concurrent use.
@@ -165,7 +165,7 @@ func NewLog(w io.Writer, proc string) *Log { return &Log{proc: proc, w: w} }
 // Add writes an event. If the event has no timestamp, Add uses the current time.
 func (l *Log) Add(e Event) {
 	if e.T == 0 {
-		e.T = Now() // before others are waited for, or a reader that is slow
+		e.T = Now() // before blocking on the mutex or on a slow reader
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -188,7 +188,7 @@ func (l *Log) Err() error {
 	return l.err
 }
 
-const longestLine = 1 << 20
+const maxLineSize = 1 << 20
 
 // Read calls each for every event in r. It ignores an incomplete last line, which a killed process can leave.
 func Read(r io.Reader, each func(Event)) error {
@@ -201,7 +201,7 @@ func Read(r io.Reader, each func(Event)) error {
 		if err != nil {
 			return err
 		}
-		if len(line) > longestLine {
+		if len(line) > maxLineSize {
 			return fmt.Errorf("history line too long (%d bytes)", len(line))
 		}
 		var e Event

@@ -20,17 +20,17 @@ import (
 
 // The mutations.
 const (
-	None            = "none"                 // no bug
-	NoRecheck       = "no-recheck"           // treats the end of a wait as a grant, without rechecking the queue
-	UnlockByName    = "unlock-by-name"       // unlocks by removing the first entry, regardless of its owner
-	NoSessionCheck  = "no-session-check"     // does not check that its own entry still exists
-	LateDeadline    = "late-deadline"        // measures the TTL from a renewal's reply instead of its request
-	LeftBehind      = "left-behind"          // leaves the queue entry behind when a waiter gives up
-	MissingWatch    = "missing-watch"        // watches the predecessor without checking that it still exists
-	KeyTwice        = "key-twice"            // uses the same key for all of a session's entries in a queue
-	dialTimeout     = 2 * time.Second        //
-	settlingTimeout = 500 * time.Millisecond // of one attempt to learn what became of a request
+	None           = "none"             // no bug
+	NoRecheck      = "no-recheck"       // treats the end of a wait as a grant, without rechecking the queue
+	UnlockByName   = "unlock-by-name"   // unlocks by removing the first entry, regardless of its owner
+	NoSessionCheck = "no-session-check" // does not check that its own entry still exists
+	LateDeadline   = "late-deadline"    // measures the TTL from a renewal's reply instead of its request
+	LeftBehind     = "left-behind"      // leaves the queue entry behind when a waiter gives up
+	MissingWatch   = "missing-watch"    // watches the predecessor without checking that it still exists
+	KeyTwice       = "key-twice"        // uses the same key for all of a session's entries in a queue
 )
+
+const dialTimeout = 2 * time.Second
 
 // Names returns the names of all mutations, starting with [None].
 func Names() []string {
@@ -54,7 +54,7 @@ func Open(_ context.Context, mutation, url string, ttl time.Duration, o recipes.
 
 const root = "/chaos/lock/"
 
-var errNotMade = errors.New("the mutant driver supports only mutexes")
+var errUnsupported = errors.New("the mutant driver supports only mutexes")
 
 type store struct {
 	client   *clientv3.Client
@@ -75,9 +75,11 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	}, nil
 }
 
-func (s *store) List(context.Context, driver.Scope) ([]driver.Entry, error) { return nil, errNotMade }
+func (s *store) List(context.Context, driver.Scope) ([]driver.Entry, error) {
+	return nil, errUnsupported
+}
 
-// Watch is for inboxes, and nobody writes to any.
+// Watch reports no events. Only inboxes are watched, and nothing writes to them in mutation tests.
 func (s *store) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Event)) error {
 	sink(driver.Event{Type: driver.Reset})
 	sink(driver.Event{Type: driver.Synced})
@@ -86,22 +88,22 @@ func (s *store) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Even
 }
 
 func (s *store) Swap(context.Context, driver.Entry, []byte) (driver.Entry, error) {
-	return driver.Entry{}, errNotMade
+	return driver.Entry{}, errUnsupported
 }
 
 func (s *store) Close() error { return s.client.Close() }
 
 type session struct {
 	*store
-	lease clientv3.LeaseID
-	ttl   time.Duration
-	done  chan struct{}
-	over  sync.Once
+	lease    clientv3.LeaseID
+	ttl      time.Duration
+	done     chan struct{}
+	doneOnce sync.Once
 
 	mu      sync.Mutex
 	entries int
-	first   map[string]bool // entries that were seen to be the first
-	renewal *renewal        // under way, for LateDeadline
+	first   map[string]bool // entries that were seen at the front of their queue
+	renewal *renewal        // the renewal in flight, for LateDeadline
 }
 
 type renewal struct {
@@ -123,14 +125,13 @@ func (s *session) Renew(ctx context.Context) error {
 func (s *session) renew(ctx context.Context) error {
 	_, err := s.client.KeepAliveOnce(ctx, s.lease)
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		s.over.Do(func() { close(s.done) })
+		s.doneOnce.Do(func() { close(s.done) })
 		return driver.ErrSessionOver
 	}
 	return err
 }
 
-// renewLate waits for the reply to whatever request is under way, as who reads replies
-// from a stream does.
+// renewLate accepts the reply to any renewal that is in flight, like a client that reads replies from a stream.
 func (s *session) renewLate(ctx context.Context) error {
 	s.mu.Lock()
 	r := s.renewal
@@ -168,17 +169,17 @@ func (s *session) Enter(ctx context.Context, queue driver.Queue, value []byte) (
 	}
 	own := driver.Entry{Queue: queue, ID: key, Session: s.ID(), Value: value}
 	for ctx.Err() == nil {
-		try, cancel := context.WithTimeout(ctx, s.ttl/4)
-		put, err := s.client.Txn(try).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
+		attemptCtx, cancel := context.WithTimeout(ctx, s.ttl/4)
+		put, err := s.client.Txn(attemptCtx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
 			Then(clientv3.OpPut(key, string(value), clientv3.WithLease(s.lease))).
 			Else(clientv3.OpGet(key)).Commit()
 		if err == nil {
 			own.Revision = uint64(put.Header.Revision)
-			if !put.Succeeded { // by an attempt whose reply was lost
+			if !put.Succeeded { // created by an earlier attempt whose reply was lost
 				own.Revision = uint64(put.Responses[0].GetResponseRange().Kvs[0].CreateRevision)
 			}
 			var ahead *driver.Entry
-			if ahead, err = s.look(try, own); err == nil || errors.Is(err, driver.ErrSessionOver) {
+			if ahead, err = s.predecessor(attemptCtx, own); err == nil || errors.Is(err, driver.ErrSessionOver) {
 				cancel()
 				return own, ahead, err
 			}
@@ -192,8 +193,8 @@ func (s *session) Enter(ctx context.Context, queue driver.Queue, value []byte) (
 	return driver.Entry{}, nil, ctx.Err()
 }
 
-// look is what is directly ahead.
-func (s *session) look(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
+// predecessor returns the entry directly ahead of own, or nil if own is first.
+func (s *session) predecessor(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
 	last := append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(int64(own.Revision)-1))
 	found, err := s.client.Txn(ctx).Then(clientv3.OpGet(own.ID), clientv3.OpGet(prefix(own.Queue), last...)).Commit()
 	if err != nil {
@@ -201,7 +202,7 @@ func (s *session) look(ctx context.Context, own driver.Entry) (*driver.Entry, er
 	}
 	self, ahead := found.Responses[0].GetResponseRange().Kvs, found.Responses[1].GetResponseRange().Kvs
 	if s.mutation != NoSessionCheck && (len(self) == 0 || uint64(self[0].CreateRevision) != own.Revision) {
-		return nil, s.gone(ctx)
+		return nil, s.missingEntryError(ctx)
 	}
 	if len(ahead) == 0 {
 		s.mu.Lock()
@@ -214,9 +215,9 @@ func (s *session) look(ctx context.Context, own driver.Entry) (*driver.Entry, er
 
 func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
 	if s.mutation == NoRecheck {
-		return nil, nil // it has waited, after all
+		return nil, nil // the bug: assume that the end of a wait means a grant
 	}
-	return s.look(ctx, own)
+	return s.predecessor(ctx, own)
 }
 
 func (s *session) Await(ctx context.Context, other driver.Entry) error {
@@ -245,7 +246,7 @@ func (s *session) Await(ctx context.Context, other driver.Entry) error {
 }
 
 func (s *session) Update(context.Context, driver.Entry, []byte) (driver.Entry, error) {
-	return driver.Entry{}, errNotMade
+	return driver.Entry{}, errUnsupported
 }
 
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
@@ -266,13 +267,13 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	removed, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(own.ID), "=", int64(own.Revision))).
 		Then(clientv3.OpDelete(own.ID)).Commit()
 	if err == nil && !removed.Succeeded {
-		return s.gone(ctx)
+		return s.missingEntryError(ctx)
 	}
 	return err
 }
 
-// gone is why the own entry is not there.
-func (s *session) gone(ctx context.Context) error {
+// missingEntryError returns the error that explains why the session's entry no longer exists.
+func (s *session) missingEntryError(ctx context.Context) error {
 	lease, err := s.client.TimeToLive(ctx, s.lease)
 	switch {
 	case err != nil:

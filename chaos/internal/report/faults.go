@@ -11,44 +11,44 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// A finding is a violation, and when it was found.
+// A finding is a violation with its formatted time.
 type finding struct {
 	check.Violation
-	After string // the beginning; "" if it has no moment
+	After string // since the start of the run; "" if the violation has no time
 }
 
 func (v *view) findings(all []check.Violation) []finding {
 	var findings []finding
-	for _, found := range all {
-		f := finding{Violation: found}
-		if found.At > 0 {
-			f.After = (found.At - v.from).Round(time.Millisecond).String()
+	for _, violation := range all {
+		f := finding{Violation: violation}
+		if violation.At > 0 {
+			f.After = (violation.At - v.from).Round(time.Millisecond).String()
 		}
 		findings = append(findings, f)
 	}
 	return findings
 }
 
-// A faultRow is what a kind of fault did to those who wait in a line.
+// A faultRow summarizes the impact of one kind of fault on waiters.
 type faultRow struct {
-	Name           string
-	Times          int
-	Waits, Healing spread // while it lasted, and from its end until all were served again
+	Name            string
+	Count           int
+	Waits, Recovery summary // wait times during the fault, and recovery times after it
 }
 
-// A spread is the median of some times, and the longest.
-type spread struct{ Median, Longest time.Duration }
+// A summary is the median and maximum of some durations.
+type summary struct{ Median, Max time.Duration }
 
-func spreadOf(all []time.Duration) spread {
+func summarize(all []time.Duration) summary {
 	if len(all) == 0 {
-		return spread{}
+		return summary{}
 	}
 	slices.Sort(all)
-	return spread{shown(all[len(all)/2]), shown(all[len(all)-1])}
+	return summary{roundToThreeDigits(all[len(all)/2]), roundToThreeDigits(all[len(all)-1])}
 }
 
-// shown has about three digits.
-func shown(d time.Duration) time.Duration {
+// roundToThreeDigits rounds d to about three significant digits.
+func roundToThreeDigits(d time.Duration) time.Duration {
 	for unit := time.Microsecond; ; unit *= 10 {
 		if d < 1000*unit {
 			return d.Round(unit)
@@ -56,52 +56,51 @@ func shown(d time.Duration) time.Duration {
 	}
 }
 
-// none is the row of the times without any fault.
-const none = "none"
+// noFault names the row for the periods without any fault.
+const noFault = "none"
 
-// faultRows has a row for each kind of fault, and one for the times without any. What came
-// together counts for each.
+// faultRows returns a row for each kind of fault, and one for noFault. Concurrent faults share their measurements.
 func (v *view) faultRows() []faultRow {
-	times := map[string]int{none: 1}
-	waits, healing := map[string][]time.Duration{}, map[string][]time.Duration{}
-	var now, over []string // the faults there are, and those that all have not recovered from
-	called := map[round]time.Duration{}
+	counts := map[string]int{noFault: 1}
+	waits, recovery := map[string][]time.Duration{}, map[string][]time.Duration{}
+	var active, recovering []string
+	called := map[opKey]time.Duration{}
 	for _, e := range v.events {
-		switch e.What {
-		case history.Begin:
+		switch e.Type {
+		case history.FaultBegin:
 			if e.Err == "" {
-				times[e.Name]++
+				counts[e.Name]++
 			}
-			now = append(now, e.Name)
-		case history.End:
-			now = slices.DeleteFunc(now, func(name string) bool { return name == e.Name })
-			over = append(over, e.Name)
-		case history.Served:
-			for _, name := range over {
-				healing[name] = append(healing[name], e.T-e.Since)
+			active = append(active, e.Name)
+		case history.FaultEnd:
+			active = slices.DeleteFunc(active, func(name string) bool { return name == e.Name })
+			recovering = append(recovering, e.Name)
+		case history.Recovered:
+			for _, name := range recovering {
+				recovery[name] = append(recovery[name], e.T-e.Since)
 			}
-			over = nil
+			recovering = nil
 		case history.Called:
-			called[round{e.Proc, e.Op}] = e.T
+			called[opKey{e.Proc, e.Op}] = e.T
 		case history.Granted:
-			if !slices.Contains(lines, e.Kind) {
+			if !slices.Contains(queuedKinds, e.Kind) {
 				continue
 			}
-			at := now
-			if len(now)+len(over) == 0 {
-				at = []string{none}
+			causes := active
+			if len(active)+len(recovering) == 0 {
+				causes = []string{noFault}
 			}
-			for _, name := range at {
-				waits[name] = append(waits[name], e.T-called[round{e.Proc, e.Op}])
+			for _, name := range causes {
+				waits[name] = append(waits[name], e.T-called[opKey{e.Proc, e.Op}])
 			}
 		}
 	}
 	var rows []faultRow
-	for name, n := range times {
-		rows = append(rows, faultRow{name, n, spreadOf(waits[name]), spreadOf(healing[name])})
+	for name, n := range counts {
+		rows = append(rows, faultRow{name, n, summarize(waits[name]), summarize(recovery[name])})
 	}
 	slices.SortFunc(rows, func(a, b faultRow) int {
-		return cmp.Or(cmp.Compare(b.Waits.Longest, a.Waits.Longest), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Waits.Max, a.Waits.Max), cmp.Compare(a.Name, b.Name))
 	})
 	return rows
 }

@@ -18,33 +18,33 @@ import (
 
 // A Page holds the data for a report.
 type Page struct {
-	Engine    string
-	Command   string // the command that repeats the run
-	Seed      uint64
-	Duration  time.Duration
-	Facts     []Fact
-	Events    []history.Event // sorted by time
-	Result    check.Result
-	Registers []Fact
-	Left      []string // faults that the machine or store does not support
+	Engine      string
+	Command     string // the command that repeats the run
+	Seed        uint64
+	Duration    time.Duration
+	Facts       []Fact
+	Events      []history.Event // sorted by time
+	Result      check.Result
+	Registers   []Fact
+	Unsupported []string // faults that the machine or store does not support
 }
 
 // A Fact is a table row with a name and a value.
 type Fact struct{ Name, Value string }
 
 //go:embed page.html.tmpl
-var text string
+var pageTemplate string
 
 // Write writes the report as HTML.
 func (p Page) Write(w io.Writer) error {
-	t, err := template.New("page").Parse(text)
+	t, err := template.New("page").Parse(pageTemplate)
 	if err != nil {
 		return err
 	}
 	v := newView(p.Events)
-	for _, found := range p.Result.Violations {
-		if found.At > 0 { // it has a moment
-			v.marks = append(v.marks, found.At)
+	for _, violation := range p.Result.Violations {
+		if violation.At > 0 { // some violations have no time
+			v.marks = append(v.marks, violation.At)
 		}
 	}
 	return t.Execute(w, struct {
@@ -95,22 +95,22 @@ func (p Page) counts() []Fact {
 		Fact{"Operations pending when their process was killed", fmt.Sprint(c.Killed)},
 		Fact{"Lost holds that the holder detected", fmt.Sprint(c.Lost)},
 		Fact{"Holds and queue entries that operators broke", fmt.Sprint(c.Broken)},
-		Fact{"Permitted overlaps while the previous holder was not running", fmt.Sprint(c.Unaware)},
-		Fact{"Register accesses rejected because of a stale fencing token", fmt.Sprint(c.Refused)},
-		Fact{"Releases that were unconfirmed or came after the hold was lost", fmt.Sprint(c.Late)},
-		Fact{"Calls that failed with \"backend unavailable\" while no fault was active", fmt.Sprint(c.Unserved)},
-		Fact{"Fault injections that failed and were retried", fmt.Sprint(c.Failed)},
-		Fact{"Server resynchronizations after data loss", fmt.Sprint(c.Renewed)},
+		Fact{"Permitted overlaps while the previous holder was not running", fmt.Sprint(c.PermittedOverlaps)},
+		Fact{"Register accesses rejected because of a stale fencing token", fmt.Sprint(c.FenceRejections)},
+		Fact{"Releases that were unconfirmed or came after the hold was lost", fmt.Sprint(c.LateReleases)},
+		Fact{"Calls that failed with \"backend unavailable\" while no fault was active", fmt.Sprint(c.Unavailable)},
+		Fact{"Fault injections that failed and were retried", fmt.Sprint(c.FailedFaults)},
+		Fact{"Server resynchronizations after data loss", fmt.Sprint(c.Resyncs)},
 		Fact{"Items put into queues", fmt.Sprint(c.Items)},
-		Fact{"Operations checked for linearizability", fmt.Sprint(c.Checked)},
+		Fact{"Operations checked for linearizability", fmt.Sprint(c.ModelOps)},
 		Fact{"Worker stalls (paused or starved of CPU)", fmt.Sprint(c.Stalls)},
-		Fact{"Longest stall", c.LongStall.Round(time.Millisecond).String()},
-		Fact{"Recoveries after faults", fmt.Sprint(len(c.Waits))},
-		Fact{"Longest recovery time", c.LongWait.Round(time.Millisecond).String()},
+		Fact{"Longest stall", c.MaxStall.Round(time.Millisecond).String()},
+		Fact{"Recoveries after faults", fmt.Sprint(len(c.Recoveries))},
+		Fact{"Longest recovery time", c.MaxRecovery.Round(time.Millisecond).String()},
 	)
 }
 
-// around is what was recorded just before and after the first violation.
+// around returns the events just before and after the first violation.
 func (p Page) around() []Fact {
 	const before, after = 300, 100
 	if len(p.Result.Violations) == 0 || p.Result.Violations[0].At == 0 {
@@ -126,7 +126,7 @@ func (p Page) around() []Fact {
 }
 
 func describe(e history.Event) string {
-	text := fmt.Sprintf("%s %s %s %s", e.Proc, e.What, e.Kind, e.Name)
+	text := fmt.Sprintf("%s %s %s %s", e.Proc, e.Type, e.Kind, e.Name)
 	if e.Op != 0 {
 		text += fmt.Sprintf(" op %d", e.Op)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// The pictures' measures, in pixels.
+// Chart dimensions, in pixels.
 const (
 	width      = 1000
 	labelWidth = 150
@@ -23,20 +23,20 @@ const (
 	rowHeight  = 16
 	axisHeight = 22
 	waitHeight = 240
-	columns    = plotWidth / 2 // of what is put together
+	columns    = plotWidth / 2 // the number of time buckets
 )
 
-// A round is one operation of a process.
-type round struct {
+// An opKey identifies one operation of a process.
+type opKey struct {
 	proc string
 	op   int64
 }
 
-// A view is a history over time.
+// A view draws a history along a time axis.
 type view struct {
 	events      []history.Event
 	from, until time.Duration
-	marks       []time.Duration // when something was found
+	marks       []time.Duration // the times of violations
 }
 
 func newView(events []history.Event) *view {
@@ -55,8 +55,8 @@ func (v *view) column(t time.Duration) int {
 	return min(columns-1, int(columns*float64(t-v.from)/float64(max(1, v.until-v.from))))
 }
 
-// picture is an SVG with an axis of time below.
-func (v *view) picture(title string, height int, body string) template.HTML {
+// svg wraps body in an SVG element with a time axis and a mark for each violation.
+func (v *view) svg(title string, height int, body string) template.HTML {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">%s`, width, height+axisHeight, html.EscapeString(title), body)
 	step := niceStep(v.until - v.from)
@@ -68,7 +68,7 @@ func (v *view) picture(title string, height int, body string) template.HTML {
 		fmt.Fprintf(&b, `<path class="found" d="M%.1f 0V%d"/>`, v.x(at), height)
 	}
 	b.WriteString(`</svg>`)
-	return template.HTML(b.String()) // of numbers and escaped text
+	return template.HTML(b.String()) // contains only numbers and escaped text
 }
 
 func niceStep(d time.Duration) time.Duration {
@@ -87,7 +87,7 @@ func label(b *strings.Builder, row int, text string) {
 	fmt.Fprintf(b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelWidth-8, row*rowHeight+12, html.EscapeString(text))
 }
 
-// faults has a row for each kind of fault, and a bar for each time it was there.
+// faults draws a row for each kind of fault, with a bar for each injection.
 func (v *view) faults() template.HTML {
 	type bar struct {
 		from, to time.Duration
@@ -95,10 +95,10 @@ func (v *view) faults() template.HTML {
 	}
 	bars := map[string][]bar{}
 	for _, e := range v.events {
-		switch all := bars[e.Name]; e.What {
-		case history.Begin:
+		switch all := bars[e.Name]; e.Type {
+		case history.FaultBegin:
 			bars[e.Name] = append(all, bar{e.T, v.until, e.ID})
-		case history.End:
+		case history.FaultEnd:
 			if len(all) > 0 {
 				all[len(all)-1].to = e.T
 			}
@@ -114,40 +114,40 @@ func (v *view) faults() template.HTML {
 				(x.from - v.from).Round(time.Millisecond), (x.to - x.from).Round(time.Millisecond))
 		}
 	}
-	return v.picture("faults over time", len(names)*rowHeight, b.String())
+	return v.svg("faults over time", len(names)*rowHeight, b.String())
 }
 
-// shared are the kinds of which several are held at a time, or none.
-var shared = []string{history.Reader, history.Semaphore, history.Queue, history.Group, history.Round}
+// sharedKinds can have several holders at once, so the holders chart omits them.
+var sharedKinds = []string{history.Reader, history.Semaphore, history.Queue, history.Group, history.Round}
 
-// holders has a row for each lock and worker; the more of the time the worker held it,
-// the darker. Below are the times for which workers did not run.
+// holders draws a row for each lock and worker, shaded by the fraction of time that the worker held the lock. Further
+// rows show when the workers were not running.
 func (v *view) holders() template.HTML {
 	type row struct{ lock, worker string }
 	shares := map[row][]time.Duration{}
 	down := map[string][]history.Event{}
-	open := map[round]history.Event{}
+	open := map[opKey]history.Event{}
 	for _, e := range v.events {
 		worker, _, _ := strings.Cut(e.Proc, ".")
-		k := round{e.Proc, e.Op}
-		switch e.What {
+		k := opKey{e.Proc, e.Op}
+		switch e.Type {
 		case history.Granted:
 			open[k] = e
-		case history.Release, history.Ended:
+		case history.Release, history.Lost:
 			g, ok := open[k]
-			if !ok || slices.Contains(shared, g.Kind) {
+			if !ok || slices.Contains(sharedKinds, g.Kind) {
 				continue
 			}
 			delete(open, k)
 			name := g.Name
-			if g.Kind == history.Shard { // all of a partition in one row
+			if g.Kind == history.Shard { // combine a partition's shards in one row
 				name, _, _ = strings.Cut(name, "/")
 			}
-			at := row{g.Kind + " " + name, worker}
-			if shares[at] == nil {
-				shares[at] = make([]time.Duration, columns)
+			r := row{g.Kind + " " + name, worker}
+			if shares[r] == nil {
+				shares[r] = make([]time.Duration, columns)
 			}
-			v.spread(shares[at], g.T, e.T)
+			v.addToColumns(shares[r], g.T, e.T)
 		case history.Paused, history.Stalled:
 			down[worker] = append(down[worker], e)
 		}
@@ -155,9 +155,9 @@ func (v *view) holders() template.HTML {
 	rows := slices.SortedFunc(maps.Keys(shares), func(a, b row) int { return strings.Compare(a.lock+a.worker, b.lock+b.worker) })
 	var b strings.Builder
 	perColumn := float64(v.until-v.from) / columns
-	for n, at := range rows {
-		label(&b, n, at.lock+" "+at.worker)
-		for c, held := range shares[at] {
+	for n, r := range rows {
+		label(&b, n, r.lock+" "+r.worker)
+		for c, held := range shares[r] {
 			if held > 0 {
 				fmt.Fprintf(&b, `<rect class="held" x="%.1f" y="%d" width="2.2" height="%d" fill-opacity="%.2f"/>`,
 					labelWidth+float64(c)*plotWidth/columns, n*rowHeight+2, rowHeight-4, min(1, 0.15+float64(held)/perColumn))
@@ -172,11 +172,11 @@ func (v *view) holders() template.HTML {
 				v.x(e.Since), (len(rows)+n)*rowHeight+2, max(1, v.x(e.T)-v.x(e.Since)), rowHeight-4)
 		}
 	}
-	return v.picture("holders over time", (len(rows)+len(workers))*rowHeight, b.String())
+	return v.svg("holders over time", (len(rows)+len(workers))*rowHeight, b.String())
 }
 
-// spread adds the time between the two to the columns that it is in.
-func (v *view) spread(shares []time.Duration, from, to time.Duration) {
+// addToColumns distributes the period between from and to over the columns that it covers.
+func (v *view) addToColumns(shares []time.Duration, from, to time.Duration) {
 	perColumn := (v.until - v.from) / columns
 	for c := v.column(from); c <= v.column(to); c++ {
 		begin := v.from + time.Duration(c)*perColumn
@@ -184,20 +184,19 @@ func (v *view) spread(shares []time.Duration, from, to time.Duration) {
 	}
 }
 
-// lines are the kinds that are waited for in a line.
-var lines = []string{history.Mutex, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized}
+// queuedKinds are the kinds that have a wait queue.
+var queuedKinds = []string{history.Mutex, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized}
 
-// waits has the time from the request to the grant, of what is waited for in a line, on a
-// scale of powers of ten: the median and the longest of each column.
+// waits draws the median and maximum time from request to grant in each column, on a logarithmic scale.
 func (v *view) waits() template.HTML {
-	called := map[round]time.Duration{}
+	called := map[opKey]time.Duration{}
 	waits := make([][]time.Duration, columns)
 	for _, e := range v.events {
-		switch k := (round{e.Proc, e.Op}); e.What {
+		switch k := (opKey{e.Proc, e.Op}); e.Type {
 		case history.Called:
 			called[k] = e.T
 		case history.Granted:
-			if slices.Contains(lines, e.Kind) {
+			if slices.Contains(queuedKinds, e.Kind) {
 				c := v.column(e.T)
 				waits[c] = append(waits[c], e.T-called[k])
 			}
@@ -205,7 +204,7 @@ func (v *view) waits() template.HTML {
 	}
 	var b strings.Builder
 	y := func(d time.Duration) float64 { // from 0.1 ms to 100 s
-		return waitHeight - waitHeight*logOf(d)/6
+		return waitHeight - waitHeight*logScale(d)/6
 	}
 	for d := 100 * time.Microsecond; d <= 100*time.Second; d *= 10 {
 		fmt.Fprintf(&b, `<path class="grid" d="M%d %.1fH%d"/><text x="%d" y="%.1f" text-anchor="end">%v</text>`,
@@ -221,19 +220,19 @@ func (v *view) waits() template.HTML {
 		fmt.Fprintf(&b, `<path class="range" d="M%.1f %.1fV%.1f"/><circle class="median" cx="%.1f" cy="%.1f" r="1.6"/>`,
 			x, y(longest), y(median), x, y(median))
 	}
-	return v.picture("time from request to grant", waitHeight, b.String())
+	return v.svg("time from request to grant", waitHeight, b.String())
 }
 
-// logOf is how many powers of ten the time is above 0.1 ms: 0 to 6.
-func logOf(d time.Duration) float64 {
+// logScale returns the number of powers of ten by which d exceeds 0.1 ms, clamped to between 0 and 6.
+func logScale(d time.Duration) float64 {
 	return min(6, max(0, math.Log10(float64(d)/float64(100*time.Microsecond))))
 }
 
-// notes are what the run remarked.
+// notes returns the history's Note events.
 func (v *view) notes() []Fact {
 	var facts []Fact
 	for _, e := range v.events {
-		if e.What == history.Note {
+		if e.Type == history.Note {
 			facts = append(facts, Fact{(e.T - v.from).Round(time.Millisecond).String(), e.Name})
 		}
 	}

@@ -28,8 +28,8 @@ type Request struct {
 
 // A Reply is the response to a [Request].
 type Reply struct {
-	Value   int64 `json:"value"`
-	Refused bool  `json:"refused,omitempty"`
+	Value    int64 `json:"value"`
+	Rejected bool  `json:"refused,omitempty"`
 }
 
 // A Register is the state of one register and of its twin.
@@ -72,11 +72,11 @@ func (s *Server) accept() {
 		closed := s.closed
 		s.mu.Unlock()
 		if closed {
-			_ = conn.Close() // it has been used for nothing
+			_ = conn.Close()
 			return
 		}
 		s.wg.Go(func() {
-			_ = s.answer(conn) // the worker has died, or hung up
+			_ = s.serveConn(conn) // returns when the worker exits or disconnects
 			_ = conn.Close()
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -85,7 +85,7 @@ func (s *Server) accept() {
 	}
 }
 
-func (s *Server) answer(conn io.ReadWriter) error {
+func (s *Server) serveConn(conn io.ReadWriter) error {
 	requests, replies := json.NewDecoder(bufio.NewReader(conn)), json.NewEncoder(conn)
 	for {
 		var r Request
@@ -106,9 +106,9 @@ func (s *Server) do(r Request) Reply {
 		reg = &Register{}
 		s.registers[r.Name] = reg
 	}
-	late := r.Token < reg.Token
+	stale := r.Token < reg.Token
 	if r.Write {
-		if late {
+		if stale {
 			reg.Late++
 		}
 		if r.Value <= reg.Twin {
@@ -116,8 +116,8 @@ func (s *Server) do(r Request) Reply {
 		}
 		reg.Twin = r.Value
 	}
-	if late {
-		return Reply{Refused: true}
+	if stale {
+		return Reply{Rejected: true}
 	}
 	reg.Token = r.Token
 	if r.Write {
@@ -140,7 +140,7 @@ func (s *Server) Registers() map[string]Register {
 
 // Close closes the listener and all connections, and waits for their handlers to return.
 func (s *Server) Close() {
-	_ = s.listener.Close() // it was open
+	_ = s.listener.Close()
 	s.mu.Lock()
 	s.closed = true
 	for conn := range s.conns {
@@ -169,8 +169,8 @@ func Dial(socket, by string, log *history.Log) (*Client, error) {
 	return &Client{conn: conn, in: json.NewDecoder(bufio.NewReader(conn)), out: json.NewEncoder(conn), by: by, history: log}, nil
 }
 
-// ErrRefused means that the register has already seen a higher fencing token.
-var ErrRefused = errors.New(history.RefusedByFence)
+// ErrStaleToken means that the register has already seen a higher fencing token.
+var ErrStaleToken = errors.New(history.StaleToken)
 
 // Open reads a register with a fencing token, on behalf of operation op.
 func (c *Client) Open(op history.Event, name string, token uint64) (int64, error) {
@@ -183,26 +183,26 @@ func (c *Client) Write(op history.Event, name string, token uint64, value int64)
 	return err
 }
 
-func (c *Client) access(op history.Event, before, after history.What, r Request) (int64, error) {
+func (c *Client) access(op history.Event, before, after history.EventType, r Request) (int64, error) {
 	r.By = c.by
-	e := history.Event{Loop: op.Loop, Op: op.Op, Kind: history.Register, Name: r.Name, Token: r.Token, Value: r.Value, What: before}
+	e := history.Event{Loop: op.Loop, Op: op.Op, Kind: history.Register, Name: r.Name, Token: r.Token, Value: r.Value, Type: before}
 	c.history.Add(e)
-	reply, err := c.ask(r)
+	reply, err := c.roundTrip(r)
 	switch {
-	case err == nil && reply.Refused:
-		err = ErrRefused
+	case err == nil && reply.Rejected:
+		err = ErrStaleToken
 	case err == nil:
 		e.Value = reply.Value
 	}
 	if err != nil {
 		e.Err = err.Error()
 	}
-	e.What = after
+	e.Type = after
 	c.history.Add(e)
 	return reply.Value, err
 }
 
-func (c *Client) ask(r Request) (reply Reply, err error) {
+func (c *Client) roundTrip(r Request) (reply Reply, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err = c.out.Encode(r); err == nil {

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestFenceAndTwin(t *testing.T) {
+func TestRegisterRejectsStaleTokenButTwinAccepts(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "s")
 	listener, err := net.Listen("unix", socket)
@@ -36,13 +36,13 @@ func TestFenceAndTwin(t *testing.T) {
 		require.Zero(t, value)
 	}
 	require.NoError(t, client.Write(op, "r", 6, 1))
-	require.ErrorIs(t, client.Write(op, "r", 5, 1), vault.ErrRefused)
+	require.ErrorIs(t, client.Write(op, "r", 5, 1), vault.ErrStaleToken)
 	_, err = client.Open(op, "r", 5)
-	require.ErrorIs(t, err, vault.ErrRefused)
+	require.ErrorIs(t, err, vault.ErrStaleToken)
 	require.Equal(t, vault.Register{Token: 6, Value: 1, Writes: 1, Late: 1, Twin: 1, Lost: 1}, server.Registers()["r"])
 
 	var events []history.Event
 	require.NoError(t, history.Read(&recorded, func(e history.Event) { events = append(events, e) }))
 	require.Len(t, events, 10)
-	require.Equal(t, history.RefusedByFence, events[7].Err)
+	require.Equal(t, history.StaleToken, events[7].Err)
 }

@@ -17,169 +17,168 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// actor makes what a loop uses, and says what it does with it. A new recipe gets a
-// kind in package history, a case here, and a check in package check.
-func (p *process) actor(ctx context.Context, l Loop, loops *sync.WaitGroup) (action, error) {
-	switch l.Kind {
+// newAction opens the loop's object and returns the action to repeat on it. To add a recipe, add a kind in package
+// history, a case here, and a check in package check.
+func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGroup) (action, error) {
+	switch spec.Kind {
 	case history.Mutex:
-		m, err := p.client.Mutex(l.Name, &recipes.MutexOptions{Retain: l.Retain})
-		return func(ctx context.Context, o *loop) { o.lock(ctx, history.Mutex, l.Name, 0, m.Lock) }, err
+		m, err := p.client.Mutex(spec.Name, &recipes.MutexOptions{Retain: spec.Retain})
+		return func(ctx context.Context, l *loop) { l.lock(ctx, history.Mutex, spec.Name, 0, m.Lock) }, err
 	case history.Writer:
-		m, err := p.client.RWMutex(l.Name, nil)
-		return func(ctx context.Context, o *loop) { o.readOrWrite(ctx, m) }, err
+		m, err := p.client.RWMutex(spec.Name, nil)
+		return func(ctx context.Context, l *loop) { l.readOrWrite(ctx, m) }, err
 	case history.Semaphore:
-		s, err := p.client.Semaphore(l.Name, SemaphoreLimit, nil)
-		return func(ctx context.Context, o *loop) {
-			permits := 1 + o.rand.IntN(2)
-			o.lock(ctx, history.Semaphore, l.Name, permits, func(ctx context.Context) (*recipes.Hold, error) {
+		s, err := p.client.Semaphore(spec.Name, SemaphoreLimit, nil)
+		return func(ctx context.Context, l *loop) {
+			permits := 1 + l.rand.IntN(2)
+			l.lock(ctx, history.Semaphore, spec.Name, permits, func(ctx context.Context) (*recipes.Hold, error) {
 				return s.Acquire(ctx, permits)
 			})
 		}, err
 	case history.Election:
-		e, err := election.New(p.client, l.Name, nil)
+		e, err := election.New(p.client, spec.Name, nil)
 		if err == nil {
 			loops.Go(func() { p.observe(ctx, e) })
 		}
-		return func(ctx context.Context, o *loop) { o.campaign(ctx, e) }, err
+		return func(ctx context.Context, l *loop) { l.campaign(ctx, e) }, err
 	case history.Queue:
-		q, err := recipes.NewQueue[int](p.client, l.Name, &recipes.QueueOptions{MaxAttempts: 1000})
-		return func(ctx context.Context, o *loop) { o.produceAndConsume(ctx, q) }, err
+		q, err := recipes.NewQueue[int](p.client, spec.Name, &recipes.QueueOptions{MaxAttempts: 1000})
+		return func(ctx context.Context, l *loop) { l.produceAndConsume(ctx, q) }, err
 	case history.Limiter:
-		limiter, err := ratelimit.New(p.client, l.Name, &ratelimit.Options{Config: LimiterConfig(l.Name), Strict: true})
+		limiter, err := ratelimit.New(p.client, spec.Name, &ratelimit.Options{Config: LimiterConfig(spec.Name), Strict: true})
 		if err == nil {
-			p.closing = append(p.closing, limiter.Close)
+			p.closers = append(p.closers, limiter.Close)
 		}
-		return func(ctx context.Context, o *loop) { o.spend(ctx, limiter) }, err
+		return func(ctx context.Context, l *loop) { l.spend(ctx, limiter) }, err
 	case history.Counter:
-		c, err := p.client.Counter(l.Name)
-		return func(ctx context.Context, o *loop) { o.count(ctx, c) }, err
+		c, err := p.client.Counter(spec.Name)
+		return func(ctx context.Context, l *loop) { l.increment(ctx, c) }, err
 	case history.Once:
-		once, err := recipes.NewOnce[string](p.client, l.Name, &recipes.OnceOptions{Keep: onceKeep})
-		return func(ctx context.Context, o *loop) { o.doOnce(ctx, once) }, err
+		once, err := recipes.NewOnce[string](p.client, spec.Name, &recipes.OnceOptions{Keep: onceKeep})
+		return func(ctx context.Context, l *loop) { l.doOnce(ctx, once) }, err
 	case history.Shard:
-		partition, err := p.client.Partition(l.Name, shards, &recipes.PartitionOptions{Settle: settle})
-		return func(ctx context.Context, o *loop) { o.join(ctx, partition) }, err
+		partition, err := p.client.Partition(spec.Name, shards, &recipes.PartitionOptions{Settle: settleDelay})
+		return func(ctx context.Context, l *loop) { l.joinPartition(ctx, partition) }, err
 	case history.Seized:
-		m, err := p.client.Mutex(l.Name, nil)
-		return func(ctx context.Context, o *loop) { o.endure(ctx, m) }, err
+		m, err := p.client.Mutex(spec.Name, nil)
+		return func(ctx context.Context, l *loop) { l.holdSeized(ctx, m) }, err
 	case history.Operator:
-		return func(ctx context.Context, o *loop) { o.operate(ctx, l.Name) }, nil
+		return func(ctx context.Context, l *loop) { l.operate(ctx, spec.Name) }, nil
 	case history.Round:
-		b, err := p.client.DoubleBarrier(l.Name, RoundSize)
-		return func(ctx context.Context, o *loop) { o.cross(ctx, b) }, err
-	case history.Barrier, history.Passer:
-		b, err := p.client.Barrier(l.Name)
-		if l.Kind == history.Passer {
-			return func(ctx context.Context, o *loop) { o.pass(ctx, b) }, err
+		b, err := p.client.DoubleBarrier(spec.Name, RoundSize)
+		return func(ctx context.Context, l *loop) { l.crossBarrier(ctx, b) }, err
+	case history.Barrier, history.BarrierWait:
+		b, err := p.client.Barrier(spec.Name)
+		if spec.Kind == history.BarrierWait {
+			return func(ctx context.Context, l *loop) { l.awaitBarrier(ctx, b) }, err
 		}
-		return func(ctx context.Context, o *loop) { o.keepBarrier(ctx, b) }, err
-	case history.Latch, history.Awaiter:
-		latch, err := p.client.Latch(l.Name, latchCount)
-		if l.Kind == history.Awaiter {
-			return func(ctx context.Context, o *loop) { o.awaitLatch(ctx, latch) }, err
+		return func(ctx context.Context, l *loop) { l.setAndLift(ctx, b) }, err
+	case history.Latch, history.LatchWait:
+		latch, err := p.client.Latch(spec.Name, latchCount)
+		if spec.Kind == history.LatchWait {
+			return func(ctx context.Context, l *loop) { l.awaitLatch(ctx, latch) }, err
 		}
-		return func(ctx context.Context, o *loop) { o.countDown(ctx, latch) }, err
+		return func(ctx context.Context, l *loop) { l.countDown(ctx, latch) }, err
 	case history.Job:
-		j, err := job.New(p.client, l.Name, &jobOptions)
+		j, err := job.New(p.client, spec.Name, &jobOptions)
 		if err == nil {
-			loops.Go(func() { p.oversee(ctx, l.Name) })
+			loops.Go(func() { p.superviseJob(ctx, spec.Name) })
 		}
-		return func(ctx context.Context, o *loop) { o.tick(ctx, j) }, err
+		return func(ctx context.Context, l *loop) { l.runTick(ctx, j) }, err
 	case history.Group:
-		g, err := p.client.Group(l.Name)
-		return func(ctx context.Context, o *loop) { o.visit(ctx, g) }, err
+		g, err := p.client.Group(spec.Name)
+		return func(ctx context.Context, l *loop) { l.joinGroup(ctx, g) }, err
 	}
 	return nil, errors.New("unknown loop kind")
 }
 
-// What a round waits for at the most.
+// Timeouts of a loop's calls.
 const (
-	patience      = 10 * time.Minute // of those who wait until they are served
-	impatience    = 400 * time.Millisecond
-	unlockTimeout = 3 * time.Second
-	takeTimeout   = 8 * time.Second // so that a line of slow workers is served before it is given up
+	longTimeout     = 10 * time.Minute // for calls that should wait until they succeed
+	maxShortTimeout = 400 * time.Millisecond
+	unlockTimeout   = 3 * time.Second
+	takeTimeout     = 8 * time.Second // long enough for a queue of slow workers to be served
 )
 
-// begin records that the loop asks for something, and says for how long it waits.
+// begin records a Called event, and returns it with a context that limits the wait.
 func (l *loop) begin(ctx context.Context, e history.Event) (history.Event, context.Context, context.CancelFunc) {
-	e.Loop, e.Op, e.What = l.name, l.ops.Add(1), history.Called
-	wait := patience
-	if l.one(10) { // gives up soon
-		wait = time.Duration(1 + l.rand.Int64N(int64(impatience)))
+	e.Loop, e.Op, e.Type = l.name, l.ops.Add(1), history.Called
+	wait := longTimeout
+	if l.oneIn(10) { // exercise abandoned waits
+		wait = time.Duration(1 + l.rand.Int64N(int64(maxShortTimeout)))
 	}
 	l.log.Add(e)
-	waiting, cancel := context.WithTimeout(ctx, wait)
-	return e, waiting, cancel
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	return e, waitCtx, cancel
 }
 
-// failed records that the loop did not get what it asked for.
-func (l *loop) failed(ctx context.Context, e history.Event, err error) {
-	e.What, e.Err = history.Failed, l.text(err)
+// recordFailure records a Failed event and backs off briefly.
+func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
+	e.Type, e.Err = history.Failed, l.errorText(err)
 	l.log.Add(e)
 	l.pause(ctx, 20*time.Millisecond, 100*time.Millisecond)
 }
 
-// errClasses are what callers tell errors apart by, of those that a worker can meet.
+// errClasses lists the sentinel errors that a worker can encounter.
 var errClasses = []error{
-	recipes.ErrHeld, recipes.ErrLost, recipes.ErrUnavailable, recipes.ErrConflict, context.Canceled, context.DeadlineExceeded, errRefused,
+	recipes.ErrHeld, recipes.ErrLost, recipes.ErrUnavailable, recipes.ErrConflict, context.Canceled, context.DeadlineExceeded, errRateLimited,
 }
 
-// text is what the error says. One that its caller can't tell from others is wrong.
-func (p *process) text(err error) string {
+// errorText returns err's message. It records a violation if err matches none of errClasses.
+func (p *process) errorText(err error) string {
 	if !slices.ContainsFunc(errClasses, func(class error) bool { return errors.Is(err, class) }) {
-		p.log.Add(history.Event{What: history.Wrong, Name: "errors", Err: fmt.Sprintf("%s received an error that errors.Is cannot classify: %v", p.config.Proc, err)})
+		p.log.Add(history.Event{Type: history.Violation, Name: "errors", Err: fmt.Sprintf("%s received an error that errors.Is cannot classify: %v", p.config.Proc, err)})
 	}
 	return err.Error()
 }
 
-// granted records that the loop has it, and has the record say when that is lost.
-// What it returns ends that.
-func (l *loop) granted(held context.Context, e history.Event) (stop func()) {
-	e.What = history.Granted
+// recordGrant records a Granted event, and records a Lost event if the hold is lost before stop is called.
+func (l *loop) recordGrant(held context.Context, e history.Event) (stop func()) {
+	e.Type = history.Granted
 	l.log.Add(e)
-	told := make(chan struct{})
+	recorded := make(chan struct{})
 	cancel := context.AfterFunc(held, func() {
-		defer close(told)
+		defer close(recorded)
 		if cause := context.Cause(held); errors.Is(cause, recipes.ErrLost) {
-			e.What, e.Err = history.Ended, cause.Error()
+			e.Type, e.Err = history.Lost, cause.Error()
 			l.log.Add(e)
 		}
 	})
 	return func() {
 		if !cancel() {
-			<-told
+			<-recorded
 		}
 	}
 }
 
-// released records the release, before and after.
-func (l *loop) released(e history.Event, release func(ctx context.Context) error) {
-	e.What = history.Release
+// release calls unlock, and records an event before and after the call.
+func (l *loop) release(e history.Event, unlock func(ctx context.Context) error) {
+	e.Type = history.Release
 	l.log.Add(e)
 	ctx, cancel := context.WithTimeout(context.Background(), unlockTimeout)
 	defer cancel()
-	if err := release(ctx); err != nil {
-		e.Err = l.text(err)
+	if err := unlock(ctx); err != nil {
+		e.Err = l.errorText(err)
 	}
-	e.What = history.Released
+	e.Type = history.Released
 	l.log.Add(e)
 }
 
-// work takes some time, or until the context ends: mostly little, now and then long
-// enough for a fault to find a holder.
+// work simulates work until it is finished or held is canceled. The work is usually brief, but occasionally long enough
+// for a fault to hit a holder.
 func (l *loop) work(held context.Context) {
-	if l.one(l.config.Long) {
+	if l.oneIn(l.config.Long) {
 		l.pause(held, l.config.LongFor/6, l.config.LongFor)
 		return
 	}
 	l.pause(held, time.Millisecond, 15*time.Millisecond)
 }
 
-// locking is a lock's way to lock it.
-type locking func(ctx context.Context) (*recipes.Hold, error)
+// A lockFunc acquires a lock.
+type lockFunc func(ctx context.Context) (*recipes.Hold, error)
 
-// lock is a round with a lock, a fenced write in it if it is exclusive.
-func (l *loop) lock(ctx context.Context, kind, name string, permits int, lock locking) {
+// lock acquires a lock, works and releases it. An exclusive hold also makes a fenced write.
+func (l *loop) lock(ctx context.Context, kind, name string, permits int, lock lockFunc) {
 	l.hold(ctx, history.Event{Kind: kind, Name: name, N: permits}, lock, func(hold *recipes.Hold, e history.Event) {
 		if permits == 0 && kind != history.Reader {
 			l.fencedWrite(hold.Context(), e)
@@ -189,39 +188,38 @@ func (l *loop) lock(ctx context.Context, kind, name string, permits int, lock lo
 	})
 }
 
-// hold is a round with a lock, and with some use of it.
-func (l *loop) hold(ctx context.Context, e history.Event, lock locking, use func(*recipes.Hold, history.Event)) {
-	e, waiting, cancel := l.begin(ctx, e)
+// hold acquires a lock, calls use and releases the lock, recording each step.
+func (l *loop) hold(ctx context.Context, e history.Event, lock lockFunc, use func(*recipes.Hold, history.Event)) {
+	e, waitCtx, cancel := l.begin(ctx, e)
 	defer cancel()
-	hold, err := lock(waiting)
+	hold, err := lock(waitCtx)
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
 	e.Token = hold.Token()
-	defer l.granted(hold.Context(), e)()
+	defer l.recordGrant(hold.Context(), e)()
 	use(hold, e)
-	l.released(e, hold.Unlock)
+	l.release(e, hold.Unlock)
 }
 
-// fencedWrite adds one to a register, as whoever holds the lock does. Every other time
-// it does not look whether it still holds it, as much code doesn't: then the fence is
-// all that keeps what is late out.
+// fencedWrite increments the lock's register. Half of the time, it writes without checking that it still holds the
+// lock, as much real code does. Only the fencing token then prevents a stale write.
 func (l *loop) fencedWrite(held context.Context, e history.Event) {
 	register := e.Kind + "/" + e.Name
 	value, err := l.vault.Open(e, register, e.Token)
-	if e.Kind != history.Shard && err == nil { // a shard is held for long anyway
-		if keep := time.Duration(l.keep.Swap(0)); keep > 0 {
-			e.What = history.Keeping
+	if e.Kind != history.Shard && err == nil { // shards are held for a long time anyway
+		if keep := time.Duration(l.nextHold.Swap(0)); keep > 0 {
+			e.Type = history.LongHold
 			l.log.Add(e)
 			l.pause(held, keep, keep+time.Millisecond)
 		}
 	}
 	l.work(held)
-	if looks := l.one(2); err != nil || looks && held.Err() != nil {
+	if checksHold := l.oneIn(2); err != nil || checksHold && held.Err() != nil {
 		return
 	}
-	_ = l.vault.Write(e, register, e.Token, value+1) // whatever came of it is recorded
+	_ = l.vault.Write(e, register, e.Token, value+1) // the history records the outcome
 }
 
 // ExactLimiter is the name of the limiter that uses exact mode, in which decisions are committed to the backend.
@@ -237,139 +235,138 @@ func LimiterConfig(name string) ratelimit.Config {
 	return config
 }
 
-// spend is a round with a limiter. Mostly it does not wait, so that it is known when the
-// tokens were spent.
+// spend requests tokens from a limiter. It usually doesn't wait, so that the time of spending is known precisely.
 func (l *loop) spend(ctx context.Context, limiter *ratelimit.Limiter) {
 	n := 1 + l.rand.IntN(3)
-	e, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Limiter, Name: limiter.Name(), N: n})
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Limiter, Name: limiter.Name(), N: n})
 	defer cancel()
 	decide := limiter.AllowN
-	if l.one(4) {
+	if l.oneIn(4) {
 		decide = limiter.WaitN
 	}
-	decision, err := decide(waiting, "", int64(n))
+	decision, err := decide(waitCtx, "", int64(n))
 	switch {
 	case err != nil:
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 	case !decision.OK:
-		l.failed(ctx, e, errRefused)
+		l.recordFailure(ctx, e, errRateLimited)
 	default:
-		e.What = history.Granted
+		e.Type = history.Granted
 		l.log.Add(e)
 	}
 }
 
-var errRefused = errors.New("rejected by the rate limiter")
+var errRateLimited = errors.New("rejected by the rate limiter")
 
-// readOrWrite is a round with a reader/writer lock.
+// readOrWrite holds a read-write lock as a reader, as a writer, or as a writer that downgrades.
 func (l *loop) readOrWrite(ctx context.Context, m *recipes.RWMutex) {
 	switch {
-	case !l.one(3):
+	case !l.oneIn(3):
 		l.lock(ctx, history.Reader, m.Name(), 0, m.RLock)
-	case !l.one(4):
+	case !l.oneIn(4):
 		l.lock(ctx, history.Writer, m.Name(), 0, m.Lock)
 	default:
 		l.downgrade(ctx, m)
 	}
 }
 
-// downgrade is a round of a writer that becomes a reader.
+// downgrade acquires a write lock and downgrades it to a read lock.
 func (l *loop) downgrade(ctx context.Context, m *recipes.RWMutex) {
 	l.hold(ctx, history.Event{Kind: history.Writer, Name: m.Name()}, m.Lock, func(hold *recipes.Hold, e history.Event) {
 		l.fencedWrite(hold.Context(), e)
-		changing, cancel := context.WithTimeout(hold.Context(), unlockTimeout)
+		downgradeCtx, cancel := context.WithTimeout(hold.Context(), unlockTimeout)
 		defer cancel()
-		e.What, e.Since = history.Changed, history.Now()
-		if err := m.Downgrade(changing, hold); err != nil {
-			e.Err = l.text(err)
+		e.Type, e.Since = history.Downgraded, history.Now()
+		if err := m.Downgrade(downgradeCtx, hold); err != nil {
+			e.Err = l.errorText(err)
 		}
 		l.log.Add(e)
 		l.work(hold.Context())
 	})
 }
 
-// campaign is a round of a candidate.
+// campaign waits to be elected, makes a fenced write and resigns.
 func (l *loop) campaign(ctx context.Context, e *election.Election) {
-	op, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Election, Name: e.Name()})
+	op, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Election, Name: e.Name()})
 	defer cancel()
-	lead, err := e.Campaign(waiting, fmt.Sprintf("%s %d", l.config.Proc, op.Op))
+	lead, err := e.Campaign(waitCtx, fmt.Sprintf("%s %d", l.config.Proc, op.Op))
 	if err != nil {
-		l.failed(ctx, op, err)
+		l.recordFailure(ctx, op, err)
 		return
 	}
 	op.Token = lead.Term()
-	defer l.granted(lead.Context(), op)()
+	defer l.recordGrant(lead.Context(), op)()
 	l.fencedWrite(lead.Context(), op)
-	l.released(op, lead.Resign)
+	l.release(op, lead.Resign)
 }
 
-// observe records which leaders an observer sees.
+// observe records each leader that it sees.
 func (p *process) observe(ctx context.Context, e *election.Election) {
 	for view, err := range e.Observe(ctx) {
 		if err == nil && view.State == election.Led {
-			p.log.Add(history.Event{What: history.Saw, Kind: history.Election, Name: e.Name(), Token: view.Leader.Term})
+			p.log.Add(history.Event{Type: history.SawLeader, Kind: history.Election, Name: e.Name(), Token: view.Leader.Term})
 		}
 	}
 }
 
-// produceAndConsume takes an item, and puts one for each that is done with, so that
-// there are about as many as there are loops.
+// produceAndConsume processes one item, and puts a new one for each acknowledged item. The queue thus has about one
+// item per loop.
 func (l *loop) produceAndConsume(ctx context.Context, q *recipes.Queue[int]) {
-	if !l.owing {
+	if !l.skipPut {
 		l.put(ctx, q)
 	}
-	done := l.consume(ctx, q)
-	l.owing = done == Returned || done == 0 && !l.few(ctx, q)
+	outcome := l.consume(ctx, q)
+	l.skipPut = outcome == Returned || outcome == 0 && !l.isShort(ctx, q)
 }
 
-// fewItems is as many as there are workers.
-const fewItems = 4
+// minQueueLen equals the default number of workers.
+const minQueueLen = 4
 
-// few reports whether a queue is known to have no more than a few items: those of workers
-// that were killed before they put one are missing.
-func (l *loop) few(ctx context.Context, q *recipes.Queue[int]) bool {
+// isShort reports whether the queue is known to have fewer than minQueueLen items. That happens when workers are killed
+// before they replace an item.
+func (l *loop) isShort(ctx context.Context, q *recipes.Queue[int]) bool {
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	n, err := q.Len(ctx)
-	return err == nil && n < fewItems
+	return err == nil && n < minQueueLen
 }
 
 func (l *loop) put(ctx context.Context, q *recipes.Queue[int]) {
-	put := history.Event{Loop: l.name, Op: l.ops.Add(1), Kind: history.Queue, Name: q.Name(), What: history.Putting}
+	put := history.Event{Loop: l.name, Op: l.ops.Add(1), Kind: history.Queue, Name: q.Name(), Type: history.Putting}
 	put.ID = fmt.Sprintf("%s-%d", l.config.Proc, put.Op)
 	l.log.Add(put)
-	putting, cancel := context.WithTimeout(ctx, takeTimeout)
-	_, err := q.Put(putting, int(put.Op), &recipes.PutOptions{ID: put.ID})
+	putCtx, cancel := context.WithTimeout(ctx, takeTimeout)
+	_, err := q.Put(putCtx, int(put.Op), &recipes.PutOptions{ID: put.ID})
 	cancel()
-	put.What = history.Put
+	put.Type = history.Put
 	if err != nil {
-		put.Err = l.text(err)
+		put.Err = l.errorText(err)
 	}
 	l.log.Add(put)
 }
 
-// consume takes an item, works on it and acknowledges or returns it, which it reports,
-// or 0 if there was none in time.
+// consume takes an item, works on it, and acknowledges or returns it. The result is Acknowledged, Returned, or 0 if no
+// item was taken.
 func (l *loop) consume(ctx context.Context, q *recipes.Queue[int]) int64 {
-	e := history.Event{Loop: l.name, Op: l.ops.Add(1), Kind: history.Queue, Name: q.Name(), What: history.Called}
+	e := history.Event{Loop: l.name, Op: l.ops.Add(1), Kind: history.Queue, Name: q.Name(), Type: history.Called}
 	l.log.Add(e)
-	taking, cancel := context.WithTimeout(ctx, takeTimeout)
+	takeCtx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
-	item, err := q.Take(taking)
+	item, err := q.Take(takeCtx)
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return 0
 	}
 	e.ID, e.Token, e.N = item.ID(), item.Token(), item.Attempt()
-	defer l.granted(item.Context(), e)()
+	defer l.recordGrant(item.Context(), e)()
 	l.work(item.Context())
-	if l.one(10) {
+	if l.oneIn(10) {
 		e.Value = Returned
-		l.released(e, func(ctx context.Context) error { return item.Return(ctx, 0) })
+		l.release(e, func(ctx context.Context) error { return item.Return(ctx, 0) })
 		return Returned
 	}
 	e.Value = Acknowledged
-	l.released(e, item.Ack)
+	l.release(e, item.Ack)
 	return Acknowledged
 }
 

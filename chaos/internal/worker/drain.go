@@ -13,10 +13,10 @@ import (
 // Drain is the kind of loop that processes the remaining items in a queue and then exits.
 const Drain = "drain"
 
-// drainTimeout is for how long items may be nobody's, or another's.
+// drainTimeout is how long drain waits for items that are unavailable or claimed by another worker.
 const drainTimeout = 20 * time.Second
 
-// drain takes items until none are left, or it gets none any more.
+// drain processes items until the queue is empty, or until it has received none for drainTimeout.
 func (p *process) drain(ctx context.Context, name string) error {
 	q, err := recipes.NewQueue[int](p.client, name, &recipes.QueueOptions{MaxAttempts: 1000})
 	if err != nil {
@@ -32,5 +32,5 @@ func (p *process) drain(ctx context.Context, name string) error {
 			last = time.Now()
 		}
 	}
-	return nil // what is left is found by who looks at the service
+	return nil // the harness reports any remaining items
 }

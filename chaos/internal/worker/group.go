@@ -16,66 +16,66 @@ import (
 // so that some workers arrive late.
 const RoundSize = 2
 
-// cross is a round of a member of a double barrier.
-func (l *loop) cross(ctx context.Context, b *recipes.DoubleBarrier) {
-	l.pause(ctx, shortestRest, longestRest)
-	e, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Round, Name: b.Name(), N: 1})
+// crossBarrier enters a double barrier, works and leaves it.
+func (l *loop) crossBarrier(ctx context.Context, b *recipes.DoubleBarrier) {
+	l.pause(ctx, minPause, maxPause)
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Round, Name: b.Name(), N: 1})
 	defer cancel()
-	crossing, err := b.Enter(waiting)
+	crossing, err := b.Enter(waitCtx)
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
-	defer l.granted(crossing.Context(), e)()
+	defer l.recordGrant(crossing.Context(), e)()
 	l.work(crossing.Context())
-	l.released(e, crossing.Leave)
+	l.release(e, crossing.Leave)
 }
 
-// Members of a group come and go, and look who else is there.
+// How long a member stays in a group, and how often it reads the member list.
 const (
-	shortestVisit = 500 * time.Millisecond
-	longestVisit  = 3 * time.Second
-	longestLook   = 500 * time.Millisecond // between two looks
+	minGroupTime    = 500 * time.Millisecond
+	maxGroupTime    = 3 * time.Second
+	maxReadInterval = 500 * time.Millisecond
 )
 
-// visit is a round of a member of a group.
-func (l *loop) visit(ctx context.Context, g *recipes.Group) {
-	e, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Group, Name: g.Name()})
+// joinGroup joins a group, reads its members repeatedly, and leaves.
+func (l *loop) joinGroup(ctx context.Context, g *recipes.Group) {
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Group, Name: g.Name()})
 	defer cancel()
 	e.ID = fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
-	member, err := g.Join(waiting, e.ID)
+	member, err := g.Join(waitCtx, e.ID)
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
-	defer l.granted(member.Context(), e)()
-	staying, leave := context.WithTimeout(member.Context(), shortestVisit+time.Duration(l.rand.Int64N(int64(longestVisit-shortestVisit))))
+	defer l.recordGrant(member.Context(), e)()
+	memberCtx, leave := context.WithTimeout(member.Context(), minGroupTime+time.Duration(l.rand.Int64N(int64(maxGroupTime-minGroupTime))))
 	defer leave()
 	defer context.AfterFunc(ctx, leave)()
-	for staying.Err() == nil {
-		l.look(ctx, g)
-		l.pause(staying, longestLook/10, longestLook)
+	for memberCtx.Err() == nil {
+		l.readMembers(ctx, g)
+		l.pause(memberCtx, maxReadInterval/10, maxReadInterval)
 	}
-	l.released(e, member.Leave)
+	l.release(e, member.Leave)
 }
 
-// look records who is in a group.
-func (l *loop) look(ctx context.Context, g *recipes.Group) {
-	e := history.Event{Loop: l.name, Op: l.ops.Add(1), What: history.Called, Kind: history.View, Name: g.Name()}
+// readMembers records a group's current members.
+func (l *loop) readMembers(ctx context.Context, g *recipes.Group) {
+	e := history.Event{Loop: l.name, Op: l.ops.Add(1), Type: history.Called, Kind: history.GroupRead, Name: g.Name()}
 	l.log.Add(e)
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	members, err := g.Members(ctx)
 	for _, m := range members {
 		var id string
-		if json.Unmarshal(m.Meta, &id) == nil { // or it is none of ours
+		if json.Unmarshal(m.Meta, &id) == nil { // skip members with malformed metadata
 			e.IDs = append(e.IDs, id)
 		}
 	}
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
-	e.What = history.Granted
+	e.Type = history.Granted
 	l.log.Add(e)
 }

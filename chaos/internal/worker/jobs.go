@@ -16,40 +16,40 @@ import (
 // TickEvery is the interval between a job's ticks. It is the shortest interval that jobs support.
 const TickEvery = time.Second
 
-// jobOptions are those of the jobs of a run, which each worker runs in turn.
+// jobOptions makes the workers take turns running the ticks.
 var jobOptions = job.Options{Every: TickEvery, Rotate: true}
 
-// tick is a round with a job, which ends with the first tick that this worker runs.
-func (l *loop) tick(ctx context.Context, j *job.Job) {
-	e, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Job, Name: j.Name()})
+// runTick runs the job until this worker has executed one tick.
+func (l *loop) runTick(ctx context.Context, j *job.Job) {
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Job, Name: j.Name()})
 	defer cancel()
 	ran := false
-	err := j.Run(waiting, func(held context.Context, run *job.Run) error {
+	err := j.Run(waitCtx, func(held context.Context, run *job.Run) error {
 		ran = true
 		e.Token, e.ID = run.Token, run.Tick.Format(time.RFC3339)
-		defer l.granted(held, e)()
+		defer l.recordGrant(held, e)()
 		l.fencedWrite(held, e)
-		e.What = history.Release
+		e.Type = history.Release
 		l.log.Add(e)
 		cancel()
 		return nil
 	})
-	if !errors.Is(err, context.Cause(waiting)) { // it says that it returns what trying again can't help
-		l.log.Add(history.Event{What: history.Wrong, Name: "ticks", Err: fmt.Sprintf("%s stopped running job %q unexpectedly: %v", l.config.Proc, j.Name(), err)})
+	if !errors.Is(err, context.Cause(waitCtx)) { // Run returns early only for errors that retrying cannot fix
+		l.log.Add(history.Event{Type: history.Violation, Name: "ticks", Err: fmt.Sprintf("%s stopped running job %q unexpectedly: %v", l.config.Proc, j.Name(), err)})
 	}
 	if !ran {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
-	if e.What = history.Released; errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) {
+	if e.Type = history.Released; errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) {
 		e.Err = err.Error()
 	}
 	l.log.Add(e)
 }
 
-// oversee resets a job that has a tick of the future, as an operator would: someone whose
-// clock was wrong has run it. Who has a wrong clock leaves it alone.
-func (p *process) oversee(ctx context.Context, name string) {
+// superviseJob resets a job whose next tick is too far in the future, as an operator would. That happens after a worker
+// with a shifted clock has run the job. It does nothing while this process's own clock is shifted.
+func (p *process) superviseJob(ctx context.Context, name string) {
 	ticker := time.NewTicker(TickEvery)
 	defer ticker.Stop()
 	for {
@@ -63,8 +63,8 @@ func (p *process) oversee(ctx context.Context, name string) {
 }
 
 const (
-	clockError   = 100 * time.Millisecond // of clocks that are right
-	resetTimeout = takeTimeout
+	clockTolerance = 100 * time.Millisecond // a larger offset means that the clock is shifted
+	resetTimeout   = takeTimeout
 )
 
 func (p *process) resetIfAhead(ctx context.Context, name string) {
@@ -72,12 +72,12 @@ func (p *process) resetIfAhead(ctx context.Context, name string) {
 	defer cancel()
 	s, err := job.Inspect(ctx, p.client, name)
 	now := history.Wall()
-	if err != nil || time.Since(now).Abs() > clockError || s.Next.Before(now.Add(2*TickEvery)) {
+	if err != nil || time.Since(now).Abs() > clockTolerance || s.Next.Before(now.Add(2*TickEvery)) {
 		return
 	}
-	e := history.Event{What: history.Resetting, Kind: history.Job, Name: name, ID: s.Next.Format(time.RFC3339)}
+	e := history.Event{Type: history.Resetting, Kind: history.Job, Name: name, ID: s.Next.Format(time.RFC3339)}
 	p.log.Add(e)
 	if err := job.Reset(ctx, p.client, name); err != nil {
-		p.log.Add(history.Event{What: history.Note, Name: p.config.Proc + ": " + err.Error()})
+		p.log.Add(history.Event{Type: history.Note, Name: p.config.Proc + ": " + err.Error()})
 	}
 }

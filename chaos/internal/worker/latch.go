@@ -10,52 +10,50 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// latchCount is what the latches of a run count from: more than there are workers, so that
-// each counts several times.
+// latchCount is a latch's initial count. It exceeds the number of workers, so that they count down repeatedly.
 const latchCount = 6
 
-// A barrier is set for so long that some come while it is.
+// A barrier stays set long enough for some waiters to arrive.
 const (
-	shortestSet = 100 * time.Millisecond
-	longestSet  = 600 * time.Millisecond
+	minBarrierTime = 100 * time.Millisecond
+	maxBarrierTime = 600 * time.Millisecond
 )
 
-// keepBarrier is a round of someone who sets a barrier, and lifts it after a while, whoever
-// has set it.
-func (l *loop) keepBarrier(ctx context.Context, b *recipes.Barrier) {
-	l.pause(ctx, shortestRest, longestRest)
+// setAndLift sets a barrier and lifts it after a while, even if another worker has set it too.
+func (l *loop) setAndLift(ctx context.Context, b *recipes.Barrier) {
+	l.pause(ctx, minPause, maxPause)
 	e := history.Event{Kind: history.Barrier, Name: b.Name(), ID: history.Set}
 	l.operation(ctx, e, func(ctx context.Context) (int64, error) { return 0, b.Set(ctx) })
-	l.pause(ctx, shortestSet, longestSet)
+	l.pause(ctx, minBarrierTime, maxBarrierTime)
 	e.ID = history.Lift
 	l.operation(ctx, e, func(ctx context.Context) (int64, error) { return 0, b.Lift(ctx) })
 }
 
-// pass is a round of someone who waits until a barrier is not set.
-func (l *loop) pass(ctx context.Context, b *recipes.Barrier) {
-	l.pause(ctx, shortestRest, longestRest)
-	e := history.Event{Kind: history.Passer, Name: b.Name()}
+// awaitBarrier waits until a barrier is not set.
+func (l *loop) awaitBarrier(ctx context.Context, b *recipes.Barrier) {
+	l.pause(ctx, minPause, maxPause)
+	e := history.Event{Kind: history.BarrierWait, Name: b.Name()}
 	l.operation(ctx, e, func(ctx context.Context) (int64, error) { return 0, b.Wait(ctx) })
 }
 
-// countDown is a round of someone who counts a latch down, and removes it once it is open.
+// countDown counts a latch down, and removes the latch once it is open.
 func (l *loop) countDown(ctx context.Context, latch *recipes.Latch) {
-	l.pause(ctx, shortestRest, longestRest)
+	l.pause(ctx, minPause, maxPause)
 	e := history.Event{Kind: history.Latch, Name: latch.Name(), ID: history.CountDown}
 	left, counted := l.operation(ctx, e, func(ctx context.Context) (int64, error) {
 		left, err := latch.CountDown(ctx)
 		return int64(left), err
 	})
 	if counted && left == 0 {
-		l.pause(ctx, shortestRest, longestRest)
+		l.pause(ctx, minPause, maxPause)
 		e.ID = history.Remove
 		l.operation(ctx, e, func(ctx context.Context) (int64, error) { return 0, latch.Remove(ctx) })
 	}
 }
 
-// awaitLatch is a round of someone who waits until a latch is open.
+// awaitLatch waits until a latch is open.
 func (l *loop) awaitLatch(ctx context.Context, latch *recipes.Latch) {
-	l.pause(ctx, shortestRest, longestRest)
-	e := history.Event{Kind: history.Awaiter, Name: latch.Name()}
+	l.pause(ctx, minPause, maxPause)
+	e := history.Event{Kind: history.LatchWait, Name: latch.Name()}
 	l.operation(ctx, e, func(ctx context.Context) (int64, error) { return 0, latch.Wait(ctx) })
 }

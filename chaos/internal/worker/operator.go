@@ -12,57 +12,54 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// An operator comes to a lock every now and then, and its holders keep it for so long that
-// it finds one.
+// Operators act only occasionally, so holds of the seized mutex must be long enough for them to find a holder.
 const (
-	shortestAbsence = 200 * time.Millisecond
-	longestAbsence  = time.Second
-	longestWork     = 300 * time.Millisecond
+	minOperatorPause = 200 * time.Millisecond
+	maxOperatorPause = time.Second
+	maxSeizedHold    = 300 * time.Millisecond
 )
 
-// endure is a round with a lock that operators ask for and break. It gives the lock back
-// when it is asked to.
-func (l *loop) endure(ctx context.Context, m *recipes.Mutex) {
+// holdSeized holds the mutex that operators act on. It releases the mutex early if it receives a release request.
+func (l *loop) holdSeized(ctx context.Context, m *recipes.Mutex) {
 	l.hold(ctx, history.Event{Kind: history.Seized, Name: m.Name()}, m.Lock, func(hold *recipes.Hold, e history.Event) {
 		l.fencedWrite(hold.Context(), e)
-		working, done := context.WithTimeout(hold.Context(), time.Duration(1+l.rand.Int64N(int64(longestWork))))
+		workCtx, done := context.WithTimeout(hold.Context(), time.Duration(1+l.rand.Int64N(int64(maxSeizedHold))))
 		defer done()
 		select {
-		case <-working.Done():
+		case <-workCtx.Done():
 		case <-hold.Asked():
 		}
 	})
 }
 
-// operate is a round of an operator, who looks at a lock and then asks its holders to
-// release it, or takes it, or a place in line, away from someone.
+// operate inspects a lock, and then either sends a release request or breaks a holder's or waiter's entry.
 func (l *loop) operate(ctx context.Context, name string) {
-	l.pause(ctx, shortestAbsence, longestAbsence)
-	e, waiting, cancel := l.begin(ctx, history.Event{Kind: history.Operator, Name: name})
+	l.pause(ctx, minOperatorPause, maxOperatorPause)
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Operator, Name: name})
 	defer cancel()
-	lock, err := l.client.Inspect(waiting, name)
+	lock, err := l.client.Inspect(waitCtx, name)
 	if n := len(lock.Entries); err == nil && n > 0 {
-		why := fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
+		reason := fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
 		entry := lock.Entries[l.rand.IntN(n)]
-		if l.one(2) {
+		if l.oneIn(2) {
 			entry = lock.Entries[0]
 		}
-		if e.What = history.Asking; l.one(2) {
+		if e.Type = history.Asking; l.oneIn(2) {
 			l.log.Add(e)
-			err = l.client.Ask(waiting, name, why)
+			err = l.client.Ask(waitCtx, name, reason)
 		} else {
-			e.What, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
+			e.Type, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
 			l.log.Add(e)
-			err = l.client.Break(waiting, name, entry, why)
+			err = l.client.Break(waitCtx, name, entry, reason)
 		}
-		if errors.Is(err, recipes.ErrConflict) { // there was nothing to break any more
+		if errors.Is(err, recipes.ErrConflict) { // the entry was already gone
 			e.Token, err = 0, nil
 		}
 	}
 	if err != nil {
-		l.failed(ctx, e, err)
+		l.recordFailure(ctx, e, err)
 		return
 	}
-	e.What = history.Granted
+	e.Type = history.Granted
 	l.log.Add(e)
 }

@@ -71,24 +71,24 @@ type Config struct {
 	LongFor time.Duration
 }
 
-// pace is how long a stall must be to be recorded, and how often it is looked for.
+// The shortest stall that is recorded, and how often detectStalls checks for one.
 const (
-	stallLimit = 50 * time.Millisecond
-	beat       = 10 * time.Millisecond
+	stallThreshold    = 50 * time.Millisecond
+	stallPollInterval = 10 * time.Millisecond
 )
 
-// closeTimeout is for how long a client that is closed waits for the service.
+// closeTimeout is how long closing the client waits for the backend.
 const closeTimeout = 10 * time.Second
 
 // A process is a running worker.
 type process struct {
-	config  Config
-	log     *history.Log
-	vault   *vault.Client
-	client  *recipes.Client
-	ops     atomic.Int64
-	closing []func(context.Context) error // what is closed before the client
-	keep    atomic.Int64                  // for how long the next exclusive hold is to last, or 0
+	config   Config
+	log      *history.Log
+	vault    *vault.Client
+	client   *recipes.Client
+	ops      atomic.Int64
+	closers  []func(context.Context) error // run before the client is closed
+	nextHold atomic.Int64                  // requested duration of the next exclusive hold, or 0
 
 	mu      sync.Mutex
 	session string
@@ -113,37 +113,37 @@ func Run(text string, stdin io.Reader, mutant Opener) error {
 	}
 	defer events.Close()
 	p := &process{config: c, log: history.NewLog(events, c.Proc)}
-	p.log.Add(history.Event{What: history.Started, PID: os.Getpid()})
+	p.log.Add(history.Event{Type: history.Started, PID: os.Getpid()})
 	if p.vault, err = vault.Dial(c.Vault, c.Proc, p.log); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	var pulse sync.WaitGroup
-	pulse.Go(func() { p.watchPulse(ctx) })
+	var stallDetector sync.WaitGroup
+	stallDetector.Go(func() { p.detectStalls(ctx) })
 
-	working, stop := context.WithCancel(ctx)
+	workCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 1)
-	go func() { done <- p.work(working, mutant) }()
-	go p.obey(stdin, clock, stop)
+	go func() { done <- p.work(workCtx, mutant) }()
+	go p.readCommands(stdin, clock, stop)
 	err = <-done
 	cancel()
-	pulse.Wait()
-	_ = p.vault.Close() // nothing was written since
-	last := history.Event{What: history.Stopped}
+	stallDetector.Wait()
+	_ = p.vault.Close() // no request is pending
+	last := history.Event{Type: history.Stopped}
 	if err != nil {
 		last.Err = err.Error()
 	}
-	if leak := goleak.Find(goleak.IgnoreAnyFunction("github.com/lockctl/lockctl/chaos/internal/worker.(*process).obey")); leak != nil {
-		last.Left = []string{leak.Error()}
+	if leak := goleak.Find(goleak.IgnoreAnyFunction("github.com/lockctl/lockctl/chaos/internal/worker.(*process).readCommands")); leak != nil {
+		last.Leaked = []string{leak.Error()}
 	}
 	p.log.Add(last)
 	return errors.Join(err, p.log.Err())
 }
 
-// obey reads commands until the input ends, or says stop.
-func (p *process) obey(stdin io.Reader, clock *wallclock.Clock, stop func()) {
+// readCommands executes commands until the input ends or the command is "stop".
+func (p *process) readCommands(stdin io.Reader, clock *wallclock.Clock, stop func()) {
 	defer stop()
 	lines := bufio.NewScanner(stdin)
 	for lines.Scan() {
@@ -153,7 +153,7 @@ func (p *process) obey(stdin io.Reader, clock *wallclock.Clock, stop func()) {
 			return
 		case "keep":
 			if ms, err := strconv.ParseInt(argument, 10, 64); err == nil {
-				p.keep.Store(int64(time.Duration(ms) * time.Millisecond))
+				p.nextHold.Store(int64(time.Duration(ms) * time.Millisecond))
 			}
 		case "clock":
 			if seconds, err := strconv.ParseInt(argument, 10, 64); err == nil && clock != nil {
@@ -163,9 +163,9 @@ func (p *process) obey(stdin io.Reader, clock *wallclock.Clock, stop func()) {
 	}
 }
 
-// watchPulse records the times for which the process did not run.
-func (p *process) watchPulse(ctx context.Context) {
-	ticker := time.NewTicker(beat)
+// detectStalls records the periods in which the process was not running.
+func (p *process) detectStalls(ctx context.Context) {
+	ticker := time.NewTicker(stallPollInterval)
 	defer ticker.Stop()
 	last := history.Now()
 	for {
@@ -175,14 +175,14 @@ func (p *process) watchPulse(ctx context.Context) {
 		case <-ticker.C:
 		}
 		now := history.Now()
-		if now-last > stallLimit {
-			p.log.Add(history.Event{T: now, What: history.Stalled, Since: last})
+		if now-last > stallThreshold {
+			p.log.Add(history.Event{T: now, Type: history.Stalled, Since: last})
 		}
 		last = now
 	}
 }
 
-// work runs the loops until the context ends, then closes the client.
+// work runs the loops until ctx is canceled, and then closes the client.
 func (p *process) work(ctx context.Context, mutant Opener) error {
 	if err := p.open(ctx, mutant); err != nil {
 		return err
@@ -190,20 +190,20 @@ func (p *process) work(ctx context.Context, mutant Opener) error {
 	var loops sync.WaitGroup
 	err := p.start(ctx, &loops)
 	loops.Wait()
-	closing, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	closeCtx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	for _, end := range p.closing {
-		// A service that is slow is no fault of a limiter: its tokens are void later.
-		if ended := end(closing); errors.Is(ended, recipes.ErrUnavailable) {
-			p.log.Add(history.Event{What: history.Note, Name: p.config.Proc + ": " + ended.Error()})
+	for _, closeFunc := range p.closers {
+		// A slow backend is not the limiter's fault, and unreturned tokens expire anyway.
+		if closeErr := closeFunc(closeCtx); errors.Is(closeErr, recipes.ErrUnavailable) {
+			p.log.Add(history.Event{Type: history.Note, Name: p.config.Proc + ": " + closeErr.Error()})
 		} else {
-			err = errors.Join(err, ended)
+			err = errors.Join(err, closeErr)
 		}
 	}
 	return errors.Join(err, p.client.Close())
 }
 
-// open makes the client, as soon as the service can be reached.
+// open creates the client, retrying until the backend is reachable.
 func (p *process) open(ctx context.Context, mutant Opener) error {
 	options := recipes.ClientOptions{Owner: recipes.Owner{Label: p.config.Proc}, CloseTimeout: closeTimeout}
 	for {
@@ -231,7 +231,7 @@ func (p *process) start(ctx context.Context, loops *sync.WaitGroup) error {
 		for i := range max(1, l.Times) {
 			if i == 0 || l.Apart {
 				var err error
-				if shared, err = p.actor(ctx, l, loops); err != nil {
+				if shared, err = p.newAction(ctx, l, loops); err != nil {
 					return fmt.Errorf("%s %q: %w", l.Kind, l.Name, err)
 				}
 			}
@@ -245,9 +245,9 @@ func (p *process) start(ctx context.Context, loops *sync.WaitGroup) error {
 // A loop is one goroutine of a worker.
 type loop struct {
 	*process
-	name  string
-	rand  *rand.Rand
-	owing bool // it has an item in the queue that it was not done with
+	name    string
+	rand    *rand.Rand
+	skipPut bool // the loop's previous item is still in the queue
 }
 
 func newLoop(p *process, l Loop, i int) *loop {
@@ -260,34 +260,34 @@ func newLoop(p *process, l Loop, i int) *loop {
 // LoopName returns the name of a loop's i-th goroutine, as it appears in the history.
 func LoopName(l Loop, i int) string { return fmt.Sprintf("%s/%s/%d", l.Kind, l.Name, i) }
 
-// An action is one round of a loop.
+// An action is one iteration of a loop.
 type action func(ctx context.Context, l *loop)
 
 func (l *loop) run(ctx context.Context, act action) {
 	for ctx.Err() == nil {
 		l.pause(ctx, 5*time.Millisecond, 60*time.Millisecond)
 		if ctx.Err() == nil {
-			l.noteSession()
+			l.recordSession()
 			act(ctx, l)
 		}
 	}
 }
 
-// pause waits for a time between the two, or until the context ends.
-func (l *loop) pause(ctx context.Context, least, most time.Duration) {
-	retry.Sleep(ctx, least+time.Duration(l.rand.Int64N(int64(most-least))))
+// pause sleeps for a random time between minDelay and maxDelay, or until ctx is canceled.
+func (l *loop) pause(ctx context.Context, minDelay, maxDelay time.Duration) {
+	retry.Sleep(ctx, minDelay+time.Duration(l.rand.Int64N(int64(maxDelay-minDelay))))
 }
 
-// one reports true once in n times.
-func (l *loop) one(n int) bool { return l.rand.IntN(n) == 0 }
+// oneIn returns true with probability 1/n.
+func (l *loop) oneIn(n int) bool { return l.rand.IntN(n) == 0 }
 
-// noteSession records the session if it is new.
-func (l *loop) noteSession() {
+// recordSession records the client's session ID if it has changed.
+func (l *loop) recordSession() {
 	id := l.client.SessionID()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if id != "" && id != l.session {
 		l.session = id
-		l.log.Add(history.Event{What: history.Session, ID: id})
+		l.log.Add(history.Event{Type: history.Session, ID: id})
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 )
 
-// TestTidy restarts a member of ZooKeeper again and again, which makes a snapshot each time.
-func TestTidy(t *testing.T) {
+// The test restarts the leader repeatedly, because each restart creates a snapshot.
+func TestPurgeRemovesOldSnapshotsAboveThreshold(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	ctx, c := startZooKeeper(t)
@@ -29,13 +29,13 @@ func TestTidy(t *testing.T) {
 	for snapshots() <= 3 {
 		leader, err := c.Leader(ctx)
 		require.NoError(t, err)
-		require.NoError(t, c.Stop(leader, syscall.SIGKILL)) // a new epoch, and so new names
+		require.NoError(t, c.Stop(leader, syscall.SIGKILL)) // a new epoch gives the snapshot a new name
 		require.NoError(t, c.AwaitHealth(ctx))
 	}
 	before := snapshots()
-	require.NoError(t, c.Tidy(ctx))
-	require.Equal(t, before, snapshots(), "there is space enough")
-	require.NoError(t, c.engine.tidy(ctx, 0, 0))
+	require.NoError(t, c.Purge(ctx))
+	require.Equal(t, before, snapshots(), "Purge must remove nothing below the threshold")
+	require.NoError(t, c.store.purge(ctx, 0, 0))
 	require.Equal(t, 3, snapshots())
 	require.NoError(t, c.Stop(0, syscall.SIGKILL))
 	require.NoError(t, c.AwaitHealth(ctx))

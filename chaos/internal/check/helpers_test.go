@@ -1,0 +1,96 @@
+//go:build linux
+
+package check_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/chaos/internal/check"
+	"github.com/lockctl/lockctl/chaos/internal/history"
+)
+
+// parseHistory parses a history with one event per line. Underscores in id and err stand for spaces.
+//
+//	milliseconds process op type kind name [token=… n=… id=… ids=… value=… err=… since=…]
+func parseHistory(t *testing.T, text string) []history.Event {
+	t.Helper()
+	var events []history.Event
+	for line := range strings.Lines(strings.TrimSpace(text)) {
+		f := strings.Fields(line)
+		e := history.Event{T: parseMillis(t, f[0]), Proc: f[1], Op: int64(parseNumber(t, f[2])), Type: history.EventType(f[3])}
+		for _, field := range f[4:] {
+			name, value, ok := strings.Cut(field, "=")
+			switch {
+			case !ok && e.Kind == "":
+				e.Kind = name
+			case !ok:
+				e.Name = name
+			case name == "token":
+				e.Token = uint64(parseNumber(t, value))
+			case name == "n":
+				e.N = parseNumber(t, value)
+			case name == "value":
+				e.Value = int64(parseNumber(t, value))
+			case name == "id":
+				e.ID = strings.ReplaceAll(value, "_", " ")
+			case name == "ids":
+				e.IDs = strings.Split(value, ",")
+			case name == "err":
+				e.Err = strings.ReplaceAll(value, "_", " ")
+			case name == "since":
+				e.Since = parseMillis(t, value)
+			}
+		}
+		events = append(events, e)
+	}
+	return events
+}
+
+func parseMillis(t *testing.T, text string) time.Duration {
+	return time.Duration(parseNumber(t, text)) * time.Millisecond
+}
+
+func parseNumber(t *testing.T, text string) int {
+	t.Helper()
+	n, err := strconv.Atoi(text)
+	require.NoError(t, err)
+	return n
+}
+
+// failedChecks returns the names of the checks that find violations in a history, in order and without repeats.
+func failedChecks(t *testing.T, text string) []string {
+	t.Helper()
+	result := check.Run(parseHistory(t, text), check.Options{Limit: 3, RoundSize: 2, TTL: 3 * time.Second, Rate: 100, Burst: 3})
+	names := []string{}
+	for _, v := range result.Violations {
+		if len(names) == 0 || names[len(names)-1] != v.Check {
+			names = append(names, v.Check)
+		}
+	}
+	return names
+}
+
+// A historyTest is a history and the checks that must fail on it.
+type historyTest struct {
+	want    []string
+	history string
+}
+
+func runHistoryTests(t *testing.T, tests map[string]historyTest) {
+	t.Helper()
+	for name, c := range tests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			want := c.want
+			if want == nil {
+				want = []string{}
+			}
+			require.Equal(t, want, failedChecks(t, c.history))
+		})
+	}
+}

@@ -1,0 +1,315 @@
+//go:build linux
+
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// expireTime is how long the harness may take to terminate a session.
+const expireTime = 2 * time.Second
+
+// replyTime is how long a reply may take while no fault is active.
+const replyTime = 250 * time.Millisecond
+
+// localHandoffBits is the number of low bits in a fencing token that count the handoffs within a process. It must match
+// package recipes.
+const localHandoffBits = 12
+
+// revokeWindow is how long after a pause a former etcd leader can still revoke live sessions.
+const revokeWindow = 2 * time.Second
+
+// sessionLostText is the loss reason that the holders in those sessions receive.
+var sessionLostText = recipes.LostSession.String()
+
+// catchUpTime is how long a process may take after a stall to notice what has happened.
+const catchUpTime = 100 * time.Millisecond
+
+// never is the time of an event that did not occur. It is later than every real time.
+const never = time.Duration(math.MaxInt64)
+
+// An op is one operation on a recipe, from the call to the release. Steps that did not occur have the time never.
+type op struct {
+	key         opKey
+	loop        string
+	kind        string
+	name        string
+	n           int
+	token       uint64
+	id          string   // an item, a member, an action, a tick, or a Once's key and result
+	ids         []string // the members that a group read returned
+	value       int64    // an item's outcome, or the value of a counter or latch
+	called      time.Duration
+	granted     time.Duration
+	failed      time.Duration
+	lost        time.Duration // when the process detected the loss
+	downgrading time.Duration // when the downgrade was requested
+	downgraded  time.Duration
+	release     time.Duration
+	released    time.Duration
+	failErr     string
+	releaseErr  string
+	lostErr     string
+}
+
+type opKey struct {
+	proc string
+	op   int64
+}
+
+// String returns the form that workers use in Once results, member IDs and operators' reasons.
+func (k opKey) String() string { return fmt.Sprintf("%s/%d", k.proc, k.op) }
+
+// A span is a period of time, such as a stall or a fault.
+type span struct{ from, to time.Duration }
+
+// A timeline is a sorted history, indexed for the checks.
+type timeline struct {
+	events        []history.Event
+	ops           []*op // sorted by grant time, so those without a grant come last
+	byKey         map[opKey]*op
+	down          map[string][]span        // stalls and pauses, by process, sorted by end time
+	killed        map[string]time.Duration // by process
+	serverResumed []time.Duration
+	// The sorted times, by process, at which the harness requested the termination of its session, the servers
+	// confirmed that, and the process opened a new session.
+	expireSent, expireConfirmed, sessionOpened map[string][]time.Duration
+	faults                                     []span                     // all faults except session terminations
+	partitions                                 []span                     // the faults that affect the servers
+	breaking                                   map[string][]history.Event // Breaking events, by lock
+	resets                                     map[string][]time.Duration // times of Resetting events, by job
+	ttl                                        time.Duration
+}
+
+func newTimeline(events []history.Event, ttl time.Duration) *timeline {
+	t := &timeline{
+		events: events, byKey: map[opKey]*op{},
+		down: map[string][]span{}, killed: map[string]time.Duration{},
+		breaking: map[string][]history.Event{}, resets: map[string][]time.Duration{},
+		expireSent: map[string][]time.Duration{}, expireConfirmed: map[string][]time.Duration{}, sessionOpened: map[string][]time.Duration{},
+		ttl: ttl,
+	}
+	slices.SortStableFunc(t.events, func(a, b history.Event) int { return cmp.Compare(a.T, b.T) })
+	begun := map[string]history.Event{}
+	for _, e := range t.events {
+		switch e.Type {
+		case history.Called:
+			o := &op{
+				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, n: e.N, id: e.ID, called: e.T,
+				granted: never, failed: never, lost: never, downgrading: never, downgraded: never, release: never, released: never,
+			}
+			t.ops = append(t.ops, o)
+			t.byKey[o.key] = o
+		case history.Stalled, history.Paused:
+			t.down[e.Proc] = append(t.down[e.Proc], span{e.Since, e.T})
+		case history.Killed:
+			t.killed[e.Proc] = e.T
+		case history.FaultBegin:
+			if e.Name != history.ExpireSession {
+				begun[e.Name] = e
+			}
+		case history.FaultEnd:
+			if begin, ok := begun[e.Name]; ok {
+				t.addFault(begin, e.T)
+				delete(begun, e.Name)
+			}
+		case history.Breaking:
+			t.breaking[e.Name] = append(t.breaking[e.Name], e)
+		case history.Resetting:
+			t.resets[e.Name] = append(t.resets[e.Name], e.T)
+		case history.ServerResumed:
+			t.serverResumed = append(t.serverResumed, e.T)
+		case history.Expire:
+			t.expireSent[e.Proc] = append(t.expireSent[e.Proc], e.T)
+		case history.Expired:
+			t.expireConfirmed[e.Proc] = append(t.expireConfirmed[e.Proc], e.T)
+		case history.Session:
+			t.sessionOpened[e.Proc] = append(t.sessionOpened[e.Proc], e.T)
+		}
+	}
+	for _, begin := range begun {
+		t.addFault(begin, never)
+	}
+	for _, e := range t.events {
+		if o := t.byKey[opKey{e.Proc, e.Op}]; o != nil && e.Op != 0 {
+			o.apply(e)
+		}
+	}
+	slices.SortStableFunc(t.ops, func(a, b *op) int { return cmp.Compare(a.granted, b.granted) })
+	return t
+}
+
+func (t *timeline) addFault(begin history.Event, end time.Duration) {
+	s := span{begin.T, end}
+	t.faults = append(t.faults, s)
+	if begin.Kind != history.ClientFault {
+		t.partitions = append(t.partitions, s)
+	}
+}
+
+func (o *op) apply(e history.Event) {
+	switch e.Type {
+	case history.Granted:
+		o.granted, o.token, o.id, o.ids, o.n, o.value = e.T, e.Token, e.ID, e.IDs, e.N, e.Value
+	case history.Failed:
+		o.failed, o.failErr = e.T, e.Err
+	case history.Lost:
+		o.lost, o.lostErr = e.T, e.Err
+	case history.Downgraded:
+		o.downgrading, o.downgraded = e.Since, e.T
+		if e.Err != "" {
+			o.downgraded = never // the outcome is unknown
+		}
+	case history.Release:
+		o.release, o.value = e.T, e.Value
+	case history.Released:
+		o.released, o.releaseErr = e.T, e.Err
+	}
+}
+
+// holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session
+// or a break ends a hold before the process can detect it.
+func (t *timeline) holdEnd(o *op) time.Duration {
+	end := o.observedEnd()
+	if at, ok := t.killed[o.key.proc]; ok {
+		end = min(end, at)
+	}
+	for _, at := range t.expireSent[o.key.proc] {
+		if at >= o.granted {
+			end = min(end, at)
+		}
+	}
+	if t.grantedAfterExpiry(o) || t.grantedAfterBreak(o) {
+		return o.granted
+	}
+	for _, b := range t.breaking[o.name] {
+		if o.isTarget(b) {
+			end = min(end, max(b.T, o.granted))
+		}
+	}
+	for _, at := range t.serverResumed {
+		if strings.Contains(o.lostErr, sessionLostText) && at <= o.lost && o.lost <= at+revokeWindow {
+			end = min(end, max(at, o.granted))
+		}
+	}
+	return end
+}
+
+// grantedAfterExpiry reports whether o was granted after the harness terminated its session, but before the process
+// could know that. A handoff within the process can occur until the session's deadline, if no response from the servers
+// gets through. A grant by the servers is excused only while a reply could still be in flight, because any later read
+// that finds no predecessor also finds that the caller's own entry is gone.
+func (t *timeline) grantedAfterExpiry(o *op) bool {
+	localHandoff := o.token&(1<<localHandoffBits-1) != 0
+	for _, at := range t.expireSent[o.key.proc] {
+		noticeBy := at + expireTime + t.ttl
+		for _, opened := range t.sessionOpened[o.key.proc] {
+			if opened > at {
+				noticeBy = min(noticeBy, opened)
+			}
+		}
+		for _, expired := range t.expireConfirmed[o.key.proc] {
+			if arrived := expired + replyTime; !localHandoff && expired >= at && t.faultFree(o.key.proc, at, arrived) {
+				noticeBy = min(noticeBy, arrived)
+			}
+		}
+		if at < o.granted && o.granted < noticeBy {
+			return true
+		}
+	}
+	return false
+}
+
+// grantedAfterBreak reports whether o's grant was in flight when an operator broke its entry. A grant can be in flight
+// for replyTime, or for up to one TTL during a fault.
+func (t *timeline) grantedAfterBreak(o *op) bool {
+	return slices.ContainsFunc(t.breaking[o.name], func(b history.Event) bool {
+		if !o.isTarget(b) || b.T >= o.granted {
+			return false
+		}
+		operator := t.byKey[opKey{b.Proc, b.Op}]
+		switch {
+		case operator == nil || operator.granted == never: // the break may still take effect
+			return true
+		case t.faultFree(o.key.proc, b.T, operator.granted+replyTime):
+			return o.granted < operator.granted+replyTime
+		}
+		return o.granted < operator.granted+t.ttl
+	})
+}
+
+// faultFree reports whether replies should have been prompt between from and to. That requires no fault other than a
+// session termination since one TTL before from, and no stall of proc since catchUpTime before from.
+func (t *timeline) faultFree(proc string, from, to time.Duration) bool {
+	return !slices.ContainsFunc(t.faults, func(s span) bool { return s.overlaps(from-t.ttl, to) }) &&
+		!slices.ContainsFunc(t.down[proc], func(s span) bool { return s.overlaps(from-catchUpTime, to) })
+}
+
+func (s span) overlaps(from, to time.Duration) bool { return s.from <= to && s.to >= from }
+
+// wasRunning reports whether proc was running at the given time, and had been for at least catchUpTime.
+func (t *timeline) wasRunning(proc string, at time.Duration) bool {
+	if killed, ok := t.killed[proc]; ok && killed <= at {
+		return false
+	}
+	return !slices.ContainsFunc(t.down[proc], func(s span) bool { return s.from <= at && at <= s.to+catchUpTime })
+}
+
+// caughtUpAt returns the time by which proc must have noticed a loss that occurred at the given time. That is the same
+// time if proc was running, and otherwise catchUpTime after it resumed.
+func (t *timeline) caughtUpAt(proc string, at time.Duration) time.Duration {
+	for _, s := range t.down[proc] { // sorted by end time; spans may overlap
+		if s.from <= at && at <= s.to+catchUpTime {
+			at = s.to + catchUpTime
+		}
+	}
+	return at
+}
+
+// recordedLate reports whether a stall delayed the recording of o's grant until the hold had already ended.
+func (t *timeline) recordedLate(o *op) bool {
+	return t.holdEnd(o)-o.granted < catchUpTime && !t.wasRunning(o.key.proc, o.granted)
+}
+
+// firstStall returns the start of the first stall between o's call and end that was long enough to lose the hold. It
+// returns end if there was none.
+func (t *timeline) firstStall(o *op, end time.Duration) time.Duration {
+	for _, s := range t.down[o.key.proc] {
+		if s.to-s.from >= catchUpTime && s.to >= o.called && s.from <= end {
+			return max(s.from, o.called)
+		}
+	}
+	return end
+}
+
+// grants returns the granted operations on the named object, sorted by grant time. It omits grants that were already
+// void because of a session termination or a break.
+func (t *timeline) grants(name string, kinds ...string) []*op {
+	var ops []*op
+	for _, o := range t.ops {
+		if o.granted != never && o.name == name && slices.Contains(kinds, o.kind) && !t.grantedAfterExpiry(o) && !t.grantedAfterBreak(o) {
+			ops = append(ops, o)
+		}
+	}
+	return ops
+}
+
+// names returns the sorted names of all objects of the given kinds.
+func (t *timeline) names(kinds ...string) []string {
+	var names []string
+	for _, o := range t.ops {
+		if slices.Contains(kinds, o.kind) && !slices.Contains(names, o.name) {
+			names = append(names, o.name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
