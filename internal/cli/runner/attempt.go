@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
 )
 
-// killAfter is the time that a command has to end when it was told so by --max-run.
+// killAfter is how long a command may take to exit after --max-run has sent it SIGTERM.
 const killAfter = 5 * time.Second
 
 // AttemptOptions configure each execution of a command that runs repeatedly, as in "job" and "queue take".
@@ -37,35 +37,35 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	ctx, cancel := context.WithCancelCause(l.Context())
 	defer cancel(nil)
 	a := &attempt{
-		AttemptOptions: o, runner: r, what: l.What, commands: make(chan os.Signal, 16),
+		AttemptOptions: o, runner: r, what: l.What, signals: make(chan os.Signal, 16),
 		kill: func() { cancel(fmt.Errorf("the command exceeded --max-run %v", o.MaxRun)) },
 	}
 	l.Lease = cancelableLease{l.Lease, ctx}
-	end := make(chan struct{})
-	a.working.Go(func() { a.relaySignals(end) })
+	done := make(chan struct{})
+	a.wg.Go(func() { a.relaySignals(done) })
 
-	stopped, err := r.WithSignals(a.commands).Run(l)
-	close(end)
-	a.working.Wait()
-	return a.result(stopped, err)
+	forwarded, err := r.WithSignals(a.signals).Run(l)
+	close(done)
+	a.wg.Wait()
+	return a.result(forwarded, err)
 }
 
 // An attempt is one run of the command, for an item or a tick.
 type attempt struct {
 	AttemptOptions
-	runner   *Runner
-	what     string         // it is under, for messages
-	commands chan os.Signal // to the command
-	kill     func()
-	working  sync.WaitGroup // its goroutines
+	runner  *Runner
+	what    string         // describes the lease in messages
+	signals chan os.Signal // forwarded to the command
+	kill    func()
+	wg      sync.WaitGroup
 
-	// What has happened, to read once the command has ended.
+	// These fields may be read only after wg.Wait.
 
-	shutdown os.Signal // the first signal that asked lockctl to end, nil for none
-	late     bool      // it took longer than maxRun
+	shutdown os.Signal // the first signal that asked lockctl to shut down, or nil
+	timedOut bool      // the command exceeded --max-run
 }
 
-// A cancelableLease lease ends early if the command doesn't end by itself.
+// A cancelableLease can be canceled early, which makes the supervisor kill the command.
 type cancelableLease struct {
 	supervise.Lease
 	ctx context.Context
@@ -73,11 +73,11 @@ type cancelableLease struct {
 
 func (l cancelableLease) Context() context.Context { return l.ctx }
 
-// relaySignals takes the session's signals, and looks at the time, until end is closed.
-func (a *attempt) relaySignals(end <-chan struct{}) {
-	var finish, late, kill <-chan time.Time
+// relaySignals forwards the Runner's signals and enforces --finish and --max-run, until done is closed.
+func (a *attempt) relaySignals(done <-chan struct{}) {
+	var finish, timeout, kill <-chan time.Time
 	if a.MaxRun > 0 {
-		late = time.After(a.MaxRun)
+		timeout = time.After(a.MaxRun)
 	}
 	for {
 		select {
@@ -88,7 +88,7 @@ func (a *attempt) relaySignals(end <-chan struct{}) {
 				a.send(sig)
 			case first && a.Finish > 0:
 				a.shutdown, finish = sig, time.After(a.Finish)
-				a.working.Go(func() { // it may block, and the command is to be ended all the same
+				a.wg.Go(func() { // a blocked log must not keep the command from being stopped
 					a.runner.Env.Logf("waiting up to %v for %s to finish; send another signal to stop the command now", a.Finish, a.what)
 				})
 			default:
@@ -97,22 +97,22 @@ func (a *attempt) relaySignals(end <-chan struct{}) {
 			}
 		case <-finish:
 			a.send(a.shutdown)
-		case <-late:
-			a.late, kill = true, time.After(killAfter)
+		case <-timeout:
+			a.timedOut, kill = true, time.After(killAfter)
 			a.send(syscall.SIGTERM)
 		case <-kill:
 			a.kill()
-		case <-end:
+		case <-done:
 			return
 		}
 	}
 }
 
-// send hands the command a signal.
+// send queues a signal for the command.
 func (a *attempt) send(sig os.Signal) {
 	select {
-	case a.commands <- sig:
-	default: // more than a command can be waiting for
+	case a.signals <- sig:
+	default: // the command already has plenty of signals pending
 	}
 }
 
@@ -122,23 +122,21 @@ var CommandSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2}
 // IsCommandSignal reports whether sig is one of CommandSignals.
 func IsCommandSignal(sig os.Signal) bool { return slices.Contains(CommandSignals, sig) }
 
-// result is how the attempt has ended. The session says err of the command, and that stopped was the
-// last signal that asked it to end.
-func (a *attempt) result(stopped os.Signal, err error) Result {
+// result returns the outcome of the attempt, given the results of Runner.Run.
+func (a *attempt) result(forwarded os.Signal, err error) Result {
 	switch {
-	case a.late && !IsLost(err):
-		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", stoppedExit(err), a.MaxRun), Shutdown: a.shutdown}
+	case a.timedOut && !IsLost(err):
+		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", maxRunExit(err), a.MaxRun), Shutdown: a.shutdown}
 	case a.shutdown == nil:
-		stopped = nil
-	case stopped != nil && err == nil && a.Finish > 0:
-		err = &interrupt.Error{Signal: stopped}
+		forwarded = nil
+	case forwarded != nil && err == nil && a.Finish > 0:
+		err = &interrupt.Error{Signal: forwarded}
 	}
-	return Result{err, a.shutdown, stopped}
+	return Result{err, a.shutdown, forwarded}
 }
 
-// stoppedExit is the exit code of a command that --max-run has ended with TERM, or else with KILL.
-// Code 0 would say that it was done.
-func stoppedExit(err error) *cmdutil.ExitError {
+// maxRunExit returns the exit code for a command that exceeded --max-run. It is never 0, which would count as success.
+func maxRunExit(err error) *cmdutil.ExitError {
 	var e *cmdutil.ExitError
 	switch {
 	case err == nil:

@@ -15,11 +15,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// The variables that tell of the lockctls which run a command, the outermost first.
+// These environment variables identify the enclosing lockctl processes, outermost first.
 const (
-	pidsVariable = "LOCKCTL_PIDS" // their process ids
-	// sessionsVariable has the same with the sessions of what each holds, as PID:SESSION. A session
-	// is one lockctl's alone, whereas two containers can have the same host name and process ids.
+	pidsVariable = "LOCKCTL_PIDS" // their PIDs
+	// sessionsVariable lists their backend sessions as PID:SESSION. A session is unique to one process, whereas two
+	// containers can have the same host name and PIDs.
 	sessionsVariable = "LOCKCTL_SESSIONS"
 )
 
@@ -36,13 +36,13 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 	for _, name := range names {
 		lock, err := r.Conn.Client.Inspect(ctx, name)
 		if err != nil {
-			return nil // who waits for the lock says so
+			return nil // the attempt to acquire the lock reports the error
 		}
 		for _, e := range lock.Holders() {
 			outer, certain := r.enclosedBy(name, e)
-			together := shares && (e.Shared || e.Permits > 0)
+			bothShare := shares && (e.Shared || e.Permits > 0)
 			switch {
-			case certain && !together && sameSession(e.Owner.PID):
+			case certain && !bothShare && sameSession(e.Owner.PID):
 				return cmdutil.UsageErrorf("lock %q is held by the enclosing lockctl (%s); waiting for it would deadlock", name, e.Owner)
 			case certain:
 				r.Env.Logf("lock %q is held by the enclosing lockctl (%s); waiting for it may deadlock", name, e.Owner)
@@ -54,18 +54,17 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 	return nil
 }
 
-// sessionsWith is the value of sessionsVariable for a command that runs under a lease.
-func (r *Runner) sessionsWith(l Lease) string {
+// sessionsValue returns the value of sessionsVariable for a command that runs under l.
+func (r *Runner) sessionsValue(l Lease) string {
 	sessions := strings.Fields(r.Env.Getenv(sessionsVariable))
-	for _, id := range r.sessionsOf(l) {
+	for _, id := range r.sessionIDs(l) {
 		sessions = append(sessions, fmt.Sprintf("%d:%s", r.Conn.Client.Owner().PID, id))
 	}
 	return strings.Join(sessions, " ")
 }
 
-// sessionsOf are the IDs of the sessions that a lease lives in. In a store of leases each lock has
-// its own.
-func (r *Runner) sessionsOf(l Lease) (ids []string) {
+// sessionIDs returns the IDs of the sessions that l depends on. On a lease store, each lock has its own session.
+func (r *Runner) sessionIDs(l Lease) (ids []string) {
 	type inSession interface{ SessionID() string }
 	switch held := l.Lease.(type) {
 	case backend.Locks:
@@ -77,21 +76,21 @@ func (r *Runner) sessionsOf(l Lease) (ids []string) {
 	case inSession:
 		return []string{held.SessionID()}
 	}
-	return []string{r.Conn.SessionID()} // which other leases than locks and leads have
+	return []string{r.Conn.SessionID()} // anything but a lock or a leadership uses the client's session
 }
 
-// enclosedBy reports whether the holder of a lock is a lockctl that runs this one, and whether that
-// is certain. A lockctl of a version that doesn't tell its session is certain if it runs this one
-// directly: this one then finds its owner and the names of its locks in the environment. Further
-// out there is only its process id, which a lockctl in another container can have too.
+// enclosedBy reports whether a lock's holder appears to be an enclosing lockctl, and whether that is certain. Older
+// versions do not set sessionsVariable. They can be identified with certainty only as the innermost lockctl, by the
+// owner and lock names in the environment. Otherwise only the PID is known, which a lockctl in another container may
+// share.
 func (r *Runner) enclosedBy(name string, holder recipes.Entry) (outer, certain bool) {
 	pid := strconv.Itoa(holder.Owner.PID)
 	sessions := strings.Fields(r.Env.Getenv(sessionsVariable))
 	if slices.Contains(sessions, pid+":"+holder.Session) {
 		return true, true
 	}
-	for _, told := range sessions {
-		if strings.HasPrefix(told, pid+":") { // that process holds something else
+	for _, session := range sessions {
+		if strings.HasPrefix(session, pid+":") { // the enclosing process has a different session
 			return false, false
 		}
 	}
@@ -101,8 +100,8 @@ func (r *Runner) enclosedBy(name string, holder recipes.Entry) (outer, certain b
 	return outer, outer && certain
 }
 
-// sameSession reports whether a process is in the session of this one. What has left it, as
-// daemons do, is not waited for.
+// sameSession reports whether pid is in the same process session as this process. An enclosing lockctl does not wait
+// for a process that has left its session, such as a daemon.
 func sameSession(pid int) bool {
 	session, err := unix.Getsid(pid)
 	own, ownErr := unix.Getsid(os.Getpid())

@@ -11,7 +11,7 @@ import (
 // LinkVariable is the environment variable that sets the default for --link.
 const LinkVariable = "LOCKCTL_LINK"
 
-// jobLinks are how CI systems tell their jobs where they can be seen, in the variables that they set.
+// jobLinks are templates for the URL of a CI job, in terms of the environment variables that each CI system sets.
 var jobLinks = []string{
 	"$" + LinkVariable,
 	"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/actions/runs/$GITHUB_RUN_ID", // also Gitea's and Forgejo's
@@ -25,12 +25,11 @@ var jobLinks = []string{
 	"$BUILD_URL", // Jenkins, TeamCity
 }
 
-// jobLink is the page of the CI job that this is, "" if it is none. What is no link is passed over, as nobody's work should
-// fail for it.
+// jobLink returns the URL of the current CI job, or "". It skips invalid URLs, which should not make a command fail.
 func jobLink(env *cmdutil.Env) string {
-	for _, form := range jobLinks {
+	for _, template := range jobLinks {
 		missing := false
-		link := os.Expand(form, func(name string) string {
+		link := os.Expand(template, func(name string) string {
 			value := env.Getenv(name)
 			missing = missing || value == ""
 			return value
@@ -42,7 +41,8 @@ func jobLink(env *cmdutil.Env) string {
 	return ""
 }
 
-// withPodIdentity has an owner in Kubernetes name its pod and node. The host's name is that of the pod only by default.
+// withPodIdentity adds the pod and node names to owner when running in Kubernetes. The host name is not enough, because
+// a pod can override it.
 func withPodIdentity(env *cmdutil.Env, owner recipes.Owner) recipes.Owner {
 	if env.Getenv("KUBERNETES_SERVICE_HOST") == "" {
 		return owner

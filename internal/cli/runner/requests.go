@@ -17,11 +17,11 @@ type Requestable interface {
 // WatchRequests calls report for each release request, until stop is called. Use the returned Runner in the meantime.
 // If honor is set, it receives a request as SIGTERM. stop reports whether a signal arrived that was not consumed.
 func (r *Runner) WatchRequests(held []Requestable, honor bool, report func(Requestable, recipes.Request) error) (relayed *Runner, stop func() bool) {
-	signals, end := make(chan os.Signal, cap(r.Signals)+len(held)), make(chan struct{})
-	pass := func(sig os.Signal) {
+	signals, done := make(chan os.Signal, cap(r.Signals)+len(held)), make(chan struct{})
+	relay := func(sig os.Signal) {
 		select {
 		case signals <- sig:
-		case <-end:
+		case <-done:
 		}
 	}
 	var relays sync.WaitGroup
@@ -29,8 +29,8 @@ func (r *Runner) WatchRequests(held []Requestable, honor bool, report func(Reque
 		for {
 			select {
 			case sig := <-r.Signals:
-				pass(sig)
-			case <-end:
+				relay(sig)
+			case <-done:
 				return
 			}
 		}
@@ -42,18 +42,18 @@ func (r *Runner) WatchRequests(held []Requestable, honor bool, report func(Reque
 				select {
 				case r := <-requests:
 					if honor {
-						pass(syscall.SIGTERM)
-						requests = nil // once is enough
+						relay(syscall.SIGTERM)
+						requests = nil // one SIGTERM is enough
 					}
 					_ = report(h, r) // last, because it may block; a write error recurs with the next event
-				case <-end:
+				case <-done:
 					return
 				}
 			}
 		})
 	}
 	return r.WithSignals(signals), func() bool {
-		close(end)
+		close(done)
 		relays.Wait()
 		return len(signals) > 0
 	}

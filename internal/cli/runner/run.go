@@ -41,11 +41,12 @@ func (Unlimited) Deadline() time.Time { return time.Now().AddDate(100, 0, 0) }
 
 // Run runs the command until it exits or the lease is lost. It returns the last termination signal that it forwarded
 // to the command, if any, and an error that carries lockctl's exit code unless the command succeeded.
-func (r *Runner) Run(l Lease) (ending os.Signal, err error) {
+func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	c := supervise.Command{
 		Path: r.path, Args: r.Command, Env: r.commandEnv(l),
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
-		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender, Log: func(what string) { r.Env.Logf("%s", r.reword(l.explain(what))) },
+		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
+		Log:          func(message string) { r.Env.Logf("%s", r.reword(l.explain(message))) },
 		OnUnkillable: r.warnUnkillable,
 	}
 	if r.Verbose {
@@ -58,11 +59,11 @@ func (r *Runner) Run(l Lease) (ending os.Signal, err error) {
 	case err != nil:
 		err = cannotRun(r.Command[0], err)
 	case result.Lost != nil:
-		became := "was terminated"
+		outcome := "was terminated"
 		if result.Survived {
-			became = "could not be terminated and kept running"
+			outcome = "could not be terminated and kept running"
 		}
-		err = l.LostError(l.lossCause(result.Lost), fmt.Sprintf("; the command %s (exit code %d)", became, result.Code))
+		err = l.LostError(l.lossCause(result.Lost), fmt.Sprintf("; the command %s (exit code %d)", outcome, result.Code))
 	case result.Code != 0:
 		err = &cmdutil.ExitError{Code: result.Code}
 	}
@@ -100,13 +101,13 @@ func IsLost(result error) bool {
 	return errors.Is(result, recipes.ErrLost) || errors.Is(result, supervise.ErrExpiring)
 }
 
-// explain names --max-hold in a note of the supervisor if that limit, and not a missed renewal, sets the deadline.
-func (l Lease) explain(note string) string {
-	const slack = 250 * time.Millisecond // the lock was acquired shortly before maxHoldAt was computed
+// explain names --max-hold in a supervisor message if that limit, and not a missed renewal, sets the deadline.
+func (l Lease) explain(message string) string {
+	const slack = 250 * time.Millisecond // the lock was acquired shortly before MaxHoldAt was computed
 	if l.MaxHoldAt.IsZero() || l.MaxHoldAt.Sub(l.Deadline()) > slack {
-		return note
+		return message
 	}
-	return strings.Replace(note, supervise.ErrExpiring.Error(), "--max-hold is about to be reached", 1)
+	return strings.Replace(message, supervise.ErrExpiring.Error(), "--max-hold is about to be reached", 1)
 }
 
 // lossCause returns why the command was terminated. A command whose lease is about to expire is terminated before the
@@ -148,27 +149,27 @@ func cannotRun(command string, err error) error {
 	return cmdutil.Errorf(code, "cannot run %q: %w", command, err)
 }
 
-// leaseVariables tell a command of what it runs under.
+// leaseVariables are the environment variables that describe the lease to the command.
 var leaseVariables = []string{
 	"LOCKCTL_NAME", "LOCKCTL_NAMES", "LOCKCTL_TOKEN", "LOCKCTL_TOKENS", "LOCKCTL_TERM", "LOCKCTL_OWNER",
 	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED",
 }
 
-// commandEnv is the environment of the command: what lockctl found, but for what
-// tells of the lease of another lockctl around it, and what tells of this one.
+// commandEnv returns the command's environment: lockctl's own, with the variables that describe l in place of those
+// from an enclosing lockctl.
 func (r *Runner) commandEnv(l Lease) []string {
-	_, free := l.Lease.(Unlimited)
+	_, unlimited := l.Lease.(Unlimited)
 	env := slices.DeleteFunc(slices.Clone(r.Env.Environ), func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
-		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !free
+		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !unlimited
 	})
 	env = append(env, l.Env...)
-	if free {
+	if unlimited {
 		return env
 	}
 	own := r.Conn.Client.Owner()
 	return append(env, "LOCKCTL_OWNER="+own.String(),
 		pidsVariable+"="+strings.TrimSpace(r.Env.Getenv(pidsVariable)+" "+strconv.Itoa(own.PID)),
 		"LOCKCTL_DEADLINE="+l.Deadline().UTC().Format(time.RFC3339Nano),
-		sessionsVariable+"="+r.sessionsWith(l))
+		sessionsVariable+"="+r.sessionsValue(l))
 }

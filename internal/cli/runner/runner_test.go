@@ -17,7 +17,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-func TestEnvironmentOfTheCommand(t *testing.T) {
+func TestCommandEnvReplacesOuterLeaseVariables(t *testing.T) {
 	t.Parallel()
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
@@ -38,7 +38,7 @@ func TestEnvironmentOfTheCommand(t *testing.T) {
 	require.Len(t, env, 9)
 }
 
-func TestLossOnLeaseStore(t *testing.T) {
+func TestLossIsRewordedOnLeaseStore(t *testing.T) {
 	t.Parallel()
 	lost := cmdutil.WithCode(cmdutil.ExitLost, &recipes.LostError{Name: "x"})
 	err := (&Runner{Conn: &backend.Conn{}}).rewordError(lost)
@@ -50,13 +50,12 @@ func TestLossOnLeaseStore(t *testing.T) {
 
 func TestExplainMaxHold(t *testing.T) {
 	t.Parallel()
-	note, deadline := supervise.ErrExpiring.Error(), Unlimited{}.Deadline()
-	require.Equal(t, "--max-hold is about to be reached", Lease{Lease: Unlimited{}, MaxHoldAt: deadline}.explain(note))
-	require.Equal(t, note, Lease{Lease: Unlimited{}, MaxHoldAt: deadline.Add(time.Hour)}.explain(note), "a renewal was missed")
-	require.Equal(t, note, Lease{Lease: Unlimited{}}.explain(note))
+	message, deadline := supervise.ErrExpiring.Error(), Unlimited{}.Deadline()
+	require.Equal(t, "--max-hold is about to be reached", Lease{Lease: Unlimited{}, MaxHoldAt: deadline}.explain(message))
+	require.Equal(t, message, Lease{Lease: Unlimited{}, MaxHoldAt: deadline.Add(time.Hour)}.explain(message), "a renewal was missed")
+	require.Equal(t, message, Lease{Lease: Unlimited{}}.explain(message))
 }
 
-// TestUnkillableCommandIsReportedOnce has what lockctl says of a command that runs as another user.
 func TestUnkillableCommandIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -97,8 +96,7 @@ func TestJobLink(t *testing.T) {
 	}
 }
 
-// TestAcquire has what ends a wait in line be waited out, or not.
-func TestAcquire(t *testing.T) {
+func TestAcquireRejoinsOnlyAfterOutage(t *testing.T) {
 	t.Parallel()
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
@@ -108,20 +106,20 @@ func TestAcquire(t *testing.T) {
 	t.Cleanup(func() { _ = null.Close() })
 
 	refused := fmt.Errorf("no space: %w", recipes.ErrUnavailable)
-	away := &recipes.LostError{Name: "x", Reason: recipes.LostExpired, Err: recipes.ErrUnavailable}
+	outage := &recipes.LostError{Name: "x", Reason: recipes.LostExpired, Err: recipes.ErrUnavailable}
 	broken := &recipes.LostError{Name: "x", Reason: recipes.LostBroken, By: recipes.Owner{Program: "ann"}, Why: "test"}
 	for name, c := range map[string]struct {
-		outcomes []error // of one wait after the other; the last is repeated
+		outcomes []error // results of successive waits; the last one repeats
 		timeout  time.Duration
 		want     int    // exit code
-		text     string // of the error
+		text     string // expected in the error message
 	}{
-		"refused at first":  {outcomes: []error{refused, nil}, want: cmdutil.ExitUnavailable, text: "no space"},
-		"away":              {outcomes: []error{away, refused, nil}, want: cmdutil.ExitOK},
-		"away for too long": {outcomes: []error{away}, timeout: time.Second, want: cmdutil.ExitUnavailable, text: `lock "x": timed out after 1s because the backend is unreachable`},
-		"broken":            {outcomes: []error{broken, nil}, want: cmdutil.ExitNotAcquired, text: `lock "x": removed from the wait queue by ann: test`},
-		"broken later":      {outcomes: []error{away, broken, nil}, want: cmdutil.ExitNotAcquired, text: "removed from the wait queue by ann"},
-		"denied later":      {outcomes: []error{away, recipes.ErrDenied}, want: cmdutil.ExitDenied, text: "denied"},
+		"refused at first":    {outcomes: []error{refused, nil}, want: cmdutil.ExitUnavailable, text: "no space"},
+		"outage":              {outcomes: []error{outage, refused, nil}, want: cmdutil.ExitOK},
+		"outage for too long": {outcomes: []error{outage}, timeout: time.Second, want: cmdutil.ExitUnavailable, text: `lock "x": timed out after 1s because the backend is unreachable`},
+		"broken":              {outcomes: []error{broken, nil}, want: cmdutil.ExitNotAcquired, text: `lock "x": removed from the wait queue by ann: test`},
+		"broken later":        {outcomes: []error{outage, broken, nil}, want: cmdutil.ExitNotAcquired, text: "removed from the wait queue by ann"},
+		"denied later":        {outcomes: []error{outage, recipes.ErrDenied}, want: cmdutil.ExitDenied, text: "denied"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -11,17 +11,17 @@ import (
 
 const (
 	tailSize     = 2 << 10                // bytes
-	drainTimeout = 100 * time.Millisecond // to wait for what was written last, where a daemon goes on writing
+	drainTimeout = 100 * time.Millisecond // limits the wait for final output if a daemon keeps the pipe open
 )
 
 // A StderrTail forwards a command's standard error and retains the end of it. A nil StderrTail retains nothing.
 type StderrTail struct {
-	in, command *os.File // the ends of a pipe
-	both        bool     // standard output goes the same way, or lines would change places in a log that has both
-	over        chan struct{}
+	pr, pw *os.File // the command writes to pw
+	merged bool     // standard output also uses the pipe, to keep the lines of a shared log in order
+	done   chan struct{}
 
 	mu   sync.Mutex
-	kept []byte
+	tail []byte
 }
 
 // NewStderrTail returns a StderrTail that forwards to stderr. It returns nil if stderr is a terminal, because programs
@@ -30,64 +30,64 @@ func NewStderrTail(stdout, stderr *os.File) *StderrTail {
 	if cmdutil.IsTerminal(stderr) {
 		return nil
 	}
-	in, command, err := os.Pipe()
+	pr, pw, err := os.Pipe()
 	if err != nil {
-		return nil // the command matters more
+		return nil // run the command without capturing its output
 	}
-	e := &StderrTail{in: in, command: command, both: sameFile(stdout, stderr), over: make(chan struct{})}
+	t := &StderrTail{pr: pr, pw: pw, merged: sameFile(stdout, stderr), done: make(chan struct{})}
 	go func() {
-		defer close(e.over)
-		_, _ = io.Copy(io.MultiWriter(stderr, e), in)
-		_ = in.Close() // whoever writes more learns that nobody reads it
+		defer close(t.done)
+		_, _ = io.Copy(io.MultiWriter(stderr, t), pr)
+		_ = pr.Close() // further writes fail instead of blocking
 	}()
-	return e
+	return t
 }
 
 // Write implements io.Writer.
-func (e *StderrTail) Write(data []byte) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.kept = append(e.kept, data...)
-	e.kept = e.kept[max(0, len(e.kept)-tailSize):]
+func (t *StderrTail) Write(data []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.tail = append(t.tail, data...)
+	t.tail = t.tail[max(0, len(t.tail)-tailSize):]
 	return len(data), nil
 }
 
 // Files returns the standard output and error to give the command. nil stands for lockctl's own.
-func (e *StderrTail) Files() (stdout, stderr *os.File) {
+func (t *StderrTail) Files() (stdout, stderr *os.File) {
 	switch {
-	case e == nil:
+	case t == nil:
 		return nil, nil
-	case e.both:
-		return e.command, e.command
+	case t.merged:
+		return t.pw, t.pw
 	}
-	return nil, e.command
+	return nil, t.pw
 }
 
 // Text returns the end of the command's output, and reports whether all writers have closed the pipe. Call it once,
 // after the command has exited.
-func (e *StderrTail) Text() (text string, over bool) {
-	if e == nil {
+func (t *StderrTail) Text() (text string, closed bool) {
+	if t == nil {
 		return "", true
 	}
-	_ = e.command.Close()
+	_ = t.pw.Close()
 	select {
-	case <-e.over:
-		over = true
+	case <-t.done:
+		closed = true
 	case <-time.After(drainTimeout):
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return string(e.kept), over
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return string(t.tail), closed
 }
 
 // Stop stops forwarding, which otherwise continues for as long as any process has the pipe open.
-func (e *StderrTail) Stop() {
-	_ = e.in.Close()
-	<-e.over
+func (t *StderrTail) Stop() {
+	_ = t.pr.Close()
+	<-t.done
 }
 
 func sameFile(a, b *os.File) bool {
-	one, err := a.Stat()
-	other, alsoErr := b.Stat()
-	return err == nil && alsoErr == nil && os.SameFile(one, other)
+	infoA, errA := a.Stat()
+	infoB, errB := b.Stat()
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }

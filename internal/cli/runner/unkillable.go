@@ -17,19 +17,19 @@ func (r *Runner) warnIfChangesUser() {
 // warnUnkillable logs, once, that lockctl cannot kill processes that run as another user, and how to fix that.
 func (r *Runner) warnUnkillable(what string) {
 	if r.HoldsNothing {
-		return // which can't be lost
+		return // there is no hold to lose
 	}
 	r.warnedUnkillable.Do(func() {
 		r.Env.Logf("cannot kill %s (owned by another user), so the command may keep running if the hold is lost; "+
 			"run lockctl as that user instead: %s",
-			what, r.asOtherUser())
+			what, r.rerunCommand())
 	})
 }
 
-// asOtherUser is how to call lockctl so that it may signal its command.
-func (r *Runner) asOtherUser() string {
+// rerunCommand returns an example command line that runs lockctl as the other user.
+func (r *Runner) rerunCommand() string {
 	call := "lockctl " + r.Subcommand + " … -- …"
-	var keep []string // what most programs would not hand on
+	var keep []string // variables that sudo and similar programs would drop
 	for _, name := range []string{"LOCKCTL_BACKEND", "LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD"} {
 		if r.Env.Getenv(name) != "" {
 			keep = append(keep, name)

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	checkPause = 10 * time.Second // between looks at the labels, which a former leader's request may change late
-	retryPause = time.Second
+	checkInterval = 10 * time.Second // a former leader's delayed request may still change the labels
+	retryDelay    = time.Second
 )
 
 // A Label is the label of one election, as seen from one pod.
@@ -32,7 +32,7 @@ type Label struct {
 	election, pod string
 
 	api  *kubeapi.Client
-	path string // of the namespace's pods
+	path string // API path of the namespace's pods
 }
 
 // Open parses a KEY=VALUE label and removes it from the pod, where a killed container may have left it. This also checks
@@ -85,37 +85,37 @@ func (l *Label) Remove(ctx context.Context) error { return l.patch(ctx, l.pod, "
 // each series of failures.
 func (l *Label) Keep(lead context.Context, failed func(error)) {
 	for failing := false; lead.Err() == nil; {
-		ctx, cancel := context.WithTimeout(lead, checkPause)
+		ctx, cancel := context.WithTimeout(lead, checkInterval)
 		err := l.move(ctx)
 		cancel()
 		switch {
 		case err == nil:
 			failing = false
-			retry.Sleep(lead, checkPause)
+			retry.Sleep(lead, checkInterval)
 		case errors.Is(err, kubeapi.ErrConflict), lead.Err() != nil:
 		default:
 			if !failing {
 				failed(err)
 			}
 			failing = true
-			retry.Sleep(lead, retryPause)
+			retry.Sleep(lead, retryDelay)
 		}
 	}
 }
 
-// move takes the label from former leaders, which can't if they are dead or cut off.
+// move labels this pod and unlabels former leaders, which cannot do so themselves if they are dead or partitioned.
 func (l *Label) move(ctx context.Context) error {
-	labelled, err := l.list(ctx, "labelSelector", l.key+"="+l.value)
+	labeled, err := l.list(ctx, "labelSelector", l.key+"="+l.value)
 	if err != nil {
 		return err
 	}
 	has := false
-	for _, pod := range labelled {
+	for _, pod := range labeled {
 		switch {
 		case pod.Name == l.pod:
 			has = true
 		case pod.Annotations[l.key] == l.election:
-			// By its version, so that a request that arrives late takes nothing from a later leader.
+			// The version check keeps a delayed request from unlabeling a later leader.
 			if err := l.patch(ctx, pod.Name, pod.ResourceVersion, false); err != nil && !errors.Is(err, kubeapi.ErrNotFound) {
 				return err
 			}
@@ -133,10 +133,10 @@ func (l *Label) list(ctx context.Context, by, selector string) ([]metav1.Partial
 	return pods.Items, err
 }
 
-// patch sets or removes the label of a pod, in that version; "" is any.
+// patch sets or removes a pod's label. If version is not empty, the pod must have that resource version.
 func (l *Label) patch(ctx context.Context, pod, version string, set bool) error {
 	type object = map[string]any
-	var label, annotation any // null removes
+	var label, annotation any // null deletes the key
 	if set {
 		label, annotation = l.value, l.election
 	}

@@ -1,47 +1,39 @@
 // Package supervise runs a command for as long as a lock is held.
 //
-// What the command starts belongs to it: signals are forwarded to all of it, a loss of the
-// lock ends it, and the command counts as ended when the last process has. A process that
-// has left the command's session, as daemons do, belongs to it only if Command.AllProcesses
-// says so.
+// The command's descendants count as part of it: they receive forwarded signals, they are terminated if the lock is
+// lost, and the command is finished only when the last of them has exited. A process that leaves the command's session,
+// as a daemon does, is included only if Command.AllProcesses is set.
 //
 // # Guarantees
 //
-//   - When renewals of the lock fail, all processes get SIGTERM a grace period before
-//     the deadline of the hold, and SIGKILL in time to be gone before it.
-//   - When the service itself ends the hold, they get SIGTERM at once and SIGKILL after
-//     a second at most.
-//   - What was stopped, or this process with it, is not continued after the lock was lost,
-//     except to be ended.
-//   - When this process dies, however it dies, all processes are killed.
+//   - If the lock cannot be renewed, all processes receive SIGTERM one grace period before the hold's deadline, and
+//     SIGKILL early enough to be gone by the deadline.
+//   - If the backend ends the hold, they receive SIGTERM immediately and SIGKILL within a second.
+//   - Once the lock is lost, a stopped process is resumed only to be terminated, even if this process was stopped too.
+//   - If this process dies for any reason, all processes are killed.
 //
-// # Non-guarantees
+// # Limitations
 //
-//   - A process that this one may not signal, because it belongs to another user, is only
-//     waited for. The processes of sudo and its like, which can hand it SIGTERM, are then not
-//     killed either.
-//   - Without /bin/sh nothing kills what the command has started when this process is killed.
-//     On Linux the kernel then kills the command itself.
-//   - Only Linux tells where a process comes from whose parent has ended. Elsewhere it is
-//     known by its process group, if that was seen before.
-//   - While this process is stopped by SIGSTOP, the command runs on unwatched.
+//   - A process that belongs to another user cannot be signaled, so it is only waited for. Programs such as sudo, which
+//     can relay SIGTERM to it, are then not killed either.
+//   - Without /bin/sh, nothing kills the command's descendants when this process is killed. On Linux, the kernel still
+//     kills the command itself.
+//   - Only Linux can attribute an orphan to the command. Other systems recognize an orphan by its process group, if an
+//     earlier scan found that group.
+//   - While this process is stopped by SIGSTOP, the command runs unsupervised.
 //
 // # How processes are found
 //
-// On Linux this process inherits orphans while a command runs, so that all that the command
-// starts stays below it, and is found in /proc. Signals go to process groups, each once: a
-// group gets them at the same time, and what a process starts to answer one is left alone.
+// On Linux, this process is a subreaper while a command runs, so orphans remain its descendants and can be found in
+// /proc. A signal is sent once to each process group. All members of a group therefore receive it simultaneously, and a
+// process that a signal handler starts does not receive it.
 //
-// When this process is killed nothing is below it any more. A shell that sleeps beside the
-// command then finds the rest: see watcher.sh.
+// If this process is killed, a shell that runs alongside the command finds and kills what remains. See watcher.sh.
 //
 // # Terminal
 //
-// The command starts in a background process group of the terminal, so that
-// programs which share a pipeline with this process keep the foreground. When the
-// command needs the terminal (it is stopped by SIGTTIN or SIGTTOU), it is made the
-// foreground group and continued. When it is suspended from the keyboard, or suspends
-// itself while it has the terminal, this process stops the rest of its processes and
-// itself too; all go on when the shell continues it. While suspended it does not renew
-// the lock.
+// The command starts in a background process group, so that other programs in the same pipeline keep the foreground.
+// When the command needs the terminal (it is stopped by SIGTTIN or SIGTTOU), it is moved to the foreground and resumed.
+// When it is suspended from the keyboard, or suspends itself while in the foreground, this process stops the command's
+// descendants and then itself. They all resume when the shell continues the job. The lock is not renewed in between.
 package supervise

@@ -21,29 +21,30 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// asRunner makes the test binary run a command under a lease that lasts, as a
-// process of its own that tests can kill and give a terminal.
-const asRunner = "SUPERVISE_TEST_RUN"
+// runnerEnv is the environment variable that makes the test binary supervise a script instead of running tests. Tests
+// can kill this runner process or give it a terminal.
+const runnerEnv = "SUPERVISE_TEST_RUN"
 
 func TestMain(m *testing.M) {
-	if script := os.Getenv(asRunner); script != "" {
-		os.Exit(runner(script))
+	if script := os.Getenv(runnerEnv); script != "" {
+		os.Exit(runnerMain(script))
 	}
 	testwait.HearHangups()
 	goleak.VerifyTestMain(m)
 }
 
-// runner runs the script under a lease that lasts until there is a file "expired", and is
-// then idle until there is a file of the name that IDLE says. ALL has all processes belong to it, and
-// USER_ID makes the runner another user's.
-func runner(script string) int {
+// runnerMain runs script under a fileLease and returns the exit code. It reads these environment variables:
+//   - ALL sets Command.AllProcesses.
+//   - USER_ID is the user to run as.
+//   - IDLE names a file to wait for after the script has exited.
+func runnerMain(script string) int {
 	if user, err := strconv.Atoi(os.Getenv("USER_ID")); err == nil {
 		if err := syscall.Setuid(user); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 	}
-	l := untilFile{newLease(time.Hour)}
+	l := fileLease{newLease(time.Hour)}
 	c := shell(script, 100*time.Millisecond)
 	signals, stop := interrupt.Notify()
 	defer stop()
@@ -51,8 +52,8 @@ func runner(script string) int {
 	defer c.Suspender.Stop()
 	c.Signals, c.AllProcesses = signals, os.Getenv("ALL") != ""
 	c.Stdin, c.Stdout = os.Stdin, os.Stdout
-	c.Log = func(what string) { fmt.Fprintln(os.Stderr, "note:", what) }
-	c.OnUnkillable = func(processes string) { fmt.Fprintln(os.Stderr, "immune:", processes) }
+	c.Log = func(message string) { fmt.Fprintln(os.Stderr, "log:", message) }
+	c.OnUnkillable = func(processes string) { fmt.Fprintln(os.Stderr, "unkillable:", processes) }
 	result, err := supervise.Run(l, c)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -70,20 +71,20 @@ func runner(script string) int {
 	return result.Code
 }
 
-// idle makes the file over, waits for the other file, and returns the code.
+// idle creates the file "idle", waits for the file until, and returns code.
 func idle(until string, code int) int {
-	if err := os.WriteFile("over", []byte("x"), 0o600); err != nil {
+	if err := os.WriteFile("idle", []byte("x"), 0o600); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	for read(until) == "" {
+	for readFile(until) == "" {
 		time.Sleep(5 * time.Millisecond)
 	}
 	return code
 }
 
-// lease is a lease as tests want it.
-type lease struct {
+// A fakeLease is a lease that the test renews or loses explicitly.
+type fakeLease struct {
 	ctx  context.Context
 	lose context.CancelCauseFunc
 
@@ -91,41 +92,41 @@ type lease struct {
 	deadline time.Time
 }
 
-func newLease(d time.Duration) *lease {
-	l := &lease{deadline: time.Now().Add(d)}
+func newLease(d time.Duration) *fakeLease {
+	l := &fakeLease{deadline: time.Now().Add(d)}
 	l.ctx, l.lose = context.WithCancelCause(context.Background())
 	return l
 }
 
-func (l *lease) Context() context.Context { return l.ctx }
+func (l *fakeLease) Context() context.Context { return l.ctx }
 
-func (l *lease) Deadline() time.Time {
+func (l *fakeLease) Deadline() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.deadline
 }
 
-func (l *lease) renew(d time.Duration) {
+func (l *fakeLease) renew(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.deadline = time.Now().Add(d)
 }
 
-// untilFile is a lease whose deadline has passed when there is a file "expired", and is near as long
-// as there is one "expiring".
-type untilFile struct{ *lease }
+// A fileLease can be controlled from another process. Its deadline is in the past while the file "expired" exists, and
+// imminent while the file "expiring" exists.
+type fileLease struct{ *fakeLease }
 
-func (l untilFile) Deadline() time.Time {
-	if read("expired") != "" {
+func (l fileLease) Deadline() time.Time {
+	if readFile("expired") != "" {
 		return time.Now().Add(-time.Second)
 	}
-	if read("expiring") != "" {
+	if readFile("expiring") != "" {
 		return time.Now().Add(80 * time.Millisecond)
 	}
-	return l.lease.Deadline()
+	return l.fakeLease.Deadline()
 }
 
-// shell is a command that runs a script of the shell.
+// shell returns a command that runs a shell script.
 func shell(script string, grace time.Duration) supervise.Command {
 	return supervise.Command{
 		Path: "/bin/sh", Args: []string{"sh", "-c", script}, Env: os.Environ(),
@@ -139,8 +140,8 @@ func waitFor(t *testing.T, what string, condition func() bool) {
 	require.Eventually(t, condition, testwait.Patience, 5*time.Millisecond, what)
 }
 
-// read returns a file's text without the space around it, "" if there is none.
-func read(file string) string {
-	data, _ := os.ReadFile(file) // what is not there yet is waited for
+// readFile returns the trimmed contents of a file, or "" if it does not exist.
+func readFile(file string) string {
+	data, _ := os.ReadFile(file) // callers poll until the file exists
 	return strings.TrimSpace(string(data))
 }

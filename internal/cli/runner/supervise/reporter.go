@@ -5,52 +5,51 @@ package supervise
 import "time"
 
 const (
-	maxPendingReports = 16          // what may wait to be told; more is dropped
-	flushTimeout      = time.Second // for what is not told yet when the command has ended
+	maxPendingReports = 16          // further reports are dropped
+	flushTimeout      = time.Second // limits the wait for pending reports after the command has exited
 )
 
-// A reporter tells in a goroutine of its own, because telling may block: standard error
-// is the command's too, which may have filled a pipe that nobody reads.
+// A reporter calls the logging callbacks in a separate goroutine, because they may block: the command shares standard
+// error, and may have filled a pipe that is not being read.
 type reporter struct {
 	reports chan report
-	done    chan struct{} // closed when all is told
+	done    chan struct{} // closed when all reports have been delivered
 }
 
 type report struct {
-	callback func(what string)
+	callback func(message string)
 	message  string
 }
 
 func newReporter() *reporter {
-	t := &reporter{make(chan report, maxPendingReports), make(chan struct{})}
+	r := &reporter{make(chan report, maxPendingReports), make(chan struct{})}
 	go func() {
-		defer close(t.done)
-		for n := range t.reports {
+		defer close(r.done)
+		for n := range r.reports {
 			n.callback(n.message)
 		}
 	}()
-	return t
+	return r
 }
 
-// send has something told, and never blocks.
-func (t *reporter) send(tell func(what string), what string) {
-	if tell == nil {
+// send queues a call of callback, which may be nil. It never blocks.
+func (r *reporter) send(callback func(message string), message string) {
+	if callback == nil {
 		return
 	}
 	select {
-	case t.reports <- report{tell, what}:
+	case r.reports <- report{callback, message}:
 	default:
 	}
 }
 
-// close waits until all is told, for a while. The goroutine ends when what it is
-// telling does not block any more.
-func (t *reporter) close() {
-	close(t.reports)
+// close waits up to flushTimeout for pending reports. After a timeout, the goroutine exits once its callback unblocks.
+func (r *reporter) close() {
+	close(r.reports)
 	timer := time.NewTimer(flushTimeout)
 	defer timer.Stop()
 	select {
-	case <-t.done:
+	case <-r.done:
 	case <-timer.C:
 	}
 }

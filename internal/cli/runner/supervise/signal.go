@@ -14,10 +14,9 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 )
 
-// listen delivers signals to a channel, but leaves SIGHUP and SIGINT alone if they were
-// ignored when the process started, as nohup and shells do for commands in the background.
-// Of others the Go runtime does not tell whether they were.
-func listen(size int, signals ...os.Signal) chan os.Signal {
+// notify relays signals to a new channel. SIGHUP and SIGINT stay ignored if they were ignored at startup, as with nohup
+// or a shell's background commands. The Go runtime does not record that for other signals.
+func notify(size int, signals ...os.Signal) chan os.Signal {
 	c := make(chan os.Signal, size)
 	for _, s := range signals {
 		if s == syscall.SIGCHLD || !signal.Ignored(s) {
@@ -27,99 +26,99 @@ func listen(size int, signals ...os.Signal) chan os.Signal {
 	return c
 }
 
-// An delivery is what became of a signal.
+// A delivery is the outcome of sending a signal to some process groups.
 type delivery struct {
-	reached bool // a process got it
-	refused bool // a whole group may not be signalled, because it runs as another user
+	reached bool // at least one process received the signal
+	refused bool // at least one whole group runs as another user and could not be signaled
 }
 
-// nobody reports whether the signal reached nobody because it was refused.
-func (o delivery) nobody() bool { return o.refused && !o.reached }
+// denied reports whether no process received the signal, for lack of permission.
+func (d delivery) denied() bool { return d.refused && !d.reached }
 
-// send signals each process group of the work once. It can fail only because a group is gone,
-// which the loop finds out by itself, or because it runs as another user.
-func (r *supervisor) send(sig syscall.Signal) (all delivery) {
+// send signals each process group in the tree once. That fails only if a group runs as another user or has exited,
+// which the main loop detects by itself.
+func (s *supervisor) send(sig syscall.Signal) (total delivery) {
 	switch sig {
 	case syscall.SIGTSTP:
-		r.suspending = true
+		s.suspending = true
 	case syscall.SIGCONT:
-		r.suspending = false
+		s.suspending = false
 	case syscall.SIGKILL:
-		all = r.sendTo(slices.Collect(maps.Keys(r.tree.groups)), sig) // at once: to look may take a while
+		total = s.sendTo(slices.Collect(maps.Keys(s.tree.groups)), sig) // don't wait for the scan, which may be slow
 	}
-	r.tree.look()
+	s.tree.refresh()
 	known := map[int]bool{}
-	for _, p := range r.tree.members {
+	for _, p := range s.tree.members {
 		known[p.pid] = true
 	}
-	last := newest()
-	late := func(int) bool { return false }
+	last := lastPID()
+	isNew := func(int) bool { return false }
 	for sent := []int{}; ; {
 		var next []int
-		for id, g := range r.tree.groups {
-			if !slices.Contains(sent, id) && (final(sig) || !g.forwarded && !late(id)) {
+		for id, g := range s.tree.groups {
+			if !slices.Contains(sent, id) && (uncatchable(sig) || !g.forwarded && !isNew(id)) {
 				next = append(next, id)
 			}
 		}
 		if len(next) == 0 {
-			return all
+			return total
 		}
-		sending := r.sendTo(next, sig)
-		all = delivery{all.reached || sending.reached, all.refused || sending.refused}
+		d := s.sendTo(next, sig)
+		total = delivery{total.reached || d.reached, total.refused || d.refused}
 		sent = append(sent, next...)
-		// A process that was overlooked, or got a group of its own since, has missed the signal.
-		// One that was started since has not: it may be how the command answers the signal.
-		r.tree.look()
-		now := newest()
-		late = func(id int) bool { return !known[id] && (last == 0 || within(id, last, now)) }
+		// Repeat for processes that the scan overlooked or that have since moved to a new group, because they missed
+		// the signal. Skip processes that have started since, because they may be part of the command's signal
+		// handling.
+		s.tree.refresh()
+		now := lastPID()
+		isNew = func(id int) bool { return !known[id] && (last == 0 || allocatedBetween(id, last, now)) }
 	}
 }
 
-// final reports whether a process can neither answer the signal nor, as another lockctl, forward it.
-func final(sig syscall.Signal) bool { return sig == syscall.SIGKILL || sig == syscall.SIGSTOP }
+// uncatchable reports whether sig can be neither handled by a process nor forwarded by a nested lockctl.
+func uncatchable(sig syscall.Signal) bool { return sig == syscall.SIGKILL || sig == syscall.SIGSTOP }
 
-// within reports whether a process got its number after first was given, and not after last.
-// Numbers begin again when they get too large.
-func within(pid, first, last int) bool {
+// allocatedBetween reports whether pid is in the range (first, last], allowing for PID wraparound.
+func allocatedBetween(pid, first, last int) bool {
 	if first <= last {
 		return first < pid && pid <= last
 	}
 	return first < pid || pid <= last
 }
 
-func (r *supervisor) sendTo(groups []int, sig syscall.Signal) (all delivery) {
-	for _, id := range r.tree.parentsFirst(groups) {
+func (s *supervisor) sendTo(groups []int, sig syscall.Signal) (total delivery) {
+	for _, id := range s.tree.parentsFirst(groups) {
 		var err error
 		if sig == syscall.SIGKILL {
-			err = r.tree.kill(id)
+			err = s.tree.kill(id)
 		} else {
 			err = syscall.Kill(-id, sig)
 		}
-		all.reached = all.reached || err == nil
-		all.refused = all.refused || errors.Is(err, syscall.EPERM)
+		total.reached = total.reached || err == nil
+		total.refused = total.refused || errors.Is(err, syscall.EPERM)
 	}
-	return all
+	return total
 }
 
-// forward has the command get a signal, and reports whether it may.
-func (r *supervisor) forward(sig os.Signal) bool {
-	s, ok := sig.(syscall.Signal)
+// forward sends sig to the command, and reports whether that was permitted.
+func (s *supervisor) forward(sig os.Signal) bool {
+	num, ok := sig.(syscall.Signal)
 	var sent delivery
 	switch {
 	case !ok:
 		return false
-	case s == syscall.SIGCONT && !r.suspending: // what else is stopped is so by the command's will
-		sent = r.sendTo([]int{r.pgid}, s)
+	case num == syscall.SIGCONT && !s.suspending: // the command stopped any other groups deliberately
+		sent = s.sendTo([]int{s.pgid}, num)
 	default:
-		sent = r.send(s)
+		sent = s.send(num)
 	}
 	switch {
-	case s == syscall.SIGWINCH:
-	case !sent.nobody():
-		r.reporter.send(r.cmd.Trace, fmt.Sprintf("forwarding %s to the command", interrupt.SignalName(s)))
-	case !slices.Contains(r.denied, s):
-		r.denied = append(r.denied, s)
-		r.note(fmt.Sprintf("not permitted to send %s to the command, which runs as another user", interrupt.SignalName(s)))
+	case num == syscall.SIGWINCH:
+	case !sent.denied():
+		s.reporter.send(s.cmd.Trace, fmt.Sprintf("forwarding %s to the command", interrupt.SignalName(num)))
+	case !slices.Contains(s.denied, num):
+		s.denied = append(s.denied, num)
+		s.log(fmt.Sprintf("not permitted to send %s to the command, which runs as another user", interrupt.SignalName(num)))
 	}
-	return !sent.nobody()
+	return !sent.denied()
 }

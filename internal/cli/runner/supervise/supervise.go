@@ -75,14 +75,14 @@ type Result struct {
 var ErrExpiring = errors.New("the hold is about to expire")
 
 const (
-	minGrace   = time.Millisecond
-	lateGrace  = time.Second            // from SIGTERM to SIGKILL when the lease is lost already
-	killLead   = 500 * time.Millisecond // SIGKILL is sent at most this long before the deadline
-	killRepeat = 20 * time.Millisecond
-	endPoll    = 100 * time.Millisecond // looks whether all has ended, where no SIGCHLD tells
-	lookSoon   = 20 * time.Millisecond  // at what the command has started, when there was something new
-	lookLate   = time.Second            // when there was not, for a while
-	lookShare  = 100                    // looking takes at most this part of the time
+	minGrace         = time.Millisecond
+	graceAfterLoss   = time.Second            // from SIGTERM to SIGKILL if the lease is already lost
+	killLead         = 500 * time.Millisecond // SIGKILL is sent at most this long before the deadline
+	killInterval     = 20 * time.Millisecond  // between repeated SIGKILLs
+	exitPollInterval = 100 * time.Millisecond // detects exits that do not raise SIGCHLD
+	minScanInterval  = 20 * time.Millisecond  // after a scan has found a change
+	maxScanInterval  = time.Second            // after several scans without a change
+	scanCostFactor   = 100                    // scanning takes at most 1/scanCostFactor of the time
 )
 
 // Run starts the command and waits until it and its descendants have exited. It returns an error, as from
@@ -93,271 +93,273 @@ const (
 func Run(lease Lease, c Command) (Result, error) {
 	defer adoptOrphans()()
 
-	defer c.Suspender.working()()
+	defer c.Suspender.pause()()
 
-	r := &supervisor{lease: lease, cmd: c, grace: c.Grace, tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses)}
-	defer r.reporter.close()
-	r.children = listen(1, syscall.SIGCHLD)
-	r.jobs = listen(8, syscall.SIGTSTP, syscall.SIGWINCH)
-	r.continued = listen(1, syscall.SIGCONT)
-	defer signal.Stop(r.children)
-	defer signal.Stop(r.jobs)
-	defer signal.Stop(r.continued)
+	s := &supervisor{
+		lease: lease, cmd: c, grace: c.Grace,
+		tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses),
+	}
+	defer s.reporter.close()
+	s.sigchld = notify(1, syscall.SIGCHLD)
+	s.jobSignals = notify(8, syscall.SIGTSTP, syscall.SIGWINCH)
+	s.sigcont = notify(1, syscall.SIGCONT)
+	defer signal.Stop(s.sigchld)
+	defer signal.Stop(s.jobSignals)
+	defer signal.Stop(s.sigcont)
 
-	r.watch()
-	defer func() { r.watcher.end() }() // it can be another one by then
-	if r.watcher == nil {
-		// The kernel ties the parent's death signal to the thread that forked.
+	s.spawnWatcher()
+	defer func() { s.watcher.stop() }() // the watcher may have been replaced by then
+	if s.watcher == nil {
+		// The kernel sends the parent-death signal when the forking thread exits.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 	}
 	process, err := os.StartProcess(c.Path, c.Args, &os.ProcAttr{
 		Env:   c.Env,
 		Files: []*os.File{c.Stdin, c.Stdout, c.Stderr},
-		Sys:   attributes(r.watcher != nil),
+		Sys:   sysProcAttr(s.watcher != nil),
 	})
 	if err != nil {
 		return Result{}, err
 	}
-	r.pgid = process.Pid
-	r.watcher.tell([]string{fmt.Sprintf("%d:", r.pgid)}) // at once; more when there is more
-	r.lookAt, r.calm = time.Now().Add(lookSoon), lookSoon
-	r.tree.groups[r.pgid] = &group{}
-	_ = process.Release() // it is waited for with wait4, which tells of stops too
-	defer r.tty.release(r.pgid)
-	return r.loop(), nil
+	s.pgid = process.Pid
+	s.watcher.update([]string{fmt.Sprintf("%d:", s.pgid)}) // scans add the descendants later
+	s.nextScan, s.scanInterval = time.Now().Add(minScanInterval), minScanInterval
+	s.tree.groups[s.pgid] = &group{}
+	_ = process.Release() // reaped with wait4, which also reports stops
+	defer s.tty.release(s.pgid)
+	return s.loop(), nil
 }
 
-// A supervisor is one command being supervised. One goroutine does everything but telling,
-// so that what it knows of the command is never out of date by more than one event.
+// A supervisor supervises one command. Everything except logging happens in one goroutine, so its view of the command
+// is never more than one event out of date.
 type supervisor struct {
-	lease    Lease
-	cmd      Command
-	grace    time.Duration // as far as it is known
-	tty      *terminal
-	reporter *reporter
-	pgid     int // of the command
-	tree     *processTree
-	watcher  *watcher
-	lookAt   time.Time     // at the work again, for the watcher
-	calm     time.Duration // from one look to the next, while nothing is new
+	lease        Lease
+	cmd          Command
+	grace        time.Duration // Command.Grace, or the current estimate of its default
+	tty          *terminal
+	reporter     *reporter
+	pgid         int // the command's PID and process group
+	tree         *processTree
+	watcher      *watcher
+	nextScan     time.Time
+	scanInterval time.Duration // doubles while scans find no change
 
-	children  chan os.Signal // SIGCHLD
-	jobs      chan os.Signal // SIGTSTP, SIGWINCH
-	continued chan os.Signal // SIGCONT
+	sigchld    chan os.Signal
+	jobSignals chan os.Signal // SIGTSTP, SIGWINCH
+	sigcont    chan os.Signal
 
-	suspending bool // it has got SIGTSTP, and no SIGCONT since
+	suspending bool // the command has received SIGTSTP, and no SIGCONT since
 
-	ended   bool // the command itself
-	endedAt time.Time
-	status  syscall.WaitStatus
-	waiting bool // it was told that something is left
-	lost    error
-	killAt  time.Time
-	killed  bool
-	signal  os.Signal // the last forwarded that asks to end
+	exited        bool // the command itself has exited; its descendants may remain
+	exitedAt      time.Time
+	status        syscall.WaitStatus
+	loggedWaiting bool // the wait for remaining descendants has been logged
+	lost          error
+	killAt        time.Time
+	killed        bool
+	signal        os.Signal // the last termination signal that was forwarded
 
-	warnedUnkillable bool             // it was told that some of the work runs as another user
-	denied           []syscall.Signal // it was told that these may not be forwarded
-	untouched        bool             // the lease is about to be lost, and that reached nobody
-	survived         bool             // it was told that something can't be ended
+	warnedUnkillable bool             // OnUnkillable has been called
+	denied           []syscall.Signal // signals whose failure to be forwarded has been logged
+	termDenied       bool             // the lease is expiring, but no process could be sent SIGTERM
+	survived         bool             // some processes could not be killed, which has been logged
 }
 
-func (r *supervisor) loop() Result {
+func (s *supervisor) loop() Result {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	lost := r.lease.Context().Done()
+	lost := s.lease.Context().Done()
 	for {
-		r.reap()
-		if r.gone() {
-			r.reap() // what has ended since
-			return r.result()
+		s.reap()
+		if s.allExited() {
+			s.reap() // processes may have exited since the last call
+			return s.result()
 		}
 		now := time.Now()
-		timer.Reset(min(r.check(now), r.look(now)))
-		r.noteWaiting(now)
+		timer.Reset(min(s.checkLease(now), s.scan(now)))
+		s.logWaiting(now)
 		select {
-		case <-r.children:
+		case <-s.sigchld:
 		case <-timer.C:
 		case <-lost:
-			lost = nil // once is enough
-		case sig := <-r.cmd.Signals:
-			if r.forward(sig) && sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 {
-				r.signal = sig
+			lost = nil // a closed channel would fire on every iteration
+		case sig := <-s.cmd.Signals:
+			if s.forward(sig) && sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 {
+				s.signal = sig
 			}
-		case sig := <-r.jobs:
-			r.forward(sig)
-		case sig := <-r.continued:
-			r.forward(sig)
+		case sig := <-s.jobSignals:
+			s.forward(sig)
+		case sig := <-s.sigcont:
+			s.forward(sig)
 		}
 	}
 }
 
-// look keeps the watcher up to date, and says when to look again.
-func (r *supervisor) look(now time.Time) time.Duration {
-	if wait := r.lookAt.Sub(now); wait > 0 {
+// scan refreshes the process tree and updates the watcher, if a scan is due. It returns the time until the next scan.
+func (s *supervisor) scan(now time.Time) time.Duration {
+	if wait := s.nextScan.Sub(now); wait > 0 {
 		return wait
 	}
-	if r.watcher != nil && r.watcher.pid == 0 { // somebody has ended it
-		r.watch()
+	if s.watcher != nil && s.watcher.pid == 0 { // the watcher was killed
+		s.spawnWatcher()
 	}
-	r.tree.look()
-	r.warnUnkillable()
-	r.calm = min(2*r.calm, lookLate)
-	if r.watcher.tell(r.tree.landmarks()) {
-		r.calm = lookSoon
+	s.tree.refresh()
+	s.warnUnkillable()
+	s.scanInterval = min(2*s.scanInterval, maxScanInterval)
+	if s.watcher.update(s.tree.roots()) {
+		s.scanInterval = minScanInterval
 	}
-	pause := max(r.calm, lookShare*time.Since(now))
-	r.lookAt = now.Add(pause)
+	pause := max(s.scanInterval, scanCostFactor*time.Since(now))
+	s.nextScan = now.Add(pause)
 	return pause
 }
 
-// watch starts the watcher.
-func (r *supervisor) watch() {
-	if r.watcher = startWatcher(r.tree.session, r.tree.all); r.watcher != nil && r.tree.all {
-		r.tree.exclude(r.watcher.pid) // which has another session
+func (s *supervisor) spawnWatcher() {
+	if s.watcher = startWatcher(s.tree.session, s.tree.all); s.watcher != nil && s.tree.all {
+		s.tree.exclude(s.watcher.pid) // the watcher's separate session does not exclude it
 	}
 }
 
-// left is the time until t by the clock that leaves less: the monotonic clock
-// stands still while the machine is suspended, the wall clock can be set.
-func left(t, now time.Time) time.Duration {
+// timeLeft returns the time until t on the monotonic clock or the wall clock, whichever is shorter. The monotonic clock
+// stops while the machine is suspended, and the wall clock can be set back.
+func timeLeft(t, now time.Time) time.Duration {
 	return min(t.Sub(now), t.Round(0).Sub(now.Round(0)))
 }
 
-// check does what the state of the lease asks for, and says when to look again.
-func (r *supervisor) check(now time.Time) time.Duration {
-	ctx, deadline := r.lease.Context(), r.lease.Deadline()
-	remaining := left(deadline, now)
-	if r.cmd.Grace == 0 {
-		r.grace = max(r.grace, remaining/7*2, minGrace)
+// checkLease terminates or kills the command if the state of the lease requires it. It returns the time until the next
+// check.
+func (s *supervisor) checkLease(now time.Time) time.Duration {
+	ctx, deadline := s.lease.Context(), s.lease.Deadline()
+	remaining := timeLeft(deadline, now)
+	if s.cmd.Grace == 0 {
+		s.grace = max(s.grace, remaining/7*2, minGrace)
 	}
-	lead := min(r.grace/8, killLead)
-	if r.untouched && ctx.Err() == nil && remaining > r.grace {
-		r.lost, r.untouched, r.survived = nil, false, false
-		r.note("the lock was renewed in time; the command continues to run under it")
+	lead := min(s.grace/8, killLead)
+	if s.termDenied && ctx.Err() == nil && remaining > s.grace {
+		s.lost, s.termDenied, s.survived = nil, false, false
+		s.log("the lock was renewed in time; the command continues to run under it")
 	}
 	switch {
-	case r.lost == nil && ctx.Err() != nil:
-		late := min(r.grace, lateGrace)
-		r.terminate(context.Cause(ctx), now.Add(min(late, remaining-lead)), now)
-	case r.lost == nil && remaining <= r.grace:
-		r.terminate(ErrExpiring, now.Add(remaining-lead), now)
-	case r.lost != nil && ctx.Err() != nil:
-		if at := now.Add(lateGrace); at.Before(r.killAt) { // the service ended it meanwhile
-			r.killAt = at
+	case s.lost == nil && ctx.Err() != nil:
+		late := min(s.grace, graceAfterLoss)
+		s.terminate(context.Cause(ctx), now.Add(min(late, remaining-lead)), now)
+	case s.lost == nil && remaining <= s.grace:
+		s.terminate(ErrExpiring, now.Add(remaining-lead), now)
+	case s.lost != nil && ctx.Err() != nil:
+		if at := now.Add(graceAfterLoss); at.Before(s.killAt) { // the backend ended the hold during the grace period
+			s.killAt = at
 		}
 	}
-	if r.lost == nil {
-		return min(remaining-r.grace, r.pause())
+	if s.lost == nil {
+		return min(remaining-s.grace, s.maxSleep())
 	}
-	if wait := left(r.killAt, now); wait > 0 {
-		return min(wait, r.pause())
+	if wait := timeLeft(s.killAt, now); wait > 0 {
+		return min(wait, s.maxSleep())
 	}
-	return r.kill()
+	return s.kill()
 }
 
-// pause is the longest time not to look at the work or the clock.
-func (r *supervisor) pause() time.Duration {
-	if r.ended {
-		return min(endPoll, r.grace/2)
+// maxSleep returns the longest time between two checks of the processes and the clock.
+func (s *supervisor) maxSleep() time.Duration {
+	if s.exited {
+		return min(exitPollInterval, s.grace/2)
 	}
-	return r.grace / 2
+	return s.grace / 2
 }
 
-// terminate begins to end the work. What is stopped has to be continued to see the
-// signal; what has no time left to see it is only killed.
-func (r *supervisor) terminate(why error, killAt, now time.Time) {
-	r.lost, r.killAt = why, killAt
-	if left(killAt, now) <= 0 {
+// terminate sends SIGTERM, followed by SIGCONT so that stopped processes can handle it. If killAt has already passed,
+// it sends nothing and leaves the processes to kill.
+func (s *supervisor) terminate(cause error, killAt, now time.Time) {
+	s.lost, s.killAt = cause, killAt
+	if timeLeft(killAt, now) <= 0 {
 		return
 	}
-	sent := r.send(syscall.SIGTERM)
-	r.send(syscall.SIGCONT)
-	if r.untouched = sent.nobody(); r.untouched {
-		r.noteSurvivors()
+	sent := s.send(syscall.SIGTERM)
+	s.send(syscall.SIGCONT)
+	if s.termDenied = sent.denied(); s.termDenied {
+		s.logSurvivors()
 		return
 	}
-	r.note(fmt.Sprintf("sending SIGTERM to the command: %v", why))
+	s.log(fmt.Sprintf("sending SIGTERM to the command: %v", cause))
 }
 
-// kill ends what is left, and says when to do so again.
-func (r *supervisor) kill() time.Duration {
-	again := r.killed
-	sent := r.send(syscall.SIGKILL)
+// kill sends SIGKILL to the remaining processes, and returns the time until the next attempt.
+func (s *supervisor) kill() time.Duration {
+	again := s.killed
+	sent := s.send(syscall.SIGKILL)
 	if sent.reached && !again {
-		r.killed, r.untouched = true, false
-		r.note("sending SIGKILL to the command")
+		s.killed, s.termDenied = true, false
+		s.log("sending SIGKILL to the command")
 	}
-	immune := len(r.tree.unkillable())
-	if sent.nobody() || immune > 0 && immune == len(r.tree.members) && again {
-		r.noteSurvivors()
-		return min(lookLate, r.pause()) // nothing but its own end, or a renewal, changes that
+	unkillable := len(s.tree.unkillable())
+	if sent.denied() || unkillable > 0 && unkillable == len(s.tree.members) && again {
+		s.logSurvivors()
+		return min(maxScanInterval, s.maxSleep()) // only their own exit or a renewal can change anything
 	}
-	return killRepeat
+	return killInterval
 }
 
-func (r *supervisor) note(what string) { r.reporter.send(r.cmd.Log, what) }
+func (s *supervisor) log(message string) { s.reporter.send(s.cmd.Log, message) }
 
-// reap collects the children that have ended, the command among them, and sees
-// whether the command was stopped.
-func (r *supervisor) reap() {
-	known := []int{-r.pgid}
-	if !r.ended {
-		known = append(known, r.pgid)
+// reap reaps the children that have exited, including the command, and detects whether the command has stopped.
+func (s *supervisor) reap() {
+	known := []int{-s.pgid}
+	if !s.exited {
+		known = append(known, s.pgid)
 	}
-	if r.watcher != nil && r.watcher.pid != 0 {
-		known = append(known, r.watcher.pid)
+	if s.watcher != nil && s.watcher.pid != 0 {
+		known = append(known, s.watcher.pid)
 	}
-	for _, which := range toReap(known) {
-		r.collect(which)
+	for _, target := range reapTargets(known) {
+		s.reapMatching(target)
 	}
 }
 
-// collect reaps the children that wait4 takes the number for.
-func (r *supervisor) collect(which int) {
+// reapMatching reaps the children that target selects. target is the pid argument of wait4.
+func (s *supervisor) reapMatching(target int) {
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(which, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(target, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil || pid <= 0:
 			return
-		case status.Stopped() && pid == r.pgid:
-			r.stopped(status.StopSignal())
+		case status.Stopped() && pid == s.pgid:
+			s.handleStop(status.StopSignal())
 		case status.Stopped():
-		case pid == r.pgid && !r.ended:
-			r.ended, r.status, r.endedAt = true, status, time.Now()
-			r.lookAt = time.Time{} // it does not lead to what it has left
+		case pid == s.pgid && !s.exited:
+			s.exited, s.status, s.exitedAt = true, status, time.Now()
+			s.nextScan = time.Time{} // scan now, because the watcher cannot find the orphans through the command
 		default: // an orphan that this process inherited
-			r.watcher.ended(pid)
+			s.watcher.reaped(pid)
 		}
 	}
 }
 
-// noteWaiting tells that the command has left something running, unless that is about to end too.
-func (r *supervisor) noteWaiting(now time.Time) {
-	if r.ended && !r.waiting && now.Sub(r.endedAt) >= endPoll {
-		r.waiting = true
-		who := names(r.tree.members)
-		if who != "" { // as far as it is known
-			who = ": " + who
+// logWaiting logs, once, that the command has left processes running. It ignores processes that exit right after it.
+func (s *supervisor) logWaiting(now time.Time) {
+	if s.exited && !s.loggedWaiting && now.Sub(s.exitedAt) >= exitPollInterval {
+		s.loggedWaiting = true
+		list := describeProcesses(s.tree.members)
+		if list != "" { // empty if the process table is unavailable
+			list = ": " + list
 		}
-		r.note("the command has exited; waiting for its remaining child processes" + who)
+		s.log("the command has exited; waiting for its remaining child processes" + list)
 	}
 }
 
-// gone reports whether nothing is left of the command and what it has started.
-func (r *supervisor) gone() bool { return r.ended && !r.tree.left() }
+// allExited reports whether the command and all of its descendants have exited.
+func (s *supervisor) allExited() bool { return s.exited && !s.tree.anyAlive() }
 
-func (r *supervisor) result() Result {
-	code := r.status.ExitStatus()
-	if r.status.Signaled() {
-		code = 128 + int(r.status.Signal())
+func (s *supervisor) result() Result {
+	code := s.status.ExitStatus()
+	if s.status.Signaled() {
+		code = 128 + int(s.status.Signal())
 	}
-	result := Result{Code: code, Lost: r.lost, Survived: r.lost != nil && r.survived, Signal: r.signal}
-	if r.untouched && r.lease.Context().Err() == nil && left(r.lease.Deadline(), time.Now()) > 0 {
-		result.Lost, result.Survived = nil, false // it has ended by itself, and in time
+	result := Result{Code: code, Lost: s.lost, Survived: s.lost != nil && s.survived, Signal: s.signal}
+	if s.termDenied && s.lease.Context().Err() == nil && timeLeft(s.lease.Deadline(), time.Now()) > 0 {
+		result.Lost, result.Survived = nil, false // the command exited by itself before the deadline
 	}
 	return result
 }

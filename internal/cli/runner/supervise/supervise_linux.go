@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes start the command in a group of its own. Unless it is watched, the kernel kills it
-// when this process dies. The watcher does better: it also finds what the command has started,
-// as long as the command lives.
-func attributes(watched bool) *syscall.SysProcAttr {
+// sysProcAttr returns attributes that start the command in a new process group. Without a watcher, they also make the
+// kernel kill the command when this process dies. With a watcher, the command must stay alive so that the watcher can
+// find its descendants.
+func sysProcAttr(watched bool) *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{Setpgid: true}
 	if !watched {
 		a.Pdeathsig = syscall.SIGKILL
@@ -18,19 +18,18 @@ func attributes(watched bool) *syscall.SysProcAttr {
 	return a
 }
 
-// adoptOrphans makes processes whose parents have ended children of this
-// process, instead of init's, so that their end is seen at once and their
-// zombies go away even where init doesn't reap. It returns what undoes it.
+// adoptOrphans makes this process a subreaper, so that orphans become its children instead of init's. It then detects
+// their exits immediately, and reaps them even where init does not.
 func adoptOrphans() (undo func()) {
-	set := func(on uintptr) { // an old kernel may refuse: then the group is polled
+	set := func(on uintptr) { // if an old kernel refuses, the group is polled instead
 		_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, on, 0, 0, 0)
 	}
 	set(1)
 	return func() { set(0) }
 }
 
-// heedsSetUID reports whether a set-uid program gets the rights of its owner.
-func heedsSetUID(path string) bool {
+// honorsSetuid reports whether the setuid bit of an executable would take effect.
+func honorsSetuid(path string) bool {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(path, &fs); err == nil && fs.Flags&unix.ST_NOSUID != 0 {
 		return false
@@ -39,14 +38,14 @@ func heedsSetUID(path string) bool {
 	return err != nil || noNewPrivileges == 0
 }
 
-// toReap says which children to wait for, as wait4 names them: all but those of this process's own group.
-func toReap(known []int) []int {
+// reapTargets returns wait4 pid arguments that select all children except those in this process's own group.
+func reapTargets(known []int) []int {
 	own := unix.Getpgrp()
 	err := unix.Waitid(unix.P_PGID, own, new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
-	if errors.Is(err, unix.ECHILD) { // there are none to leave out
+	if errors.Is(err, unix.ECHILD) { // no child is in this process's group
 		return []int{-1}
 	}
-	_, ended, _ := descendants() // without a table, other orphans have to wait
+	_, ended, _ := descendants() // without /proc, other orphans remain zombies for now
 	for _, pid := range ended {
 		if group, err := unix.Getpgid(pid); err == nil && group != own {
 			known = append(known, pid)

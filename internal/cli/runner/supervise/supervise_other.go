@@ -4,15 +4,15 @@ package supervise
 
 import "syscall"
 
-// attributes start the command in a group of its own. Without a watcher nothing here ends it
-// when this process is killed.
-func attributes(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// sysProcAttr returns attributes that start the command in a new process group. There is no parent-death signal, so
+// only the watcher can kill the command when this process dies.
+func sysProcAttr(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 // adoptOrphans does nothing: there is no way to inherit orphans.
 func adoptOrphans() (undo func()) { return func() {} }
 
-// heedsSetUID reports whether a set-uid program gets the rights of its owner.
-func heedsSetUID(string) bool { return true }
+// honorsSetuid reports whether the setuid bit of an executable would take effect.
+func honorsSetuid(string) bool { return true }
 
-// toReap says which children to wait for: without orphans, all are known.
-func toReap(known []int) []int { return known }
+// reapTargets returns the wait4 pid arguments for all children. Without orphans, there are no unknown ones.
+func reapTargets(known []int) []int { return known }

@@ -23,7 +23,7 @@ import (
 
 // Run owns all children of the process, so these tests do not run in parallel.
 
-func TestResult(t *testing.T) {
+func TestRunReturnsExitCode(t *testing.T) {
 	for script, want := range map[string]int{
 		"exit 0":            0,
 		"exit 7":            7,
@@ -38,14 +38,14 @@ func TestResult(t *testing.T) {
 	}
 }
 
-func TestCannotStart(t *testing.T) {
+func TestRunFailsIfExecutableIsMissing(t *testing.T) {
 	c := shell("", time.Second)
 	c.Path = filepath.Join(t.TempDir(), "missing")
 	_, err := supervise.Run(newLease(time.Hour), c)
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-func TestWaitsForTheGroup(t *testing.T) {
+func TestRunWaitsForDescendants(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	result, err := supervise.Run(newLease(time.Hour), shell("(sleep 0.4; echo x >late) & exit 3", time.Second))
@@ -54,8 +54,8 @@ func TestWaitsForTheGroup(t *testing.T) {
 	require.FileExists(t, "late")
 }
 
-// TestLeavesOtherChildren has a child of this process end while the command runs, as a program for credentials does.
-func TestLeavesOtherChildren(t *testing.T) {
+// The unrelated child stands for a credential helper that exits while the command runs.
+func TestRunDoesNotReapUnrelatedChildren(t *testing.T) {
 	other := exec.Command("true")
 	require.NoError(t, other.Start())
 	script := fmt.Sprintf(`while ps -o stat= -p %d | grep -qv Z; do sleep 0.01; done; (exit 1) & exit 3`, other.Process.Pid)
@@ -65,7 +65,7 @@ func TestLeavesOtherChildren(t *testing.T) {
 	require.NoError(t, other.Wait())
 }
 
-func TestHealthyLeaseRunsOn(t *testing.T) {
+func TestRenewedLeaseKeepsCommandRunning(t *testing.T) {
 	l := newLease(2 * time.Second)
 	stop := make(chan struct{})
 	var renewing sync.WaitGroup
@@ -86,56 +86,56 @@ func TestHealthyLeaseRunsOn(t *testing.T) {
 	require.Equal(t, supervise.Result{Code: 9}, result)
 }
 
-func TestTermBeforeTheDeadline(t *testing.T) {
+func TestSIGTERMPrecedesDeadline(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const grace = 5 * time.Second
 	l := newLease(grace + time.Second)
-	result, err := supervise.Run(l, shell("trap 'echo bye >said; exit 0' TERM; while :; do sleep 0.02; done", grace))
+	result, err := supervise.Run(l, shell("trap 'echo bye >trapped; exit 0' TERM; while :; do sleep 0.02; done", grace))
 	left := time.Until(l.Deadline())
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
 	require.Equal(t, 0, result.Code)
-	require.Equal(t, "bye", read("said"))
+	require.Equal(t, "bye", readFile("trapped"))
 	require.Positive(t, left)
 	require.Less(t, left, grace)
 }
 
-// recovering is a lease that is renewed late, after it was looked at for the first time, and
-// is about to be lost as soon as the command is ready.
-type recovering struct {
-	*lease
-	looks int
+// A recoveringLease is almost expired at the first call of Deadline, is then renewed, and nears its deadline again once
+// the command is ready.
+type recoveringLease struct {
+	*fakeLease
+	calls int
 }
 
-func (r *recovering) Deadline() time.Time {
-	r.looks++
+func (r *recoveringLease) Deadline() time.Time {
+	r.calls++
 	switch {
-	case r.looks == 1:
+	case r.calls == 1:
 		return time.Now().Add(70 * time.Millisecond)
-	case r.lease.Deadline().IsZero() && read("ready") != "":
+	case r.fakeLease.Deadline().IsZero() && readFile("ready") != "":
 		r.renew(7800 * time.Millisecond)
-	case r.lease.Deadline().IsZero():
+	case r.fakeLease.Deadline().IsZero():
 		return time.Now().Add(28 * time.Second)
 	}
-	return r.lease.Deadline()
+	return r.fakeLease.Deadline()
 }
 
-// TestGraceOfALeaseThatRecovers starts a command right before a late renewal: it gets as much time
-// from SIGTERM to SIGKILL as others, not what the hold had left at the start.
-func TestGraceOfALeaseThatRecovers(t *testing.T) {
+// A command that starts just before a late renewal must get the usual grace period, not one derived from the little
+// time that the hold had left at the start.
+func TestDefaultGraceGrowsAfterLateRenewal(t *testing.T) {
 	t.Chdir(t.TempDir())
-	l := &recovering{lease: newLease(time.Hour)}
+	l := &recoveringLease{fakeLease: newLease(time.Hour)}
 	l.deadline = time.Time{}
-	c := shell("trap 'echo bye >said; exit 0' TERM; echo x >ready; while :; do sleep 0.02; done", 0)
+	c := shell("trap 'echo bye >trapped; exit 0' TERM; echo x >ready; while :; do sleep 0.02; done", 0)
 	result, err := supervise.Run(l, c)
 	left := time.Until(l.Deadline())
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
-	require.Equal(t, "bye", read("said"))
-	require.Greater(t, left, time.Second, "SIGTERM came as late as by what was left at first, or at the end")
+	require.Equal(t, "bye", readFile("trapped"))
+	require.Greater(t, left, time.Second, "the grace period must follow the longest remaining time")
 }
 
-func TestKillBeforeTheDeadline(t *testing.T) {
+func TestSIGKILLPrecedesDeadline(t *testing.T) {
 	t.Chdir(t.TempDir())
 	l := newLease(5 * time.Second)
 	stubborn := "trap '' TERM; (trap '' TERM; echo $$ >grandchild; while :; do sleep 0.01; done) & while :; do sleep 0.02; done"
@@ -145,54 +145,54 @@ func TestKillBeforeTheDeadline(t *testing.T) {
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
 	require.Equal(t, 128+9, result.Code)
 	require.Positive(t, left, "the group outlived the deadline")
-	pgid, err := strconv.Atoi(read("grandchild"))
+	pgid, err := strconv.Atoi(readFile("grandchild"))
 	require.NoError(t, err)
 	require.ErrorIs(t, syscall.Kill(-pgid, 0), syscall.ESRCH)
 	t.Logf("the group was gone %v before the deadline", left)
 }
 
-// TestNobodyReadsWhatIsTold has the command fill the pipe that telling goes to as well.
-func TestNobodyReadsWhatIsTold(t *testing.T) {
+// The command fills the pipe that Log also writes to.
+func TestBlockedLogDoesNotDelayTermination(t *testing.T) {
 	t.Chdir(t.TempDir())
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	defer w.Close()
-	giveUp := time.AfterFunc(testwait.Patience, func() { _ = r.Close() }) // the test fails then
+	timeout := time.AfterFunc(testwait.Patience, func() { _ = r.Close() }) // unblocks Log so that the test fails instead of hanging
 	l := newLease(5 * time.Second)
 	c := shell("trap '' TERM; yes >&2 & while :; do echo x >>beats; sleep 0.02; done", 4*time.Second)
 	c.Stderr = w
-	told, ended := make(chan struct{}), make(chan struct{})
-	c.Log = func(what string) {
-		fmt.Fprintln(w, what)
+	logged, ended := make(chan struct{}), make(chan struct{})
+	c.Log = func(message string) {
+		fmt.Fprintln(w, message)
 		select {
 		case <-ended:
 		default:
-			close(told)
+			close(logged)
 		}
 	}
 	result, err := supervise.Run(l, c)
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
 	select {
-	case <-told:
-		t.Error("telling did not block")
+	case <-logged:
+		t.Error("Log did not block")
 	default:
 	}
 	close(ended)
-	require.True(t, giveUp.Stop(), "it waits for what it tells")
-	require.NoError(t, r.Close()) // ends the telling
+	require.True(t, timeout.Stop(), "Run waited for the blocked Log")
+	require.NoError(t, r.Close()) // unblocks Log
 	beats, err := os.Stat("beats")
 	require.NoError(t, err)
 	require.True(t, beats.ModTime().Before(l.Deadline()), "the command outlived the lease")
 }
 
-func TestLostAtOnce(t *testing.T) {
+func TestLossKillsCommandThatIgnoresSIGTERM(t *testing.T) {
 	t.Chdir(t.TempDir())
 	l := newLease(time.Hour)
-	why := errors.New("the service says so")
+	why := errors.New("ended by the backend")
 	var losing sync.WaitGroup
 	losing.Go(func() {
-		waitFor(t, "the command runs", func() bool { return read("ready") != "" })
+		waitFor(t, "the command runs", func() bool { return readFile("ready") != "" })
 		l.lose(why)
 	})
 	result, err := supervise.Run(l, shell("trap '' TERM; echo x >ready; while :; do sleep 0.02; done", 300*time.Millisecond))
@@ -202,16 +202,16 @@ func TestLostAtOnce(t *testing.T) {
 	require.Equal(t, 128+9, result.Code)
 }
 
-func TestLostWhileStopped(t *testing.T) {
+func TestStoppedCommandIsResumedToHandleSIGTERM(t *testing.T) {
 	t.Chdir(t.TempDir())
 	l := newLease(6 * time.Second)
-	result, err := supervise.Run(l, shell("trap 'echo x >said; exit 0' TERM; kill -STOP $$; exit 1", 5*time.Second))
+	result, err := supervise.Run(l, shell("trap 'echo x >trapped; exit 0' TERM; kill -STOP $$; exit 1", 5*time.Second))
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
-	require.Equal(t, "x", read("said"), "a stopped command is continued to see its TERM")
+	require.Equal(t, "x", readFile("trapped"), "a stopped command must be resumed to handle SIGTERM")
 }
 
-func TestForwardsToTheGroup(t *testing.T) {
+func TestSignalIsForwardedToWholeGroup(t *testing.T) {
 	t.Chdir(t.TempDir())
 	signals := make(chan os.Signal, 1)
 	c := shell("trap 'echo outer >outer' USR1; (trap 'echo inner >inner; exit' USR1; echo x >ready;"+
@@ -219,25 +219,25 @@ func TestForwardsToTheGroup(t *testing.T) {
 	c.Signals = signals
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		waitFor(t, "the command runs", func() bool { return read("ready") != "" })
+		waitFor(t, "the command runs", func() bool { return readFile("ready") != "" })
 		signals <- syscall.SIGUSR1
 	})
 	result, err := supervise.Run(newLease(time.Hour), c)
 	sending.Wait()
 	require.NoError(t, err)
 	require.Equal(t, supervise.Result{Code: 6}, result)
-	require.Equal(t, "inner", read("inner"))
-	require.Equal(t, "outer", read("outer"))
+	require.Equal(t, "inner", readFile("inner"))
+	require.Equal(t, "outer", readFile("outer"))
 }
 
-func TestTellsThatItWasAskedToEnd(t *testing.T) {
+func TestResultReportsTerminationSignal(t *testing.T) {
 	t.Chdir(t.TempDir())
 	signals := make(chan os.Signal, 1)
 	c := shell("trap 'exit 0' HUP; echo x >ready; while :; do sleep 0.02; done", time.Second)
 	c.Signals = signals
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		waitFor(t, "the command runs", func() bool { return read("ready") != "" })
+		waitFor(t, "the command runs", func() bool { return readFile("ready") != "" })
 		signals <- syscall.SIGHUP
 	})
 	result, err := supervise.Run(newLease(time.Hour), c)
@@ -255,10 +255,10 @@ func TestEnvironmentAndOutput(t *testing.T) {
 	c.Stdout, c.Env = out, []string{"GREETING=hello"}
 	_, err = supervise.Run(newLease(time.Hour), c)
 	require.NoError(t, err)
-	require.Equal(t, "hello sh", read("out"))
+	require.Equal(t, "hello sh", readFile("out"))
 }
 
-func TestNames(t *testing.T) {
+func TestSignalNameAndNumber(t *testing.T) {
 	require.Equal(t, "SIGTERM", interrupt.SignalName(syscall.SIGTERM))
 	require.Equal(t, 15, interrupt.SignalNumber(syscall.SIGTERM))
 }

@@ -14,15 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// suspendWait is how long a process that suspends itself waits for the signal that
-// continues it, in time that it runs.
+// suspendWait is how long this process waits for SIGCONT after stopping itself. Only running time counts.
 const suspendWait = 200 * time.Millisecond
 
-// A terminal is the controlling terminal, which the process's group and the
-// command's group use in turns. A nil terminal means that there is none.
+// A terminal is the controlling terminal, whose foreground alternates between this process's group and the command's.
+// It is nil if there is no controlling terminal.
 type terminal struct {
-	file  *os.File
-	given bool // to the command's group
+	file       *os.File
+	handedOver bool // the command's group is in the foreground
 }
 
 func openTerminal() *terminal {
@@ -33,61 +32,59 @@ func openTerminal() *terminal {
 	return &terminal{file: file}
 }
 
-// foreground reports whether this process's group has the terminal.
-func (t *terminal) foreground() bool {
+// inForeground reports whether this process's group is the foreground group.
+func (t *terminal) inForeground() bool {
 	pgid, err := unix.IoctlGetInt(int(t.file.Fd()), unix.TIOCGPGRP)
 	return err == nil && pgid == unix.Getpgrp()
 }
 
-// jobControl reports whether a shell above can suspend and continue this process's
-// group. It can't where there is no shell, as under "ssh -t" or in a container: then
-// the group is the one that the session began with.
-func jobControl() bool {
+// hasJobControl reports whether a shell can suspend and resume this process's group. Without a shell, as under "ssh -t"
+// or in a container, the group is that of the session leader.
+func hasJobControl() bool {
 	sid, err := unix.Getsid(0)
 	return err == nil && sid != unix.Getpgrp()
 }
 
-// give makes a group the foreground group. This process may be in the background
-// when it takes the terminal back, where the attempt would stop it; from now on it
-// ignores that signal. The command has been started and does not inherit that.
-func (t *terminal) give(pgid int) {
+// setForeground makes pgid the foreground group. Calling it from the background would stop this process with SIGTTOU,
+// so it ignores that signal permanently. The command has already started and does not inherit the setting.
+func (t *terminal) setForeground(pgid int) {
 	signal.Ignore(syscall.SIGTTOU)
 	if err := unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, pgid); err == nil {
-		t.given = pgid != unix.Getpgrp()
+		t.handedOver = pgid != unix.Getpgrp()
 	}
 }
 
-// takeBack undoes give, unless the terminal has gone to a third group since.
-func (t *terminal) takeBack(from int) {
+// reclaim moves the foreground back to this process's group, unless a third group that still exists has taken it.
+func (t *terminal) reclaim(from int) {
 	now, err := unix.IoctlGetInt(int(t.file.Fd()), unix.TIOCGPGRP)
-	if err == nil && t.given && (now == from || syscall.Kill(-now, 0) != nil) {
-		t.give(unix.Getpgrp())
+	if err == nil && t.handedOver && (now == from || syscall.Kill(-now, 0) != nil) {
+		t.setForeground(unix.Getpgrp())
 	}
 }
 
-// release takes the terminal back for good.
+// release reclaims and closes the terminal.
 func (t *terminal) release(from int) {
 	if t == nil {
 		return
 	}
-	t.takeBack(from)
+	t.reclaim(from)
 	_ = t.file.Close() // nothing was written
 }
 
-// stopped decides what to do about a command that was stopped. Editors and this package
-// suspend themselves with SIGSTOP, when they have seen the keyboard's signal or key.
-func (r *supervisor) stopped(by syscall.Signal) {
+// handleStop reacts to the command being stopped by a signal. SIGSTOP can also mean Ctrl-Z, because editors and this
+// package handle that key or SIGTSTP by stopping themselves.
+func (s *supervisor) handleStop(by syscall.Signal) {
 	wantsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU
 	switch {
-	case r.lost != nil:
-		r.send(syscall.SIGCONT) // it has a SIGTERM to see
-	case r.tty == nil || by == syscall.SIGSTOP && !r.tty.given && !r.suspending:
-		// Somebody stopped it on purpose and will continue it; the lock stays held.
-	case wantsTerminal && r.tty.foreground(), !jobControl():
-		r.tty.give(r.pgid)
-		r.sendTo([]int{r.pgid}, syscall.SIGCONT)
+	case s.lost != nil:
+		s.send(syscall.SIGCONT) // so that it can handle SIGTERM
+	case s.tty == nil || by == syscall.SIGSTOP && !s.tty.handedOver && !s.suspending:
+		// Another process stopped the command deliberately and will resume it. The lock stays held.
+	case wantsTerminal && s.tty.inForeground(), !hasJobControl():
+		s.tty.setForeground(s.pgid)
+		s.sendTo([]int{s.pgid}, syscall.SIGCONT)
 	default:
-		r.suspend(wantsTerminal)
+		s.suspend(wantsTerminal)
 	}
 }
 
@@ -96,115 +93,115 @@ func (r *supervisor) stopped(by syscall.Signal) {
 type Suspender struct {
 	signals chan os.Signal
 	quit    chan struct{}
-	ended   chan struct{}
+	done    chan struct{}
 
-	mu   sync.Mutex // held while it is suspended, so that no command begins meanwhile
-	busy bool       // with a command
+	mu   sync.Mutex // held while suspended, so that no command starts in the meantime
+	busy bool       // Run is handling SIGTSTP
 }
 
 // NewSuspender starts handling SIGTSTP. Call Stop before the process exits.
 func NewSuspender() *Suspender {
-	i := &Suspender{signals: listen(1, syscall.SIGTSTP), quit: make(chan struct{}), ended: make(chan struct{})}
-	go i.listen()
-	return i
+	s := &Suspender{signals: notify(1, syscall.SIGTSTP), quit: make(chan struct{}), done: make(chan struct{})}
+	go s.loop()
+	return s
 }
 
 // Stop stops handling SIGTSTP.
-func (i *Suspender) Stop() {
-	signal.Stop(i.signals)
-	close(i.quit)
-	<-i.ended
+func (s *Suspender) Stop() {
+	signal.Stop(s.signals)
+	close(s.quit)
+	<-s.done
 }
 
-func (i *Suspender) listen() {
-	defer close(i.ended)
+func (s *Suspender) loop() {
+	defer close(s.done)
 	for {
 		select {
-		case <-i.quit:
+		case <-s.quit:
 			return
-		case <-i.signals:
-			i.suspend()
+		case <-s.signals:
+			s.suspend()
 		}
 	}
 }
 
-func (i *Suspender) suspend() {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.busy || !jobControl() {
+func (s *Suspender) suspend() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.busy || !hasJobControl() {
 		return
 	}
-	_ = syscall.Kill(syscall.Getpid(), syscall.SIGSTOP) // the terminal has told the rest of the group itself
+	_ = syscall.Kill(syscall.Getpid(), syscall.SIGSTOP) // the terminal has signaled the rest of the group
 	select {
-	case <-i.signals: // of before it was continued
+	case <-s.signals: // discard a signal from before the process was resumed
 	default:
 	}
 }
 
-// working says that a command runs, until done is called.
-func (i *Suspender) working() (done func()) {
-	if i == nil {
+// pause disables the Suspender while a command runs, until done is called.
+func (s *Suspender) pause() (done func()) {
+	if s == nil {
 		return func() {}
 	}
 	set := func(busy bool) {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		i.busy = busy
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.busy = busy
 	}
 	set(true)
 	return func() { set(false) }
 }
 
-// suspend stops this process's own group, as the shell expects of a job, and goes
-// on where the command was when the job is continued. By then the lock may be
-// lost; the command then is not continued but ended.
-func (r *supervisor) suspend(wantsTerminal bool) {
-	// Only the command itself has stopped so far. What it has started may ignore what
-	// stopped it, and would work on when the lock is not renewed any more.
-	asleep := r.asleep()
-	r.send(syscall.SIGSTOP)
-	wantsTerminal = wantsTerminal || r.tty.given
-	r.tty.takeBack(r.pgid)
-	r.cmd.Log("suspended; the lock will not be renewed until lockctl is resumed")
+// suspend stops this process's group, as the shell expects of a job, and resumes the command when the job is continued.
+// If the lock has been lost by then, it terminates the command instead.
+func (s *supervisor) suspend(wantsTerminal bool) {
+	// Only the command itself has stopped so far. Its descendants may ignore the stop signal, and would keep running
+	// while the lock is not being renewed.
+	keepStopped := s.stoppedByOthers()
+	s.send(syscall.SIGSTOP)
+	wantsTerminal = wantsTerminal || s.tty.handedOver
+	s.tty.reclaim(s.pgid)
+	s.cmd.Log("suspended; the lock will not be renewed until lockctl is resumed")
 
 	select {
-	case <-r.continued: // an old one
+	case <-s.sigcont: // discard a stale signal
 	default:
 	}
-	// SIGTSTP would be the polite signal, but has no effect any more: see Idle.
-	_ = syscall.Kill(0, syscall.SIGSTOP) // to a group of which this is a member
+	// SIGTSTP would be conventional, but the Go runtime no longer stops on it. See Suspender.
+	_ = syscall.Kill(0, syscall.SIGSTOP) // includes this process
 	select {
-	case <-r.continued:
+	case <-s.sigcont:
 	case <-time.After(suspendWait):
 	}
 
-	if r.check(time.Now()); r.lost != nil {
+	if s.checkLease(time.Now()); s.lost != nil {
 		return
 	}
-	if wantsTerminal && r.tty.foreground() {
-		r.tty.give(r.pgid)
+	if wantsTerminal && s.tty.inForeground() {
+		s.tty.setForeground(s.pgid)
 	}
-	r.resume(asleep)
+	s.resume(keepStopped)
 }
 
-// asleep are the groups that were stopped by others before this process stops the rest: by the
-// command, as a shell does with its jobs, or by another lockctl. Those also continue them.
-func (r *supervisor) asleep() []int {
-	r.tree.look()
-	var asleep []int
-	for id, g := range r.tree.groups {
-		// Without the terminal the command was stopped by this process, and they with it.
-		if g.stopped && id != r.pgid && (g.forwarded || r.tty.given) {
-			asleep = append(asleep, id)
+// stoppedByOthers returns the groups that were already stopped by the command, as a shell stops its jobs, or by a
+// nested lockctl. The process that stopped them is responsible for resuming them.
+func (s *supervisor) stoppedByOthers() []int {
+	s.tree.refresh()
+	var keepStopped []int
+	for id, g := range s.tree.groups {
+		// If the command is in the background, this process stopped it, together with the groups that it signals
+		// directly.
+		if g.stopped && id != s.pgid && (g.forwarded || s.tty.handedOver) {
+			keepStopped = append(keepStopped, id)
 		}
 	}
-	return asleep
+	return keepStopped
 }
 
-// resume continues the work, but for what others had stopped.
-func (r *supervisor) resume(asleep []int) {
-	r.suspending = false
-	r.tree.look()
-	groups := slices.Collect(maps.Keys(r.tree.groups))
-	r.sendTo(slices.DeleteFunc(groups, func(id int) bool { return slices.Contains(asleep, id) }), syscall.SIGCONT)
+// resume continues all groups except those in keepStopped.
+func (s *supervisor) resume(keepStopped []int) {
+	s.suspending = false
+	s.tree.refresh()
+	groups := slices.Collect(maps.Keys(s.tree.groups))
+	s.sendTo(slices.DeleteFunc(groups, func(id int) bool { return slices.Contains(keepStopped, id) }), syscall.SIGCONT)
 }

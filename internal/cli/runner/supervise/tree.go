@@ -14,167 +14,166 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A process as the system's table of processes shows it.
+// A process is an entry in the system's process table.
 type process struct {
 	pid, parent, group, session int
 
 	name    string
-	start   string // when it began, in the system's own unit; "" if it is not known
+	start   string // start time in the system's own unit; "" if unknown
 	stopped bool
-	ended   bool // but its parent has not waited for it
+	zombie  bool
 
-	forwarded  bool // another lockctl above it forwards signals to it
-	unkillable bool // this process may not signal it
-	relay      bool // it can hand on signals to one that is immune, as sudo does
+	forwarded  bool // a nested lockctl among its ancestors forwards signals to it
+	unkillable bool // this process is not permitted to signal it
+	relay      bool // it can relay signals to an unkillable process, as sudo does
 }
 
-// The processTree is the command and what it has started: the processes below this one that are in its
-// session. What was there before the command, and what that starts, is not part of it.
+// A processTree tracks the command and its descendants: all descendants of this process that are in its session, except
+// those that predate the command, and their descendants.
 type processTree struct {
-	all     bool           // whatever the session
-	session int            // of this process
-	name    string         // of this process, by which another lockctl is known
-	foreign map[int]string // processes that are not part of the work, and when they began
-	relays  map[int]string // processes that have handed on signals to immune ones, and when they began
-	members []process      // when last looked at; parents come first
-	groups  map[int]*group // of the members, and those that outlived them
+	all     bool           // include processes in other sessions
+	session int            // this process's session
+	name    string         // this process's name, which identifies a nested lockctl
+	foreign map[int]string // start times of excluded processes, by PID
+	relays  map[int]string // start times of the relays seen so far, by PID
+	members []process      // as of the last refresh, parents first
+	groups  map[int]*group // the members' groups, and earlier groups that may contain orphans
 }
 
-// A group is a process group of the work.
+// A group is a process group in the tree. Each flag is set only if it is set for all members.
 type group struct {
-	forwarded bool // as all its members
+	forwarded bool
 	stopped   bool
 }
 
-// newProcessTree notes what there is before the command.
+// newProcessTree returns a tree that excludes the current descendants. Call it before starting the command.
 func newProcessTree(all bool) *processTree {
-	w := &processTree{all: all, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
-	w.session, _ = unix.Getsid(0)  // can't fail
-	self, _ := lookAt(os.Getpid()) // without a table nothing is compared with it
-	w.name = self.name
+	t := &processTree{all: all, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
+	t.session, _ = unix.Getsid(0)       // can't fail
+	self, _ := readProcess(os.Getpid()) // without a process table, the name is not used
+	t.name = self.name
 	if inheritsOrphans {
-		before, _, _ := descendants() // nor with these
+		before, _, _ := descendants() // likewise
 		for _, p := range before {
-			w.foreign[p.pid] = p.start
+			t.foreign[p.pid] = p.start
 		}
 	}
-	return w
+	return t
 }
 
-// exclude takes a child of this process out of the work.
-func (w *processTree) exclude(pid int) {
-	p, _ := lookAt(pid) // without a table nothing is compared with it
-	w.foreign[pid] = p.start
+// exclude removes a child of this process from the tree.
+func (t *processTree) exclude(pid int) {
+	p, _ := readProcess(pid) // without a process table, the start time is not used
+	t.foreign[pid] = p.start
 }
 
-// look brings the members and groups up to date.
-func (w *processTree) look() {
+// refresh updates members and groups from the process table.
+func (t *processTree) refresh() {
 	living, ended, err := descendants()
-	w.members = w.own(living)
-	// What a process had started that ended just now may have been missed. When nothing seems to
-	// be left, that must be sure.
-	for known := []int{}; err == nil && len(w.members) == 0 && !subset(ended, known); {
+	t.members = t.selectMembers(living)
+	// A scan can miss the children of a process that has just exited. Before concluding that nothing is left, repeat
+	// the scan until it finds no new exits.
+	for known := []int{}; err == nil && len(t.members) == 0 && !isSubset(ended, known); {
 		known = ended
 		living, ended, err = descendants()
-		w.members = w.own(living)
+		t.members = t.selectMembers(living)
 	}
-	before := w.groups
-	w.groups = map[int]*group{}
-	for _, p := range w.members {
-		g := w.groups[p.group]
+	before := t.groups
+	t.groups = map[int]*group{}
+	for _, p := range t.members {
+		g := t.groups[p.group]
 		if g == nil {
 			g = &group{forwarded: true, stopped: true}
-			w.groups[p.group] = g
+			t.groups[p.group] = g
 		}
 		g.forwarded = g.forwarded && p.forwarded
 		g.stopped = g.stopped && p.stopped
 	}
-	if err != nil || !inheritsOrphans { // orphans are then known by their groups only
+	if err != nil || !inheritsOrphans { // orphans can then be tracked only by their groups
 		for id, g := range before {
-			if w.groups[id] == nil && exists(id) {
-				w.groups[id] = g
+			if t.groups[id] == nil && groupExists(id) {
+				t.groups[id] = g
 			}
 		}
 	}
 }
 
-// left reports whether anything is left of the work when the command has ended.
-func (w *processTree) left() bool {
+// anyAlive reports whether any process remains after the command has exited.
+func (t *processTree) anyAlive() bool {
 	if inheritsOrphans {
-		w.look()
+		t.refresh()
 	} else {
-		maps.DeleteFunc(w.groups, func(id int, _ *group) bool { return !exists(id) })
+		maps.DeleteFunc(t.groups, func(id int, _ *group) bool { return !groupExists(id) })
 	}
-	return len(w.groups) > 0
+	return len(t.groups) > 0
 }
 
-// parentsFirst is the order in which groups get a signal. A script that sees its child die before it is
-// signalled itself goes on with its next line.
-func (w *processTree) parentsFirst(groups []int) []int {
+// parentsFirst returns groups in the order in which to signal them. A script whose child dies before the script is
+// signaled would continue with its next line.
+func (t *processTree) parentsFirst(groups []int) []int {
 	first := map[int]int{}
-	for i, p := range slices.Backward(w.members) {
+	for i, p := range slices.Backward(t.members) {
 		first[p.group] = i
 	}
 	return slices.SortedFunc(slices.Values(groups), func(a, b int) int { return first[a] - first[b] })
 }
 
-// exists reports whether a process group has processes. Its number can't be given to another as
-// long as it has.
-func exists(group int) bool { return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) }
+// groupExists reports whether a process group has any members. Its ID cannot be reused while it does.
+func groupExists(group int) bool { return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) }
 
-func subset(some, all []int) bool {
+func isSubset(some, all []int) bool {
 	return !slices.ContainsFunc(some, func(pid int) bool { return !slices.Contains(all, pid) })
 }
 
-// own returns which of the processes below this one are part of the work.
-func (w *processTree) own(living []process) []process {
+// selectMembers returns those descendants of this process that belong to the tree.
+func (t *processTree) selectMembers(living []process) []process {
 	foreign, forwarded := map[int]bool{}, map[int]bool{}
-	var below []process
+	var members []process
 	for _, p := range living {
-		start, before := w.foreign[p.pid]
+		start, before := t.foreign[p.pid]
 		if foreign[p.parent] || before && start == p.start || p.group == unix.Getpgrp() {
 			foreign[p.pid] = true
 			continue
 		}
 		p.forwarded = forwarded[p.parent]
-		forwarded[p.pid] = p.forwarded || p.name == w.name
-		below = append(below, p)
+		forwarded[p.pid] = p.forwarded || p.name == t.name
+		members = append(members, p)
 	}
-	w.markUnkillable(below)
-	return slices.DeleteFunc(below, func(p process) bool { return !w.all && p.session != w.session })
+	t.markUnkillable(members)
+	return slices.DeleteFunc(members, func(p process) bool { return !t.all && p.session != t.session })
 }
 
-// landmarks are the processes by which the watcher finds the work: children of this process,
-// which nothing else leads to when it has died, and the leaders of groups.
-func (w *processTree) landmarks() []string {
-	var marks []string
-	led := map[int]bool{}
-	for _, p := range w.members {
-		led[p.group] = led[p.group] || p.pid == p.group
+// roots returns the processes from which the watcher finds all others, as PID:START. They are the group leaders, and
+// the children of this process, which would be unreachable after its death.
+func (t *processTree) roots() []string {
+	var roots []string
+	hasLeader := map[int]bool{}
+	for _, p := range t.members {
+		hasLeader[p.group] = hasLeader[p.group] || p.pid == p.group
 		if p.parent == os.Getpid() || p.pid == p.group {
-			marks = append(marks, fmt.Sprintf("%d:%s", p.pid, p.start))
+			roots = append(roots, fmt.Sprintf("%d:%s", p.pid, p.start))
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(w.groups)) {
-		if led[id] {
+	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
+		if hasLeader[id] {
 			continue
 		}
 		start := "ended"
-		if p, err := lookAt(id); err == nil { // it was not waited for
+		if p, err := readProcess(id); err == nil { // the leader has not been reaped yet
 			start = p.start
 		}
-		marks = append(marks, fmt.Sprintf("%d:%s", id, start))
+		roots = append(roots, fmt.Sprintf("%d:%s", id, start))
 	}
-	return marks
+	return roots
 }
 
-// names says which processes these are, "" for none.
-func names(processes []process) string {
-	const most = 3
+// describeProcesses lists processes for a message. It returns "" if there are none.
+func describeProcesses(processes []process) string {
+	const maxListed = 3
 	var names []string
 	for i, p := range processes {
-		if i == most {
-			names = append(names, fmt.Sprintf("%d more", len(processes)-most))
+		if i == maxListed {
+			names = append(names, fmt.Sprintf("%d more", len(processes)-maxListed))
 			break
 		}
 		names = append(names, fmt.Sprintf("%s (%d)", p.name, p.pid))

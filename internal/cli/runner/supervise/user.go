@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// userChangers are programs that run another one as another user, and stay that user themselves.
-// Other set-uid programs, such as ping, remain their caller's: he may signal them.
+// userChangers are programs that run a command as another user. Other setuid programs, such as ping, keep the caller's
+// real user ID, so the caller can still signal them.
 var userChangers = []string{"doas", "dzdo", "ksu", "pkexec", "su", "sudo", "sudo-rs"}
 
 // ChangesUser reports whether an executable, such as sudo, is known to run as a user whose processes this one cannot
@@ -24,35 +24,33 @@ func ChangesUser(path string) bool {
 		return false
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && os.Geteuid() != 0 && int(stat.Uid) != os.Getuid() && heedsSetUID(path)
+	return ok && os.Geteuid() != 0 && int(stat.Uid) != os.Getuid() && honorsSetuid(path)
 }
 
-// markUnkillable finds out which processes this one may not signal, and which can hand signals on to
-// those. Parents come first.
-func (w *processTree) markUnkillable(processes []process) {
-	above := map[int]bool{} // an immune process
+// markUnkillable sets the unkillable and relay flags of processes, which must be ordered parents first.
+func (t *processTree) markUnkillable(processes []process) {
+	hasUnkillable := map[int]bool{} // PIDs with an unkillable descendant
 	for i := range slices.Backward(processes) {
 		p := &processes[i]
 		p.unkillable = errors.Is(syscall.Kill(p.pid, 0), syscall.EPERM)
-		if !p.unkillable && above[p.pid] && slices.Contains(userChangers, p.name) {
-			w.relays[p.pid] = p.start // also when the other ends, and it is about to
+		if !p.unkillable && hasUnkillable[p.pid] && slices.Contains(userChangers, p.name) {
+			t.relays[p.pid] = p.start // it remains a relay between its descendant's exit and its own
 		}
-		start, relay := w.relays[p.pid]
+		start, relay := t.relays[p.pid]
 		p.relay = relay && start == p.start
-		above[p.parent] = above[p.parent] || p.unkillable || above[p.pid]
+		hasUnkillable[p.parent] = hasUnkillable[p.parent] || p.unkillable || hasUnkillable[p.pid]
 	}
 }
 
-// unkillable are the members that can't be ended: those that may not be signalled, and those that can
-// only ask them to end.
-func (w *processTree) unkillable() []process {
-	return slices.DeleteFunc(slices.Clone(w.members), func(p process) bool { return !p.unkillable && !p.relay })
+// unkillable returns the members that cannot be killed: those that cannot be signaled, and their relays.
+func (t *processTree) unkillable() []process {
+	return slices.DeleteFunc(slices.Clone(t.members), func(p process) bool { return !p.unkillable && !p.relay })
 }
 
-// kill is SIGKILL for a process group. Relays are spared: without them nobody could ask the
-// processes behind them to end, and a terminal may stay as they have set it.
-func (w *processTree) kill(group int) error {
-	members := slices.DeleteFunc(slices.Clone(w.members), func(p process) bool { return p.group != group })
+// kill sends SIGKILL to a process group. It spares relays, which are the only way to signal the processes behind them,
+// and which may have terminal settings to restore.
+func (t *processTree) kill(group int) error {
+	members := slices.DeleteFunc(slices.Clone(t.members), func(p process) bool { return p.group != group })
 	if !slices.ContainsFunc(members, func(p process) bool { return p.relay }) {
 		return syscall.Kill(-group, syscall.SIGKILL)
 	}
@@ -65,18 +63,18 @@ func (w *processTree) kill(group int) error {
 	return err
 }
 
-// warnUnkillable tells once that this process can't end some of the work.
-func (r *supervisor) warnUnkillable() {
-	immune := r.tree.unkillable()
-	if r.warnedUnkillable || len(immune) == 0 {
+// warnUnkillable calls OnUnkillable the first time that the tree has unkillable members.
+func (s *supervisor) warnUnkillable() {
+	unkillable := s.tree.unkillable()
+	if s.warnedUnkillable || len(unkillable) == 0 {
 		return
 	}
-	r.warnedUnkillable = true
-	r.reporter.send(r.cmd.OnUnkillable, names(immune))
-	// Keys such as Ctrl-C may not be forwarded. The terminal itself may signal everybody, but
-	// what shares a pipeline with this process may need it.
-	if r.tty != nil && !r.tty.given && isTerminal(r.cmd.Stdin) && isTerminal(r.cmd.Stdout) && r.tty.foreground() {
-		r.tty.give(r.pgid)
+	s.warnedUnkillable = true
+	s.reporter.send(s.cmd.OnUnkillable, describeProcesses(unkillable))
+	// Ctrl-C and similar keys cannot be forwarded, but the terminal can signal any process. Hand it to the command,
+	// unless another program in a pipeline may need it.
+	if s.tty != nil && !s.tty.handedOver && isTerminal(s.cmd.Stdin) && isTerminal(s.cmd.Stdout) && s.tty.inForeground() {
+		s.tty.setForeground(s.pgid)
 	}
 }
 
@@ -88,15 +86,15 @@ func isTerminal(f *os.File) bool {
 	return err == nil
 }
 
-// noteSurvivors tells once that some of the work can't be ended.
-func (r *supervisor) noteSurvivors() {
-	if r.survived {
+// logSurvivors logs, once, that some processes could not be killed.
+func (s *supervisor) logSurvivors() {
+	if s.survived {
 		return
 	}
-	r.survived = true
-	who := names(r.tree.unkillable())
-	if who == "" {
-		who = "the command"
+	s.survived = true
+	list := describeProcesses(s.tree.unkillable())
+	if list == "" {
+		list = "the command"
 	}
-	r.note("cannot kill " + who + " (owned by another user): " + r.lost.Error())
+	s.log("cannot kill " + list + " (owned by another user): " + s.lost.Error())
 }

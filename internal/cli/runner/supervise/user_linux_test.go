@@ -14,16 +14,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/ptytest"
 )
 
-// startImmune has a runner of an ordinary user run a script in which "immune SCRIPT" runs another as
-// somebody else. For that it has a set-uid program. It waits until the runner has seen that.
-func startImmune(t *testing.T, script string, terminal *os.File) *exec.Cmd {
+// startUnkillable starts an unprivileged runner for script, in which "unkillable SCRIPT" runs SCRIPT as another user
+// through a setuid program. It waits until the runner has detected that process.
+func startUnkillable(t *testing.T, script string, terminal *os.File) *exec.Cmd {
 	t.Helper()
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
 		t.Skip("can't change the user")
 	}
 	t.Chdir(t.TempDir())
-	require.NoError(t, os.Chmod(".", 0o777)) // for both users; others don't get this far
+	require.NoError(t, os.Chmod(".", 0o777)) // for both users; the parent directory keeps others out
 	for file, from := range map[string]string{"become": setpriv, "sudo": "/bin/sh"} {
 		program, err := os.ReadFile(from)
 		require.NoError(t, err)
@@ -33,74 +33,73 @@ func startImmune(t *testing.T, script string, terminal *os.File) *exec.Cmd {
 	require.NoError(t, os.Chmod("become", 0o755|os.ModeSetuid))
 	var fs unix.Statfs_t
 	if err := unix.Statfs(".", &fs); err != nil || fs.Flags&unix.ST_NOSUID != 0 {
-		t.Skip("no set-uid programs here")
+		t.Skip("the file system does not allow setuid programs")
 	}
 	t.Setenv("USER_ID", "65534")
-	cmd := start(t, strings.ReplaceAll(script, "immune", "./become --reuid=65533 sh -c"), terminal)
-	says(t, "immune: ")
+	cmd := startRunner(t, strings.ReplaceAll(script, "unkillable", "./become --reuid=65533 sh -c"), terminal)
+	waitForLog(t, "unkillable: ")
 	return cmd
 }
 
-// says waits until the runner says something.
-func says(t *testing.T, what string) {
+// waitForLog waits until the runner's standard error contains what.
+func waitForLog(t *testing.T, what string) {
 	t.Helper()
-	waitFor(t, what, func() bool { return strings.Contains(read("err"), what) })
+	waitFor(t, what, func() bool { return strings.Contains(readFile("err"), what) })
 }
 
-// create makes a file that other users can read.
-func create(t *testing.T, file string) {
+// createFile creates a file that other users can read.
+func createFile(t *testing.T, file string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o644))
 }
 
 const untilFinish = "until test -e finish; do sleep 0.02; done; "
 
-// TestImmuneCommand has a command that can neither be signalled nor ended.
-func TestImmuneCommand(t *testing.T) {
+func TestUnkillableCommandIsReportedAndAwaited(t *testing.T) {
 	for name, lost := range map[string]bool{"renewed": false, "lost": true} {
 		t.Run(name, func(t *testing.T) {
-			cmd := startImmune(t, "exec immune '"+untilFinish+"exit 3'", nil)
+			cmd := startUnkillable(t, "exec unkillable '"+untilFinish+"exit 3'", nil)
 			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-			says(t, "not permitted to send SIGTERM")
+			waitForLog(t, "not permitted to send SIGTERM")
 			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-			create(t, "expiring")
-			says(t, "cannot kill ")
+			createFile(t, "expiring")
+			waitForLog(t, "cannot kill ")
 			code := 3
 			if lost {
-				create(t, "expired")
+				createFile(t, "expired")
 				code = 77
 			} else {
 				require.NoError(t, os.Remove("expiring"))
-				says(t, "renewed in time")
+				waitForLog(t, "renewed in time")
 			}
-			create(t, "finish")
+			createFile(t, "finish")
 			require.Equal(t, code, exitCode(t, cmd))
-			for _, once := range []string{"immune: ", "SIGTERM", "cannot kill "} {
-				require.Equal(t, 1, strings.Count(read("err"), once), once)
+			for _, once := range []string{"unkillable: ", "SIGTERM", "cannot kill "} {
+				require.Equal(t, 1, strings.Count(readFile("err"), once), once)
 			}
-			require.NotContains(t, read("err"), "sending")
+			require.NotContains(t, readFile("err"), "sending")
 		})
 	}
 }
 
-// TestRelayIsSpared has a program as sudo is: it may be killed, and what it has started may not.
+// The script imitates sudo, which the runner could kill although it cannot kill its child.
 func TestRelayIsSpared(t *testing.T) {
-	cmd := startImmune(t, "./sudo -c \"trap 'echo x >asked' TERM; immune '"+untilFinish+"'; echo x >after\"; echo x >more", nil)
-	create(t, "expiring")
-	says(t, "cannot kill ")
-	create(t, "finish")
+	cmd := startUnkillable(t, "./sudo -c \"trap 'echo x >asked' TERM; unkillable '"+untilFinish+"'; echo x >after\"; echo x >more", nil)
+	createFile(t, "expiring")
+	waitForLog(t, "cannot kill ")
+	createFile(t, "finish")
 	require.Equal(t, 77, exitCode(t, cmd))
-	require.Equal(t, "x", read("asked"))
-	require.Equal(t, "x", read("after"))
-	require.Empty(t, read("more"), "the shell around it was ended")
+	require.Equal(t, "x", readFile("asked"))
+	require.Equal(t, "x", readFile("after"))
+	require.Empty(t, readFile("more"), "the enclosing shell must be killed")
 }
 
-// TestImmuneCommandAtTerminal has the terminal do what the runner may not.
-func TestImmuneCommandAtTerminal(t *testing.T) {
+// The terminal can deliver the SIGINT that the runner is not permitted to forward.
+func TestUnkillableCommandGetsTerminal(t *testing.T) {
 	pty := ptytest.Open(t)
-	cmd := startImmune(t, "exec immune 'trap \"exit 9\" INT; echo x >ready; while :; do sleep 0.02; done'", pty.Terminal)
-	waitFor(t, "the command runs", func() bool { return read("ready") != "" })
-	waitFor(t, "it has the terminal", func() bool { return pty.Foreground(t) != cmd.Process.Pid })
+	cmd := startUnkillable(t, "exec unkillable 'trap \"exit 9\" INT; echo x >ready; while :; do sleep 0.02; done'", pty.Terminal)
+	waitFor(t, "the command runs", func() bool { return readFile("ready") != "" })
+	waitFor(t, "the command is in the foreground", func() bool { return pty.Foreground(t) != cmd.Process.Pid })
 	pty.Type(t, "\x03") // Ctrl-C
 	require.Equal(t, 9, exitCode(t, cmd))
 }

@@ -15,19 +15,19 @@ import (
 //go:embed watcher.sh
 var watcherScript string
 
-// A watcher is a shell that ends the work when this process is killed. It has a session of its
-// own, so that no signal of a terminal or a job reaches it, and sleeps until then.
+// A watcher is a shell that sleeps until this process dies, and then kills the process tree. It runs in its own
+// session, so terminal and job control signals do not reach it.
 type watcher struct {
-	pid  int      // 0 when it has ended
-	pipe *os.File // whose end tells it that this process has died
-	told string
+	pid  int      // 0 after the watcher has been reaped
+	pipe *os.File // the watcher's standard input; EOF means that this process has died
+	sent string   // the last line that was written to pipe
 }
 
-// startWatcher starts one for processes of this one's session, or for all that it starts. It
-// returns nil where there is no shell.
+// startWatcher starts a watcher for the descendants in the given session, or for all descendants. It returns nil on
+// failure, for example if there is no shell.
 func startWatcher(session int, all bool) *watcher {
-	counts := strconv.Itoa(session)
-	args := []string{"sh", "-c", watcherScript, "sh", strconv.Itoa(os.Getpid()), counts, counts}
+	sid := strconv.Itoa(session)
+	args := []string{"sh", "-c", watcherScript, "sh", strconv.Itoa(os.Getpid()), sid, sid}
 	if all {
 		args[len(args)-1] = "any"
 	}
@@ -43,7 +43,7 @@ func startWatcher(session int, all bool) *watcher {
 	defer r.Close()
 	process, err := os.StartProcess("/bin/sh", args, &os.ProcAttr{
 		Dir: "/", Env: []string{},
-		Files: append([]*os.File{r, null, null}, make([]*os.File, inherited())...), // nil closes one
+		Files: append([]*os.File{r, null, null}, make([]*os.File, inheritedFiles())...), // nil closes the descriptor
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
@@ -51,13 +51,13 @@ func startWatcher(session int, all bool) *watcher {
 		return nil
 	}
 	pid := process.Pid
-	_ = process.Release() // it is waited for with wait4
+	_ = process.Release() // reaped with wait4
 	return &watcher{pid: pid, pipe: w}
 }
 
-// inherited is how many files after the first three may have come from whoever started this
-// process, and would go on to its children. Others wait for such a file to be closed.
-func inherited() int {
+// inheritedFiles returns how many descriptors after standard error a child must close so that it inherits none. Other
+// processes may be waiting for such a descriptor to be closed.
+func inheritedFiles() int {
 	files, err := os.ReadDir("/dev/fd")
 	if err != nil {
 		return 0
@@ -75,50 +75,50 @@ func inherited() int {
 	return last - 2
 }
 
-// tell says by which processes the work is found, and reports whether they are new. It never
-// blocks: what could not be told is told the next time.
-func (w *watcher) tell(processes []string) (news bool) {
+// update sends the roots of the process tree to the watcher, and reports whether they have changed. It never blocks; if
+// the write fails, the next call retries it.
+func (w *watcher) update(processes []string) (changed bool) {
 	if w == nil || w.pid == 0 {
 		return false
 	}
 	line := ""
 	for _, p := range processes {
-		if len(line)+len(p)+2 > pipeAtomic { // more would arrive in parts, or not at all
+		if len(line)+len(p)+2 > pipeBuf { // a longer write would not be atomic
 			break
 		}
 		line += p + " "
 	}
 	conn, err := w.pipe.SyscallConn()
-	if err != nil || line == w.told {
+	if err != nil || line == w.sent {
 		return false
 	}
-	_ = conn.Write(func(fd uintptr) bool { // fails if the file was closed, which ended does
+	_ = conn.Write(func(fd uintptr) bool { // fails only if reaped has closed the pipe
 		if _, err := syscall.Write(int(fd), []byte(line+"\n")); err == nil {
-			w.told = line
+			w.sent = line
 		}
 		return true
 	})
 	return true
 }
 
-// ended is told which children of this process were waited for.
-func (w *watcher) ended(pid int) {
+// reaped records that a child of this process, which may be the watcher, has been reaped.
+func (w *watcher) reaped(pid int) {
 	if w != nil && w.pid == pid {
 		w.pid = 0
-		_ = w.pipe.Close() // nobody reads it
+		_ = w.pipe.Close() // the reader is gone
 	}
 }
 
-// end ends the watcher, when there is nothing to watch any more.
-func (w *watcher) end() {
+// stop kills and reaps the watcher.
+func (w *watcher) stop() {
 	if w == nil || w.pid == 0 {
 		return
 	}
-	_ = syscall.Kill(w.pid, syscall.SIGKILL) // nobody else has its number until it was waited for
+	_ = syscall.Kill(w.pid, syscall.SIGKILL) // the PID cannot be reused until it is reaped
 	for {
 		if _, err := syscall.Wait4(w.pid, nil, 0, nil); !errors.Is(err, syscall.EINTR) {
 			break
 		}
 	}
-	w.ended(w.pid)
+	w.reaped(w.pid)
 }

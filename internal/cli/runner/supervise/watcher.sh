@@ -1,57 +1,57 @@
-# Ends what a process runs when that process was killed: the end of standard input tells.
-# It needs no other program: every command here is part of the shell.
+# Kills the supervised processes when the supervisor dies, which it detects as EOF on standard input.
+# It uses only shell builtins.
 trap '' HUP INT QUIT TERM USR1 USR2 TSTP
-old=$1 session=$2 counts=$3 # that process, its session, and which sessions are to be ended: it or "any"
+old=$1 session=$2 scope=$3 # the supervisor's PID and session, and the session to kill or "any"
 
-# Each line has the processes to begin with, as PID:START. START is "ended" for one whose group
-# has outlived it, and "" if it is not known.
-work=
-while read -r line; do work=$line; done
+# Each line lists the roots of the process tree as PID:START. START is "ended" if a group has outlived its leader, and
+# empty if it is unknown.
+roots=
+while read -r line; do roots=$line; done
 
-# Another namespace's table has the same numbers for other processes.
+# Ignore a /proc of another namespace, where the same PIDs belong to other processes.
 table=
 { read -r self rest </proc/self/stat && [ "$self" = $$ ] && table=own; } 2>/dev/null
 
-# look PID sets parent, group, of (its session) and start, if the table has such a process.
-look() {
+# read_stat PID sets parent, group, sid and start. It fails if /proc has no such process.
+read_stat() {
   [ "$table" ] || return 1
   stat=
   { while read -r part; do stat=$stat$part; done <"/proc/$1/stat"; } 2>/dev/null
   [ "$stat" ] || return 1
-  set -- ${stat##*) } # what stands before that is a name, with anything in it
-  parent=$2 group=$3 of=$4 start=${20}
+  set -- ${stat##*) } # skip the name, which may contain any character
+  parent=$2 group=$3 sid=$4 start=${20}
 }
 
-# The end of standard input comes before the process is gone. When it goes, the system continues groups
-# that are stopped then, and hangs them up: their leaders would die before their children are found.
-while look $$ && [ "$parent" = "$old" ]; do :; done
+# EOF arrives before the supervisor has fully exited. At that point, the kernel sends SIGHUP and SIGCONT to stopped
+# groups, whose leaders would die before their children are found. So wait before stopping any group.
+while read_stat $$ && [ "$parent" = "$old" ]; do :; done
 
-# take GROUP stops a process group that is to be killed, so that it starts nothing meanwhile.
+# freeze GROUP stops a process group, so that it cannot fork, and adds it to the groups to kill.
 groups=' '
-take() {
+freeze() {
   case $groups in *" $1 "*) return ;; esac
   groups="$groups$1 "
   kill -s STOP -- "-$1"
 }
 
 first=
-for process in $work; do
+for process in $roots; do
   pid=${process%:*}
-  if ! look "$pid"; then
-    take "$pid"
-  else # unless the number was given to another since
+  if ! read_stat "$pid"; then
+    freeze "$pid"
+  else # skip a PID that has been reused
     case ${process#*:} in "$start" | '') first="$first $pid" ;; esac
   fi
 done 2>/dev/null
 
-# Killed before it could tell what it runs: that is what has started since this shell, leads a
-# group and got the same new parent.
-if [ -z "$work" ]; then
-  look $$
-  since=$start heir=$parent
+# If the supervisor died before it sent a line, the command is a group leader that started after this shell and was
+# reparented to the same process.
+if [ -z "$roots" ]; then
+  read_stat $$
+  since=$start reaper=$parent
   for dir in /proc/[0-9]*; do
     pid=${dir#/proc/}
-    look "$pid" && [ "$parent:$of:$group" = "$heir:$session:$pid" ] && [ "$start" -ge "$since" ] && first="$first $pid"
+    read_stat "$pid" && [ "$parent:$sid:$group" = "$reaper:$session:$pid" ] && [ "$start" -ge "$since" ] && first="$first $pid"
   done
 fi 2>/dev/null
 
@@ -61,10 +61,10 @@ while [ "$more" ]; do
   while [ "$level" ]; do
     next=
     for pid in $level; do
-      look "$pid" || continue
-      case $counts in "$of" | any)
+      read_stat "$pid" || continue
+      case $scope in "$sid" | any)
         case $found in *" $pid "*) ;; *) found="$found$pid " more=yes ;; esac
-        take "$group"
+        freeze "$group"
         ;;
       esac
       for list in /proc/"$pid"/task/*/children; do

@@ -11,36 +11,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inheritsOrphans is whether processes whose parents have ended stay below this one.
+// inheritsOrphans reports whether orphans remain descendants of this process.
 const inheritsOrphans = true
 
-// pipeAtomic is how much a pipe takes at once or not at all.
-const pipeAtomic = 4096
+// pipeBuf is PIPE_BUF, the size of the largest atomic write to a pipe.
+const pipeBuf = 4096
 
-var errNoTable = errors.New("/proc does not match this process's PID namespace")
+var errNoProcfs = errors.New("/proc does not match this process's PID namespace")
 
-// descendants returns the processes below this one, parents before their children, and the
-// numbers of those that turned out to have ended: what they had started has moved to another
-// parent, perhaps to one that was looked at before.
+// descendants returns the living descendants of this process, parents first, and the PIDs of those that have exited.
+// The children of an exited process have been reparented, possibly to a process that the scan had already visited.
 func descendants() (living []process, ended []int, err error) {
 	self := os.Getpid()
 	if name, err := os.Readlink("/proc/self"); err != nil || name != strconv.Itoa(self) {
-		return nil, nil, errNoTable // none, or that of another namespace
+		return nil, nil, errNoProcfs // /proc is missing or belongs to another namespace
 	}
 	children := childrenByTask
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d/children", self, self)); err != nil {
-		if children, err = childrenByParent(); err != nil { // the kernel was built without these lists
+		if children, err = childrenByParent(); err != nil { // the kernel was built without the children files
 			return nil, nil, err
 		}
 	}
 	for parents := []int{self}; len(parents) > 0; parents = parents[1:] {
-		below, err := children(parents[0])
+		pids, err := children(parents[0])
 		if err != nil {
 			ended = append(ended, parents[0])
 		}
-		for _, pid := range below {
-			p, err := lookAt(pid)
-			if err != nil || p.ended {
+		for _, pid := range pids {
+			p, err := readProcess(pid)
+			if err != nil || p.zombie {
 				ended = append(ended, pid)
 				continue
 			}
@@ -51,7 +50,7 @@ func descendants() (living []process, ended []int, err error) {
 	return living, ended, nil
 }
 
-// childrenByTask reads the lists of children that each thread of a process has.
+// childrenByTask returns the children of a process, from the children file of each of its threads.
 func childrenByTask(pid int) ([]int, error) {
 	dir := fmt.Sprintf("/proc/%d/task", pid)
 	tasks, err := os.ReadDir(dir)
@@ -73,7 +72,7 @@ func childrenByTask(pid int) ([]int, error) {
 	return children, nil
 }
 
-// childrenByParent looks at all processes of the system.
+// childrenByParent reads every process on the system, and returns a substitute for childrenByTask.
 func childrenByParent() (func(pid int) ([]int, error), error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -85,37 +84,37 @@ func childrenByParent() (func(pid int) ([]int, error), error) {
 		if err != nil {
 			continue
 		}
-		if p, err := lookAt(pid); err == nil {
+		if p, err := readProcess(pid); err == nil {
 			children[p.parent] = append(children[p.parent], pid)
 		}
 	}
 	return func(pid int) ([]int, error) { return children[pid], nil }, nil
 }
 
-// lookAt reads what the system tells of a process.
-func lookAt(pid int) (process, error) {
+// readProcess reads a process from /proc.
+func readProcess(pid int) (process, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return lookAtHidden(pid)
+		return readHiddenProcess(pid)
 	}
-	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')') // a name can have anything in it
+	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')') // the name may contain any character
 	fields := strings.Fields(string(stat[end+1:]))
 	if open < 0 || end < open || len(fields) < 20 {
 		return process{}, fmt.Errorf("/proc/%d/stat: %q", pid, stat)
 	}
 	number := func(i int) int {
-		n, _ := strconv.Atoi(fields[i]) // the kernel wrote it
+		n, _ := strconv.Atoi(fields[i]) // the kernel writes valid numbers
 		return n
 	}
 	return process{
 		pid: pid, parent: number(1), group: number(2), session: number(3),
 		name: string(stat[open+1 : end]), start: fields[19], stopped: fields[0] == "T",
-		ended: strings.Contains("ZX", fields[0]) && number(17) <= 1, // other threads can outlive the first
+		zombie: strings.Contains("ZX", fields[0]) && number(17) <= 1, // other threads can outlive the main thread
 	}, nil
 }
 
-// lookAtHidden is for a process of another user where /proc hides those.
-func lookAtHidden(pid int) (process, error) {
+// readHiddenProcess returns what can be learned about another user's process if /proc is mounted with hidepid.
+func readHiddenProcess(pid int) (process, error) {
 	group, err := unix.Getpgid(pid)
 	if err != nil {
 		return process{}, err
@@ -124,13 +123,13 @@ func lookAtHidden(pid int) (process, error) {
 	return process{pid: pid, group: group, session: session}, err
 }
 
-// newest is the number that was given to a process last, 0 if it is not known.
-func newest() int {
-	load, _ := os.ReadFile("/proc/loadavg") // empty if there is none
+// lastPID returns the most recently allocated PID, or 0 if it is unknown.
+func lastPID() int {
+	load, _ := os.ReadFile("/proc/loadavg") // an error leaves load empty
 	fields := strings.Fields(string(load))
 	if len(fields) == 0 {
 		return 0
 	}
-	pid, _ := strconv.Atoi(fields[len(fields)-1]) // the kernel wrote it
+	pid, _ := strconv.Atoi(fields[len(fields)-1]) // the kernel writes a valid number
 	return pid
 }

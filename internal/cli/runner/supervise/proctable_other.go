@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inheritsOrphans is whether processes whose parents have ended stay below this one.
+// inheritsOrphans reports whether orphans remain descendants of this process.
 const inheritsOrphans = false
 
-// pipeAtomic is how much a pipe takes at once or not at all.
-const pipeAtomic = 512
+// pipeBuf is PIPE_BUF, the size of the largest atomic write to a pipe.
+const pipeBuf = 512
 
-// descendants returns the processes below this one, parents before their children.
+// descendants returns the living descendants of this process, parents first.
 func descendants() (living []process, ended []int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -37,22 +37,22 @@ func descendants() (living []process, ended []int, err error) {
 		}
 		p := process{name: strings.Join(fields[4:], " "), stopped: fields[3][0] == 'T'}
 		for i, number := range []*int{&p.pid, &p.parent, &p.group} {
-			*number, _ = strconv.Atoi(fields[i]) // ps wrote it
+			*number, _ = strconv.Atoi(fields[i]) // ps prints valid numbers
 		}
 		children[p.parent] = append(children[p.parent], p)
 	}
 	living = children[os.Getpid()]
 	for i := 0; i < len(living); i++ {
-		living[i].session, _ = unix.Getsid(living[i].pid) // 0, which is no session, if it may not be known
+		living[i].session, _ = unix.Getsid(living[i].pid) // on error, the result matches no session
 		living = append(living, children[living[i].pid]...)
 	}
 	return living, nil, nil
 }
 
-// lookAt tells of this process and its children what is known without the table.
-func lookAt(pid int) (process, error) {
+// readProcess returns what is known without running ps. It is valid only for this process and its children.
+func readProcess(pid int) (process, error) {
 	return process{pid: pid, name: filepath.Base(os.Args[0])}, nil
 }
 
-// newest is not known.
-func newest() int { return 0 }
+// lastPID returns 0, because the most recently allocated PID is unknown.
+func lastPID() int { return 0 }
