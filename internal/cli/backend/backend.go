@@ -166,11 +166,11 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 // password.
 func Parse(backendURL string) (Backend, error) {
 	var schemes []string
-	for _, e := range stores {
-		if slices.Contains(e.Schemes, Scheme(backendURL)) {
-			return Backend{url: backendURL, Store: e}, checkURL(backendURL)
+	for _, store := range stores {
+		if slices.Contains(store.Schemes, Scheme(backendURL)) {
+			return Backend{url: backendURL, Store: store}, checkURL(backendURL)
 		}
-		schemes = append(schemes, e.Schemes...)
+		schemes = append(schemes, store.Schemes...)
 	}
 	slices.Sort(schemes)
 	last := len(schemes) - 1

@@ -7,9 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestBackendNames has backends named for people. Of a URL that can't be read nothing is shown: any part
-// may be one of a password with a "/", "?" or "%" in it.
-func TestBackendNames(t *testing.T) {
+// An unparsable URL is hidden entirely, because any part of it may belong to a password that contains "/", "?" or "%".
+func TestNameOmitsCredentials(t *testing.T) {
 	t.Parallel()
 	for url, want := range map[string]string{
 		"etcd://h:1,i:2/root?user=u&password-file=f": "etcd://h:1,i:2/root",

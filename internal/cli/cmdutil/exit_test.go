@@ -25,7 +25,7 @@ func TestExitCode(t *testing.T) {
 		{fmt.Errorf("wrapped: %w", UsageErrorf("bad")), ExitUsage},
 		{&recipes.InvalidError{Field: "name", Problem: "is empty"}, ExitUsage},
 		{&recipes.HeldError{Name: "x"}, ExitNotAcquired},
-		{&recipes.LostError{Name: "x"}, ExitNotAcquired}, // the place in line
+		{&recipes.LostError{Name: "x"}, ExitNotAcquired}, // a queue entry was lost
 		{fmt.Errorf("x: %w", recipes.ErrDeadlock), ExitUsage},
 		{&os.PathError{Op: "write", Path: "/dev/stdout", Err: syscall.EPIPE}, 141},
 		{fmt.Errorf("x: %w", recipes.ErrUnavailable), ExitUnavailable},

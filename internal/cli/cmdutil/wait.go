@@ -21,12 +21,12 @@ func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait f
 	}
 	defer cancel()
 	got, err := wait(bounded)
-	late := bounded.Err() != nil && ctx.Err() == nil
+	timedOut := bounded.Err() != nil && ctx.Err() == nil
 	unreachable := errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) && operate.Retryable(err)
 	switch {
-	case late && unreachable:
+	case timedOut && unreachable:
 		return got, Errorf(ExitUnavailable, "%s: timed out after %v because the backend is unreachable", what, timeout)
-	case late && errors.Is(err, context.DeadlineExceeded):
+	case timedOut && errors.Is(err, context.DeadlineExceeded):
 		ahead := ""
 		if held := (*recipes.HeldError)(nil); errors.As(err, &held) {
 			ahead = fmt.Sprintf(" waiting for %s", held.Who())

@@ -10,9 +10,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestLostWhileTrying has the service go away while a lock is tried, which doesn't say that
-// someone else has it.
-func TestLostWhileTrying(t *testing.T) {
+// An outage while waiting does not imply that another owner holds the lock.
+func TestWaitReportsOutageAsUnavailable(t *testing.T) {
 	t.Parallel()
 	_, err := Wait(t.Context(), 0, `lock "x"`, func(context.Context) (any, error) {
 		return nil, &recipes.LostError{Name: "x", Reason: recipes.LostExpired, Err: errors.New("cut")}
@@ -21,8 +20,8 @@ func TestLostWhileTrying(t *testing.T) {
 	require.ErrorContains(t, err, `lock "x": queue entry lost: not renewed`)
 }
 
-// TestRemovedWhileWaitingForSeveral checks that the message does not assume that the entry was a waiter.
-func TestRemovedWhileWaitingForSeveral(t *testing.T) {
+// The message must not assume that the entry was still waiting.
+func TestQueueEntryLostNamesOneOfSeveralLocks(t *testing.T) {
 	t.Parallel()
 	err := QueueEntryLost(`locks "a", "b"`, &recipes.LostError{Name: "a", Reason: recipes.LostBroken, By: recipes.Owner{Program: "ann"}, Why: "test"})
 	require.EqualError(t, err, `locks "a", "b": the queue entry for lock "a" was removed by ann: test`)

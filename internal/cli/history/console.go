@@ -21,23 +21,23 @@ import (
 )
 
 const (
-	// recordTimeout is how long a console may take to begin an answer: a record can be large.
+	// responseTimeout limits the wait for the response headers. Queries of a large history can be slow.
 	responseTimeout = time.Minute
-	// recordPage is how many holds a console is asked for at a time.
+	// pageSize is the number of rows to request at a time.
 	pageSize = 1000
-	// maxProblem is how much is read of a line that says what is wrong, in bytes.
-	maxProblem = 500
+	// maxErrorLength is the number of bytes to read from an error response.
+	maxErrorLength = 500
 )
 
 // A consoleClient is a client of a running console's JSON API. It implements record.Source.
 type consoleClient struct {
-	base   *url.URL
-	shown  string // its address without what is secret in it
-	token  string // "" for none
-	client *http.Client
+	base       *url.URL
+	displayURL string // base without credentials
+	token      string // "" for none
+	client     *http.Client
 }
 
-// consoleTokenVariable has the token by which a console knows who asks it.
+// consoleTokenVariable is the environment variable that holds the console's API token.
 const consoleTokenVariable = "LOCKCTL_CONSOLE_TOKEN"
 
 // newConsoleClient returns a client for the console at address. It authenticates with the API token in LOCKCTL_CONSOLE_TOKEN.
@@ -54,60 +54,60 @@ func newConsoleClient(env *cmdutil.Env, address string) (*consoleClient, error) 
 }
 
 // Close closes the client's idle connections.
-func (r *consoleClient) Close() error {
-	r.client.CloseIdleConnections()
+func (c *consoleClient) Close() error {
+	c.client.CloseIdleConnections()
 	return nil
 }
 
 // Holds implements record.Source.
-func (r *consoleClient) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
-	return readPages(ctx, r, q, "false", func(page statejson.History) *[]statejson.Hold { return page.Holds }, statejson.Hold.Record)
+func (c *consoleClient) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
+	return readPages(ctx, c, q, "false", func(page statejson.History) *[]statejson.Hold { return page.Holds }, statejson.Hold.Record)
 }
 
 // Acts implements record.Source.
-func (r *consoleClient) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
-	return readPages(ctx, r, q, "true", func(page statejson.History) *[]statejson.Act { return page.Acts }, statejson.Act.Record)
+func (c *consoleClient) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
+	return readPages(ctx, c, q, "true", func(page statejson.History) *[]statejson.Act { return page.Acts }, statejson.Act.Record)
 }
 
 // Stats implements record.Source.
-func (r *consoleClient) Stats(ctx context.Context, q record.Query) (record.Stats, error) {
+func (c *consoleClient) Stats(ctx context.Context, q record.Query) (record.Stats, error) {
 	var s statejson.Stats
-	err := r.get(ctx, "stats", queryValues(q), &s)
+	err := c.get(ctx, "stats", queryValues(q), &s)
 	if err == nil && s.Hours == nil {
-		err = r.noConsole()
+		err = c.notConsoleError()
 	}
 	return s.Record(), err
 }
 
-// readPages reads one page after the other.
+// readPages yields the holds or audit entries that q selects, fetching pages as needed.
 func readPages[J, T any](
-	ctx context.Context, r *consoleClient, q record.Query, acts string, of func(statejson.History) *[]J, read func(J) T,
+	ctx context.Context, c *consoleClient, q record.Query, acts string, itemsOf func(statejson.History) *[]J, convert func(J) T,
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		values := queryValues(q)
 		values.Set("acts", acts)
-		for left := cmp.Or(q.Limit, pageSize); left != 0; {
+		for remaining := cmp.Or(q.Limit, pageSize); remaining != 0; {
 			limit := pageSize
-			if left > 0 {
-				limit = min(left, pageSize)
+			if remaining > 0 {
+				limit = min(remaining, pageSize)
 			}
 			values.Set("limit", strconv.Itoa(limit))
 			var page statejson.History
-			err := r.get(ctx, "history", values, &page)
-			list := of(page)
+			err := c.get(ctx, "history", values, &page)
+			list := itemsOf(page)
 			if err == nil && list == nil {
-				err = r.noConsole()
+				err = c.notConsoleError()
 			}
 			if err != nil {
 				yield(*new(T), err)
 				return
 			}
-			for _, one := range *list {
-				if !yield(read(one), nil) {
+			for _, item := range *list {
+				if !yield(convert(item), nil) {
 					return
 				}
 			}
-			if left -= len(*list); page.Next == "" {
+			if remaining -= len(*list); page.Next == "" {
 				return
 			}
 			values.Set("cursor", page.Next)
@@ -133,56 +133,56 @@ func queryValues(q record.Query) url.Values {
 	return values
 }
 
-// get asks the console something, and reads its answer into a value.
-func (r *consoleClient) get(ctx context.Context, what string, values url.Values, into any) error {
-	address := r.base.JoinPath("api", what)
+// get queries an API endpoint, and decodes the JSON response into result.
+func (c *consoleClient) get(ctx context.Context, endpoint string, values url.Values, result any) error {
+	address := c.base.JoinPath("api", endpoint)
 	address.RawQuery = values.Encode()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), nil)
 	if err != nil {
 		return err
 	}
-	if r.token != "" {
-		request.Header.Set("Authorization", "Bearer "+r.token)
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	response, err := r.client.Do(request)
+	response, err := c.client.Do(request)
 	if err != nil {
-		if cause := (*url.Error)(nil); errors.As(err, &cause) { // which has the whole address
+		if cause := (*url.Error)(nil); errors.As(err, &cause) { // url.Error would repeat the full URL
 			err = cause.Err
 		}
-		return cmdutil.Errorf(cmdutil.ExitUnavailable, "query the console at %s: %w", r.shown, err)
+		return cmdutil.Errorf(cmdutil.ExitUnavailable, "query the console at %s: %w", c.displayURL, err)
 	}
-	defer func() { _ = response.Body.Close() }() // all of it was read, or nobody needs the rest
+	defer func() { _ = response.Body.Close() }() // nothing more is needed from the body
 	if response.StatusCode != http.StatusOK {
-		return r.refused(response)
+		return c.statusError(response)
 	}
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/json") {
-		return r.noConsole()
+		return c.notConsoleError()
 	}
-	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
-		return cmdutil.Errorf(cmdutil.ExitUnavailable, "read the response from %s: %w", r.shown, err)
+	if err := json.NewDecoder(response.Body).Decode(result); err != nil {
+		return cmdutil.Errorf(cmdutil.ExitUnavailable, "read the response from %s: %w", c.displayURL, err)
 	}
 	return nil
 }
 
-func (r *consoleClient) noConsole() error {
-	return cmdutil.UsageErrorf("%s is not a lockctl console, or its version is too old; expected an address such as http://host:8700", r.shown)
+func (c *consoleClient) notConsoleError() error {
+	return cmdutil.UsageErrorf("%s is not a lockctl console, or its version is too old; expected an address such as http://host:8700", c.displayURL)
 }
 
-// refused is the error of an answer that has none of the record.
-func (r *consoleClient) refused(response *http.Response) error {
+// statusError returns the error for a response whose status is not 200 OK.
+func (c *consoleClient) statusError(response *http.Response) error {
 	problem := response.Status
 	switch plain := strings.HasPrefix(response.Header.Get("Content-Type"), "text/plain"); {
-	case !plain && response.StatusCode == http.StatusNotFound: // a console would tell more
-		return r.noConsole()
+	case !plain && response.StatusCode == http.StatusNotFound: // a console would explain the error in plain text
+		return c.notConsoleError()
 	case plain:
-		line, _ := bufio.NewReader(io.LimitReader(response.Body, maxProblem)).ReadString('\n') // a part of it is better than nothing
+		line, _ := bufio.NewReader(io.LimitReader(response.Body, maxErrorLength)).ReadString('\n') // after an error, use the partial line
 		problem = cmp.Or(strings.TrimSpace(oneline.Text(line)), problem)
 	}
 	if response.StatusCode == http.StatusNotFound && strings.HasPrefix(problem, "This console does not record history") {
-		return cmdutil.UsageErrorf("the console at %s does not record history; start it with --record", r.shown)
+		return cmdutil.UsageErrorf("the console at %s does not record history; start it with --record", c.displayURL)
 	}
 	if response.StatusCode == http.StatusUnauthorized {
-		if r.token == "" {
+		if c.token == "" {
 			problem += " (set " + consoleTokenVariable + " to an API token of this console)"
 		} else {
 			problem += " (the API token is from " + consoleTokenVariable + ")"
@@ -195,5 +195,5 @@ func (r *consoleClient) refused(response *http.Response) error {
 	case http.StatusBadRequest, http.StatusNotFound, http.StatusMisdirectedRequest:
 		code = cmdutil.ExitUsage
 	}
-	return cmdutil.Errorf(code, "%s: %s", r.shown, problem)
+	return cmdutil.Errorf(code, "%s: %s", c.displayURL, problem)
 }

@@ -18,33 +18,33 @@ func FetchProblems(ctx context.Context, env *cmdutil.Env, address, prefix string
 	if !isConsoleURL(address) {
 		return nil, cmdutil.UsageErrorf("the console URL must start with http: or https:, such as http://127.0.0.1:8700/")
 	}
-	remote, err := newConsoleClient(env, address)
+	c, err := newConsoleClient(env, address)
 	if err != nil {
 		return nil, err
 	}
-	defer remote.client.CloseIdleConnections()
-	var answer console.Problems
-	if err := remote.get(ctx, "problems", url.Values{"prefix": {prefix}}, &answer); err != nil {
+	defer c.client.CloseIdleConnections()
+	var response console.Problems
+	if err := c.get(ctx, "problems", url.Values{"prefix": {prefix}}, &response); err != nil {
 		return nil, err
 	}
-	if answer.Problems == nil {
-		return nil, remote.noConsole()
+	if response.Problems == nil {
+		return nil, c.notConsoleError()
 	}
-	var unknown []string
-	for _, b := range answer.Backends {
+	var unreachable []string
+	for _, b := range response.Backends {
 		if b.State != "live" {
-			unknown = append(unknown, b.Name)
+			unreachable = append(unreachable, b.Name)
 		}
 	}
-	if len(unknown) > 0 {
-		return answer.Problems, cmdutil.Errorf(cmdutil.ExitUnavailable, "the console cannot reach %s", strings.Join(unknown, ", "))
+	if len(unreachable) > 0 {
+		return response.Problems, cmdutil.Errorf(cmdutil.ExitUnavailable, "the console cannot reach %s", strings.Join(unreachable, ", "))
 	}
-	if n := len(answer.Unknown); n > 0 {
-		reason := answer.Unknown[0]
+	if n := len(response.Unknown); n > 0 {
+		reason := response.Unknown[0]
 		if n > 1 {
 			reason += fmt.Sprintf(" (and %d more)", n-1)
 		}
-		return answer.Problems, cmdutil.Errorf(cmdutil.ExitUnavailable, "the console's problem list may be incomplete, try again later: %s", oneline.Text(reason))
+		return response.Problems, cmdutil.Errorf(cmdutil.ExitUnavailable, "the console's problem list may be incomplete, try again later: %s", oneline.Text(reason))
 	}
-	return answer.Problems, nil
+	return response.Problems, nil
 }

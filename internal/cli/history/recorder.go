@@ -25,13 +25,13 @@ type Recorder struct {
 	env *cmdutil.Env
 	url string
 
-	opening sync.Mutex        // for what follows; held while the database is waited for
-	record  *recordurl.Record // nil until it was opened
-	err     error             // why it was not
-	tried   time.Time
+	openMu      sync.Mutex        // guards the next three fields; held while connecting
+	db          *recordurl.Record // nil until the database is open
+	err         error             // result of the last attempt to open it
+	lastAttempt time.Time
 
-	mu   sync.Mutex
-	said string // the latest problem, "" if there is none
+	mu      sync.Mutex // separate from openMu, so that Problem never waits for the database
+	problem string     // why history is not being recorded, or ""
 }
 
 var _ console.Recorder = (*Recorder)(nil)
@@ -49,66 +49,66 @@ func OpenRecorder(ctx context.Context, env *cmdutil.Env, from string) (*Recorder
 		env.Logf("%s is the URL of a console, not a database, so this console will not record history", EnvVar)
 		return nil, nil
 	}
-	k := &Recorder{env: env, url: url}
-	if _, err := k.open(ctx); errors.Is(err, recipes.ErrInvalid) {
+	r := &Recorder{env: env, url: url}
+	if _, err := r.open(ctx); errors.Is(err, recipes.ErrInvalid) {
 		return nil, err
 	}
-	return k, nil
+	return r, nil
 }
 
-// Close closes the database. It does nothing if k is nil.
-func (k *Recorder) Close() {
-	if k != nil && k.record != nil {
-		_ = k.record.Close() // all was written that could be
+// Close closes the database. It does nothing if r is nil.
+func (r *Recorder) Close() {
+	if r != nil && r.db != nil {
+		_ = r.db.Close() // write errors have already been reported
 	}
 }
 
-// open returns the record, or why it can't be opened.
-func (k *Recorder) open(ctx context.Context) (*recordurl.Record, error) {
-	k.opening.Lock()
-	defer k.opening.Unlock()
-	if k.record != nil || k.err != nil && time.Since(k.tried) < reopenInterval {
-		return k.record, k.err
+// open returns the database, opening it if necessary. It returns the previous error until reopenInterval has passed.
+func (r *Recorder) open(ctx context.Context) (*recordurl.Record, error) {
+	r.openMu.Lock()
+	defer r.openMu.Unlock()
+	if r.db != nil || r.err != nil && time.Since(r.lastAttempt) < reopenInterval {
+		return r.db, r.err
 	}
 	ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 	defer cancel()
-	k.record, k.err = recordurl.Open(ctx, k.url, &recordurl.Options{Options: record.Options{Trouble: k.trouble}, Warn: warner(k.env)})
-	k.tried = time.Now()
-	if k.err == nil || !errors.Is(k.err, recipes.ErrInvalid) {
-		k.trouble(k.err)
+	r.db, r.err = recordurl.Open(ctx, r.url, &recordurl.Options{Options: record.Options{Trouble: r.setProblem}, Warn: warner(r.env)})
+	r.lastAttempt = time.Now()
+	if r.err == nil || !errors.Is(r.err, recipes.ErrInvalid) {
+		r.setProblem(r.err)
 	}
-	return k.record, k.err
+	return r.db, r.err
 }
 
-// trouble is told when the record can't be written to, and with nil when it can again. It says each once.
-func (k *Recorder) trouble(err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+// setProblem records that the database cannot be written to, or has recovered if err is nil. It logs each transition.
+func (r *Recorder) setProblem(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	switch {
-	case err == nil && k.said != "":
-		k.said = ""
-		k.env.Logf("history recording has resumed")
-	case err != nil && k.said == "":
-		k.said = err.Error()
-		k.env.Logf("history is not being recorded: %s", k.said)
+	case err == nil && r.problem != "":
+		r.problem = ""
+		r.env.Logf("history recording has resumed")
+	case err != nil && r.problem == "":
+		r.problem = err.Error()
+		r.env.Logf("history is not being recorded: %s", r.problem)
 	}
 }
 
 // Problem implements console.Recorder.
-func (k *Recorder) Problem() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.said != "" {
-		return errors.New(k.said)
+func (r *Recorder) Problem() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.problem != "" {
+		return errors.New(r.problem)
 	}
 	return nil
 }
 
 // Follow implements console.Recorder.
-func (k *Recorder) Follow(ctx context.Context, backend string, client record.Follower) error {
+func (r *Recorder) Follow(ctx context.Context, backend string, client record.Follower) error {
 	for ctx.Err() == nil {
-		if r, err := k.open(ctx); err == nil {
-			return r.Follow(ctx, backend, client)
+		if db, err := r.open(ctx); err == nil {
+			return db.Follow(ctx, backend, client)
 		}
 		retry.Sleep(ctx, reopenInterval)
 	}
@@ -116,39 +116,39 @@ func (k *Recorder) Follow(ctx context.Context, backend string, client record.Fol
 }
 
 // Note records an operator action for a store that has no audit log of its own.
-func (k *Recorder) Note(ctx context.Context, backend string, act recipes.Act, broken ...recipes.HoldRecord) error {
-	r, err := k.open(ctx)
+func (r *Recorder) Note(ctx context.Context, backend string, act recipes.Act, broken ...recipes.HoldRecord) error {
+	db, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
-	return r.Note(ctx, backend, act, broken...)
+	return db.Note(ctx, backend, act, broken...)
 }
 
 // Holds implements record.Source.
-func (k *Recorder) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
-	r, err := k.open(ctx)
+func (r *Recorder) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
+	db, err := r.open(ctx)
 	if err != nil {
-		return func(yield func(record.Hold, error) bool) { yield(record.Hold{}, err) }
+		return errorSeq[record.Hold](err)
 	}
-	return r.Holds(ctx, q)
+	return db.Holds(ctx, q)
 }
 
 // Acts implements record.Source.
-func (k *Recorder) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
-	r, err := k.open(ctx)
+func (r *Recorder) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
+	db, err := r.open(ctx)
 	if err != nil {
-		return func(yield func(record.Act, error) bool) { yield(record.Act{}, err) }
+		return errorSeq[record.Act](err)
 	}
-	return r.Acts(ctx, q)
+	return db.Acts(ctx, q)
 }
 
 // Stats implements record.Source.
-func (k *Recorder) Stats(ctx context.Context, q record.Query) (record.Stats, error) {
-	r, err := k.open(ctx)
+func (r *Recorder) Stats(ctx context.Context, q record.Query) (record.Stats, error) {
+	db, err := r.open(ctx)
 	if err != nil {
 		return record.Stats{}, err
 	}
-	return r.Stats(ctx, q)
+	return db.Stats(ctx, q)
 }
 
 // AuditWriter returns a function for operate.Client.Keep that records the named backend's actions in the history

@@ -10,28 +10,28 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-// TestSilentRecord has a database that takes connections and says nothing: who asks how the record does need not wait for it.
-func TestSilentRecord(t *testing.T) {
+// The database accepts connections but never responds.
+func TestProblemDoesNotBlockWhileOpening(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer func() { _ = silent.Close() }() // it has said nothing
-	asked := make(chan net.Conn, 1)
+	defer func() { _ = listener.Close() }()
+	accepted := make(chan net.Conn, 1)
 	go func() {
-		if conn, err := silent.Accept(); err == nil {
-			asked <- conn
+		if conn, err := listener.Accept(); err == nil {
+			accepted <- conn
 		}
 	}()
 	ctx, cancel := context.WithCancel(t.Context())
-	k := &Recorder{env: &cmdutil.Env{}, url: "postgres://" + silent.Addr().String() + "/x?sslmode=disable"}
+	r := &Recorder{env: &cmdutil.Env{}, url: "postgres://" + listener.Addr().String() + "/x?sslmode=disable"}
 	opened := make(chan error, 1)
 	go func() {
-		_, err := k.open(ctx)
+		_, err := r.open(ctx)
 		opened <- err
 	}()
-	conn := <-asked
-	require.NoError(t, k.Problem())
-	require.Empty(t, opened, "it was waited for")
+	conn := <-accepted
+	require.NoError(t, r.Problem())
+	require.Empty(t, opened, "Problem waited for open to return")
 	cancel()
 	require.Error(t, <-opened)
 	require.NoError(t, conn.Close())

@@ -14,13 +14,13 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A csvWriter is a table that spreadsheets open, by RFC 4180. The mark in front tells them that it is in UTF-8.
+// A csvWriter writes RFC 4180 CSV for spreadsheets. It starts with a byte order mark, so that they detect UTF-8.
 type csvWriter struct{ *csv.Writer }
 
-func newCSVWriter(env *cmdutil.Env, head ...string) csvWriter {
+func newCSVWriter(env *cmdutil.Env, header ...string) csvWriter {
 	w := csvWriter{csv.NewWriter(env.Stdout)}
 	w.UseCRLF = true
-	_ = w.Write(append([]string{operate.ByteOrderMark + head[0]}, head[1:]...)) // flush has the error
+	_ = w.Write(append([]string{operate.ByteOrderMark + header[0]}, header[1:]...)) // flush returns the error
 	return w
 }
 
@@ -36,8 +36,8 @@ func (w csvWriter) flush() error {
 	return w.Error()
 }
 
-// escapeFormula is a text that a spreadsheet takes for no formula: an apostrophe stands in front of one that could be. Some
-// also take the wide forms of these characters.
+// escapeFormula prefixes text with an apostrophe if a spreadsheet could interpret it as a formula. Some spreadsheets
+// also accept the full-width forms of the operators.
 func escapeFormula(text string) string {
 	if first, _ := utf8.DecodeRuneInString(text); text != "" && strings.ContainsRune("=+-@\t\r\n＝＋－＠", first) {
 		return "'" + text
@@ -45,14 +45,14 @@ func escapeFormula(text string) string {
 	return text
 }
 
-// A csvLayout says how a form of JSON is laid out in a sheet, with the names of its fields.
+// A csvLayout converts a JSON type to CSV rows. The column names match the JSON field names.
 type csvLayout[J any] struct {
-	head []string
-	row  func(J) []string
+	header []string
+	row    func(J) []string
 }
 
 var holdCSV = csvLayout[statejson.Hold]{
-	head: strings.Fields(`backend kind name part state program host pid user label since granted_after granted ended_after ended
+	header: strings.Fields(`backend kind name part state program host pid user label since granted_after granted ended_after ended
 		waited waited_least waited_most held held_least held_most end by reason token mode permits id session`),
 	row: func(h statejson.Hold) []string {
 		by := ""
@@ -68,7 +68,7 @@ var holdCSV = csvLayout[statejson.Hold]{
 }
 
 var auditCSV = csvLayout[statejson.Act]{
-	head: strings.Fields("backend kind name part act program host pid user label at reason before after"),
+	header: strings.Fields("backend kind name part act program host pid user label at reason before after"),
 	row: func(a statejson.Act) []string {
 		return append(append([]string{a.Backend, a.Kind, a.Name, a.Part, a.Act}, ownerCells(a.By)...), timeCell(a.At), a.Reason, a.Before, a.After)
 	},
@@ -78,7 +78,7 @@ func ownerCells(o recipes.Owner) []string {
 	return []string{o.Program, o.Host, numberCell(o.PID), o.User, o.Label}
 }
 
-// timeCell is a time in UTC that spreadsheets can calculate with.
+// timeCell formats a time in UTC, in a layout that spreadsheets recognize.
 func timeCell(t time.Time) string {
 	if t.IsZero() {
 		return ""

@@ -15,13 +15,13 @@ import (
 )
 
 // WriteMembers lists the members of a group in the selected format.
-func WriteMembers(env *cmdutil.Env, named Header, members []recipes.Member) error {
+func WriteMembers(env *cmdutil.Env, header Header, members []recipes.Member) error {
 	if env.JSON() {
-		return WriteEachJSON(env, members, func(m recipes.Member) any { return listedMemberJSON{named, newMemberJSON(m)} })
+		return WriteEachJSON(env, members, func(m recipes.Member) any { return listedMemberJSON{header, newMemberJSON(m)} })
 	}
 	if len(members) == 0 {
 		if cmdutil.IsTerminal(env.Stdout) {
-			env.Logf("group %q has no members", named.Name)
+			env.Logf("group %q has no members", header.Name)
 		}
 		return nil
 	}
@@ -43,7 +43,7 @@ type memberJSON struct {
 	Meta    json.RawMessage `json:"meta,omitempty"`
 }
 
-// listedMemberJSON is what group ls writes.
+// listedMemberJSON is a line of "lockctl group ls -o json".
 type listedMemberJSON struct {
 	Header
 	memberJSON
@@ -54,27 +54,27 @@ func newMemberJSON(m recipes.Member) memberJSON {
 	return memberJSON{ID: m.ID, Session: m.Session, Owner: &owner, Since: statejson.Time(m.Since), Meta: m.Meta}
 }
 
-// WriteMemberChanges reports that the members of the named group changed from last to now. If first is set, now is the
-// initial list.
-func WriteMemberChanges(env *cmdutil.Env, c *backend.Conn, name string, last, now []recipes.Member, first bool) error {
+// WriteMemberChanges reports that the members of the named group changed from previous to current. If first is set,
+// current is the initial list.
+func WriteMemberChanges(env *cmdutil.Env, c *backend.Conn, name string, previous, current []recipes.Member, first bool) error {
 	if !env.JSON() {
-		return writeMemberLines(env, last, now, first)
+		return writeMemberLines(env, previous, current, first)
 	}
 	event := membersJSON{NewEvent(c, name, "members"), []memberJSON{}}
-	for _, m := range now {
+	for _, m := range current {
 		event.Members = append(event.Members, newMemberJSON(m))
 	}
 	return WriteJSON(env, event)
 }
 
-// membersJSON is a line of group watch.
+// membersJSON is a line of "lockctl group watch -o json".
 type membersJSON struct {
 	Event
 	Members []memberJSON `json:"members"`
 }
 
-// writeMemberLines writes a line for each member that is not as it was.
-func writeMemberLines(env *cmdutil.Env, last, now []recipes.Member, first bool) error {
+// writeMemberLines writes a line for each member that has joined, left or changed its metadata.
+func writeMemberLines(env *cmdutil.Env, previous, current []recipes.Member, first bool) error {
 	line := func(verb string, m recipes.Member) error {
 		text := time.Now().UTC().Format(EventTimeLayout) + "  " + verb + " " + termtext.Escape(m.Owner.String())
 		if m.Meta != nil {
@@ -87,18 +87,18 @@ func writeMemberLines(env *cmdutil.Env, last, now []recipes.Member, first bool) 
 		return slices.IndexFunc(all, func(m recipes.Member) bool { return m.ID == id })
 	}
 	var errs []error
-	for _, m := range last {
-		if find(now, m.ID) < 0 {
+	for _, m := range previous {
+		if find(current, m.ID) < 0 {
 			errs = append(errs, line("left", m))
 		}
 	}
-	for _, m := range now {
-		switch i := find(last, m.ID); {
+	for _, m := range current {
+		switch i := find(previous, m.ID); {
 		case first:
 			errs = append(errs, line("member", m))
 		case i < 0:
 			errs = append(errs, line("joined", m))
-		case string(last[i].Meta) != string(m.Meta):
+		case string(previous[i].Meta) != string(m.Meta):
 			errs = append(errs, line("changed", m))
 		}
 	}

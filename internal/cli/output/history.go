@@ -23,13 +23,13 @@ func WriteAuditLog(env *cmdutil.Env, entries iter.Seq2[record.Act, error], q rec
 }
 
 // writeRows writes up to limit rows in the selected output format, and reports whether there were any.
-func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t table[T], form func(T) J, layout csvLayout[J]) (bool, error) {
+func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t table[T], toJSON func(T) J, layout csvLayout[J]) (bool, error) {
 	var w csvWriter
 	if env.Format == cmdutil.FormatCSV {
-		w = newCSVWriter(env, layout.head...)
+		w = newCSVWriter(env, layout.header...)
 	}
 	rows, more := 0, false
-	for one, err := range all {
+	for row, err := range all {
 		if more = err == nil && limit > 0 && rows == limit; more {
 			break
 		}
@@ -37,11 +37,11 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 		switch {
 		case err != nil:
 		case env.Format == cmdutil.FormatJSON:
-			err = WriteJSON(env, form(one))
+			err = WriteJSON(env, toJSON(row))
 		case env.Format == cmdutil.FormatCSV:
-			err = w.write(layout.row(form(one)))
+			err = w.write(layout.row(toJSON(row)))
 		default:
-			t.rows = append(t.rows, one)
+			t.rows = append(t.rows, row)
 		}
 		if err != nil {
 			return false, err
@@ -53,7 +53,7 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 		err = w.flush()
 	case cmdutil.FormatText:
 		if len(t.rows) > 0 {
-			err = t.layOut().Write(env.Stdout)
+			err = t.render().Write(env.Stdout)
 		}
 	}
 	if err == nil && more {
@@ -65,46 +65,46 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 func holdTable(q record.Query, now time.Time) table[record.Hold] {
 	type columns = []column[record.Hold]
 	all := columns{
-		{head: "WHEN", cell: func(h record.Hold) string { return statejson.When(h.HoldRecord, Time) }},
-		{head: "BACKEND", varies: true, cell: func(h record.Hold) string { return termtext.Escape(h.Backend) }},
-		{head: "KIND", varies: true, cell: func(h record.Hold) string { return termtext.Escape(string(h.Kind)) }},
+		{header: "WHEN", cell: func(h record.Hold) string { return statejson.When(h.HoldRecord, Time) }},
+		{header: "BACKEND", hideIfUniform: true, cell: func(h record.Hold) string { return termtext.Escape(h.Backend) }},
+		{header: "KIND", hideIfUniform: true, cell: func(h record.Hold) string { return termtext.Escape(string(h.Kind)) }},
 	}
 	if q.Name == "" {
-		all = append(all, columns{{head: "NAME", cell: func(h record.Hold) string { return termtext.Escape(h.Name) }}}...)
+		all = append(all, columns{{header: "NAME", cell: func(h record.Hold) string { return termtext.Escape(h.Name) }}}...)
 	}
 	return table[record.Hold]{columns: append(all, columns{
-		{head: "PART", sparse: true, cell: func(h record.Hold) string { return clipCell(h.Part) }},
-		{head: "OWNER", cell: func(h record.Hold) string { return termtext.Escape(h.Owner.String()) }},
-		{head: "USER", cell: func(h record.Hold) string { return termtext.Escape(h.Owner.User) }},
-		{head: "WAITED", right: true, cell: func(h record.Hold) string { return spanText(statejson.Waited(statejson.AsOf(now, h.HoldRecord))) }},
-		{head: "HELD", right: true, cell: func(h record.Hold) string { return spanText(statejson.Held(statejson.AsOf(now, h.HoldRecord))) }},
-		{head: "TOKEN", right: true, cell: func(h record.Hold) string { return statejson.Token(h.Token) }},
-		{head: "OUTCOME", cell: func(h record.Hold) string { return termtext.Escape(statejson.Ending(h.HoldRecord)) }},
+		{header: "PART", hideIfEmpty: true, cell: func(h record.Hold) string { return clipCell(h.Part) }},
+		{header: "OWNER", cell: func(h record.Hold) string { return termtext.Escape(h.Owner.String()) }},
+		{header: "USER", cell: func(h record.Hold) string { return termtext.Escape(h.Owner.User) }},
+		{header: "WAITED", right: true, cell: func(h record.Hold) string { return spanText(statejson.Waited(statejson.AsOf(now, h.HoldRecord))) }},
+		{header: "HELD", right: true, cell: func(h record.Hold) string { return spanText(statejson.Held(statejson.AsOf(now, h.HoldRecord))) }},
+		{header: "TOKEN", right: true, cell: func(h record.Hold) string { return statejson.Token(h.Token) }},
+		{header: "OUTCOME", cell: func(h record.Hold) string { return termtext.Escape(statejson.Ending(h.HoldRecord)) }},
 	}...)}
 }
 
 func auditTable(q record.Query) table[record.Act] {
 	type columns = []column[record.Act]
 	all := columns{
-		{head: "WHEN", cell: func(a record.Act) string { return Time(a.At) }},
-		{head: "BACKEND", varies: true, cell: func(a record.Act) string { return termtext.Escape(a.Backend) }},
-		{head: "ACTION", cell: func(a record.Act) string { return termtext.Escape(string(a.Do)) }},
-		{head: "KIND", cell: func(a record.Act) string { return termtext.Escape(string(a.Kind)) }},
+		{header: "WHEN", cell: func(a record.Act) string { return Time(a.At) }},
+		{header: "BACKEND", hideIfUniform: true, cell: func(a record.Act) string { return termtext.Escape(a.Backend) }},
+		{header: "ACTION", cell: func(a record.Act) string { return termtext.Escape(string(a.Do)) }},
+		{header: "KIND", cell: func(a record.Act) string { return termtext.Escape(string(a.Kind)) }},
 	}
 	if q.Name == "" {
-		all = append(all, columns{{head: "NAME", cell: func(a record.Act) string { return termtext.Escape(a.Name) }}}...)
+		all = append(all, columns{{header: "NAME", cell: func(a record.Act) string { return termtext.Escape(a.Name) }}}...)
 	}
 	return table[record.Act]{columns: append(all, columns{
-		{head: "PART", sparse: true, cell: func(a record.Act) string { return partActedOn(a.Act) }},
-		{head: "BY", cell: func(a record.Act) string { return termtext.Escape(a.By.String()) }},
-		{head: "USER", cell: func(a record.Act) string { return termtext.Escape(a.By.User) }},
-		{head: "CHANGE", sparse: true, cell: func(a record.Act) string { return clipCell(statejson.Change(a.Act)) }},
-		{head: "REASON", cell: func(a record.Act) string { return termtext.Escape(a.Reason) }},
+		{header: "PART", hideIfEmpty: true, cell: func(a record.Act) string { return auditPart(a.Act) }},
+		{header: "BY", cell: func(a record.Act) string { return termtext.Escape(a.By.String()) }},
+		{header: "USER", cell: func(a record.Act) string { return termtext.Escape(a.By.User) }},
+		{header: "CHANGE", hideIfEmpty: true, cell: func(a record.Act) string { return clipCell(statejson.Change(a.Act)) }},
+		{header: "REASON", cell: func(a record.Act) string { return termtext.Escape(a.Reason) }},
 	}...)}
 }
 
-// partActedOn is the part that an act was about. Of a lock it is the ID of a hold, which tells people nothing.
-func partActedOn(a recipes.Act) string {
+// auditPart returns the PART cell of an audit entry. It omits a lock's part, a hold ID that means nothing to a reader.
+func auditPart(a recipes.Act) string {
 	if a.Kind.Family() == recipes.KindLock {
 		return ""
 	}

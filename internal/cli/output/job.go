@@ -20,7 +20,7 @@ func WriteJobState(env *cmdutil.Env, header Header, s job.State) error {
 	return writeJobText(env.Stdout, header.Name, s, time.Now())
 }
 
-// jobStateJSON is what job --state writes.
+// jobStateJSON is the output of "lockctl job --state -o json".
 type jobStateJSON struct {
 	Header
 	Schedule  string           `json:"schedule,omitempty"`
@@ -69,7 +69,7 @@ func newAttemptJSON(a *job.Attempt) *attemptJSON {
 	}
 }
 
-// writeJobText shows what is known of a job. Much of it was written by another process.
+// writeJobText writes the state of a job as text.
 func writeJobText(w io.Writer, name string, s job.State, now time.Time) error {
 	if s.Schedule == "" && s.Holder == nil {
 		_, err := fmt.Fprintf(w, "%s has never run\n", termtext.Escape(name))

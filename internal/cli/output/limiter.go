@@ -34,14 +34,14 @@ type LimiterJSON struct {
 	Refused   []rejectedKeyJSON `json:"refused,omitempty"`
 }
 
-// rejectedKeyJSON is a key that was refused tokens. Its text can come from anybody.
+// rejectedKeyJSON is a key whose requests were rejected. The key is untrusted input.
 type rejectedKeyJSON struct {
 	Key    string `json:"key"` // "" for the limiter's own budget
 	Lately int64  `json:"lately"`
 	Tokens int64  `json:"tokens"`
 }
 
-// processJSON is a process that takes tokens. The text was written by that process.
+// processJSON is a process that uses the limiter. Its strings are untrusted input.
 type processJSON struct {
 	ID       string `json:"id"`
 	Who      string `json:"who"`
@@ -51,9 +51,9 @@ type processJSON struct {
 }
 
 // NewLimiterJSON returns the JSON form of a limiter's state.
-func NewLimiterJSON(named Header, s ratelimit.State) LimiterJSON {
+func NewLimiterJSON(header Header, s ratelimit.State) LimiterJSON {
 	out := LimiterJSON{
-		Header: named, Rate: s.Config.Rate.String(), Burst: s.Config.Burst, Slack: s.Config.Slack,
+		Header: header, Rate: s.Config.Rate.String(), Burst: s.Config.Burst, Slack: s.Config.Slack,
 		Policy: string(s.Config.Policy), Mode: string(s.Config.Mode), Period: s.Config.Period.String(),
 		Level: s.Level, Out: s.Out(), Processes: []processJSON{}, Admitted: s.Admitted, Denied: s.Denied,
 		Degraded: s.Degraded(), Version: statejson.Token(s.Version), At: statejson.Time(s.At),
@@ -67,13 +67,13 @@ func NewLimiterJSON(named Header, s ratelimit.State) LimiterJSON {
 	return out
 }
 
-// limiterRows are what a limiter is, as rows of a name and a value.
+// limiterRows returns a limiter's settings and counters as name-value pairs.
 func limiterRows(s ratelimit.State) [][2]string {
 	rows := [][2]string{
 		{"limit", operate.Allows(s.Config)}, {"mode", LimiterMode(s.Config)}, {"available", fmt.Sprint(s.Level)},
 		{"leased", leasedText(s)},
 		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
-		{"updated", Age(s.At, time.Now()) + " ago"}, // tokens that have come since are not in it
+		{"updated", Age(s.At, time.Now()) + " ago"}, // "available" omits tokens that have accrued since
 	}
 	if s.Degraded() {
 		rows = append(rows, [2]string{"degraded", "a process made decisions while the backend was unreachable"})
@@ -105,11 +105,11 @@ func WriteLimiter(w io.Writer, name string, s ratelimit.State) error {
 	if err := writeFields(w, append([][2]string{{"limiter", name}}, limiterRows(s)...)); err != nil {
 		return err
 	}
-	return writeTables(w, processesTable(s), refusedTable(s, time.Now()))
+	return writeTables(w, processesTable(s), rejectedKeysTable(s, time.Now()))
 }
 
-// refusedTable shows which keys were refused most.
-func refusedTable(s ratelimit.State, now time.Time) termtext.Table {
+// rejectedKeysTable lists the keys with the most rejections.
+func rejectedKeysTable(s ratelimit.State, now time.Time) termtext.Table {
 	table := termtext.Table{Header: []string{"REJECTED KEY", "RECENT", "TOTAL"}, Right: []bool{false, true, true}}
 	for _, r := range s.Refused {
 		key := clipCell(r.Key)
@@ -121,15 +121,15 @@ func refusedTable(s ratelimit.State, now time.Time) termtext.Table {
 	return table
 }
 
-// processesTable shows who has tokens.
+// processesTable lists the processes that use a limiter, with their leased tokens.
 func processesTable(s ratelimit.State) termtext.Table {
 	table := termtext.Table{Header: []string{"PROCESS", "LEASED", "DEMAND/S", ""}, Right: []bool{false, true, true, false}}
 	for _, p := range s.Processes {
-		note := ""
+		status := ""
 		if p.Degraded {
-			note = "degraded"
+			status = "degraded"
 		}
-		table.Rows = append(table.Rows, []string{clipCell(p.Who), fmt.Sprint(p.Out), fmt.Sprint(p.Demand), note})
+		table.Rows = append(table.Rows, []string{clipCell(p.Who), fmt.Sprint(p.Out), fmt.Sprint(p.Demand), status})
 	}
 	return table
 }

@@ -12,19 +12,18 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// objectJSON is a lock, or any other object: what ls and show write, and what watch
-// writes in an event.
+// objectJSON is the JSON form of any object in ls, show and watch.
 type objectJSON struct {
 	Backend string            `json:"backend"`
 	Engine  string            `json:"engine"`
 	Name    string            `json:"name"`
-	Word    string            `json:"state"` // of a lock "held" or "free"
+	Status  string            `json:"state"` // "held" or "free" for a lock
 	Token   string            `json:"token,omitempty"`
 	Since   time.Time         `json:"since,omitzero"`
 	Holders []statejson.Entry `json:"holders"`
 	Waiters []statejson.Entry `json:"waiters"`
 	Kind    string            `json:"kind"`
-	Summary string            `json:"summary"` // for people
+	Summary string            `json:"summary"` // human-readable
 
 	WaitersUnknown bool `json:"waiters_unknown,omitempty"` // Waiters is empty because the backend has no wait queue
 	statejson.State
@@ -33,7 +32,7 @@ type objectJSON struct {
 func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 	now, o := time.Now(), election.InOrder(o)
 	out := objectJSON{
-		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Word: statejson.Word(o), Since: statejson.Time(o.HeldSince),
+		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Word(o), Since: statejson.Time(o.HeldSince),
 		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: statejson.Summary(o, now),
 		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
 	}
@@ -57,7 +56,6 @@ func ListObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) er
 	return objectsTable(c.Backend, objects, time.Now()).Write(env.Stdout)
 }
 
-// objectsTable shows objects, one a row.
 func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) termtext.Table {
 	table := termtext.Table{
 		Header: []string{"NAME", "KIND", "HELD FOR", "WAITING", "TOKEN", "STATE"},
@@ -83,7 +81,7 @@ func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) te
 
 func isLock(o recipes.Object) bool { return o.Kind.Family() == recipes.KindLock }
 
-// summary says how an object is, as it can be written on a terminal.
+// summary describes the state of an object, escaped for a terminal.
 func summary(o recipes.Object, now time.Time) string {
 	if isLock(o) && len(o.Entries) > 0 && o.Entries[0].Kind == "" {
 		return "held by " + Owner(o.Entries[0])
@@ -97,7 +95,7 @@ func Owner(e recipes.Entry) string {
 	if e.Kind != "" {
 		return termtext.Escape(e.Owner.String())
 	}
-	if len(e.Value) == 0 { // as etcdctl's
+	if len(e.Value) == 0 { // as written by etcdctl
 		return "another program"
 	}
 	return "another program: " + termtext.Clip(termtext.Escape(string(e.Value)), 40)

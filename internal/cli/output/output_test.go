@@ -31,12 +31,12 @@ func TestAge(t *testing.T) {
 	require.Equal(t, "unknown", Age(time.Time{}, now))
 }
 
-func TestPlainJSON(t *testing.T) {
+func TestEscapeJSON(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, `{"a":"\u009b\u202e\udb40\udc41日"}`+"\n", string(escapeJSON([]byte("{\"a\":\"\u009b\u202e\U000e0041日\"}\n"))))
 }
 
-func TestListOwners(t *testing.T) {
+func TestOwnersTruncatesLongLists(t *testing.T) {
 	t.Parallel()
 	var entries []recipes.Entry
 	for i, want := range []string{
@@ -53,8 +53,8 @@ func TestLeasedText(t *testing.T) {
 	require.Equal(t, "73 (2 processes)", leasedText(ratelimit.State{Processes: []ratelimit.Process{{Out: 70}, {Out: 3}}}))
 }
 
-// lockOf is a lock with a holder and so many waiters.
-func lockOf(name string, waiters int, since time.Time) recipes.Object {
+// lockWithWaiters returns a lock with one holder and the given number of waiters.
+func lockWithWaiters(name string, waiters int, since time.Time) recipes.Object {
 	lock := recipes.Object{Kind: recipes.KindMutex, Name: name, HeldSince: since, Holding: 1}
 	for i := range waiters + 1 {
 		lock.Entries = append(lock.Entries, recipes.Entry{
@@ -80,7 +80,7 @@ func TestScreenFitsTheTerminal(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	require.Contains(t, s.lines(now, 80, 24)[0], "connecting")
 	for i := range 40 {
-		require.NoError(t, s.Change(recipes.Change{Kind: recipes.ObjectChanged, Object: lockOf(fmt.Sprintf("n%02d", i), i, now)}))
+		require.NoError(t, s.Change(recipes.Change{Kind: recipes.ObjectChanged, Object: lockWithWaiters(fmt.Sprintf("n%02d", i), i, now)}))
 	}
 	require.NoError(t, s.Change(recipes.Change{Kind: recipes.WatchSynced}))
 	for _, height := range []int{4, 10, 24, 100} {

@@ -30,12 +30,12 @@ func WriteProblems(env *cmdutil.Env, found []problems.Problem) error {
 		if several && p.Name != "" {
 			name += " on " + p.Backend
 		}
-		lasted := ""
+		age := ""
 		if !p.Since.IsZero() {
-			lasted = Age(p.Since, now)
+			age = Age(p.Since, now)
 		}
 		table.Rows = append(table.Rows, []string{
-			string(p.Severity), p.Rule, termtext.Escape(name), lasted, termtext.Escape(oneline.Text(p.Text)),
+			string(p.Severity), p.Rule, termtext.Escape(name), age, termtext.Escape(oneline.Text(p.Text)),
 		})
 	}
 	return table.Write(env.Stdout)

@@ -18,15 +18,15 @@ import (
 type QueuedItem = recipes.QueuedItem[json.RawMessage]
 
 // WriteItems lists the items of a queue in the selected format.
-func WriteItems(env *cmdutil.Env, named Header, items []QueuedItem, now time.Time) error {
+func WriteItems(env *cmdutil.Env, header Header, items []QueuedItem, now time.Time) error {
 	if env.JSON() {
 		return WriteEachJSON(env, items, func(item QueuedItem) any {
-			return itemJSON{named, statejson.NewItem(&item.ItemInfo, now), item.Failures, item.Raw}
+			return itemJSON{header, statejson.NewItem(&item.ItemInfo, now), item.Failures, item.Raw}
 		})
 	}
 	if len(items) == 0 {
 		if cmdutil.IsTerminal(env.Stdout) {
-			env.Logf("queue %q is empty", named.Name)
+			env.Logf("queue %q is empty", header.Name)
 		}
 		return nil
 	}
@@ -42,7 +42,7 @@ func WriteItems(env *cmdutil.Env, named Header, items []QueuedItem, now time.Tim
 	return table.Write(env.Stdout)
 }
 
-// itemJSON is an item of a queue as ls shows it.
+// itemJSON is a line of "lockctl queue ls -o json".
 type itemJSON struct {
 	Header
 	statejson.Item
@@ -50,39 +50,38 @@ type itemJSON struct {
 	Value    json.RawMessage   `json:"value,omitempty"`
 }
 
-// itemsTable shows the items of a queue.
 func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 	table := termtext.Table{
 		Header: []string{"ITEM", "STATE", "PRIORITY", "ATTEMPTS", "ADDED", "ADDED BY", "DETAILS"},
 		Right:  []bool{false, false, true, true, false, false, false},
 	}
 	for _, item := range s.Items {
-		state, note := item.State(now), ""
+		state, details := item.State(now), ""
 		switch state {
 		case recipes.ItemTaken:
-			note = "claimed by " + termtext.Escape(item.Worker.String())
+			details = "claimed by " + termtext.Escape(item.Worker.String())
 			if item.Follows {
-				note = "previous version " + note
+				details = "previous version " + details
 			}
 		case recipes.ItemDelayed:
-			note = "due " + Time(item.Due)
+			details = "due " + Time(item.Due)
 			if why := lastFailure(item); why != "" {
-				note += ", " + why
+				details += ", " + why
 			}
 		case recipes.ItemReady:
-			note = lastFailure(item)
+			details = lastFailure(item)
 		case recipes.ItemDead:
-			note = clipCell(item.Dead)
+			details = clipCell(item.Dead)
 		}
 		table.Rows = append(table.Rows, []string{
 			termtext.Escape(item.ID), string(state), strconv.Itoa(item.Priority), strconv.Itoa(item.Attempts),
-			Time(item.At), termtext.Escape(item.By.String()), note,
+			Time(item.At), termtext.Escape(item.By.String()), details,
 		})
 	}
 	return table
 }
 
-// lastFailure tells of the last attempt, if its worker has said why it failed.
+// lastFailure describes the error of an item's last attempt. It returns "" if the worker reported none.
 func lastFailure(item *recipes.ItemInfo) string {
 	if item.LastError == "" {
 		return ""

@@ -24,23 +24,23 @@ func bold(env *cmdutil.Env, text string) string {
 	return "\x1b[1m" + text + "\x1b[0m"
 }
 
-// Sequences that every terminal of the last decades knows.
+// Widely supported terminal escape sequences.
 const (
-	enterScreen = "\x1b[?1049h\x1b[?25l" // the other screen, without a cursor
+	enterScreen = "\x1b[?1049h\x1b[?25l" // switch to the alternate screen and hide the cursor
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
 	homeCursor  = "\x1b[H"
 	clearRight  = "\x1b[K"
 	clearBelow  = "\x1b[J"
 )
 
-// A screen shows objects as a table that is drawn again when something changes.
+// A screen is a Viewer that shows a full-screen table, and redraws it when an object changes.
 type screen struct {
 	env     *cmdutil.Env
 	backend backend.Backend
 	objects map[string]recipes.Object // by key
 	lost    error
 	synced  bool
-	dirty   bool // not drawn yet
+	dirty   bool // there are changes to draw
 	drawn   time.Time
 }
 
@@ -64,7 +64,7 @@ func (s *screen) Change(c recipes.Change) error {
 	return nil
 }
 
-// Tick draws what has changed. Ages grow, so something changes every second.
+// Tick redraws the screen after a change, and at least once a second to update the ages.
 func (s *screen) Tick(now time.Time) error {
 	if !s.dirty && now.Sub(s.drawn) < time.Second {
 		return nil
@@ -81,7 +81,7 @@ func (s *screen) Tick(now time.Time) error {
 
 func (s *screen) Close() { fmt.Fprint(s.env.Stdout, leaveScreen) }
 
-// lines are what there is to see, cut to the size of the terminal.
+// lines returns the contents of the screen, clipped to the given size.
 func (s *screen) lines(now time.Time, width, height int) []string {
 	state := "live"
 	switch {

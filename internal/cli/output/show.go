@@ -34,8 +34,7 @@ func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) er
 	return nil
 }
 
-// writeObject shows one object with all that takes part in it, in a layout that suits
-// its kind.
+// writeObject writes an object and its participants, in a layout that depends on its kind.
 func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time) error {
 	o = election.InOrder(o)
 	if _, err := fmt.Fprintln(w, title(b, o, now)); err != nil {
@@ -49,7 +48,7 @@ func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time
 		tables = []termtext.Table{entriesTable(o, o.Entries), keysTable(s)}
 	case recipes.LimiterState:
 		if limiter, err := ratelimit.StateOf(o); err == nil {
-			tables = []termtext.Table{processesTable(limiter), refusedTable(limiter, now)}
+			tables = []termtext.Table{processesTable(limiter), rejectedKeysTable(limiter, now)}
 		}
 	default:
 		tables = []termtext.Table{entriesTable(o, o.Entries)}
@@ -64,7 +63,7 @@ func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time
 	return nil
 }
 
-// title says in a line or two how the object is.
+// title summarizes an object in a few lines.
 func title(b backend.Backend, o recipes.Object, now time.Time) string {
 	name := termtext.Escape(o.Name)
 	if isLock(o) {
@@ -132,66 +131,57 @@ func electionTitle(b backend.Backend, name string, o recipes.Object) string {
 		name, others, leader.Term, Time(leader.Since), termtext.Escape(leader.Value))
 }
 
-// writtenText is who has written something, and when.
+// writtenText describes the author and time of a write.
 func writtenText(w recipes.Written) string {
 	return fmt.Sprintf("by %s at %s", termtext.Escape(w.By.String()), Time(w.At))
 }
 
-// A column of a table of entries.
-type entryColumn struct {
-	head  string
-	right bool
-	cell  func(i int, e recipes.Entry) string
+// An entryRow is an entry with its index in the object's Entries.
+type entryRow struct {
+	recipes.Entry
+	index int
 }
 
-// entriesTable shows entries of an object.
+// entriesTable lists entries, which must be a suffix of o.Entries.
 func entriesTable(o recipes.Object, entries []recipes.Entry) termtext.Table {
-	columns := entryColumns(o)
-	table := termtext.Table{}
-	for _, c := range columns {
-		table.Header, table.Right = append(table.Header, c.head), append(table.Right, c.right)
-	}
-	first := len(o.Entries) - len(entries) // of those of the object, which end with them
+	t := table[entryRow]{columns: entryColumns(o)}
+	first := len(o.Entries) - len(entries)
 	for i, e := range entries {
-		var row []string
-		for _, c := range columns {
-			row = append(row, c.cell(first+i, e))
-		}
-		table.Rows = append(table.Rows, row)
+		t.rows = append(t.rows, entryRow{e, first + i})
 	}
-	return table
+	return t.render()
 }
 
-// entryColumns are what is worth showing of the entries of an object.
-func entryColumns(o recipes.Object) []entryColumn {
-	columns := []entryColumn{{"ROLE", false, func(i int, e recipes.Entry) string { return role(o, i, e) }}}
+// entryColumns returns the columns that are relevant for the entries of o.
+func entryColumns(o recipes.Object) (columns []column[entryRow]) {
+	const left, right = false, true
+	add := func(header string, alignRight bool, cell func(entryRow) string) {
+		columns = append(columns, column[entryRow]{header: header, right: alignRight, cell: cell})
+	}
+	add("ROLE", left, func(e entryRow) string { return role(o, e.index, e.Entry) })
 	switch o.Kind {
 	case recipes.KindElection:
 		candidates := election.Candidates(o)
-		columns = append(columns, entryColumn{"PRIORITY", true, func(i int, _ recipes.Entry) string {
-			return strconv.Itoa(candidates[i].Priority)
-		}})
+		add("PRIORITY", right, func(e entryRow) string { return strconv.Itoa(candidates[e.index].Priority) })
 	case recipes.KindSemaphore:
-		columns = append(columns, entryColumn{"PERMITS", true, func(_ int, e recipes.Entry) string { return strconv.Itoa(e.Permits) }})
+		add("PERMITS", right, func(e entryRow) string { return strconv.Itoa(e.Permits) })
 	case recipes.KindOnce:
-		columns = append(columns, entryColumn{"KEY", false, func(_ int, e recipes.Entry) string { return clipCell(e.Part) }})
+		add("KEY", left, func(e entryRow) string { return clipCell(e.Part) })
 	case recipes.KindPartition:
-		columns = append(columns, entryColumn{"SHARD", true, func(_ int, e recipes.Entry) string { return clipCell(e.Part) }})
+		add("SHARD", right, func(e entryRow) string { return clipCell(e.Part) })
 	}
-	columns = append(columns,
-		entryColumn{"OWNER", false, func(_ int, e recipes.Entry) string { return Owner(e) }},
-		entryColumn{"USER", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Owner.User) }},
-		entryColumn{"SINCE", false, func(_ int, e recipes.Entry) string { return Time(e.Since) }},
-	)
+	add("OWNER", left, func(e entryRow) string { return Owner(e.Entry) })
+	add("USER", left, func(e entryRow) string { return termtext.Escape(e.Owner.User) })
+	add("SINCE", left, func(e entryRow) string { return Time(e.Since) })
 	if isLock(o) {
-		columns = append(columns, entryColumn{"TOKEN", true, func(_ int, e recipes.Entry) string { return statejson.Token(e.Token) }})
+		add("TOKEN", right, func(e entryRow) string { return statejson.Token(e.Token) })
 	}
-	columns = append(columns, entryColumn{"SESSION", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Session) }})
+	add("SESSION", left, func(e entryRow) string { return termtext.Escape(e.Session) })
 	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Link != "" }) {
-		columns = append(columns, entryColumn{"LINK", false, func(_ int, e recipes.Entry) string { return termtext.Escape(e.Owner.Link) }})
+		add("LINK", left, func(e entryRow) string { return termtext.Escape(e.Owner.Link) })
 	}
 	if o.Kind == recipes.KindGroup {
-		columns = append(columns, entryColumn{"METADATA", false, func(_ int, e recipes.Entry) string { return clipCell(string(e.Published)) }})
+		add("METADATA", left, func(e entryRow) string { return clipCell(string(e.Published)) })
 	}
 	return columns
 }
@@ -234,7 +224,7 @@ func electionRole(o recipes.Object, i int) string {
 	return fmt.Sprintf("candidate %d", i)
 }
 
-// keysTable shows the keys whose results are recorded.
+// keysTable lists the keys whose results are recorded.
 func keysTable(s recipes.OnceState) termtext.Table {
 	table := termtext.Table{Header: []string{"RECORDED KEY"}, Right: []bool{false}}
 	for _, key := range s.Keys {

@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// busiestHours is how many hours stats shows to people.
+// busiestHours is the number of hours that the text output lists.
 const busiestHours = 5
 
 // statsSummary returns the first line of the text output. It omits outcomes whose count is zero, because most stores do not
@@ -40,12 +40,12 @@ func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
 	fmt.Fprintln(env.Stdout, statsSummary(s, unknown))
 	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, Right: []bool{false, true, true, true, true, true}}
 	for _, row := range []struct {
-		head string
+		header string
 		record.Times
 	}{{"wait time", s.Waits}, {"hold time", s.Held}} {
 		if row.Count > 0 {
 			times.Rows = append(times.Rows, []string{
-				row.head, strconv.FormatInt(row.Count, 10), shortDuration(row.Mean), percentile(row.P50, row.Count, statejson.EnoughForP50),
+				row.header, strconv.FormatInt(row.Count, 10), shortDuration(row.Mean), percentile(row.P50, row.Count, statejson.EnoughForP50),
 				percentile(row.P99, row.Count, statejson.EnoughForP99), shortDuration(row.Most),
 			})
 		}
@@ -56,18 +56,18 @@ func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
 		hours.Rows = append(hours.Rows, []string{Time(h.Start), strconv.FormatInt(h.Holds, 10)})
 	}
 	names := table[record.Name]{rows: s.Names, columns: []column[record.Name]{
-		{head: "NAME", cell: func(n record.Name) string { return termtext.Escape(n.Name) }},
-		{head: "KIND", cell: func(n record.Name) string { return termtext.Escape(string(n.Kind)) }},
-		{head: "BACKEND", varies: true, cell: func(n record.Name) string { return termtext.Escape(n.Backend) }},
-		{head: "HOLDS", right: true, cell: func(n record.Name) string { return strconv.FormatInt(n.Holds, 10) }},
+		{header: "NAME", cell: func(n record.Name) string { return termtext.Escape(n.Name) }},
+		{header: "KIND", cell: func(n record.Name) string { return termtext.Escape(string(n.Kind)) }},
+		{header: "BACKEND", hideIfUniform: true, cell: func(n record.Name) string { return termtext.Escape(n.Backend) }},
+		{header: "HOLDS", right: true, cell: func(n record.Name) string { return strconv.FormatInt(n.Holds, 10) }},
 	}}
-	return writeTables(env.Stdout, times, hours, names.layOut())
+	return writeTables(env.Stdout, times, hours, names.render())
 }
 
 // WriteStatsCSV writes statistics as CSV, with one figure per row.
 func WriteStatsCSV(env *cmdutil.Env, s statejson.Stats) error {
 	w := newCSVWriter(env, "figure", "backend", "kind", "name", "hour", "value")
-	figure := func(name, value string) { _ = w.write([]string{name, "", "", "", "", value}) } // flush has the error
+	figure := func(name, value string) { _ = w.write([]string{name, "", "", "", "", value}) } // flush returns the error
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	figure("holds", number(s.Holds))
 	figure("gave_up", number(s.GaveUp))

@@ -24,32 +24,32 @@ func writeTables(w io.Writer, tables ...termtext.Table) error {
 	return nil
 }
 
-// A table shows a list to people.
+// A table builds a text table with one row for each value.
 type table[T any] struct {
 	columns []column[T]
 	rows    []T
 }
 
-// A column is one of a table of what a record has.
 type column[T any] struct {
-	head   string
-	right  bool
-	cell   func(T) string
-	varies bool // it is left out if all rows have the same there
-	sparse bool // it is left out if no row has anything there
+	header        string
+	right         bool // align right
+	cell          func(T) string
+	hideIfUniform bool // omit the column if all of its cells are equal
+	hideIfEmpty   bool // omit the column if all of its cells are empty
 }
 
-func (t table[T]) layOut() termtext.Table {
+func (t table[T]) render() termtext.Table {
 	out := termtext.Table{Rows: make([][]string, len(t.rows))}
 	for _, c := range t.columns {
 		cells := make([]string, 0, len(t.rows))
 		for _, row := range t.rows {
 			cells = append(cells, c.cell(row))
 		}
-		if len(cells) > 0 && !slices.ContainsFunc(cells, func(cell string) bool { return cell != cells[0] }) && (c.varies || c.sparse && cells[0] == "") {
+		uniform := len(cells) > 0 && !slices.ContainsFunc(cells, func(cell string) bool { return cell != cells[0] })
+		if uniform && (c.hideIfUniform || c.hideIfEmpty && cells[0] == "") {
 			continue
 		}
-		out.Header, out.Right = append(out.Header, c.head), append(out.Right, c.right)
+		out.Header, out.Right = append(out.Header, c.header), append(out.Right, c.right)
 		for i, cell := range cells {
 			out.Rows[i] = append(out.Rows[i], cell)
 		}

@@ -73,8 +73,8 @@ func (v *jsonViewer) Close()               {}
 type lineViewer struct {
 	env     *cmdutil.Env
 	backend backend.Backend
-	holders map[string]string // id of the holder's entry by lock, as last written
-	synced  bool              // all is known as it was; from here on they change
+	holders map[string]string // ID of the last reported holder's entry, by lock name
+	synced  bool              // the initial state is complete, so further events are changes
 	lost    bool
 }
 
@@ -105,7 +105,7 @@ func (v *lineViewer) Change(c recipes.Change) error {
 	return nil
 }
 
-// describeLock says how a lock is, and whether that is a new holder.
+// describeLock describes the state of a lock, distinguishing a new holder from one that was already reported.
 func (v *lineViewer) describeLock(lock recipes.Object) string {
 	if len(lock.Entries) == 0 {
 		if _, known := v.holders[lock.Name]; !known {

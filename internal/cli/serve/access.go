@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// accessPause is the polling interval for the file of --access.
+	// accessPollInterval is the polling interval for the --access file.
 	accessPollInterval = time.Second
-	// accessGrace is for how many polls the earlier rules outlive a change that can't be applied. It covers a file that is
-	// being rewritten or replaced.
-	accessGrace = 5
+	// accessGracePolls is the number of polls for which the previous policy stays in effect while the file is unusable.
+	// It allows time to rewrite or replace the file.
+	accessGracePolls = 5
 )
 
 // An accessConfig holds the console's authentication and authorization settings.
@@ -28,63 +28,63 @@ type accessConfig struct {
 	file    string
 	proxies []string
 
-	policy   *access.Policy // nil if nobody is asked who they are
-	text     []byte         // that the policy was read from
-	networks []netip.Prefix // of the proxies
-	backends []string       // as the console names them
+	policy   *access.Policy // nil if authentication is disabled
+	text     []byte         // the file contents that policy was parsed from
+	networks []netip.Prefix // parsed from proxies
+	backends []string       // the backends' names in the console
 }
 
-// read reads what the flags name.
-func (o *accessConfig) read() error {
-	for _, text := range o.proxies {
+// read parses the trusted proxies and loads the access file.
+func (c *accessConfig) read() error {
+	for _, text := range c.proxies {
 		network, err := netip.ParsePrefix(text)
-		if addr, unfit := netip.ParseAddr(text); unfit == nil {
+		if addr, addrErr := netip.ParseAddr(text); addrErr == nil {
 			network, err = netip.PrefixFrom(addr, addr.BitLen()), nil
 		}
 		if err != nil {
 			return cmdutil.UsageErrorf("--trust-proxy %q is not an IP address (such as 10.0.0.7) or a network (such as 10.0.0.0/8)", text)
 		}
-		o.networks = append(o.networks, network.Masked())
+		c.networks = append(c.networks, network.Masked())
 	}
-	if o.file == "" {
+	if c.file == "" {
 		return nil
 	}
-	data, err := os.ReadFile(o.file)
+	data, err := os.ReadFile(c.file)
 	if err != nil {
 		return cmdutil.UsageErrorf("--access: %w", err)
 	}
-	return o.parse(data)
+	return c.parse(data)
 }
 
-// parse takes the policy from what the file has. After an error it is as before.
-func (o *accessConfig) parse(text []byte) error {
-	policy, err := access.Read(o.file, text)
+// parse replaces the policy with the one in text. On error, it keeps the previous policy.
+func (c *accessConfig) parse(text []byte) error {
+	policy, err := access.Read(c.file, text)
 	if err != nil {
 		return cmdutil.UsageErrorf("%w", err)
 	}
-	if len(o.proxies) == 0 && len(policy.Tokens) == 0 && o.policy == nil { // later, that is to revoke the last token
-		return cmdutil.UsageErrorf("--access requires a way to authenticate: specify an authenticating proxy with --trust-proxy, or add API tokens to %s", o.file)
+	if len(c.proxies) == 0 && len(policy.Tokens) == 0 && c.policy == nil { // a reload may revoke the last token
+		return cmdutil.UsageErrorf("--access requires a way to authenticate: specify an authenticating proxy with --trust-proxy, or add API tokens to %s", c.file)
 	}
-	o.policy, o.text = policy, text
+	c.policy, c.text = policy, text
 	return nil
 }
 
 // warn logs the likely mistakes in the file.
-func (o *accessConfig) warn(say func(format string, args ...any)) {
-	if o.policy == nil {
+func (c *accessConfig) warn(logf func(format string, args ...any)) {
+	if c.policy == nil {
 		return
 	}
-	for _, warning := range o.policy.Warnings(o.backends) {
-		say("warning: %s", warning)
+	for _, warning := range c.policy.Warnings(c.backends) {
+		logf("warning: %s", warning)
 	}
 }
 
 // watch applies changes of the file to the console until ctx is canceled.
-func (o *accessConfig) watch(ctx context.Context, env *cmdutil.Env, site *console.Console) {
-	if info, err := os.Stat(o.file); err != nil || !info.Mode().IsRegular() { // a pipe cannot be read again
+func (c *accessConfig) watch(ctx context.Context, env *cmdutil.Env, site *console.Console) {
+	if info, err := os.Stat(c.file); err != nil || !info.Mode().IsRegular() { // a pipe cannot be read again
 		return
 	}
-	r := accessReloader{accessConfig: o, last: o.text, apply: site.SetAccess, logf: env.Logf}
+	r := accessReloader{accessConfig: c, last: c.text, apply: site.SetAccess, logf: env.Logf}
 	for retry.Sleep(ctx, accessPollInterval) == nil {
 		r.poll()
 	}
@@ -97,14 +97,14 @@ type accessReloader struct {
 	apply func(*access.Policy) error
 	logf  func(format string, args ...any)
 
-	last   []byte // what the previous poll read
-	behind int    // consecutive polls at which the file was not the policy in effect
-	logged string // the problem that was logged last
+	last        []byte // what the previous poll read
+	failedPolls int    // consecutive polls at which the file could not be applied
+	logged      string // the problem that was logged last
 }
 
 var errAccessUnsettled = errors.New("the file keeps changing")
 
-// poll reads the file once.
+// poll reloads the file, and denies all requests once the grace period has passed.
 func (r *accessReloader) poll() {
 	changed, err := r.load()
 	if err == nil {
@@ -112,11 +112,11 @@ func (r *accessReloader) poll() {
 			r.logf("reloaded the access policy from %s", r.file)
 			r.warn(r.logf)
 		}
-		r.behind, r.logged = 0, ""
+		r.failedPolls, r.logged = 0, ""
 		return
 	}
-	r.behind++
-	if r.behind == accessGrace {
+	r.failedPolls++
+	if r.failedPolls == accessGracePolls {
 		closed := *r.policy // with its headers, so that users are still identified
 		closed.Rules, closed.Tokens = nil, nil
 		err, r.logged = cmp.Or(r.apply(&closed), err), ""
@@ -127,16 +127,16 @@ func (r *accessReloader) poll() {
 		return
 	}
 	r.logged = err.Error()
-	if r.closed() {
+	if r.denyingAll() {
 		r.logf("the console is denying all requests until the --access file is fixed: %s", r.logged)
 	} else {
 		r.logf("the previous access policy still applies: %s; fix the file within %v, or the console will deny all requests",
-			r.logged, time.Duration(accessGrace-r.behind)*accessPollInterval)
+			r.logged, time.Duration(accessGracePolls-r.failedPolls)*accessPollInterval)
 	}
 }
 
-// closed reports whether the console refuses every request.
-func (r *accessReloader) closed() bool { return r.behind >= accessGrace }
+// denyingAll reports whether the console refuses every request.
+func (r *accessReloader) denyingAll() bool { return r.failedPolls >= accessGracePolls }
 
 // load applies the file if it has changed. A change counts only when two polls read the same text, because half of a rule
 // can allow more than the whole rule.
@@ -147,7 +147,7 @@ func (r *accessReloader) load() (changed bool, err error) {
 	switch {
 	case err != nil:
 		return false, err
-	case bytes.Equal(text, r.text) && !r.closed():
+	case bytes.Equal(text, r.text) && !r.denyingAll():
 		return false, nil
 	case !settled:
 		return false, errAccessUnsettled

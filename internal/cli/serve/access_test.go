@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	accessHalf  = "rules:\n  - groups: sre\n    may: all\n" // valid, and allows more than the whole file
-	accessWhole = accessHalf + "    names: jobs/\n"
+	accessTruncated = "rules:\n  - groups: sre\n    may: all\n" // valid, and allows more than the whole file
+	accessComplete  = accessTruncated + "    names: jobs/\n"
 )
 
-// A reloadTest polls an access file when the test says so.
+// A reloadTest is an accessReloader that the test polls explicitly.
 type reloadTest struct {
 	accessReloader
 	t       *testing.T
@@ -27,7 +27,7 @@ type reloadTest struct {
 func newReloadTest(t *testing.T) *reloadTest {
 	r := &reloadTest{t: t}
 	r.accessConfig = &accessConfig{file: filepath.Join(t.TempDir(), "access.yml"), proxies: []string{"127.0.0.1"}}
-	r.write(accessWhole)
+	r.write(accessComplete)
 	require.NoError(t, r.read())
 	r.last, r.applied = r.text, r.policy
 	r.apply = func(p *access.Policy) error { r.applied = p; return nil }
@@ -39,14 +39,13 @@ func (r *reloadTest) write(text string) {
 	require.NoError(r.t, os.WriteFile(r.file, []byte(text), 0o600))
 }
 
-// allows polls once, and reports whether the group may see the name then.
+// allows polls once, and reports whether the group "sre" may then see name.
 func (r *reloadTest) allows(name string) bool {
 	r.poll()
 	return r.applied.Rights(access.Person{Groups: []string{"sre"}}).May(access.See, "prod", name)
 }
 
-// TestAccessFailsClosed checks that the earlier rules outlive an unusable file only briefly, and that repairing the file
-// restores access.
+// The previous policy outlives an unusable file only briefly, and repairing the file restores access.
 func TestAccessFailsClosed(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(r *reloadTest, poll int){
@@ -54,38 +53,38 @@ func TestAccessFailsClosed(t *testing.T) {
 		"commented out":  func(r *reloadTest, _ int) { r.write("# rules:\n") },
 		"deleted":        func(r *reloadTest, _ int) { require.NoError(r.t, os.RemoveAll(r.file)) },
 		"typo":           func(r *reloadTest, _ int) { r.write("rules: [{groups: dev, may: look}]") },
-		"last name":      func(r *reloadTest, _ int) { r.write(accessHalf + "    names:\n") },
-		"token's file":   func(r *reloadTest, _ int) { r.write(accessWhole + "tokens: [{name: ci, file: gone}]") },
-		"keeps changing": func(r *reloadTest, poll int) { r.write(fmt.Sprint(accessHalf, "# ", poll)) },
+		"last name":      func(r *reloadTest, _ int) { r.write(accessTruncated + "    names:\n") },
+		"token's file":   func(r *reloadTest, _ int) { r.write(accessComplete + "tokens: [{name: ci, file: gone}]") },
+		"keeps changing": func(r *reloadTest, poll int) { r.write(fmt.Sprint(accessTruncated, "# ", poll)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newReloadTest(t)
-			for poll := 1; poll < 3*accessGrace; poll++ {
+			for poll := 1; poll < 3*accessGracePolls; poll++ {
 				damage(r, poll)
-				require.Equal(t, poll < accessGrace, r.allows("jobs/a"), "poll %d", poll)
+				require.Equal(t, poll < accessGracePolls, r.allows("jobs/a"), "poll %d", poll)
 			}
 			require.LessOrEqual(t, len(r.log), 2, "each state is logged once")
 			require.Contains(t, r.log[len(r.log)-1], "is denying all requests until the --access file is fixed")
-			r.write(accessWhole)
+			r.write(accessComplete)
 			r.poll()
 			require.True(t, r.allows("jobs/a"))
 		})
 	}
 }
 
-// TestAccessIgnoresPartialWrites has polls catch the file while it is being rewritten.
+// Polls catch the file while it is being rewritten.
 func TestAccessIgnoresPartialWrites(t *testing.T) {
 	t.Parallel()
 	r := newReloadTest(t)
-	for n := range len(accessWhole) {
-		r.write(accessWhole[:n])
-		require.False(t, r.allows("payments"), "%q was applied", accessWhole[:n])
-		r.write(accessWhole)
+	for n := range len(accessComplete) {
+		r.write(accessComplete[:n])
+		require.False(t, r.allows("payments"), "%q was applied", accessComplete[:n])
+		r.write(accessComplete)
 		require.True(t, r.allows("jobs/a"))
 	}
 	require.Empty(t, r.log)
-	r.write(accessHalf)
+	r.write(accessTruncated)
 	r.poll()
-	require.True(t, r.allows("payments"), "a change that lasts applies")
+	require.True(t, r.allows("payments"), "a stable change must be applied")
 }

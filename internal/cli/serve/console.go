@@ -123,24 +123,23 @@ func browserAddress(addr net.Addr) string {
 	return addr.String()
 }
 
-const maxNameLength = 50 // of a backend, in bytes
+const maxNameLength = 50 // of a backend's name in the console, in bytes
 
-// consoleNames names each backend by its engine and first server, or its file, with a
-// number where that is not enough.
+// consoleNames names each backend after its URL scheme and its first server or file. It numbers duplicates.
 func consoleNames(backends []backend.Backend) []string {
 	seen := map[string]int{}
 	var names []string
 	for _, b := range backends {
 		name := b.Name()
 		if u, err := url.Parse(name); err == nil {
-			at, _, _ := strings.Cut(u.Host, ",")
-			if file := u.Opaque + u.Path; at == "" && file != "" {
-				at = filepath.Base(file)
+			location, _, _ := strings.Cut(u.Host, ",")
+			if file := u.Opaque + u.Path; location == "" && file != "" {
+				location = filepath.Base(file)
 			}
-			name = strings.TrimSpace(u.Scheme + " " + at)
+			name = strings.TrimSpace(u.Scheme + " " + location)
 		}
 		name = strings.ReplaceAll(name, "/", "-")
-		name = strings.ToValidUTF8(name[:min(len(name), maxNameLength)], "") // it may end within a character
+		name = strings.ToValidUTF8(name[:min(len(name), maxNameLength)], "") // truncation may split a character
 		if seen[name]++; seen[name] > 1 {
 			name = fmt.Sprintf("%s (%d)", name, seen[name])
 		}
@@ -149,27 +148,27 @@ func consoleNames(backends []backend.Backend) []string {
 	return names
 }
 
-// serveConsole serves the console on the listener until the context ends.
+// serveConsole serves the console on listener until ctx is canceled.
 func serveConsole(ctx context.Context, listener net.Listener, site *console.Console) (err error) {
-	// The console gives an answer that is being read more time than WriteTimeout.
+	// The console extends WriteTimeout for a response that the client is still reading.
 	server := &http.Server{Handler: site, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
 	ctx, cancel := context.WithCancel(ctx)
-	ran := make(chan error, 1)
-	go func() { ran <- site.Run(ctx) }()
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- site.Run(ctx) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- server.Serve(listener) }()
 
 	select {
 	case <-ctx.Done():
-	case err = <-served: // the listener failed
+	case err = <-serveErr: // the listener failed
 	}
 	cancel()
 	stopping, stop := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer stop()
 	if server.Shutdown(stopping) != nil {
-		_ = server.Close() // a client that keeps its request open has had its time
+		_ = server.Close() // drop the requests that outlasted shutdownTimeout
 	}
-	err = errors.Join(err, <-ran)
+	err = errors.Join(err, <-runErr)
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-func TestReachableAddress(t *testing.T) {
+func TestBrowserAddress(t *testing.T) {
 	t.Parallel()
 	for listen, want := range map[string]string{":0": "localhost", "0.0.0.0:0": "localhost", "127.0.0.1:0": "127.0.0.1"} {
 		listener, err := net.Listen("tcp", listen)

@@ -15,19 +15,19 @@ func logFile(dir string) string { return filepath.Join(dir, "etcd.log") }
 
 func serverDir(dir string) string { return filepath.Join(dir, "etcd") }
 
-// markerFile is a file in each data directory of dev, which is locked while one runs.
+// markerFile identifies a data directory of "lockctl dev", which locks the file while it runs.
 const markerFile = "lockctl-dev.lock"
 
-// checkDataDir refuses a directory in which another program keeps an etcd's data.
+// checkDataDir rejects a directory that contains another program's etcd data.
 func checkDataDir(dir string) error {
-	_, unmarked := os.Stat(filepath.Join(dir, markerFile))
-	if _, err := os.Stat(serverDir(dir)); err == nil && unmarked != nil {
+	_, markerErr := os.Stat(filepath.Join(dir, markerFile))
+	if _, err := os.Stat(serverDir(dir)); err == nil && markerErr != nil {
 		return cmdutil.UsageErrorf("%s was not created by \"lockctl dev\"; choose another directory with --data-dir", serverDir(dir))
 	}
 	return nil
 }
 
-// claimDataDir makes the data directory and makes it this process's own.
+// claimDataDir creates and locks the data directory. With --fresh, it also deletes the old data.
 func claimDataDir(o DevOptions) (dir string, release func(), err error) {
 	dir = o.DataDir
 	if dir == "" {
@@ -59,11 +59,10 @@ func claimDataDir(o DevOptions) (dir string, release func(), err error) {
 	return dir, release, nil
 }
 
-// errFileLocked is what lockFile returns when another process has the file.
 var errFileLocked = errors.New("locked by another process")
 
-// lockFile locks a file, making it if need be, until release or the end of the
-// process. It returns errFileLocked at once if another process has it.
+// lockFile creates and locks a file until release is called or the process exits. It returns errFileLocked instead of
+// waiting if another process holds the lock.
 func lockFile(name string) (release func(), err error) {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

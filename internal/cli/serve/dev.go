@@ -112,12 +112,12 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	serving, end := context.WithCancelCause(ctx)
-	defer end(nil)
+	serving, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	go func() {
 		select {
 		case err := <-server.Err():
-			end(fmt.Errorf("the etcd server failed (see %s): %w", logFile(dir), err))
+			fail(fmt.Errorf("the etcd server failed (see %s): %w", logFile(dir), err))
 		case <-serving.Done():
 		}
 	}()
@@ -132,8 +132,8 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 func execDevProgram(env *cmdutil.Env) error {
 	path, err := exec.LookPath(devProgram)
 	if own, ownErr := os.Executable(); ownErr == nil {
-		if beside, besideErr := exec.LookPath(filepath.Join(filepath.Dir(own), devProgram)); besideErr == nil {
-			path, err = beside, nil
+		if sibling, siblingErr := exec.LookPath(filepath.Join(filepath.Dir(own), devProgram)); siblingErr == nil {
+			path, err = sibling, nil
 		}
 	}
 	if err != nil {
@@ -161,11 +161,11 @@ func startServer(ctx context.Context, env *cmdutil.Env, o DevOptions, dir string
 	return server, nil
 }
 
-// writeWelcome tells what runs and what to do next.
+// writeWelcome prints the addresses of the servers, and some commands to try.
 func writeWelcome(env *cmdutil.Env, o DevOptions, dir string) error {
-	with := ""
+	export := ""
 	if o.Listen != backend.DevAddress {
-		with = "export LOCKCTL_BACKEND=etcd://" + o.Listen + "\n    "
+		export = "export LOCKCTL_BACKEND=etcd://" + o.Listen + "\n    "
 	}
 	_, err := fmt.Fprintf(env.Stdout, `lockctl dev is running:
   console  http://%s/
@@ -177,6 +177,6 @@ Try these commands in other terminals:
     lockctl hold jobs/daily -- sleep 10
 
 Press Ctrl-C to stop.
-`, o.ConsoleListen, o.Listen, dir, with)
+`, o.ConsoleListen, o.Listen, dir, export)
 	return err
 }

@@ -39,17 +39,17 @@ func openWatchers(ctx context.Context, backends []backend.Backend) ([]watcher, e
 		})
 	}
 	wg.Wait()
-	answered := slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, recipes.ErrNoStore) })
+	responded := slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, recipes.ErrNoStore) })
 	var failed error
 	for i, err := range errs {
 		switch {
 		case err == nil:
-		case answered && isTemporary(err):
-			late := &lazyWatcher{backend: backends[i], status: "is unreachable; retrying in the background", ready: make(chan struct{})}
+		case responded && isTemporary(err):
+			lazy := &lazyWatcher{backend: backends[i], status: "is unreachable; retrying in the background", ready: make(chan struct{})}
 			if errors.Is(err, recipes.ErrNoStore) {
-				late.status = "has no lock table or database file yet; retrying in the background"
+				lazy.status = "has no lock table or database file yet; retrying in the background"
 			}
-			clients[i] = late
+			clients[i] = lazy
 		default:
 			failed = cmp.Or(failed, err)
 		}
@@ -76,9 +76,9 @@ type lazyWatcher struct {
 	backend backend.Backend
 	status  string // why the backend is not connected, as the predicate of a message
 
-	first  sync.Once
-	client backend.Client // the first that has connected, which all share
-	ready  chan struct{}  // is closed when there is one
+	once   sync.Once
+	client backend.Client // the first client to connect; shared by all callers
+	ready  chan struct{}  // closed once client is set
 }
 
 var _ console.LateWatcher = (*lazyWatcher)(nil)
@@ -86,66 +86,67 @@ var _ console.LateWatcher = (*lazyWatcher)(nil)
 // redialInterval is the delay between attempts to connect to an unreachable backend.
 const redialInterval = 2 * time.Second
 
-// current returns the client, nil if there is none yet.
-func (b *lazyWatcher) current() backend.Client {
+// current returns the client, or nil if it has not connected yet.
+func (w *lazyWatcher) current() backend.Client {
 	select {
-	case <-b.ready:
-		return b.client
+	case <-w.ready:
+		return w.client
 	default:
 		return nil
 	}
 }
 
 // Connected waits until Watch or Follow has connected.
-func (b *lazyWatcher) Connected(ctx context.Context) (console.Watcher, error) {
+func (w *lazyWatcher) Connected(ctx context.Context) (console.Watcher, error) {
 	select {
-	case <-b.ready:
-		return b.client, nil
+	case <-w.ready:
+		return w.client, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 // Close closes the client, if there is one. Call it after Watch and Follow have returned.
-func (b *lazyWatcher) Close() error {
-	if client := b.current(); client != nil {
+func (w *lazyWatcher) Close() error {
+	if client := w.current(); client != nil {
 		return client.Close()
 	}
 	return nil
 }
 
 // Engine returns the name of the store, or the URL's scheme until the backend has responded.
-func (b *lazyWatcher) Engine() string {
-	if client := b.current(); client != nil {
+func (w *lazyWatcher) Engine() string {
+	if client := w.current(); client != nil {
 		return client.Engine()
 	}
-	return b.backend.Scheme()
+	return w.backend.Scheme()
 }
 
-// connect returns the client, and dials once if there is none. Callers don't wait for each other, as a dial can take long to fail.
-func (b *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
-	if client := b.current(); client != nil {
+// connect returns the client, dialing once if there is none. Callers dial concurrently, because a dial can be slow to
+// fail.
+func (w *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
+	if client := w.current(); client != nil {
 		return client, nil
 	}
-	c, err := b.backend.Open(ctx, backend.Options{NoCreate: true})
+	c, err := w.backend.Open(ctx, backend.Options{NoCreate: true})
 	if err != nil {
 		return nil, err
 	}
-	b.first.Do(func() {
-		b.client = c.Client
-		close(b.ready)
+	w.once.Do(func() {
+		w.client = c.Client
+		close(w.ready)
 	})
-	if c.Client != b.client {
+	if c.Client != w.client {
 		c.Client.Close()
 	}
-	return b.client, nil
+	return w.client, nil
 }
 
 // awaitClient dials until the backend responds. It passes each temporary error to report, and returns nil, nil as soon as
 // report returns false.
-func (b *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (backend.Client, error) {
+func (w *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (backend.Client, error) {
 	for {
-		client, err := b.connect(ctx)
+		client, err := w.connect(ctx)
 		if !isTemporary(err) || ctx.Err() != nil {
 			return client, err
 		}
@@ -157,9 +158,9 @@ func (b *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bo
 }
 
 // Watch dials until the backend responds, and then watches it.
-func (b *lazyWatcher) Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error] {
+func (w *lazyWatcher) Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error] {
 	return func(yield func(recipes.Change, error) bool) {
-		client, err := b.awaitClient(ctx, func(err error) bool {
+		client, err := w.awaitClient(ctx, func(err error) bool {
 			if errors.Is(err, recipes.ErrNoStore) {
 				return yield(recipes.Change{Kind: recipes.WatchSynced}, nil)
 			}
@@ -180,9 +181,9 @@ func (b *lazyWatcher) Watch(ctx context.Context, filter recipes.Filter) iter.Seq
 }
 
 // Follow dials until the backend responds, and then streams its events.
-func (b *lazyWatcher) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
+func (w *lazyWatcher) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
-		client, err := b.awaitClient(ctx, func(err error) bool { return yield(recipes.Event{Type: recipes.EventLost, Err: err}, nil) })
+		client, err := w.awaitClient(ctx, func(err error) bool { return yield(recipes.Event{Type: recipes.EventLost, Err: err}, nil) })
 		if err != nil && ctx.Err() == nil {
 			yield(recipes.Event{}, err)
 		}

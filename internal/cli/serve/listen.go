@@ -39,18 +39,17 @@ func IsLoopback(address string) bool {
 
 // listenLoopback listens on an address that is reachable from this machine only.
 func listenLoopback(address, flag string) (net.Listener, error) {
-	such := backend.DevAddress
+	example := backend.DevAddress
 	if flag == "--console-listen" {
-		such = ConsoleAddress
+		example = ConsoleAddress
 	}
 	if !IsLoopback(address) {
-		return nil, cmdutil.UsageErrorf("%s %q is not a loopback address with a port, such as %s", flag, address, such)
+		return nil, cmdutil.UsageErrorf("%s %q is not a loopback address with a port, such as %s", flag, address, example)
 	}
 	return Listen(address, flag)
 }
 
-// checkLoopbackFree reports an address that can't be listened on before etcd tries,
-// whose errors are harder to read.
+// checkLoopbackFree checks that address is a free loopback address. etcd would fail with a less readable error.
 func checkLoopbackFree(address, flag string) error {
 	listener, err := listenLoopback(address, flag)
 	if err != nil {

@@ -13,36 +13,35 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A actor is a process of the fleet: act is what it does again and again.
+// An actor is a simulated process that calls step repeatedly.
 type actor struct {
 	owner recipes.Owner
-	act   func(d stage) error
+	step  func(s sim) error
 }
 
-// stage is what an actor acts with, and for how long.
-type stage struct {
+// A sim holds the simulation state of one actor.
+type sim struct {
 	ctx    context.Context
 	client *recipes.Client
 	random *rand.Rand
-	round  int // counts from 0 how often it acts
+	round  int // number of completed steps
 }
 
-// about is about that time.
-func (d stage) about(t time.Duration) time.Duration {
-	return t/2 + time.Duration(d.random.Int64N(int64(t)))
+// jitter returns a random duration between 0.5t and 1.5t.
+func (s sim) jitter(t time.Duration) time.Duration {
+	return t/2 + time.Duration(s.random.Int64N(int64(t)))
 }
 
-// idle waits for about that time, or until the demo ends.
-func (d stage) idle(t time.Duration) { retry.Sleep(d.ctx, d.about(t)) }
+// idle sleeps for about t, or until the demo stops.
+func (s sim) idle(t time.Duration) { retry.Sleep(s.ctx, s.jitter(t)) }
 
-// allActors are the workers that take locks, and those who use everything else.
 func allActors() []actor {
 	var actors []actor
 	for _, w := range lockWorkers() {
-		actors = append(actors, actor{w.owner, w.act})
+		actors = append(actors, actor{w.owner, w.step})
 	}
 	for _, more := range [][]actor{
-		searchActors(), payActors(), schedulerActors(), webActors(), mailActors(), releaseActors(), batchActors(),
+		searchActors(), paymentActors(), schedulerActors(), webActors(), mailActors(), releaseActors(), batchActors(),
 		ingestActors(), reportActors(), gatewayActors(),
 	} {
 		actors = append(actors, more...)
@@ -65,9 +64,9 @@ func Start(ctx context.Context, b backend.Backend, logf func(string, ...any)) (s
 			stop()
 			return nil, err
 		}
-		random := rand.New(rand.NewPCG(uint64(i), 0)) // the same show each time
+		random := rand.New(rand.NewPCG(uint64(i), 0)) // a fixed seed makes the demo repeatable
 		running.Go(func() {
-			err := actor.play(stage{ctx: ctx, client: c.Recipes, random: random})
+			err := actor.run(sim{ctx: ctx, client: c.Recipes, random: random})
 			if err = errors.Join(err, c.Client.Close()); err != nil && ctx.Err() == nil {
 				logf("demo worker %s: %v", actor.owner, err)
 			}
@@ -76,40 +75,38 @@ func Start(ctx context.Context, b backend.Backend, logf func(string, ...any)) (s
 	return stop, nil
 }
 
-// play acts until the demo ends. What was lost, or done by another at the same time, is
-// done again, as in life.
-func (a actor) play(d stage) error {
-	d.idle(time.Second)
-	for ; d.ctx.Err() == nil; d.round++ {
-		err := a.act(d)
-		passing := errors.Is(err, recipes.ErrLost) || errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrConflict)
-		if err != nil && !passing {
+// run calls step until the demo stops. Like a real client, it continues after a loss, an outage or a conflict.
+func (a actor) run(s sim) error {
+	s.idle(time.Second)
+	for ; s.ctx.Err() == nil; s.round++ {
+		err := a.step(s)
+		transient := errors.Is(err, recipes.ErrLost) || errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrConflict)
+		if err != nil && !transient {
 			return err
 		}
 	}
 	return nil
 }
 
-// use takes a lock, holds it for about a time, and pauses after that.
-func (d stage) use(lock recipes.Locker[*recipes.Hold], hold, pause time.Duration) error {
-	held, err := lock.Lock(d.ctx)
+// holdLock acquires lock, holds it for about hold, and then idles for about pause.
+func (s sim) holdLock(lock recipes.Locker[*recipes.Hold], hold, pause time.Duration) error {
+	held, err := lock.Lock(s.ctx)
 	if err != nil {
 		return err
 	}
-	d.work(held.Context(), hold)
-	if d.ctx.Err() != nil {
-		return nil // its client gives it up
+	s.work(held.Context(), hold)
+	if s.ctx.Err() != nil {
+		return nil // closing the client releases the lock
 	}
-	err = held.Unlock(d.ctx)
-	d.idle(pause)
+	err = held.Unlock(s.ctx)
+	s.idle(pause)
 	return err
 }
 
-// work takes about that time, or until the context of what it is done under ends, or
-// the demo does.
-func (d stage) work(under context.Context, t time.Duration) {
-	ctx, cancel := context.WithCancel(under)
+// work sleeps for about t, or until parent is canceled or the demo stops.
+func (s sim) work(parent context.Context, t time.Duration) {
+	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
-	defer context.AfterFunc(d.ctx, cancel)()
-	retry.Sleep(ctx, d.about(t))
+	defer context.AfterFunc(s.ctx, cancel)()
+	retry.Sleep(ctx, s.jitter(t))
 }
