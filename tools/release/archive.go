@@ -11,17 +11,17 @@ import (
 	"strings"
 )
 
-// A file is one of an archive. The name of a directory ends with a slash.
+// A file is an archive entry. A directory's name ends with a slash.
 type file struct {
 	name string
 	mode int64
 	data []byte
 }
 
-// archives writes one for each platform.
+// archives writes a .tar.gz archive for each platform.
 func (r release) archives() error {
 	for _, p := range r.platforms {
-		files, err := readTree(r.bin(p), r.shared())
+		files, err := readTree(r.binDir(p), r.sharedDir())
 		if err != nil {
 			return err
 		}
@@ -29,14 +29,14 @@ func (r release) archives() error {
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(r.file("_"+p.os+"_"+p.arch+".tar.gz"), compressed(archive), 0o644); err != nil {
+		if err := os.WriteFile(r.artifactPath("_"+p.os+"_"+p.arch+".tar.gz"), gzipped(archive), 0o644); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readTree returns the files below directories, by name, with modes that don't depend on the umask.
+// readTree returns the files under each directory in lexical order, with modes that do not depend on the umask.
 func readTree(dirs ...string) (files []file, err error) {
 	for _, dir := range dirs {
 		err = errors.Join(err, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -59,7 +59,7 @@ func readTree(dirs ...string) (files []file, err error) {
 	return files, err
 }
 
-// tar packs files that belong to root.
+// tar returns an archive of files, all owned by root.
 func (r release) tar(files []file) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
@@ -79,10 +79,10 @@ func (r release) tar(files []file) ([]byte, error) {
 	return archive.Bytes(), err
 }
 
-func compressed(data []byte) []byte {
+func gzipped(data []byte) []byte {
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
-	_, _ = w.Write(data) // a buffer takes everything
+	_, _ = w.Write(data) // writing to a buffer cannot fail
 	_ = w.Close()
 	return packed.Bytes()
 }

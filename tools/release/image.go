@@ -16,7 +16,7 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// image writes an OCI archive with one image for all platforms of Linux. It needs no engine and no registry.
+// image writes an OCI archive with a multi-platform Linux image. It needs no container engine or registry.
 func (r release) image() error {
 	var index v1.ImageIndex = empty.Index
 	for _, p := range r.platforms {
@@ -45,11 +45,11 @@ func (r release) image() error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(r.file("_image.tar"), archive, 0o644)
+	return os.WriteFile(r.artifactPath("_image.tar"), archive, 0o644)
 }
 
 func (r release) imageFor(p platform) (v1.Image, error) {
-	root, err := r.fileSystem(p)
+	root, err := r.rootFS(p)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (r release) imageFor(p platform) (v1.Image, error) {
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/lockctl"},
 			Env:        []string{"PATH=/usr/bin"},
-			User:       "65534:65534", // by number, or Kubernetes can't tell that it is not root
+			User:       "65534:65534", // numeric, so that Kubernetes can verify runAsNonRoot
 			Labels: map[string]string{
 				"org.opencontainers.image.source":   "https://" + modulePath,
 				"org.opencontainers.image.version":  r.version,
@@ -79,8 +79,8 @@ func (r release) imageFor(p platform) (v1.Image, error) {
 	return mutate.AppendLayers(base, layer)
 }
 
-// fileSystem is that of the image, in which its user may write nothing.
-func (r release) fileSystem(p platform) ([]byte, error) {
+// rootFS returns the image's file system as a tar archive. None of it is writable by the image's user.
+func (r release) rootFS(p platform) ([]byte, error) {
 	var files []file
 	for _, dir := range []string{"etc/", "etc/ssl/", "etc/ssl/certs/", "usr/", "usr/bin/", "licenses/"} {
 		files = append(files, file{dir, 0o755, nil})
@@ -88,7 +88,7 @@ func (r release) fileSystem(p platform) ([]byte, error) {
 	for _, f := range []struct {
 		name, from string
 		mode       int64
-	}{{"usr/bin/lockctl", r.bin(p), 0o755}, {"licenses/LICENSE", r.shared(), 0o644}, {"licenses/NOTICES", r.shared(), 0o644}} {
+	}{{"usr/bin/lockctl", r.binDir(p), 0o755}, {"licenses/LICENSE", r.sharedDir(), 0o644}, {"licenses/NOTICES", r.sharedDir(), 0o644}} {
 		data, err := os.ReadFile(filepath.Join(f.from, filepath.Base(f.name)))
 		if err != nil {
 			return nil, err
@@ -98,14 +98,14 @@ func (r release) fileSystem(p platform) ([]byte, error) {
 	return r.tar(append(files,
 		file{"etc/passwd", 0o644, []byte("nobody:x:65534:65534:nobody:/:\n")},
 		file{"etc/group", 0o644, []byte("nobody:x:65534:\n")},
-		file{"etc/ssl/certs/ca-certificates.crt", 0o644, authorities()},
+		file{"etc/ssl/certs/ca-certificates.crt", 0o644, rootCertificates()},
 	))
 }
 
-// authorities are Mozilla's, in the version of go.mod: those of this machine differ from those of the next.
-func authorities() (all []byte) {
+// rootCertificates returns Mozilla's CA bundle, as pinned in go.mod. The build machine's bundle is not reproducible.
+func rootCertificates() (all []byte) {
 	for root := range bundle.Roots() {
-		if root.Constraint == nil { // a file can't say that one is trusted in part
+		if root.Constraint == nil { // a PEM file cannot express partial trust
 			all = append(all, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// A platform is what commands are built for.
+// A platform is a build target.
 type platform struct{ os, arch string }
 
 var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
@@ -30,7 +30,7 @@ func main() {
 	}
 }
 
-// buildCommit builds the checkout's commit, if that is all there is in it.
+// buildCommit builds a release from HEAD. The working tree must be clean.
 func buildCommit(version string) error {
 	top, err := output(nil, "git", "rev-parse", "--show-toplevel")
 	if err != nil {
@@ -39,7 +39,7 @@ func buildCommit(version string) error {
 	if err := os.Chdir(top); err != nil {
 		return err
 	}
-	r, err := describe(version)
+	r, err := loadRelease(version)
 	if err != nil {
 		return err
 	}
@@ -52,17 +52,17 @@ func buildCommit(version string) error {
 	return r.build("dist", platforms)
 }
 
-// build writes the release into a directory. The checksums come last, so one without them is not whole.
+// build writes the release artifacts to dist. It writes the checksums last, so their absence marks an incomplete build.
 func (r release) build(dist string, platforms []platform) (err error) {
 	if r.work, err = os.MkdirTemp("", "lockctl-release"); err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(r.work) }() // the release is good all the same
+	defer func() { _ = os.RemoveAll(r.work) }() // a failed cleanup does not affect the release
 	r.dist, r.platforms = dist, platforms
 	if err := os.MkdirAll(dist, 0o755); err != nil {
 		return err
 	}
-	for _, step := range []func() error{r.compile, r.manual, r.licenses, r.archives, r.packages, r.image, r.sbom, r.writeNotes, r.checksums} {
+	for _, step := range []func() error{r.compile, r.manPages, r.licenses, r.archives, r.packages, r.image, r.sbom, r.writeNotes, r.checksums} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -71,20 +71,22 @@ func (r release) build(dist string, platforms []platform) (err error) {
 	return nil
 }
 
-// bin is the directory of a platform's commands, and shared that of what goes with all of them.
-func (r release) bin(p platform) string { return filepath.Join(r.work, p.os+"_"+p.arch) }
-func (r release) shared() string        { return filepath.Join(r.work, "shared") }
+// binDir holds the binaries for one platform, and sharedDir holds the platform-independent files.
+func (r release) binDir(p platform) string { return filepath.Join(r.work, p.os+"_"+p.arch) }
+func (r release) sharedDir() string        { return filepath.Join(r.work, "shared") }
 
-// file is one of the release, by the end of its name.
-func (r release) file(end string) string { return filepath.Join(r.dist, "lockctl_"+r.version[1:]+end) }
+// artifactPath returns the path of the release artifact whose name ends in suffix.
+func (r release) artifactPath(suffix string) string {
+	return filepath.Join(r.dist, "lockctl_"+r.version[1:]+suffix)
+}
 
-// compile builds as "make build" does, and lets no setting of this machine have a say.
+// compile builds the binaries like "make build", but overrides the local Go settings that would affect the output.
 func (r release) compile() error {
 	for _, p := range r.platforms {
 		log.Printf("compiling for %s/%s", p.os, p.arch)
 		env := []string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-mod=readonly", "GOWORK=off"}
 		_, err := output(env, "go", "build", "-trimpath", "-buildvcs=false", "-tags", "grpcnotrace",
-			"-ldflags", "-s -w -X "+modulePath+"/internal/cli.released="+r.version, "-o", r.bin(p)+"/", "./cmd/...")
+			"-ldflags", "-s -w -X "+modulePath+"/internal/cli.released="+r.version, "-o", r.binDir(p)+"/", "./cmd/...")
 		if err != nil {
 			return err
 		}
@@ -108,14 +110,14 @@ func (r release) checksums() error {
 	return os.WriteFile(filepath.Join(r.dist, "SHA256SUMS"), sums, 0o644)
 }
 
-// output runs a program, with more in its environment.
+// output runs a program with additional environment variables, and returns its trimmed standard output.
 func output(env []string, program string, args ...string) (string, error) {
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := exec.Command(program, args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &said
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w: %s", program, args[0], err, bytes.TrimSpace(said.Bytes()))
+		return "", fmt.Errorf("%s %s: %w: %s", program, args[0], err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -15,19 +15,19 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// stdlib is what scanners call Go's own library.
+// stdlib is the name that vulnerability scanners use for the Go standard library.
 const stdlib = "stdlib"
 
-// modules are the versions of all that is linked into the commands, by path, as those themselves tell.
+// modules returns the versions of all linked modules by path, from the build information in the binaries.
 func (r release) modules() (map[string]string, error) {
 	versions := map[string]string{}
 	for _, p := range r.platforms {
-		commands, err := os.ReadDir(r.bin(p))
+		commands, err := os.ReadDir(r.binDir(p))
 		if err != nil {
 			return nil, err
 		}
 		for _, command := range commands {
-			info, err := buildinfo.ReadFile(filepath.Join(r.bin(p), command.Name()))
+			info, err := buildinfo.ReadFile(filepath.Join(r.binDir(p), command.Name()))
 			if err != nil {
 				return nil, err
 			}
@@ -40,7 +40,7 @@ func (r release) modules() (map[string]string, error) {
 	return versions, nil
 }
 
-// sbom lists the modules, in CycloneDX.
+// sbom writes a software bill of materials in CycloneDX format.
 func (r release) sbom() error {
 	modules, err := r.modules()
 	if err != nil {
@@ -57,7 +57,7 @@ func (r release) sbom() error {
 	bom := cdx.NewBOM()
 	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: new(component(cdx.ComponentTypeApplication, modulePath, r.version))}
 	bom.Components = &libraries
-	out, err := os.Create(r.file("_sbom.cdx.json"))
+	out, err := os.Create(r.artifactPath("_sbom.cdx.json"))
 	if err != nil {
 		return err
 	}
@@ -66,13 +66,13 @@ func (r release) sbom() error {
 
 var licenseFile = regexp.MustCompile(`(?i)^(licen[sc]e|copying|notice)`)
 
-// licenses writes the project's own, and those of the modules, most of which ask to go with a binary.
+// licenses writes the project's license and those of its dependencies, most of which must accompany a binary.
 func (r release) licenses() error {
 	modules, err := r.modules()
 	if err != nil {
 		return err
 	}
-	delete(modules, stdlib) // it has the license of golang.org/x, and not every installation of Go has the file
+	delete(modules, stdlib) // golang.org/x has the same license, and some Go installations lack the file
 	dirs, err := output(nil, "go", append([]string{"list", "-m", "-f", "{{.Path}} {{.Dir}}"}, slices.Sorted(maps.Keys(modules))...)...)
 	if err != nil {
 		return err
@@ -96,5 +96,5 @@ func (r release) licenses() error {
 		}
 	}
 	own, err := os.ReadFile("LICENSE")
-	return errors.Join(err, os.WriteFile(filepath.Join(r.shared(), "LICENSE"), own, 0o644), os.WriteFile(filepath.Join(r.shared(), "NOTICES"), notices, 0o644))
+	return errors.Join(err, os.WriteFile(filepath.Join(r.sharedDir(), "LICENSE"), own, 0o644), os.WriteFile(filepath.Join(r.sharedDir(), "NOTICES"), notices, 0o644))
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// manual writes the man pages and the completions.
-func (r release) manual() error {
+// manPages generates the compressed man pages and the shell completion scripts.
+func (r release) manPages() error {
 	env := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()), "TZ=UTC"}
-	if _, err := output(env, "go", "run", "./internal/gen/manpages", r.shared()); err != nil {
+	if _, err := output(env, "go", "run", "./internal/gen/manpages", r.sharedDir()); err != nil {
 		return err
 	}
-	dir := filepath.Join(r.shared(), "man")
+	dir := filepath.Join(r.sharedDir(), "man")
 	pages, err := readTree(dir)
 	for _, page := range pages {
 		name := filepath.Join(dir, page.name)
-		err = errors.Join(err, os.WriteFile(name+".gz", compressed(page.data), 0o644), os.Remove(name))
+		err = errors.Join(err, os.WriteFile(name+".gz", gzipped(page.data), 0o644), os.Remove(name))
 	}
 	return err
 }
 
-// packages writes those of nfpm.yaml.
+// packages builds the Debian and RPM packages that nfpm.yaml defines.
 func (r release) packages() (err error) {
 	for _, p := range r.platforms {
 		if p.os == "linux" {
@@ -37,7 +37,7 @@ func (r release) packages() (err error) {
 }
 
 func (r release) pack(p platform, format string, packager nfpm.Packager) error {
-	variables := map[string]string{"ARCH": p.arch, "VERSION": r.version, "BIN": r.bin(p), "FILES": r.shared()}
+	variables := map[string]string{"ARCH": p.arch, "VERSION": r.version, "BIN": r.binDir(p), "FILES": r.sharedDir()}
 	config, err := nfpm.ParseFileWithEnvMapping("tools/release/nfpm.yaml", func(name string) string { return variables[name] })
 	if err != nil {
 		return err

@@ -17,15 +17,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestRelease builds the working tree for this machine, and uses the result as people do.
+// TestRelease builds a release of the working tree for this platform, and installs and runs its artifacts.
 func TestRelease(t *testing.T) {
 	t.Chdir("../..")
-	r, err := describe("v1.2.3")
+	r, err := loadRelease("v1.2.3")
 	require.NoError(t, err)
 	dist, here := t.TempDir(), []platform{{runtime.GOOS, runtime.GOARCH}}
 	require.NoError(t, r.build(dist, here))
 
-	t.Run("SameBytes", func(t *testing.T) {
+	t.Run("Reproducible", func(t *testing.T) {
 		if os.Getenv("SOAK") == "" {
 			t.Skip("part of make soak")
 		}
@@ -41,10 +41,10 @@ func TestRelease(t *testing.T) {
 	t.Run("Image", func(t *testing.T) { testImage(t, dist) })
 	for format, steps := range map[string]string{
 		"deb": `install() { apt-get install --reinstall -y /tmp/*.deb; }; remove() { apt-get remove -y lockctl; }`,
-		"rpm": `install() { rpm -U --replacepkgs --nodeps /tmp/*.rpm; }; remove() { rpm -e lockctl; }`, // it knows none of Debian's packages
+		"rpm": `install() { rpm -U --replacepkgs --nodeps /tmp/*.rpm; }; remove() { rpm -e lockctl; }`, // rpm cannot see Debian's packages
 	} {
 		t.Run(format, func(t *testing.T) {
-			root := debian(t)
+			root := debianRoot(t)
 			shell(t, ".", "cp "+dist+"/*."+format+" tools/release/testdata/installed.sh "+root+"/tmp")
 			shell(t, root, `env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin timeout -s KILL 300 \
 				unshare --pid --fork --kill-child --mount-proc --root . bash -exc '`+steps+`; . /tmp/installed.sh'`)
@@ -53,7 +53,7 @@ func TestRelease(t *testing.T) {
 }
 
 func testImage(t *testing.T, dist string) {
-	needRoot(t)
+	requireRoot(t)
 	dir, root := t.TempDir(), t.TempDir()
 	shell(t, dir, "tar xf "+dist+"/*image.tar")
 	archive, err := layout.ImageIndexFromPath(dir)
@@ -74,13 +74,13 @@ func testImage(t *testing.T, dist string) {
 	unpack.Stdin = files
 	require.NoError(t, unpack.Run())
 
-	require.Empty(t, shell(t, root, "chmod 755 .; find . ! -user root -o -perm /022"), "nobody may write")
+	require.Empty(t, shell(t, root, "chmod 755 .; find . ! -user root -o -perm /022"), "only root may have write access")
 	require.True(t, x509.NewCertPool().AppendCertsFromPEM([]byte(shell(t, root, "cat etc/ssl/certs/ca-certificates.crt"))))
 	require.Contains(t, shell(t, root, "mkdir -m 777 volume; env -i LOCKCTL_BACKEND=sqlite:/volume/locks.db "+config.Config.Env[0]+
 		" $(command -v chroot) --userspec "+config.Config.User+" . "+config.Config.Entrypoint[0]+" hold x -- lockctl show x -o json"), `"user":"nobody"`)
 }
 
-func TestWhatIsReleased(t *testing.T) {
+func TestReleaseRequiresVersionAndCleanTree(t *testing.T) {
 	t.Chdir(t.TempDir())
 	commit := func(changelog string) {
 		require.NoError(t, os.WriteFile("CHANGELOG.md", []byte("# Changelog\n\n"+changelog), 0o600))
@@ -91,7 +91,7 @@ func TestWhatIsReleased(t *testing.T) {
 	require.ErrorContains(t, buildCommit("0.2"), `"0.2" is not a valid version`)
 
 	commit("## v0.2.0\n\nSee [a](docs/a.md).\n\n## v0.1.0\n\nOld.\n")
-	r, err := describe("")
+	r, err := loadRelease("")
 	require.NoError(t, err)
 	require.Equal(t, "See [a](https://github.com/lockctl/lockctl/blob/v0.2.0/docs/a.md).\n", r.notes)
 	require.NoError(t, r.checkTree())
@@ -101,10 +101,10 @@ func TestWhatIsReleased(t *testing.T) {
 	require.ErrorContains(t, buildCommit(""), "the working tree has uncommitted changes")
 }
 
-// debian unpacks a fresh system, which is made once and kept in the user's cache directory.
-func debian(t *testing.T) (root string) {
+// debianRoot unpacks a fresh Debian system. The tarball is built once and kept in the user's cache directory.
+func debianRoot(t *testing.T) (root string) {
 	t.Helper()
-	needRoot(t)
+	requireRoot(t)
 	if _, err := exec.LookPath("mmdebstrap"); err != nil && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
@@ -117,7 +117,7 @@ func debian(t *testing.T) (root string) {
 	return root
 }
 
-func needRoot(t *testing.T) {
+func requireRoot(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("chroot needs root")

@@ -14,22 +14,22 @@ import (
 
 const modulePath = "github.com/lockctl/lockctl"
 
-// A release is one version, of the checkout that is the working directory.
+// A release is a version that is built from the checkout in the working directory.
 type release struct {
 	version string // such as v0.1.0
 	commit  string
-	time    time.Time // of the commit, and of every file
+	time    time.Time // commit time, used as the modification time of every file
 	notes   string
 
 	platforms  []platform
-	work, dist string // directories: for what is packed, and for the result
+	work, dist string // staging and output directories
 }
 
-// localLink is one of Markdown to a file of the checkout.
+// localLink matches the target of a Markdown link to a file in the repository.
 var localLink = regexp.MustCompile(`\]\(([^:)]+)\)`)
 
-// describe reads the commit and the first section of the changelog, whose heading is the default version.
-func describe(version string) (r release, err error) {
+// loadRelease reads the HEAD commit and the first section of the changelog, whose heading is the default version.
+func loadRelease(version string) (r release, err error) {
 	changelog, err := os.ReadFile("CHANGELOG.md")
 	if err != nil {
 		return r, err
@@ -51,7 +51,7 @@ func describe(version string) (r release, err error) {
 	return r, err
 }
 
-// checkTree refuses what nobody could build again from the version's tag.
+// checkTree returns an error if the release could not be rebuilt from its version's tag.
 func (r release) checkTree() error {
 	changes, err := output(nil, "git", "status", "--porcelain")
 	if err != nil || changes != "" {

@@ -21,7 +21,7 @@ func main() {
 	}
 	man, completions := filepath.Join(os.Args[1], "man"), filepath.Join(os.Args[1], "completions")
 	root := cli.Commands()
-	toMarkdown(root)
+	fenceTables(root)
 	err := errors.Join(
 		os.MkdirAll(man, 0o755),
 		os.MkdirAll(completions, 0o755),
@@ -35,19 +35,20 @@ func main() {
 	}
 }
 
-// toMarkdown keeps the tables in the descriptions, which are read as Markdown, from being filled as paragraphs.
-func toMarkdown(cmd *cobra.Command) {
+// fenceTables wraps the indented tables in the commands' descriptions in code fences. The man page generator parses
+// descriptions as Markdown, and would reflow the tables as paragraphs.
+func fenceTables(cmd *cobra.Command) {
 	var text strings.Builder
-	table := false
+	inTable := false
 	for line := range strings.Lines(cmd.Long + "\n\n") {
-		if strings.HasPrefix(line, " ") != table {
-			table = !table
+		if strings.HasPrefix(line, " ") != inTable {
+			inTable = !inTable
 			text.WriteString("```\n")
 		}
 		text.WriteString(line)
 	}
 	cmd.Long, cmd.DisableAutoGenTag = strings.TrimSpace(text.String()), true
 	for _, sub := range cmd.Commands() {
-		toMarkdown(sub)
+		fenceTables(sub)
 	}
 }
