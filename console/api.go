@@ -8,13 +8,18 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/lockctl/lockctl/console/internal/alerts"
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -89,9 +94,9 @@ type Place struct {
 }
 
 func (c *Console) health(ec echo.Context) error {
-	h := Health{Status: "ok", Backends: statuses(c.hub.states())}
+	h := Health{Status: "ok", Backends: statuses(c.model.Backends())}
 	for _, b := range h.Backends {
-		if b.State != string(stateLive) {
+		if b.State != string(live.StateLive) {
 			h.Status = "degraded"
 		}
 	}
@@ -110,16 +115,16 @@ type Readiness struct {
 
 // ready says whether the console can serve, also while it can't reach backends: its pages say so.
 func (c *Console) ready(ec echo.Context) error {
-	if _, stopped := c.following(); stopped {
+	if _, stopped := c.stream.Clients(); stopped {
 		return ec.JSON(http.StatusServiceUnavailable, Readiness{"stopped"})
 	}
-	if !slices.ContainsFunc(c.hub.states(), func(b backendView) bool { return b.State != stateConnecting }) {
+	if !slices.ContainsFunc(c.model.Backends(), func(b live.Backend) bool { return b.State != live.StateConnecting }) {
 		return ec.JSON(http.StatusServiceUnavailable, Readiness{"starting"})
 	}
 	return ec.JSON(http.StatusOK, Readiness{"ready"})
 }
 
-func statuses(views []backendView) []BackendStatus {
+func statuses(views []live.Backend) []BackendStatus {
 	all := make([]BackendStatus, 0, len(views))
 	for _, v := range views {
 		all = append(all, BackendStatus{
@@ -129,39 +134,42 @@ func statuses(views []backendView) []BackendStatus {
 	return all
 }
 
-// locks is the handler of /api/locks.
-func (c *Console) locks(ec echo.Context) error {
-	query, err := c.listQuery(ec)
+func (c *Console) apiLocks(ec echo.Context) error {
+	query, err := parseListQuery(ec)
 	if err != nil {
 		return err
 	}
-	query.kind = recipes.KindLock
-	return c.list(ec, query, "locks")
+	query.Kind = recipes.KindLock
+	return writeObjects(ec, query, "locks")
 }
 
-// objects is the handler of /api/objects.
-func (c *Console) objects(ec echo.Context) error {
-	query, err := c.listQuery(ec)
+func (c *Console) apiObjects(ec echo.Context) error {
+	query, err := parseListQuery(ec)
 	if err != nil {
 		return err
 	}
-	return c.list(ec, query, "objects")
+	return writeObjects(ec, query, "objects")
 }
 
-// list answers with a Snapshot whose objects are in that field. Each is written as soon as it is encoded, as
-// all of them can be much.
-func (c *Console) list(ec echo.Context, query listQuery, field string) error {
-	query.order = order{}
-	hub := c.visitor(ec).hub
-	rows, _, revision := hub.find(newFilter(query), math.MaxInt)
-	now := hub.now()
-	head, err := json.Marshal(Snapshot{Epoch: hub.epoch, Revision: revision, Now: now.UTC(), Backends: statuses(hub.states())})
+// writeObjects responds with a Snapshot that has its objects in the given field. There can be many, so each is written
+// as soon as it is encoded.
+func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
+	query.Order = live.ByName
+	model := principalOf(ec).pages.Model
+	now := model.Now()
+	snapshot := Snapshot{Epoch: model.Epoch, Now: now.UTC()}
+	var rows []*live.Snapshot
+	model.View(func(tx live.Tx) {
+		rows, _ = tx.Find(query.Filter(), math.MaxInt)
+		snapshot.Revision, snapshot.Backends = tx.Revision, statuses(tx.Backends())
+	})
+	head, err := json.Marshal(snapshot)
 	if err != nil {
 		return err
 	}
 	ec.Response().Header().Set(echo.HeaderContentType, echo.MIMEApplicationJSON)
 	ec.Response().WriteHeader(http.StatusOK)
-	w := bufio.NewWriterSize(ec.Response(), maxPiece/2)
+	w := bufio.NewWriterSize(ec.Response(), writeChunk/2)
 	fmt.Fprintf(w, "%s,%q:[", bytes.TrimSuffix(head, []byte("}")), field)
 	_, pretty := ec.QueryParams()["pretty"]
 	separator := ""
@@ -191,7 +199,7 @@ func indented(data []byte) []byte {
 
 // encodeObject is an ObjectStatus as JSON in UTF-8, whatever is stored: of an object for which that can't be
 // made, it has the name and what is wrong.
-func encodeObject(c *card, now time.Time) []byte {
+func encodeObject(row *live.Snapshot, now time.Time) []byte {
 	must := func(s ObjectStatus) []byte {
 		data, err := json.Marshal(s)
 		if err != nil {
@@ -202,20 +210,20 @@ func encodeObject(c *card, now time.Time) []byte {
 		}
 		return data
 	}
-	return guarded(func() []byte { return must(objectStatus(c, now)) }, func(problem string) []byte {
+	return live.Recover(func() []byte { return must(objectStatus(row, now)) }, func(problem string) []byte {
 		return must(ObjectStatus{
-			Backend: c.backend.Name, Name: c.object.Name, Stale: c.stale, Queue: []Place{}, Kind: string(c.object.Kind),
+			Backend: row.Backend.Name, Name: row.Object.Name, Stale: row.Stale, Queue: []Place{}, Kind: string(row.Object.Kind),
 			Word: "unknown", Summary: "malformed data: " + problem,
 		})
 	})
 }
 
-func objectStatus(c *card, now time.Time) ObjectStatus {
-	o := c.object
+func objectStatus(row *live.Snapshot, now time.Time) ObjectStatus {
+	o := row.Object
 	s := ObjectStatus{
-		Backend: c.backend.Name, Name: o.Name, Stale: c.stale, HeldSince: statejson.Time(o.HeldSince), Waiting: len(o.Waiters()),
+		Backend: row.Backend.Name, Name: o.Name, Stale: row.Stale, HeldSince: statejson.Time(o.HeldSince), Waiting: len(o.Waiters()),
 		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Word(o), Summary: statejson.Summary(o, now), State: statejson.New(o.State, now),
-		WaitersUnknown: c.backend.Leases,
+		WaitersUnknown: row.Backend.Leases,
 	}
 	for i := range o.Entries {
 		e := statejson.NewEntry(o.Entries[i])
@@ -229,4 +237,35 @@ func objectStatus(c *card, now time.Time) ObjectStatus {
 		s.Queue = append(s.Queue, p)
 	}
 	return s
+}
+
+// Problems is the response of /api/problems. Future versions may add fields, but will not rename a field or change its
+// meaning.
+type Problems struct {
+	Now      time.Time          `json:"now"` // the current time by the console's clock
+	Backends []BackendStatus    `json:"backends"`
+	Problems []problems.Problem `json:"problems"` // sorted with the most urgent first
+	// Unknown lists the reasons why Problems may be incomplete, for example just after startup. An empty Problems means
+	// that nothing is wrong only if Unknown is empty and all Backends are live.
+	Unknown []string `json:"unknown,omitempty"`
+}
+
+func (c *Console) apiProblems(ec echo.Context) error {
+	pages, prefix, assessment := principalOf(ec).pages, ec.QueryParam("prefix"), c.alerts.Assess()
+	include := func(p problems.Problem) bool { return strings.HasPrefix(p.Name, prefix) && pages.Shows(p) }
+	response := Problems{
+		Now: c.opts.Now().UTC(), Backends: statuses(pages.Model.Backends()), Problems: []problems.Problem{},
+		Unknown: assessment.Unknown(pages.Model.BackendNames(), include),
+	}
+	for _, p := range assessment.Problems {
+		if include(p) {
+			var s *live.Snapshot
+			pages.Model.View(func(tx live.Tx) { s = tx.Get(alerts.Key(p)) })
+			response.Problems = append(response.Problems, c.alerts.WithError(p, s))
+		}
+	}
+	if _, pretty := ec.QueryParams()["pretty"]; pretty {
+		return ec.JSONPretty(http.StatusOK, response, "  ")
+	}
+	return ec.JSON(http.StatusOK, response)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/operate"
@@ -71,7 +72,7 @@ func TestActionsNameTheUser(t *testing.T) {
 	ctx, s := t.Context(), newStage(t, forAnn(t))
 	hold := must(must(s.client.Mutex("deploy", nil)).Lock(ctx))
 	entry := s.seen(recipes.KindLock, "deploy", held).Entries[0]
-	eventually(t, "the history should follow the backend", func() bool { return len(s.c.coverage("mem", time.Now()).periods) > 0 })
+	eventually(t, "the history should follow the backend", func() bool { return observing(s.c, "mem") })
 	eventually(t, "the hold should be recorded", func() bool {
 		for _, err := range s.c.opts.Record.Holds(ctx, record.Query{Name: "deploy"}) {
 			return err == nil
@@ -81,7 +82,7 @@ func TestActionsNameTheUser(t *testing.T) {
 
 	s.annDoes("ask", "mem", recipes.KindLock, "deploy")
 	require.Regexp(t, asAnn, (<-hold.Asked()).By.String())
-	s.annDoes("break", "mem", recipes.KindLock, "deploy", "entry", entryValue(entry))
+	s.annDoes("break", "mem", recipes.KindLock, "deploy", "entry", action.EntryValue(entry))
 	<-hold.Context().Done()
 	require.Regexp(t, "broken by "+asAnn+": why", context.Cause(hold.Context()).Error())
 	s.requireBrokenByAnn("mem")
@@ -110,8 +111,14 @@ func TestBreakOnLeasesNamesTheUser(t *testing.T) {
 	}}
 	s := stage{t: t, c: must(New([]Backend{backend}, forAnn(t)))}
 	s.url = serve(t, s.c)
-	eventually(t, "the history should follow the backend", func() bool { return len(s.c.coverage("db", time.Now()).periods) > 0 })
+	eventually(t, "the history should follow the backend", func() bool { return observing(s.c, "db") })
 
-	s.annDoes("break", "db", recipes.KindLock, "deploy", "entry", entryValue(must(client.Inspect(ctx, "deploy")).Entries[0]))
+	s.annDoes("break", "db", recipes.KindLock, "deploy", "entry", action.EntryValue(must(client.Inspect(ctx, "deploy")).Entries[0]))
 	s.requireBrokenByAnn("db")
+}
+
+// observing reports whether the history writer has caught up with a backend.
+func observing(c *Console, backend string) bool {
+	now := time.Now()
+	return c.writers[backend].Coverage().Includes(now)
 }

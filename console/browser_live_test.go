@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -34,7 +35,7 @@ func onEtcd(t *testing.T, rules ...problems.Rule) (c *Console, server *etcdtest.
 		cancel()
 		require.NoError(t, <-ran)
 	})
-	live(t, c)
+	awaitLive(t, c)
 	return c, server, url
 }
 
@@ -106,8 +107,8 @@ func TestBrowserReconnects(t *testing.T) {
 	first.release(t)
 	contend(t, url, "jobs/nightly", "second")
 	eventually(t, "the console should see the change", func() bool {
-		u := c.hub.current(view{})
-		return len(u.rows) == 1 && u.rows[0].object.Name == "jobs/nightly"
+		u := c.pages.Since(ui.View{}, 0)
+		return len(u.Rows) == 1 && u.Rows[0].Object.Name == "jobs/nightly"
 	})
 	d.open(c)
 	list.until(isLive)
@@ -201,7 +202,7 @@ func TestBrowserNoticesSilence(t *testing.T) {
 	s := newScript("etcd")
 	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
 	require.NoError(t, err)
-	c.pace.beat, c.pace.pong = time.Hour, time.Hour
+	c.stream.Timing.Heartbeat, c.stream.Timing.Pong = time.Hour, time.Hour
 	url := serve(t, c)
 	list := openTab(browser, t)
 	list.open(url)

@@ -160,7 +160,7 @@ func TestBrowserHostileText(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	page := openTab(browser, t)
 	page.open(url)
 	page.until(isLive)

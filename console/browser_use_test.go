@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -33,7 +33,7 @@ func listedBy(t *testing.T, path string, locks ...driver.Event) (*Console, *tab,
 	s.say(t, event(driver.Reset))
 	s.say(t, locks...)
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	page := openTab(browser, t)
 	page.open(url + path)
 	page.until(isLive)
@@ -75,14 +75,7 @@ func TestBrowserKeepsRowsInPlace(t *testing.T) {
 	c, page, _, s := listedBy(t, "/?sort=queue", put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), put("c", "3", 3, program("p")))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, row("etcd/lock/b"))
 	testwait.Eventually(t, "the server to learn that the pointer is over the table", func() bool {
-		c.hub.mu.Lock()
-		defer c.hub.mu.Unlock()
-		for _, list := range c.hub.listings {
-			if slices.ContainsFunc(list.panes, func(p *pane) bool { return p.still }) {
-				return true
-			}
-		}
-		return false
+		return c.model.Stats().PinnedWindows > 0
 	})
 	s.say(t, put("c", "4", 4, program("q")), gone("a", "1"), put("0", "5", 5, program("p")))
 	page.until(row("etcd/lock/0") + " && " + row("etcd/lock/c") + ".dataset.depth === '1'")
@@ -165,7 +158,7 @@ func TestBrowserCutsNoNumbers(t *testing.T) {
 	s := newScript("zookeeper")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), recipes.Owner{}), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	page.open(url + "/object?backend=zookeeper&kind=limiter&name=api")
 	page.until(isLive)
@@ -182,15 +175,15 @@ func TestBrowserSearches(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	page := openTab(browser, t)
 	page.open(url)
 	page.until(isLive)
 	const nothing = "document.querySelector('#nomatch').checkVisibility()"
-	c.hub.mu.Lock()     // the server is busy
-	page.keys("/", "q") // which is in no word
-	page.until("document.querySelector('#count').innerText === 'Searching…'")
-	require.Equal(t, "false", page.eval("String("+nothing+")"))
-	c.hub.mu.Unlock()
+	c.model.View(func(live.Tx) { // keeps the server busy
+		page.keys("/", "q") // which is in no word
+		page.until("document.querySelector('#count').innerText === 'Searching…'")
+		require.Equal(t, "false", page.eval("String("+nothing+")"))
+	})
 	page.until(nothing + " && document.querySelector('#count').innerText === '0 of 2 objects'")
 }

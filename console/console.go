@@ -6,20 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"net/http"
 	"net/netip"
 	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/labstack/echo/v4"
-	"github.com/labstack/echo/v4/middleware"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/alerts"
+	"github.com/lockctl/lockctl/console/internal/history"
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/metrics"
+	"github.com/lockctl/lockctl/console/internal/redact"
+	"github.com/lockctl/lockctl/console/internal/stream"
+	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -29,7 +33,10 @@ import (
 const (
 	defaultTitle      = "lockctl"
 	defaultMaxViewers = 1000
-	maxBackendName    = 64
+
+	catchUpTimeout = 15 * time.Second // for the history writer, before past elections are restored
+	bodyTimeout    = 10 * time.Second // for reading the body of a request
+	stallTimeout   = time.Minute      // for writing a chunk of a response
 )
 
 // A Watcher is the client interface that the console requires. [recipes.Client], [recipes.LeaseClient] and
@@ -49,7 +56,7 @@ type LateWatcher interface {
 	Connected(ctx context.Context) (Watcher, error)
 }
 
-// connected returns the client that w stands for.
+// connected waits for the client that w stands in for, or returns w itself.
 func connected(ctx context.Context, w Watcher) (Watcher, error) {
 	if late, ok := w.(LateWatcher); ok {
 		return late.Connected(ctx)
@@ -97,6 +104,14 @@ func (b Backend) open(ctx context.Context, by recipes.Owner) (*operate.Client, e
 		return nil, fmt.Errorf("the Act function of backend %q returned no client; it must return operate.New(client)", b.Name)
 	}
 	return client, nil
+}
+
+// source returns the backend's configuration for the model.
+func (b Backend) source() live.Source {
+	return live.Source{
+		Name: b.Name, Former: b.Former, Leases: b.LocksOnly, Client: b.Client,
+		Connected: func(ctx context.Context) (live.Client, error) { return connected(ctx, b.Client) },
+	}
 }
 
 // isNil reports whether v is nil or holds a nil pointer.
@@ -161,29 +176,28 @@ type Options struct {
 // A Console watches backends and serves the web console. Create one with [New], and keep [Console.Run] running while
 // it serves requests. Its methods are safe for concurrent use.
 type Console struct {
-	opts    Options
-	guard   guard
-	policy  atomic.Pointer[access.Policy] // Options.Access, or what has replaced it
-	hub     *hub
-	scopes  *scopes
-	judge   *judge
-	assets  *assets
-	echo    *echo.Echo
-	pace    pace
-	buffers sync.Pool // of the viewers' connections
-	started atomic.Bool
+	opts     Options
+	backends map[string]Backend // by name
+	names    backendNames
+	policy   atomic.Pointer[access.Policy] // Options.Access, or its replacement
+	started  atomic.Bool
 
-	mu      sync.Mutex
-	closed  bool
-	seats   int            // viewers now
-	viewers sync.WaitGroup // their handlers
+	// The components, in the order in which data flows through them. See build.
+	watchers []*live.Watcher
+	writers  map[string]*history.Writer // by backend name; empty if history is disabled
+	model    *live.Model
+	counters *metrics.Counters
+	alerts   *alerts.Evaluator
+	pages    *ui.Pages // for users who may see everything
+	scopes   *scopes   // for all other users
+	stream   *stream.Server
+	actions  *action.Runner
 
-	services map[string]Backend // by name
-	acting   acting
+	guard  hostGuard
+	assets *ui.Assets
+	router *echo.Echo
 
-	writers     []*recording      // one for each backend that the record has
-	recordNames map[string]string // what the record calls the backends, by their names and former names
-	givenNames  map[string]string // the names of those that have former ones too, by what the record calls them
+	catchUpTimeout, bodyTimeout, stallTimeout time.Duration // tests change them
 }
 
 // New returns a console for one or more backends. A nil opts selects the defaults. The console does not contact the
@@ -196,43 +210,71 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	if err := validateBackends(backends); err != nil {
 		return nil, err
 	}
-	guard, err := newGuard(o.AllowedHosts, o.TrustedProxies)
+	guard, err := newHostGuard(o.AllowedHosts, o.TrustedProxies)
 	if err != nil {
 		return nil, err
 	}
-	assets, err := loadAssets()
+	assets, err := ui.LoadAssets()
 	if err != nil {
 		return nil, fmt.Errorf("load the console's assets: %w", err)
 	}
 	c := &Console{
-		opts: o, guard: guard, assets: assets, pace: defaultPace,
-		services: map[string]Backend{}, recordNames: map[string]string{}, givenNames: map[string]string{},
+		opts: o, guard: guard, assets: assets, backends: map[string]Backend{}, writers: map[string]*history.Writer{},
+		catchUpTimeout: catchUpTimeout, bodyTimeout: bodyTimeout, stallTimeout: stallTimeout,
 	}
 	c.policy.Store(o.Access)
-	c.acting.ctx, c.acting.stop = context.WithCancel(context.Background())
-	c.hub = newHub(backends, site{base: o.BasePath}, o.Now)
-	c.hub.discreet = o.Access == nil && !o.AllowChanges
-	if c.hub.discreet {
-		c.hub.acknowledges = func(problems.Problem) bool { return false }
-	}
-	c.judge = newJudge(c.hub, o)
-	c.scopes = newScopes(c.hub, c.judge)
-	c.writers = newRecordings(backends, o.Record, c.judge)
-	for _, b := range backends {
-		c.recordNames[b.Name], c.services[b.Name] = b.recorded(), b.withDefaults()
-	}
-	for _, b := range backends {
-		if b.Former == "" {
-			continue
-		}
-		c.givenNames[b.recorded()] = b.Name
-		if c.recordNames[b.Former] == "" {
-			c.recordNames[b.Former] = b.recorded()
-		}
-	}
-	c.echo = c.routes()
+	c.build(backends)
+	c.router = c.routes()
 	return c, nil
 }
+
+// build creates and connects the components. A change in a store flows through them in one direction:
+//
+//	live.Watcher ─▶ live.Model ─┬─────────────────────────────▶ ui.Pages ─▶ stream.Server ─▶ browser
+//	                            ├─▶ live.Mirror (per scope) ──▶    ▲
+//	                            └─▶ alerts.Evaluator ──────────────┘
+//
+// The metrics and the JSON API read the model and the evaluator on request. Actions write to the store, and their
+// effects return through the watcher.
+func (c *Console) build(backends []Backend) {
+	o := c.opts
+	var sources []live.Source
+	for _, b := range backends {
+		c.backends[b.Name] = b.withDefaults()
+		sources = append(sources, c.backends[b.Name].source())
+	}
+	c.model, c.counters = live.New(sources, o.Now), metrics.NewCounters()
+	c.names = newBackendNames(backends, c.model)
+	c.alerts = alerts.New(c.model, alerts.Config{
+		Rules: o.Rules, OnProblem: o.OnProblem, Redact: o.Access != nil, Restores: o.Record != nil,
+	})
+
+	hooks := live.Hooks{OnChange: c.counters.OnChange, OnActs: c.alerts.ApplyActs}
+	if c.alerts.NeedsHolds() {
+		hooks.OnHold = c.alerts.ApplyHold
+	}
+	config := ui.Config{Site: c.site(), Alerts: c.alerts}
+	if !c.allowsActions() { // all users are anonymous, and a worker's error can be as private as its work
+		hooks.Sanitize = redact.ItemErrors
+		config.MayAcknowledge = func(problems.Problem) bool { return false }
+	}
+	for _, b := range backends {
+		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, hooks))
+		if follower, _ := b.Client.(record.Follower); o.Record != nil {
+			c.writers[b.Name] = history.NewWriter(history.WriterConfig{
+				Backend: b.Name, Recorded: b.recorded(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,
+			})
+		}
+	}
+	c.pages = ui.NewPages(c.model, config)
+	c.scopes = newScopes(c.pages, config)
+	c.stream, c.actions = stream.NewServer(o.MaxViewers, c.assets.Version), action.NewRunner()
+}
+
+func (c *Console) site() ui.Site { return ui.Site{Base: c.opts.BasePath} }
+
+// allowsActions reports whether the console may have users who can perform actions.
+func (c *Console) allowsActions() bool { return c.opts.AllowChanges || c.opts.Access != nil }
 
 func (o *Options) withDefaults() (Options, error) {
 	var opts Options
@@ -299,7 +341,7 @@ func validateBackends(backends []Backend) error {
 	}
 	seen := map[string]bool{}
 	for i, b := range backends {
-		problem := backendNameProblem(b.Name)
+		problem := live.BackendNameProblem(b.Name)
 		if seen[b.Name] {
 			problem = fmt.Sprintf("%q is used by more than one backend", b.Name)
 		}
@@ -314,22 +356,6 @@ func validateBackends(backends []Backend) error {
 	return nil
 }
 
-func backendNameProblem(name string) string {
-	switch {
-	case name == "":
-		return "is empty"
-	case len(name) > maxBackendName:
-		return fmt.Sprintf("is %d bytes long; the maximum is %d", len(name), maxBackendName)
-	case !utf8.ValidString(name):
-		return "is not valid UTF-8"
-	case strings.Contains(name, "/"):
-		return `must not contain "/"`
-	case strings.IndexFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) >= 0:
-		return "contains unprintable characters"
-	}
-	return ""
-}
-
 // Run watches the backends until ctx is done. It then closes all update streams, waits for the console's goroutines
 // to exit, and returns nil. Run may be called only once; later calls return an error immediately.
 //
@@ -338,89 +364,24 @@ func (c *Console) Run(ctx context.Context) error {
 	if !c.started.CompareAndSwap(false, true) {
 		return errors.New("run the console: Run may be called only once")
 	}
-	var beside sync.WaitGroup
-	beside.Go(func() { c.judge.run(ctx) })
-	beside.Go(func() { c.storeResolutions(ctx) })
-	beside.Go(func() { c.recall(ctx) })
+	var watchers, background sync.WaitGroup
+	for _, w := range c.watchers {
+		watchers.Go(func() { w.Run(ctx) })
+	}
 	for _, w := range c.writers {
-		beside.Go(func() { w.run(ctx, c.opts.Record, c.opts.Warn) })
+		background.Go(func() { w.Run(ctx) })
+		background.Go(func() { w.Restore(ctx, c.opts.Rules, c.catchUpTimeout) })
 	}
-	c.hub.run(ctx)
-	c.acting.end()
-	beside.Wait()
-	c.mu.Lock()
-	c.closed = true
-	c.mu.Unlock()
-	c.hub.end()
-	c.scopes.end()
-	c.viewers.Wait()
+	background.Go(func() { c.alerts.Run(ctx) })
+	background.Go(func() { c.storeResolutions(ctx) })
+
+	<-ctx.Done()
+	watchers.Wait()
+	c.actions.Close()
+	background.Wait()
+	c.stream.Close()
+	c.model.Close() // ends the streams and the scopes
+	c.scopes.wait()
+	c.stream.Wait()
 	return nil
-}
-
-// ServeHTTP implements [http.Handler]. It aborts a response if the client reads nothing for a minute, and times out a
-// request whose body does not arrive.
-func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	steady := newSteadyWriter(w, c.pace.stall)
-	if r.ContentLength != 0 { // nothing here needs a body, but net/http reads it before it answers
-		_ = steady.control.SetReadDeadline(time.Now().Add(c.pace.write))
-	}
-	c.echo.ServeHTTP(steady, r)
-}
-
-// enter takes a seat for a viewer and reports whether there was one. leave
-// gives it back.
-func (c *Console) enter() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed || c.seats >= c.opts.MaxViewers {
-		return false
-	}
-	c.seats++
-	c.viewers.Add(1)
-	return true
-}
-
-func (c *Console) leave() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.seats--
-	c.viewers.Done()
-}
-
-// following is how many viewers there are, and whether there can be any more after Run.
-func (c *Console) following() (viewers int, stopped bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.seats, c.closed
-}
-
-func (c *Console) routes() *echo.Echo {
-	e := echo.New()
-	e.HTTPErrorHandler = c.failed
-	g := e.Group(c.opts.BasePath)
-	e.Use(c.secure, c.meet, middleware.GzipWithConfig(middleware.GzipConfig{
-		Skipper:   func(ec echo.Context) bool { return ec.IsWebSocket() || ec.Path() == c.opts.BasePath+metricsPath },
-		MinLength: minCompressed,
-	}))
-	if c.opts.BasePath != "" {
-		e.GET(c.opts.BasePath, func(ec echo.Context) error {
-			return ec.Redirect(http.StatusMovedPermanently, c.hub.site.list())
-		})
-	}
-	for path, handler := range map[string]echo.HandlerFunc{
-		"/": c.listPage, "/object": c.objectPage, "/lock": c.objectPage, "/history": c.historyPage, "/item": c.itemPage,
-		"/problems": c.problemsPage, "/acknowledge": c.acknowledgePage,
-		"/api/locks": c.locks, "/api/objects": c.objects, "/api/problems": c.problems, assetPath + ":name": c.asset,
-		apiPath + "history": c.history, apiPath + "stats": c.stats,
-		healthPath: c.health, readyPath: c.ready, metricsPath: c.whole(c.metrics()),
-	} {
-		g.GET(path, handler)
-		g.HEAD(path, handler)
-	}
-	g.GET(actPath, c.actPage)
-	g.POST(actPath, c.changes(c.act))
-	g.POST(apiPath+"act", c.changes(c.apiAct))
-	g.POST("/acknowledge", c.changes(c.acknowledge))
-	g.GET(socketPath, c.socket)
-	return e
 }

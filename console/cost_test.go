@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -84,7 +85,7 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 			s.say(t, event(driver.Reset))
 			s.say(t, test.events...)
 			s.say(t, event(driver.Synced))
-			live(t, c)
+			awaitLive(t, c)
 			bytes, page := allocated(t, c, "/")
 			require.Contains(t, page, `data-name="`+test.name+`"`)
 			require.Less(t, bytes, uint64(1<<20))
@@ -95,43 +96,46 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 	}
 }
 
-// TestViewersSleep: of all that happens, a viewer is woken by what its window shows.
-func TestViewersSleep(t *testing.T) {
-	t.Parallel()
-	h := newTestHub(t)
-	for i := range 100 {
-		h.hold(fmt.Sprintf("lock-%02d", i), true, "1")
+// BenchmarkSecond measures one second in which 1,000 of 50,000 objects change while 200 pages show windows of the list,
+// with 50 different filters.
+func BenchmarkSecond(b *testing.B) {
+	const objects, viewers, changes, frames = 50_000, 200, 1000, 10
+	c := must(New([]Backend{{Name: "etcd", Client: client(b, newScript("etcd"))}}, nil))
+	b.Cleanup(c.model.Close)
+	c.watchers[0].Synced()
+	hold := func(i, turn int) {
+		since := time.Now()
+		c.watchers[0].Apply(recipes.Object{
+			Kind: recipes.KindMutex, Name: fmt.Sprintf("jobs/%06d", i), Holding: 1, HeldSince: since, HoldingSince: []time.Time{since},
+			Entries: []recipes.Entry{{
+				ID: fmt.Sprint(turn), Kind: recipes.KindMutex, Since: since, Token: uint64(turn), Session: fmt.Sprint("session-", i),
+				Owner: recipes.Owner{Program: "worker", Host: fmt.Sprint("web-", i%100), User: "ann", PID: i},
+			}},
+		})
 	}
-	h.mu.Lock()
-	h.tellSums = time.NewTimer(time.Hour) // the sums follow later, to all
-	h.mu.Unlock()
-	top, middle := newPane(h.hub, question{Count: 10}), newPane(h.hub, question{First: 40, Count: 10})
-	other := newPane(h.hub, question{Text: "prog-x", Count: 10})
-	panes := []*pane{top, middle, other}
-	for _, p := range panes {
-		p.next()
-		defer p.close()
+	for i := range objects {
+		hold(i, 1)
 	}
-	for _, test := range []struct {
-		name  string
-		ids   []string
-		woken []bool
-	}{
-		{"lock-05", []string{"1", "2"}, []bool{true, false, false}},
-		{"lock-45", []string{"1", "2"}, []bool{false, true, false}},
-		{"lock-49", nil, []bool{false, true, false}},
-		{"lock-10", []string{"2"}, []bool{false, false, false}},
-		{"lock-50", []string{"2"}, []bool{false, false, false}},
-		{"lock-20-and-a-half", []string{"1"}, []bool{false, false, false}}, // before the window, which stays with its rows
-		{"a", []string{"1"}, []bool{true, false, false}},
-		{"z", []string{"x"}, []bool{false, false, true}},
-	} {
-		h.hold(test.name, true, test.ids...)
-		for i, p := range panes {
-			require.Equal(t, test.woken[i], len(p.woken) > 0, "%s, viewer %d", test.name, i)
-			if len(p.woken) > 0 {
-				d, _ := p.next()
-				require.NotNil(t, d)
+	feeds := make([]stream.Feed, viewers)
+	for i := range feeds {
+		q := stream.Query{Count: 110, First: 37 * i}
+		if i%2 == 1 {
+			q.Text = fmt.Sprint(i % 50)
+		}
+		feeds[i] = stream.NewWindowFeed(c.pages, q)
+		feeds[i].Next()
+	}
+	turn := 1
+	for b.Loop() {
+		for range frames {
+			for range changes / frames {
+				turn++
+				hold(turn*7919%objects, turn)
+			}
+			for _, feed := range feeds {
+				if update, _ := feed.Next(); update != nil {
+					update.Messages()(func([][]byte) bool { return true })
+				}
 			}
 		}
 	}

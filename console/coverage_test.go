@@ -1,8 +1,10 @@
 package console
 
 import (
+	"cmp"
+	"context"
 	"errors"
-	"fmt"
+	"iter"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,42 +22,47 @@ func reached(n int, revision uint64) *recipes.Event {
 	return &recipes.Event{Type: recipes.EventReached, Position: recipes.Position{Position: driver.Position{Revision: revision}, At: minute(n)}}
 }
 
-func TestObserver(t *testing.T) {
-	t.Parallel()
-	var o observer
-	gaps := func(now int) (text string) {
-		for _, gap := range o.coverage(minute(now)).gaps(period{From: minute(0), Until: minute(now)}) {
-			text += fmt.Sprintf("[%v %v]", gap.From.Sub(night).Minutes(), gap.Until.Sub(night).Minutes())
+// An eventSource is a client whose events come from the test.
+type eventSource struct {
+	Watcher
+	events chan *recipes.Event
+	clock  atomic.Pointer[time.Time] // nil, for minute 60, except during handle
+}
+
+func (s *eventSource) now() time.Time { return *cmp.Or(s.clock.Load(), new(minute(60))) }
+
+func (s *eventSource) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.Event, error] {
+	return func(yield func(recipes.Event, error) bool) {
+		for {
+			select {
+			case e := <-s.events:
+				if e != nil && !yield(*e, nil) {
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
 		}
-		return text
 	}
-	o.handle(&recipes.Event{Type: recipes.EventBegun}, minute(1))
-	o.handle(reached(1, 7), minute(1))
-	require.Equal(t, "[0 2]", gaps(2), "the feed has not caught up")
-	o.handle(&recipes.Event{Type: recipes.EventSynced}, minute(2))
-	require.Equal(t, "[0 2]", gaps(3))
+}
 
-	o.handle(reached(4, 8), minute(4))
-	o.handle(&recipes.Event{Type: recipes.EventLost}, minute(5))
-	o.handle(reached(4, 9), minute(6))
-	require.Equal(t, "[0 2][4 6]", gaps(6), "an outage starts at the last confirmed position, and a replay does not end it")
-	o.handle(reached(7, 9), minute(7))
-	require.Equal(t, "[0 2][4 7]", gaps(8), "etcd resumes without another EventSynced")
-
-	o.handle(reached(9, 9), minute(9))
-	o.stop()
-	require.Equal(t, "[0 2][4 7][9 10]", gaps(10))
-
-	for range 2 * maxObserved {
-		o.handle(&recipes.Event{Type: recipes.EventSynced}, minute(11))
-	}
-	require.Len(t, o.coverage(minute(12)).periods, maxObserved)
+// handle delivers an event at the given time.
+func (s *eventSource) handle(e *recipes.Event, at time.Time) {
+	s.clock.Store(&at)
+	s.events <- e
+	s.events <- nil // received once e has been handled
+	s.clock.Store(nil)
 }
 
 // failingShelf is a history database whose writes can fail.
 type failingShelf struct {
 	shelf
 	failing atomic.Bool
+}
+
+func (s *failingShelf) Follow(ctx context.Context, _ string, client record.Follower) error {
+	client.Follow(ctx, recipes.Position{})(func(recipes.Event, error) bool { return true })
+	return ctx.Err()
 }
 
 func (s *failingShelf) Problem() error {
@@ -76,9 +83,9 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 		h.Kind, h.Name, h.Owner, h.End = recipes.KindMutex, "deploy", recipes.Owner{Program: "app"}, recipes.EndUnknown
 		history.AllHolds = append(history.AllHolds, record.Hold{Backend: "a", HoldRecord: h})
 	}
-	c := must(New([]Backend{{Name: "a", Client: fullClient(t, newScript("etcd"))}}, &Options{Record: history, Now: func() time.Time { return minute(60) }}))
-	c.writers[0].works.Store(true)
-	o := &c.writers[0].client.observed
+	o := &eventSource{Watcher: client(t, newScript("etcd")), events: make(chan *recipes.Event)}
+	c := must(New([]Backend{{Name: "a", Client: o}}, &Options{Record: history, Now: o.now}))
+	go c.writers["a"].Run(t.Context())
 	o.handle(&recipes.Event{Type: recipes.EventSynced}, minute(0))
 	o.handle(reached(30, 1), minute(30))
 	o.handle(&recipes.Event{Type: recipes.EventLost}, minute(31))
@@ -109,7 +116,7 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	require.Contains(t, at(50), "This console was observing the backend")
 
 	o.handle(reached(59, 0), minute(59))
-	require.Contains(t, explained(at(50)), shortHolds, "a store without revisions can skip holds")
+	require.Contains(t, explained(at(50)), "On this store, the console can miss short holds.", "a store without revisions can skip holds")
 	history.failing.Store(true)
 	require.Contains(t, explained(at(50)), unobserved, "holds may not have been written")
 }

@@ -59,7 +59,7 @@ func (d *deployment) start(adjust ...func(*Console)) {
 	}
 	c, err := New([]Backend{{Name: "prod", Former: "etcd old", Recorded: d.backend, Client: d.dial(recipes.Owner{}), Act: act}}, &d.opts)
 	require.NoError(d.t, err)
-	c.pace.frame, c.judge.pause = time.Millisecond, time.Millisecond
+	c.stream.Timing.Frame, c.alerts.Interval = time.Millisecond, time.Millisecond
 	for _, f := range adjust {
 		f(c)
 	}
@@ -72,7 +72,7 @@ func (d *deployment) start(adjust ...func(*Console)) {
 		require.NoError(d.t, <-ran)
 	})
 	d.t.Cleanup(d.stop)
-	live(d.t, c)
+	awaitLive(d.t, c)
 }
 
 // problems are those that the console reports to a member of the group "sre".

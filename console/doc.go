@@ -130,5 +130,3 @@
 // While the pointer or the keyboard focus is in the list, rows are updated in place but not reordered. A removed
 // object stays in the list for 5 seconds, marked "free" or "no longer exists".
 package console
-
-//go:generate go tool -modfile=../tools/go.mod templ generate

@@ -14,21 +14,22 @@ import (
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A guard knows the hosts under which the console answers. A page on another
+// A hostGuard knows the hosts under which the console answers. A page on another
 // site can make its own name resolve to this address, and would then be allowed
 // by the browser to read the answers; it can't choose the Host header, though.
 // Names are refused unless they were allowed. An IP address resolves to nothing
 // else, so any is answered, such as that of a machine whose port leads here.
-type guard struct {
+type hostGuard struct {
 	hosts   map[string]bool // "name" for any port, or "name:port"
 	proxies []netip.Prefix  // which say truly whom they ask for, and under which name
 }
 
-func newGuard(allowed []string, proxies []netip.Prefix) (guard, error) {
-	g := guard{hosts: map[string]bool{}, proxies: proxies}
+func newHostGuard(allowed []string, proxies []netip.Prefix) (hostGuard, error) {
+	g := hostGuard{hosts: map[string]bool{}, proxies: proxies}
 	for _, entry := range allowed {
 		name, port := splitHost(entry)
 		_, err := strconv.ParseUint(cmp.Or(port, "0"), 10, 16)
@@ -58,26 +59,26 @@ func splitHost(hostport string) (name, port string) {
 }
 
 // listed reports whether the host was allowed by name.
-func (g guard) listed(hostport string) bool {
+func (g hostGuard) listed(hostport string) bool {
 	name, port := splitHost(hostport)
 	return g.hosts[name] || port != "" && g.hosts[net.JoinHostPort(name, port)]
 }
 
 // answers reports whether the console answers a request that names this host.
-func (g guard) answers(hostport string) bool {
+func (g hostGuard) answers(hostport string) bool {
 	name, _ := splitHost(hostport)
 	_, err := netip.ParseAddr(name)
 	return err == nil || name == "localhost" || g.listed(hostport)
 }
 
 // proxied reports whether a request comes from a trusted proxy.
-func (g guard) proxied(r *http.Request) bool {
+func (g hostGuard) proxied(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from.Addr().Unmap().WithZone("")) })
 }
 
 // host is the one that the browser has asked: a trusted proxy can ask the console under another one.
-func (g guard) host(r *http.Request) string {
+func (g hostGuard) host(r *http.Request) string {
 	if g.proxied(r) {
 		first, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
 		return cmp.Or(strings.TrimSpace(first), r.Host)
@@ -88,7 +89,7 @@ func (g guard) host(r *http.Request) string {
 // streams reports whether the page that asks for a socket may have it: one of
 // the same host and port, or of a host that was allowed by name. Programs that
 // are no browsers send no Origin.
-func (g guard) streams(r *http.Request) bool {
+func (g hostGuard) streams(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" { // browsers say that over HTTPS
 		return true
@@ -104,17 +105,17 @@ func (g guard) streams(r *http.Request) bool {
 }
 
 // hint ends the message to a page that is taken for another site's, and may not be one.
-func (g guard) hint(r *http.Request) string {
+func (g hostGuard) hint(r *http.Request) string {
 	return fmt.Sprintf(". The request was addressed to “%s”. If a proxy rewrites the Host header, configure it to preserve the header, or to send "+
-		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", escape(g.host(r), 100))
+		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", human.Escape(g.host(r), 100))
 }
 
 // maxForm is how many bytes a form may have.
 const maxForm = 1 << 20
 
-// changes is for handlers that change something: browsers may send them what the console's own pages have asked for, and
-// nothing for pages of other sites. Programs that are no browsers say nothing of where they come from.
-func (c *Console) changes(next echo.HandlerFunc) echo.HandlerFunc {
+// sameOrigin protects a handler that changes something against cross-site requests, and limits the size of its form.
+// Clients other than browsers send no origin, and are accepted.
+func (c *Console) sameOrigin(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		r := ec.Request()
 		asked := *r
@@ -127,16 +128,7 @@ func (c *Console) changes(next echo.HandlerFunc) echo.HandlerFunc {
 	}
 }
 
-const (
-	nonceKey    = "nonce"
-	healthPath  = "/healthz"
-	readyPath   = "/readyz"
-	metricsPath = "/metrics"
-	actPath     = "/act"
-	apiPath     = "/api/"
-	assetPath   = "/assets/"
-	socketPath  = "/socket"
-)
+const nonceKey = "nonce" // in the echo.Context
 
 // secure refuses hosts that are not the console's and sets the headers that every
 // answer has.
@@ -155,7 +147,7 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 		if r := ec.Request(); !c.guard.answers(r.Host) && !c.guard.proxied(r) && !c.open(ec.Path(), r.Host) {
 			return echo.NewHTTPError(http.StatusMisdirectedRequest, fmt.Sprintf(
 				"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
-					"or pass the address of your proxy to --trust-proxy.", escape(r.Host, 100)))
+					"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100)))
 		}
 		return next(ec)
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestGuardHosts(t *testing.T) {
 	t.Parallel()
-	g, err := newGuard([]string{"Ops.Example.com", "locks.internal:8443", "[2001:db8::7]:80"}, nil)
+	g, err := newHostGuard([]string{"Ops.Example.com", "locks.internal:8443", "[2001:db8::7]:80"}, nil)
 	require.NoError(t, err)
 	for host, want := range map[string]bool{
 		"localhost": true, "LOCALHOST:8420": true, "localhost.": true,
@@ -29,7 +29,7 @@ func TestGuardHosts(t *testing.T) {
 
 func TestGuardOrigins(t *testing.T) {
 	t.Parallel()
-	g, err := newGuard([]string{"ops.example.com"}, nil)
+	g, err := newHostGuard([]string{"ops.example.com"}, nil)
 	require.NoError(t, err)
 	for _, c := range []struct {
 		origin, host string

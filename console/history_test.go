@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/internal/recordlist"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
@@ -68,7 +69,7 @@ func startWith(t *testing.T, s *shelf) string {
 	return serve(t, c) + "/locks"
 }
 
-func history(t *testing.T, address string) (h statejson.History) {
+func getHistory(t *testing.T, address string) (h statejson.History) {
 	t.Helper()
 	answer, body := get(t, address)
 	require.Equal(t, http.StatusOK, answer.code, body)
@@ -85,13 +86,13 @@ func TestHistory(t *testing.T) {
 		"backend=etcd+a": 25, "backend=etcd://a:2379": 25, "backend=b": 0, "kind=lock": 25, "kind=election,mutex": 25, "kind=queue": 0,
 		"since=2026-12-01T03:07:01Z": 4, "until=2026-12-01T03:00:30Z": 3, "since=2026-12-01T03:01:00Z&until=2026-12-01T03:02:00Z": 6,
 	} {
-		h := history(t, api+"history?"+query)
+		h := getHistory(t, api+"history?"+query)
 		require.Nil(t, h.Acts)
 		require.Len(t, *h.Holds, want, query)
 	}
-	latest := (*history(t, api+"history?limit=1").Holds)[0]
+	latest := (*getHistory(t, api+"history?limit=1").Holds)[0]
 	require.Equal(t, s.AllHolds[24], latest.Record(), "nothing is lost")
-	acts := history(t, api+"history?acts=true&name=jobs/1")
+	acts := getHistory(t, api+"history?acts=true&name=jobs/1")
 	require.Nil(t, acts.Holds)
 	require.Equal(t, s.AllActs[0], (*acts.Acts)[0].Record())
 
@@ -112,7 +113,7 @@ func TestHistoryPages(t *testing.T) {
 		url := listen(t, c)
 		var tokens []string
 		for next, more := "", true; more; more = next != "" {
-			h := history(t, fmt.Sprintf("%s/api/history?limit=%d&cursor=%s", url, limit, next))
+			h := getHistory(t, fmt.Sprintf("%s/api/history?limit=%d&cursor=%s", url, limit, next))
 			for _, hold := range *h.Holds {
 				tokens = append(tokens, hold.Token)
 			}
@@ -137,7 +138,7 @@ func TestHistoryRefusals(t *testing.T) {
 		"history?since=1h&until=2h": "Invalid until “2h”: it must be later than “since”.\n",
 		"history?kind=":             "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
 		"history?cursor=x":          "Invalid cursor “x”: expected a cursor from a previous response.\n",
-		"history?cursor=" + url.QueryEscape(cursor{At: night, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
+		"history?cursor=" + url.QueryEscape(history.Cursor{At: night, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
 		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
 		"stats?limit=3":   "Unknown parameter “limit”. Valid parameters: name, prefix, kind, backend, user, since, until.\n",
 	} {
@@ -218,28 +219,6 @@ func TestTimeline(t *testing.T) {
 	}
 }
 
-// TestTimelineOfManyHolds joins what is too short to be told apart, and keeps what was broken in sight.
-func TestTimelineOfManyHolds(t *testing.T) {
-	t.Parallel()
-	var holds []recipes.HoldRecord
-	for i := range 5000 {
-		at := night.Add(time.Duration(5000-i) * 100 * time.Millisecond)
-		h := recipes.HoldRecord{Since: at, Granted: recipes.Moment{At: at.Add(50 * time.Millisecond)}, Ended: recipes.Moment{At: at.Add(150 * time.Millisecond)}, End: recipes.EndReleased}
-		if i == 2500 {
-			h.End = recipes.EndBroken
-		}
-		holds = append(holds, h)
-	}
-	line := newTimeline(period{From: night, Until: night.Add(time.Hour)}, holds, nil, night.Add(time.Hour))
-	classes := map[string]int{}
-	for _, bar := range line.Bars {
-		classes[bar.Class]++
-	}
-	require.Equal(t, 1, classes["failed"])
-	require.Less(t, len(line.Bars), 50)
-	require.Less(t, line.Height, 150)
-}
-
 // TestBrowserHistory explains a night: from the first page to the lock, to its history, and on to three o'clock. The browser is
 // in another time zone than the servers.
 func TestBrowserHistory(t *testing.T) {
@@ -247,8 +226,8 @@ func TestBrowserHistory(t *testing.T) {
 	browser := startBrowser(t)
 	c, err := New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: deployed()})
 	require.NoError(t, err)
-	at, _ := c.hub.backend("etcd a")
-	c.hub.set(c.hub.backends[0], recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{night}})
+	at, _ := c.model.Backend("etcd a")
+	c.watchers[0].Apply(recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{night}})
 	require.Equal(t, "etcd a", at.Name)
 	page := openTab(browser, t, command(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}))
 	page.open(serve(t, c))

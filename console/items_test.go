@@ -28,7 +28,7 @@ func TestWhyWorkFailedIsPrivate(t *testing.T) {
 		s := newScript("etcd")
 		c, url := start(t, &Options{AllowChanges: allowed}, s)
 		s.say(t, event(driver.Reset), itemOf("1", 5, failures("no such mailbox: 214"), app("a")), event(driver.Synced))
-		live(t, c)
+		awaitLive(t, c)
 		_, answer := get(t, url+"/api/objects")
 		_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 		require.Contains(t, page, "attempt 2 failed")
@@ -40,26 +40,6 @@ func TestWhyWorkFailedIsPrivate(t *testing.T) {
 		}
 		if allowed {
 			require.Contains(t, answer, "no such mailbox: 214: the log of it")
-		}
-	}
-}
-
-func TestReasonOf(t *testing.T) {
-	t.Parallel()
-	for problem, want := range map[string]string{
-		"no such mailbox: 214":                         "no such mailbox: …",
-		"dial tcp 10.0.0.7:5432: connection refused":   "dial tcp …:…: connection refused",
-		"order 7f3a-11 of user_12@example.com is paid": "order … of …@example.com is paid",
-		"exit code 4":                            "exit code 4",
-		"it answered with Status 503 after 2.5s": "it answered with Status 503 after …",
-		"größer als 10 MB":                       "größer als … MB",
-		"":                                       "", "…": "…",
-	} {
-		require.Equal(t, want, reasonOf(problem))
-		require.Equal(t, want, reasonOf(want))
-		require.True(t, failedFor(problem, want))
-		if problem != want {
-			require.Regexp(t, reasonPattern(want), problem)
 		}
 	}
 }

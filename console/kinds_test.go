@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -125,7 +126,7 @@ func TestPartition(t *testing.T) {
 		storedOf(driver.SpaceJob, "broken", 15, `7`, app("ctl-1")),
 	)
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page := get(t, url)
 	row := cells(t, page, "ingest")
 	require.Equal(t, "partition", row["kind"])
@@ -156,7 +157,7 @@ func varied(t *testing.T) (string, *script) {
 	s.say(t, event(driver.Reset))
 	s.say(t, allKinds(app)...)
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	return url, s
 }
 
@@ -312,7 +313,7 @@ func TestPageOfWhatIsNotThere(t *testing.T) {
 		_, page = get(t, url+"/object?backend=etcd&name=job&kind="+string(kind))
 		require.Equal(t, kind.Family() == recipes.KindLock, strings.Contains(page, "app-1"), "a name can be another kind's too")
 	}
-	response, _ := get(t, url+"/object?backend=etcd&name=job&kind="+strings.Repeat("x", maxKind+1))
+	response, _ := get(t, url+"/object?backend=etcd&name=job&kind="+strings.Repeat("x", live.MaxKind+1))
 	require.Equal(t, http.StatusNotFound, response.code)
 }
 
@@ -387,7 +388,7 @@ func TestItemsComeDue(t *testing.T) {
 	c, url := start(t, nil, s)
 	soon := time.Now().Add(2 * time.Second).Format(time.RFC3339Nano)
 	s.say(t, event(driver.Reset), itemOf("1", 5, `,"due":"`+soon+`"`, app("a")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
 	require.Contains(t, f.rows["etcd/queue/mail"], "1 delayed")
@@ -415,7 +416,7 @@ func TestHostileKinds(t *testing.T) {
 		partOf(driver.SpaceGroup, "web", "g3", 95, recipes.KindGroup, fmt.Sprintf(`"published":%s`, quoted), hostile("")),
 		storedOf(driver.SpaceResult, "pay", 96, fmt.Sprintf(`[{"key":%s}]`, quoted), hostile("")),
 		event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	pages := []string{"/", "/?kind=lock"}
 	_, list := get(t, url)
 	for _, m := range regexp.MustCompile(`href="(/object\?[^"]*)"`).FindAllStringSubmatch(list, -1) {
@@ -460,14 +461,4 @@ func TestSnapshotOfAllKinds(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(body), &s))
 	require.Nil(t, s.Objects)
 	require.Len(t, *s.Locks, 4)
-}
-
-func TestShares(t *testing.T) {
-	t.Parallel()
-	require.Equal(t, []share{{"a", "0", "25", "a"}, {"c", "25", "75", "c"}}, shares([]string{"a", "b", "c"}, []int{1, 0, 3}))
-	require.Empty(t, shares([]string{"a"}, []int{0}))
-	require.Equal(t, []bool{true, true, false}, meter{2, 3}.marks())
-	require.Equal(t, []bool{true}, meter{5, 1}.marks(), "more than there are, after the limit was lowered")
-	require.Nil(t, meter{5, 100}.marks())
-	require.Nil(t, meter{}.marks())
 }

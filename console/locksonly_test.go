@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
@@ -34,7 +36,7 @@ func onLeases(t *testing.T, adjust func(*Backend)) (stage, recipes.Entry) {
 	opts.Record = &shelf{}
 	s := stage{t: t, c: must(New([]Backend{backend}, &opts))}
 	s.url = serve(t, s.c)
-	eventually(t, "the lock should be a problem", func() bool { return len(s.c.judge.found()) == 1 })
+	eventually(t, "the lock should be a problem", func() bool { return len(s.c.alerts.Assess().Problems) == 1 })
 	return s, must(client.Inspect(t.Context(), "deploy")).Entries[0]
 }
 
@@ -59,23 +61,23 @@ func TestLocksOnly(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, holder := onLeases(t, want.adjust)
-			for _, a := range acts() {
-				if a.do != "break" {
-					form := filledIn(a.do, "db", recipes.Object{Kind: a.kinds[0], Name: "deploy"})
-					if a.kinds[0] == recipes.KindSemaphore { // which shares its names with locks
+			for _, a := range action.All() {
+				if a.Name != "break" {
+					form := filledIn(a.Name, "db", recipes.Object{Kind: a.Kinds[0], Name: "deploy"})
+					if a.Kinds[0] == recipes.KindSemaphore { // which shares its names with locks
 						form.Set("name", "pool")
 					}
 					for _, path := range []string{"/act", "/api/act"} {
 						response, page := s.send(path, form)
-						require.Equal(t, want.code, response.code, "%s: %s", a.do, page)
+						require.Equal(t, want.code, response.code, "%s: %s", a.Name, page)
 					}
 				}
 			}
-			for _, route := range s.c.echo.Routes() {
+			for _, route := range s.c.router.Routes() {
 				for _, kind := range recipes.Kinds() {
-					for _, a := range acts() {
-						if route.Method == http.MethodGet && (route.Path == actPath || a.do == "break") {
-							response, page := get(t, s.url+route.Path+"?id=1&"+filledIn(a.do, "db", recipes.Object{Kind: kind, Name: "deploy"}).Encode())
+					for _, a := range action.All() {
+						if route.Method == http.MethodGet && (route.Path == ui.ActionPath || a.Name == "break") {
+							response, page := get(t, s.url+route.Path+"?id=1&"+filledIn(a.Name, "db", recipes.Object{Kind: kind, Name: "deploy"}).Encode())
 							require.Less(t, response.code, http.StatusInternalServerError, "%s: %s", route.Path, page)
 						}
 					}
@@ -84,9 +86,9 @@ func TestLocksOnly(t *testing.T) {
 			_, page := get(t, s.url+"/object?backend=db&name=deploy")
 			require.Equal(t, want.code != http.StatusNotFound, strings.Contains(page, "do=ask"))
 
-			response, page := s.send("/acknowledge", url.Values{"id": {s.c.judge.found()[0].ID}, "reason": {"known"}})
+			response, page := s.send("/acknowledge", url.Values{"id": {s.c.alerts.Assess().Problems[0].ID}, "reason": {"known"}})
 			require.Equal(t, http.StatusSeeOther, response.code, page)
-			require.NotNil(t, s.c.judge.found()[0].Acknowledged)
+			require.NotNil(t, s.c.alerts.Assess().Problems[0].Acknowledged)
 			form := filledIn("break", "db", recipes.Object{Kind: recipes.KindLock, Name: "deploy"})
 			form.Set("entry", holder.ID+" "+statejson.Token(holder.Token))
 			response, page = s.send("/api/act", form)
@@ -103,7 +105,7 @@ func TestLeaseStorePages(t *testing.T) {
 	require.Contains(t, textOf(page), "Locks held 1 Lock waiters unknown")
 	require.Equal(t, "waiters unknown", cells(t, page, "deploy")["queue"])
 	_, page = get(t, s.url+"/object?backend=db&name=deploy")
-	require.Contains(t, explained(page), waitersUnknown)
+	require.Contains(t, explained(page), "The number of waiters is unknown because lease stores have no wait queue.")
 	require.NotContains(t, page, "no waiters")
 	_, page = get(t, s.url+"/api/objects")
 	require.Contains(t, page, `"waiters_unknown":true`)
@@ -115,11 +117,7 @@ func TestLeaseStorePages(t *testing.T) {
 	require.NotContains(t, page, "is notified")
 
 	viewers := access.Policy{Rules: []access.Rule{{Users: []string{"ann"}, May: []access.Verb{access.See}}}}
-	require.True(t, s.c.scopes.of(viewers.Rights(access.Person{Name: "ann"})).states()[0].Leases, "restricted roles have their own view")
-	election := detailModel{Backend: backendView{Leases: true}, objectView: objectView{Object: recipes.Object{Kind: recipes.KindElection}}}
-	require.Contains(t, election.next(nil).plain(), "The other candidates are unknown")
-	mixed := summaryModel{tally: tally{waiting: 3}, Leases: true}
-	require.Contains(t, textOf(string(render(summaryStrip(site{}, mixed)))), "Lock waiters at least 3")
+	require.True(t, s.c.scopes.pagesFor(viewers.Rights(access.Person{Name: "ann"})).Model.Backends()[0].Leases, "restricted roles have their own view")
 }
 
 // TestIncompleteConfiguration checks that what an embedding program leaves out causes an error, not a panic.
@@ -139,7 +137,7 @@ func TestIncompleteConfiguration(t *testing.T) {
 			_, page := s.send("/api/act", filledIn(do, "db", recipes.Object{Kind: recipes.KindLock, Name: "deploy"}))
 			require.Contains(t, page, "returned no client")
 		}
-		_, page := s.send("/acknowledge", url.Values{"id": {s.c.judge.found()[0].ID}, "reason": {"known"}})
+		_, page := s.send("/acknowledge", url.Values{"id": {s.c.alerts.Assess().Problems[0].ID}, "reason": {"known"}})
 		require.Contains(t, page, "returned no client")
 	}
 }

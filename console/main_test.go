@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -128,7 +129,7 @@ func start(t testing.TB, opts *Options, scripts ...*script) (*Console, string) {
 	}
 	c, err := New(backends, opts)
 	require.NoError(t, err)
-	c.pace.frame, c.judge.pause, c.hub.linger = time.Millisecond, time.Millisecond, 100*time.Millisecond
+	c.stream.Timing.Frame, c.alerts.Interval, c.model.Linger = time.Millisecond, time.Millisecond, 100*time.Millisecond
 	return c, serve(t, c)
 }
 
@@ -161,10 +162,10 @@ func listen(t testing.TB, h http.Handler) string {
 	return server.URL
 }
 
-// live waits until all backends are.
-func live(t testing.TB, c *Console) {
+// awaitLive waits until all backends are.
+func awaitLive(t testing.TB, c *Console) {
 	t.Helper()
-	eventually(t, "the backends should be live", func() bool { return len(unknown(c.hub.states())) == 0 })
+	eventually(t, "the backends should be live", func() bool { return len(live.NotLive(c.model.Backends())) == 0 })
 }
 
 // answered is what was answered to a request.

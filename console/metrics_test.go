@@ -14,12 +14,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// metrics are the samples of a scrape, by name and labels.
-func metrics(t testing.TB, url string) map[string]float64 {
+// scrapeMetrics are the samples of a scrape, by name and labels.
+func scrapeMetrics(t testing.TB, url string) map[string]float64 {
 	t.Helper()
 	response, text := get(t, url+"/metrics")
 	require.Equal(t, http.StatusOK, response.code, text)
@@ -38,7 +39,7 @@ func TestMetrics(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
-	require.Equal(t, 0.0, metrics(t, url)[`backend_last_seen_timestamp_seconds{backend="etcd"}`])
+	require.Equal(t, 0.0, scrapeMetrics(t, url)[`backend_last_seen_timestamp_seconds{backend="etcd"}`])
 	old, now := time.Now().Add(-time.Hour).UTC().Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339)
 	jobOf := func(name, completed, outcome string) driver.Event {
 		return storedOf(driver.SpaceJob, name, 50, fmt.Sprintf(`{"schedule":"@every 24h0m0s","settled":%q,"completed":%q,`+
@@ -53,8 +54,8 @@ func TestMetrics(t *testing.T) {
 		storedOf(driver.SpaceJob, "broken", 51, `7`, app("ctl-1")),
 	)
 	s.say(t, event(driver.Synced))
-	live(t, c)
-	got := metrics(t, url)
+	awaitLive(t, c)
+	got := scrapeMetrics(t, url)
 	for name, want := range map[string]float64{
 		`backend_up{backend="etcd"}`:                                                     1,
 		`objects{backend="etcd",group="db/",kind="mutex"}`:                               3,
@@ -92,21 +93,21 @@ func TestMetricsOfChanges(t *testing.T) {
 	candidate := partOf(driver.SpaceLock, "main", "e1", 11, recipes.KindElection, `"published":{"priority":3}`, app("ctl-1"))
 	limiter := storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), app("api-1"))
 	s.say(t, event(driver.Reset), candidate, limiter, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	const elections, tokens = `elections{backend="etcd",group="/",kind="election",state=`, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome=`
 	const holds = `hold_duration_seconds_bucket{backend="etcd",group="db/",kind="mutex",le="86400"}`
-	require.Equal(t, 1.0, metrics(t, url)[elections+`"leaderless"}`])
+	require.Equal(t, 1.0, scrapeMetrics(t, url)[elections+`"leaderless"}`])
 
 	next := storedOf(driver.SpaceRate, "api", 41, limiterRecord(530, 21), app("api-1"))
 	rubbish := storedOf(driver.SpaceRate, "junk", 41, strings.ReplaceAll(limiterRecord(0, 0), `"admitted":0`, `"admitted":9223372036854775807`), app("api-1"))
 	s.say(t, removed(candidate), next, removed(limiter), rubbish, put("db/a", "a1", 60, app("web-1")))
 	var got map[string]float64
 	eventually(t, "the lock should be held", func() bool {
-		got = metrics(t, url)
+		got = scrapeMetrics(t, url)
 		return got[`locks_held{backend="etcd",group="db/",kind="mutex"}`] == 1
 	})
 	s.say(t, gone("db/a", "a1"))
-	eventually(t, "the hold should be counted", func() bool { got = metrics(t, url); return got[holds] == 1 })
+	eventually(t, "the hold should be counted", func() bool { got = scrapeMetrics(t, url); return got[holds] == 1 })
 	require.Equal(t, 1.0, got[elections+`"deserted"}`])
 	require.Equal(t, 0.0, got[elections+`"leaderless"}`])
 	require.Equal(t, 30.0, got[tokens+`"admitted"}`])
@@ -114,15 +115,15 @@ func TestMetricsOfChanges(t *testing.T) {
 	require.Contains(t, got, `locks_held{backend="etcd",group="db/",kind="mutex"}`, "what was there is 0 now")
 
 	s.say(t, lost("gone fishing"))
-	eventually(t, "the backend should be down", func() bool { got = metrics(t, url); return got[`backend_up{backend="etcd"}`] == 0 })
+	eventually(t, "the backend should be down", func() bool { got = scrapeMetrics(t, url); return got[`backend_up{backend="etcd"}`] == 0 })
 	require.InDelta(t, time.Now().Unix(), got[`backend_last_seen_timestamp_seconds{backend="etcd"}`], 60)
 	require.Equal(t, 1.0, got[holds], "what has happened stays")
 	require.NotContains(t, got, elections+`"deserted"}`, "nobody knows")
 
 	again := storedOf(driver.SpaceRate, "api", 42, limiterRecord(5, 0), app("api-1"))
 	s.say(t, event(driver.Reset), candidate, again, event(driver.Synced))
-	live(t, c)
-	got = metrics(t, url)
+	awaitLive(t, c)
+	got = scrapeMetrics(t, url)
 	require.Equal(t, 0.0, got[elections+`"deserted"}`])
 	require.Equal(t, 35.0, got[tokens+`"admitted"}`], "it was made anew")
 }
@@ -137,8 +138,8 @@ func TestMetricsBounded(t *testing.T) {
 		s.say(t, put(fmt.Sprintf("%d/x", i), "a", uint64(i+1), app("web-1")))
 	}
 	s.say(t, event(driver.Synced))
-	live(t, c)
-	require.Less(t, len(metrics(t, url)), 1000)
+	awaitLive(t, c)
+	require.Less(t, len(scrapeMetrics(t, url)), 1000)
 }
 
 // TestMetricsAnswer: Prometheus asks for its own format, compressed, and under the name of a service.
@@ -212,11 +213,11 @@ func BenchmarkMetrics(b *testing.B) {
 		}
 	}
 	s.say(b, event(driver.Synced))
-	live(b, c)
+	awaitLive(b, c)
 	var locked time.Duration
 	for b.Loop() {
 		begin := time.Now()
-		c.hub.scrape()
+		c.model.View(func(tx live.Tx) { tx.All() })
 		locked += time.Since(begin)
 		recorder := httptest.NewRecorder()
 		c.ServeHTTP(recorder, httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil))

@@ -4,208 +4,207 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"strconv"
-	"strings"
+	"time"
 
 	"github.com/a-h/templ"
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/stream"
+	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
-	maxName   = 512         // bytes, see recipes.Client.Mutex
-	maxKind   = 64          // bytes, see recipes.Kind
-	maxListed = 100         // rows that the list has without the script, unless asked for all
-	viewRows  = "view=rows" // what the list asks the stream for
+	itemTimeout     = 10 * time.Second // for reading an item from its backend
+	lastHoldTimeout = 2 * time.Second  // for an optional hint from the history
+	maxErrorClass   = 1000             // bytes; no dead letter has a longer error
 )
 
-// pageModel is what all pages have around their content.
-type pageModel struct {
-	Site     site
-	Title    string // of the page
-	Head     string // of the console
-	Version  string
-	ReadOnly bool // nobody can change anything here
-	Visitor  text // who is known to look
-	Nonce    string
-	Assets   map[string]string // by plain name, the addresses
-	Kept     string            // the version of the assets
-
-	List     listQuery // what the list shows that this is, or that one came from
-	Clusters []clusterLink
-
-	View     string // what the stream is asked for; "" for a page without one
-	Epoch    string // "" to be given everything
-	Revision string
-	Now      string // ms since 1970
-	Stamp    string // the same for people
-	parts    []part
+// renderer returns the renderer for a request that is answered with a page.
+func (c *Console) renderer(ec echo.Context) ui.Renderer {
+	user := principalOf(ec)
+	nonce, _ := ec.Get(nonceKey).(string)
+	ec.Response().Header().Set("Referrer-Policy", "same-origin") // so that the next page can link back to a filtered list
+	return ui.Renderer{
+		Pages: user.pages, Site: c.site(), Assets: c.assets, Title: c.opts.Title, Version: c.opts.Version, User: user.name,
+		ReadOnly: !c.opts.AllowChanges && user.name == "", Nonce: nonce, Referer: ec.Request().Referer(), Now: c.opts.Now(),
+	}
 }
 
-// part writes the part of that ID.
-func (m pageModel) part(id string) templ.Component {
-	for _, p := range m.parts {
-		if p.id == id {
-			return raw(p.fragment().html)
-		}
-	}
-	return templ.NopComponent
-}
-
-func (c *Console) page(ec echo.Context, title string) pageModel {
-	now := c.hub.now()
-	m := pageModel{
-		Site: c.hub.site, Title: title, Head: c.opts.Title, Version: c.opts.Version,
-		Assets: map[string]string{}, Kept: c.assets.version,
-		Now: millis(now), Stamp: stamp(now), Visitor: newText(c.visitor(ec).name),
-	}
-	m.ReadOnly = !c.opts.AllowChanges && c.visitor(ec).name == ""
-	m.Nonce, _ = ec.Get(nonceKey).(string)
-	if hub := c.visitor(ec).hub; hub != nil {
-		m.show(hub, hub.cameFrom(ec.Request()))
-	}
-	ec.Response().Header().Set("Referrer-Policy", "same-origin")
-	for name, hashed := range c.assets.names {
-		m.Assets[name] = c.opts.BasePath + assetPath + hashed
-	}
-	return m
-}
-
-// show notes what the list shows.
-func (m *pageModel) show(h *hub, q listQuery) { m.List, m.Clusters = q, h.clusterLinks(q) }
-
-// up is the address of the list.
-func (m pageModel) up() templ.SafeURL { return templ.SafeURL(m.Site.query(m.List)) }
-
-// listModel is the page of all objects.
-type listModel struct {
-	pageModel
-	Kinds kindsModel
-	Rows  []*card
-	Found int  // objects that the query has
-	Total int  // objects, whether the query has them or not
-	Cut   bool // there are more than these rows
-
-	Single bool // all is on one backend, which needs no column
-}
-
-// count says how many objects the page has.
-func (m listModel) count() string {
-	if m.List.text == "" && m.List.kind == "" {
-		return objects(m.Total)
-	}
-	return fmt.Sprintf("%d of %s", m.Found, objects(m.Total))
-}
-
-// listPage is the handler of the list.
-func (c *Console) listPage(ec echo.Context) error {
-	query, err := c.listQuery(ec)
-	if err != nil {
-		return err
-	}
-	hub := c.visitor(ec).hub
-	m := listModel{pageModel: c.page(ec, "Objects"), Single: query.cluster != "" || len(hub.backends) == 1}
-	m.show(hub, query)
-	m.parts = hub.frame(query.cluster)
-	most := maxListed
-	if query.whole {
-		most = math.MaxInt
-	}
-	m.Rows, m.Found, _ = hub.find(newFilter(query), most)
-	m.Cut = len(m.Rows) < m.Found
-	count := hub.tally(query.cluster)
-	m.Total, m.Kinds = count.objects, newKindsModel(m.Site, count, query)
-	m.View = viewRows
-	return answer(ec, http.StatusOK, listPage(m))
-}
-
-// objectModel is the page of one object.
-type objectModel struct {
-	pageModel
-	Backend backendView
-	History string // the address of what the record has of it, "" for none
-	Acts    actBar
-	Hint    *hint // nil if there is something of the name
-}
-
-// objectPage is the handler of one object's page, whether there is one or not.
-func (c *Console) objectPage(ec echo.Context) error {
-	v, err := c.objectView(ec)
-	if err != nil {
-		return err
-	}
-	hub := c.visitor(ec).hub
-	u := hub.current(v)
-	name := newText(v.object.Name)
-	m := objectModel{pageModel: c.page(ec, name.Shown), Backend: v.backend, Acts: c.newActBar(ec, v)}
-	m.Hint = c.hintFor(ec.Request().Context(), c.visitor(ec), v)
-	if c.opts.Record != nil {
-		m.History = c.hub.site.history(v.backend.Name, v.object)
-	}
-	m.parts = u.parts
-	m.View = "view=object&" + objectQuery(v.backend.Name, v.object)
-	if v.whole {
-		m.View += "&" + showAll
-	}
-	m.View += reasonQuery(v.reason)
-	m.Epoch, m.Revision = hub.epoch, strconv.FormatUint(u.revision, 10)
-	return answer(ec, http.StatusOK, objectPage(m))
-}
-
-// objectView reads which object is meant. Without a kind it is a lock.
-func (c *Console) objectView(ec echo.Context) (view, error) {
-	who := c.visitor(ec)
-	b, ok := who.hub.backend(ec.FormValue("backend"))
-	if !ok {
-		return view{}, c.noBackend(ec.FormValue("backend"))
-	}
-	o := recipes.Object{Kind: recipes.Kind(cmp.Or(ec.FormValue("kind"), string(recipes.KindLock))), Name: ec.FormValue("name")}
-	if o.Name == "" || len(o.Name) > maxName || len(o.Kind) > maxKind {
-		return view{}, echo.NewHTTPError(http.StatusNotFound, "An object name must be 1 to 512 bytes long.")
-	}
-	if !who.may(access.See, b.Name, o.Name) {
-		return view{}, echo.NewHTTPError(http.StatusForbidden, "You do not have permission to see this object. "+who.refusal(access.See, b.Name, o.Name))
-	}
-	return view{backend: b, object: o, whole: ec.QueryParam("show") == "all", reason: readReason(ec.QueryParam("error"))}, nil
-}
-
-// failed answers with a page that says what went wrong, or with a line.
-func (c *Console) failed(err error, ec echo.Context) {
-	if ec.Response().Committed {
-		return
-	}
-	code, what := http.StatusInternalServerError, "An internal error occurred."
-	var known *echo.HTTPError
-	if errors.As(err, &known) {
-		code, what = known.Code, http.StatusText(known.Code)
-		if said, ok := known.Message.(string); ok && said != what {
-			what = said
-		} else if code == http.StatusNotFound {
-			what = "Page not found."
-		}
-	}
-	if path := ec.Request().URL.Path; strings.HasPrefix(path, c.opts.BasePath+apiPath) || path == c.hub.site.socket() { // programs ask there
-		_ = ec.String(code, what+"\n")
-		return
-	}
-	m := c.page(ec, strconv.Itoa(code)+" "+http.StatusText(code))
-	_ = answer(ec, code, errorPage(m, what)) // whoever asked has gone
-}
-
-// answer writes a page as it is rendered: what is long in it is shared with others, and not copied for a reader
-// who may be slow.
-func answer(ec echo.Context, code int, content templ.Component) error {
+// writePage streams a page, so that its large shared parts are not copied for a slow client.
+func writePage(ec echo.Context, code int, content templ.Component) error {
 	ec.Response().Header().Set(echo.HeaderContentType, echo.MIMETextHTMLCharsetUTF8)
 	ec.Response().WriteHeader(code)
-	w := bufio.NewWriterSize(ec.Response(), maxPiece/2)
+	w := bufio.NewWriterSize(ec.Response(), writeChunk/2)
 	if err := content.Render(context.Background(), w); err != nil {
-		return err // the reader has gone
+		return err
 	}
 	return w.Flush()
+}
+
+func (c *Console) listPage(ec echo.Context) error {
+	query, err := parseListQuery(ec)
+	if err != nil {
+		return err
+	}
+	return writePage(ec, http.StatusOK, c.renderer(ec).List(query))
+}
+
+func parseListQuery(ec echo.Context) (ui.ListQuery, error) {
+	q := ui.ParseListQuery(ec.QueryParams())
+	if name := ec.QueryParam("cluster"); name != "" {
+		b, err := findBackend(ec, name)
+		q.Backend = b.Name
+		return q, err
+	}
+	return q, nil
+}
+
+// findBackend returns the backend with the given name or former name, if the user may see it.
+func findBackend(ec echo.Context, name string) (live.Backend, error) {
+	b, ok := principalOf(ec).pages.Model.Backend(name)
+	if !ok {
+		return b, echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("Backend “%s” not found.", human.Escape(name, 100)))
+	}
+	return b, nil
+}
+
+// parseObjectView returns the object that a request selects, if the user may see it. The kind defaults to lock.
+func parseObjectView(ec echo.Context) (ui.View, error) {
+	b, err := findBackend(ec, ec.FormValue("backend"))
+	if err != nil {
+		return ui.View{}, err
+	}
+	o := recipes.Object{Kind: cmp.Or(recipes.Kind(ec.FormValue("kind")), recipes.KindLock), Name: ec.FormValue("name")}
+	if o.Name == "" || len(o.Name) > live.MaxName || len(o.Kind) > live.MaxKind {
+		return ui.View{}, echo.NewHTTPError(http.StatusNotFound, "An object name must be 1 to 512 bytes long.")
+	}
+	if refusal := principalOf(ec).check(access.See, b.Name, o.Name); refusal != "" {
+		return ui.View{}, echo.NewHTTPError(http.StatusForbidden, "You do not have permission to see this object. "+refusal)
+	}
+	class := ec.QueryParam("error")
+	return ui.View{Backend: b.Name, Object: o, ShowAll: ec.QueryParam("show") == "all", ErrorClass: class[:min(len(class), maxErrorClass)]}, nil
+}
+
+func (c *Console) objectPage(ec echo.Context) error {
+	v, err := parseObjectView(ec)
+	if err != nil {
+		return err
+	}
+	user := principalOf(ec)
+	opts := ui.ObjectOptions{Query: ec.QueryParams(), Refusal: func(a *action.Action) string {
+		if c.backends[v.Backend].Act == nil || !c.allowsActions() {
+			return "" // the button leads to the equivalent command
+		}
+		return user.check(a.Permission, v.Backend, v.Object.Name)
+	}}
+	if c.opts.Record != nil {
+		opts.LastHold = func() (last recipes.HoldRecord) {
+			ctx, cancel := context.WithTimeout(ec.Request().Context(), lastHoldTimeout)
+			defer cancel()
+			q := c.objectQuery(v)
+			q.Limit = 1
+			for h, err := range c.historyFor(user).Holds(ctx, q) {
+				if err == nil {
+					last = h.HoldRecord
+				}
+			}
+			return last
+		}
+	}
+	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, opts))
+}
+
+func (c *Console) problemsPage(ec echo.Context) error {
+	return writePage(ec, http.StatusOK, c.renderer(ec).Problems())
+}
+
+// itemPage reads an item from its backend, because the model contains neither the values nor the output of work.
+func (c *Console) itemPage(ec echo.Context) error {
+	user, backend, name, id := principalOf(ec), ec.QueryParam("backend"), ec.QueryParam("name"), ec.QueryParam("id")
+	b, ok := user.pages.Model.Backend(backend)
+	if !ok || name == "" || len(name) > live.MaxName || id == "" || len(id) > live.MaxName || !user.may(access.See, backend, name) {
+		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
+	}
+	r := c.renderer(ec)
+	var item recipes.QueuedItem[json.RawMessage]
+	if refusal := user.check(access.SeeValues, b.Name, name); refusal != "" {
+		return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, "The item's value and errors are hidden. "+refusal))
+	}
+	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemTimeout)
+	defer cancel()
+	watcher, err := connected(ctx, c.backends[b.Name].Client)
+	if err != nil {
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
+	}
+	client, ok := watcher.(*recipes.Client)
+	if !ok {
+		return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, "The console cannot read individual items from this backend."))
+	}
+	q, err := recipes.NewQueue[json.RawMessage](client, name, nil)
+	if err != nil {
+		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
+	}
+	switch item, err = q.Item(ctx, id); {
+	case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrInvalid):
+		return echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
+	case err != nil:
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
+	}
+	return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, ""))
+}
+
+// socket connects a client to the update stream.
+func (c *Console) socket(ec echo.Context) error {
+	r, user, query := ec.Request(), principalOf(ec), ec.QueryParams()
+	if !c.guard.streams(r) {
+		return echo.NewHTTPError(http.StatusForbidden, "Cross-origin connections to the update stream are not allowed"+c.guard.hint(r))
+	}
+	var revision uint64 // 0 requests a snapshot
+	if query.Get("epoch") == user.pages.Model.Epoch {
+		revision, _ = strconv.ParseUint(query.Get("revision"), 10, 64)
+	}
+	var client stream.Client
+	switch name := query.Get("view"); name {
+	case "rows":
+		client.Feed = stream.NewWindowFeed(user.pages, stream.ParseQuery(query))
+	case "object":
+		v, err := parseObjectView(ec)
+		if err != nil {
+			return err
+		}
+		client.Feed, client.Slow = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
+	default:
+		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems"}, revision)
+	}
+	if user.policy != nil {
+		client.Allowed = user.hasSameScope
+	}
+	if c.stream.Serve(ec.Response(), r, client) != nil {
+		return echo.NewHTTPError(http.StatusServiceUnavailable, "The console has reached its limit of live connections or is shutting down.")
+	}
+	return nil
+}
+
+func (c *Console) asset(ec echo.Context) error {
+	file, ok := c.assets.Lookup(ec.Param("name"))
+	if !ok {
+		return echo.NewHTTPError(http.StatusNotFound, fmt.Sprintf("File “%s” not found.", human.Escape(ec.Param("name"), 100)))
+	}
+	h := ec.Response().Header()
+	h.Set("Cache-Control", "public, max-age=31536000, immutable")
+	h.Set("ETag", file.ETag)
+	if ec.Request().Header.Get("If-None-Match") == file.ETag {
+		return ec.NoContent(http.StatusNotModified)
+	}
+	return ec.Blob(http.StatusOK, file.ContentType, file.Data)
 }

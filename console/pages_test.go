@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	neturl "net/url"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,9 +15,14 @@ import (
 	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
+
+// The documented row limits of the list and of an object's tables.
+const maxListed, maxQueue = 100, 200
 
 // furnished is a console that shows some locks of two services.
 func furnished(t *testing.T) (*Console, string, *script) {
@@ -34,7 +40,7 @@ func furnished(t *testing.T) (*Console, string, *script) {
 			Queue: driver.Queue{Space: driver.SpaceLock, Name: "legacy"}, ID: "5", Revision: 3,
 			Value: []byte("10.0.0.9"), Created: time.Now(),
 		}}, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	return c, url, a
 }
 
@@ -111,7 +117,7 @@ func TestClusters(t *testing.T) {
 	a.say(t, event(driver.Reset), put("jobs/daily", "1", 10, program("p")), put("jobs/daily", "2", 11, program("q")), event(driver.Synced))
 	b.say(t, event(driver.Reset), put("jobs/daily", "1", 10, program("p")), put("jobs/nightly", "1", 12, program("p")), event(driver.Synced))
 	z.say(t, event(driver.Reset), storedOf(driver.SpaceBarrier, "frozen", 33, "{}", program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 
 	_, page := get(t, url)
 	require.Contains(t, page, `<a href="/?cluster=etcd+b" data-cluster="etcd b" aria-current="false">`)
@@ -144,7 +150,7 @@ func TestClusters(t *testing.T) {
 	require.Contains(t, page, "<bdi>prod</bdi>")
 	require.Contains(t, page, ">holder</span>")
 	for _, name := range []string{"prod", "etcd 10.0.0.1:2379", "etcd://a:2379"} {
-		past := history(t, url+"/api/history?backend="+neturl.QueryEscape(name))
+		past := getHistory(t, url+"/api/history?backend="+neturl.QueryEscape(name))
 		require.Len(t, *past.Holds, 3, name)
 		require.Equal(t, "prod", (*past.Holds)[0].Backend)
 	}
@@ -159,7 +165,7 @@ func crowded(t *testing.T) (string, *script) {
 		s.say(t, put(fmt.Sprintf("lock-%03d", i), "a", uint64(i+1), program("p")))
 	}
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	return url, s
 }
 
@@ -209,7 +215,7 @@ func TestSharedHolders(t *testing.T) {
 	}
 	s.say(t, put("index", "build-1", 4, recipes.Owner{Program: "rebuild", Host: "build-1"}))
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page := get(t, url+"/")
 	require.Contains(t, page, "and 2 other holders")
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
@@ -227,7 +233,7 @@ func TestLockPageOfALongQueue(t *testing.T) {
 		s.say(t, put("hot", string(rune('a'+i)), uint64(i+1), recipes.Owner{Program: "p", Host: fmt.Sprintf("node-%d.", i)}))
 	}
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page := get(t, url+"/lock?backend=etcd&name=hot")
 	require.Equal(t, maxQueue-1, strings.Count(page, ">waiting</span>"))
 	require.Contains(t, page, "50 more not shown.")
@@ -253,7 +259,7 @@ func TestDeadLettersAreSeen(t *testing.T) {
 		s.say(t, itemOf(fmt.Sprint("item-", i), uint64(i+1), "", program("p")))
 	}
 	s.say(t, itemOf("bad-one", 999, `,"dead":"nobody could"`, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 	require.Contains(t, page, "bad-one")
 	require.Contains(t, page, "7 more not shown.")
@@ -376,7 +382,7 @@ func TestBelowABasePath(t *testing.T) {
 	mux.Handle("/ops/locks", c)
 	url := listen(t, mux)
 	s.say(t, event(driver.Reset), put("a", "1", 2, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 
 	response, page := get(t, url+"/ops/locks")
 	require.Equal(t, "/ops/locks/", response.path)
@@ -403,7 +409,7 @@ func TestHostileText(t *testing.T) {
 	hostile := put("evil/"+evil+"\xfe", evil, 2, recipes.Owner{Program: evil, Host: evil, User: evil, Label: evil + strings.Repeat("x", 5000)})
 	hostile.Entry.Session = evil
 	s.say(t, event(driver.Reset), hostile, foreign, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 
 	_, list := get(t, url)
 	href := regexp.MustCompile(`href="(/object\?backend=etcd&amp;kind=mutex&amp;name=evil[^"]*)"`).FindStringSubmatch(list)
@@ -439,7 +445,7 @@ func TestEmptyListSaysWhatItKnows(t *testing.T) {
 	require.Contains(t, page, "is connecting. Its objects have not been loaded yet.")
 	require.Contains(t, page, "No objects to show yet.")
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page = get(t, url)
 	require.Contains(t, page, "lockctl hold NAME -- CMD")
 	s.say(t, lost("connection refused"))
@@ -453,7 +459,7 @@ func TestDeniedBackend(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, driver.Event{Err: driver.ErrDenied})
-	eventually(t, "the refusal should show", func() bool { return c.hub.states()[0].State == stateLost })
+	eventually(t, "the refusal should show", func() bool { return c.model.Backends()[0].State == live.StateLost })
 	_, page := get(t, url)
 	require.Contains(t, page, "access denied")
 }
@@ -472,7 +478,7 @@ func TestHealth(t *testing.T) {
 	require.Equal(t, "degraded", h.Status)
 	require.Equal(t, "connecting", h.Backends[0].State)
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	h = health()
 	require.Equal(t, "ok", h.Status)
 	require.Equal(t, BackendStatus{Name: "etcd", Engine: "etcd", State: "live", Since: h.Backends[0].Since}, h.Backends[0])
@@ -490,7 +496,7 @@ func TestSnapshot(t *testing.T) {
 	require.Contains(t, response.header.Get("Content-Type"), "application/json")
 	var s Snapshot
 	require.NoError(t, json.Unmarshal([]byte(body), &s))
-	require.Equal(t, c.hub.epoch, s.Epoch)
+	require.Equal(t, c.model.Epoch, s.Epoch)
 	require.Len(t, s.Backends, 2)
 	require.Len(t, *s.Locks, 4)
 	daily := (*s.Locks)[2]
@@ -516,7 +522,7 @@ func TestStrangeAddresses(t *testing.T) {
 	c, url := start(t, nil, s)
 	long := strings.Repeat("long/", 60)
 	s.say(t, event(driver.Reset), put("caf\xe9", "a", 1, program("p")), put(long, "b", 2, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	for query, want := range map[string]int{
 		"caf%E9": 1, `caf\xe9`: 1, long: 1, "caf%09%0D%0A%20": 1, "%FF": 0, "%00": 0, "%E2%80%AE": 0, strings.Repeat("%F0%9F%98%80", 5000): 0, "%zz": 2,
 	} {
@@ -534,5 +540,14 @@ func TestStrangeAddresses(t *testing.T) {
 			require.NotContains(t, page, "\u202e", address)
 			require.Less(t, len(page), 50_000, address)
 		}
+	}
+}
+
+// TestPlaceHasAll compares what the console says of those who take part with what the command does.
+func TestPlaceHasAll(t *testing.T) {
+	t.Parallel()
+	for _, field := range exported(statejson.Entry{}) {
+		_, ok := reflect.TypeFor[Place]().FieldByName(field.Name)
+		require.True(t, ok, "%s is missing in /api/objects", field.Name)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -57,7 +58,7 @@ rules:
 	require.Contains(t, b.eval("document.body.innerText"), "This requires the “break” permission, which is granted to: sre.")
 	lock := s.seen(recipes.KindLock, "deploy/prod", held)
 	form := url.Values{
-		"do": {"break"}, "backend": {"mem"}, "name": {"deploy/prod"}, "typed": {"deploy/prod"}, "reason": {"because"}, "entry": {entryValue(lock.Entries[0])},
+		"do": {"break"}, "backend": {"mem"}, "name": {"deploy/prod"}, "typed": {"deploy/prod"}, "reason": {"because"}, "entry": {action.EntryValue(lock.Entries[0])},
 	}
 	send := "fetch('/act', {method: 'POST', body: new URLSearchParams('" + form.Encode() + "')}).then(r => document.title = r.status)"
 	b.eval("void " + send + " || ''")

@@ -22,6 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -200,7 +202,7 @@ func (c crawler) socket(query string) (all string) {
 // each joins what a request returns for every object.
 func (c crawler) each(request func(o recipes.Object, query string) string) (all string) {
 	for _, o := range c.objects {
-		all += request(o, objectQuery("prod", o))
+		all += request(o, url.Values{"backend": {"prod"}, "kind": {string(o.Kind)}, "name": {o.Name}}.Encode())
 	}
 	return all
 }
@@ -208,10 +210,8 @@ func (c crawler) each(request func(o recipes.Object, query string) string) (all 
 // eachAct joins what a request returns for every action on every object.
 func (c crawler) eachAct(request func(form url.Values) string) string {
 	return c.each(func(o recipes.Object, _ string) (all string) {
-		for _, a := range acts() {
-			if a.fits(o.Kind, Backend{}) {
-				all += request(filledIn(a.do, "prod", o))
-			}
+		for _, a := range action.For(o.Kind, live.Backend{}) {
+			all += request(filledIn(a.Name, "prod", o))
 		}
 		return all
 	})
@@ -278,7 +278,7 @@ var probes = map[string]probe{
 	"GET /metrics":      {plainly("/metrics"), ""},
 	"GET /healthz":      {plainly("/healthz"), ""},
 	"GET /readyz":       {plainly("/readyz"), ""},
-	"GET /assets/:name": {func(c crawler) string { return c.get(assetPath + c.c.assets.names["icon.svg"]) }, ""},
+	"GET /assets/:name": {func(c crawler) string { return c.get(c.c.assets.Path("icon.svg")) }, ""},
 	"POST /act":         {func(c crawler) string { return c.conflicts("/act") }, "register failure"},
 	"POST /api/act":     {func(c crawler) string { return c.conflicts("/api/act") }, ""},
 	"GET /act": {func(c crawler) string {
@@ -355,7 +355,7 @@ func plantForeign(t *testing.T, server *etcdtest.Server) {
 func TestRedaction(t *testing.T) {
 	t.Parallel()
 	d, objects, notified := planted(t)
-	for _, route := range d.c.echo.Routes() {
+	for _, route := range d.c.router.Routes() {
 		if route.Method != http.MethodHead { // which has the handler of GET
 			require.Contains(t, slices.Collect(maps.Keys(probes)), route.Method+" "+route.Path, "add a probe for the new route")
 		}
@@ -445,4 +445,13 @@ func TestRedactionKnowsEveryField(t *testing.T) {
 		}
 		require.ElementsMatch(t, strings.Fields(want), texts, "%T", value)
 	}
+}
+
+func exported(v any) (fields []reflect.StructField) {
+	for _, f := range reflect.VisibleFields(reflect.TypeOf(v)) {
+		if f.IsExported() && len(f.Index) == 1 {
+			fields = append(fields, f)
+		}
+	}
+	return fields
 }

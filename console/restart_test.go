@@ -51,11 +51,7 @@ func (d *deployment) acknowledge() {
 func (d *deployment) restart(adjust ...func(*Console)) {
 	d.stop()
 	d.start(adjust...)
-	eventually(d.t, "the audit log should be read", func() bool {
-		d.c.hub.mu.Lock()
-		defer d.c.hub.mu.Unlock()
-		return len(d.c.hub.backends[0].acts) > 0
-	})
+	eventually(d.t, "the audit log should be read", func() bool { return d.c.model.Stats().AuditedObjects > 0 })
 }
 
 // recorded waits until the history has a hold that meets the condition.
@@ -211,7 +207,7 @@ func TestAcknowledgementEndsWithItsProblem(t *testing.T) {
 	require.NoError(t, d.mails().Revive(t.Context(), "first"))
 	eventually(t, "the problem should be gone", func() bool { return len(d.problems()) == 0 })
 	d.ahead.Add(int64(2 * time.Minute))
-	d.c.judge.wake()
+	d.c.alerts.Wake()
 	eventually(t, "the problem should be resolved", resolved.Load)
 	d.fail()
 	require.Nil(t, d.problem().Acknowledged)
@@ -261,7 +257,7 @@ func TestAcknowledgedElectionAcrossRestarts(t *testing.T) {
 	d.recorded(func(h record.Hold) bool { return !h.Ended.IsZero() })
 	d.acknowledge()
 	acknowledged := time.Now()
-	soon := func(c *Console) { c.judge.patience = time.Millisecond }
+	soon := func(c *Console) { c.catchUpTimeout = time.Millisecond }
 	d.restart(soon)
 	require.NotNil(t, d.problem().Acknowledged)
 
@@ -314,9 +310,9 @@ func TestRecallRetries(t *testing.T) {
 	s := newScript("etcd")
 	c, _ := start(t, &Options{Record: history, Warn: func(string) { history.problem.Store(nil) }}, s)
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	eventually(t, "the recent loss should be reported", func() bool { return len(c.judge.found()) > 0 })
-	require.Len(t, c.judge.found(), 1)
-	require.Equal(t, "lock-0", c.judge.found()[0].Name)
+	eventually(t, "the recent loss should be reported", func() bool { return len(c.alerts.Assess().Problems) > 0 })
+	require.Len(t, c.alerts.Assess().Problems, 1)
+	require.Equal(t, "lock-0", c.alerts.Assess().Problems[0].Name)
 }
 
 // assessment returns the problems that the console reports, and whether it claims that the list is complete.
@@ -343,7 +339,7 @@ func TestNoFalseRecoveryAfterRestart(t *testing.T) {
 	d.recorded(func(h record.Hold) bool { return !h.Ended.IsZero() })
 	d.problem()
 	first := func() (found int) {
-		d.start(func(c *Console) { c.judge.patience = time.Hour }) // catching up must not depend on a timer
+		d.start(func(c *Console) { c.catchUpTimeout = time.Hour }) // catching up must not depend on a timer
 		eventually(t, "the list should become complete", func() (complete bool) {
 			found, complete = d.assessment("")
 			return complete
@@ -365,15 +361,15 @@ func TestMissingSinceUnknown(t *testing.T) {
 	opts := only(problems.Leaderless)
 	opts.Rules[0].Names, opts.Rules[0].LongerThan = []string{"boss"}, time.Hour
 	d := deploy(t, etcdtest.Start(t), "missing", opts)
-	d.start(func(c *Console) { c.judge.patience = time.Millisecond })
+	d.start(func(c *Console) { c.catchUpTimeout = time.Millisecond })
 	eventually(t, "other names should be known", func() bool { _, complete := d.assessment("other"); return complete })
 	const series = `lockctl_problems{backend="prod",rule="rule",severity="warning"}`
 	found, complete := d.assessment("")
 	require.Zero(t, found)
 	require.False(t, complete)
-	require.NotContains(t, metrics(t, d.url), series)
+	require.NotContains(t, scrapeMetrics(t, d.url), series)
 
 	must(must(election.New(d.client, "boss", nil)).Campaign(t.Context(), ""))
 	eventually(t, "a leader should settle it", func() bool { _, complete := d.assessment(""); return complete })
-	require.Contains(t, metrics(t, d.url), series)
+	require.Contains(t, scrapeMetrics(t, d.url), series)
 }

@@ -16,8 +16,8 @@ import (
 func TestRevokedStreamGetsNoUpdate(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, etcdtest.Start(t), "stream", Options{Access: policyOf("rules: [{groups: sre, may: all}]")})
-	d.start(func(c *Console) { c.pace.beat, c.pace.pong = time.Hour, time.Hour })
-	conn := stream(t, d.url, as("ann", "sre"))
+	d.start(func(c *Console) { c.stream.Timing.Heartbeat, c.stream.Timing.Pong = time.Hour, time.Hour })
+	conn := dialStream(t, d.url, as("ann", "sre"))
 	require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
 	require.NoError(t, d.c.SetAccess(&access.Policy{}))
 	must(must(d.client.Mutex("after-revocation", nil)).Lock(t.Context()))
@@ -38,16 +38,16 @@ func TestRevokedStreamGetsNoUpdate(t *testing.T) {
 func TestRevocationWithdrawsRequests(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, etcdtest.Start(t), "ask", Options{Access: policyOf("rules: [{users: [ann, bob], may: ask}]")})
-	d.start(func(c *Console) { c.pace.beat = 10 * time.Millisecond })
+	d.start(func(c *Console) { c.actions.Recheck = 10 * time.Millisecond })
 	holds := map[string]*recipes.Hold{}
 	for _, user := range []string{"ann", "bob"} {
 		holds[user] = must(must(d.client.Mutex(user, nil)).Lock(t.Context()))
 		response, page := d.send("/api/act", filledIn("ask", "prod", recipes.Object{Kind: recipes.KindLock, Name: user}), "X-Forwarded-User", user)
 		require.Equal(t, http.StatusOK, response.code, page)
 	}
-	require.EqualValues(t, 2, d.c.acting.asks.Load())
+	require.EqualValues(t, 2, d.c.actions.Tasks())
 	require.NoError(t, d.c.SetAccess(policyOf("rules: [{users: ann, may: ask}, {users: bob, may: see}]")))
-	eventually(t, "one request should be withdrawn", func() bool { return d.c.acting.asks.Load() == 1 })
+	eventually(t, "one request should be withdrawn", func() bool { return d.c.actions.Tasks() == 1 })
 	require.NoError(t, holds["ann"].Unlock(t.Context()))
-	eventually(t, "the remaining request should be ann's", func() bool { return d.c.acting.asks.Load() == 0 })
+	eventually(t, "the remaining request should be ann's", func() bool { return d.c.actions.Tasks() == 0 })
 }

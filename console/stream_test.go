@@ -14,6 +14,9 @@ import (
 	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/stream"
+	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -28,6 +31,10 @@ type follower struct {
 	parts    map[string]string
 	frames   int // messages with content
 }
+
+type rowMessage struct{ Key, HTML string }
+
+type partMessage struct{ ID, HTML string }
 
 type frame struct {
 	Type     string        `json:"type"`
@@ -114,11 +121,11 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), put("jobs/daily", "a", 5, program("report")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 
 	first, second := follow(t, url, "view=list"), follow(t, url, "view=list")
-	require.Equal(t, c.hub.epoch, first.hello.Epoch)
-	require.Equal(t, c.assets.version, first.hello.Assets)
+	require.Equal(t, c.model.Epoch, first.hello.Epoch)
+	require.Equal(t, c.assets.Version, first.hello.Assets)
 	require.WithinDuration(t, time.Now(), time.UnixMilli(first.hello.Now), time.Minute)
 	require.Equal(t, "snapshot", first.next().Type)
 	require.Equal(t, "snapshot", second.next().Type)
@@ -147,14 +154,14 @@ func TestStreamReplaysAfterReconnect(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
 	require.Len(t, f.rows, 3)
 	require.NoError(t, f.conn.Close())
 
 	s.say(t, gone("a", "1"), put("b", "4", 8, program("p")))
-	eventually(t, "the change should arrive", func() bool { return len(changes(c.hub, f.revision).rows) == 2 })
+	eventually(t, "the change should arrive", func() bool { return len(c.pages.Since(ui.View{}, f.revision).Rows) == 2 })
 	query := fmt.Sprintf("view=list&epoch=%s&revision=%d", f.hello.Epoch, f.revision)
 	again := follow(t, url, query)
 	m := again.next()
@@ -178,7 +185,7 @@ func TestStreamOfOneLock(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), put("other", "o", 5, program("p")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=object&backend=etcd&name=jobs/daily")
 	f.next()
 	require.Contains(t, f.parts["object"], "has not seen any lock with this name")
@@ -194,7 +201,7 @@ func TestStreamOfOneLock(t *testing.T) {
 
 	require.NoError(t, f.conn.Close())
 	s.say(t, gone("jobs/daily", "a"), gone("jobs/daily", "b"))
-	eventually(t, "it should be free", func() bool { return c.hub.current(view{}).rows == nil })
+	eventually(t, "it should be free", func() bool { return len(c.pages.Since(ui.View{}, 0).Rows) == 0 })
 	again := follow(t, url, fmt.Sprintf("view=object&backend=etcd&name=jobs/daily&epoch=%s&revision=%d", f.hello.Epoch, f.revision))
 	again.next()
 	require.Contains(t, again.parts["object"], "This lock is not held")
@@ -204,9 +211,9 @@ func TestStreamCoalesces(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
-	c.pace.frame = 50 * time.Millisecond
+	c.stream.Timing.Frame = 50 * time.Millisecond
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
 	f.frames = 0
@@ -226,9 +233,9 @@ func TestStreamOfASlowViewer(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
-	c.pace.frame, c.pace.write, c.pace.pong = time.Nanosecond, time.Minute, time.Minute
+	c.stream.Timing.Frame, c.stream.Timing.Write, c.stream.Timing.Pong = time.Nanosecond, time.Minute, time.Minute
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
 	f.frames = 0
@@ -260,12 +267,12 @@ func TestStreamInPieces(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset))
-	const n = 2*maxRows + 7
+	const n = 2*stream.MaxRows + 7
 	for i := range n {
 		s.say(t, put(fmt.Sprint("lock-", i), "a", uint64(i+1), program("p")))
 	}
 	s.say(t, event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	all := map[string]string{}
 	for i := range 3 {
@@ -283,7 +290,7 @@ func TestStreamInPieces(t *testing.T) {
 func TestStreamTakesNothing(t *testing.T) {
 	t.Parallel()
 	c, url := start(t, nil, newScript("etcd"))
-	for _, say := range []string{"unlock", strings.Repeat("x", 100*maxRequest)} {
+	for _, say := range []string{"unlock", strings.Repeat("x", 100<<10)} {
 		f := follow(t, url, "view=list")
 		_ = f.conn.WriteMessage(websocket.TextMessage, []byte(say)) // the server may hang up meanwhile
 		eventually(t, "the viewer should be put out", func() bool { return viewers(c) == 0 })
@@ -291,9 +298,8 @@ func TestStreamTakesNothing(t *testing.T) {
 }
 
 func viewers(c *Console) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.seats
+	n, _ := c.stream.Clients()
+	return n
 }
 
 func TestStreamDropsTheDead(t *testing.T) {
@@ -301,7 +307,7 @@ func TestStreamDropsTheDead(t *testing.T) {
 	s := newScript("etcd")
 	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
 	require.NoError(t, err)
-	c.pace = pace{frame: time.Millisecond, beat: 20 * time.Millisecond, pong: 2 * time.Second, write: 10 * time.Second, stall: time.Minute}
+	c.stream.Timing = stream.Timing{Frame: time.Millisecond, Heartbeat: 20 * time.Millisecond, Pong: 2 * time.Second, Write: 10 * time.Second}
 	url := serve(t, c)
 	alive := follow(t, url, "view=list")
 	follow(t, url, "view=list") // does not read, and so does not answer pings
@@ -330,13 +336,13 @@ func TestStreamKeepsTheBusy(t *testing.T) {
 	s := newScript("etcd")
 	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
 	require.NoError(t, err)
-	c.pace = pace{frame: 50 * time.Millisecond, beat: 100 * time.Millisecond, pong: 2 * time.Second, write: 10 * time.Second, stall: time.Minute}
+	c.stream.Timing = stream.Timing{Frame: 50 * time.Millisecond, Heartbeat: 100 * time.Millisecond, Pong: 2 * time.Second, Write: 10 * time.Second}
 	url := serve(t, c)
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	began := time.Now()
-	for turn := 0; time.Since(began) < 2*c.pace.pong; turn++ {
+	for turn := 0; time.Since(began) < 2*c.stream.Timing.Pong; turn++ {
 		s.say(t, put("hot", "a", 9, program(fmt.Sprintf("turn-%d.", turn))))
 		f.until(func() bool { return strings.Contains(f.rows["etcd/lock/hot"], fmt.Sprintf("turn-%d.", turn)) })
 	}
@@ -348,7 +354,7 @@ func TestStreamEndsWithTheConsole(t *testing.T) {
 	s := newScript("etcd")
 	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
 	require.NoError(t, err)
-	c.pace.frame, c.pace.write, c.pace.pong = time.Nanosecond, time.Hour, time.Hour
+	c.stream.Timing.Frame, c.stream.Timing.Write, c.stream.Timing.Pong = time.Nanosecond, time.Hour, time.Hour
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- c.Run(ctx) }()
@@ -368,7 +374,7 @@ func TestStreamEndsWithTheConsole(t *testing.T) {
 		t.Fatal("Run did not return")
 	}
 	require.Zero(t, viewers(c))
-	require.Equal(t, stateLost, c.hub.states()[0].State, "a page loaded now says that it is not live")
+	require.Equal(t, live.StateLost, c.model.Backends()[0].State, "a page loaded now says that it is not live")
 	_, response, err := websocket.DefaultDialer.Dial(strings.Replace(server, "http", "ws", 1)+"/socket", nil)
 	require.Error(t, err)
 	require.Equal(t, http.StatusServiceUnavailable, response.StatusCode)
@@ -405,7 +411,7 @@ func TestStreamAnswersQuestions(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, event(driver.Reset), put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("q")), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	f := follow(t, url, "view=rows&count=2")
 	answer := func(number int) string {
 		t.Helper()
@@ -424,19 +430,15 @@ func TestStreamAnswersQuestions(t *testing.T) {
 		}
 	}
 	require.Equal(t, "[etcd/lock/a etcd/lock/b] 2 3 3", answer(0))
-	require.NoError(t, f.conn.WriteJSON(question{Number: 1, Count: 2, Sort: "-name"}))
+	require.NoError(t, f.conn.WriteJSON(stream.Query{Number: 1, Count: 2, Sort: "-name"}))
 	require.Equal(t, "[etcd/lock/c etcd/lock/b] 1 3 3", answer(1))
-	require.NoError(t, f.conn.WriteJSON(question{Number: 2, Count: 2, Text: "Q"}))
+	require.NoError(t, f.conn.WriteJSON(stream.Query{Number: 2, Count: 2, Text: "Q"}))
 	require.Equal(t, "[etcd/lock/c] 0 1 3", answer(2))
-	require.NoError(t, f.conn.WriteJSON(question{Number: 3, Count: 2, Text: "nothing"}))
+	require.NoError(t, f.conn.WriteJSON(stream.Query{Number: 3, Count: 2, Text: "nothing"}))
 	require.Equal(t, "[] 0 0 3", answer(3))
 	require.NoError(t, f.conn.WriteMessage(websocket.TextMessage, []byte("hello")))
 	list := follow(t, url, "view=list")
-	require.NoError(t, list.conn.WriteJSON(question{}))
+	require.NoError(t, list.conn.WriteJSON(stream.Query{}))
 	eventually(t, "both should have been hung up on", func() bool { return viewers(c) == 0 })
-	eventually(t, "no sorted list should be kept for nobody", func() bool {
-		c.hub.mu.Lock()
-		defer c.hub.mu.Unlock()
-		return len(c.hub.listings) == 1
-	})
+	eventually(t, "no sorted list should be kept for nobody", func() bool { return c.model.Stats().Listings == 1 })
 }

@@ -10,32 +10,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-func TestDistance(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		a, b string
-		far  int
-		near bool
-	}{
-		{"deploy/production", "deploy/production", 0, true},
-		{"deploy/prodution", "deploy/production", 1, true},
-		{"deploy/brodukion", "deploy/production", 3, true},
-		{"jobs", "jobs/daily", 7, true},
-		{"a", "b", 1, true},
-		{"a", "abc", 0, false},
-		{"deploy/staging", "deploy/production", 0, false},
-		{"", "abc", 0, false},
-	} {
-		far, near := distance(c.a, c.b)
-		require.Equal(t, c.near, near, "%s %s", c.a, c.b)
-		back, _ := distance(c.b, c.a)
-		require.Equal(t, far, back)
-		if near {
-			require.Equal(t, c.far, far, "%s %s", c.a, c.b)
-		}
-	}
-}
-
 // TestUnseen asks for names that nothing has.
 func TestUnseen(t *testing.T) {
 	t.Parallel()
@@ -73,7 +47,7 @@ func TestUnseenButRecorded(t *testing.T) {
 	require.NoError(t, err)
 	url := serve(t, c)
 	s.say(t, event(driver.Reset), event(driver.Synced))
-	live(t, c)
+	awaitLive(t, c)
 	_, page := get(t, url+"/object?backend=etcd+a&name=jobs/1")
 	require.Regexp(t, `The last recorded holder was .*, which acquired it on 1 Dec 03:0\d:\d\d UTC`, textOf(page))
 }

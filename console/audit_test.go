@@ -1,0 +1,89 @@
+package console
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// told is a client that tells of acts when a test does.
+type told struct {
+	Watcher
+	acts chan []recipes.Act
+}
+
+func (t told) WatchActs(ctx context.Context) iter.Seq2[[]recipes.Act, error] {
+	return func(yield func([]recipes.Act, error) bool) {
+		for {
+			select {
+			case acts := <-t.acts:
+				if !yield(acts, nil) {
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// TestActsShow has people ask for a lock and break it while its page is open.
+func TestActsShow(t *testing.T) {
+	t.Parallel()
+	s, people := newScript("etcd"), make(chan []recipes.Act)
+	c, err := New([]Backend{{Name: "etcd", Client: told{client(t, s), people}}}, nil)
+	require.NoError(t, err)
+	c.stream.Timing.Frame = time.Millisecond
+	url := serve(t, c)
+	s.say(t, event(driver.Reset), put("deploy", "1", 5, recipes.Owner{Program: "deploy.sh", Host: "build-2", Label: "release 4.2"}), event(driver.Synced))
+	awaitLive(t, c)
+	f := follow(t, url, "view=object&backend=etcd&kind=mutex&name=deploy")
+	f.next()
+	require.Regexp(t, `^Held for .* by deploy.sh on build-2 \(release 4.2\)\. There are no waiters\.$`, explained(f.parts["object"]))
+
+	ann, at := recipes.Owner{Program: "lockctl", Host: "ops", User: "ann"}, time.Now()
+	ask := recipes.Act{Do: recipes.ActAsk, Kind: recipes.KindLock, Name: "deploy", Part: "1", Reason: "an <urgent> fix", By: ann, At: at}
+	earlier := ask
+	earlier.Part, earlier.Reason = "0", "of another holder"
+	limit := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: "pool", Before: "5", After: "8", By: ann, At: at}
+	people <- []recipes.Act{ask, earlier, limit}
+	f.until(func() bool { return strings.Contains(f.parts["object"], "&lt;urgent&gt;") })
+	require.Contains(t, textOf(f.parts["object"]), "ann requested release on")
+	require.NotContains(t, f.parts["object"], "of another holder")
+
+	broke := ask
+	broke.Do, broke.Reason = recipes.ActBreak, "it hung"
+	people <- []recipes.Act{broke, ask, earlier, limit}
+	f.until(func() bool { return strings.Contains(f.parts["object"], "it hung") })
+	s.say(t, gone("deploy", "1"))
+	f.until(func() bool { return strings.Contains(f.parts["object"], "This lock is not held") })
+	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock or removed a waiter on", "who has broken it stays")
+	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
+
+	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")
+	require.Contains(t, textOf(page), "ann changed the limit ( 5 → 8 ) on", "of an object that is not there now")
+}
+
+// TestLinkToAJob follows links of holders to web pages, and to nothing else.
+func TestLinkToAJob(t *testing.T) {
+	t.Parallel()
+	s := newScript("etcd")
+	c, url := start(t, nil, s)
+	s.say(t, event(driver.Reset),
+		put("good", "1", 5, recipes.Owner{Program: "deploy.sh", Link: "https://ci.example.com/jobs/7"}),
+		put("bad", "2", 6, recipes.Owner{Program: "deploy.sh", Link: "javascript:alert(1)"}), event(driver.Synced))
+	awaitLive(t, c)
+	_, page := get(t, url+"/lock?backend=etcd&name=good")
+	require.Contains(t, page, `<a class="who" href="https://ci.example.com/jobs/7" rel="noreferrer noopener"`)
+	require.Contains(t, page, `>ci.example.com</a>`)
+	_, page = get(t, url+"/lock?backend=etcd&name=bad")
+	require.NotContains(t, page, `href="javascript`)
+	require.Contains(t, page, `>javascript:alert(1)</bdi>`)
+}

@@ -1,0 +1,68 @@
+package console
+
+import (
+	"context"
+	"iter"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/redact"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+)
+
+// historyFor returns the history as a user may read it. Handlers must not read Options.Record directly.
+func (c *Console) historyFor(user principal) record.Source {
+	if user.policy == nil {
+		return c.opts.Record
+	}
+	return redactedHistory{c.opts.Record, user}
+}
+
+// A redactedHistory removes values and errors from the history. Its Stats contain neither.
+type redactedHistory struct {
+	record.Source
+	user principal
+}
+
+// backend returns the console's name for the backend of a row.
+func (r redactedHistory) backend(q record.Query, ofRow string) string {
+	if q.Backend != "" { // the row can have another name of the same backend
+		ofRow = q.Backend
+	}
+	return r.user.console.names.resolve(ofRow)
+}
+
+// Holds implements record.Source.
+func (r redactedHistory) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
+	return func(yield func(record.Hold, error) bool) {
+		for h, err := range r.Source.Holds(ctx, q) {
+			if !r.user.may(access.SeeValues, r.backend(q, h.Backend), h.Name) {
+				h.HoldRecord = redact.Hold(h.HoldRecord)
+			}
+			if !yield(h, err) {
+				return
+			}
+		}
+	}
+}
+
+// Acts implements record.Source. Omitted entries don't count toward the limit, so paging neither stops early nor reveals them.
+func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
+	return func(yield func(record.Act, error) bool) {
+		left, all := q.Limit, q
+		if all.Limit = -1; left == 0 {
+			left = record.DefaultLimit
+		}
+		for a, err := range r.Source.Acts(ctx, all) {
+			if backend := r.backend(q, a.Backend); err == nil && !r.user.may(access.SeeValues, backend, a.Name) {
+				if redact.IsLimiterKey(r.user.console.model, backend, recipes.Object{Kind: a.Kind, Name: a.Name}) {
+					continue
+				}
+				a.Act = redact.Act(a.Act)
+			}
+			if left--; !yield(a, err) || left == 0 {
+				return
+			}
+		}
+	}
+}

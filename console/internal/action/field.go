@@ -1,0 +1,46 @@
+package action
+
+// A Field is an element of an action's form. Package ui has a template for each type of field.
+type Field interface{ field() }
+
+// An Input is a single-line input. It is a number input if Min is set.
+type Input struct {
+	Name, Label, Hint string
+	Default           string // its value until the form is submitted
+	Min, Max          string
+	Size              string // its width in characters
+	Required          bool
+	Verbatim          bool // the browser must not correct the text
+}
+
+// A Document is a multi-line input for editing a versioned value.
+type Document struct {
+	Name, Label string
+	Current     string // the stored value, or "" if the user may not see it
+	Version     uint64 // submitted as the field "version"
+}
+
+// Participants lists the holders and waiters of the request's lock.
+type Participants struct {
+	// Selectable lets the user choose one of them. See [Request.Entry].
+	Selectable bool
+}
+
+// SelectedItems submits the items that the user has checked as the field "item".
+type SelectedItems struct{ IDs []string }
+
+// DeadLetters lets the user choose a group of dead letters. It submits the group's error as the field "error", and the
+// size and error of every group as the field "seen".
+type DeadLetters struct{ Groups []LetterGroup }
+
+// A LetterGroup is the dead letters that have the same [ErrorClass].
+type LetterGroup struct {
+	Error string // "" for all dead letters
+	Count int
+}
+
+func (Input) field()         {}
+func (Document) field()      {}
+func (Participants) field()  {}
+func (SelectedItems) field() {}
+func (DeadLetters) field()   {}

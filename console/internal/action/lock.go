@@ -1,0 +1,204 @@
+package action
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	defaultAskTimeout = "10m"
+	maxAskTimeout     = 24 * time.Hour
+)
+
+// lockActions are the actions on locks, including semaphores, elections and jobs.
+var lockActions = []*Action{
+	{
+		Name: "ask", Label: "Request release", Permission: access.Ask, Kinds: []recipes.Kind{recipes.KindLock},
+		NotifiesHolder: true,
+		Describe: fixed[*Request]("The lock's holders receive your release request and decide whether to honor it. " +
+			"The request stays active until they release the lock or the timeout expires."),
+		Fields: func(r *Request) []Field {
+			if r.Refusal != "" {
+				return []Field{Participants{}}
+			}
+			return []Field{Participants{}, Input{
+				Name: "for", Label: "Timeout", Hint: "How long the request stays active, such as 15m, 2h or 1d.",
+				Default: defaultAskTimeout, Size: "8",
+			}}
+		},
+		Validate: func(r *Request) error {
+			timeout, err := r.duration("for")
+			if timeout > maxAskTimeout {
+				return invalid("for", "The timeout must not exceed %d hours.", maxAskTimeout/time.Hour)
+			}
+			return err
+		},
+		Run: requestRelease,
+		Command: func(r *Request) string {
+			return r.command("ask", r.withReason("--timeout", cmp.Or(r.value("for"), defaultAskTimeout)))
+		},
+		Done:  fixed[Outcome]("The release request was sent."),
+		Audit: map[recipes.Action]string{recipes.ActAsk: "requested release"},
+	},
+	{
+		Name: "permits", Label: "Set permits", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindSemaphore},
+		Describe: func(r *Request) string {
+			held := 0
+			for _, e := range r.Object.Holders() {
+				held += e.Permits
+			}
+			return human.Plural(held, "permit is", "permits are") + " currently held. Raising the number of permits admits waiters. " +
+				"Lowering it does not take permits away from current holders."
+		},
+		Fields: func(r *Request) []Field {
+			s, _ := r.Object.State.(recipes.SemaphoreState)
+			return []Field{Input{
+				Name: "permits", Label: "Permits", Default: strconv.Itoa(max(s.Limit, 1)),
+				Min: "1", Max: strconv.Itoa(math.MaxInt32), Required: true,
+			}}
+		},
+		Run: setPermits,
+		Command: func(r *Request) string {
+			return r.command("semaphore", r.withReason(), cmp.Or(r.value("permits"), "NUMBER"))
+		},
+		Done: fixed[Outcome]("The number of permits was changed."),
+	},
+	{
+		Name: "break", Label: "Break", Permission: access.Break, Kinds: []recipes.Kind{recipes.KindLock},
+		OnLeases: true, Destructive: true, NotifiesHolder: true,
+		Describe: describeBreak,
+		Fields: func(r *Request) []Field {
+			if r.Refusal != "" {
+				return []Field{Participants{}}
+			}
+			return []Field{Participants{Selectable: true}, Input{
+				Name: "typed", Label: "Lock name", Hint: "Type " + human.Escape(r.Object.Name, human.Long) + " to confirm.",
+				Required: true, Verbatim: true,
+			}}
+		},
+		Run: breakLock,
+		Command: func(r *Request) string {
+			if id, _ := r.Entry(); id != "" {
+				return r.command("break", r.withReason("--entry", id))
+			}
+			return r.command("break", r.withReason())
+		},
+		Done: func(o Outcome) string {
+			if o.Waiter {
+				return "The waiter was removed from the wait queue."
+			}
+			return "The lock was broken."
+		},
+		Audit: map[recipes.Action]string{recipes.ActBreak: "broke the lock or removed a waiter"},
+	},
+}
+
+// requestRelease asks the holders of a lock to release it. A request lasts only while its sender waits, so the waiting
+// continues in the background.
+func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	lock, err := c.Inspect(ctx, r.Object.Name)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if len(lock.Holders()) == 0 {
+		r.update(lock)
+		return Outcome{}, errorf(Gone, "The lock is no longer held, so no request was sent.")
+	}
+	timeout, _ := r.duration("for") // checked by Validate
+	if timeout == 0 {
+		timeout, _ = time.ParseDuration(defaultAskTimeout)
+	}
+	reason := r.reason()
+	ask := func(ctx context.Context) error { return c.Ask(ctx, lock, reason, nil) }
+	return Outcome{task: &task{plural: "release requests", timeout: timeout, run: ask}}, nil
+}
+
+func setPermits(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	n, err := strconv.ParseInt(r.value("permits"), 10, 32)
+	if err != nil || n < 1 {
+		return Outcome{}, invalid("permits", "The number of permits must be between 1 and %d.", math.MaxInt32)
+	}
+	return Outcome{}, c.SetPermits(ctx, r.Object.Name, int(n), r.reason())
+}
+
+func describeBreak(r *Request) string {
+	const unchanged = " If the selected process has released the lock or stopped waiting by the time you confirm, the action is canceled."
+	if r.Backend.Leases {
+		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
+			"This store cannot notify the holder, which keeps working until its next lease renewal fails (within a quarter of its TTL). " +
+			"Until then, two processes may both act as the holder." + unchanged
+	}
+	return "The selected holder is notified and loses the lock. A selected waiter is removed from the wait queue. " +
+		"A holder that is paused or unreachable may keep working until it detects the loss." + unchanged
+}
+
+// breakLock removes exactly the entry that the user selected. It retries once if the lock changes during the attempt.
+func breakLock(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	if typed := r.Form.Get("typed"); typed != r.Object.Name && typed != termtext.Escape(r.Object.Name) {
+		return Outcome{}, invalid("typed", "The name you typed does not match the lock's name. The lock was not broken.")
+	}
+	id, token := r.Entry()
+	for range 2 {
+		lock, err := c.Inspect(ctx, r.Object.Name)
+		if err != nil {
+			return Outcome{}, err
+		}
+		i := slices.IndexFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id && statejson.Token(e.Token) == token })
+		switch {
+		case i >= 0:
+		case id == "" && len(lock.Holders()) > 0:
+			r.update(lock)
+			return Outcome{}, invalid("entry", "The entry field is required. It selects the holder or waiter to remove.")
+		case token == "" && slices.ContainsFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id }):
+			return Outcome{}, invalid("token", "The token field is required. Set it to the fencing token of the entry to remove.")
+		default:
+			return Outcome{}, changedHands(r, lock)
+		}
+		if err = c.Break(ctx, r.Object.Name, lock.Entries[i], r.reason()); !errors.Is(err, recipes.ErrConflict) {
+			return Outcome{Waiter: i >= lock.Holding}, err
+		}
+	}
+	return Outcome{}, errorf(Conflict, "The lock keeps changing hands, so it was not broken.")
+}
+
+// EntryValue returns the value of the field "entry" that selects a holder or waiter.
+func EntryValue(e recipes.Entry) string { return e.ID + " " + statejson.Token(e.Token) }
+
+// Entry returns the ID and the fencing token of the selected entry. API clients may send the token in its own field.
+func (r *Request) Entry() (id, token string) {
+	id = r.Form.Get("entry")
+	if r.Form.Has("token") {
+		return id, r.Form.Get("token")
+	}
+	if at := strings.LastIndexByte(id, ' '); at >= 0 {
+		return id[:at], id[at+1:]
+	}
+	return id, ""
+}
+
+// changedHands returns the error for a selected entry that no longer exists, and resets the form.
+func changedHands(r *Request, lock recipes.Object) error {
+	r.update(lock)
+	r.Form.Del("entry")
+	r.Form.Del("typed")
+	holders := lock.Holders()
+	if len(holders) == 0 {
+		return errorf(Gone, "The lock is no longer held, so there was nothing to break.")
+	}
+	err := errorf(Conflict, "The lock has changed hands, so it was not broken. The current holder is %s.", human.Escape(holders[0].Owner.String(), human.Short))
+	err.Holder = &holders[0].Owner
+	return err
+}

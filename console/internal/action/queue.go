@@ -1,0 +1,215 @@
+package action
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// queueActions are the actions on work queues.
+var queueActions = []*Action{
+	{
+		Name: "requeue", Label: "Requeue", Permission: access.Requeue, Kinds: []recipes.Kind{recipes.KindQueue},
+		SelectsItems: true,
+		Describe:     fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
+		Fields:       itemFields,
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			ids, err := selectedItems(ctx, c, r)
+			if err != nil {
+				return Outcome{}, err
+			}
+			return sweep(ctx, c, r, recipes.ActRequeue, ids)
+		},
+		Command: func(r *Request) string { return itemsCommand(r, "queue requeue") },
+		Done:    func(o Outcome) string { return sweepMessage("Requeued", o) },
+		Audit:   map[recipes.Action]string{recipes.ActRequeue: "requeued dead letters"},
+	},
+	{
+		Name: "delete", Label: "Delete items", Permission: access.Delete, Kinds: []recipes.Kind{recipes.KindQueue},
+		SelectsItems: true, Destructive: true,
+		Describe: fixed[*Request]("The items are deleted permanently. Items that a worker has claimed are not deleted."),
+		Fields:   itemFields,
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			ids, err := selectedItems(ctx, c, r)
+			if err != nil {
+				return Outcome{}, err
+			}
+			if len(r.Form["item"]) == 0 && len(ids) > seenLetters(r) {
+				return Outcome{}, errorf(Conflict, "The number of matching dead letters has grown to %d since the page was loaded. Nothing was deleted.", len(ids))
+			}
+			return sweep(ctx, c, r, recipes.ActRemove, ids)
+		},
+		Command: func(r *Request) string { return itemsCommand(r, "queue rm") },
+		Done:    func(o Outcome) string { return sweepMessage("Deleted", o) },
+	},
+	{
+		Name: "pause", Label: "Pause", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
+		Describe: fixed[*Request]("Workers stop receiving items, but can finish the items that they have claimed. Producers can still add items."),
+		Fields: func(*Request) []Field {
+			return []Field{Input{
+				Name: "for", Label: "Duration", Size: "8",
+				Hint: "For example 15m, 2h or 1d. Leave empty to pause the queue until it is resumed.",
+			}}
+		},
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			d, err := r.duration("for")
+			if err != nil {
+				return Outcome{}, err
+			}
+			return Outcome{}, c.Pause(ctx, r.Object.Name, recipes.PauseOptions{For: d, Reason: r.reason()})
+		},
+		Command: func(r *Request) string {
+			if d := r.value("for"); d != "" {
+				return r.command("queue pause", r.withReason("--for", d))
+			}
+			return r.command("queue pause", r.withReason())
+		},
+		Done:  fixed[Outcome]("The queue was paused."),
+		Audit: map[recipes.Action]string{recipes.ActPause: "paused the queue"},
+	},
+	{
+		Name: "resume", Label: "Resume", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
+		Describe: fixed[*Request]("Workers start receiving items again immediately."),
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			pause, err := c.Resume(ctx, r.Object.Name, r.reason())
+			if err == nil && pause == nil {
+				err = errorf(Gone, "This queue is not paused.")
+			}
+			return Outcome{}, err
+		},
+		Command: func(r *Request) string { return r.command("queue resume", nil) },
+		Done:    fixed[Outcome]("The queue was resumed."),
+		Audit:   map[recipes.Action]string{recipes.ActResume: "resumed the queue"},
+	},
+}
+
+// itemFields confirms the checked items, or lets the user choose dead letters if no item was checked.
+func itemFields(r *Request) []Field {
+	const maxGroups = 50
+	if ids := r.Form["item"]; len(ids) > 0 {
+		return []Field{SelectedItems{ids}}
+	}
+	groups, counts := []LetterGroup{{}}, map[string]int{}
+	s, _ := r.Object.State.(recipes.QueueState)
+	for _, item := range s.Items {
+		if item.Dead != "" {
+			groups[0].Count++
+			counts[ErrorClass(item.LastError)]++
+		}
+	}
+	if !r.SeesValues {
+		return []Field{DeadLetters{groups}}
+	}
+	delete(counts, "")
+	if wanted := r.Form.Get("error"); wanted != "" && counts[wanted] == 0 {
+		counts[wanted] = len(matchingLetters(r))
+	}
+	largest := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
+		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
+	})
+	for _, class := range largest[:min(len(largest), maxGroups)] {
+		groups = append(groups, LetterGroup{class, counts[class]})
+	}
+	return []Field{DeadLetters{groups}}
+}
+
+// selectedItems returns the IDs of the checked items, or else those of the dead letters that match the form now.
+func selectedItems(ctx context.Context, c *operate.Client, r *Request) ([]string, error) {
+	ids := r.Form["item"]
+	if len(ids) > 0 {
+		return ids, nil
+	}
+	queues, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: r.Object.Name})
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range queues {
+		r.update(o) // redacts the errors, so that a user who may not see them can't probe for them
+		ids = matchingLetters(r)
+	}
+	if len(ids) == 0 {
+		return nil, errorf(Gone, "No matching dead letters remain.")
+	}
+	return ids, nil
+}
+
+// matchingLetters returns the IDs of the dead letters that match the field "error".
+func matchingLetters(r *Request) (ids []string) {
+	s, _ := r.Object.State.(recipes.QueueState)
+	for _, item := range s.Items {
+		if item.Dead != "" && ErrorMatches(item.LastError, r.Form.Get("error")) {
+			ids = append(ids, item.ID)
+		}
+	}
+	return ids
+}
+
+// seenLetters returns how many dead letters the form showed for the chosen error.
+func seenLetters(r *Request) int {
+	wanted := r.Form.Get("error")
+	for _, field := range r.Form["seen"] {
+		count, class, _ := strings.Cut(field, " ")
+		if n, err := strconv.Atoi(count); err == nil && (class == wanted || class == ErrorClass(wanted)) {
+			return n
+		}
+	}
+	return 0
+}
+
+// sweep requeues or removes as many of the items as it can before ctx expires.
+func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action, ids []string) (Outcome, error) {
+	done, skipped, err := c.Sweep(ctx, r.Object.Name, do, ids, r.reason())
+	switch {
+	case done > 0: // the user can repeat the action for the rest
+		return Outcome{Count: done, Skipped: skipped, Left: len(ids) - done - skipped}, nil
+	case err == nil:
+		return Outcome{}, errorf(Conflict, "Nothing was changed, because the items have been modified or are claimed by workers.")
+	}
+	return Outcome{}, err
+}
+
+func sweepMessage(verb string, o Outcome) string {
+	text := verb + " " + human.Plural(o.Count, "item.", "items.")
+	if o.Skipped > 0 {
+		text += " Skipped " + human.Plural(o.Skipped, "item", "items") + " that had changed in the meantime."
+	}
+	if o.Left > 0 {
+		text += " The action timed out with " + human.Plural(o.Left, "item", "items") + " remaining. Repeat it to continue."
+	}
+	return text
+}
+
+// itemsCommand returns a command that lists a few checked items, or else a pipeline that selects dead letters with jq.
+func itemsCommand(r *Request, subcommand string) string {
+	const maxListed = 20
+	if ids := r.Form["item"]; len(ids) > 0 && len(ids) <= maxListed {
+		return r.command(subcommand, r.withReason(), ids...)
+	}
+	condition := `.state == "dead"`
+	if wanted := r.Form.Get("error"); strings.Contains(wanted, "…") {
+		condition += ` and (.last_error // "" | test(` + jsonString(classPattern(wanted)) + "))"
+	} else if wanted != "" {
+		condition += " and .last_error == " + jsonString(wanted)
+	}
+	return fmt.Sprintf("%s | jq -r %s | xargs -r %s", r.command("queue ls", []string{"-o", "json"}),
+		termtext.ShellWord("select("+condition+").id"), r.command(subcommand, r.withReason()))
+}
+
+func jsonString(text string) string {
+	data, err := json.Marshal(text)
+	if err != nil { // a string always encodes
+		panic(err)
+	}
+	return string(data)
+}

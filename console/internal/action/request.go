@@ -1,0 +1,138 @@
+package action
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/redact"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A Request is an action that a user has submitted or is about to confirm.
+type Request struct {
+	Action  *Action
+	Backend live.Backend
+	// Object is the object as the user may see it. If an action finds that the object has changed, it updates Object
+	// and Form, so that the form can be shown again.
+	Object recipes.Object
+	Stale  bool // Object may be out of date
+	Form   url.Values
+	Now    time.Time
+
+	Refusal    string // why the user can't perform the action; "" if it is allowed
+	SeesValues bool   // the user may see the object's values and errors
+	Recorded   string // the backend's name in the history database, which is usually its URL
+
+	// Connect opens a client that acts on behalf of the user.
+	Connect func(ctx context.Context) (*operate.Client, error)
+	// StillAllowed reports whether the user still has the action's permission under the current access policy.
+	StillAllowed func() bool
+}
+
+// update replaces the request's object with a newer state from the backend.
+func (r *Request) update(o recipes.Object) {
+	if r.Object = o; !r.SeesValues {
+		r.Object = redact.Object(o)
+	}
+}
+
+// value returns a field without surrounding white space.
+func (r *Request) value(field string) string { return strings.TrimSpace(r.Form.Get(field)) }
+
+func (r *Request) reason() string { return r.value("reason") }
+
+// duration parses a field as a duration. It returns 0 if the field is empty.
+func (r *Request) duration(field string) (time.Duration, error) {
+	text := r.value(field)
+	if text == "" {
+		return 0, nil
+	}
+	if d, ok := when.Duration(text); ok {
+		return d, nil
+	}
+	return 0, invalid(field, "“%s” is not a valid duration. Use a value such as 15m, 2h or 1d.", human.Escape(text, human.Short))
+}
+
+// command returns a lockctl command line for the request's object and backend. args follow the object's name.
+func (r *Request) command(subcommand string, flags []string, args ...string) string {
+	if strings.Contains(r.Recorded, ":") && !strings.Contains(r.Recorded, " ") {
+		flags = append(flags, "--backend", r.Recorded)
+	}
+	words := append([]string{r.Object.Name}, args...)
+	if slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(w, "-") }) {
+		words = append(append(flags, "--"), words...)
+	} else {
+		words = append(words, flags...)
+	}
+	for i, word := range words {
+		words[i] = termtext.ShellWord(word)
+	}
+	return "lockctl " + subcommand + " " + strings.Join(words, " ")
+}
+
+// withReason returns the --reason flag followed by the other flags. Not all commands accept a reason.
+func (r *Request) withReason(flags ...string) []string {
+	return append([]string{"--reason", cmp.Or(r.reason(), "TEXT")}, flags...)
+}
+
+// A Code classifies an [Error] for API clients.
+type Code string
+
+// The error codes.
+const (
+	Invalid     Code = "invalid"
+	Denied      Code = "denied"
+	Conflict    Code = "held"
+	Gone        Code = "gone"
+	Unreachable Code = "unreachable"
+	Failed      Code = "failed"
+)
+
+// An Error explains to the user why an action was not performed.
+type Error struct {
+	Code    Code           `json:"error"`
+	Message string         `json:"message"`
+	Field   string         `json:"field,omitempty"`  // the invalid field
+	Holder  *recipes.Owner `json:"holder,omitempty"` // the lock's current holder
+}
+
+func (e *Error) Error() string { return e.Message }
+
+func errorf(code Code, format string, args ...any) *Error {
+	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
+}
+
+func invalid(field, format string, args ...any) error {
+	return &Error{Code: Invalid, Message: fmt.Sprintf(format, args...), Field: field}
+}
+
+// explain converts any error to an Error.
+func explain(err error) *Error {
+	var known *Error
+	var invalid *recipes.InvalidError
+	cause := human.Escape(err.Error(), 300)
+	switch {
+	case errors.As(err, &known):
+		return known
+	case errors.As(err, &invalid):
+		return errorf(Invalid, "Invalid input: %s.", human.Escape(invalid.Field+" "+invalid.Problem, 300))
+	case errors.Is(err, recipes.ErrConflict):
+		return errorf(Conflict, "Nothing was changed, because the action conflicts with the object's current state: %s.", cause)
+	case errors.Is(err, recipes.ErrDenied):
+		return errorf(Denied, "The backend denied the console permission for this action: %s.", cause)
+	case errors.Is(err, recipes.ErrUnavailable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errors.Is(err, recipes.ErrLost):
+		return errorf(Unreachable, "The backend is unreachable or did not respond in time: %s. Check whether the action took effect before you retry.", cause)
+	}
+	return errorf(Failed, "The action failed: %s.", cause)
+}

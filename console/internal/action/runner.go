@@ -1,0 +1,151 @@
+package action
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/operate"
+)
+
+const (
+	// Timeout limits an action for which a user is waiting.
+	Timeout = 20 * time.Second
+
+	maxTasks = 100
+	// taskGrace is how long the response waits for a task. Most errors occur within that time, and a cooperative holder
+	// has released its lock.
+	taskGrace = 500 * time.Millisecond
+)
+
+// ErrClosed is returned by a [Runner] after Close.
+var ErrClosed = errorf(Unreachable, "The console is shutting down. Nothing was changed.")
+
+// A task is the part of an action that continues after the user has received the response. It is canceled when its
+// timeout expires, the user loses the permission, or the runner is closed.
+type task struct {
+	plural  string // what such tasks are called in messages
+	timeout time.Duration
+	run     func(ctx context.Context) error
+}
+
+// A Runner performs actions. They don't depend on the HTTP request, so they complete even if the user disconnects.
+type Runner struct {
+	// Recheck is how often the permission for a background task is checked.
+	Recheck time.Duration
+
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	tasks  atomic.Int32
+
+	mu      sync.Mutex // orders additions to running before Close
+	running sync.WaitGroup
+}
+
+// NewRunner returns a runner. The caller must close it.
+func NewRunner() *Runner {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Runner{Recheck: 5 * time.Second, ctx: ctx, cancel: cancel}
+}
+
+// Close cancels all actions and waits for them to return.
+func (rn *Runner) Close() {
+	rn.mu.Lock()
+	rn.cancel()
+	rn.mu.Unlock()
+	rn.running.Wait()
+}
+
+// Tasks returns the number of actions that are running in the background.
+func (rn *Runner) Tasks() int { return int(rn.tasks.Load()) }
+
+// Do calls write with a context that is canceled after [Timeout] or by Close, which waits for the call.
+func (rn *Runner) Do(write func(ctx context.Context) error) error {
+	rn.mu.Lock()
+	if rn.ctx.Err() != nil {
+		rn.mu.Unlock()
+		return ErrClosed
+	}
+	rn.running.Add(1)
+	rn.mu.Unlock()
+	defer rn.running.Done()
+	ctx, cancel := context.WithTimeout(rn.ctx, Timeout)
+	defer cancel()
+	return write(ctx)
+}
+
+// Perform checks a request and performs its action.
+func (rn *Runner) Perform(r *Request) (outcome Outcome, _ *Error) {
+	if r.Refusal != "" {
+		return outcome, &Error{Code: Denied, Message: r.Refusal}
+	}
+	if r.reason() == "" {
+		return outcome, &Error{Code: Invalid, Message: "Enter a reason for this action.", Field: "reason"}
+	}
+	err := rn.Do(func(ctx context.Context) (err error) {
+		outcome, err = rn.perform(ctx, r)
+		return err
+	})
+	if err != nil {
+		return outcome, explain(err)
+	}
+	return outcome, nil
+}
+
+func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err error) {
+	if r.Action.Validate != nil {
+		if err := r.Action.Validate(r); err != nil {
+			return outcome, err
+		}
+	}
+	client, err := r.Connect(ctx)
+	if err != nil {
+		return outcome, err
+	}
+	detached := false
+	defer func() {
+		if !detached {
+			client.Close()
+		}
+	}()
+	if client.Recipes == nil && !r.Action.OnLeases { // the backend was not declared to be a lease store
+		return outcome, errorf(Invalid, "This backend is a lease store, so the only available action is to break a lock.")
+	}
+	if outcome, err = r.Action.Run(ctx, client, r); err != nil || outcome.task == nil {
+		return outcome, err
+	}
+	if rn.tasks.Add(1) > maxTasks {
+		rn.tasks.Add(-1)
+		return outcome, errorf(Unreachable, "The console already has %d pending %s. Try again later.", maxTasks, outcome.task.plural)
+	}
+	detached = true
+	return outcome, rn.start(outcome.task, client, r.StillAllowed)
+}
+
+// start runs a task in the background, and returns its error if it fails within taskGrace. When the task returns, start
+// closes the client and decrements rn.tasks.
+func (rn *Runner) start(t *task, client *operate.Client, allowed func() bool) error {
+	ctx, cancel := context.WithTimeout(rn.ctx, t.timeout)
+	result := make(chan error, 1)
+	rn.running.Go(func() {
+		defer client.Close()
+		defer rn.tasks.Add(-1)
+		defer cancel()
+		result <- t.run(ctx)
+	})
+	rn.running.Go(func() {
+		for retry.Sleep(ctx, rn.Recheck) == nil {
+			if !allowed() {
+				cancel()
+			}
+		}
+	})
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(taskGrace):
+		return nil
+	}
+}

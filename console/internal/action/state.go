@@ -1,0 +1,197 @@
+package action
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// stateActions are the actions on stored state, other than that of queues and semaphores.
+var stateActions = []*Action{
+	{
+		Name: "limit", Label: "Change limit", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindLimiter},
+		Describe: fixed[*Request]("All processes that use the limiter apply the new limit within a second."),
+		Fields:   limitFields,
+		Run:      setLimit,
+		Command: func(r *Request) string {
+			return r.command("limit set", r.withReason("--rate", cmp.Or(r.value("rate"), "RATE"), "--burst", cmp.Or(r.value("burst"), "TOKENS")))
+		},
+		Done:  fixed[Outcome]("The limit was changed."),
+		Audit: map[recipes.Action]string{recipes.ActLimit: "changed the limit"},
+	},
+	{
+		Name: "lift", Label: "Lift barrier", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindBarrier},
+		Describe: fixed[*Request]("All waiters pass the barrier, and processes that arrive later do not wait."),
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			return Outcome{}, c.SetBarrier(ctx, r.Object.Name, false, r.reason())
+		},
+		Command: func(r *Request) string { return r.command("barrier lift", nil) },
+		Done:    fixed[Outcome]("The barrier was lifted."),
+	},
+	{
+		Name: "set", Label: "Set barrier", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindBarrier},
+		Describe: fixed[*Request]("Processes that reach the barrier wait until it is lifted."),
+		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+			return Outcome{}, c.SetBarrier(ctx, r.Object.Name, true, r.reason())
+		},
+		Command: func(r *Request) string { return r.command("barrier set", nil) },
+		Done:    fixed[Outcome]("The barrier was set."),
+	},
+	{
+		Name: "value", Label: "Set value", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindRegister},
+		Describe: func(r *Request) string {
+			if s, _ := r.Object.State.(recipes.RegisterState); s.Hidden {
+				return "You do not have permission to see the current value. Your value replaces it, unless it has changed since you loaded this page."
+			}
+			return "Your value replaces the current one, unless the register has changed since you loaded this page. " +
+				"Valid JSON is stored as JSON, and any other text is stored as a string."
+		},
+		Fields: func(r *Request) []Field {
+			w, _ := recipes.WrittenOf(r.Object.State)
+			return []Field{Document{Name: "value", Label: "Value", Current: editableValue(r), Version: w.Version}}
+		},
+		Run: setValue,
+		Command: func(r *Request) string {
+			w, _ := recipes.WrittenOf(r.Object.State)
+			return r.command("cas", nil, strconv.FormatUint(w.Version, 10), cmp.Or(r.value("value"), "VALUE"))
+		},
+		Done: fixed[Outcome]("The value was written."),
+	},
+	{
+		Name: "remove", Permission: access.Delete, Destructive: true,
+		Kinds: []recipes.Kind{
+			recipes.KindSemaphore, recipes.KindJob, recipes.KindQueue, recipes.KindRegister, recipes.KindCounter,
+			recipes.KindLatch, recipes.KindDoubleBarrier, recipes.KindOnce, recipes.KindLimiter,
+		},
+		LabelFor: func(kind recipes.Kind) string {
+			if kind == recipes.KindOnce { // "Remove once" would read as "remove one time"
+				return "Remove stored results"
+			}
+			return "Remove " + string(kind)
+		},
+		Describe: func(r *Request) string {
+			return "The object's stored state is removed permanently, unless the object is in use. Current state: " +
+				human.Escape(statejson.Summary(r.Object, r.Now), human.Short)
+		},
+		Run: removeObject,
+		Command: func(r *Request) string {
+			if r.Object.Kind == recipes.KindLatch {
+				return r.command("latch rm", nil)
+			}
+			return r.command("rm", r.withReason("--kind", string(r.Object.Kind)))
+		},
+		Done:  fixed[Outcome]("The stored state was removed."),
+		Audit: map[recipes.Action]string{recipes.ActRemove: "removed"},
+	},
+}
+
+func limitFields(r *Request) []Field {
+	rate := Input{Name: "rate", Label: "Rate", Hint: "For example 100/s, 5/10m or 1000/h.", Size: "12", Required: true}
+	burst := Input{
+		Name: "burst", Label: "Burst", Min: "1",
+		Hint: "Maximum number of tokens that can be taken at once. Defaults to one second's worth.",
+	}
+	if s, err := ratelimit.StateOf(r.Object); err == nil && s.Set {
+		rate.Default, burst.Default = s.Config.Rate.String(), strconv.FormatInt(s.Config.Burst, 10)
+		if s.Config.Policy == ratelimit.Window {
+			return []Field{rate}
+		}
+	}
+	return []Field{rate, burst}
+}
+
+func setLimit(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	rate, err := ratelimit.ParseRate(r.value("rate"))
+	if err != nil {
+		return Outcome{}, invalid("rate", "“%s” is not a valid rate. Use a value such as 100/s, 5/10m or 1000/h.", human.Escape(r.Form.Get("rate"), human.Short))
+	}
+	burst := int64(0)
+	if text := r.value("burst"); text != "" {
+		if burst, err = strconv.ParseInt(text, 10, 64); err != nil || burst < 1 {
+			return Outcome{}, invalid("burst", "The burst must be a whole number of at least 1.")
+		}
+	}
+	_, _, err = c.SetLimit(ctx, r.Object.Name, func(before ratelimit.State) (ratelimit.Config, error) {
+		next := before.Config
+		next.Rate, next.Burst = rate, burst
+		return next, next.Validate()
+	}, r.reason())
+	return Outcome{}, err
+}
+
+// editableValue returns a register's value as indented JSON, with invisible characters written as JSON escapes.
+func editableValue(r *Request) string {
+	s, _ := r.Object.State.(recipes.RegisterState)
+	var b bytes.Buffer
+	if !r.SeesValues || json.Indent(&b, s.Value, "", "  ") != nil {
+		return ""
+	}
+	var out strings.Builder
+	for _, c := range b.String() {
+		switch {
+		case c == '\n' || c == ' ' || termtext.Escape(string(c)) == string(c):
+			out.WriteRune(c)
+		case c == utf8.RuneError || c <= 0xffff:
+			fmt.Fprintf(&out, `\u%04x`, c)
+		default:
+			high, low := utf16.EncodeRune(c)
+			fmt.Fprintf(&out, `\u%04x\u%04x`, high, low)
+		}
+	}
+	return out.String()
+}
+
+func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	version, err := strconv.ParseUint(r.Form.Get("version"), 10, 64)
+	if err != nil {
+		return Outcome{}, invalid("version", "The version must be the register's current version, or 0 for a new register.")
+	}
+	// Browsers submit line breaks as CRLF.
+	value, err := operate.ParseValue([]byte(strings.ReplaceAll(r.Form.Get("value"), "\r\n", "\n")), false)
+	if err != nil {
+		return Outcome{}, err
+	}
+	now, err := c.SetValue(ctx, r.Object.Name, value, &version, r.reason())
+	if errors.Is(err, recipes.ErrConflict) {
+		written := recipes.Written{Version: now.Version, By: now.By, At: now.At}
+		r.update(recipes.Object{Kind: recipes.KindRegister, Name: r.Object.Name, State: recipes.RegisterState{Written: written, Value: now.Value}})
+		r.Form.Set("version", strconv.FormatUint(now.Version, 10))
+		return Outcome{}, errorf(Conflict, "The value has changed since you loaded the page, so nothing was written. Submit again to overwrite the current value.")
+	}
+	return Outcome{}, err
+}
+
+func removeObject(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	var err error
+	switch {
+	case r.Object.State == nil:
+		return Outcome{}, errorf(Gone, "This object has no stored state to remove.")
+	case r.Object.Kind == recipes.KindLatch:
+		err = c.RemoveLatch(ctx, r.Object.Name, r.reason())
+	default:
+		err = c.Remove(ctx, r.Object, r.reason())
+	}
+	if errors.Is(err, recipes.ErrConflict) {
+		why := "the object is in use"
+		if r.Object.Kind == recipes.KindLatch {
+			why = "the latch is not open, or it has just changed"
+		}
+		return Outcome{}, errorf(Conflict, "Nothing was removed: %s.", why)
+	}
+	return Outcome{}, err
+}

@@ -1,0 +1,128 @@
+package live
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	// TrafficSeconds is the length of the period that [Traffic] covers.
+	TrafficSeconds = 60
+
+	maxHolds   = 128 // durations retained per lock
+	maxSamples = 512 // samples retained per limiter
+)
+
+// Activity is what the console has observed of an object's recent past. It is immutable.
+type Activity struct {
+	Holds   Holds
+	Traffic Traffic
+	Acts    []recipes.Act // audit entries, newest first
+}
+
+// Holds records the holds of a lock that the console saw start and end.
+type Holds struct {
+	Count  int
+	Recent []time.Duration // oldest first
+}
+
+// endedHolds returns the durations of the holds that ended when a lock changed from before to after. The statistics on
+// pages and the metrics both use it. It skips holds whose start the watch did not see, for which recipes reports the
+// creation time of the entry as the start.
+func endedHolds(before, after recipes.Object, now time.Time) (durations []time.Duration) {
+	if !IsLock(before.Kind) {
+		return nil
+	}
+	holding := map[string]bool{}
+	for _, e := range after.Holders() {
+		holding[e.ID] = true
+	}
+	for i, e := range before.Holders() {
+		if since := before.HoldingSince[i]; !holding[e.ID] && !since.Equal(e.Since) {
+			durations = append(durations, now.Sub(since))
+		}
+	}
+	return durations
+}
+
+// add returns a copy of h with one more hold.
+func (h Holds) add(d time.Duration) Holds {
+	keep := h.Recent[max(0, len(h.Recent)-maxHolds+1):]
+	return Holds{h.Count + 1, slices.Concat(keep, []time.Duration{max(d, 0)})}
+}
+
+// Mean returns the mean of the recent holds, or 0 if there are none.
+func (h Holds) Mean() time.Duration {
+	var sum time.Duration
+	for _, d := range h.Recent {
+		sum += d
+	}
+	return sum / time.Duration(max(len(h.Recent), 1))
+}
+
+// Quantile returns the q-quantile of the recent holds by the nearest-rank method, or 0 if there are none.
+func (h Holds) Quantile(q float64) time.Duration {
+	if len(h.Recent) == 0 {
+		return 0
+	}
+	sorted := slices.Sorted(slices.Values(h.Recent))
+	rank := int(math.Ceil(q * float64(len(sorted))))
+	return sorted[min(max(rank, 1), len(sorted))-1]
+}
+
+// Traffic records a limiter's counters over the last [TrafficSeconds].
+type Traffic struct {
+	samples []sample // oldest first
+}
+
+type sample struct {
+	at               time.Time
+	admitted, denied int64
+}
+
+// add returns a copy of t with the current counters of o, if o is a limiter.
+func (t Traffic) add(o recipes.Object, now time.Time) Traffic {
+	if o.Kind != recipes.KindLimiter {
+		return t
+	}
+	s, err := ratelimit.StateOf(o)
+	if err != nil || !s.Set {
+		return Traffic{}
+	}
+	keep := t.samples
+	if n := len(keep); n > 0 && (keep[n-1].admitted > s.Admitted || keep[n-1].denied > s.Denied) {
+		keep = nil // the limiter was recreated
+	}
+	// Keep one sample from before the period as the baseline.
+	for len(keep) > 1 && (now.Sub(keep[1].at) > TrafficSeconds*time.Second || len(keep) >= maxSamples) {
+		keep = keep[1:]
+	}
+	return Traffic{slices.Concat(keep, []sample{{now, s.Admitted, s.Denied}})}
+}
+
+// active reports whether the limiter had traffic during the period.
+func (t Traffic) active(now time.Time) bool {
+	n := len(t.samples)
+	return n > 1 && now.Sub(t.samples[n-1].at) < (TrafficSeconds+1)*time.Second
+}
+
+// PerSecond returns the tokens that were admitted and denied in each second of the period, oldest first. Processes
+// report in batches, so each increase is spread evenly over the time since the previous sample.
+func (t Traffic) PerSecond(now time.Time) (admitted, denied [TrafficSeconds]float64) {
+	start := now.Add(-TrafficSeconds * time.Second)
+	for i := 1; i < len(t.samples); i++ {
+		a, b := t.samples[i-1], t.samples[i]
+		from, to := a.at.Sub(start).Seconds(), b.at.Sub(start).Seconds()
+		length := max(to-from, 1e-3)
+		for second := max(int(from), 0); second < TrafficSeconds && float64(second) < to; second++ {
+			share := max((min(to, float64(second+1))-max(from, float64(second)))/length, 0)
+			admitted[second] += share * float64(b.admitted-a.admitted)
+			denied[second] += share * float64(b.denied-a.denied)
+		}
+	}
+	return admitted, denied
+}

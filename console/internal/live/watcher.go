@@ -1,0 +1,284 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const (
+	// resubscribeDelay is the pause after a subscription fails. Clients retry transient errors themselves, so the cause
+	// is usually a denied permission, which an operator may fix in the store.
+	resubscribeDelay = 15 * time.Second
+	maxActs          = 10 // audit entries retained per object
+)
+
+var (
+	errStopped  = errors.New("the console has stopped")
+	errFinished = errors.New("the subscription has nothing more to report")
+)
+
+// Hooks connect a [Watcher] to the rest of the console. Each hook is optional.
+type Hooks struct {
+	// Sanitize may modify the items of a queue in place before the model stores them.
+	Sanitize func(recipes.Object)
+	// OnChange receives each change to an object. It runs with the model locked, so it must be fast and must not call
+	// the model.
+	OnChange func(Change)
+	// OnActs receives the backend's audit log, newest first, whenever it changes.
+	OnActs func(backend string, acts []recipes.Act)
+	// OnHold receives hold records if the store reports how holds end. Setting it costs another subscription.
+	OnHold func(backend string, hold recipes.HoldRecord)
+}
+
+// A Change is a change to one object in a store.
+type Change struct {
+	Key, Backend  string
+	At            time.Time
+	Before, After recipes.Object
+	EndedHolds    []time.Duration // the durations of the holds that the change ended; see endedHolds
+	Initial       bool            // the change is part of the backend's first listing
+}
+
+// A Watcher keeps one backend of a model up to date. It owns all of the console's subscriptions to the backend, except
+// for that of the history writer.
+type Watcher struct {
+	model   *Model
+	backend *backend
+	hooks   Hooks
+	// listed collects the keys that a new watch reports before it is synced, and is nil afterward. model.mu guards it.
+	listed map[string]bool
+}
+
+// NewWatcher returns a watcher for the named backend of m.
+func NewWatcher(m *Model, backend string, hooks Hooks) *Watcher {
+	if hooks.OnChange == nil {
+		hooks.OnChange = func(Change) {}
+	}
+	return &Watcher{model: m, backend: m.backend(backend), hooks: hooks}
+}
+
+// Run subscribes to the backend until ctx is done or the client is closed.
+func (w *Watcher) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { resubscribe(ctx, w.watchActs) })
+	wg.Go(func() { resubscribe(ctx, w.followHolds) })
+	resubscribe(ctx, w.watchObjects)
+	if ctx.Err() != nil {
+		w.Lost(errStopped)
+	}
+	wg.Wait()
+}
+
+// resubscribe runs a subscription again each time that it fails, until it can never succeed or ctx is done.
+func resubscribe(ctx context.Context, subscribe func(context.Context) error) {
+	for {
+		err := subscribe(ctx)
+		if errors.Is(err, recipes.ErrClosed) || errors.Is(err, errFinished) || retry.Sleep(ctx, resubscribeDelay) != nil {
+			return
+		}
+	}
+}
+
+// watchObjects applies the backend's objects and their changes to the model.
+func (w *Watcher) watchObjects(ctx context.Context) (err error) {
+	defer func() {
+		if ctx.Err() == nil {
+			w.Lost(err)
+		}
+	}()
+	w.beginListing()
+	for change, err := range w.backend.Client.Watch(ctx, recipes.Filter{}) {
+		if err != nil {
+			return err
+		}
+		switch change.Kind {
+		case recipes.ObjectChanged:
+			w.Apply(change.Object)
+		case recipes.WatchSynced:
+			w.Synced()
+		case recipes.WatchLost:
+			w.Lost(change.Err)
+		}
+	}
+	return nil
+}
+
+// watchActs applies the backend's audit log to the model, if the backend has one.
+func (w *Watcher) watchActs(ctx context.Context) (err error) {
+	client := w.backend.Client
+	if w.backend.Connected != nil {
+		client, err = w.backend.Connected(ctx)
+	}
+	log, ok := client.(interface {
+		WatchActs(context.Context) iter.Seq2[[]recipes.Act, error]
+	})
+	if err != nil || !ok {
+		return errFinished
+	}
+	for acts, watchErr := range log.WatchActs(ctx) {
+		if err = watchErr; err == nil {
+			w.applyActs(acts)
+		}
+	}
+	return err
+}
+
+// followHolds passes the backend's hold records to the OnHold hook.
+func (w *Watcher) followHolds(ctx context.Context) error {
+	journal, ok := w.backend.Client.(interface {
+		Follow(context.Context, recipes.Position) iter.Seq2[recipes.Event, error]
+	})
+	if !ok || w.hooks.OnHold == nil {
+		return errFinished
+	}
+	for event, err := range journal.Follow(ctx, recipes.Position{}) {
+		switch {
+		case err != nil:
+			return err
+		case event.Type == recipes.EventReached && event.Position.Revision == 0:
+			return errFinished // a store without revisions does not report how holds end
+		case event.Type == recipes.EventHold:
+			w.hooks.OnHold(w.backend.Name, event.Hold)
+		}
+	}
+	return errFinished
+}
+
+func (w *Watcher) beginListing() {
+	w.model.mu.Lock()
+	defer w.model.mu.Unlock()
+	w.listed = map[string]bool{}
+}
+
+// Apply stores the current state of an object.
+func (w *Watcher) Apply(o recipes.Object) {
+	o = election.InOrder(o)
+	if w.hooks.Sanitize != nil {
+		w.hooks.Sanitize(o)
+	}
+	m, b := w.model, w.backend
+	key := Key(b.Name, o)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if w.listed != nil {
+		w.listed[key] = true
+	}
+	change := Change{Key: key, Backend: b.Name, At: m.Now(), After: o, Initial: !b.status.Synced}
+	activity := Activity{Acts: b.acts[key]}
+	switch prev := m.log.get(key); {
+	case prev == nil && o.Gone():
+		return
+	case prev != nil && sameObject(prev.Object, o):
+		return // a watch repeats all objects after it reconnects
+	case prev != nil:
+		change.Before, activity = prev.Object, prev.Activity
+	}
+	if b.status.State == StateLive { // otherwise, the time of the change is unknown
+		change.EndedHolds = endedHolds(change.Before, o, change.At)
+		for _, d := range change.EndedHolds {
+			activity.Holds = activity.Holds.add(d)
+		}
+		activity.Traffic = activity.Traffic.add(o, change.At)
+	}
+	w.hooks.OnChange(change)
+	m.put(b, &Snapshot{Key: key, Object: o, Activity: activity})
+}
+
+// Synced marks the backend as live and its objects as current. It removes the objects that a new watch did not list.
+func (w *Watcher) Synced() {
+	m, b := w.model, w.backend
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.bulk(func() {
+		for _, s := range m.log.of(b) {
+			switch {
+			case w.listed != nil && !w.listed[s.Key] && !s.Object.Gone():
+				w.hooks.OnChange(Change{Key: s.Key, Backend: b.Name, At: m.Now(), Before: s.Object, After: absent(s.Object)})
+				m.remove(b, s)
+			case s.Stale:
+				m.put(b, &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity})
+			}
+		}
+	})
+	w.listed = nil
+	if status := &b.status; status.State != StateLive {
+		status.State, status.Since, status.Synced, status.Error = StateLive, m.Now(), true, ""
+		m.statusChanged()
+	}
+}
+
+// Lost marks the backend as lost and its objects as stale.
+func (w *Watcher) Lost(err error) {
+	reason := "the watch ended unexpectedly"
+	if err != nil {
+		reason = human.Escape(err.Error(), 300)
+	}
+	m, b := w.model, w.backend
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if b.status.State != StateLost {
+		b.status.State, b.status.Since = StateLost, m.Now()
+	} else if b.status.Error == reason {
+		return
+	}
+	b.status.Error = reason
+	m.bulk(func() {
+		for _, s := range m.log.of(b) {
+			if !s.Stale && !s.Object.Gone() {
+				m.put(b, &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity, Stale: true})
+			}
+		}
+	})
+	m.statusChanged()
+}
+
+// applyActs attaches the entries of the audit log, which is sorted newest first, to their objects.
+func (w *Watcher) applyActs(acts []recipes.Act) {
+	m, b := w.model, w.backend
+	if w.hooks.OnActs != nil {
+		w.hooks.OnActs(b.Name, acts)
+	}
+	byKey := map[string][]recipes.Act{}
+	for _, a := range acts {
+		if key := Key(b.Name, recipes.Object{Kind: a.Kind, Name: a.Name}); len(byKey[key]) < maxActs {
+			byKey[key] = append(byKey[key], a)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, affected := range []map[string][]recipes.Act{b.acts, byKey} {
+		for key := range affected {
+			if s := m.log.get(key); s != nil && !slices.Equal(s.Activity.Acts, byKey[key]) {
+				next := s.clone()
+				next.Activity.Acts, next.RowRevision = byKey[key], s.RowRevision // rows don't show audit entries
+				m.put(b, next)
+			}
+		}
+	}
+	b.acts = byKey
+}
+
+func sameObject(a, b recipes.Object) bool {
+	return a.Kind == b.Kind && a.Holding == b.Holding && slices.EqualFunc(a.HoldingSince, b.HoldingSince, time.Time.Equal) &&
+		slices.EqualFunc(a.Entries, b.Entries, recipes.Entry.Equal) && sameState(a.State, b.State)
+}
+
+// sameState compares queue items by address, because the watch allocates a new item for each change.
+func sameState(a, b recipes.State) bool {
+	before, ok := a.(recipes.QueueState)
+	after, also := b.(recipes.QueueState)
+	if ok && also {
+		return slices.Equal(before.Items, after.Items) && reflect.DeepEqual(before.Pause, after.Pause)
+	}
+	return reflect.DeepEqual(a, b)
+}

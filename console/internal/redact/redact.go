@@ -1,0 +1,199 @@
+// Package redact decides what a user without the access.SeeValues permission receives.
+//
+// Data is redacted before a page, a stream or a filter can read it: objects when they are copied into the user's
+// mirror of the model, and history when it is read. TestRedaction in package console checks every route against every
+// kind of object.
+package redact
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// For returns the projection of a model that the rights allow.
+func For(m *live.Model, r access.Rights) live.Projection {
+	return func(s *live.Snapshot) (recipes.Object, live.Activity, bool) {
+		backend, o, activity := s.Backend.Name, s.Object, s.Activity
+		switch {
+		case !r.May(access.See, backend, o.Name):
+			return recipes.Object{}, live.Activity{}, false
+		case r.May(access.SeeValues, backend, o.Name):
+			return o, activity, true
+		case IsLimiterKey(m, backend, o):
+			return recipes.Object{}, live.Activity{}, false
+		}
+		activity.Acts = slices.Clone(activity.Acts)
+		for i, a := range activity.Acts {
+			activity.Acts[i] = Act(a)
+		}
+		return Object(o), activity, true
+	}
+}
+
+// Object returns a copy of o without values and errors. It keeps who uses the object.
+func Object(o recipes.Object) recipes.Object {
+	o = election.WithoutValue(o)
+	o.State = redactState(o)
+	private := func(e recipes.Entry) bool {
+		ours := e.Kind == recipes.KindElection || o.Kind == recipes.KindPartition // the recipe publishes, not the application
+		return e.Value != nil || e.Published != nil && !ours
+	}
+	if slices.ContainsFunc(o.Entries, private) {
+		o.Entries = slices.Clone(o.Entries)
+		for i, e := range o.Entries {
+			if private(e) {
+				o.Entries[i].Value, o.Entries[i].Published = nil, nil
+			}
+		}
+	}
+	return o
+}
+
+// redactState hides a state of an unknown type entirely, so that a new recipe is private until it is listed here.
+func redactState(o recipes.Object) recipes.State {
+	switch s := o.State.(type) {
+	case nil, recipes.SemaphoreState, recipes.LatchState, recipes.BarrierState, recipes.DoubleBarrierState, recipes.OnceState:
+		return s
+	case recipes.RegisterState:
+		if _, err := strconv.ParseInt(string(s.Value), 10, 64); err == nil && o.Kind == recipes.KindCounter {
+			return s
+		}
+	case recipes.JobState:
+		s.Record = redactJob(o, s.Record)
+		return s
+	case recipes.LimiterState:
+		s.Refused = nil // keys can identify people
+		if _, err := ratelimit.StateOf(o); err != nil {
+			s.Record = nil
+		}
+		return s
+	case recipes.QueueState:
+		s.Items = slices.Clone(s.Items)
+		for i, item := range s.Items {
+			if item.LastError != "" || item.Dead != "" {
+				s.Items[i] = new(redactItem(*item))
+			}
+		}
+		return s
+	}
+	written, _ := recipes.WrittenOf(o.State)
+	return recipes.RegisterState{Written: written, Hidden: true}
+}
+
+// redactJob returns the stored record of a job without the errors of its attempts, or nil if the record is malformed.
+func redactJob(o recipes.Object, stored json.RawMessage) json.RawMessage {
+	var public struct {
+		Schedule  string       `json:"schedule"`
+		Settled   time.Time    `json:"settled"`
+		Completed time.Time    `json:"completed,omitzero"`
+		Current   *job.Attempt `json:"current,omitempty"`
+		Last      *job.Attempt `json:"last,omitempty"`
+		Token     uint64       `json:"token,string"`
+		Write     uint64       `json:"write"`
+	}
+	if _, err := job.StateOf(o); err != nil || json.Unmarshal(stored, &public) != nil {
+		return nil
+	}
+	for _, attempt := range []*job.Attempt{public.Current, public.Last} {
+		if attempt != nil {
+			attempt.Error = ""
+		}
+	}
+	data, err := json.Marshal(public)
+	if err != nil {
+		return nil
+	}
+	return data
+}
+
+// redactItem removes why an item failed. In ItemInfo.Dead, a colon is followed by the worker's error or by a decoding
+// error, which can quote the item's value.
+func redactItem(item recipes.ItemInfo) recipes.ItemInfo {
+	item.LastError = ""
+	if summary, _, _ := strings.Cut(item.Dead, ": "); summary != "" {
+		item.Dead = summary
+	}
+	return item
+}
+
+// ItemErrors redacts the items of a queue in place, for a console without authentication. That is safe because the
+// watch shares the items only with the model, and necessary because the model compares items by address.
+func ItemErrors(o recipes.Object) {
+	s, _ := o.State.(recipes.QueueState)
+	for _, item := range s.Items {
+		if item.LastError == "" && item.Dead == "" {
+			continue
+		}
+		if redacted := redactItem(*item); redacted != *item { // don't write to an item that has readers
+			*item = redacted
+		}
+	}
+}
+
+// IsLimiterKey reports whether an object is the budget of one key of a rate limiter. Its name contains the key, so the
+// whole object is private. A name counts as a key unless it is proven to be a limiter of its own.
+func IsLimiterKey(m *live.Model, backend string, o recipes.Object) (isKey bool) {
+	if o.Kind != recipes.KindLimiter || !strings.Contains(o.Name, "/") {
+		return false
+	}
+	m.View(func(tx live.Tx) {
+		stored := func(name string) (state recipes.LimiterState, ok bool) {
+			if s := tx.Get(live.Key(backend, recipes.Object{Kind: recipes.KindLimiter, Name: name})); s != nil {
+				state, ok = s.Object.State.(recipes.LimiterState)
+			}
+			return state, ok
+		}
+		synced := slices.ContainsFunc(tx.Backends(), func(b live.Backend) bool { return b.Name == backend && b.Synced })
+		state, ok := stored(o.Name)
+		isKey = !ok || !synced || !usedAsLimiter(state.Record)
+		for i, r := range o.Name { // a command can address a key by its full name, as if it were a limiter
+			if r == '/' && !isKey {
+				_, isKey = stored(o.Name[:i])
+			}
+		}
+	})
+	return isKey
+}
+
+// usedAsLimiter reports whether a stored record proves that a process has opened its name as a limiter. A record that
+// was only set by an operator proves nothing: it is the same for a limiter and for a key, whose limiter may be removed
+// or not yet created.
+func usedAsLimiter(stored json.RawMessage) bool {
+	var r struct {
+		Of       string                     `json:"of"`  // every process that uses a key writes it
+		Own      bool                       `json:"own"` // an operator has set the configuration
+		Procs    map[string]json.RawMessage `json:"procs"`
+		Admitted int64                      `json:"admitted"`
+		Denied   int64                      `json:"denied"`
+	}
+	return json.Unmarshal(stored, &r) == nil && r.Of == "" && (!r.Own || len(r.Procs) > 0 || r.Admitted > 0 || r.Denied > 0)
+}
+
+// Hold removes why work failed. The reason for a break is an operator's message to other users, and stays.
+func Hold(h recipes.HoldRecord) recipes.HoldRecord {
+	if h.End != recipes.EndBroken {
+		h.Reason = ""
+	}
+	return h
+}
+
+// Act removes what an action changed, unless that is known to be configuration. The entry for a removal, for example,
+// quotes the removed value.
+func Act(a recipes.Act) recipes.Act {
+	switch a.Do {
+	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge:
+	default:
+		a.Before, a.After = "", ""
+	}
+	return a
+}

@@ -1,0 +1,263 @@
+// Package ui renders the console's HTML from the live model and the alert evaluator's results.
+//
+// [Pages] turns the model's changes into rows and parts, which are the pieces of a page that can be replaced in a
+// browser (pages.go). A piece is rendered when it is first sent, without any lock held, and then shared by all users of
+// the Pages (cache.go). A [Renderer] assembles the same pieces into complete pages (renderer.go), and package stream
+// sends them as updates.
+//
+// The package applies no access control to objects. A user with restricted rights gets a Pages on a restricted model.
+//
+// To add a page, write its template and a Renderer method, and add a route in package console.
+package ui
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/console/internal/alerts"
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+//go:generate go tool -modfile=../../../tools/go.mod templ generate
+
+// maxSummaries bounds a cache of summaries, whose keys come from clients.
+const maxSummaries = 256
+
+// Config configures a [Pages].
+type Config struct {
+	Site   Site
+	Alerts *alerts.Evaluator
+	// Shows reports whether users may see a problem, and MayAcknowledge whether they may acknowledge it. A nil function
+	// accepts all problems.
+	Shows, MayAcknowledge func(problems.Problem) bool
+}
+
+// Pages provides the changing content of all pages for the users of one model. It is safe for concurrent use.
+type Pages struct {
+	Model *live.Model
+	// SummaryInterval is the minimum time between updates to the summary and the problems on open list pages.
+	SummaryInterval time.Duration
+
+	config Config
+	rows   rowCache
+
+	mu        sync.Mutex // acquired before the model's lock; see read
+	status    []*Part    // the parts that show the status of the backends
+	summaries summaries  // as of summaryAt
+	summaryAt uint64     // the model's ObjectsRevision
+	throttled *throttledSummaries
+	problems  problemState
+}
+
+// NewPages returns the pages of a model.
+func NewPages(model *live.Model, config Config) *Pages {
+	all := func(problems.Problem) bool { return true }
+	if config.Shows == nil {
+		config.Shows = all
+	}
+	if config.MayAcknowledge == nil {
+		config.MayAcknowledge = all
+	}
+	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, config: config}
+}
+
+// Shows reports whether the users of p may see a problem.
+func (p *Pages) Shows(problem problems.Problem) bool { return p.config.Shows(problem) }
+
+// A View selects the content of a page: one object, all problems, or (if it is zero) all objects.
+type View struct {
+	Backend    string
+	Object     recipes.Object // only Kind and Name are set
+	ShowAll    bool           // the object's tables are not truncated
+	ErrorClass string         // if set, only the dead letters with this error are shown
+
+	Problems bool
+}
+
+// Content is the content of a view at one revision, or the difference from an earlier revision.
+type Content struct {
+	Revision uint64
+	Full     bool             // it replaces everything that the client has
+	Rows     []*live.Snapshot // see Pages.Row
+	Parts    []*Part
+	Signals  Signals
+}
+
+// Empty reports whether there is nothing to send.
+func (c Content) Empty() bool { return !c.Full && len(c.Rows) == 0 && len(c.Parts) == 0 }
+
+// Signals holds the channels that become ready when a [Content] may be out of date.
+type Signals struct {
+	Model <-chan struct{} // the model has changed
+	Parts <-chan struct{} // a part has changed for another reason; may be nil
+}
+
+// read calls collect with the caches and the model locked. Everything that collect gathers therefore belongs to
+// tx.Revision. It may create parts, but must not render them.
+func (p *Pages) read(collect func(tx live.Tx)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.syncProblems()
+	p.Model.View(collect)
+}
+
+// Since returns the changes to a view after the revision, or its full content if the model can't resume from that
+// revision, which is always the case for 0. Its cost is proportional to the result.
+func (p *Pages) Since(v View, revision uint64) (c Content) {
+	p.read(func(tx live.Tx) {
+		c = Content{Revision: tx.Revision, Full: !tx.CanResume(revision), Signals: Signals{Model: tx.Changed}}
+		if c.Full {
+			revision = 0
+		}
+		if tx.StatusRevision > revision {
+			c.Parts = slices.Clone(p.statusParts(tx))
+		}
+		switch {
+		case v.Problems:
+			c.Signals.Parts = p.problems.result.Replaced()
+			if part := p.problemsPart(tx, &p.problems.all); part.revision > revision {
+				c.Parts = append(c.Parts, part)
+			}
+		case v.Object.Name != "":
+			// The page of an unknown object changes only with the status of its backend.
+			s := tx.Get(live.Key(v.Backend, v.Object))
+			if s == nil && tx.StatusRevision > revision || s != nil && s.Revision > revision {
+				c.Parts = append(c.Parts, p.objectPart(tx, v))
+			}
+		default:
+			c.Rows = slices.DeleteFunc(tx.Since(revision), func(s *live.Snapshot) bool {
+				return s.RowRevision <= revision || c.Full && s.Object.Gone()
+			})
+			if c.Full {
+				slices.Reverse(c.Rows)
+			}
+			if c.Full || len(c.Rows) > 0 {
+				c.Parts = append(c.Parts, p.summaryParts(tx, summaryKey{})...)
+			}
+		}
+	})
+	return c
+}
+
+// Window returns the rows of a window, and all parts of the list page around it. The summary and the problems may be up
+// to SummaryInterval old.
+func (p *Pages) Window(w *live.Window) (c Content, v live.Viewport) {
+	p.read(func(tx live.Tx) {
+		if p.throttled == nil || p.throttled.isDue() {
+			p.throttled = p.newThrottledSummaries(tx)
+		}
+		key := summaryKey{w.Filter().Backend, w.Filter().Kind}
+		summary := p.throttled.get(key, func() []*Part { return p.listParts(tx, key) })
+		v = tx.Read(w)
+		c = Content{
+			Revision: tx.Revision, Parts: slices.Concat(p.statusParts(tx), summary),
+			Signals: Signals{Model: w.Changed(), Parts: p.throttled.expired},
+		}
+	})
+	return c, v
+}
+
+// The remaining methods must be called from within read.
+
+func (p *Pages) statusParts(tx live.Tx) []*Part {
+	if p.status == nil || p.status[0].revision != tx.StatusRevision {
+		backends := tx.Backends()
+		p.status = []*Part{
+			newPart("alerts", tx.StatusRevision, backendAlerts(backends)),
+			newPart("backends", tx.StatusRevision, backendList(backends)),
+			newPart("empty", tx.StatusRevision, emptyList(backends)),
+		}
+	}
+	return p.status
+}
+
+// objectPart returns the body of an object's page.
+func (p *Pages) objectPart(tx live.Tx, v View) *Part {
+	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
+		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
+	}
+	return p.detailPart(tx.Object(v.Backend, v.Object), v)
+}
+
+// listParts returns the parts above the rows of the list page.
+func (p *Pages) listParts(tx live.Tx, key summaryKey) []*Part {
+	return append(slices.Clip(p.summaryParts(tx, key)), p.problemsPart(tx, &p.problems.top))
+}
+
+// summaryParts returns the totals and the links that filter by kind.
+func (p *Pages) summaryParts(tx live.Tx, key summaryKey) []*Part {
+	if p.summaries == nil || p.summaryAt != tx.ObjectsRevision {
+		p.summaries, p.summaryAt = summaries{}, tx.ObjectsRevision
+	}
+	return p.summaries.get(key, func() []*Part {
+		site, totals := p.config.Site, tx.Totals(key.backend)
+		return []*Part{
+			newPart("summary", tx.Revision, summaryStrip(site, totals)),
+			newLazyPart("kinds", tx.Revision, func() []byte {
+				return render(kindLinks(newKindsModel(site, totals.Counts, ListQuery{Kind: key.kind})))
+			}),
+		}
+	})
+}
+
+// A summaryKey identifies a summary by the backend that it covers ("" for all) and the selected kind.
+type summaryKey struct {
+	backend string
+	kind    recipes.Kind
+}
+
+type summaries map[summaryKey][]*Part
+
+func (s summaries) get(key summaryKey, create func() []*Part) []*Part {
+	if s[key] == nil {
+		if len(s) >= maxSummaries {
+			clear(s)
+		}
+		s[key] = create()
+	}
+	return s[key]
+}
+
+// throttledSummaries holds the summaries that open list pages receive. Nearly every change affects them, so updating
+// them each time would wake all browsers for every change.
+type throttledSummaries struct {
+	summaries
+	outdated  Signals
+	notBefore time.Time
+	expired   chan struct{} // closed when isDue becomes true
+}
+
+func (p *Pages) newThrottledSummaries(tx live.Tx) *throttledSummaries {
+	t := &throttledSummaries{
+		summaries: summaries{}, outdated: Signals{tx.Changed, p.problems.result.Replaced()},
+		notBefore: time.Now().Add(p.SummaryInterval), expired: make(chan struct{}),
+	}
+	go func(ctx context.Context) {
+		select {
+		case <-t.outdated.Model:
+		case <-t.outdated.Parts:
+		case <-ctx.Done():
+			return
+		}
+		if retry.Sleep(ctx, time.Until(t.notBefore)) == nil {
+			close(t.expired)
+		}
+	}(p.Model.Context())
+	return t
+}
+
+// isDue reports whether the summaries are both outdated and old enough to be replaced.
+func (t *throttledSummaries) isDue() bool {
+	select {
+	case <-t.outdated.Model:
+	case <-t.outdated.Parts:
+	default:
+		return false
+	}
+	return !time.Now().Before(t.notBefore)
+}

@@ -1,0 +1,169 @@
+package ui
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Paths that pages refer to, relative to [Site.Base].
+const (
+	ActionPath = "/act"
+	AssetPath  = "/assets/"
+	SocketPath = "/socket"
+)
+
+const (
+	showAll   = "show=all" // the URL parameter that disables truncation
+	maxSearch = 200        // characters of search text
+)
+
+// A Site builds the URLs of the console's pages.
+type Site struct {
+	Base string // the path at which the console is mounted, without a trailing slash
+}
+
+// List returns the URL of the unfiltered list.
+func (s Site) List() string { return s.Base + "/" }
+
+// Object returns the URL of an object's page, or "" if its name is too long for a URL.
+func (s Site) Object(backend string, o recipes.Object) string {
+	if len(o.Name) > live.MaxName {
+		return ""
+	}
+	return s.Base + "/object?" + objectQuery(backend, o)
+}
+
+func (s Site) problems() string    { return s.Base + "/problems" }
+func (s Site) acknowledge() string { return s.Base + "/acknowledge" }
+
+func (s Site) history(backend string, o recipes.Object) string {
+	return s.Base + "/history?" + objectQuery(backend, o)
+}
+
+func (s Site) item(backend, queue, id string) string {
+	return s.Base + "/item?backend=" + url.QueryEscape(backend) + "&name=" + escapeName(queue) + "&id=" + url.QueryEscape(id)
+}
+
+// query returns the URL of a filtered list.
+func (s Site) query(l ListQuery) string {
+	values := url.Values{"q": {l.Text}, "kind": {string(l.Kind)}, "cluster": {l.Backend}}
+	maps.DeleteFunc(values, func(_ string, v []string) bool { return v[0] == "" })
+	if !l.Order.IsDefault() {
+		values.Set("sort", l.Order.String())
+	}
+	if l.ShowAll {
+		values.Set("show", "all")
+	}
+	if len(values) == 0 {
+		return s.List()
+	}
+	return s.List() + "?" + values.Encode()
+}
+
+// objectQuery returns the URL parameters that identify an object.
+func objectQuery(backend string, o recipes.Object) string {
+	return "backend=" + url.QueryEscape(backend) + "&kind=" + url.QueryEscape(string(o.Kind)) + "&name=" + escapeName(o.Name)
+}
+
+// errorQuery returns the URL parameter that selects dead letters by their error, or "" to select all.
+func errorQuery(class string) string {
+	if class == "" {
+		return ""
+	}
+	return "&error=" + url.QueryEscape(class)
+}
+
+// escapeName is url.QueryEscape, except that it keeps slashes, which are common in names and valid in queries.
+func escapeName(name string) string { return strings.ReplaceAll(url.QueryEscape(name), "%2F", "/") }
+
+// A ListQuery holds the parameters of the list page.
+type ListQuery struct {
+	Text    string
+	Kind    recipes.Kind // "" for all
+	Backend string       // "" for all
+	Order   live.Order
+	ShowAll bool
+}
+
+// ParseListQuery reads a query from URL parameters. It ignores invalid values.
+func ParseListQuery(values url.Values) ListQuery {
+	l := ListQuery{Text: parseSearch(values.Get("q")), Order: live.ByName, ShowAll: values.Get("show") == "all"}
+	if kind := values.Get("kind"); len(kind) <= live.MaxKind && termtext.Escape(kind) == kind {
+		l.Kind = recipes.Kind(kind)
+	}
+	if backend := values.Get("cluster"); live.BackendNameProblem(backend) == "" {
+		l.Backend = backend
+	}
+	id, reverse := strings.CutPrefix(values.Get("sort"), "-")
+	if slices.ContainsFunc(columns, func(c column) bool { return c.ID == id }) {
+		l.Order = live.Order{Column: id, Reverse: reverse}
+	}
+	return l
+}
+
+// parseSearch normalizes and truncates search text, and escapes it like the text that it is matched against.
+func parseSearch(q string) string {
+	words := strings.Fields(q[:min(len(q), utf8.UTFMax*maxSearch)])
+	for i, word := range words {
+		words[i] = termtext.Escape(word)
+	}
+	text := []rune(strings.Join(words, " "))
+	return strings.TrimSpace(string(text[:min(len(text), maxSearch)]))
+}
+
+// Filter returns the model's filter for the query.
+func (l ListQuery) Filter() live.Filter { return live.NewFilter(l.Text, l.Kind, l.Backend, l.Order) }
+
+func (l ListQuery) withKind(kind recipes.Kind) ListQuery {
+	l.Kind, l.ShowAll = kind, false
+	return l
+}
+
+func (l ListQuery) withBackend(backend string) ListQuery {
+	l.Backend, l.ShowAll = backend, false
+	return l
+}
+
+// sortedBy returns the query sorted by c, or in the reverse order if it already is.
+func (l ListQuery) sortedBy(c column) ListQuery {
+	l.Order = live.Order{Column: c.ID, Reverse: c.ID == l.Order.Column && !l.Order.Reverse}
+	return l
+}
+
+func (l ListQuery) withAllRows() ListQuery {
+	l.ShowAll = true
+	return l
+}
+
+// A column is a sortable column of the list.
+type column struct {
+	ID, Title  string // ID is the live.Order column
+	Descending bool   // its natural order starts with the largest value
+}
+
+var columns = []column{
+	{ID: "name", Title: "Name"},
+	{ID: "kind", Title: "Kind"},
+	{ID: "backend", Title: "Backend"},
+	{ID: "holder", Title: "Holder / state"},
+	{ID: "held", Descending: true},
+	{ID: "queue", Title: "Waiters", Descending: true},
+}
+
+// ariaSort returns the column's aria-sort attribute in a list with the given order.
+func (c column) ariaSort(o live.Order) string {
+	switch {
+	case c.ID != o.Column:
+		return "none"
+	case c.Descending != o.Reverse:
+		return "descending"
+	}
+	return "ascending"
+}

@@ -1,0 +1,220 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/gorilla/websocket"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
+)
+
+// nested is JSON of almost as many levels as encoding/json takes, with so many values on the innermost.
+func nested(values int) string {
+	const levels = 9000
+	return strings.Repeat("[", levels) + strings.Repeat("1,", values) + "1" + strings.Repeat("]", levels)
+}
+
+// rubbish is what other programs may store where recipes expect something else.
+func rubbish() []string {
+	long := strings.Repeat("x", 20<<10)
+	huge := `9223372036854775807`
+	values := []string{
+		"", "{", "7", "null", `""`, "[]", "{}", "\xff\x00\xfe", long, `{"kind":"mutex"`, nested(0),
+		`{"id":7,"by":"me","at":"yesterday","value":null}`,
+	}
+	// What is stored in registers.
+	for _, value := range []string{
+		"null", "7", "-1", huge, "1e999", `"\xff"`, nested(0), `"` + long + `"`, `[{"key":"\xff"},{"key":7}]`, `[{"key":"a"},{"key":"a"}]`,
+		`{"total":` + huge + `,"left":-` + huge + `}`, `{"count":-5,"number":1,"members":["x","x"]}`,
+		`{"schedule":"` + long + `","settled":"9999-12-31T23:59:59-01:00"}`,
+		`{"schedule":"@every 1ns","last":{"tick":"0000-01-01T00:00:00+24:00","outcome":"\u001b[31m","error":"` + long + `"}}`,
+		`{"rate":{"tokens":1,"per":1000000},"burst":-` + huge + `,"mode":"` + long + `","level":` + huge + `,"procs":{"\u0000":{"who":"\u202e","out":` + huge + `}}}`,
+		`{"reason":"` + long + `","for":-1}`,
+	} {
+		values = append(values, `{"id":"x","by":{"program":"\u001b[31m","host":"`+long+`","pid":-7},"at":"9999-12-31T23:59:59-01:00","value":`+
+			strings.ReplaceAll(value, `\xff`, "\xff")+`,"due":"9999-12-31T23:59:59+24:00","priority":-`+huge+`,"attempts":-1}`)
+	}
+	// What those who take part say.
+	for _, published := range []string{
+		`"\xff"`, "7", nested(0), `"` + long + `"`, `{"priority":` + huge + `,"lead":{"term":"18446744073709551615","value":"` + long + `"}}`,
+		`{"member":"` + long + `","shards":` + huge + `,"weight":-1,"has":[` + huge + `,-1]}`, `{"lead":{"term":"-1"}}`,
+	} {
+		for _, kind := range []string{"semaphore", "election", "\xff"} {
+			values = append(values, `{"kind":"`+kind+`","since":"9999-12-31T23:59:59-01:00","program":"\xff","label":"`+long+`","permits":2000000000,"limit":2000000000,"published":`+
+				strings.ReplaceAll(published, `\xff`, "\xff")+`}`)
+		}
+	}
+	return values
+}
+
+// litter puts rubbish of every kind beside one object that is as it should be.
+func litter(t *testing.T, server *memory.Server) {
+	store, err := memory.NewStore(server, &memory.Options{TTL: time.Hour})
+	require.NoError(t, err)
+	session, err := store.Connect(t.Context())
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, session.Close(context.Background()))
+		require.NoError(t, store.Close())
+	})
+	registers := []string{
+		driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLimit, driver.SpaceLatch, driver.SpaceBarrier, driver.SpaceResult, driver.SpaceJob,
+		driver.SpaceRate, driver.SpaceItem, driver.SpaceClaim, driver.SpaceRound,
+	}
+	queues := []string{
+		driver.SpaceLock, driver.SpaceGroup, driver.SpaceOnce, driver.SpaceClaim, driver.SpaceTurn, driver.SpaceInbox, driver.SpaceDoubleBarrier,
+		driver.SpacePartition, driver.SpaceShard,
+	}
+	for i, value := range rubbish() {
+		at := func(space string) driver.Queue {
+			q := driver.Queue{Space: space, Name: fmt.Sprint("rubbish-", i)}
+			if slices.Contains([]string{driver.SpaceItem, driver.SpaceClaim, driver.SpaceOnce, driver.SpaceShard}, space) {
+				q.Name += driver.PartSeparator + "part"
+			}
+			return q
+		}
+		for _, space := range registers {
+			_, err := store.Swap(t.Context(), driver.Entry{Queue: at(space)}, []byte(value))
+			require.NoError(t, err)
+		}
+		for _, space := range queues {
+			_, _, err := session.Enter(t.Context(), at(space), []byte(value))
+			require.NoError(t, err)
+		}
+	}
+	for _, name := range []string{"\xff\x1b", strings.Repeat("long", 500), driver.PartSeparator, " ", "../..", `"><script>`} {
+		_, _, err := session.Enter(t.Context(), driver.Queue{Space: driver.SpaceLock, Name: name}, []byte("x"))
+		require.NoError(t, err)
+	}
+	_, err = store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "config"}},
+		[]byte(`{"id":"x","by":{"program":"app"},"at":"2026-03-01T12:00:00Z","value":{"limit":20}}`))
+	require.NoError(t, err)
+}
+
+// TestRubbish looks at all that other programs can store.
+func TestRubbish(t *testing.T) {
+	t.Parallel()
+	server := memory.NewServer()
+	litter(t, server)
+	client, err := memory.Open(server, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { client.Close() })
+	c, err := New([]Backend{{Name: "memory", Client: client}}, nil)
+	require.NoError(t, err)
+	at := serve(t, c)
+	awaitLive(t, c)
+
+	const broken = "malformed data"
+	_, page := get(t, at+"/?show=all")
+	require.True(t, utf8.ValidString(page))
+	require.NotContains(t, page, broken)
+	require.Contains(t, cells(t, page, "config")["holder"], "20")
+	conn, answer, err := websocket.DefaultDialer.Dial(strings.Replace(at, "http", "ws", 1)+"/socket?view=list", nil)
+	require.NoError(t, err)
+	answer.Body.Close()
+	list := &follower{t: t, conn: conn, rows: map[string]string{}, parts: map[string]string{}}
+	require.Equal(t, "hello", list.read().Type)
+	rows := 0
+	for more := true; more; {
+		m := list.next()
+		rows, more = rows+len(m.Rows), m.More
+	}
+	require.NoError(t, conn.Close())
+
+	response, body := get(t, at+"/api/objects")
+	require.Equal(t, http.StatusOK, response.code)
+	require.True(t, utf8.ValidString(body))
+	var all Snapshot
+	require.NoError(t, json.Unmarshal([]byte(body), &all))
+	require.Greater(t, len(*all.Objects), len(rubbish())*8)
+	require.Equal(t, rows, len(*all.Objects))
+	kinds := map[string]bool{}
+	for _, o := range *all.Objects {
+		require.NotContains(t, o.Summary, "malformed data")
+		kinds[o.Kind] = true
+		query := url.Values{"backend": {o.Backend}, "kind": {o.Kind}, "name": {o.Name}}.Encode()
+		recorder := httptest.NewRecorder()
+		c.ServeHTTP(recorder, httptest.NewRequest(http.MethodGet, "http://localhost/object?"+query, nil))
+		if len(o.Name) > live.MaxName {
+			require.Equal(t, http.StatusNotFound, recorder.Code)
+			continue
+		}
+		require.Equal(t, http.StatusOK, recorder.Code, query)
+		require.True(t, utf8.Valid(recorder.Body.Bytes()), query)
+		require.NotContains(t, recorder.Body.String(), broken, query)
+		require.NotContains(t, recorder.Body.String(), "cannot be displayed", query)
+		require.NotContains(t, recorder.Body.String(), "NaN", query)
+		require.NotContains(t, recorder.Body.String(), "Inf", query)
+		require.Less(t, recorder.Body.Len(), 150<<10, query)
+		for _, p := range c.pages.Since(ui.View{Backend: o.Backend, Object: recipes.Object{Kind: recipes.Kind(o.Kind), Name: o.Name}}, 0).Parts {
+			var sent partMessage // on the stream of that page
+			require.NoError(t, json.Unmarshal(p.JSON(), &sent), query)
+			if p.ID == "object" {
+				require.Contains(t, recorder.Body.String(), sent.HTML, query)
+			}
+		}
+	}
+	require.GreaterOrEqual(t, len(kinds), 10)
+	f := follow(t, at, "view=object&backend=memory&kind=register&name=config")
+	f.next()
+	require.Contains(t, f.parts["object"], "limit")
+}
+
+// strange is a client that shows objects which no recipe makes.
+type strange []recipes.Object
+
+func (strange) Engine() string { return "strange" }
+
+func (s strange) Watch(ctx context.Context, _ recipes.Filter) iter.Seq2[recipes.Change, error] {
+	return func(yield func(recipes.Change, error) bool) {
+		for _, o := range s {
+			if !yield(recipes.Change{Kind: recipes.ObjectChanged, Object: o}, nil) {
+				return
+			}
+		}
+		yield(recipes.Change{Kind: recipes.WatchSynced}, nil)
+		<-ctx.Done()
+	}
+}
+
+// TestPanicIsConfined has an object that makes whoever draws it panic.
+func TestPanicIsConfined(t *testing.T) {
+	t.Parallel()
+	stored := recipes.RegisterState{Value: json.RawMessage("42")}
+	c, err := New([]Backend{{Name: "strange", Client: strange{
+		{Kind: recipes.KindRegister, Name: "bad", State: stored, Holding: 7}, {Kind: recipes.KindRegister, Name: "good", State: stored},
+		{Kind: recipes.KindMutex, Name: "worse", Entries: []recipes.Entry{{ID: "a"}}, Holding: 1},
+	}}}, nil)
+	require.NoError(t, err)
+	at := serve(t, c)
+	awaitLive(t, c)
+	for _, sort := range []string{"", "queue", "holder", "held"} {
+		_, page := get(t, at+"/?sort="+sort)
+		require.Contains(t, cells(t, page, "bad")["holder"], "malformed data")
+		require.Equal(t, "42", cells(t, page, "good")["holder"])
+	}
+	_, page := get(t, at+"/object?backend=strange&kind=mutex&name=worse")
+	require.Contains(t, page, "This object cannot be displayed")
+	_, body := get(t, at+"/api/objects?pretty")
+	var all Snapshot
+	require.NoError(t, json.Unmarshal([]byte(body), &all))
+	require.Len(t, *all.Objects, 3)
+	require.Contains(t, (*all.Objects)[0].Summary, "malformed data")
+	require.JSONEq(t, "42", string((*all.Objects)[1].Value))
+}

@@ -1,0 +1,173 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A principal is the sender of a request.
+type principal struct {
+	console *Console
+	pages   *ui.Pages      // what the principal may see
+	name    string         // "" if authentication is disabled
+	policy  *access.Policy // the policy at the time of the request; nil if authentication is disabled
+	rights  access.Rights
+	header  http.Header // of the request, to authenticate it again later
+	proxied bool        // the request came from a trusted proxy
+}
+
+// SetAccess replaces [Options.Access] for all subsequent requests. A policy without rules denies every request. The
+// caller must not modify the policy afterward.
+//
+// If the new policy changes what a user can see, the user's update stream stops immediately and is closed within 5
+// seconds. Pending release requests of users who lose the [access.Ask] permission are withdrawn within the same time.
+//
+// SetAccess returns [recipes.ErrInvalid] if policy is nil or if the console was created without Options.Access.
+func (c *Console) SetAccess(policy *access.Policy) error {
+	switch {
+	case policy == nil:
+		return &recipes.InvalidError{Field: "policy", Problem: "is nil"}
+	case c.opts.Access == nil:
+		return &recipes.InvalidError{Field: "policy", Problem: "requires a console that was created with Options.Access"}
+	}
+	c.policy.Store(policy)
+	return nil
+}
+
+const (
+	principalKey = "principal" // in the echo.Context
+	noRules      = "No access rules are in effect, so this console denies every request. Check its access file and its log."
+)
+
+// principalOf returns the sender of a request, or the zero value if the request has not been authenticated.
+func principalOf(ec echo.Context) principal {
+	p, _ := ec.Get(principalKey).(principal)
+	return p
+}
+
+// authenticate identifies the sender of each request and selects the pages that the sender may see. Health checks and
+// static files need no authentication.
+func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
+	return func(ec echo.Context) error {
+		path := strings.TrimPrefix(ec.Path(), c.opts.BasePath)
+		if path == healthPath || path == readyPath || strings.HasPrefix(path, ui.AssetPath) {
+			return next(ec)
+		}
+		p := principal{console: c, pages: c.pages, policy: c.policy.Load()}
+		if p.policy != nil {
+			p.header, p.proxied = ec.Request().Header, c.guard.proxied(ec.Request())
+			who, err := p.policy.Identify(ec.Request(), p.proxied)
+			switch {
+			case len(p.policy.Rules) == 0 && err == nil:
+				return echo.NewHTTPError(http.StatusForbidden, noRules)
+			case len(p.policy.Rules) == 0:
+				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
+				return echo.NewHTTPError(http.StatusUnauthorized, noRules)
+			case errors.Is(err, access.ErrUnknown):
+				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
+				return echo.NewHTTPError(http.StatusUnauthorized, "Authentication is required. Sign in through an authenticating proxy "+
+					"that the console trusts (lockctl console --trust-proxy), or send an API token.")
+			case err != nil:
+				return echo.NewHTTPError(http.StatusUnauthorized, human.Capitalize(err.Error())+".")
+			}
+			p.name, p.rights = who.Name, p.policy.Rights(who)
+			if p.pages = c.scopes.pagesFor(p.rights); p.pages == nil {
+				return echo.NewHTTPError(http.StatusForbidden, fmt.Sprintf(
+					"User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).", displayName(who.Name), displayName(strings.Join(who.Groups, ", "))))
+			}
+		}
+		ec.Set(principalKey, p)
+		return next(ec)
+	}
+}
+
+// requireSeeAll protects a handler whose response aggregates all objects.
+func requireSeeAll(next echo.HandlerFunc) echo.HandlerFunc {
+	return func(ec echo.Context) error {
+		if !principalOf(ec).mayAll(access.See, "", "") {
+			return echo.NewHTTPError(http.StatusForbidden, "This endpoint requires the “see” permission for all objects.")
+		}
+		return next(ec)
+	}
+}
+
+// displayName escapes a name for an error message.
+func displayName(text string) string {
+	if text == "" {
+		return "none"
+	}
+	return human.Escape(text, human.Short)
+}
+
+// may reports whether the principal may do that to an object, or to a name that nothing has yet.
+func (p principal) may(do access.Verb, backend, name string) bool {
+	if p.policy != nil {
+		return p.rights.May(do, backend, name)
+	}
+	return do == access.See || p.console.opts.AllowChanges
+}
+
+// mayAll reports whether the principal may do that to all objects of a backend whose names begin so. A backend "" stands
+// for all of them.
+func (p principal) mayAll(do access.Verb, backend, prefix string) bool {
+	if p.policy != nil {
+		return p.rights.MayAll(do, backend, prefix)
+	}
+	return p.may(do, backend, prefix)
+}
+
+// reauthenticated returns the principal with the rights that the same request would have now. Rules and tokens change while a stream is
+// open or an action is pending.
+func (p principal) reauthenticated() principal {
+	if p.policy == nil {
+		return p
+	}
+	p.policy, p.rights = p.console.policy.Load(), access.Rights{}
+	if who, err := p.policy.Identify(&http.Request{Header: p.header}, p.proxied); err == nil {
+		p.rights = p.policy.Rights(who)
+	}
+	return p
+}
+
+// hasSameScope reports whether the current policy would select the same pages for the principal.
+func (p principal) hasSameScope() bool { return p.reauthenticated().rights.Scope() == p.rights.Scope() }
+
+// check returns why the principal lacks a permission on an object, or "" if the principal has it.
+func (p principal) check(do access.Verb, backend, name string) string {
+	if p.may(do, backend, name) {
+		return ""
+	}
+	return p.refusal(do, backend, name)
+}
+
+// refusal explains that a permission is required, and names who has it.
+func (p principal) refusal(do access.Verb, backend, name string) string {
+	if p.policy == nil {
+		return "This console is read-only. To enable actions, start it with --allow-changes or --access."
+	}
+	who := p.policy.Who(do, backend, name)
+	if len(who) == 0 {
+		return fmt.Sprintf("This requires the “%s” permission, which no access rule grants for this object.", do)
+	}
+	return fmt.Sprintf("This requires the “%s” permission, which is granted to: %s.", do, displayName(strings.Join(who, ", ")))
+}
+
+// owner returns the identity that the principal's actions are attributed to. The label repeats the signed-in user because
+// Owner.String omits User, and it is what holders, logs and the history print, including those of older versions.
+func (p principal) owner() recipes.Owner {
+	o := recipes.Self()
+	o.Program = "console"
+	if p.name != "" {
+		o.User, o.Label = p.name, p.name
+	}
+	return o
+}

@@ -1,0 +1,206 @@
+package console
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// policed is a console that asks who people are, in front of which a proxy on loopback says so.
+func policed(t *testing.T) (c *Console, url string, say func(...driver.Event)) {
+	policy, err := access.Read("access.yml", []byte(`
+rules:
+  - {groups: sre, may: all}
+  - {groups: billing, clusters: etcd, names: billing/, may: [see, ask]}
+  - {groups: auditors, may: see}`))
+	require.NoError(t, err)
+	a, b := newScript("etcd"), newScript("zookeeper")
+	c, url = start(t, &Options{Access: policy, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}, a, b)
+	register := func(name, value string) driver.Event {
+		return driver.Event{Type: driver.Put, Entry: driver.Entry{
+			Queue: driver.Queue{Space: driver.SpaceRegister, Name: name}, ID: "r" + name, Revision: 9, Value: []byte(value),
+		}}
+	}
+	a.say(t, event(driver.Reset), put("billing/charge", "1", 1, recipes.Owner{Program: "charger"}), put("jobs/daily", "2", 2, recipes.Owner{Program: "report"}),
+		register("billing/key", `{"kind":"register","value":"hush"}`), event(driver.Synced))
+	b.say(t, event(driver.Reset), put("billing/old", "3", 3, recipes.Owner{Program: "charger"}), event(driver.Synced))
+	awaitLive(t, c)
+	return c, url, func(events ...driver.Event) { a.say(t, events...) }
+}
+
+// as are the headers that the proxy sends for somebody.
+func as(name, groups string) http.Header {
+	return http.Header{"X-Forwarded-User": {name}, "X-Forwarded-Groups": {groups}}
+}
+
+// dialStream is the stream of all objects for somebody.
+func dialStream(t *testing.T, url string, who http.Header) *websocket.Conn {
+	t.Helper()
+	conn, answer, err := websocket.DefaultDialer.Dial("ws"+strings.TrimPrefix(url, "http")+"/socket?view=list", who)
+	require.NoError(t, err)
+	require.NoError(t, answer.Body.Close())
+	t.Cleanup(func() { _ = conn.Close() }) // the console may have closed it
+	return conn
+}
+
+func TestEveryoneSeesTheirOwn(t *testing.T) {
+	t.Parallel()
+	c, url, say := policed(t)
+	for groups, want := range map[string][]string{
+		"sre":            {"billing/charge", "billing/key", "billing/old", "jobs/daily"},
+		"billing,others": {"billing/charge", "billing/key"},
+		"auditors":       {"billing/charge", "billing/key", "billing/old", "jobs/daily"},
+	} {
+		response, page := fetch(t, http.MethodGet, url+"/", as("ann", groups))
+		require.Equal(t, http.StatusOK, response.code)
+		require.Equal(t, want, names(page), groups)
+		require.Equal(t, groups == "sre", strings.Contains(page, "hush"), groups)
+		require.Equal(t, groups != "billing,others", strings.Contains(page, "zookeeper"), groups)
+		_, text := fetch(t, http.MethodGet, url+"/api/objects", as("ann", groups))
+		var all Snapshot
+		require.NoError(t, json.Unmarshal([]byte(text), &all))
+		require.Len(t, *all.Objects, len(want))
+		require.Equal(t, groups == "sre", strings.Contains(text, "hush"), groups)
+	}
+	for path, code := range map[string]int{
+		"/object?backend=etcd&name=billing/charge": http.StatusOK, "/object?backend=etcd&name=jobs/daily": http.StatusForbidden,
+		"/object?backend=zookeeper-2&name=billing/old": http.StatusNotFound, "/metrics": http.StatusForbidden, "/api/problems": http.StatusOK,
+		"/healthz": http.StatusOK,
+	} {
+		response, _ := fetch(t, http.MethodGet, url+path, as("bob", "billing"))
+		require.Equal(t, code, response.code, path)
+	}
+	for _, nobody := range []http.Header{nil, as("", "sre"), as("eve", "visitors")} {
+		for _, path := range []string{"/", "/object?backend=etcd&name=jobs/daily", "/api/objects", "/api/problems", "/metrics", "/socket", "/no"} {
+			response, page := fetch(t, http.MethodGet, url+path, nobody)
+			require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, response.code, path)
+			require.NotContains(t, page, "daily")
+		}
+	}
+
+	// What changes reaches those who may see it, and nobody else.
+	conn := dialStream(t, url, as("bob", "billing"))
+	say(put("jobs/secret", "4", 4, recipes.Owner{}), put("billing/charge", "5", 5, recipes.Owner{Program: "refunder"}))
+	said := ""
+	for !strings.Contains(said, "refunder") {
+		_, data, err := conn.ReadMessage()
+		require.NoError(t, err)
+		said += string(data)
+	}
+	require.NotContains(t, said, "jobs/")
+	say(gone("billing/charge", "1"), gone("billing/charge", "5"))
+	eventually(t, "the lock should go", func() bool {
+		_, page := fetch(t, http.MethodGet, url+"/api/locks", as("bob", "billing"))
+		return !strings.Contains(page, "charge")
+	})
+	require.Len(t, c.scopes.byKey, 2, "people with the same rights share a picture")
+}
+
+// TestSocketIsRenewed has pages connect anew, so that who has lost the right to see them does not go on to.
+func TestSocketIsRenewed(t *testing.T) {
+	t.Parallel()
+	c, url, _ := policed(t)
+	c.stream.Timing.Reauthenticate = 1
+	bye := hungUp(t, dialStream(t, url, as("bob", "sre")))
+	require.True(t, bye, "the page is told that the console goes away")
+}
+
+// hungUp waits until the console has ended a stream, and reports whether it has said so first.
+func hungUp(t *testing.T, conn *websocket.Conn) bool {
+	t.Helper()
+	err := conn.SetReadDeadline(time.Now().Add(patience))
+	for err == nil {
+		_, _, err = conn.ReadMessage()
+	}
+	require.False(t, os.IsTimeout(err), "the stream goes on")
+	return websocket.IsCloseError(err, websocket.CloseGoingAway)
+}
+
+// TestStreamsEndWithRights changes rules and a token while streams are open.
+func TestStreamsEndWithRights(t *testing.T) {
+	t.Parallel()
+	c, url, say := policed(t)
+	c.stream.Timing.Heartbeat, c.stream.Timing.Pong = 20*time.Millisecond, time.Hour
+	kept, narrowed, removed := dialStream(t, url, as("ann", "sre")), dialStream(t, url, as("eve", "auditors")), dialStream(t, url, as("bob", "billing"))
+	token := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("s3cret"), 0o600))
+	policy := &access.Policy{
+		Rules: []access.Rule{
+			{Groups: []string{"sre"}, May: access.Verbs()},
+			{Groups: []string{"auditors"}, Names: []string{"jobs/"}, May: []access.Verb{access.See}},
+		},
+		Tokens: []access.Token{{Name: "ci", Groups: []string{"sre"}, File: token}},
+	}
+	require.NoError(t, c.SetAccess(policy))
+	hungUp(t, narrowed)
+	hungUp(t, removed)
+	_, page := fetch(t, http.MethodGet, url+"/", as("eve", "auditors"))
+	require.Equal(t, []string{"jobs/daily"}, names(page))
+	response, _ := fetch(t, http.MethodGet, url+"/", as("bob", "billing"))
+	require.Equal(t, http.StatusForbidden, response.code)
+
+	revoked := dialStream(t, url, http.Header{"Authorization": {"Bearer s3cret"}})
+	require.NoError(t, os.Remove(token))
+	hungUp(t, revoked)
+
+	say(put("jobs/later", "4", 4, recipes.Owner{}))
+	require.NoError(t, kept.SetReadDeadline(time.Now().Add(patience)))
+	for said := ""; !strings.Contains(said, "later"); {
+		_, data, err := kept.ReadMessage()
+		require.NoError(t, err, "who may see the same stays")
+		said = string(data)
+	}
+
+	require.ErrorIs(t, c.SetAccess(nil), recipes.ErrInvalid)
+	open, _, _ := furnished(t)
+	require.ErrorIs(t, open.SetAccess(policy), recipes.ErrInvalid)
+}
+
+// TestTrustedProxy has pages that were asked for under the name of a proxy.
+func TestTrustedProxy(t *testing.T) {
+	t.Parallel()
+	_, trusting, _ := policed(t)
+	_, other, _ := furnished(t)
+	headers := func(more ...string) http.Header {
+		h := as("ann", "sre")
+		h.Set("Connection", "Upgrade")
+		h.Set("Upgrade", "websocket")
+		h.Set("Sec-Websocket-Version", "13")
+		h.Set("Sec-Websocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
+		for i := 0; i < len(more); i += 2 {
+			h.Set(more[i], more[i+1])
+		}
+		return h
+	}
+	for _, c := range []struct {
+		url  string
+		more []string
+		code int
+	}{
+		{trusting, []string{"Origin", "https://ops.example.com", "X-Forwarded-Host", "ops.example.com"}, http.StatusSwitchingProtocols},
+		{trusting, []string{"Origin", "https://evil.example.com", "X-Forwarded-Host", "ops.example.com"}, http.StatusForbidden},
+		{other, []string{"Origin", "https://ops.example.com", "X-Forwarded-Host", "ops.example.com"}, http.StatusForbidden},
+		{other, []string{"Origin", "https://ops.example.com", "Sec-Fetch-Site", "same-origin"}, http.StatusSwitchingProtocols},
+		{other, []string{"Origin", "https://ops.example.com", "Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
+	} {
+		request, err := http.NewRequest(http.MethodGet, c.url+"/socket?view=list", nil)
+		require.NoError(t, err)
+		request.Header = headers(c.more...)
+		response, err := http.DefaultTransport.RoundTrip(request)
+		require.NoError(t, err)
+		require.Equal(t, c.code, response.StatusCode, c.more)
+		require.NoError(t, response.Body.Close())
+	}
+}

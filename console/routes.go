@@ -1,0 +1,105 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/labstack/echo/v4"
+	"github.com/labstack/echo/v4/middleware"
+
+	"github.com/lockctl/lockctl/console/internal/metrics"
+	"github.com/lockctl/lockctl/console/internal/stream"
+	"github.com/lockctl/lockctl/console/internal/ui"
+)
+
+const (
+	apiPath     = "/api/"
+	healthPath  = "/healthz"
+	readyPath   = "/readyz"
+	metricsPath = "/metrics"
+)
+
+// ServeHTTP implements [http.Handler]. It aborts a response if the client reads nothing for a minute, and times out a
+// request whose body does not arrive.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	dw := newDeadlineWriter(w, c.stallTimeout)
+	if r.ContentLength != 0 { // net/http reads the body before it responds, even if the handler ignores it
+		_ = dw.control.SetReadDeadline(time.Now().Add(c.bodyTimeout))
+	}
+	c.router.ServeHTTP(dw, r)
+}
+
+func (c *Console) routes() *echo.Echo {
+	e := echo.New()
+	e.HTTPErrorHandler = c.handleError
+	g := e.Group(c.opts.BasePath)
+	e.Use(c.secure, c.authenticate, middleware.GzipWithConfig(middleware.GzipConfig{
+		Skipper:   func(ec echo.Context) bool { return ec.IsWebSocket() || ec.Path() == c.opts.BasePath+metricsPath },
+		MinLength: stream.MinCompressed,
+	}))
+	if c.opts.BasePath != "" {
+		e.GET(c.opts.BasePath, func(ec echo.Context) error { return ec.Redirect(http.StatusMovedPermanently, c.site().List()) })
+	}
+	for path, handler := range map[string]echo.HandlerFunc{
+		"/":                    c.listPage,
+		"/object":              c.objectPage,
+		"/lock":                c.objectPage,
+		"/history":             c.historyPage,
+		"/item":                c.itemPage,
+		"/problems":            c.problemsPage,
+		"/acknowledge":         c.acknowledgePage,
+		apiPath + "locks":      c.apiLocks,
+		apiPath + "objects":    c.apiObjects,
+		apiPath + "problems":   c.apiProblems,
+		apiPath + "history":    c.apiHistory,
+		apiPath + "stats":      c.apiStats,
+		healthPath:             c.health,
+		readyPath:              c.ready,
+		metricsPath:            requireSeeAll(c.metrics()),
+		ui.AssetPath + ":name": c.asset,
+	} {
+		g.GET(path, handler)
+		g.HEAD(path, handler)
+	}
+	g.GET(ui.SocketPath, c.socket)
+	g.GET(ui.ActionPath, c.actionPage)
+	g.POST(ui.ActionPath, c.sameOrigin(c.submitAction))
+	g.POST(apiPath+"act", c.sameOrigin(c.apiAction))
+	g.POST("/acknowledge", c.sameOrigin(c.submitAcknowledgement))
+	return e
+}
+
+func (c *Console) metrics() echo.HandlerFunc {
+	return echo.WrapHandler(metrics.Handler(metrics.Config{
+		Model: c.model, Counters: c.counters, Alerts: c.alerts, Rules: c.opts.Rules, Version: c.opts.Version,
+		Writers: c.writers, Viewers: func() int {
+			n, _ := c.stream.Clients()
+			return n
+		},
+	}))
+}
+
+// handleError responds with an error page, or with a line of text on the routes that programs use.
+func (c *Console) handleError(err error, ec echo.Context) {
+	if ec.Response().Committed {
+		return
+	}
+	code, message := http.StatusInternalServerError, "An internal error occurred."
+	var known *echo.HTTPError
+	if errors.As(err, &known) {
+		code, message = known.Code, http.StatusText(known.Code)
+		if custom, ok := known.Message.(string); ok && custom != message {
+			message = custom
+		} else if code == http.StatusNotFound {
+			message = "Page not found."
+		}
+	}
+	if path := ec.Request().URL.Path; strings.HasPrefix(path, c.opts.BasePath+apiPath) || path == c.opts.BasePath+ui.SocketPath {
+		_ = ec.String(code, message+"\n")
+		return
+	}
+	_ = writePage(ec, code, c.renderer(ec).Error(strconv.Itoa(code)+" "+http.StatusText(code), message)) // fails if the client has left
+}
