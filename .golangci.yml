@@ -29,7 +29,6 @@ linters:
         - (io.Closer).Close
         - (*database/sql.DB).Close
         - (*database/sql.Rows).Close
-        - (github.com/lockctl/lockctl/internal/cli.service).Close
         - (github.com/lockctl/lockctl/operate.Service).Close
         - (*os.File).Close
         - (net.Conn).Close
@@ -192,6 +191,17 @@ linters:
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/zk/internal/wire
+            - github.com/go-zookeeper/zk
+        zk-wire:
+          list-mode: strict
+          files: ["**/zk/internal/wire/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/internal/lifetime
+            - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/recipes/driver
             - github.com/go-zookeeper/zk
         sqldb:
           list-mode: strict
@@ -259,7 +269,7 @@ linters:
             - github.com/aws/smithy-go
         k8s:
           list-mode: strict
-          files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/podlabel/*.go", "!$test"]
+          files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/cli/runner/podlabel/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/backendurl
@@ -340,24 +350,181 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/console/access$
-            - github.com/lockctl/lockctl/internal/namegroup
+            - github.com/lockctl/lockctl/console/internal/
+            - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/internal/when
-            - github.com/lockctl/lockctl/internal/weblink
-            - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/problems$
-            - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/record$
             - github.com/a-h/templ
-            - github.com/gorilla/websocket
             - github.com/labstack/echo/v4
+        console-stream:
+          list-mode: strict
+          files: ["**/console/internal/stream/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/console/internal/ui
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/gorilla/websocket
+        console-ui:
+          list-mode: strict
+          files: ["**/console/internal/ui/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/internal/action
+            - github.com/lockctl/lockctl/console/internal/alerts
+            - github.com/lockctl/lockctl/console/internal/history
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/election$
+            - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/statejson
+            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/weblink
+            - github.com/lockctl/lockctl/job$
+            - github.com/lockctl/lockctl/problems$
+            - github.com/lockctl/lockctl/ratelimit$
+            - github.com/lockctl/lockctl/recipes$
+            - github.com/a-h/templ
+        console-metrics:
+          list-mode: strict
+          files: ["**/console/internal/metrics/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/internal/alerts
+            - github.com/lockctl/lockctl/console/internal/history
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/election$
+            - github.com/lockctl/lockctl/internal/namegroup
+            - github.com/lockctl/lockctl/job$
+            - github.com/lockctl/lockctl/problems$
+            - github.com/lockctl/lockctl/ratelimit$
+            - github.com/lockctl/lockctl/recipes$
             - github.com/prometheus/client_golang/prometheus
+        console-action:
+          list-mode: strict
+          files: ["**/console/internal/action/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/access$
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/console/internal/redact
+            - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/statejson
+            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/operate$
+            - github.com/lockctl/lockctl/ratelimit$
+            - github.com/lockctl/lockctl/recipes$
+        console-history:
+          list-mode: strict
+          files: ["**/console/internal/history/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/internal/alerts
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/statejson
+            - github.com/lockctl/lockctl/problems$
+            - github.com/lockctl/lockctl/recipes$
+            - github.com/lockctl/lockctl/record$
+        console-alerts:
+          list-mode: strict
+          files: ["**/console/internal/alerts/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/console/internal/redact
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/job$
+            - github.com/lockctl/lockctl/problems$
+            - github.com/lockctl/lockctl/recipes$
+        console-redact:
+          list-mode: strict
+          files: ["**/console/internal/redact/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/console/access$
+            - github.com/lockctl/lockctl/console/internal/live$
+            - github.com/lockctl/lockctl/election$
+            - github.com/lockctl/lockctl/job$
+            - github.com/lockctl/lockctl/ratelimit$
+            - github.com/lockctl/lockctl/recipes$
+        console-live: # the model knows nothing about HTML, HTTP, WebSockets or metrics
+          list-mode: strict
+          files: ["**/console/internal/live/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/election$
+            - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/statejson
+            - github.com/lockctl/lockctl/ratelimit$
+            - github.com/lockctl/lockctl/recipes$
             - github.com/tidwall/btree
+        cli-serve: # each CLI subpackage may import only the listed subpackages
+          list-mode: lax
+          files: ["**/internal/cli/serve/*.go", "**/internal/cli/serve/demo/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/backend
+            - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/history
+            - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/internal/cli/serve/demo
+          deny: &cli-layers
+            - pkg: github.com/lockctl/lockctl/internal/cli
+              desc: this import points upward or sideways; see the layers in internal/cli/cli.go
+        cli-runner:
+          list-mode: lax
+          files: ["**/internal/cli/runner/*.go", "**/internal/cli/runner/*/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/backend
+            - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/internal/cli/runner/
+          deny: *cli-layers
+        cli-history-output:
+          list-mode: lax
+          files: ["**/internal/cli/history/*.go", "**/internal/cli/output/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/backend
+            - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/interrupt
+          deny: *cli-layers
+        cli-backend:
+          list-mode: lax
+          files: ["**/internal/cli/backend/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/interrupt
+          deny: *cli-layers
+        cli-base:
+          list-mode: lax
+          files: ["**/internal/cli/cmdutil/*.go", "**/internal/cli/help/*.go", "**/internal/cli/interrupt/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/interrupt
+          deny: *cli-layers
+        cli-flags:
+          list-mode: lax
+          files: ["**/internal/cli/*/**.go", "!**/internal/cli/help/*.go", "!$test"]
+          deny:
+            - pkg: github.com/spf13
+              desc: commands and flags belong in package cli
+        cli-drivers:
+          list-mode: lax
+          files: ["**/internal/cli/**.go", "!**/internal/cli/backend/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/lockctl/lockctl/dynamodb, desc: use package backend}
+            - {pkg: github.com/lockctl/lockctl/etcd, desc: use package backend}
+            - {pkg: github.com/lockctl/lockctl/k8s, desc: use package backend}
+            - {pkg: github.com/lockctl/lockctl/redis, desc: use package backend}
+            - {pkg: github.com/lockctl/lockctl/sqldb, desc: use package backend}
+            - {pkg: github.com/lockctl/lockctl/zk, desc: use package backend}
         examples:
           list-mode: strict
           files: ["**/examples/**/*.go", "!$test", "!**/pausetest/*.go"]
@@ -381,7 +548,7 @@ linters:
             - modernc.org/sqlite
         servers-apart: # lockctl must start quickly, so it must not link a server
           list-mode: lax
-          files: ["**/internal/cli/*.go", "**/cmd/lockctl/*.go", "!$test"]
+          files: ["**/internal/cli/**.go", "**/cmd/lockctl/*.go", "!$test"]
           deny:
             - pkg: go.etcd.io/etcd/server
               desc: only lockctl-dev may link the etcd server
@@ -389,7 +556,7 @@ linters:
               desc: only lockctl-dev may link the etcd server
         telemetry-apart: # programs that don't use telemetry must not compile its dependencies
           list-mode: lax
-          files: ["$all", "!$test", "!**/telemetry/**/*.go", "!**/console/*.go"]
+          files: ["$all", "!$test", "!**/telemetry/**/*.go", "!**/console/internal/metrics/*.go"]
           deny:
             - pkg: github.com/lockctl/lockctl/telemetry
               desc: telemetry is opt-in, so only applications may import it
@@ -405,10 +572,16 @@ linters:
               desc: examples are meant to be copied, not imported
         tests-only:
           list-mode: lax
-          files: ["$all", "!$test", "!**/recipes/recipetest/*.go", "!**/recipes/leasetest/*.go", "!**/sqldb/sqldbtest/*.go", "!**/election/electiontest/*.go", "!**/internal/testing/suite/*.go", "!**/internal/testing/delivery/*.go", "!**/internal/testing/stress/*.go", "!**/job/jobtest/*.go", "!**/ratelimit/ratelimittest/*.go", "!**/internal/testing/etcdtest/*.go", "!**/internal/testing/zkserver/*.go", "!**/internal/testing/locktest/*.go", "!**/internal/testing/testcert/*.go", "!**/internal/testing/tlsfront/*.go", "!**/pausetest/*.go"]
+          files: ["$all", "!$test", "!**/*test/*.go", "!**/internal/testing/**.go"]
           deny:
             - pkg: github.com/stretchr/testify
               desc: only tests may import testify
+        test-support:
+          list-mode: lax
+          files: ["$all", "!$test", "!**/*test/*.go", "!**/internal/testing/**.go", "!**/bench/**.go", "!**/chaos/**.go"]
+          deny:
+            - pkg: github.com/lockctl/lockctl/internal/testing
+              desc: the product must not link test support
   exclusions:
     generated: strict
     warn-unused: true

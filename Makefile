@@ -52,7 +52,7 @@ test: setup lint generated api ## run the tests against real servers, as CI does
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
 	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
-soak: $(if $(filter ./... ./k8s% ./internal/cli,$(PKG)),kubernetes) setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
+soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)
 	$(if $(filter ./...,$(PKG)),SOAK=1 $(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .)
