@@ -14,30 +14,30 @@ import (
 
 func main() {
 	if os.Getenv("GOGC") == "" {
-		collectLater()
+		deferFirstGC()
 	}
 	os.Exit(cli.Main(context.Background(), cli.FromOS()))
 }
 
-// collectLater lets the heap grow to 16 MB before garbage is collected for the first time, instead of 4: most commands
-// have ended by then, and the collector would run while they connect.
-func collectLater() {
+// deferFirstGC raises the heap size that triggers the first garbage collection from 4 MB to 16 MB. Most commands exit
+// before they reach it, and would otherwise collect while they connect.
+func deferFirstGC() {
 	debug.SetGCPercent(400)
-	afterCollection(pace)
+	afterNextGC(tuneGC)
 }
 
-// spareHeap is how many bytes of garbage are not worth a collection ahead of the usual time.
-const spareHeap = 48 << 20
+// largeHeap is the live heap size, in bytes, above which tuneGC collects earlier than the default.
+const largeHeap = 48 << 20
 
-// pace has a large heap, such as that of a console of many objects, grow by half until the next collection, and a
-// small one double, as usual.
-func pace() {
+// tuneGC sets the GC percentage after each collection. A small heap may double, as usual. A large heap, such as that of
+// a console with many objects, may grow by only half.
+func tuneGC() {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	debug.SetGCPercent(max(50, int(100*spareHeap/max(live[0].Value.Uint64(), spareHeap))))
-	afterCollection(pace)
+	debug.SetGCPercent(max(50, int(100*largeHeap/max(live[0].Value.Uint64(), largeHeap))))
+	afterNextGC(tuneGC)
 }
 
-func afterCollection(f func()) {
-	runtime.AddCleanup(new([64]byte), func(f func()) { f() }, f) // garbage from the start
+func afterNextGC(f func()) {
+	runtime.AddCleanup(new([64]byte), func(f func()) { f() }, f) // the object is unreachable from the start
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-// nameArgs accepts between least and most arguments, of which the first is a name.
-func nameArgs(least, most int) cobra.PositionalArgs {
+// nameArgs accepts between minArgs and maxArgs arguments, of which the first is a name.
+func nameArgs(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) < least:
+		case len(args) < minArgs:
 			return cmdutil.UsageErrorf("%s requires a name; see %s --help", commandName(cmd), cmd.CommandPath())
-		case len(args) > most:
-			return cmdutil.UsageErrorf("%s: unexpected argument %q; see %s --help", commandName(cmd), args[most], cmd.CommandPath())
+		case len(args) > maxArgs:
+			return cmdutil.UsageErrorf("%s: unexpected argument %q; see %s --help", commandName(cmd), args[maxArgs], cmd.CommandPath())
 		}
 		return nil
 	}
 }
 
-// usageArgs accepts between least and most arguments, and otherwise shows usage in the error.
-func usageArgs(usage string, least, most int) cobra.PositionalArgs {
+// usageArgs accepts between minArgs and maxArgs arguments, and otherwise shows usage in the error.
+func usageArgs(usage string, minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
+		if len(args) < minArgs || len(args) > maxArgs {
 			return cmdutil.UsageErrorf("usage: lockctl %s; see %s --help", usage, cmd.CommandPath())
 		}
 		return nil
@@ -56,7 +56,7 @@ func commandName(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
-// optionalArg is the only argument of a command, or "".
+// optionalArg returns the first argument, or "" if there is none.
 func optionalArg(args []string) string {
 	if len(args) == 0 {
 		return ""
@@ -64,9 +64,10 @@ func optionalArg(args []string) string {
 	return args[0]
 }
 
-// nameFirst normalizes the arguments for a name that starts with "-". Such a name follows a "--" of its own, and the
-// command, if any, follows a second one. Anything else directly after the first "--" is a command without a name.
-func nameFirst(args []string, dash int) ([]string, int) {
+// normalizeDash returns the arguments and the index of "--" as if a name that starts with "-" were an ordinary name.
+// Such a name follows its own "--", and the command, if any, follows a second "--". Anything else directly after the
+// first "--" is a command without a name.
+func normalizeDash(args []string, dash int) ([]string, int) {
 	if dash != 0 {
 		return args, dash
 	}
@@ -86,7 +87,7 @@ func lockNames(cmd *cobra.Command, args []string) []string {
 	}
 	switch commandName(cmd) {
 	case "hold":
-		names, dash := nameFirst(args, cmd.ArgsLenAtDash())
+		names, dash := normalizeDash(args, cmd.ArgsLenAtDash())
 		return names[:max(dash, 1)]
 	case "elect", "job", "ask", "break", "show", "history", "rm", "semaphore":
 		return args[:1]

@@ -44,7 +44,7 @@ Exits with code 75 if the lock is not released within --timeout.`,
 	return cmd
 }
 
-// runAsk asks those who hold the lock, and waits until they have released it.
+// runAsk sends a release request to the lock's holders and waits until they release it.
 func runAsk(ctx context.Context, env *cmdutil.Env, name, reason string, timeout time.Duration) (err error) {
 	ctx, c, err := backend.ConnectWith(ctx, env, backend.NoTimeout, backend.Options{Require: backend.ReleaseRequests})
 	if err != nil {
@@ -68,18 +68,20 @@ func runAsk(ctx context.Context, env *cmdutil.Env, name, reason string, timeout 
 		env.Logf("%s is not held, so no release request was sent", what)
 		return nil
 	}
-	err = newOperator(env, c).Ask(ctx, lock, reason, func(lost *recipes.LostError) { env.Logf("%v; resending the request", requestLost(name, lost)) })
+	err = newOperator(env, c).Ask(ctx, lock, reason, func(lost *recipes.LostError) {
+		env.Logf("%v; resending the request", requestLostError(name, lost))
+	})
 	if held := (*recipes.HeldError)(nil); errors.As(err, &held) && errors.Is(err, context.DeadlineExceeded) {
 		return cmdutil.Contendedf("%s: timed out after %v; still held by %s", what, timeout, held.Who())
 	}
-	if lost := requestLost(name, err); lost != nil {
+	if lost := requestLostError(name, err); lost != nil {
 		return cmdutil.WithCode(cmdutil.ExitUnavailable, lost)
 	}
 	return err
 }
 
-// requestLost is the error of a request that was lost, or nil if err says something else.
-func requestLost(name string, err error) error {
+// requestLostError rewords err as the loss of a release request. It returns nil if err is not a LostError.
+func requestLostError(name string, err error) error {
 	if lost := (*recipes.LostError)(nil); errors.As(err, &lost) {
 		return &cmdutil.LostError{What: fmt.Sprintf("the release request for lock %q was", name), LostError: lost}
 	}

@@ -47,29 +47,28 @@ latency by repeatedly acquiring and releasing a lock with a random name.`,
 	return cmd
 }
 
-// comparisonJSON is a system, and how long it took.
+// comparisonJSON describes one store or backend in the output of "lockctl backends".
 type comparisonJSON struct {
-	System string `json:"system"` // the scheme of its URLs
+	System string `json:"system"` // the store's URL scheme
 	backend.Guarantees
 	*latencyJSON
 }
 
-// latencyJSON is how long the cycles took on a backend.
+// latencyJSON is the measured latency of a backend.
 type latencyJSON struct {
-	Backend string `json:"backend"`
-	Cycles  int    `json:"cycles"`
-	// Times are in milliseconds: the median, and the least that 99 % did not exceed.
-	Acquire    float64 `json:"acquire_ms"`
+	Backend    string  `json:"backend"`
+	Cycles     int     `json:"cycles"`
+	Acquire    float64 `json:"acquire_ms"` // median
 	AcquireP99 float64 `json:"acquire_p99_ms"`
-	Release    float64 `json:"release_ms"`
+	Release    float64 `json:"release_ms"` // median
 }
 
-// runBackends writes the comparison: of the backends that are named, or else of all kinds.
+// runBackends compares the configured backends or, if there are none, all supported stores.
 func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 	var all []comparisonJSON
 	if !backend.Configured(env) {
-		for _, e := range backend.Stores() {
-			all = append(all, comparisonJSON{System: e.Schemes[0], Guarantees: e.Guarantees})
+		for _, store := range backend.Stores() {
+			all = append(all, comparisonJSON{System: store.Schemes[0], Guarantees: store.Guarantees})
 		}
 		return writeComparison(env, all)
 	}
@@ -87,7 +86,7 @@ func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 	return writeComparison(env, all)
 }
 
-// measureLatency takes and releases a lock that nobody else wants.
+// measureLatency repeatedly acquires and releases an uncontended lock.
 func measureLatency(ctx context.Context, b backend.Backend, cycles int) (m *latencyJSON, err error) {
 	c, err := b.Open(ctx, backend.Options{})
 	if err != nil {
@@ -98,9 +97,9 @@ func measureLatency(ctx context.Context, b backend.Backend, cycles int) (m *late
 	var acquires, releases []time.Duration
 	for i := range cycles + 1 {
 		ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
-		begin := time.Now()
+		start := time.Now()
 		held, err := c.Lock(ctx, lock)
-		taken := time.Now()
+		acquired := time.Now()
 		if err == nil {
 			err = held.Unlock(ctx)
 		}
@@ -108,8 +107,8 @@ func measureLatency(ctx context.Context, b backend.Backend, cycles int) (m *late
 		if err != nil {
 			return nil, err
 		}
-		if i > 0 { // the first opens the session, and connections
-			acquires, releases = append(acquires, taken.Sub(begin)), append(releases, time.Since(taken))
+		if i > 0 { // the first cycle also opens the session and the connections
+			acquires, releases = append(acquires, acquired.Sub(start)), append(releases, time.Since(acquired))
 		}
 	}
 	return &latencyJSON{b.Label(), cycles, output.QuantileMillis(acquires, 0.5), output.QuantileMillis(acquires, 0.99), output.QuantileMillis(releases, 0.5)}, nil
@@ -120,20 +119,20 @@ func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
 		return output.WriteEachJSON(env, all, func(c comparisonJSON) any { return c })
 	}
 	table := termtext.Table{Header: []string{"STORE", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "LOST ON FAILOVER"}}
-	timed := slices.ContainsFunc(all, func(c comparisonJSON) bool { return c.latencyJSON != nil })
-	if timed {
-		most := "P99"
-		if all[0].Cycles < statejson.EnoughForP99 { // it is the same
-			most = "MAX"
+	measured := slices.ContainsFunc(all, func(c comparisonJSON) bool { return c.latencyJSON != nil })
+	if measured {
+		tail := "P99"
+		if all[0].Cycles < statejson.EnoughForP99 { // with so few samples, P99 is the maximum
+			tail = "MAX"
 		}
-		table.Header = append(table.Header, "ACQUIRE", most, "RELEASE")
+		table.Header = append(table.Header, "ACQUIRE", tail, "RELEASE")
 		table.Right = []bool{false, false, false, false, false, false, true, true, true}
 	} else {
 		table.Right = make([]bool, len(table.Header))
 	}
 	for _, c := range all {
 		row := []string{c.System, c.Consistency, c.Order, c.Fencing, c.WakeUp, c.Failover}
-		if timed {
+		if measured {
 			row[0] = termtext.Escape(c.Backend)
 			row = append(row, output.Millis(c.Acquire), output.Millis(c.AcquireP99), output.Millis(c.Release))
 		}

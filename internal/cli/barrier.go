@@ -30,9 +30,7 @@ func newBarrierSetCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    `Set a barrier. Setting a barrier that is already set has no effect.`,
 		Example: `  lockctl barrier set maintenance`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return changeBarrier(cmd.Context(), env, args[0], true)
-		},
+		RunE:    setBarrier(env, true),
 	}
 }
 
@@ -43,27 +41,22 @@ func newBarrierLiftCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    `Lift a barrier, which unblocks all current and future waiters. Lifting a barrier that is not set has no effect.`,
 		Example: `  lockctl barrier lift maintenance`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return changeBarrier(cmd.Context(), env, args[0], false)
-		},
+		RunE:    setBarrier(env, false),
 	}
 }
 
-// changeBarrier sets or lifts a barrier.
-func changeBarrier(ctx context.Context, env *cmdutil.Env, name string, set bool) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	if err := newOperator(env, c).SetBarrier(ctx, name, set, ""); err != nil {
-		return err
-	}
+// setBarrier returns a RunE function that sets or lifts a barrier.
+func setBarrier(env *cmdutil.Env, set bool) func(*cobra.Command, []string) error {
 	state := "lifted"
 	if set {
 		state = "set"
 	}
-	return output.WriteIfJSON(env, barrierStateJSON{Header: output.NewHeader(c, name), State: state})
+	return withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+		if err := newOperator(env, c).SetBarrier(ctx, args[0], set, ""); err != nil {
+			return err
+		}
+		return output.WriteIfJSON(env, barrierStateJSON{Header: output.NewHeader(c, args[0]), State: state})
+	})
 }
 
 func newBarrierWaitCommand(env *cmdutil.Env) *cobra.Command {
@@ -76,15 +69,8 @@ func newBarrierWaitCommand(env *cmdutil.Env) *cobra.Command {
 Exits with code 75 if the barrier is still set after --timeout.`,
 		Example: `  lockctl barrier wait maintenance --timeout 1h && ./start`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if err := checkWaitFlags(o.timeout, cmd.Flags().Changed); err != nil {
-				return err
-			}
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.NoTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkWaitFlags(o.timeout, cmd.Flags().Changed) },
+		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			barrier, err := c.Recipes.Barrier(args[0])
 			if err != nil {
 				return err
@@ -93,19 +79,19 @@ Exits with code 75 if the barrier is still set after --timeout.`,
 				return withState(ctx, err, func(context.Context) string { return "the barrier is still set" })
 			}
 			return output.WriteIfJSON(env, barrierStateJSON{Header: output.NewHeader(c, args[0]), State: "lifted"})
-		},
+		}),
 	}
-	o.flags(cmd.Flags())
+	o.addFlags(cmd.Flags())
 	return cmd
 }
 
-// waitOptions are the flags of commands that wait and do nothing else.
+// waitOptions are the flags of "barrier wait" and "latch wait".
 type waitOptions struct {
 	timeout time.Duration
 	verbose bool
 }
 
-func (o *waitOptions) flags(flags *pflag.FlagSet) {
+func (o *waitOptions) addFlags(flags *pflag.FlagSet) {
 	addWaitFlags(flags, &o.timeout)
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log progress to standard error")
 }
@@ -140,9 +126,9 @@ func checkCount(count int) error {
 	return nil
 }
 
-// barrierStateJSON is what barrier set, lift and wait, and latch write.
+// barrierStateJSON is the JSON output of the barrier and latch commands.
 type barrierStateJSON struct {
 	output.Header
 	State string `json:"state"`
-	Left  *int   `json:"left,omitempty"` // of a latch
+	Left  *int   `json:"left,omitempty"` // remaining count; latches only
 }

@@ -69,7 +69,7 @@ type enterOptions struct {
 	count int
 }
 
-// runBarrierEnter waits until all are there, runs the command, and waits until those of all have ended.
+// runBarrierEnter waits for all participants to arrive, runs the command, and waits for all of them to finish.
 func runBarrierEnter(ctx context.Context, env *cmdutil.Env, o enterOptions) (err error) {
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
@@ -88,18 +88,18 @@ func runBarrierEnter(ctx context.Context, env *cmdutil.Env, o enterOptions) (err
 	if err != nil {
 		return withState(ctx, interrupt.Cause(waiting, err), func(ctx context.Context) string { return arrivalsText(ctx, r, o) })
 	}
-	err = interrupt.Err(waiting) // a signal can come with the others
-	together := err == nil && len(r.Command) > 0
+	err = interrupt.Err(waiting) // a signal can arrive just as the barrier opens
+	waitForOthers := err == nil && len(r.Command) > 0
 	switch {
-	case together:
+	case waitForOthers:
 		r.Verbosef("entered %s", what)
 		_, err = r.Run(runner.Lease{Lease: crossing, What: what, Env: []string{"LOCKCTL_NAME=" + o.Name}})
-		together = !runner.IsLost(err)
+		waitForOthers = !runner.IsLost(err)
 	case err == nil:
 		err = output.WriteIfJSON(r.Env, barrierStateJSON{Header: output.NewHeader(r.Conn, o.Name), State: "entered"})
 	}
 	r.Verbosef("leaving %s", what)
-	return leaveBarrier(ctx, r, crossing, err, together)
+	return leaveBarrier(ctx, r, crossing, err, waitForOthers)
 }
 
 // arrivalsText reports how many participants, including this one, have arrived at a double barrier.
@@ -123,19 +123,19 @@ func arrivalsText(ctx context.Context, r *runner.Runner, o enterOptions) string 
 	return fmt.Sprintf("%d of %d participants arrived", arrived, o.count)
 }
 
-// leaveBarrier leaves a double barrier, and waits for the others if they are to end
-// together. How the command ended goes before what becomes of that.
-func leaveBarrier(ctx context.Context, r *runner.Runner, crossing *recipes.Crossing, result error, together bool) error {
+// leaveBarrier leaves a double barrier and, if waitForOthers is set, waits for the other participants to finish. result
+// is the outcome so far. It takes precedence over any error from leaving, except a newly detected loss.
+func leaveBarrier(ctx context.Context, r *runner.Runner, crossing *recipes.Crossing, result error, waitForOthers bool) error {
 	waiting, cancel := interrupt.OnSignal(ctx, r.Signals)
 	defer cancel()
-	if !together {
-		cancel() // it leaves all the same
+	if !waitForOthers {
+		cancel() // Leave still leaves, but returns without waiting
 	}
 	err := crossing.Leave(waiting)
 	switch {
 	case errors.Is(err, recipes.ErrLost) && !runner.IsLost(result):
 		return cmdutil.WithCode(cmdutil.ExitLost, err)
-	case result != nil || !together:
+	case result != nil || !waitForOthers:
 		return result
 	}
 	return interrupt.Cause(waiting, err)

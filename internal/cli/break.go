@@ -63,21 +63,21 @@ Exits with code 75 if the lock is not held, the holder has changed, or you do no
 	return cmd
 }
 
-// runBreak does all of the break command. Each question to the service is asked
-// in bounded time; the person who confirms takes as long as it takes.
+// runBreak shows the entry to remove, asks for confirmation, and removes the entry. The requests before and after the
+// prompt have separate timeouts, so that the user can take any time to answer.
 func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, yes bool) (err error) {
 	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close(&err)
-	asking, done := context.WithTimeout(ctx, backend.RequestTimeout)
-	defer done()
-	lock, err := c.Client.Inspect(asking, name)
+	readCtx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
+	defer cancel()
+	lock, err := c.Client.Inspect(readCtx, name)
 	if err != nil {
 		return err
 	}
-	entry, err := chosen(lock, id)
+	entry, err := selectEntry(lock, id)
 	if err != nil {
 		return err
 	}
@@ -86,10 +86,10 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 	if err := confirm(ctx, env, lock, yes); err != nil {
 		return err
 	}
-	breaking, done := context.WithTimeout(ctx, backend.RequestTimeout+runner.ReleaseTimeout)
-	defer done()
+	breakCtx, cancel := context.WithTimeout(ctx, backend.RequestTimeout+runner.ReleaseTimeout)
+	defer cancel()
 	if !isHolder(lock, entry) { // the waiter may have acquired the lock during the prompt
-		current, err := c.Client.Inspect(breaking, name)
+		current, err := c.Client.Inspect(breakCtx, name)
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 		}
 	}
 	operator := newOperator(env, c)
-	err = operator.Break(breaking, name, entry, reason)
+	err = operator.Break(breakCtx, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
 		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q: the waiter shown above has already left the wait queue", name)
@@ -148,8 +148,8 @@ func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string
 	return text
 }
 
-// chosen is the entry with the ID, or the only holder.
-func chosen(lock recipes.Object, id string) (recipes.Entry, error) {
+// selectEntry returns the entry with the given ID or, if id is empty, the only holder.
+func selectEntry(lock recipes.Object, id string) (recipes.Entry, error) {
 	holders := lock.Holders()
 	if id != "" {
 		i := slices.IndexFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id })
@@ -179,7 +179,7 @@ func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes boo
 	}
 	_, _ = fmt.Fprintf(env.Stderr, "Type the name of the lock to break it (%s): ", termtext.Escape(lock.Name))
 	typed := make(chan string, 1)
-	go func() { // it ends with the input, or with the process
+	go func() { // a read cannot be canceled, so after a signal this goroutine runs until the process exits
 		line, _ := bufio.NewReader(io.LimitReader(env.Stdin, 4096)).ReadString('\n')
 		typed <- strings.TrimRight(line, "\r\n")
 	}()
@@ -194,7 +194,7 @@ func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes boo
 	}
 }
 
-// breakJSON is what break writes.
+// breakJSON is the JSON output of "lockctl break".
 type breakJSON struct {
 	output.Header
 	Reason string          `json:"reason"`

@@ -1,9 +1,9 @@
 // Package cli defines the lockctl commands: their flags, their help texts, and the steps that they take.
 //
 // Each command is in the file of the same name, or with a closely related command: show is in ls.go, and get, set and
-// cas are in register.go. newXCommand defines a command, and runX runs it from start to finish. [Main] turns the
-// resulting error into a message and an exit code. Everything else is in subpackages, each of which imports only those
-// that are listed after it:
+// cas are in register.go. newXCommand defines a command. Unless the command is short, runX runs it from start to
+// finish. [Main] turns the resulting error into a message and an exit code. Everything else is in subpackages, each of
+// which imports only those that are listed after it:
 //
 //   - serve runs the console and the development server.
 //   - history reads and records history.

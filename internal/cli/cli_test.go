@@ -16,86 +16,86 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// run runs lockctl within this process.
+// run runs lockctl in the test process. See runInProcess.
 func run(t *testing.T, env []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	code, stdout, stderr, err := runInside(t.Context(), env, args)
+	code, stdout, stderr, err := runInProcess(t.Context(), env, args)
 	require.NoError(t, err)
 	return code, stdout, stderr
 }
 
-// TestSecretInURL has passwords where the list of processes shows them: one in front of the server is
-// refused, and of parameters that have always worked lockctl warns.
-func TestSecretInURL(t *testing.T) {
+// TestPasswordInBackendFlag checks passwords that are visible in the process list. A password in the URL's user info is
+// rejected. A password in a query parameter causes only a warning, for backward compatibility.
+func TestPasswordInBackendFlag(t *testing.T) {
 	t.Parallel()
-	nobody, free, err := reserve(0)
+	closedAddr, free, err := reservePort(0)
 	require.NoError(t, err)
 	t.Cleanup(free)
-	for _, where := range []string{"postgres://" + nobody + "/db?password=secret", "postgres://" + nobody + "/db?sslpassword=secret"} {
-		_, _, errs := run(t, nil, "ls", "--backend", where)
-		require.Contains(t, errs, "process list")
-		require.NotContains(t, errs, "secret")
-		_, _, errs = run(t, []string{"LOCKCTL_BACKEND=" + where}, "ls")
-		require.NotContains(t, errs, "process list")
+	for _, url := range []string{"postgres://" + closedAddr + "/db?password=secret", "postgres://" + closedAddr + "/db?sslpassword=secret"} {
+		_, _, stderr := run(t, nil, "ls", "--backend", url)
+		require.Contains(t, stderr, "process list")
+		require.NotContains(t, stderr, "secret")
+		_, _, stderr = run(t, []string{"LOCKCTL_BACKEND=" + url}, "ls")
+		require.NotContains(t, stderr, "process list")
 	}
-	for _, e := range []string{"etcd", "zk", "postgres", "mysql", "redis"} {
-		where := e + "://ann:secret@" + nobody
-		code, _, errs := run(t, nil, "ls", "--backend", where)
+	for _, scheme := range []string{"etcd", "zk", "postgres", "mysql", "redis"} {
+		url := scheme + "://ann:secret@" + closedAddr
+		code, _, stderr := run(t, nil, "ls", "--backend", url)
 		require.Equal(t, cmdutil.ExitUsage, code)
-		require.Contains(t, errs, "lockctl: --backend contains a password, which other users can see in the process list: set the URL in LOCKCTL_BACKEND")
-		code, _, errs = run(t, []string{"LOCKCTL_BACKEND=" + where}, "ls")
-		require.Equal(t, cmdutil.ExitUnavailable, code, errs)
-		require.Equal(t, "lockctl: cannot reach "+nobody+": connection refused\n", errs)
+		require.Contains(t, stderr, "lockctl: --backend contains a password, which other users can see in the process list: set the URL in LOCKCTL_BACKEND")
+		code, _, stderr = run(t, []string{"LOCKCTL_BACKEND=" + url}, "ls")
+		require.Equal(t, cmdutil.ExitUnavailable, code, stderr)
+		require.Equal(t, "lockctl: cannot reach "+closedAddr+": connection refused\n", stderr)
 	}
 }
 
-func TestEitherDay(t *testing.T) {
+func TestCronDayWarning(t *testing.T) {
 	t.Parallel()
 	for _, expression := range []string{"0 3 */2 * 1", "0 3 1 * */2", "0 0 3 */2 * 1", "CRON_TZ=Europe/Berlin 0 3 */2 * 1"} {
-		require.Contains(t, eitherDay(expression), "crontab(5)", expression)
+		require.Contains(t, cronDayWarning(expression), "crontab(5)", expression)
 	}
 	for _, expression := range []string{"", "@daily", "0 3 * * 1", "0 3 */2 * *", "0 3 13 * 5", "0 3 ? * 1", "*/5 * * * *"} {
-		require.Empty(t, eitherDay(expression), expression)
+		require.Empty(t, cronDayWarning(expression), expression)
 	}
 }
 
-func TestMainFunction(t *testing.T) {
+func TestMainSeparatesResultsFromErrors(t *testing.T) {
 	t.Parallel()
-	code, out, errs := run(t, nil, "version")
+	code, out, stderr := run(t, nil, "version")
 	require.Zero(t, code)
 	require.Contains(t, out, "lockctl ")
-	require.Empty(t, errs)
-	code, out, errs = run(t, []string{"LOCKCTL_BACKEND=what\x1b[2J://x"}, "ls")
+	require.Empty(t, stderr)
+	code, out, stderr = run(t, []string{"LOCKCTL_BACKEND=what\x1b[2J://x"}, "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Empty(t, out)
-	require.Equal(t, "lockctl: backend URL must begin with dynamodb:, etcd:, k8s:, mysql:, postgres:, postgresql:, redis:, rediss:, redlock:, redlocks:, sqlite: or zk:\n", errs)
+	require.Equal(t, "lockctl: backend URL must begin with dynamodb:, etcd:, k8s:, mysql:, postgres:, postgresql:, redis:, rediss:, redlock:, redlocks:, sqlite: or zk:\n", stderr)
 }
 
-func TestErrorIsOneLineAndHarmless(t *testing.T) {
+func TestErrorIsOneEscapedLine(t *testing.T) {
 	t.Parallel()
-	_, _, errs := run(t, nil, "nope\nx\x1b[2J\u202e")
-	require.Equal(t, 1, strings.Count(errs, "\n"))
-	require.NotContains(t, errs, "\x1b")
-	require.NotContains(t, errs, "\u202e")
+	_, _, stderr := run(t, nil, "nope\nx\x1b[2J\u202e")
+	require.Equal(t, 1, strings.Count(stderr, "\n"))
+	require.NotContains(t, stderr, "\x1b")
+	require.NotContains(t, stderr, "\u202e")
 }
 
-func TestNamedBackends(t *testing.T) {
+func TestNamedBackendsAreValidated(t *testing.T) {
 	t.Parallel()
-	code, _, errs := run(t, nil, "console", "--backend", "a=etcd://h", "--backend", "a=zk://h")
+	code, _, stderr := run(t, nil, "console", "--backend", "a=etcd://h", "--backend", "a=zk://h")
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, `duplicate backend name "a"`)
-	code, _, errs = run(t, nil, "ls", "--backend", "prod=etcd://u:s3cret@h")
+	require.Contains(t, stderr, `duplicate backend name "a"`)
+	code, _, stderr = run(t, nil, "ls", "--backend", "prod=etcd://u:s3cret@h")
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, "--backend contains a password")
-	code, _, errs = run(t, []string{"LOCKCTL_BACKEND=prod=what://h"}, "ls")
+	require.Contains(t, stderr, "--backend contains a password")
+	code, _, stderr = run(t, []string{"LOCKCTL_BACKEND=prod=what://h"}, "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, "backend URL must begin with")
+	require.Contains(t, stderr, "backend URL must begin with")
 }
 
-func TestJobTexts(t *testing.T) {
+func TestDescribeJobEvent(t *testing.T) {
 	t.Parallel()
 	tick := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
-	at, err := backend.Parse("etcd://h:1?user=u")
+	b, err := backend.Parse("etcd://h:1?user=u")
 	require.NoError(t, err)
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
@@ -108,32 +108,32 @@ func TestJobTexts(t *testing.T) {
 		},
 	} {
 		e.Name = "x"
-		text, important := describeJobEvent(at, e)
+		text, important := describeJobEvent(b, e)
 		require.Equal(t, want, text)
 		require.True(t, important)
-		require.NotEmpty(t, newJobEventJSON(&backend.Conn{Backend: at, Client: client}, e).Type)
+		require.NotEmpty(t, newJobEventJSON(&backend.Conn{Backend: b, Client: client}, e).Type)
 	}
 }
 
-func TestHoldArguments(t *testing.T) {
+func TestHoldParsesNamesAndCommand(t *testing.T) {
 	t.Parallel()
-	never := func(string) bool { return false }
+	noFlags := func(string) bool { return false }
 	o := holdOptions{}
-	require.NoError(t, o.parse([]string{"x", "cmd", "-v"}, 1, never))
+	require.NoError(t, o.parse([]string{"x", "cmd", "-v"}, 1, noFlags))
 	require.Equal(t, []string{"cmd", "-v"}, o.Command)
 	require.Equal(t, "hold", o.Subcommand)
-	require.NoError(t, o.parse([]string{"x"}, -1, never))
+	require.NoError(t, o.parse([]string{"x"}, -1, noFlags))
 	require.Empty(t, o.Command)
-	require.Error(t, o.parse([]string{"x", "cmd"}, -1, never))
-	require.NoError(t, o.parse([]string{"y", "x", "cmd"}, 2, never))
+	require.Error(t, o.parse([]string{"x", "cmd"}, -1, noFlags))
+	require.NoError(t, o.parse([]string{"y", "x", "cmd"}, 2, noFlags))
 	require.Equal(t, []string{"x", "y"}, o.Names)
 	require.Equal(t, `locks "x", "y"`, o.what())
 	require.Equal(t, []string{"cmd"}, o.Command)
-	require.Error(t, o.parse([]string{"x", "y", "x", "cmd"}, 3, never))
-	require.Error(t, o.parse([]string{"x", "y"}, 2, never))
-	require.Error(t, o.parse([]string{"x", "y"}, -1, never))
-	require.Error(t, o.parse([]string{"cmd"}, 0, never))
-	require.Error(t, o.parse([]string{"x"}, 1, never))
+	require.Error(t, o.parse([]string{"x", "y", "x", "cmd"}, 3, noFlags))
+	require.Error(t, o.parse([]string{"x", "y"}, 2, noFlags))
+	require.Error(t, o.parse([]string{"x", "y"}, -1, noFlags))
+	require.Error(t, o.parse([]string{"cmd"}, 0, noFlags))
+	require.Error(t, o.parse([]string{"x"}, 1, noFlags))
 }
 
 func TestLocksEnv(t *testing.T) {

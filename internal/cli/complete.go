@@ -14,12 +14,12 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// completeTimeout bounds what a person waits for after the tab key.
+// completeTimeout limits how long the user waits after pressing Tab.
 const completeTimeout = time.Second
 
-// nameKinds are the kinds of what commands take the names of, by the commands. An empty
-// list is for all kinds.
-func nameKinds() map[string][]recipes.Kind {
+// completionKinds maps each command that takes a name to the kinds of objects to suggest. An empty list means all
+// kinds.
+func completionKinds() map[string][]recipes.Kind {
 	return map[string][]recipes.Kind{
 		"hold": {recipes.KindLock}, "ask": {recipes.KindLock}, "break": {recipes.KindLock}, "elect": {recipes.KindElection},
 		"job": {recipes.KindJob}, "semaphore": {recipes.KindSemaphore}, "limit": {recipes.KindLimiter}, "queue": {recipes.KindQueue},
@@ -29,53 +29,53 @@ func nameKinds() map[string][]recipes.Kind {
 	}
 }
 
-// completeNames has shells offer names that exist for those that commands take, and never
-// files. What a command takes, its subcommands do.
-func completeNames(env *cmdutil.Env, parent *cobra.Command, ofNames map[string][]recipes.Kind) {
+// addCompletions makes the commands under parent complete the names of existing objects instead of file names.
+// Subcommands inherit the kinds of their parent, except for "barrier enter".
+func addCompletions(env *cmdutil.Env, parent *cobra.Command, kindsByCommand map[string][]recipes.Kind) {
 	for _, cmd := range parent.Commands() {
-		kinds, takes := ofNames[cmd.Name()]
-		if ofParent, ok := ofNames[parent.Name()]; ok && cmd.Name() != "enter" {
-			kinds, takes = ofParent, true
+		kinds, takesName := kindsByCommand[cmd.Name()]
+		if inherited, ok := kindsByCommand[parent.Name()]; ok && cmd.Name() != "enter" {
+			kinds, takesName = inherited, true
 		}
 		switch {
 		case cmd.ValidArgsFunction != nil:
-		case takes:
-			cmd.ValidArgsFunction = completer(env, kinds)
+		case takesName:
+			cmd.ValidArgsFunction = nameCompleter(env, kinds)
 		default:
 			cmd.ValidArgsFunction = cobra.NoFileCompletions
 		}
-		completeNames(env, cmd, ofNames)
+		addCompletions(env, cmd, kindsByCommand)
 	}
 }
 
-func completer(env *cmdutil.Env, kinds []recipes.Kind) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begin string) ([]string, cobra.ShellCompDirective) {
+func nameCompleter(env *cmdutil.Env, kinds []recipes.Kind) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		typed := env.Args[:len(env.Args)-1]
 		dash := slices.Index(typed, "--")
 		if dash >= 0 && strings.Contains(cmd.Use, "-- CMD") {
-			behind := typed[dash+1:]
-			if len(args) > len(behind) || slices.Contains(behind, "--") { // a command, and what that takes
+			afterDash := typed[dash+1:]
+			if len(args) > len(afterDash) || slices.Contains(afterDash, "--") { // completing the child's command line
 				return nil, cobra.ShellCompDirectiveDefault
 			}
 		}
 		if len(args) > 0 && cmd.Name() != "hold" {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		names := slices.DeleteFunc(listNames(cmd.Context(), env, kinds, begin), func(name string) bool {
+		names := slices.DeleteFunc(listNames(cmd.Context(), env, kinds, prefix), func(name string) bool {
 			return slices.Contains(args, name)
 		})
-		return placed(names, dash >= 0, len(args) == 0), cobra.ShellCompDirectiveNoFileComp
+		return filterByDash(names, dash >= 0, len(args) == 0), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// placed are the names that can stand behind "--", or in front of it. One that begins with "-"
-// has to stand behind it, so that in front the dashes are offered for it.
-func placed(names []string, behind, first bool) []string {
+// filterByDash returns the names that are valid before or after "--". A name that starts with "-" is valid only after
+// "--", so "--" is suggested in its place. first reports whether the first argument is being completed.
+func filterByDash(names []string, afterDash, first bool) []string {
 	dashed := func(name string) bool { return strings.HasPrefix(name, "-") }
 	switch {
-	case !behind && first && slices.ContainsFunc(names, dashed):
+	case !afterDash && first && slices.ContainsFunc(names, dashed):
 		return append([]string{"--"}, slices.DeleteFunc(names, dashed)...)
-	case !behind:
+	case !afterDash:
 		return slices.DeleteFunc(names, dashed)
 	case first:
 		return slices.DeleteFunc(names, func(name string) bool { return !dashed(name) })
@@ -83,19 +83,19 @@ func placed(names []string, behind, first bool) []string {
 	return names
 }
 
-// listNames are those that begin so, as far as the service tells in time. Others have written
-// them: one that a shell could take for more than a word, or that can't be seen, is left out.
-func listNames(ctx context.Context, env *cmdutil.Env, kinds []recipes.Kind, begin string) (names []string) {
+// listNames returns the object names that start with prefix, or none if the backend does not respond in time. The names
+// are untrusted, so it omits those that need shell quoting or contain invisible characters.
+func listNames(ctx context.Context, env *cmdutil.Env, kinds []recipes.Kind, prefix string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
 	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
-		return nil // nobody reads why there are none
+		return nil // completion cannot display errors
 	}
 	defer c.Close(&err)
-	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: begin})
+	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: prefix})
 	for _, o := range objects {
-		if termtext.IsShellWord(o.Name) { // shells insert what several names have in common without any quotes
+		if termtext.IsShellWord(o.Name) { // shells insert the common prefix of several names unquoted
 			names = append(names, o.Name)
 		}
 	}

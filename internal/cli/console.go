@@ -59,7 +59,7 @@ without authentication.`,
 	return cmd
 }
 
-// readRules reads a file of rules and logs its warnings; "" is none.
+// readRules reads a rules file and logs its warnings. If file is empty, it returns the default rules.
 func readRules(env *cmdutil.Env, file string) (problems.Config, error) {
 	if file == "" {
 		return problems.Config{Rules: problems.Defaults()}, nil

@@ -50,15 +50,15 @@ func asHeld(err error) (held *recipes.HeldError) {
 
 // explainHeld returns the error for a hold command that failed with err after being blocked as held describes.
 func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *recipes.HeldError, err error) error {
-	late := cmdutil.IsContended(err)
+	expired := cmdutil.IsContended(err)
 	// An exclusive --try reads the first entry, so its error already names a holder.
 	tried := o.Try && (o.Shared || o.Semaphore)
-	if !late && !tried {
+	if !expired && !tried {
 		return err
 	}
 	text := blockerText(r, held, "held")
 	if o.Path == "" { // a lock at a custom path cannot be inspected
-		if lock, ok := reread(ctx, r, held.Name); ok {
+		if lock, ok := rereadLock(ctx, r, held.Name); ok {
 			text = holdersText(lock)
 		}
 	}
@@ -68,12 +68,12 @@ func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *rec
 	if tried {
 		return cmdutil.Contendedf("%s", text)
 	}
-	return timedOut(r, o.what(), text)
+	return timeoutError(r, o.what(), text)
 }
 
 // leaderText names the leader for a candidate that was blocked as held describes.
 func leaderText(ctx context.Context, r *runner.Runner, held *recipes.HeldError) string {
-	lock, ok := reread(ctx, r, held.Name)
+	lock, ok := rereadLock(ctx, r, held.Name)
 	if !ok {
 		return blockerText(r, held, "led")
 	}
@@ -83,13 +83,13 @@ func leaderText(ctx context.Context, r *runner.Runner, held *recipes.HeldError) 
 	return holdersText(lock)
 }
 
-func timedOut(r *runner.Runner, what, blocker string) error {
+func timeoutError(r *runner.Runner, what, blocker string) error {
 	return cmdutil.Contendedf("%s: timed out after %v; %s", what, r.Timeout, blocker)
 }
 
-// reread returns the lock without this session's entries, which are removed in the background. It reports false if
+// rereadLock returns the lock without this session's entries, which are removed in the background. It reports false if
 // the read is unnecessary, fails, or finds no holder.
-func reread(ctx context.Context, r *runner.Runner, name string) (lock recipes.Object, ok bool) {
+func rereadLock(ctx context.Context, r *runner.Runner, name string) (lock recipes.Object, ok bool) {
 	if !r.Conn.Backend.Supports(backend.WaitQueue) || r.Quiet {
 		return lock, false
 	}

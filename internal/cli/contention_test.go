@@ -32,14 +32,14 @@ func TestHolderReadIsBounded(t *testing.T) {
 		explain := func() error {
 			return explainHeld(t.Context(), r, holdOptions{LockOptions: backend.LockOptions{Names: []string{"x"}}}, held, cmdutil.Contendedf("timeout"))
 		}
-		begun := time.Now()
+		start := time.Now()
 		err := explain()
-		require.Equal(t, holderTimeout, time.Since(begun))
+		require.Equal(t, holderTimeout, time.Since(start))
 		require.EqualError(t, err, `lock "x": timed out after 1m0s; blocked by next@h:1 (a holder or an earlier waiter)`)
 		require.Equal(t, cmdutil.ExitNotAcquired, cmdutil.ExitCode(err))
 
 		r.Quiet = true // nothing is printed, so nothing is read
 		require.Equal(t, cmdutil.ExitNotAcquired, cmdutil.ExitCode(explain()))
-		require.Equal(t, holderTimeout, time.Since(begun))
+		require.Equal(t, holderTimeout, time.Since(start))
 	})
 }

@@ -26,7 +26,7 @@ in PATH.`,
 			switch {
 			case len(env.Backends) > 0:
 				return cmdutil.UsageErrorf("dev runs its own server and does not accept --backend; use --listen to change its address")
-			case cmd.Flags().Changed("data-dir") && o.DataDir == "": // perhaps a variable that is not set
+			case cmd.Flags().Changed("data-dir") && o.DataDir == "": // probably an unset shell variable
 				return cmdutil.UsageErrorf("--data-dir is empty")
 			}
 			o.Version = version()

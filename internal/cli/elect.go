@@ -76,32 +76,32 @@ type electOptions struct {
 	value    string
 	priority int
 	again    bool
-	listen   string // "": nowhere
-	podLabel string // "": none
+	listen   string
+	podLabel string
 
 	releaseWhenAsked bool
 }
 
-// parse stores the arguments, of which those from index dash on followed "--", and validates them with the flags.
-func (o *electOptions) parse(args []string, dash int, given func(flag string) bool) error {
-	args, dash = nameFirst(args, dash)
-	if err := parseRunArgs(&o.Options, "elect NAME", "election", args, dash, given); err != nil {
+// parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
+func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	args, dash = normalizeDash(args, dash)
+	if err := parseRunArgs(&o.Options, "elect NAME", "election", args, dash, isSet); err != nil {
 		return err
 	}
 	switch {
 	case o.again && len(o.Command) > 0:
 		return cmdutil.UsageErrorf("--again does not take a command: let your service manager restart lockctl instead")
-	case o.again && given("timeout"):
+	case o.again && isSet("timeout"):
 		return cmdutil.UsageErrorf("--again and --timeout are mutually exclusive")
-	case given("listen") && o.listen == "":
+	case isSet("listen") && o.listen == "":
 		return cmdutil.UsageErrorf("--listen must not be empty")
-	case given("pod-label") && o.podLabel == "":
+	case isSet("pod-label") && o.podLabel == "":
 		return cmdutil.UsageErrorf("--pod-label must not be empty")
 	case !o.observe:
 		return nil
 	}
 	for _, flag := range []string{"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link", "again", "listen", "pod-label"} {
-		if given(flag) {
+		if isSet(flag) {
 			return cmdutil.UsageErrorf("--observe and --%s are mutually exclusive", flag)
 		}
 	}
@@ -111,7 +111,7 @@ func (o *electOptions) parse(args []string, dash int, given func(flag string) bo
 	return nil
 }
 
-// electionJSON is a line of elect.
+// electionJSON is an event in the JSON output of "lockctl elect".
 type electionJSON struct {
 	output.Event
 	Term     string         `json:"term,omitempty"`
@@ -121,6 +121,6 @@ type electionJSON struct {
 	Since    time.Time      `json:"since,omitzero"`
 	Deadline time.Time      `json:"deadline,omitzero"`
 	Error    string         `json:"error,omitempty"`
-	By       *recipes.Owner `json:"by,omitempty"`     // of "asked"
-	Reason   string         `json:"reason,omitempty"` // of "asked"
+	By       *recipes.Owner `json:"by,omitempty"`     // for "asked"
+	Reason   string         `json:"reason,omitempty"` // for "asked"
 }

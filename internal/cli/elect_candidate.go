@@ -23,22 +23,22 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A candidate is a lockctl that runs for election.
+// A candidate takes part in an election. It works in rounds, each of which campaigns, leads and resigns.
 type candidate struct {
 	*runner.Runner
 	o        electOptions
-	podLabel *podlabel.Label               // nil for none
-	leading  atomic.Pointer[election.Lead] // nil while it doesn't lead
+	podLabel *podlabel.Label               // nil without --pod-label
+	leading  atomic.Pointer[election.Lead] // nil unless the candidate is the leader
 
-	roundMu  sync.Mutex
-	endRound context.CancelCauseFunc // ends the present campaign, or its lead
-	ended    chan struct{}           // closed when that has been given up
-	absent   time.Time               // no campaign begins before
+	roundMu     sync.Mutex
+	cancelRound context.CancelCauseFunc
+	roundDone   chan struct{} // closed when the current round has ended
+	notBefore   time.Time     // earliest start of the next round
 }
 
-// runElect waits in line until elected, leads while the command runs, and resigns.
+// runElect campaigns until elected, leads while the command runs, and resigns. With --again, it repeats these steps.
 func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error) {
-	if o.again { // a signal ends all rounds, also between two
+	if o.again { // a signal stops the loop, even if it arrives between rounds
 		var cancel func()
 		ctx, cancel = interrupt.Context(ctx)
 		defer cancel()
@@ -83,31 +83,32 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 	}
 }
 
-// nextRound returns the context of a campaign and its lead, or nil while the candidate is to stay out.
+// nextRound starts a round and returns its context. It returns nil during the cooldown after a call to resign.
 func (c *candidate) nextRound(ctx context.Context) context.Context {
 	c.roundMu.Lock()
 	defer c.roundMu.Unlock()
-	if time.Now().Before(c.absent) {
+	if time.Now().Before(c.notBefore) {
 		return nil
 	}
-	ctx, c.endRound = context.WithCancelCause(ctx)
-	c.ended = make(chan struct{})
+	ctx, c.cancelRound = context.WithCancelCause(ctx)
+	c.roundDone = make(chan struct{})
 	return ctx
 }
 
-// resign ends the round, and lets none begin for a time. The channel is closed when it has ended.
-func (c *candidate) resign(absence time.Duration) <-chan struct{} {
+// resign cancels the current round and delays the next by cooldown. It returns a channel that is closed when the
+// current round has ended.
+func (c *candidate) resign(cooldown time.Duration) <-chan struct{} {
 	c.roundMu.Lock()
 	defer c.roundMu.Unlock()
-	c.absent = time.Now().Add(absence)
-	c.endRound(election.ErrResigned)
-	return c.ended
+	c.notBefore = time.Now().Add(cooldown)
+	c.cancelRound(election.ErrResigned)
+	return c.roundDone
 }
 
 // runRound campaigns, leads and resigns once.
 func (c *candidate) runRound(ctx context.Context) error {
-	defer close(c.ended)
-	defer c.endRound(nil)
+	defer close(c.roundDone)
+	defer c.cancelRound(nil)
 	waiting, stop := interrupt.OnSignal(ctx, c.Signals)
 	lead, err := campaign(waiting, c.Runner, c.o)
 	stop()
@@ -117,7 +118,7 @@ func (c *candidate) runRound(ctx context.Context) error {
 	case err != nil:
 		return interrupt.Cause(waiting, err)
 	}
-	err = interrupt.Err(waiting) // a signal can come with the lead
+	err = interrupt.Err(waiting) // a signal can arrive together with the leadership
 	if err == nil && !resigned(ctx) {
 		err = c.lead(ctx, lead)
 	}
@@ -128,7 +129,7 @@ func resigned(round context.Context) bool {
 	return errors.Is(context.Cause(round), election.ErrResigned)
 }
 
-// campaign waits in line until elected.
+// campaign blocks until the candidate is elected.
 func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.Lead, error) {
 	if err := r.Conn.Backend.Require(backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)); err != nil {
 		return nil, err
@@ -140,7 +141,7 @@ func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.
 	if err := r.CheckNested(ctx, []string{o.Name}, false); err != nil {
 		return nil, err
 	}
-	if r.ReportsWaits() { // if the service doesn't answer, the campaign itself will say so
+	if r.ReportsWaits() { // errors are ignored here, because Campaign will report them
 		if leader, err := e.Leader(ctx); err == nil {
 			r.Env.Logf("campaigning in election %q, led by %s", o.Name, leader.Owner)
 		}
@@ -153,42 +154,42 @@ func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.
 		return lead, err
 	})
 	if held != nil && cmdutil.IsContended(err) {
-		err = timedOut(r, what, leaderText(ctx, r, held))
+		err = timeoutError(r, what, leaderText(ctx, r, held))
 	}
 	return lead, err
 }
 
-// lead runs the command, or waits for a signal, while it leads.
+// lead runs the command or, if there is none, waits for a signal.
 func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
 	if c.podLabel != nil {
 		defer c.LabelPod(lead.Context(), c.podLabel)()
 	}
 	c.leading.Store(lead)
 	defer c.leading.Store(nil)
-	asked, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
+	relayed, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
 	defer stop()
 	term := statejson.Token(lead.Term())
 	l := runner.Lease{Lease: lead, What: fmt.Sprintf("election %q", c.Name), Env: []string{"LOCKCTL_NAME=" + c.Name, "LOCKCTL_TERM=" + term}}
 	if len(c.Command) > 0 {
 		defer context.AfterFunc(ctx, func() {
 			if resigned(ctx) {
-				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // which is forwarded as any other
+				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // the runner forwards it to the command
 			}
 		})()
 		c.Verbosef("leading %s in term %s", l.What, term)
-		_, err := asked.Run(l)
+		_, err := relayed.Run(l)
 		return err
 	}
 	if !c.Env.JSON() {
 		c.Env.Logf("leading %s in term %s until interrupted", l.What, term)
-	} else if err := output.WriteJSON(c.Env, c.elected(lead)); err != nil {
+	} else if err := output.WriteJSON(c.Env, c.electedEvent(lead)); err != nil {
 		return err
 	}
-	lost := asked.WaitForSignal(ctx, l)
+	lost := relayed.WaitForSignal(ctx, l)
 	if lost == nil && !c.o.again {
-		return nil
+		return nil // exiting implies the resignation, so no event is needed
 	}
-	event := c.event("resigned") // without --again, the end of lockctl says so
+	event := c.event("resigned")
 	if event.Term = term; lost == nil {
 		return output.WriteIfJSON(c.Env, event)
 	}
@@ -200,7 +201,7 @@ func (c *candidate) event(name string) electionJSON {
 	return electionJSON{Event: output.NewEvent(c.Conn, c.Name, name)}
 }
 
-func (c *candidate) elected(lead *election.Lead) electionJSON {
+func (c *candidate) electedEvent(lead *election.Lead) electionJSON {
 	event, owner := c.event("elected"), lead.Owner()
 	event.Term, event.Value, event.Owner, event.Deadline = statejson.Token(lead.Term()), c.o.value, &owner, lead.Deadline().UTC()
 	return event

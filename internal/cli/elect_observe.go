@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
-// runObserve shows who leads until it is interrupted.
+// runObserve prints the current leader and every change until it is interrupted.
 func runObserve(ctx context.Context, env *cmdutil.Env, name string) (err error) {
 	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
@@ -25,7 +25,7 @@ func runObserve(ctx context.Context, env *cmdutil.Env, name string) (err error) 
 	if err != nil {
 		return err
 	}
-	lost := false
+	unreachable := false
 	for view, err := range e.Observe(ctx) {
 		switch {
 		case err != nil:
@@ -34,7 +34,7 @@ func runObserve(ctx context.Context, env *cmdutil.Env, name string) (err error) 
 		case view.State == election.Unknown:
 			env.Logf("%s is unreachable, retrying: %v", c.Backend.Name(), view.Err)
 		default:
-			if lost {
+			if unreachable {
 				env.Logf("%s is reachable again", c.Backend.Name())
 			}
 			_, err = fmt.Fprintf(env.Stdout, "%s  %s\n", time.Now().UTC().Format(output.EventTimeLayout), describeView(view))
@@ -42,12 +42,12 @@ func runObserve(ctx context.Context, env *cmdutil.Env, name string) (err error) 
 		if err != nil {
 			return err
 		}
-		lost = view.State == election.Unknown
+		unreachable = view.State == election.Unknown
 	}
 	return nil
 }
 
-// describeView says who leads. The texts were written by another process.
+// describeView describes the leader. It escapes the text that the leader's process wrote.
 func describeView(view election.View) string {
 	if view.State != election.Led {
 		return "no leader"
@@ -59,7 +59,7 @@ func describeView(view election.View) string {
 	return text
 }
 
-// viewJSON completes the event of a view.
+// viewJSON returns event with its fields filled in from view.
 func viewJSON(event electionJSON, view election.View) electionJSON {
 	switch view.State {
 	case election.Led:

@@ -14,19 +14,19 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 )
 
-func etcdService(t *testing.T) scriptService {
+func etcdBackend(t *testing.T) scriptBackend {
 	server := etcdtest.Start(t)
 	client := server.Client(t)
 	expire := func(tb testing.TB, sessionID string) {
 		lease, err := strconv.ParseInt(sessionID, 16, 64)
 		require.NoError(tb, err)
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		_, err = client.Revoke(ctx, clientv3.LeaseID(lease))
 		require.NoError(tb, err)
 	}
 	plant := func(tb testing.TB, root, name, value string) {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		lease, err := client.Grant(ctx, 600)
 		require.NoError(tb, err)
@@ -35,7 +35,7 @@ func etcdService(t *testing.T) scriptService {
 		require.NoError(tb, err)
 	}
 	litter := func(tb testing.TB, root, name string) {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		all, err := client.Get(ctx, root+"/", clientv3.WithPrefix())
 		require.NoError(tb, err)
@@ -43,79 +43,71 @@ func etcdService(t *testing.T) scriptService {
 			if !strings.Contains(string(kv.Key), "/"+name) {
 				continue
 			}
-			for i, value := range rubbish(string(kv.Value)) {
+			for i, value := range malformedValues(string(kv.Value)) {
 				key := strings.Replace(string(kv.Key), "/"+name, fmt.Sprintf("/litter%02d", i), 1)
 				_, err := client.Put(ctx, key, value, clientv3.WithLease(clientv3.LeaseID(kv.Lease)))
 				require.NoError(tb, err)
 			}
 		}
 	}
-	return scriptService{scheme: "etcd", addr: server.Addr(), expire: expire, plant: plant, litter: litter}
+	return scriptBackend{scheme: "etcd", addr: server.Addr(), expire: expire, plant: plant, litter: litter}
 }
 
-// TestEtcd runs the scripts that every engine must pass.
+// TestEtcd runs the scripts that every coordination store must pass.
 func TestEtcd(t *testing.T) {
 	t.Parallel()
-	runScripts(t, etcdService(t), "core/*")
+	runScripts(t, etcdBackend(t), "core/*")
 }
 
-// TestScripts runs the scripts for which one engine is enough.
+// TestScripts runs the scripts that do not depend on the store.
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	runScripts(t, etcdService(t), "cli/*")
+	runScripts(t, etcdBackend(t), "cli/*")
 }
 
-// TestRequestsOfHold counts what a lock that is free costs.
-func TestRequestsOfHold(t *testing.T) {
+func TestUncontendedHoldRequestCount(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	before := server.Counts(t)
-	code, stderr := runAlone(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
+	code, stderr := runSubprocess(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
 	require.Zero(t, code, stderr)
 	client := server.Client(t)
-	require.Eventually(t, func() bool { // lockctl doesn't wait for the end of its session
+	require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
 		leases, err := client.Leases(t.Context())
 		return err == nil && len(leases.Leases) == 0
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	after := server.Counts(t)
-	require.Equal(t, 4, after.Proposals-before.Proposals, "open a session, enter, leave, end the session: %v", after.Calls)
+	require.Equal(t, 4, after.Proposals-before.Proposals, "open the session, acquire, release, close the session: %v", after.Calls)
 	require.LessOrEqual(t, after.Calls["Range"]-before.Calls["Range"], 3, "reads")
 }
 
-// TestDev runs the scripts that start servers of their own.
+// TestDev runs the scripts that start their own servers.
 func TestDev(t *testing.T) {
 	t.Parallel()
-	runScripts(t, scriptService{fixed: func(_, _ string) string { return "" }}, "dev/*")
+	runScripts(t, scriptBackend{customURL: func(_, _ string) string { return "" }}, "dev/*")
 }
 
-// TestCredentials runs the scripts against a server that asks for a password.
+// TestCredentials runs the scripts that need a server with authentication enabled.
 func TestCredentials(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	steps := []func() error{
-		func() error { _, err := client.UserAdd(ctx, "root", "root"); return err },
-		func() error { _, err := client.UserGrantRole(ctx, "root", "root"); return err },
-		func() error { _, err := client.RoleAdd(ctx, "locks"); return err },
-		func() error {
-			_, err := client.RoleGrantPermission(ctx, "locks", "/allowed/", "/allowed0", clientv3.PermissionType(clientv3.PermReadWrite))
-			return err
-		},
-		func() error { _, err := client.UserAdd(ctx, "someone", "correct-horse"); return err },
-		func() error { _, err := client.UserGrantRole(ctx, "someone", "locks"); return err },
-		func() error { _, err := client.RoleAdd(ctx, "looks"); return err },
-		func() error {
-			_, err := client.RoleGrantPermission(ctx, "looks", "/allowed/", "/allowed0", clientv3.PermissionType(clientv3.PermRead))
-			return err
-		},
-		func() error { _, err := client.UserAdd(ctx, "looker", "correct-horse"); return err },
-		func() error { _, err := client.UserGrantRole(ctx, "looker", "looks"); return err },
-		func() error { _, err := client.AuthEnable(ctx); return err },
+	check := func(_ any, err error) {
+		t.Helper()
+		require.NoError(t, err)
 	}
-	for _, step := range steps {
-		require.NoError(t, step())
+	check(client.UserAdd(ctx, "root", "root"))
+	check(client.UserGrantRole(ctx, "root", "root"))
+	addUser := func(user, role string, permission clientv3.PermissionType) {
+		check(client.RoleAdd(ctx, role))
+		check(client.RoleGrantPermission(ctx, role, "/allowed/", "/allowed0", permission))
+		check(client.UserAdd(ctx, user, "correct-horse"))
+		check(client.UserGrantRole(ctx, user, role))
 	}
-	runScripts(t, scriptService{scheme: "etcd", addr: server.Addr()}, "auth/*")
+	addUser("someone", "locks", clientv3.PermissionType(clientv3.PermReadWrite))
+	addUser("looker", "looks", clientv3.PermissionType(clientv3.PermRead))
+	check(client.AuthEnable(ctx))
+	runScripts(t, scriptBackend{scheme: "etcd", addr: server.Addr()}, "auth/*")
 }

@@ -17,38 +17,37 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// addWaitFlags adds the flags of commands that wait for what others may have.
+// addWaitFlags adds --timeout and --quiet.
 func addWaitFlags(flags *pflag.FlagSet, timeout *time.Duration) {
 	flags.DurationVar(timeout, "timeout", 0, "`DURATION`: maximum time to wait, such as 30s (default: no limit)")
 	addQuietFlag(flags)
 }
 
-// checkWaitFlags checks the flags of commands that wait.
-func checkWaitFlags(timeout time.Duration, given func(flag string) bool) error {
+// checkWaitFlags validates the flags of addWaitFlags.
+func checkWaitFlags(timeout time.Duration, isSet func(flag string) bool) error {
 	switch {
-	case given("timeout") && timeout <= 0:
+	case isSet("timeout") && timeout <= 0:
 		return cmdutil.UsageErrorf("--timeout must be positive, not %v", timeout)
-	case given("quiet") && given("verbose"):
+	case isSet("quiet") && isSet("verbose"):
 		return cmdutil.UsageErrorf("--quiet and --verbose are mutually exclusive")
 	}
 	return nil
 }
 
-// addQuietFlag adds the flag that Main looks for.
+// addQuietFlag adds --quiet, which Main reads.
 func addQuietFlag(flags *pflag.FlagSet) {
 	flags.BoolP("quiet", "q", false, "suppress the error message for exit code 75")
 }
 
-// addReasonFlag is for commands that change what others use.
+// addReasonFlag adds --reason to a command that writes an audit entry.
 func addReasonFlag(flags *pflag.FlagSet, reason *string) {
 	flags.StringVar(reason, "reason", "", "`TEXT`: reason to record in the audit log (see lockctl history)")
 }
 
-// kindsFlag is the flag --kind of commands that show objects. It implements the flag
-// library's Value.
+// kindsFlag is the value of --kind.
 type kindsFlag []recipes.Kind
 
-func (k *kindsFlag) add(cmd *cobra.Command) {
+func (k *kindsFlag) addTo(cmd *cobra.Command) {
 	cmd.Flags().Var(k, "kind", "filter by `KIND` (comma-separated): "+kindNames()+"; \"lock\" matches every kind of lock, including elections and jobs")
 }
 
@@ -60,13 +59,13 @@ func kindNames() string {
 	return strings.Join(names, ", ")
 }
 
-// String is the default, as the flag library shows it.
+// String implements [pflag.Value]. It is empty so that the help shows no default.
 func (k *kindsFlag) String() string { return "" }
 
-// Type is the kind of value, as the flag library shows it.
+// Type implements [pflag.Value].
 func (k *kindsFlag) Type() string { return "KIND" }
 
-// Set reads a value of the flag.
+// Set implements [pflag.Value]. It appends a comma-separated list of kinds.
 func (k *kindsFlag) Set(text string) error {
 	for word := range strings.SplitSeq(text, ",") {
 		kind := recipes.Kind(strings.TrimSpace(word))
@@ -91,10 +90,10 @@ func addRunFlags(flags *pflag.FlagSet, o *runner.Options, ttl string) {
 }
 
 // parseRunArgs stores the name and the command in o, and validates them with the flags of addRunFlags. The arguments
-// from index dash on followed "--". For messages, usage is a synopsis such as "hold NAME", and what is a noun such as
-// "lock".
-func parseRunArgs(o *runner.Options, usage, what string, args []string, dash int, given func(flag string) bool) error {
-	args, dash = nameFirst(args, dash)
+// from index dash onward followed "--". For messages, usage is a synopsis such as "hold NAME", and what is a noun such
+// as "lock".
+func parseRunArgs(o *runner.Options, usage, what string, args []string, dash int, isSet func(flag string) bool) error {
+	args, dash = normalizeDash(args, dash)
 	o.Subcommand, _, _ = strings.Cut(usage, " NAME")
 	o.Name, o.Command = args[0], args[1:]
 	switch {
@@ -106,18 +105,18 @@ func parseRunArgs(o *runner.Options, usage, what string, args []string, dash int
 		return errNoCommand(usage)
 	case len(o.Command) == 0 && o.AllProcesses:
 		return cmdutil.UsageErrorf("--all-processes requires a command: lockctl %s -- CMD", usage)
-	case given("ttl"):
+	case isSet("ttl"):
 		if err := backend.CheckTTL("--ttl", o.TTL); err != nil {
 			return err
 		}
 	}
-	if o.LinkSet = given("link"); o.LinkSet && o.Link != "" {
+	if o.LinkSet = isSet("link"); o.LinkSet && o.Link != "" {
 		if problem := weblink.Problem(o.Link); problem != "" {
 			return cmdutil.UsageErrorf("--link %s %s", termtext.Escape(o.Link), problem)
 		}
 	}
-	o.Quiet = given("quiet")
-	return checkWaitFlags(o.Timeout, given)
+	o.Quiet = isSet("quiet")
+	return checkWaitFlags(o.Timeout, isSet)
 }
 
 func errNoCommand(usage string) error {
@@ -132,11 +131,11 @@ func addAttemptFlags(flags *pflag.FlagSet, o *runner.AttemptOptions, each string
 		"a command that exceeds it is terminated and counts as failed", each))
 }
 
-func checkAttemptFlags(o runner.AttemptOptions, given func(flag string) bool) error {
+func checkAttemptFlags(o runner.AttemptOptions, isSet func(flag string) bool) error {
 	switch {
-	case given("finish") && o.Finish <= 0:
+	case isSet("finish") && o.Finish <= 0:
 		return cmdutil.UsageErrorf("--finish must be positive, not %v", o.Finish)
-	case given("max-run") && o.MaxRun <= 0:
+	case isSet("max-run") && o.MaxRun <= 0:
 		return cmdutil.UsageErrorf("--max-run must be positive, not %v", o.MaxRun)
 	}
 	return nil

@@ -26,12 +26,7 @@ func newGroupLsCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    `List the members of a group in the order in which they joined.`,
 		Example: `  lockctl group ls web -o json | jq -r .meta.address`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.WhileResponsive)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		RunE: withConn(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
 			group, err := c.Recipes.Group(args[0])
 			if err != nil {
 				return err
@@ -41,7 +36,7 @@ func newGroupLsCommand(env *cmdutil.Env) *cobra.Command {
 				return err
 			}
 			return output.WriteMembers(env, output.NewHeader(c, args[0]), members)
-		},
+		}),
 	}
 }
 

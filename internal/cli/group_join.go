@@ -44,7 +44,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 			}
 			if cmd.Flags().Changed("meta") {
 				var err error
-				if o.shows, err = readValue(env, o.meta, o.text); err != nil {
+				if o.metaJSON, err = readValue(env, o.meta, o.text); err != nil {
 					return err
 				}
 			}
@@ -61,12 +61,12 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 // joinOptions are the flags and arguments of group join.
 type joinOptions struct {
 	runner.Options
-	meta  string
-	text  bool            // meta is no JSON
-	shows json.RawMessage // what meta is
+	meta     string
+	text     bool            // treat meta as a string even if it is valid JSON
+	metaJSON json.RawMessage // meta, encoded; nil without --meta
 }
 
-// runGroupJoin joins the group, is a member while the command runs, and leaves.
+// runGroupJoin joins the group, runs the command, and leaves the group.
 func runGroupJoin(ctx context.Context, env *cmdutil.Env, o joinOptions) (err error) {
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
@@ -77,9 +77,9 @@ func runGroupJoin(ctx context.Context, env *cmdutil.Env, o joinOptions) (err err
 	if err != nil {
 		return err
 	}
-	var meta any // nil for none
-	if o.shows != nil {
-		meta = o.shows
+	var meta any // a nil RawMessage would make the interface non-nil
+	if o.metaJSON != nil {
+		meta = o.metaJSON
 	}
 	joining, stop := interrupt.OnSignal(ctx, r.Signals)
 	m, err := runner.Acquire(joining, r, fmt.Sprintf("joining group %q", o.Name), func(ctx context.Context) (*recipes.Membership, error) {
@@ -89,14 +89,14 @@ func runGroupJoin(ctx context.Context, env *cmdutil.Env, o joinOptions) (err err
 	if err != nil {
 		return interrupt.Cause(joining, err)
 	}
-	err = interrupt.Err(joining) // a signal can come with the membership
+	err = interrupt.Err(joining) // a signal can arrive together with the membership
 	if err == nil {
 		err = useMembership(ctx, r, m, o)
 	}
 	return r.Release(err, runner.ReleaseTimeout, m.Leave, fmt.Sprintf("left group %q", o.Name))
 }
 
-// useMembership runs the command, or waits for a signal, while it is a member.
+// useMembership runs the command or, if there is none, waits for a signal.
 func useMembership(ctx context.Context, r *runner.Runner, m *recipes.Membership, o joinOptions) error {
 	l := runner.Lease{Lease: m, What: fmt.Sprintf("group %q", o.Name), Env: []string{"LOCKCTL_NAME=" + o.Name, "LOCKCTL_ID=" + m.ID()}}
 	if len(r.Command) > 0 {
@@ -107,7 +107,7 @@ func useMembership(ctx context.Context, r *runner.Runner, m *recipes.Membership,
 	event := membershipJSON{Event: output.NewEvent(r.Conn, o.Name, "joined"), ID: m.ID()}
 	if r.Env.JSON() {
 		joined, owner := event, r.Conn.Recipes.Owner()
-		joined.Owner, joined.Meta, joined.Deadline = &owner, o.shows, m.Deadline().UTC()
+		joined.Owner, joined.Meta, joined.Deadline = &owner, o.metaJSON, m.Deadline().UTC()
 		if err := output.WriteJSON(r.Env, joined); err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func useMembership(ctx context.Context, r *runner.Runner, m *recipes.Membership,
 	return cmp.Or(output.WriteIfJSON(r.Env, event), l.LostError(lost, ""))
 }
 
-// membershipJSON is what group join writes without a command.
+// membershipJSON is an event in the JSON output of "lockctl group join" without a command.
 type membershipJSON struct {
 	output.Event                 // "joined" or "lost"
 	ID           string          `json:"id"`

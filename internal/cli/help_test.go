@@ -11,22 +11,21 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/help"
 )
 
-// TestHelp has all commands stand in a group of lockctl's help, and their helps fit a terminal.
-func TestHelp(t *testing.T) {
+func TestHelpIsGroupedAndFitsTerminal(t *testing.T) {
 	t.Parallel()
 	root := newRootCommand(&cmdutil.Env{}, nil)
 	_, out, _ := run(t, nil, "--help")
 	for _, cmd := range root.Commands() {
 		if !cmd.Hidden && cmd.Deprecated == "" {
-			require.NotEmpty(t, cmd.GroupID, "name %s in one of addGroup's lists", cmd.Name())
+			require.NotEmpty(t, cmd.GroupID, "add %s to a help group in newRootCommand", cmd.Name())
 			require.Regexp(t, `\n  `+cmd.Name()+` +\w`, out)
 		}
 	}
 	require.NotContains(t, out, "\nCommands:\n")
-	var each func(cmd *cobra.Command)
-	each = func(cmd *cobra.Command) {
-		_, text, errs := run(t, nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
-		require.Empty(t, errs)
+	var check func(cmd *cobra.Command)
+	check = func(cmd *cobra.Command) {
+		_, text, stderr := run(t, nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
+		require.Empty(t, stderr)
 		before, examples, _ := strings.Cut(text, "\nExamples:\n")
 		_, after, _ := strings.Cut(examples, "\n\n")
 		for line := range strings.Lines(before + after) {
@@ -34,15 +33,15 @@ func TestHelp(t *testing.T) {
 		}
 		require.NotRegexp(t, "\\(default [^:]|`|autocompletion", text, cmd.CommandPath())
 		for _, sub := range cmd.Commands() {
-			each(sub)
+			check(sub)
 		}
 	}
-	each(root)
+	check(root)
 	_, out, _ = run(t, nil, "dev", "--help")
-	usual, few, _ := strings.Cut(out, "\nAdvanced flags:\n")
-	require.Contains(t, usual, "--demo")
-	require.NotContains(t, usual, "--data-dir")
-	require.Contains(t, few, "--data-dir")
+	common, advanced, _ := strings.Cut(out, "\nAdvanced flags:\n")
+	require.Contains(t, common, "--demo")
+	require.NotContains(t, common, "--data-dir")
+	require.Contains(t, advanced, "--data-dir")
 }
 
 // TestFlagHelp checks that placeholders are in upper case only in the flag column, and that defaults have one format.

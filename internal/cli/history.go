@@ -15,7 +15,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// historyOptions are the flags of commands that read a record.
+// historyOptions are the flags that history and stats share.
 type historyOptions struct {
 	record       string
 	kinds        kindsFlag
@@ -23,18 +23,19 @@ type historyOptions struct {
 	since, until string
 }
 
-func (o *historyOptions) add(cmd *cobra.Command) {
+func (o *historyOptions) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&o.record, "record", "", "history source: the `URL` of a console (http://host:8700) or of a history database (sqlite:FILE or postgres://host/db)\n"+
 		"(default: $"+history.EnvVar+", or the backend itself)")
 	flags.StringVar(&o.since, "since", "", "start `TIME` of the period, such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\"")
 	flags.StringVar(&o.until, "until", "", "end `TIME` of the period, in the same formats as --since")
 	flags.StringVar(&o.user, "by", "", "filter by `USER` (a login name)")
-	o.kinds.add(cmd)
+	o.kinds.addTo(cmd)
 	allowCSV(cmd)
 }
 
-// query is what the flags select. An empty one, as of a variable that is not set, would select everything.
+// query builds a query from the flags. It rejects empty values, because an unset shell variable would otherwise select
+// everything.
 func (o *historyOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 	for _, name := range []string{"record", "since", "until", "by"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
@@ -66,7 +67,7 @@ func (o *historyOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 func newHistoryCommand(env *cmdutil.Env) *cobra.Command {
 	var o historyOptions
 	var prefix string
-	var acts bool
+	var audit bool
 	limit := record.DefaultLimit
 	cmd := &cobra.Command{
 		Use:   "history [NAME]",
@@ -88,38 +89,38 @@ Output times are in UTC. --since and --until use local time unless they include 
 			switch {
 			case err != nil:
 				return err
-			case len(args) > 0 && q.Name == "": // which would be no name in particular
+			case len(args) > 0 && q.Name == "": // an empty name would match every object
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
 			case len(args) > 0 && cmd.Flags().Changed("prefix"):
 				return cmdutil.UsageErrorf("specify either NAME or --prefix, not both")
 			case limit < 0:
 				return cmdutil.UsageErrorf("-n must not be negative")
 			}
-			return runHistory(cmd.Context(), env, o.record, q, limit, acts)
+			return runHistory(cmd.Context(), env, o.record, q, limit, audit)
 		},
 	}
-	o.add(cmd)
+	o.addFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&prefix, "prefix", "", "filter by name `PREFIX`")
-	flags.BoolVar(&acts, "audit", false, "show the audit log of operator actions, such as breaking a lock")
-	flags.BoolVar(&acts, "acts", false, "alias for --audit")
+	flags.BoolVar(&audit, "audit", false, "show the audit log of operator actions, such as breaking a lock")
+	flags.BoolVar(&audit, "acts", false, "alias for --audit")
 	flags.IntVarP(&limit, "number", "n", limit, "`N`: number of entries to show, counted from the newest; 0 shows all")
 	help.MarkAdvanced(flags, "acts")
 	return cmd
 }
 
-func runHistory(ctx context.Context, env *cmdutil.Env, from string, q record.Query, limit int, acts bool) (err error) {
-	ctx, r, err := history.Open(ctx, env, from)
+func runHistory(ctx context.Context, env *cmdutil.Env, sourceURL string, q record.Query, limit int, audit bool) (err error) {
+	ctx, r, err := history.Open(ctx, env, sourceURL)
 	if err != nil {
 		return err
 	}
 	defer r.Close(&err)
 	q.Backend = r.Backend
-	if q.Limit = limit + 1; limit == 0 { // one more than is shown, to know whether there are more
+	if q.Limit = limit + 1; limit == 0 { // the extra entry reveals whether there are more
 		q.Limit = -1
 	}
 	entries, found := holdEntries, false
-	if acts {
+	if audit {
 		entries = auditEntries
 		found, err = output.WriteAuditLog(env, r.Acts(ctx, q), q, limit)
 	} else {

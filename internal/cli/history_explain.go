@@ -62,8 +62,8 @@ func explainHistory(ctx context.Context, env *cmdutil.Env, r *history.Source, q 
 	}
 }
 
-// whyEmpty explains why a query of a history source matched nothing. It probes the source without the query's filters. If a
-// probe fails, for example because the user's role covers only some names, it reports only that nothing matched.
+// whyEmpty explains why a query of a history source matched nothing. It probes the source without the query's filters.
+// If a probe fails, for example because the user's role covers only some names, it reports only that nothing matched.
 func (e entryType) whyEmpty(ctx context.Context, source record.Source, q record.Query) string {
 	ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 	defer cancel()

@@ -26,82 +26,82 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A shelf is a record that was written before.
-type shelf struct{ recordlist.List }
+// A fakeHistory is a history database with fixed contents.
+type fakeHistory struct{ recordlist.List }
 
-func (s *shelf) Follow(context.Context, string, record.Follower) error { return nil }
+func (s *fakeHistory) Follow(context.Context, string, record.Follower) error { return nil }
 
-// An idle backend has nothing.
-type idle struct{}
+// An emptyClient is the client of a backend without objects.
+type emptyClient struct{}
 
-func (idle) Engine() string { return "etcd" }
+func (emptyClient) Engine() string { return "etcd" }
 
-func (idle) Watch(context.Context, recipes.Filter) iter.Seq2[recipes.Change, error] {
+func (emptyClient) Watch(context.Context, recipes.Filter) iter.Seq2[recipes.Change, error] {
 	return func(func(recipes.Change, error) bool) {}
 }
 
-// serveRecord serves a console that has the record.
-func serveRecord(t *testing.T, s *shelf) string {
-	site, err := console.New([]console.Backend{{Name: "etcd", Client: idle{}}}, &console.Options{Record: s})
+// serveHistory starts a console that serves the given history, and returns its URL.
+func serveHistory(t *testing.T, r console.Recorder) string {
+	site, err := console.New([]console.Backend{{Name: "etcd", Client: emptyClient{}}}, &console.Options{Record: r})
 	require.NoError(t, err)
 	server := httptest.NewServer(site)
 	t.Cleanup(server.Close)
 	return server.URL
 }
 
-var lastNight = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
+var sampleTime = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
 
-// nightly is a hold of an hour, for which its owner has waited for 12 seconds.
-func nightly(change func(*recipes.HoldRecord)) record.Hold {
+// sampleHold returns a hold that was granted after 12 seconds and released after an hour, as modified by change.
+func sampleHold(change func(*recipes.HoldRecord)) record.Hold {
 	h := recipes.HoldRecord{
 		Kind: "mutex", Name: "deploy/production", ID: "e-1", Owner: recipes.Owner{Program: "deploy.sh", Host: "ci-3", PID: 41, User: "ann"}, Token: 45056,
-		Since: lastNight, Granted: recipes.Moment{At: lastNight.Add(12 * time.Second)}, Ended: recipes.Moment{At: lastNight.Add(time.Hour)}, End: recipes.EndReleased,
+		Since: sampleTime, Granted: recipes.Moment{At: sampleTime.Add(12 * time.Second)}, Ended: recipes.Moment{At: sampleTime.Add(time.Hour)}, End: recipes.EndReleased,
 	}
 	change(&h)
 	return record.Hold{Backend: "etcd://a:2379", HoldRecord: h}
 }
 
-func nights() *shelf {
-	s := &shelf{}
+func sampleHistory() *fakeHistory {
+	s := &fakeHistory{}
 	s.AllHolds = []record.Hold{
-		nightly(func(*recipes.HoldRecord) {}),
-		nightly(func(h *recipes.HoldRecord) { // broken
+		sampleHold(func(*recipes.HoldRecord) {}),
+		sampleHold(func(h *recipes.HoldRecord) { // broken
 			h.Since, h.Granted.At = h.Since.Add(-time.Hour), h.Since.Add(-time.Hour)
 			h.Ended.At, h.End = h.Since.Add(15*time.Minute), recipes.EndBroken
 			h.By, h.Reason = recipes.Owner{Program: "lockctl", Host: "ops", User: "bob"}, "it\x1b[31m hung"
 		}),
-		nightly(func(h *recipes.HoldRecord) { // nobody watched
+		sampleHold(func(h *recipes.HoldRecord) { // not observed, so the times are only bounds
 			h.Since = h.Since.Add(-2 * time.Hour)
 			h.Granted = recipes.Moment{At: h.Since.Add(5 * time.Minute), After: h.Since}
 			h.Ended, h.End = recipes.Moment{At: h.Since.Add(9 * time.Minute), After: h.Since.Add(5 * time.Minute)}, recipes.EndUnknown
 		}),
-		nightly(func(h *recipes.HoldRecord) { // has given up, and its program ended
+		sampleHold(func(h *recipes.HoldRecord) { // a wait that ended with its session
 			h.Since = h.Since.Add(-3 * time.Hour)
 			h.Granted, h.Ended.At, h.Token, h.End = recipes.Moment{}, h.Since.Add(250*time.Millisecond), 0, recipes.EndSession
 		}),
 	}
 	s.AllActs = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
-		Do: recipes.ActLimit, Kind: "semaphore", Name: "gpus", Before: "5", After: "8", Reason: "new machine", By: recipes.Owner{Program: "lockctl", User: "bob"}, At: lastNight,
+		Do: recipes.ActLimit, Kind: "semaphore", Name: "gpus", Before: "5", After: "8", Reason: "new machine", By: recipes.Owner{Program: "lockctl", User: "bob"}, At: sampleTime,
 	}}}
 	return s
 }
 
 func TestHistoryTables(t *testing.T) {
 	t.Parallel()
-	url := serveRecord(t, nights())
-	code, out, errs := run(t, []string{history.EnvVar + "=" + url}, "history", "deploy/production")
-	require.Zero(t, code, errs)
-	require.Empty(t, errs)
+	url := serveHistory(t, sampleHistory())
+	code, out, stderr := run(t, []string{history.EnvVar + "=" + url}, "history", "deploy/production")
+	require.Zero(t, code, stderr)
+	require.Empty(t, stderr)
 	require.Equal(t, `WHEN                        OWNER              USER       WAITED         HELD  TOKEN  OUTCOME
 2026-12-01T03:00:12Z        deploy.sh@ci-3:41  ann           12s       59m48s  45056  released
 2026-12-01T02:00:00Z        deploy.sh@ci-3:41  ann           0ms       15m00s  45056  broken by lockctl@ops: it\x1b[31m hung
 after 2026-12-01T01:00:00Z  deploy.sh@ci-3:41  ann   up to 5m00s  up to 9m00s  45056  unknown
 2026-12-01T00:00:00Z        deploy.sh@ci-3:41  ann         250ms                      wait abandoned
 `, out)
-	_, out, errs = run(t, nil, "history", "--record", url, "-n", "1", "--by", "ann", "--kind", "lock")
+	_, out, stderr = run(t, nil, "history", "--record", url, "-n", "1", "--by", "ann", "--kind", "lock")
 	require.Equal(t, "WHEN                  NAME               OWNER              USER  WAITED    HELD  TOKEN  OUTCOME\n"+
 		"2026-12-01T03:00:12Z  deploy/production  deploy.sh@ci-3:41  ann      12s  59m48s  45056  released\n", out)
-	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", errs)
+	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", stderr)
 	_, out, _ = run(t, nil, "history", "--record", url, "--acts")
 	require.Equal(t, "WHEN                  ACTION  KIND       NAME  BY       USER  CHANGE  REASON\n"+
 		"2026-12-01T03:00:00Z  limit   semaphore  gpus  lockctl  bob   5 → 8   new machine\n", out)
@@ -122,25 +122,25 @@ deploy/production  mutex      3
 `, out)
 }
 
-// TestStatsOfUnknownOutcomes checks that stats shows no zeros for a store that does not report how holds end.
-func TestStatsOfUnknownOutcomes(t *testing.T) {
+// TestStatsCountsUnknownOutcomes checks that stats shows no zeros for a store that does not report how holds end.
+func TestStatsCountsUnknownOutcomes(t *testing.T) {
 	t.Parallel()
-	s := &shelf{}
+	s := &fakeHistory{}
 	for range outcomeSample + 1 {
-		s.AllHolds = append(s.AllHolds, nightly(func(h *recipes.HoldRecord) { h.End = recipes.EndUnknown }))
+		s.AllHolds = append(s.AllHolds, sampleHold(func(h *recipes.HoldRecord) { h.End = recipes.EndUnknown }))
 	}
 	require.Equal(t, "at least 10000 with an unknown outcome", unknownOutcomes(t.Context(), s, record.Query{}))
 	s.AllHolds = s.AllHolds[:2]
-	_, out, _ := run(t, nil, "stats", "--record", serveRecord(t, s))
+	_, out, _ := run(t, nil, "stats", "--record", serveHistory(t, s))
 	require.Regexp(t, `^2 holds, 2 with an unknown outcome\n`, out)
 }
 
 // TestHistoryAuditFlag checks that --audit and its older name --acts are the same flag.
 func TestHistoryAuditFlag(t *testing.T) {
 	t.Parallel()
-	url := serveRecord(t, nights())
-	code, audit, errs := run(t, nil, "history", "--record", url, "--audit")
-	require.Zero(t, code, errs)
+	url := serveHistory(t, sampleHistory())
+	code, audit, stderr := run(t, nil, "history", "--record", url, "--audit")
+	require.Zero(t, code, stderr)
 	require.Contains(t, audit, "new machine")
 	_, acts, _ := run(t, nil, "history", "--record", url, "--acts")
 	require.Equal(t, audit, acts)
@@ -149,7 +149,7 @@ func TestHistoryAuditFlag(t *testing.T) {
 // TestHistoryExplainsEmptyResult checks that an empty result is explained on standard error, in every output format.
 func TestHistoryExplainsEmptyResult(t *testing.T) {
 	t.Parallel()
-	full, empty := serveRecord(t, nights()), serveRecord(t, &shelf{})
+	full, empty := serveHistory(t, sampleHistory()), serveHistory(t, &fakeHistory{})
 	for name, c := range map[string]struct {
 		url  string
 		args []string
@@ -162,9 +162,9 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 	} {
 		for command, entries := range map[string]string{"history": "holds", "history --audit": "audit entries", "stats": "holds"} {
 			for _, format := range []string{cmdutil.FormatText, cmdutil.FormatJSON, cmdutil.FormatCSV} {
-				code, out, errs := run(t, nil, slices.Concat(strings.Fields(command), c.args, []string{"--record", c.url, "-o", format})...)
-				require.Zero(t, code, errs)
-				require.Contains(t, errs, "lockctl: "+fmt.Sprintf(c.want, entries), "%s: %s -o %s", name, command, format)
+				code, out, stderr := run(t, nil, slices.Concat(strings.Fields(command), c.args, []string{"--record", c.url, "-o", format})...)
+				require.Zero(t, code, stderr)
+				require.Contains(t, stderr, "lockctl: "+fmt.Sprintf(c.want, entries), "%s: %s -o %s", name, command, format)
 				require.NotContains(t, out, "the history")
 			}
 		}
@@ -181,13 +181,13 @@ func (*restrictedSource) Holds(context.Context, record.Query) iter.Seq2[record.H
 // TestHistoryProbeDenied checks that a history that cannot be probed is not reported as empty.
 func TestHistoryProbeDenied(t *testing.T) {
 	t.Parallel()
-	why := holdEntries.whyEmpty(t.Context(), &restrictedSource{}, record.Query{Name: "mine", Until: lastNight})
+	why := holdEntries.whyEmpty(t.Context(), &restrictedSource{}, record.Query{Name: "mine", Until: sampleTime})
 	require.Equal(t, "the history contains no matching holds", why)
 }
 
 func TestHistoryJSON(t *testing.T) {
 	t.Parallel()
-	url := serveRecord(t, nights())
+	url := serveHistory(t, sampleHistory())
 	_, out, _ := run(t, nil, "history", "--record", url, "-o", "json")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	require.Len(t, lines, 4)
@@ -202,30 +202,29 @@ func TestHistoryJSON(t *testing.T) {
 	require.True(t, json.Valid([]byte(out)), out)
 }
 
-// TestHistoryCSV has texts in a sheet that spreadsheets would take for formulas.
-func TestHistoryCSV(t *testing.T) {
+func TestHistoryCSVEscapesFormulas(t *testing.T) {
 	t.Parallel()
-	evil := []string{
+	inputs := []string{
 		`=HYPERLINK("http://evil.example","x")`, "+1", "-1", "@SUM(A1)", "\t=1", "\r=1", "\n=1", "＝1", `a "quoted", one`, " plain", "Jürgen 日本", "'=1", "a\nb", "",
 	}
 	want := []string{
 		`'=HYPERLINK("http://evil.example","x")`, "'+1", "'-1", "'@SUM(A1)", `\t=1`, `\x0d=1`, `\n=1`, "'＝1", `a "quoted", one`, " plain", "Jürgen 日本", "'=1", `a\nb`, "",
 	}
-	s := &shelf{}
-	for i, text := range evil {
-		s.AllHolds = append(s.AllHolds, nightly(func(h *recipes.HoldRecord) {
+	s := &fakeHistory{}
+	for i, text := range inputs {
+		s.AllHolds = append(s.AllHolds, sampleHold(func(h *recipes.HoldRecord) {
 			h.Since = h.Since.Add(-time.Duration(i) * time.Hour)
 			h.Name, h.Owner.Label, h.Reason, h.Kind = text, text, text, recipes.Kind(text)
 		}))
 	}
-	_, out, errs := run(t, nil, "history", "--record", serveRecord(t, s), "-o", "csv")
-	require.Empty(t, errs)
-	text, marked := strings.CutPrefix(out, "\ufeff")
-	require.True(t, marked, "Excel needs it to read UTF-8")
+	_, out, stderr := run(t, nil, "history", "--record", serveHistory(t, s), "-o", "csv")
+	require.Empty(t, stderr)
+	text, hasBOM := strings.CutPrefix(out, "\ufeff")
+	require.True(t, hasBOM, "Excel needs a byte order mark to detect UTF-8")
 	require.Equal(t, strings.Count(text, "\n"), strings.Count(text, "\r\n"))
 	rows, err := csv.NewReader(strings.NewReader(text)).ReadAll()
 	require.NoError(t, err)
-	require.Len(t, rows, len(evil)+1)
+	require.Len(t, rows, len(inputs)+1)
 	column := map[string]int{}
 	for i, name := range rows[0] {
 		column[name] = i
@@ -240,13 +239,13 @@ func TestHistoryCSV(t *testing.T) {
 	}
 	require.Equal(t, "2026-12-01 03:00:12", rows[1][column["granted"]])
 	require.Equal(t, "12", rows[1][column["waited"]])
-	_, out, _ = run(t, nil, "stats", "--record", serveRecord(t, s), "-o", "csv")
+	_, out, _ = run(t, nil, "stats", "--record", serveHistory(t, s), "-o", "csv")
 	rows, err = csv.NewReader(strings.NewReader(strings.TrimPrefix(out, "\ufeff"))).ReadAll()
 	require.NoError(t, err)
 	require.Contains(t, rows, []string{"holds", "", "", "", "", "14"})
 }
 
-func TestHistoryOfAnotherServer(t *testing.T) {
+func TestHistoryReportsUnexpectedResponses(t *testing.T) {
 	t.Parallel()
 	serve := func(code int, kind, text string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -260,7 +259,7 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 	for _, c := range []struct {
 		url  string
 		code int
-		says string
+		want string
 	}{
 		{serve(200, "text/html", "<html>"), cmdutil.ExitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
 		{serve(200, "application/json", "{}"), cmdutil.ExitUsage, " is not a lockctl console, or its version is too old; expected an address such as http://host:8700\n"},
@@ -271,24 +270,24 @@ func TestHistoryOfAnotherServer(t *testing.T) {
 		{serve(502, "text/plain", ""), cmdutil.ExitUnavailable, ": 502 Bad Gateway\n"},
 	} {
 		for _, command := range []string{"history", "stats"} {
-			if command == "stats" && c.says == ": unexpected EOF\n" {
+			if command == "stats" && c.want == ": unexpected EOF\n" {
 				continue
 			}
-			code, out, errs := run(t, []string{history.EnvVar + "=" + strings.Replace(c.url, "://", "://ann:secret@", 1)}, command)
+			code, out, stderr := run(t, []string{history.EnvVar + "=" + strings.Replace(c.url, "://", "://ann:secret@", 1)}, command)
 			require.Empty(t, out)
-			require.Equal(t, c.code, code, errs)
-			require.True(t, strings.HasPrefix(errs, "lockctl: ") && strings.HasSuffix(errs, c.says), errs)
-			require.NotContains(t, errs, "secret")
+			require.Equal(t, c.code, code, stderr)
+			require.True(t, strings.HasPrefix(stderr, "lockctl: ") && strings.HasSuffix(stderr, c.want), stderr)
+			require.NotContains(t, stderr, "secret")
 		}
 	}
 }
 
-// A past is a client that tells of holds.
-type past []record.Hold
+// A replayClient reports a fixed list of holds.
+type replayClient []record.Hold
 
-func (past) Engine() string { return "etcd" }
+func (replayClient) Engine() string { return "etcd" }
 
-func (p past) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.Event, error] {
+func (p replayClient) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
 		yield(recipes.Event{Type: recipes.EventBegun}, nil)
 		for _, h := range p {
@@ -299,15 +298,16 @@ func (p past) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.
 	}
 }
 
-// TestHistoryOfMany reads more from a console's database than it gives at once. Always seven have begun at the same time.
-func TestHistoryOfMany(t *testing.T) {
+// TestHistoryPagination reads several pages of history. Groups of seven holds share a start time, so that page
+// boundaries fall between equal times.
+func TestHistoryPagination(t *testing.T) {
 	t.Parallel()
-	const many = 2500
-	var told past
-	for i := range many {
-		told = append(told, nightly(func(h *recipes.HoldRecord) {
-			begun := lastNight.Add(time.Duration(i/7) * time.Second)
-			h.Since, h.Granted.At, h.Ended.At, h.Token = begun, begun, begun.Add(time.Second), uint64(i+1)
+	const total = 2500
+	var holds replayClient
+	for i := range total {
+		holds = append(holds, sampleHold(func(h *recipes.HoldRecord) {
+			start := sampleTime.Add(time.Duration(i/7) * time.Second)
+			h.Since, h.Granted.At, h.Ended.At, h.Token = start, start, start.Add(time.Second), uint64(i+1)
 		}))
 	}
 	url := "sqlite:" + t.TempDir() + "/history.db"
@@ -318,23 +318,20 @@ func TestHistoryOfMany(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer cancel()
-	writing.Go(func() { _ = r.Follow(ctx, "etcd://a:2379", told) })
-	testwait.Eventually(t, "all to be recorded", func() bool {
+	writing.Go(func() { _ = r.Follow(ctx, "etcd://a:2379", holds) })
+	testwait.Eventually(t, "all holds to be recorded", func() bool {
 		s, err := r.Stats(t.Context(), record.Query{})
 		require.NoError(t, err)
-		return s.Holds == many
+		return s.Holds == total
 	})
-	site, err := console.New([]console.Backend{{Name: "etcd", Client: idle{}}}, &console.Options{Record: r})
-	require.NoError(t, err)
-	server := httptest.NewServer(site)
-	defer server.Close()
-	code, all, errs := run(t, nil, "history", "--record", url, "-n", "0", "-o", "json")
-	require.Zero(t, code, errs)
-	require.Equal(t, many, strings.Count(all, "\n"))
-	_, out, errs := run(t, nil, "history", "--record", server.URL, "-n", "0", "-o", "json")
-	require.Empty(t, errs)
-	require.True(t, all == out, "a console gives the same, page by page")
-	_, out, errs = run(t, nil, "history", "--record", server.URL, "-n", "1500", "-o", "json")
-	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", errs)
+	consoleURL := serveHistory(t, r)
+	code, all, stderr := run(t, nil, "history", "--record", url, "-n", "0", "-o", "json")
+	require.Zero(t, code, stderr)
+	require.Equal(t, total, strings.Count(all, "\n"))
+	_, out, stderr := run(t, nil, "history", "--record", consoleURL, "-n", "0", "-o", "json")
+	require.Empty(t, stderr)
+	require.True(t, all == out, "the console and the database must return the same holds")
+	_, out, stderr = run(t, nil, "history", "--record", consoleURL, "-n", "1500", "-o", "json")
+	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", stderr)
 	require.True(t, strings.HasPrefix(all, out) && strings.Count(out, "\n") == 1500)
 }

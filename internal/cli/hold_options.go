@@ -37,20 +37,20 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 	help.MarkAdvanced(flags, "limit", "min-hold", "max-hold", "path", "release-when-asked")
 }
 
-// parse stores the arguments, of which those from index dash on followed "--", and validates them with the flags.
-func (o *holdOptions) parse(args []string, dash int, given func(flag string) bool) error {
-	args, dash = nameFirst(args, dash)
+// parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
+func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	args, dash = normalizeDash(args, dash)
 	o.Names = slices.Sorted(slices.Values(args[:max(dash, 1)]))
 	limit := "at-most"
-	if given("limit") {
+	if isSet("limit") {
 		limit = "limit"
 	}
-	o.Semaphore = given("permits") || given(limit)
+	o.Semaphore = isSet("permits") || isSet(limit)
 	several := len(o.Names) > 1
 	if several {
 		args, dash = args[dash-1:], 1
 	}
-	if err := parseRunArgs(&o.Options, "hold NAME", "lock", args, dash, given); err != nil {
+	if err := parseRunArgs(&o.Options, "hold NAME", "lock", args, dash, isSet); err != nil {
 		return err
 	}
 	for i := range o.Names[1:] {
@@ -59,27 +59,27 @@ func (o *holdOptions) parse(args []string, dash int, given func(flag string) boo
 		}
 	}
 	switch {
-	case given("timeout") && o.Try:
+	case isSet("timeout") && o.Try:
 		return cmdutil.UsageErrorf("--try and --timeout are mutually exclusive")
-	case given("limit") && given("at-most"):
+	case isSet("limit") && isSet("at-most"):
 		return cmdutil.UsageErrorf("--limit is an alias for --at-most: specify only one")
 	case o.Semaphore && o.Shared:
 		return cmdutil.UsageErrorf("--shared cannot be combined with --at-most or --permits")
 	case o.Semaphore && several:
 		return cmdutil.UsageErrorf("--at-most and --permits require a single lock name")
-	case given("path") && o.Path == "":
+	case isSet("path") && o.Path == "":
 		return cmdutil.UsageErrorf("--path must not be empty")
-	case given("path") && (several || o.Semaphore || o.Shared || o.ReleaseWhenAsked):
+	case isSet("path") && (several || o.Semaphore || o.Shared || o.ReleaseWhenAsked):
 		return cmdutil.UsageErrorf("--path requires a single lock name and cannot be combined with --shared, --at-most, --permits or --release-when-asked")
-	case given("permits") && o.Permits < 1:
+	case isSet("permits") && o.Permits < 1:
 		return cmdutil.UsageErrorf("--permits must be at least 1, not %d", o.Permits)
-	case given(limit) && o.Limit < o.Permits:
+	case isSet(limit) && o.Limit < o.Permits:
 		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limit, o.Limit, output.Count(o.Permits, "permit"))
-	case given("min-hold") && o.MinHold <= 0:
+	case isSet("min-hold") && o.MinHold <= 0:
 		return cmdutil.UsageErrorf("--min-hold must be positive, not %v", o.MinHold)
-	case given("max-hold") && o.MaxHold < backend.MinTTL:
+	case isSet("max-hold") && o.MaxHold < backend.MinTTL:
 		return cmdutil.UsageErrorf("--max-hold must be at least %v, not %v", backend.MinTTL, o.MaxHold)
-	case given("max-hold") && o.MinHold > o.MaxHold:
+	case isSet("max-hold") && o.MinHold > o.MaxHold:
 		return cmdutil.UsageErrorf("--min-hold %v must not exceed --max-hold %v", o.MinHold, o.MaxHold)
 	}
 	return nil

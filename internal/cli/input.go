@@ -13,29 +13,28 @@ import (
 	"github.com/lockctl/lockctl/operate"
 )
 
-// mostInput bounds what is read from standard input; a register takes less.
-const mostInput = 1 << 20
+// maxInputSize limits the bytes read from standard input. A register's own limit is lower.
+const maxInputSize = 1 << 20
 
-// addTextFlag is --text of a command that takes a value.
+// addTextFlag adds --text. what names the value in the flag's help.
 func addTextFlag(flags *pflag.FlagSet, text *bool, what string) {
 	flags.BoolVar(text, "text", false, "store "+what+" verbatim as a string, even if it is valid JSON")
 }
 
-// readValue is the JSON of an argument, or of standard input for "-". A single line from there
-// has no line break, as if it had been an argument.
+// readValue returns arg as JSON, or standard input if arg is "-". Unless text is set, it removes the line ending from a
+// single line of input, so that the result is the same as for an argument.
 func readValue(env *cmdutil.Env, arg string, text bool) (json.RawMessage, error) {
 	data, err := readInput(env, arg)
 	if err != nil {
 		return nil, err
 	}
 	if arg == "-" && !text {
-		data = withoutBreak(data)
+		data = trimSingleLine(data)
 	}
 	return parseValue(data, text)
 }
 
-// readItem is readValue for a queue. A worker may read its item line by line, so that a text from
-// standard input keeps its line break.
+// readItem is like readValue, but keeps the line ending, because a worker may read its item line by line.
 func readItem(env *cmdutil.Env, arg string, text bool) (json.RawMessage, error) {
 	data, err := readInput(env, arg)
 	if err != nil {
@@ -48,44 +47,45 @@ func readInput(env *cmdutil.Env, arg string) ([]byte, error) {
 	if arg != "-" {
 		return []byte(arg), nil
 	}
-	data, err := io.ReadAll(io.LimitReader(env.Stdin, mostInput+1))
+	data, err := io.ReadAll(io.LimitReader(env.Stdin, maxInputSize+1))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read the value: %w", err)
-	case len(data) > mostInput:
-		return nil, cmdutil.UsageErrorf("the value is longer than %d bytes", mostInput)
+	case len(data) > maxInputSize:
+		return nil, cmdutil.UsageErrorf("the value is longer than %d bytes", maxInputSize)
 	}
 	return data, nil
 }
 
-// withoutBreak is a single line without what is around it. More than one line stay as they are.
-func withoutBreak(data []byte) []byte {
-	line, ended := bytes.CutSuffix(data, []byte("\n"))
+// trimSingleLine removes the line ending and the byte order mark from a single line. It returns multiple lines
+// unchanged.
+func trimSingleLine(data []byte) []byte {
+	line, hadNewline := bytes.CutSuffix(data, []byte("\n"))
 	if bytes.IndexByte(line, '\n') >= 0 {
 		return data
 	}
-	if ended {
+	if hadNewline {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 	}
 	return bytes.TrimPrefix(line, []byte(operate.ByteOrderMark))
 }
 
-// parseValue is a value as JSON, see operate.ParseValue.
+// parseValue is [operate.ParseValue] with a more helpful error for invalid UTF-8.
 func parseValue(data []byte, text bool) (json.RawMessage, error) {
 	if !utf8.Valid(data) {
-		return nil, notUTF8(data)
+		return nil, encodingError(data)
 	}
 	return operate.ParseValue(data, text)
 }
 
-// notUTF8 says what to do about a value in another encoding.
-func notUTF8(data []byte) error {
+// encodingError returns a usage error that explains how to convert data to UTF-8.
+func encodingError(data []byte) error {
 	if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
 		return cmdutil.UsageErrorf("the value appears to be UTF-16, not UTF-8; convert it with: iconv -f UTF-16 -t UTF-8")
 	}
-	at := 0
-	for r, size := utf8.DecodeRune(data); r != utf8.RuneError || size > 1; r, size = utf8.DecodeRune(data[at:]) {
-		at += size
+	offset := 0
+	for r, size := utf8.DecodeRune(data); r != utf8.RuneError || size > 1; r, size = utf8.DecodeRune(data[offset:]) {
+		offset += size
 	}
-	return cmdutil.UsageErrorf("the value is not valid UTF-8 at byte %d; convert text with iconv -f LATIN1 -t UTF-8, or encode binary data with base64", at+1)
+	return cmdutil.UsageErrorf("the value is not valid UTF-8 at byte %d; convert text with iconv -f LATIN1 -t UTF-8, or encode binary data with base64", offset+1)
 }

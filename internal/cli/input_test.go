@@ -13,8 +13,7 @@ import (
 	"github.com/lockctl/lockctl/operate"
 )
 
-// TestNumbers has what is a number, which programs compute with, and what only looks like one.
-func TestNumbers(t *testing.T) {
+func TestReadValueDistinguishesNumbersFromText(t *testing.T) {
 	t.Parallel()
 	env := &cmdutil.Env{}
 	for _, number := range []string{"0", "-5", "20", "12345678", "1.5", "1.10", "-0.25", "1766213213123456789", " 7 "} {
@@ -32,7 +31,7 @@ func TestNumbers(t *testing.T) {
 func TestReadValue(t *testing.T) {
 	t.Parallel()
 	const bom = "\ufeff"
-	for _, c := range []struct{ input, value, item, text string }{ // a value, an item, and either with --text
+	for _, c := range []struct{ input, value, item, text string }{ // results of readValue, readItem, and both with --text
 		{"", `""`, `""`, `""`},
 		{"hello\n", `"hello"`, `"hello\n"`, `"hello\n"`},
 		{"7401e52\n", `"7401e52"`, `"7401e52"`, `"7401e52\n"`},
@@ -41,7 +40,7 @@ func TestReadValue(t *testing.T) {
 		{bom + "{\r\n \"a\": \"<\"}\r\n", "{\r\n \"a\": \"<\"}", "{\r\n \"a\": \"<\"}", `"` + bom + `{\r\n \"a\": \"<\"}\r\n"`},
 	} {
 		read := func(f func(*cmdutil.Env, string, bool) (json.RawMessage, error), text bool) string {
-			input, stop, err := feed(c.input)
+			input, stop, err := pipeFrom(c.input)
 			require.NoError(t, err)
 			defer stop()
 			value, err := f(&cmdutil.Env{Stdin: input}, "-", text)
@@ -59,7 +58,7 @@ func TestReadValue(t *testing.T) {
 	}
 }
 
-// FuzzReadValue has what is read stored for everybody: as JSON of UTF-8, and without a loss.
+// FuzzReadValue checks that any UTF-8 input is converted to valid JSON without losing data.
 func FuzzReadValue(f *testing.F) {
 	for _, seed := range []string{
 		"20", "1.50", "7401e52", "-", "hosts\r\n", " {\"a\": [1, null]}\n", "\ufeff{}", "\ufefftext", "M\xfcller", `{"name": "M` + "\xfc" + `ller"}`,

@@ -73,8 +73,8 @@ during a run, or:
 	return cmd
 }
 
-// runJob waits in line and runs the command for each tick, until a signal arrives or trying
-// again can't help.
+// runJob waits for the job's lock and runs the command for each tick, until a signal arrives or a permanent error
+// occurs.
 func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
@@ -90,7 +90,7 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 		return err
 	}
 	reportHolders(ctx, r, []string{o.Name})
-	if text := eitherDay(o.job.Cron); text != "" {
+	if text := cronDayWarning(o.job.Cron); text != "" {
 		r.Env.Logf("job %q %s", o.Name, text)
 	}
 
@@ -103,19 +103,18 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 		return err
 	}
 	r.Env.NotifyReady("")
-	end := make(chan struct{})
-	var hearing sync.WaitGroup
-	hearing.Go(func() { w.handleSignals(end) })
-	err = j.Run(ctx, w.tick)
-	close(end)
-	hearing.Wait()
+	done := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() { w.handleSignals(done) })
+	err = j.Run(ctx, w.runTick)
+	close(done)
+	wg.Wait()
 	if ctx.Err() != nil {
 		return w.result
 	}
 	return err
 }
 
-// runJobState shows what is known of a job.
 func runJobState(ctx context.Context, env *cmdutil.Env, name string) (err error) {
 	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
@@ -129,7 +128,7 @@ func runJobState(ctx context.Context, env *cmdutil.Env, name string) (err error)
 	return output.WriteJobState(env, output.NewHeader(c, name), s)
 }
 
-// runJobReset forgets what is known of a job, and waits for its holder to let go.
+// runJobReset clears the job's stored state, and waits for the current holder to release the job's lock.
 func runJobReset(ctx context.Context, env *cmdutil.Env, name string) (err error) {
 	ctx, c, err := backend.Connect(ctx, env, backend.NoTimeout)
 	if err != nil {

@@ -18,12 +18,12 @@ import (
 type jobOptions struct {
 	runner.Options
 	runner.AttemptOptions
-	state    bool
-	reset    bool
-	location string
-	missed   string
-	atLeast  bool
-	job      job.Options
+	state       bool
+	reset       bool
+	location    string
+	missed      string
+	atLeastOnce bool
+	job         job.Options
 }
 
 func (o *jobOptions) addFlags(cmd *cobra.Command) {
@@ -31,7 +31,7 @@ func (o *jobOptions) addFlags(cmd *cobra.Command) {
 	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION`: interval between ticks; ticks are aligned to the Unix epoch")
 	flags.StringVar(&o.job.Cron, "cron", "", "cron `EXPRESSION`: minute, hour, day, month and weekday, with an optional leading seconds field")
 	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC)")
-	flags.BoolVar(&o.atLeast, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
+	flags.BoolVar(&o.atLeastOnce, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
 	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
 	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
 	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
@@ -46,32 +46,32 @@ func (o *jobOptions) addFlags(cmd *cobra.Command) {
 	help.MarkAdvanced(flags, "attempts", "grace", "max-missed", "min-hold", "retry-pause", "rotate", "reset")
 }
 
-// parse stores the arguments, of which those from index dash on followed "--", and validates them with the flags.
-func (o *jobOptions) parse(args []string, dash int, given func(flag string) bool) error {
-	args, dash = nameFirst(args, dash)
+// parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
+func (o *jobOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	args, dash = normalizeDash(args, dash)
 	if o.state || o.reset {
-		return o.checkAlone(args, dash, given)
+		return o.parseStateOrReset(args, dash, isSet)
 	}
-	if err := parseRunArgs(&o.Options, "job NAME --every 1h", "job", args, dash, given); err != nil {
+	if err := parseRunArgs(&o.Options, "job NAME --every 1h", "job", args, dash, isSet); err != nil {
 		return err
 	}
 	switch {
 	case len(o.Command) == 0:
 		return errNoCommand("job NAME --every 1h")
-	case given("every") && given("cron"):
+	case isSet("every") && isSet("cron"):
 		return cmdutil.UsageErrorf("--every and --cron are mutually exclusive")
-	case !given("every") && !given("cron"):
+	case !isSet("every") && !isSet("cron"):
 		return cmdutil.UsageErrorf("--every or --cron is required")
-	case given("cron") && o.job.Cron == "":
+	case isSet("cron") && o.job.Cron == "":
 		return cmdutil.UsageErrorf("--cron must not be empty")
 	case o.location != "" && o.job.Cron == "":
 		return cmdutil.UsageErrorf("--location requires --cron")
 	}
-	return o.complete(given)
+	return o.buildJobOptions(isSet)
 }
 
-// checkAlone checks that nothing is given that is for running a job.
-func (o *jobOptions) checkAlone(args []string, dash int, given func(flag string) bool) error {
+// parseStateOrReset stores the name for --state or --reset, and rejects the arguments and flags for running a job.
+func (o *jobOptions) parseStateOrReset(args []string, dash int, isSet func(flag string) bool) error {
 	o.Name = args[0]
 	mode := "--state"
 	if o.reset {
@@ -82,7 +82,7 @@ func (o *jobOptions) checkAlone(args []string, dash int, given func(flag string)
 	}
 	for _, flag := range []string{"every", "cron", "location", "at-least-once", "attempts", "retry-pause", "missed",
 		"max-missed", "grace", "min-hold", "rotate", "finish", "max-run", "ttl", "label", "link", "all-processes"} {
-		if given(flag) {
+		if isSet(flag) {
 			return cmdutil.UsageErrorf("%s and --%s are mutually exclusive", mode, flag)
 		}
 	}
@@ -92,9 +92,9 @@ func (o *jobOptions) checkAlone(args []string, dash int, given func(flag string)
 	return nil
 }
 
-// complete makes the options of the job from the flags.
-func (o *jobOptions) complete(given func(flag string) bool) error {
-	if err := checkAttemptFlags(o.AttemptOptions, given); err != nil {
+// buildJobOptions validates the remaining flags and fills in o.job.
+func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
+	if err := checkAttemptFlags(o.AttemptOptions, isSet); err != nil {
 		return err
 	}
 	policies := map[string]job.Missed{"skip": job.SkipMissed, "once": job.RunOnce, "each": job.RunEach}
@@ -102,28 +102,28 @@ func (o *jobOptions) complete(given func(flag string) bool) error {
 	if o.job.Missed, ok = policies[o.missed]; !ok {
 		return cmdutil.UsageErrorf("--missed must be skip, once or each, not %q", o.missed)
 	}
-	if o.atLeast {
+	if o.atLeastOnce {
 		o.job.Delivery = job.AtLeastOnce
 	}
-	for _, positive := range []struct {
+	for _, check := range []struct {
 		flag  string
 		value int64
-		needs string
-		has   bool
+		needs string // the flag that this flag requires
+		has   bool   // whether that requirement is met
 	}{
 		{"every", int64(o.job.Every), "", true},
-		{"attempts", int64(o.job.MaxAttempts), "--at-least-once", o.atLeast},
-		{"retry-pause", int64(o.job.RetryPause), "--at-least-once", o.atLeast},
+		{"attempts", int64(o.job.MaxAttempts), "--at-least-once", o.atLeastOnce},
+		{"retry-pause", int64(o.job.RetryPause), "--at-least-once", o.atLeastOnce},
 		{"max-missed", int64(o.job.MaxMissed), "--missed each", o.job.Missed == job.RunEach},
 		{"grace", int64(o.job.Grace), "--missed skip", o.job.Missed == job.SkipMissed},
 		{"min-hold", int64(o.job.MinHold), "", true},
 	} {
 		switch {
-		case !given(positive.flag):
-		case !positive.has:
-			return cmdutil.UsageErrorf("--%s requires %s", positive.flag, positive.needs)
-		case positive.value <= 0:
-			return cmdutil.UsageErrorf("--%s must be positive", positive.flag)
+		case !isSet(check.flag):
+		case !check.has:
+			return cmdutil.UsageErrorf("--%s requires %s", check.flag, check.needs)
+		case check.value <= 0:
+			return cmdutil.UsageErrorf("--%s must be positive", check.flag)
 		}
 	}
 	if o.location != "" {
@@ -139,9 +139,9 @@ func (o *jobOptions) complete(given func(flag string) bool) error {
 	})
 }
 
-// eitherDay explains an expression that has more ticks here, as in Kubernetes, than crontab(5)
-// gives it, or returns "".
-func eitherDay(expression string) string {
+// cronDayWarning returns a warning if the expression matches more days in lockctl (and Kubernetes) than it does in
+// crontab(5). Otherwise it returns "".
+func cronDayWarning(expression string) string {
 	fields := strings.Fields(expression)
 	if len(fields) > 0 && strings.Contains(fields[0], "=") { // a time zone
 		fields = fields[1:]
@@ -150,8 +150,8 @@ func eitherDay(expression string) string {
 		return ""
 	}
 	day, weekday := fields[len(fields)-3], fields[len(fields)-1]
-	all := func(field string) bool { return field == "*" || field == "?" || field == "*/1" }
-	if all(day) || all(weekday) || day[0] != '*' && weekday[0] != '*' {
+	matchesAll := func(field string) bool { return field == "*" || field == "?" || field == "*/1" }
+	if matchesAll(day) || matchesAll(weekday) || day[0] != '*' && weekday[0] != '*' {
 		return ""
 	}
 	return fmt.Sprintf("runs when either the day of the month (%s) or the weekday (%s) matches; crontab(5) would require both", day, weekday)

@@ -21,60 +21,60 @@ type jobWorker struct {
 	*runner.Runner
 	attempts runner.AttemptOptions
 	minHold  time.Duration
-	stdin    *os.File           // of the commands
-	cancel   context.CancelFunc // ends the job
+	stdin    *os.File           // the command's standard input
+	cancel   context.CancelFunc // stops the job
 
-	mu       sync.Mutex
-	forward  chan os.Signal // to the attempt; nil while none runs
-	stopping bool           // no other command is to be started
-	began    time.Time      // the last one
-	keeping  bool           // it was told that --min-hold is waited for
-	result   error          // how lockctl ends when it was stopped
+	mu              sync.Mutex
+	forward         chan os.Signal // signals for the running command; nil between runs
+	stopping        bool           // no further run may start
+	lastStart       time.Time
+	reportedMinHold bool
+	result          error // determines the exit code once the job is stopped
 }
 
-// handleSignals takes signals until end is closed.
-func (w *jobWorker) handleSignals(end <-chan struct{}) {
+// handleSignals handles signals until done is closed.
+func (w *jobWorker) handleSignals(done <-chan struct{}) {
 	for {
 		select {
 		case sig := <-w.Signals:
-			if w.signal(sig) {
-				_ = w.Conn.Recipes.Close() // releases the lock at once; who closes it next hears the same
+			if w.handleSignal(sig) {
+				_ = w.Conn.Recipes.Close() // releases the lock immediately; Runner.Close gets the same error and reports it
 			}
-		case <-end:
+		case <-done:
 			return
 		}
 	}
 }
 
-// signal forwards a signal to the attempt that runs, which is the last one then. Without
-// one it ends the job. USR1 and USR2 are for commands only, and end nothing. It reports
-// whether the lock is not to be kept for --min-hold.
-func (w *jobWorker) signal(sig os.Signal) (release bool) {
+// handleSignal forwards sig to the running command, and makes that run the last. Between runs, it stops the job.
+// SIGUSR1 and SIGUSR2 are only forwarded, and never stop the job. handleSignal reports whether to release the lock
+// without waiting for --min-hold.
+func (w *jobWorker) handleSignal(sig os.Signal) (release bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	ends := !runner.IsCommandSignal(sig)
-	w.stopping = w.stopping || ends
+	shutdown := !runner.IsCommandSignal(sig)
+	w.stopping = w.stopping || shutdown
 	switch {
 	case w.forward != nil:
 		select {
 		case w.forward <- sig:
-		default: // more than a command can be waiting for
+		default: // drop the signal if the buffer is full
 		}
-	case ends:
+	case shutdown:
 		w.cancel()
-		if time.Since(w.began) >= w.minHold {
+		if time.Since(w.lastStart) >= w.minHold {
 			return false
 		}
-		if w.keeping {
+		if w.reportedMinHold {
 			return true
 		}
-		w.keeping = true
+		w.reportedMinHold = true
 		reportMinHold(w.Runner, fmt.Sprintf("job %q", w.Name), w.minHold)
 	}
 	return false
 }
 
-// stop ends the job with a result.
+// stop stops the job and makes runJob return result.
 func (w *jobWorker) stop(result error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,9 +82,9 @@ func (w *jobWorker) stop(result error) {
 	w.cancel()
 }
 
-// tick runs the command for one tick. If a signal came meanwhile, lockctl ends as the
-// command did.
-func (w *jobWorker) tick(ctx context.Context, run *job.Run) error {
+// runTick runs the command for one tick. If a shutdown signal arrives during the run, lockctl exits with the command's
+// exit code.
+func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	forward := make(chan os.Signal, 16)
 	if !w.setForward(forward) {
 		return context.Canceled
@@ -100,7 +100,7 @@ func (w *jobWorker) tick(ctx context.Context, run *job.Run) error {
 		},
 	}
 	if w.Env.JSON() {
-		l.Stdout = w.Env.Stderr // standard output has the events
+		l.Stdout = w.Env.Stderr // standard output is reserved for events
 	}
 	r := w.WithSignals(forward).Attempt(l, w.attempts)
 	if !w.setForward(nil) {
@@ -110,7 +110,7 @@ func (w *jobWorker) tick(ctx context.Context, run *job.Run) error {
 	return r.Err
 }
 
-// setForward says where signals go from here on. It reports false if the job is to end.
+// setForward sets the channel that receives signals. It reports false if the job is stopping.
 func (w *jobWorker) setForward(forward chan os.Signal) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -118,38 +118,38 @@ func (w *jobWorker) setForward(forward chan os.Signal) bool {
 		forward = nil
 	}
 	if forward != nil {
-		w.began = time.Now()
+		w.lastStart = time.Now()
 	}
 	w.forward = forward
 	return !w.stopping
 }
 
-// A jobLease is what the command of one tick runs under.
+// A jobLease adapts a job.Run for use in a runner.Lease.
 type jobLease struct {
 	*job.Run
-	ctx context.Context // ends when the lock is lost
+	ctx context.Context // canceled when the lock is lost
 }
 
 func (l jobLease) Context() context.Context { return l.ctx }
 
-// notify tells what happens to the job.
+// notify reports a job event.
 func (w *jobWorker) notify(e job.Event) {
 	if w.Env.JSON() {
 		err := output.WriteJSON(w.Env, newJobEventJSON(w.Conn, e))
-		if err != nil && e.Kind != job.Overrun { // then a command runs, which that would end
+		if err != nil && e.Kind != job.Overrun { // during an overrun, stopping would terminate the running command
 			w.stop(err)
 		}
 	}
 	text, important := describeJobEvent(w.Conn.Backend, e)
 	if e.Kind == job.Overrun && w.attempts.MaxRun > 0 {
-		important = false // it will be ended
+		important = false // --max-run already limits the run
 	}
 	if important || w.Verbose {
 		w.Env.Logf("%s", text)
 	}
 }
 
-// describeJobEvent says what has happened, and whether a person wants to know that in any case.
+// describeJobEvent returns the message for e, and reports whether to log it even without --verbose.
 func describeJobEvent(b backend.Backend, e job.Event) (text string, important bool) {
 	switch e.Kind {
 	case job.Holding, job.Started:
@@ -164,7 +164,7 @@ func describeJobEvent(b backend.Backend, e job.Event) (text string, important bo
 	return e.String(), true
 }
 
-// jobEventJSON is a line of job: something that has happened.
+// jobEventJSON is an event in the JSON output of "lockctl job".
 type jobEventJSON struct {
 	output.Event
 	Token   string         `json:"token,omitempty"`

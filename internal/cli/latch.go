@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -28,15 +29,8 @@ func newLatchDownCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    `Count down a latch by one, and print the remaining count.`,
 		Example: `  lockctl latch down migrated/shards --count 16`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if err := checkCount(count); err != nil {
-				return err
-			}
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.ShortTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		PreRunE: func(*cobra.Command, []string) error { return checkCount(count) },
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			latch, err := c.Recipes.Latch(args[0], count)
 			if err != nil {
 				return err
@@ -46,18 +40,14 @@ func newLatchDownCommand(env *cmdutil.Env) *cobra.Command {
 				return err
 			}
 			left, err := latch.CountDown(ctx)
-			if err == nil && before == 0 { // such as one that is left over from an earlier use of the name
+			if err != nil {
+				return err
+			}
+			if before == 0 { // perhaps left over from an earlier use of the name
 				env.Logf("latch %q was already open, so nothing was counted; to reuse the name, run \"lockctl latch rm\" first", args[0])
 			}
-			switch {
-			case err != nil:
-				return err
-			case env.JSON():
-				return output.WriteJSON(env, newLatchJSON(c, args[0], left))
-			}
-			_, err = fmt.Fprintln(env.Stdout, left)
-			return err
-		},
+			return writeResult(env, strconv.Itoa(left), newLatchJSON(c, args[0], left))
+		}),
 	}
 	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER`: initial count of the latch (required)")
 	return cmd
@@ -74,15 +64,10 @@ func newLatchWaitCommand(env *cmdutil.Env) *cobra.Command {
 Exits with code 75 if the latch is still closed after --timeout.`,
 		Example: `  lockctl latch wait migrated/shards --count 16 && ./switch-over`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if err := cmp.Or(checkCount(count), checkWaitFlags(o.timeout, cmd.Flags().Changed)); err != nil {
-				return err
-			}
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.NoTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			return cmp.Or(checkCount(count), checkWaitFlags(o.timeout, cmd.Flags().Changed))
+		},
+		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			latch, err := c.Recipes.Latch(args[0], count)
 			if err != nil {
 				return err
@@ -91,10 +76,10 @@ Exits with code 75 if the latch is still closed after --timeout.`,
 				return withState(ctx, err, func(ctx context.Context) string { return countdownsText(ctx, latch) })
 			}
 			return output.WriteIfJSON(env, newLatchJSON(c, args[0], 0))
-		},
+		}),
 	}
 	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER`: initial count of the latch (required)")
-	o.flags(cmd.Flags())
+	o.addFlags(cmd.Flags())
 	return cmd
 }
 
@@ -116,14 +101,9 @@ func newLatchRmCommand(env *cmdutil.Env) *cobra.Command {
 Exits with code 75 if the latch is not open.`,
 		Example: `  lockctl latch rm migrated/shards`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.ShortTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			return conflictAsNotAcquired(newOperatorFor(ctx, env, c, recipes.KindLatch, args[0]).RemoveLatch(ctx, args[0], ""))
-		},
+		}),
 	}
 }
 

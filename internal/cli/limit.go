@@ -54,26 +54,22 @@ listed below, not the values of limiter NAME.`,
   lockctl limit set api --rate 200/s
   lockctl limit set sms --rate 17/30s --policy window`,
 		Args: nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if !o.given(limitFlags...) {
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if !o.isSet(limitFlags...) {
 				return cmdutil.UsageErrorf("specify at least one setting, such as --rate; see %s --help", cmd.CommandPath())
 			}
-			if o.given("rate") {
-				if _, err := o.change(ratelimit.Config{}); err != nil {
-					return err
-				}
+			if o.isSet("rate") {
+				_, err = o.apply(ratelimit.Config{})
 			}
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.ShortTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+			return err
+		},
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			inherited := ""
 			before, s, err := newOperator(env, c).SetLimit(ctx, args[0], func(before ratelimit.State) (ratelimit.Config, error) {
-				if before.Set || o.given("rate") {
-					return o.change(before.Config)
+				if before.Set || o.isSet("rate") {
+					return o.apply(before.Config)
 				}
-				// An unused key has no stored state, but it does have a limit: that of its limiter.
+				// An unused key has no stored state, but it inherits the limit of its limiter.
 				parent, config, err := parentLimiter(ctx, c.Recipes, args[0])
 				switch {
 				case err != nil:
@@ -82,7 +78,7 @@ listed below, not the values of limiter NAME.`,
 					return config, cmdutil.UsageErrorf("limiter %q does not exist; specify --rate to create it", args[0])
 				}
 				inherited = parent
-				return o.change(config)
+				return o.apply(config)
 			}, reason)
 			if err != nil {
 				return err
@@ -90,11 +86,11 @@ listed below, not the values of limiter NAME.`,
 			if inherited != "" {
 				env.Logf("limiter %q now has its own limit (%s) and will not follow changes to limiter %q", args[0], operate.Allows(s.Config), inherited)
 			}
-			if was, is := before.Config.Burst, s.Config.Burst; is < was && s.Config.Policy == ratelimit.Bucket && !o.given("burst") {
-				env.Logf("limiter %q: the burst was reduced from %d to %d; add --burst %d to keep the previous burst", args[0], was, is, was)
+			if oldBurst, newBurst := before.Config.Burst, s.Config.Burst; newBurst < oldBurst && s.Config.Policy == ratelimit.Bucket && !o.isSet("burst") {
+				env.Logf("limiter %q: the burst was reduced from %d to %d; add --burst %d to keep the previous burst", args[0], oldBurst, newBurst, oldBurst)
 			}
 			return output.WriteIfJSON(env, output.NewLimiterJSON(output.NewHeader(c, args[0]), s))
-		},
+		}),
 	}
 	o.addFlags(cmd.Flags(), "", "bucket")
 	addReasonFlag(cmd.Flags(), &reason)
@@ -116,29 +112,24 @@ Exits with code 75 if the limiter or key has no stored state.`,
 		Example: `  lockctl limit show api
   lockctl limit show logins/ann`,
 		Args: nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.ShortTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
-			s, err := lookAtLimiter(ctx, c.Recipes, args[0])
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			s, err := inspectLimiter(ctx, c.Recipes, args[0])
 			switch {
 			case err != nil:
 				return err
 			case !s.Set:
-				return unusedKey(ctx, c.Recipes, args[0])
+				return noStateError(ctx, c.Recipes, args[0])
 			case env.JSON():
 				return output.WriteJSON(env, output.NewLimiterJSON(output.NewHeader(c, args[0]), s))
 			}
 			return output.WriteLimiter(env.Stdout, args[0], s)
-		},
+		}),
 	}
 }
 
-// lookAtLimiter is ratelimit.Inspect with what the limiter has refused.
-func lookAtLimiter(ctx context.Context, client *recipes.Client, name string) (ratelimit.State, error) {
-	s, err := ratelimit.Inspect(ctx, client, name) // which says what is wrong with the name, or with what is stored
+// inspectLimiter returns a limiter's state, including its most frequently rejected keys.
+func inspectLimiter(ctx context.Context, client *recipes.Client, name string) (ratelimit.State, error) {
+	s, err := ratelimit.Inspect(ctx, client, name) // also reports an invalid name or malformed data
 	if err != nil || !s.Set {
 		return s, err
 	}
@@ -146,8 +137,8 @@ func lookAtLimiter(ctx context.Context, client *recipes.Client, name string) (ra
 	return s, err
 }
 
-// parentLimiter returns the name and configuration of the limiter that name would be a key of: the longest stored prefix
-// of name that ends before a slash. The returned name is empty if there is no such limiter.
+// parentLimiter returns the name and configuration of the limiter that name would be a key of: the longest stored
+// prefix of name that ends before a slash. The returned name is empty if there is no such limiter.
 func parentLimiter(ctx context.Context, client *recipes.Client, name string) (string, ratelimit.Config, error) {
 	for at := strings.LastIndex(name, "/"); at > 0; at = strings.LastIndex(name[:at], "/") {
 		switch s, err := ratelimit.Inspect(ctx, client, name[:at]); {
@@ -162,21 +153,21 @@ func parentLimiter(ctx context.Context, client *recipes.Client, name string) (st
 	return "", ratelimit.Config{}, nil
 }
 
-// unusedKey is the error where nothing is stored. If the name is that of a limiter and a key, the key
-// has all its tokens, and setting a limit would have it follow the limiter no more.
-func unusedKey(ctx context.Context, client *recipes.Client, name string) error {
+// noStateError returns the error for a name without stored state. For a key of an existing limiter, it does not suggest
+// setting a limit, because the key would then stop following the limiter's settings.
+func noStateError(ctx context.Context, client *recipes.Client, name string) error {
 	parent, config, err := parentLimiter(ctx, client, name)
 	switch {
 	case err != nil:
 		return err
 	case parent == "":
-		return unsetLimit(name)
+		return unsetLimitError(name)
 	}
 	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "limiter %q: key %q has no stored state, so all of its tokens are available (%s)",
 		parent, name[len(parent)+1:], operate.Allows(config))
 }
 
-func unsetLimit(name string) error {
+func unsetLimitError(name string) error {
 	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "limiter %q: %w; set one with \"lockctl limit set\"", name, ratelimit.ErrUnset)
 }
 
@@ -187,19 +178,14 @@ func newLimitLsCommand(env *cmdutil.Env) *cobra.Command {
 		Example: `  lockctl limit ls
   lockctl limit ls api/ -o json`,
 		Args: nameArgs(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.WhileResponsive)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		RunE: withConn(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
 			filter := recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Prefix: optionalArg(args)}
 			objects, err := c.Recipes.Objects(ctx, filter)
 			if err != nil {
 				return err
 			}
 			return output.WriteLimiters(env, c, objects)
-		},
+		}),
 	}
 }
 
@@ -212,19 +198,14 @@ func newLimitRmCommand(env *cmdutil.Env) *cobra.Command {
 limit recreates it with a full burst. Removing a limiter that does not exist is not an error.`,
 		Example: `  lockctl limit rm api/ann`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.ShortTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			operator := newOperatorFor(ctx, env, c, recipes.KindLimiter, args[0])
 			if err := ratelimit.Remove(ctx, c.Recipes, args[0]); err != nil {
 				return err
 			}
 			operator.Note(ctx, recipes.Act{Do: recipes.ActRemove, Kind: recipes.KindLimiter, Name: args[0], Reason: reason})
 			return nil
-		},
+		}),
 	}
 	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
@@ -246,40 +227,31 @@ Exits with code 75 if pruning does not finish within --timeout. Run the command 
 		Example: `  lockctl limit prune api
   lockctl job prune-api --every 1h -- lockctl limit prune api`,
 		Args: nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			switch {
 			case unused < 0:
 				return cmdutil.UsageErrorf("--unused must not be negative")
 			case timeout <= 0:
 				return cmdutil.UsageErrorf("--timeout must be positive, not %v", timeout)
 			}
-			return runLimitPrune(cmd.Context(), env, args[0], unused, timeout)
+			return nil
 		},
+		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			removed, err := cmdutil.Wait(ctx, timeout, fmt.Sprintf("limiter %q", args[0]), func(ctx context.Context) (int, error) {
+				return ratelimit.Prune(ctx, c.Recipes, args[0], unused)
+			})
+			if err != nil {
+				return err
+			}
+			return writeResult(env, strconv.Itoa(removed), pruneJSON{output.NewHeader(c, args[0]), removed})
+		}),
 	}
 	cmd.Flags().DurationVar(&unused, "unused", time.Hour, "remove only keys that have been idle for at least this `DURATION`")
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "stop after this `DURATION`")
 	return cmd
 }
 
-func runLimitPrune(ctx context.Context, env *cmdutil.Env, name string, unused, timeout time.Duration) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.NoTimeout)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	removed, err := cmdutil.Wait(ctx, timeout, fmt.Sprintf("limiter %q", name), func(ctx context.Context) (int, error) {
-		return ratelimit.Prune(ctx, c.Recipes, name, unused)
-	})
-	switch {
-	case err != nil:
-		return err
-	case env.JSON():
-		return output.WriteJSON(env, pruneJSON{output.NewHeader(c, name), removed})
-	}
-	return output.WriteLine(env, strconv.Itoa(removed))
-}
-
-// pruneJSON is what limit prune writes.
+// pruneJSON is the JSON output of "lockctl limit prune".
 type pruneJSON struct {
 	output.Header
 	Removed int `json:"removed"`

@@ -19,7 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// limitOptions are the flags that say what a limiter allows.
+// limitOptions are the flags that configure a limiter.
 type limitOptions struct {
 	rate    string
 	burst   int64
@@ -27,7 +27,7 @@ type limitOptions struct {
 	policy  string
 	mode    string
 	period  time.Duration
-	changed func(flag string) bool // it is given
+	changed func(flag string) bool // the flag set's Changed method
 }
 
 // limitFlags are the flags of limitOptions.
@@ -47,24 +47,24 @@ func (o *limitOptions) addFlags(flags *pflag.FlagSet, rateNote, policy string) {
 	help.MarkAdvanced(flags, "slack", "policy", "mode", "period")
 }
 
-// given reports whether any of the flags is.
-func (o *limitOptions) given(flags ...string) bool { return slices.ContainsFunc(flags, o.changed) }
+// isSet reports whether any of the flags is set on the command line.
+func (o *limitOptions) isSet(flags ...string) bool { return slices.ContainsFunc(flags, o.changed) }
 
-// change makes a configuration of another and the flags that are given.
-func (o *limitOptions) change(c ratelimit.Config) (ratelimit.Config, error) {
-	if o.given("rate") {
+// apply returns c with the flags applied, and validates the result.
+func (o *limitOptions) apply(c ratelimit.Config) (ratelimit.Config, error) {
+	if o.isSet("rate") {
 		rate, err := ratelimit.ParseRate(o.rate)
 		if err != nil {
-			return c, limitFlag(err)
+			return c, limitFlagError(err)
 		}
-		if c.Rate != rate && !o.given("burst") {
+		if c.Rate != rate && !o.isSet("burst") {
 			c.Burst = 0
 		}
 		c.Rate = rate
 	}
-	if o.given("policy") {
+	if o.isSet("policy") {
 		c.Policy = ratelimit.Policy(o.policy)
-		if c.Policy == ratelimit.Window && !o.given("burst") {
+		if c.Policy == ratelimit.Window && !o.isSet("burst") {
 			c.Burst = 0
 		}
 	}
@@ -72,94 +72,92 @@ func (o *limitOptions) change(c ratelimit.Config) (ratelimit.Config, error) {
 		"burst": func() { c.Burst = o.burst }, "slack": func() { c.Slack = o.slack },
 		"mode": func() { c.Mode = ratelimit.Mode(o.mode) }, "period": func() { c.Period = o.period },
 	} {
-		if o.given(flag) {
+		if o.isSet(flag) {
 			set()
 		}
 	}
 	switch {
-	case o.given("burst") && o.burst < 1:
+	case o.isSet("burst") && o.burst < 1:
 		return c, cmdutil.UsageErrorf("--burst must be at least 1, not %d", o.burst)
-	case o.given("burst") && c.Policy == ratelimit.Window:
+	case o.isSet("burst") && c.Policy == ratelimit.Window:
 		return c, cmdutil.UsageErrorf("--burst requires --policy bucket; the window policy has no burst")
 	case c.Rate == ratelimit.Rate{}:
 		return c, cmdutil.UsageErrorf("--rate is required")
 	}
-	return c, limitFlag(c.Validate())
+	return c, limitFlagError(c.Validate())
 }
 
-// limitFlag is an error of a configuration that names the flag.
-func limitFlag(err error) error {
+// limitFlagError rewords a configuration error in terms of flags.
+func limitFlagError(err error) error {
 	return cmdutil.FlagError(err, map[string]string{
 		"rate": "--rate", "Config.Rate": "--rate", "Config.Burst": "--burst", "Config.Slack": "--slack", "Config.Policy": "--policy",
 		"Config.Mode": "--mode", "Config.Period": "--period",
 	})
 }
 
-// What is stored of a limiter counts, also when the number in a script was changed since. Who runs
-// the script is told so, and changes what is stored: if the command did, a script with the old
-// number that runs elsewhere would change it back.
-
-// wanted is what limit set would make of what is stored, with the flags that are given.
-func (o *limitOptions) wanted(stored ratelimit.Config) ratelimit.Config {
-	if o.given("burst") && !o.given("policy") {
-		stored.Policy = ratelimit.Bucket // a window has none
+// desired returns the configuration that "limit set" would store for these flags.
+func (o *limitOptions) desired(stored ratelimit.Config) ratelimit.Config {
+	if o.isSet("burst") && !o.isSet("policy") {
+		stored.Policy = ratelimit.Bucket // the window policy has no burst
 	}
-	config, err := o.change(stored)
+	config, err := o.apply(stored)
 	if err != nil {
-		return stored // the flags were checked before: it is of no use to tell
+		return stored // the flags were already validated, so a warning would not help
 	}
 	return config
 }
 
-// warnAboutStoredLimit is for ratelimit.Options.OnChange. It says, once, that another limit is stored than the
-// flags ask for, and how to change that. For a key that is the limiter's, unless the key has one of
-// its own.
+// warnAboutStoredLimit returns a ratelimit.Options.OnChange callback that warns, once, if the stored limit differs from
+// the flags. For a key, it checks the key's own limit if there is one, and otherwise the limiter's.
+//
+// The stored limit takes precedence over the flags. If the flags overwrote it, an outdated copy of a script on another
+// machine would keep changing it back.
 func warnAboutStoredLimit(ctx context.Context, env *cmdutil.Env, client *recipes.Client, name, key string, o *limitOptions) func(string, ratelimit.Config) {
-	said := false
+	warned := false
 	return func(_ string, stored ratelimit.Config) {
-		if said || !o.given(limitFlags...) || o.wanted(stored) == stored {
+		if warned || !o.isSet(limitFlags...) || o.desired(stored) == stored {
 			return
 		}
-		of := name
+		target := name
 		if key != "" {
 			ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 			defer cancel()
 			if s, err := ratelimit.Inspect(ctx, client, ratelimit.KeyName(name, key)); err == nil && s.Own {
-				of, stored = ratelimit.KeyName(name, key), s.Config
+				target, stored = ratelimit.KeyName(name, key), s.Config
 			}
 		}
-		wanted, text := o.wanted(stored), operate.Allows(stored)
-		if wanted == stored {
+		desired, text := o.desired(stored), operate.Allows(stored)
+		if desired == stored {
 			return
 		}
-		if text == operate.Allows(wanted) {
+		if text == operate.Allows(desired) {
 			text += ", " + output.LimiterMode(stored)
 		}
-		said = true
-		env.Logf("limiter %q: using the stored limit (%s), which differs from the flags; change it with: %s", of, text, limitSetInvocation(env, of, o, stored))
+		warned = true
+		env.Logf("limiter %q: using the stored limit (%s), which differs from the flags; change it with: %s", target, text, limitSetInvocation(env, target, o, stored))
 	}
 }
 
-// limitSetInvocation is the command that stores what the flags ask for.
+// limitSetInvocation returns the command line that stores the limit that the flags specify.
 func limitSetInvocation(env *cmdutil.Env, name string, o *limitOptions, stored ratelimit.Config) string {
-	config := o.wanted(stored)
+	config := o.desired(stored)
 	words := []string{"lockctl limit set"}
-	last := "" // of the words
+	suffix := ""
 	if strings.HasPrefix(name, "-") {
-		last = " -- " + termtext.ShellWord(name)
+		suffix = " -- " + termtext.ShellWord(name)
 	} else {
 		words = append(words, termtext.ShellWord(name))
 	}
 	for _, flag := range limitFlags {
-		if o.given(flag) || flag == "policy" && config.Policy != stored.Policy {
+		if o.isSet(flag) || flag == "policy" && config.Policy != stored.Policy {
 			words = append(words, "--"+flag, map[string]string{
 				"rate": config.Rate.String(), "burst": fmt.Sprint(config.Burst), "slack": fmt.Sprint(config.Slack),
 				"policy": string(config.Policy), "mode": string(config.Mode), "period": config.Period.String(),
 			}[flag])
 		}
 	}
-	for _, url := range env.Backends { // one with a password was refused
+	for _, url := range env.Backends { // URLs with a password were already rejected
 		words = append(words, "--backend", termtext.ShellWord(url))
 	}
-	return strings.Join(words, " ") + last
+	return strings.Join(words, " ") + suffix
 }

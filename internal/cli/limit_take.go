@@ -47,8 +47,9 @@ Exit codes:
 			if err != nil {
 				return err
 			}
-			if !o.limit.given("burst", "policy") && options.Config.Rate.Per > time.Second {
-				// Who says "5/m" means five a minute, and not one every 12 seconds. A window never has more.
+			if !o.limit.isSet("burst", "policy") && options.Config.Rate.Per > time.Second {
+				// Users expect "5/m" to allow five at once, not one every 12 seconds. A window allows that without
+				// exceeding the rate.
 				options.Config.Policy = ratelimit.Window
 			}
 			return runLimitTake(cmd.Context(), env, args[0], o, options)
@@ -63,7 +64,7 @@ Exit codes:
 const limitCreateHelp = `If the limiter does not exist, --rate creates it. Otherwise, the stored settings apply, and a warning is
 printed to standard error if the flags differ from them.`
 
-// tokenOptions are the flags that say what is taken, and of what.
+// tokenOptions are the flags that "limit take" and "limit run" share.
 type tokenOptions struct {
 	tokens int64
 	key    string
@@ -76,17 +77,17 @@ func (o *tokenOptions) addFlags(flags *pflag.FlagSet, number, policy string) {
 	o.limit.addFlags(flags, "; creates the limiter if it does not exist", policy)
 }
 
-// options are those of a limiter that is made from the flags, if any is given.
+// options validates the flags and returns the limiter options that they specify.
 func (o *tokenOptions) options() (*ratelimit.Options, error) {
 	switch {
 	case o.tokens < 1:
 		return nil, cmdutil.UsageErrorf("--number must be at least 1, not %d", o.tokens)
-	case o.limit.given("key") && o.key == "": // perhaps a variable that is not set
+	case o.limit.isSet("key") && o.key == "": // probably an unset shell variable
 		return nil, cmdutil.UsageErrorf("--key is empty")
-	case !o.limit.given(limitFlags...):
+	case !o.limit.isSet(limitFlags...):
 		return &ratelimit.Options{}, nil
 	}
-	config, err := o.limit.change(ratelimit.Config{})
+	config, err := o.limit.apply(ratelimit.Config{})
 	return &ratelimit.Options{Config: config}, err
 }
 
@@ -100,12 +101,12 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 	d, err := ratelimit.Take(ctx, c.Recipes, name, o.key, o.tokens, options)
 	switch {
 	case errors.Is(err, ratelimit.ErrUnset):
-		return unsetLimit(name)
+		return unsetLimitError(name)
 	case err != nil:
 		return err
 	}
 	if !d.OK {
-		noteRefused(ctx, c.Recipes, name, o)
+		recordRejection(ctx, c.Recipes, name, o)
 	}
 	name = ratelimit.KeyName(name, o.key)
 	if err := output.WriteIfJSON(env, newDecisionJSON(output.NewHeader(c, name), o.tokens, d)); err != nil || d.OK {
@@ -113,7 +114,7 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 	}
 	switch err := d.Err(); {
 	case errors.Is(err, ratelimit.ErrTooMany):
-		return tooManyTokens(name, o.tokens, err)
+		return tooManyTokensError(name, o.tokens, err)
 	case env.JSON():
 		return &cmdutil.ExitError{Code: cmdutil.ExitNotAcquired}
 	}
@@ -122,7 +123,7 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 		operate.Allows(ratelimit.Config{Rate: d.Rate, Burst: d.Limit, Policy: d.Policy}))
 }
 
-// decisionJSON is what limit take writes.
+// decisionJSON is the JSON output of "lockctl limit take".
 type decisionJSON struct {
 	output.Header
 	OK         bool    `json:"ok"`
@@ -130,12 +131,12 @@ type decisionJSON struct {
 	Limit      int64   `json:"limit"`
 	Remaining  int64   `json:"remaining"`
 	ResetAfter float64 `json:"reset_after"`           // seconds
-	RetryAfter float64 `json:"retry_after,omitempty"` // seconds; absent if ok, and if no waiting helps
+	RetryAfter float64 `json:"retry_after,omitempty"` // seconds; omitted if ok, or if a retry can never succeed
 }
 
-func newDecisionJSON(named output.Header, n int64, d ratelimit.Decision) decisionJSON {
+func newDecisionJSON(header output.Header, n int64, d ratelimit.Decision) decisionJSON {
 	out := decisionJSON{
-		Header: named, OK: d.OK, Tokens: n, Limit: d.Limit, Remaining: d.Remaining, ResetAfter: d.ResetAfter.Seconds(),
+		Header: header, OK: d.OK, Tokens: n, Limit: d.Limit, Remaining: d.Remaining, ResetAfter: d.ResetAfter.Seconds(),
 	}
 	if d.RetryAfter != ratelimit.Never {
 		out.RetryAfter = d.RetryAfter.Seconds()
@@ -143,18 +144,18 @@ func newDecisionJSON(named output.Header, n int64, d ratelimit.Decision) decisio
 	return out
 }
 
-// noteTimeout is how long a refusal may take longer for people to be shown it.
-const noteTimeout = 250 * time.Millisecond
+// recordRejectionTimeout limits the delay that recordRejection adds to a rejected request.
+const recordRejectionTimeout = 250 * time.Millisecond
 
-// noteRefused has people see whom the limiter refuses. That it can't be noted is no reason to fail.
-func noteRefused(ctx context.Context, client *recipes.Client, name string, o tokenOptions) {
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+// recordRejection adds the key to the limiter's list of rejected keys, on a best-effort basis.
+func recordRejection(ctx context.Context, client *recipes.Client, name string, o tokenOptions) {
+	ctx, cancel := context.WithTimeout(ctx, recordRejectionTimeout)
 	defer cancel()
 	_ = ratelimit.NoteRefused(ctx, client, name, o.key, o.tokens)
 }
 
-// tooManyTokens says that no waiting helps, so that nobody tries again for ever.
-func tooManyTokens(name string, n int64, err error) error {
+// tooManyTokensError returns a usage error for a request that can never succeed, so that scripts do not retry it.
+func tooManyTokensError(name string, n int64, err error) error {
 	var invalid *recipes.InvalidError
 	if !errors.As(err, &invalid) {
 		return err
@@ -186,8 +187,8 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
   lockctl limit run emails --rate 100/m --burst 10 --timeout 30s -- ./send.sh`,
 		Args: nameArgs(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			given := cmd.Flags().Changed
-			if err := parseRunArgs(&o.Options, "limit run NAME", "limiter", args, cmd.ArgsLenAtDash(), given); err != nil {
+			isSet := cmd.Flags().Changed
+			if err := parseRunArgs(&o.Options, "limit run NAME", "limiter", args, cmd.ArgsLenAtDash(), isSet); err != nil {
 				return err
 			}
 			if len(o.Command) == 0 {
@@ -227,7 +228,7 @@ func runLimitRun(ctx context.Context, env *cmdutil.Env, o limitRunOptions, optio
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
 	err = waitForTokens(waiting, r, o, options)
 	stop()
-	if err = cmp.Or(interrupt.Err(waiting), err); err != nil { // a signal can come with the tokens
+	if err = cmp.Or(interrupt.Err(waiting), err); err != nil { // a signal can arrive together with the tokens
 		return err
 	}
 	_, err = r.Run(runner.Lease{Lease: runner.Unlimited{}, Env: []string{"LOCKCTL_NAME=" + ratelimit.KeyName(o.Name, o.key)}})
@@ -249,9 +250,9 @@ func waitForTokens(ctx context.Context, r *runner.Runner, o limitRunOptions, opt
 	}
 	switch {
 	case errors.Is(err, ratelimit.ErrUnset):
-		return unsetLimit(o.Name)
+		return unsetLimitError(o.Name)
 	case errors.Is(err, ratelimit.ErrTooMany):
-		return tooManyTokens(ratelimit.KeyName(o.Name, o.key), o.tokens, err)
+		return tooManyTokensError(ratelimit.KeyName(o.Name, o.key), o.tokens, err)
 	}
 	return err
 }

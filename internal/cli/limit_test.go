@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,18 +14,18 @@ import (
 
 var rateExample = regexp.MustCompile("lockctl limit (?:set|take|run) [^\n`]*--rate (\\d+/\\w+)[^\n`]*")
 
-// TestExamplesOfRates reads the examples that people copy: with none is a second try, a moment after
-// the first, refused, as it would be at 5/m with the default burst.
-func TestExamplesOfRates(t *testing.T) {
+// TestRateExamplesAllowTwoQuickRequests checks that no example in the docs or help rejects a second request shortly
+// after the first, as a rate of 5/m with the default burst would.
+func TestRateExamplesAllowTwoQuickRequests(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob("../../docs/*.md")
-	require.NoError(t, err)
-	more, err := filepath.Glob("../../docs/*/*.md")
-	require.NoError(t, err)
-	deeper, err := filepath.Glob("../../docs/*/*/*.md")
-	require.NoError(t, err)
+	pages := []string{"../../README.md", "limit.go", "limit_take.go"}
+	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
+		found, err := filepath.Glob("../../docs/" + pattern)
+		require.NoError(t, err)
+		pages = append(pages, found...)
+	}
 	examples := 0
-	for _, page := range append(slices.Concat(pages, more, deeper), "../../README.md", "limit.go", "limit_take.go") {
+	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		for _, example := range rateExample.FindAllStringSubmatch(string(text), -1) {

@@ -30,7 +30,7 @@ waiters is shown as unknown.`,
 			return runLs(cmd.Context(), env, recipes.Filter{Kinds: kinds, Prefix: optionalArg(args)})
 		},
 	}
-	kinds.add(cmd)
+	kinds.addTo(cmd)
 	return cmd
 }
 
@@ -79,7 +79,7 @@ cannot be shown.`,
 			return runShow(cmd.Context(), env, args[0], kinds)
 		},
 	}
-	kinds.add(cmd)
+	kinds.addTo(cmd)
 	return cmd
 }
 

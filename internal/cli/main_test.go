@@ -16,35 +16,29 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// patience bounds every wait, on a very busy machine.
-const patience = 2 * time.Minute
+// waitTimeout limits every wait. It is long enough for a heavily loaded machine.
+const waitTimeout = 2 * time.Minute
 
-// TestMain makes the test binary lockctl for the scripts, which run it as a
-// process of its own, and for tests that give it arguments in the environment.
+// TestMain installs the test binary in PATH as lockctl and lockctl-dev.
 func TestMain(m *testing.M) {
-	exitAtOnce()
-	if args := os.Getenv("LOCKCTL_TEST_ARGS"); args != "" {
-		os.Args = append(os.Args[:1], strings.Fields(args)...)
-		withServer()
-	}
-	testscript.Main(leakless{m}, map[string]func(){"lockctl": withoutServer, "lockctl-dev": withServer})
+	disableRaceExitDelay()
+	testscript.Main(leakChecker{m}, map[string]func(){"lockctl": mainWithoutServer, "lockctl-dev": mainWithServer})
 }
 
-// exitAtOnce has lockctl end without the second that the race detector waits at every exit, in
-// case another goroutine has a race just then. GORACE can say otherwise.
-func exitAtOnce() {
+// disableRaceExitDelay stops the race detector from sleeping for a second whenever a child process exits, unless GORACE
+// already sets the delay.
+func disableRaceExitDelay() {
 	const option = "atexit_sleep_ms="
-	if races := os.Getenv(raceOptions); !strings.Contains(races, option) {
-		_ = os.Setenv(raceOptions, strings.TrimSpace(races+" "+option+"0")) // without it, it only takes longer
+	if options := os.Getenv(raceEnvVar); !strings.Contains(options, option) {
+		_ = os.Setenv(raceEnvVar, strings.TrimSpace(options+" "+option+"0")) // a failure only slows the tests down
 	}
 }
 
-// raceOptions is the variable that the race detector reads.
-const raceOptions = "GORACE"
+const raceEnvVar = "GORACE"
 
-func withoutServer() { os.Exit(Main(context.Background(), FromOS())) }
+func mainWithoutServer() { os.Exit(Main(context.Background(), FromOS())) }
 
-func withServer() {
+func mainWithServer() {
 	p := FromOS()
 	p.StartServer = func(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
 		return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, History: o.History})
@@ -52,10 +46,10 @@ func withServer() {
 	os.Exit(Main(context.Background(), p))
 }
 
-// leakless fails when goroutines are left after all tests.
-type leakless struct{ *testing.M }
+// A leakChecker fails the run if goroutines remain after all tests have passed.
+type leakChecker struct{ *testing.M }
 
-func (m leakless) Run() int {
+func (m leakChecker) Run() int {
 	testwait.HearHangups()
 	code := m.M.Run()
 	if code != 0 {

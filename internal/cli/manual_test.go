@@ -15,9 +15,8 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-// TestManualNamesWhatThereIs compares the manual with the commands: each that there is has a place in it,
-// and it names no flag that there isn't.
-func TestManualNamesWhatThereIs(t *testing.T) {
+// TestManualMatchesCommands checks that the manual covers every command, and mentions only flags that exist.
+func TestManualMatchesCommands(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../../docs/reference/cli/*.md")
 	require.NoError(t, err)
@@ -27,10 +26,10 @@ func TestManualNamesWhatThereIs(t *testing.T) {
 		require.NoError(t, err)
 		manual.Write(data)
 	}
-	flags := map[string]bool{"--help": true, "--preserve-env": true} // the other is sudo's
+	flags := map[string]bool{"--help": true, "--preserve-env": true} // --preserve-env belongs to sudo
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		cmd.InheritedFlags() // takes those of its parents along
+		cmd.InheritedFlags() // merges the parents' flags into cmd.Flags
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { flags["--"+f.Name] = true })
 		for _, sub := range cmd.Commands() {
 			visit(sub)

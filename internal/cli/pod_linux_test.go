@@ -23,21 +23,21 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// A namespace has all manifests of deploy/kubernetes. There are no nodes, so it makes the pods and runs
-// their first containers itself.
+// A namespace is a Kubernetes namespace with all manifests of deploy/kubernetes applied. The cluster has no nodes, so
+// the test creates the pods and runs the first container of each.
 type namespace struct {
 	*kubeserver.Server
 	name string
-	bin  string // has the applications of the manifests
+	bin  string // directory of the programs that the manifests run
 }
 
-// application is each of them. It ends when there is a file, or a little after TERM.
-const application = `#!/bin/sh
+// appScript stands in for those programs. It exits when its ".done" file appears, or shortly after SIGTERM.
+const appScript = `#!/bin/sh
 log() { echo "$POD_NAME $1" >>"${0%/*}/log"; }
-trap 'sleep 0.2; log ends; exit' TERM
-log "begins below $PPID"
+trap 'sleep 0.2; log exited; exit' TERM
+log "started with PPID $PPID"
 until [ -e "${0%/*}/$POD_NAME.done" ]; do sleep 0.05; done
-log ends
+log exited
 `
 
 func newNamespace(t *testing.T, server *kubeserver.Server) *namespace {
@@ -51,15 +51,15 @@ func newNamespace(t *testing.T, server *kubeserver.Server) *namespace {
 		n.Create(t, n.name, string(manifest))
 	}
 	n.Grant(t, n.name, "default", "")
-	syscall.ForkLock.RLock() // a child that inherits a file that is being written keeps it from being run
+	syscall.ForkLock.RLock() // if a child inherited a descriptor that is open for writing, exec would fail with ETXTBSY
 	defer syscall.ForkLock.RUnlock()
 	for _, name := range []string{"billing", "migrate", "settle"} {
-		require.NoError(t, os.WriteFile(filepath.Join(n.bin, name), []byte(application), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(n.bin, name), []byte(appScript), 0o700))
 	}
 	return n
 }
 
-// template is that of a Deployment, or of the CronJob.
+// template returns the pod template of a Deployment or of the CronJob.
 func (n *namespace) template(t *testing.T, name string) core.PodTemplateSpec {
 	t.Helper()
 	type workload struct {
@@ -77,28 +77,28 @@ func (n *namespace) template(t *testing.T, name string) core.PodTemplateSpec {
 	return w.Spec.Template
 }
 
-// A pod is one whose first container runs.
+// A pod is a Kubernetes pod and the process that simulates its first container.
 type pod struct {
 	core.Pod
 	*process
-	addr   string // in place of that of --listen
-	output string // the file
+	addr   string // replaces the address of --listen
+	output string // path of the container's log
 }
 
-// run makes a pod of a workload. A variable that is to come from a Secret gets secret.
-func (n *namespace) run(t *testing.T, workload, name, secret string) *pod {
+// createPod creates and starts a pod of a workload. secret is the value of any variable that refers to a Secret.
+func (n *namespace) createPod(t *testing.T, workload, name, secret string) *pod {
 	t.Helper()
 	template := n.template(t, workload)
 	p := &pod{Pod: core.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}}
 	p.Name, p.Spec.NodeName = name, "node-"+name
 	n.Do(t, http.MethodPost, "/api/v1/namespaces/"+n.name+"/pods", p.Pod, &p.Pod)
-	n.start(t, p, secret)
+	n.startContainer(t, p, secret)
 	return p
 }
 
-// start runs the container as the first process of its own namespaces, with the files and variables
-// that Kubernetes gives it.
-func (n *namespace) start(t *testing.T, p *pod, secret string) {
+// startContainer runs the pod's first container as PID 1 in new Linux namespaces, with the files and environment
+// variables that Kubernetes would provide.
+func (n *namespace) startContainer(t *testing.T, p *pod, secret string) {
 	t.Helper()
 	c := slices.Concat(p.Spec.InitContainers, p.Spec.Containers)[0]
 	args := slices.Concat(c.Command, c.Args)
@@ -119,7 +119,7 @@ func (n *namespace) start(t *testing.T, p *pod, secret string) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS, Setsid: true}
 	host, port, _ := net.SplitHostPort(n.Addr)
 	cmd.Env = []string{
-		"PATH=" + n.bin + ":" + os.Getenv("PATH"), "HOME=" + n.bin, raceOptions + "=" + os.Getenv(raceOptions),
+		"PATH=" + n.bin + ":" + os.Getenv("PATH"), "HOME=" + n.bin, raceEnvVar + "=" + os.Getenv(raceEnvVar),
 		"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port,
 	}
 	for _, v := range c.Env {
@@ -132,34 +132,30 @@ func (n *namespace) start(t *testing.T, p *pod, secret string) {
 	require.NoError(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	require.NoError(t, cmd.Start())
-	started := &process{cmd, make(chan struct{})}
-	go func() {
-		_ = cmd.Wait() // its code is asked for
-		close(started.done)
-	}()
-	p.process, p.output = started, log.Name()
+	proc, err := startProcess(cmd)
+	require.NoError(t, err)
+	p.process, p.output = proc, log.Name()
 	t.Cleanup(func() {
-		processes{"": started}.kill()
-		t.Logf("%s said: %s", p.Name, contents(log.Name()))
+		proc.kill()
+		t.Logf("output of %s: %s", p.Name, readIfExists(log.Name()))
 	})
 }
 
-func contents(file string) string {
-	data, _ := os.ReadFile(file) // it may not be there yet
+func readIfExists(file string) string {
+	data, _ := os.ReadFile(file)
 	return string(data)
 }
 
-// end sends a signal, 0 for none, and returns the exit code.
-func (p *pod) end(t *testing.T, sig syscall.Signal) int {
+// signalAndWait sends sig, unless it is 0, and returns the container's exit code.
+func (p *pod) signalAndWait(t *testing.T, sig syscall.Signal) int {
 	t.Helper()
-	_ = p.cmd.Process.Signal(sig) // it may have ended
-	testwait.Await(t, p.done, "the container to end")
+	_ = p.cmd.Process.Signal(sig) // the process may have exited
+	testwait.Await(t, p.done, "the container to exit")
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// answers waits until a request, such as "GET /leader", has the status, and returns the body.
-func answers(t *testing.T, addr, request string, status int) (body string) {
+// awaitStatus repeats a request, such as "GET /leader", until the response has the given status, and returns the body.
+func awaitStatus(t *testing.T, addr, request string, status int) (body string) {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	testwait.Eventually(t, fmt.Sprint(status, " for ", request), func() bool {
@@ -178,8 +174,8 @@ func answers(t *testing.T, addr, request string, status int) (body string) {
 	return body
 }
 
-// routes waits until a Service selects just these pods.
-func (n *namespace) routes(t *testing.T, service string, want ...string) {
+// awaitEndpoints waits until a Service selects exactly the given pods.
+func (n *namespace) awaitEndpoints(t *testing.T, service string, want ...string) {
 	t.Helper()
 	var s core.Service
 	n.Do(t, http.MethodGet, "/api/v1/namespaces/"+n.name+"/services/"+service, nil, &s)
@@ -190,10 +186,10 @@ func (n *namespace) routes(t *testing.T, service string, want ...string) {
 	})
 }
 
-// logs waits until the applications have written so many lines, which are to be these.
-func (n *namespace) logs(t *testing.T, want ...string) {
+// awaitLog waits until the programs have logged len(want) lines, and checks those lines.
+func (n *namespace) awaitLog(t *testing.T, want ...string) {
 	t.Helper()
 	log := filepath.Join(n.bin, "log")
-	testwait.Eventually(t, want[len(want)-1], func() bool { return strings.Count(contents(log), "\n") >= len(want) })
-	require.Equal(t, strings.Join(want, "\n")+"\n", contents(log))
+	testwait.Eventually(t, want[len(want)-1], func() bool { return strings.Count(readIfExists(log), "\n") >= len(want) })
+	require.Equal(t, strings.Join(want, "\n")+"\n", readIfExists(log))
 }

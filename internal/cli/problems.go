@@ -74,7 +74,7 @@ Exit codes:
 	return cmd
 }
 
-// runProblems lists what is wrong. Its error has the exit code also where nothing has failed.
+// runProblems lists the current problems. If there are any, it returns an error that carries their exit code.
 func runProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) error {
 	if o.printRules {
 		return writeRules(env, o)
@@ -90,8 +90,8 @@ func runProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) error
 	if !env.JSON() {
 		found = open
 	}
-	if written := output.WriteProblems(env, found); written != nil {
-		return written
+	if writeErr := output.WriteProblems(env, found); writeErr != nil {
+		return writeErr
 	}
 	return problemsResult(open, err)
 }
@@ -108,7 +108,8 @@ func writeRules(env *cmdutil.Env, o problemsOptions) error {
 	return err
 }
 
-// findProblems asks a console, or looks itself. With an error it returns what it has found all the same.
+// findProblems fetches the problems from a console, or checks the backends itself. It can return partial results with
+// an error.
 func findProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) ([]problems.Problem, error) {
 	address, err := consoleAddress(env, o)
 	if err != nil {
@@ -124,23 +125,23 @@ func findProblems(ctx context.Context, env *cmdutil.Env, o problemsOptions) ([]p
 	return checkBackends(ctx, env, config.Rules, o.prefix)
 }
 
-// checkBackends looks at all backends. With an error it returns what it has found on the others.
+// checkBackends checks all backends concurrently. If some of them fail, it still returns the problems of the others.
 func checkBackends(ctx context.Context, env *cmdutil.Env, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
 	backends, err := backend.All(env)
 	if err != nil {
 		return nil, err
 	}
 	found, errs := make([][]problems.Problem, len(backends)), make([]error, len(backends))
-	var looking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, b := range backends {
-		looking.Go(func() {
+		wg.Go(func() {
 			found[i], errs[i] = checkBackend(ctx, b, rules, prefix)
 			if errs[i] != nil && len(backends) > 1 {
 				errs[i] = fmt.Errorf("%s: %w", b.Label(), errs[i])
 			}
 		})
 	}
-	looking.Wait()
+	wg.Wait()
 	all := slices.Concat(found...)
 	problems.Sort(all)
 	return all, oneline.Join(errs...)
@@ -152,17 +153,17 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 		return nil, err
 	}
 	defer c.Client.Close()
-	answering, stop := backend.WhileResponsive(ctx, c.Client)
+	readCtx, stop := backend.WhileResponsive(ctx, c.Client)
 	defer stop()
-	objects, err := c.Client.Objects(answering, recipes.Filter{Prefix: prefix})
+	objects, err := c.Client.Objects(readCtx, recipes.Filter{Prefix: prefix})
 	if err != nil {
-		return nil, interrupt.Cause(answering, err)
+		return nil, interrupt.Cause(readCtx, err)
 	}
 	return problems.Evaluate(rules, problems.Source{Name: b.Label(), Engine: c.Client.Engine()}, objects, time.Now()), nil
 }
 
-// problemsResult is the exit code: something critical counts more than that not everything is known, and that more than
-// warnings.
+// problemsResult returns the error that determines the exit code. A critical problem takes precedence over a failed
+// check, which takes precedence over warnings.
 func problemsResult(found []problems.Problem, err error) error {
 	critical := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Severity == problems.Critical })
 	switch {
@@ -176,7 +177,7 @@ func problemsResult(found []problems.Problem, err error) error {
 	return nil
 }
 
-// reportToNagios writes a line that sums up, and one for each problem. The exit code is one that plugins have.
+// reportToNagios prints a summary line and one line per problem, and returns a Nagios plugin exit code.
 func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error {
 	state, code := "OK", cmdutil.ExitOK
 	var e *cmdutil.ExitError
@@ -189,15 +190,15 @@ func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error
 	default:
 		state, code = "UNKNOWN", cmdutil.ExitUnknown
 	}
-	said := output.Count(len(found), "problem")
+	summary := output.Count(len(found), "problem")
 	if err != nil {
-		said += "; " + errorMessage(err)
+		summary += "; " + errorMessage(err)
 	}
-	lines := []string{"LOCKCTL " + state + " - " + said}
+	lines := []string{"LOCKCTL " + state + " - " + summary}
 	for _, p := range found {
 		lines = append(lines, fmt.Sprintf("%s %s %s: %s", p.Severity, p.Rule, cmp.Or(p.Name, p.Backend), p.Text))
 	}
-	for _, line := range lines { // what follows a "|" would be taken for measurements
+	for _, line := range lines { // Nagios treats text after "|" as performance data
 		line = strings.ReplaceAll(termtext.Escape(oneline.Text(line)), "|", "/")
 		if _, err := fmt.Fprintln(env.Stdout, line); err != nil {
 			return err
@@ -209,18 +210,18 @@ func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error
 	return &cmdutil.ExitError{Code: code}
 }
 
-// consoleVariable has the console of who doesn't name one.
+// consoleVariable is the environment variable that provides the default for --console.
 const consoleVariable = "LOCKCTL_CONSOLE"
 
-// consoleAddress is the console whose list is asked for, "" for none.
+// consoleAddress returns the URL of the console to fetch problems from, or "" to check the backends directly.
 func consoleAddress(env *cmdutil.Env, o problemsOptions) (string, error) {
-	itself := o.rules != "" || o.printRules || len(env.Backends) > 0
+	local := o.rules != "" || o.printRules || len(env.Backends) > 0
 	switch {
-	case o.console == "" && itself:
+	case o.console == "" && local:
 		return "", nil
 	case o.console == "":
 		return env.Getenv(consoleVariable), nil
-	case itself:
+	case local:
 		return "", cmdutil.UsageErrorf("--console cannot be combined with --rules, --print-rules or --backend, because the console uses its own rules and backends")
 	case backend.HasPassword(o.console):
 		return "", cmdutil.UsageErrorf("--console contains a password, which other users can see in the process list; set the URL in %s instead", consoleVariable)

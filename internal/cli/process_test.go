@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
@@ -18,10 +19,9 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
-// runInside runs lockctl within this process, in a tenth of the time that a process of its own
-// takes. It must not get as far as to run a command, for which lockctl takes over all child
-// processes, also those of other tests: use runAlone for that.
-func runInside(ctx context.Context, env, args []string) (code int, stdout, stderr string, err error) {
+// runInProcess runs lockctl in the test process, which is ten times faster than a subprocess. Use runSubprocess if
+// lockctl may run a command, because it then reaps all child processes, including those of other tests.
+func runInProcess(ctx context.Context, env, args []string) (code int, stdout, stderr string, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return 0, "", "", err
@@ -32,49 +32,64 @@ func runInside(ctx context.Context, env, args []string) (code int, stdout, stder
 		return 0, "", "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	out, outErr := os.Create(dir + "/out")
-	errs, errsErr := os.Create(dir + "/err")
-	if err := errors.Join(outErr, errsErr); err != nil {
+	outFile, outErr := os.Create(dir + "/out")
+	logFile, logErr := os.Create(dir + "/err")
+	if err := errors.Join(outErr, logErr); err != nil {
 		return 0, "", "", err
 	}
-	code = Main(ctx, Process{Args: args, Env: env, Stdin: null, Stdout: out, Stderr: errs})
-	outText, outErr := os.ReadFile(out.Name())
-	errsText, errsErr := os.ReadFile(errs.Name())
-	return code, string(outText), string(errsText), errors.Join(outErr, errsErr, out.Close(), errs.Close())
+	code = Main(ctx, Process{Args: args, Env: env, Stdin: null, Stdout: outFile, Stderr: logFile})
+	out, outErr := os.ReadFile(outFile.Name())
+	log, logErr := os.ReadFile(logFile.Name())
+	return code, string(out), string(log), errors.Join(outErr, logErr, outFile.Close(), logFile.Close())
 }
 
-// runAlone runs lockctl with a backend in a process of its own.
-func runAlone(t *testing.T, backend string, args ...string) (code int, stderr string) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "lockctl", args...) // which testscript has put into the PATH
+// lockctlCommand returns a command that runs lockctl against a backend. TestMain has installed lockctl in PATH.
+func lockctlCommand(t testing.TB, backend string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), "lockctl", args...)
 	cmd.Env = append(os.Environ(), "LOCKCTL_BACKEND="+backend)
-	var errs bytes.Buffer
-	cmd.Stderr = &errs
-	err := cmd.Run()
-	if failed := (*exec.ExitError)(nil); !errors.As(err, &failed) {
+	return cmd
+}
+
+// runSubprocess runs lockctl in a separate process.
+func runSubprocess(t *testing.T, backend string, args ...string) (code int, stderr string) {
+	t.Helper()
+	var buf bytes.Buffer
+	cmd := lockctlCommand(t, backend, args...)
+	cmd.Stderr = &buf
+	if err := cmd.Run(); !errors.As(err, new(*exec.ExitError)) {
 		require.NoError(t, err)
 	}
-	return cmd.ProcessState.ExitCode(), errs.String()
+	return cmd.ProcessState.ExitCode(), buf.String()
 }
 
-// processes are what a script has started in the background, by name.
+// processes holds a script's background processes by name.
 type processes map[string]*process
 
 type process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when cmd was waited for
+	done chan struct{} // closed when cmd.ProcessState is available
 }
 
-// kill ends what is left when a script has ended. What lockctl runs dies with it.
-func (ps processes) kill() {
-	for _, p := range ps {
-		_ = p.cmd.Process.Kill() // it may have ended
-		<-p.done
+func startProcess(cmd *exec.Cmd) (*process, error) {
+	if err := cmd.Start(); err != nil {
+		return nil, err
 	}
+	p := &process{cmd, make(chan struct{})}
+	go func() {
+		_ = cmd.Wait() // callers check the exit code
+		close(p.done)
+	}()
+	return p, nil
 }
 
-// start NAME CMD… runs a command in the background, with its output in the files
-// NAME.out and NAME.err.
+// kill kills the process and waits for it. A command that lockctl is running dies with it.
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // the process may have exited
+	<-p.done
+}
+
+// scriptStart implements "start NAME CMD…", which runs a command in the background and writes its output to NAME.out
+// and NAME.err.
 func scriptStart(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) < 2 {
 		ts.Fatalf("usage: start name command…")
@@ -83,59 +98,52 @@ func scriptStart(ts *testscript.TestScript, _ bool, args []string) {
 	out, err := os.Create(ts.MkAbs(name + ".out"))
 	ts.Check(err)
 	defer out.Close()
-	errs, err := os.Create(ts.MkAbs(name + ".err"))
+	errFile, err := os.Create(ts.MkAbs(name + ".err"))
 	ts.Check(err)
-	defer errs.Close()
+	defer errFile.Close()
 
 	cmd := exec.Command(args[1], args[2:]...)
-	if path := ts.Getenv("PATH"); cmd.Err != nil { // it is in the script's PATH
+	if path := ts.Getenv("PATH"); cmd.Err != nil { // look it up in the script's PATH instead
 		cmd = exec.Command("/usr/bin/env", append([]string{"PATH=" + path}, args[1:]...)...)
 	}
-	cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), out, errs
-	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", serve.ActBackendVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceOptions}
-	names = slices.AppendSeq(names, maps.Keys(ts.Value("service").(scriptService).env))
+	cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), out, errFile
+	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", serve.ActBackendVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceEnvVar}
+	names = slices.AppendSeq(names, maps.Keys(ts.Value("backend").(scriptBackend).env))
 	for _, e := range names {
 		cmd.Env = append(cmd.Env, e+"="+ts.Getenv(e))
 	}
-	ts.Check(cmd.Start())
-	p := &process{cmd, make(chan struct{})}
+	p, err := startProcess(cmd)
+	ts.Check(err)
 	ts.Value("started").(processes)[name] = p
-	go func() {
-		_ = cmd.Wait() // the exit code is looked at by ended
-		close(p.done)
-	}()
 }
 
-func started(ts *testscript.TestScript, name string) *process {
+func startedProcess(ts *testscript.TestScript, name string) *process {
 	p := ts.Value("started").(processes)[name]
 	if p == nil {
-		ts.Fatalf("no %q was started", name)
+		ts.Fatalf("no process named %q was started", name)
 	}
 	return p
 }
 
-// signal NAME SIGNAL sends a signal, such as TERM, to what was started.
+// scriptSignal implements "signal NAME SIGNAL", which sends a signal, such as TERM, to a background process.
 func scriptSignal(ts *testscript.TestScript, _ bool, args []string) {
 	sig := unix.SignalNum("SIG" + args[1])
 	if sig == 0 {
 		ts.Fatalf("unknown signal %q", args[1])
 	}
-	ts.Check(started(ts, args[0]).cmd.Process.Signal(sig))
+	ts.Check(startedProcess(ts, args[0]).cmd.Process.Signal(sig))
 }
 
-// ended NAME CODE waits until what was started has ended, and checks its exit
-// code, -1 if a signal ended it.
+// scriptEnded implements "ended NAME CODE", which waits for a background process to exit and checks its exit code. The
+// code is -1 if a signal killed the process.
 func scriptEnded(ts *testscript.TestScript, _ bool, args []string) {
-	p := started(ts, args[0])
-	poll(ts, "the end of "+args[0], func() bool {
-		select {
-		case <-p.done:
-			return true
-		default:
-			return false
-		}
-	})
+	p := startedProcess(ts, args[0])
+	select {
+	case <-p.done:
+	case <-time.After(waitTimeout):
+		ts.Fatalf("timed out waiting for %s to exit", args[0])
+	}
 	if code := strconv.Itoa(p.cmd.ProcessState.ExitCode()); code != args[1] {
-		ts.Fatalf("%s: exit code %s, want %s; it said: %s", args[0], code, args[1], ts.ReadFile(args[0]+".err"))
+		ts.Fatalf("%s: exit code %s, want %s; stderr: %s", args[0], code, args[1], ts.ReadFile(args[0]+".err"))
 	}
 }

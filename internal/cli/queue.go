@@ -32,9 +32,9 @@ remove or requeue them.`,
 		newItemsCommand(env, "requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
 }
 
-// withQueue connects, and has do use the queue.
-func withQueue(ctx context.Context, env *cmdutil.Env, name string, until backend.TimeoutPolicy, do func(context.Context, *backend.Conn, *queue) error) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, until)
+// withQueue connects to the backend and calls do with the named queue.
+func withQueue(ctx context.Context, env *cmdutil.Env, name string, policy backend.TimeoutPolicy, do func(context.Context, *backend.Conn, *queue) error) (err error) {
+	ctx, c, err := backend.Connect(ctx, env, policy)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ these states:
 		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
-				items, err := everyItem(ctx, q)
+				items, err := listItems(ctx, q)
 				if err != nil {
 					return err
 				}
@@ -79,8 +79,9 @@ these states:
 	}
 }
 
-// newItemsCommand does something with items that nobody works on.
-func newItemsCommand(env *cmdutil.Env, use, short, refusal string, do recipes.Action) *cobra.Command {
+// newItemsCommand returns a command that applies action to unclaimed items. refusal describes the items that it
+// rejects.
+func newItemsCommand(env *cmdutil.Env, use, short, refusal string, action recipes.Action) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   use + " NAME ID...",
@@ -91,15 +92,10 @@ The IDs are processed in order. At the first item that ` + refusal + `, the comm
 code 75. Earlier changes are not undone.`,
 		Example: `  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` emails`,
 		Args:    usageArgs("queue "+use+" NAME ID...", 2, 1<<20),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx, c, err := backend.Connect(cmd.Context(), env, backend.NoTimeout)
-			if err != nil {
-				return err
-			}
-			defer c.Close(&err)
-			_, err = newOperator(env, c).Items(ctx, args[0], do, args[1:], reason)
+		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			_, err := newOperator(env, c).Items(ctx, args[0], action, args[1:], reason)
 			return conflictAsNotAcquired(err)
-		},
+		}),
 	}
 	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
@@ -132,8 +128,8 @@ Exits with code 75 if the item does not exist.`,
 	}
 }
 
-// everyItem lists the items of a queue, dead letters last.
-func everyItem(ctx context.Context, q *queue) ([]output.QueuedItem, error) {
+// listItems returns the items of a queue, followed by its dead letters.
+func listItems(ctx context.Context, q *queue) ([]output.QueuedItem, error) {
 	items, err := q.List(ctx)
 	if err != nil {
 		return nil, err

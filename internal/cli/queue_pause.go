@@ -31,13 +31,13 @@ workers that it detects.`,
   lockctl queue pause emails --until 15:30`,
 		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			switch given := cmd.Flags().Changed; {
-			case given("for") && given("until"):
+			switch isSet := cmd.Flags().Changed; {
+			case isSet("for") && isSet("until"):
 				return cmdutil.UsageErrorf("specify either --for or --until, not both")
-			case given("for") && o.For <= 0:
+			case isSet("for") && o.For <= 0:
 				return cmdutil.UsageErrorf("--for must be positive, not %v", o.For)
-			case given("until"):
-				if end, err = momentAfter(time.Now(), until); err != nil {
+			case isSet("until"):
+				if end, err = parseUntil(time.Now(), until); err != nil {
 					return err
 				}
 			}
@@ -63,42 +63,42 @@ workers that it detects.`,
 	return cmd
 }
 
-// writePause tells how a queue is that was paused.
-func writePause(env *cmdutil.Env, named output.Header, objects []recipes.Object) error {
+// writePause reports the state of a queue that has just been paused.
+func writePause(env *cmdutil.Env, header output.Header, objects []recipes.Object) error {
 	var state recipes.QueueState
 	for _, o := range objects {
 		state, _ = o.State.(recipes.QueueState)
 	}
 	now := time.Now()
 	if !state.Paused(now) {
-		env.Logf("queue %q has already resumed", named.Name)
+		env.Logf("queue %q has already resumed", header.Name)
 		return nil
 	}
-	working := state.Count(now)[recipes.ItemTaken]
+	inProgress := state.Count(now)[recipes.ItemTaken]
 	text := `until you run "lockctl queue resume"`
 	if until := state.Pause.Until; !until.IsZero() {
 		text = "until " + output.Time(until) + " (" + output.Age(now, until.Add(time.Second/2)) + " from now)"
 	}
-	if working > 0 {
-		text += "; " + output.Count(working, "item") + " still in progress"
+	if inProgress > 0 {
+		text += "; " + output.Count(inProgress, "item") + " still in progress"
 	}
-	env.Logf("queue %q is paused %s", named.Name, text)
+	env.Logf("queue %q is paused %s", header.Name, text)
 	for _, worker := range state.Pause.IgnoredBy {
 		env.Logf("%s", output.PauseIgnored(worker))
 	}
-	return output.WriteIfJSON(env, queuePauseJSON{named, *statejson.NewPause(state.Pause), working})
+	return output.WriteIfJSON(env, queuePauseJSON{header, *statejson.NewPause(state.Pause), inProgress})
 }
 
-// queuePauseJSON is what queue pause writes.
+// queuePauseJSON is the JSON output of "lockctl queue pause".
 type queuePauseJSON struct {
 	output.Header
 	statejson.Pause
-	Working int `json:"working"` // items that workers have
+	Working int `json:"working"` // number of claimed items
 }
 
-// untilForms are the forms of a moment that people type. Without a zone they are by the local clock, and
-// without a date the next such moment.
-var untilForms = []struct {
+// untilLayouts are the time formats that --until accepts. A time without a zone is local, and a time without a date
+// refers to its next occurrence.
+var untilLayouts = []struct {
 	layout string
 	dated  bool
 }{
@@ -107,11 +107,11 @@ var untilForms = []struct {
 	{"15:04:05", false}, {"15:04", false}, {"15:04Z07:00", false},
 }
 
-// momentAfter is the moment after now that someone has typed: in one of those forms, or as a duration.
-func momentAfter(now time.Time, text string) (time.Time, error) {
-	left, err := time.ParseDuration(text)
-	at := now.Add(left)
-	for _, form := range untilForms {
+// parseUntil parses a duration, or a time in one of untilLayouts. The result must be after now.
+func parseUntil(now time.Time, text string) (time.Time, error) {
+	d, err := time.ParseDuration(text)
+	at := now.Add(d)
+	for _, form := range untilLayouts {
 		if err == nil {
 			break
 		}
@@ -155,8 +155,8 @@ func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
 	}
 }
 
-// resumeJSON is what queue resume writes.
+// resumeJSON is the JSON output of "lockctl queue resume".
 type resumeJSON struct {
 	output.Header
-	Resumed bool `json:"resumed"` // it was paused
+	Resumed bool `json:"resumed"` // false if the queue was not paused
 }

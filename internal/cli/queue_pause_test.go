@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMomentAfter(t *testing.T) {
+func TestParseUntil(t *testing.T) {
 	t.Parallel()
 	zone := time.FixedZone("local", 3600)
 	now := time.Date(2026, 2, 28, 15, 4, 5, 0, zone)
@@ -17,12 +17,12 @@ func TestMomentAfter(t *testing.T) {
 		"2026-03-01 08:00": "2026-03-01T08:00:00+01:00", "2026-03-01T08:00": "2026-03-01T08:00:00+01:00",
 		"2026-03-01T08:00:00Z": "2026-03-01T09:00:00+01:00", "2026-03-01T08:00+02:00": "2026-03-01T07:00:00+01:00",
 	} {
-		at, err := momentAfter(now, text)
+		at, err := parseUntil(now, text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, at.In(zone).Format(time.RFC3339), text)
 	}
 	for _, text := range []string{"", "noon", "25:00", "-1h", "0s", "2026-02-28 15:04", "2026-02-28T14:04:05Z"} {
-		_, err := momentAfter(now, text)
+		_, err := parseUntil(now, text)
 		require.Error(t, err, text)
 	}
 }

@@ -66,25 +66,22 @@ is not retried.`,
 	return cmd
 }
 
-// writePut tells what became of an item that was put.
-func writePut(env *cmdutil.Env, named output.Header, result recipes.PutResult, now time.Time) error {
+// writePut reports the result of adding an item.
+func writePut(env *cmdutil.Env, header output.Header, result recipes.PutResult, now time.Time) error {
 	if !result.Added {
 		env.Logf("queue %q already contains item %s%s, so nothing was added; use --replace to replace it",
-			named.Name, termtext.Escape(result.ID), fate(result.Found, now))
+			header.Name, termtext.Escape(result.ID), describeItemState(result.Found, now))
 	}
-	if !env.JSON() {
-		return output.WriteLine(env, result.ID)
-	}
-	out := putJSON{Header: named, ID: result.ID, Added: result.Added}
+	out := putJSON{Header: header, ID: result.ID, Added: result.Added}
 	if result.Found != nil {
 		found := statejson.NewItem(result.Found, now)
 		out.Found = &found
 	}
-	return output.WriteJSON(env, out)
+	return writeResult(env, result.ID, out)
 }
 
-// fate says what becomes of an item that was found, or nothing if that is not known.
-func fate(item *recipes.ItemInfo, now time.Time) string {
+// describeItemState returns a parenthetical remark about an existing item's state, or "" if item is nil.
+func describeItemState(item *recipes.ItemInfo, now time.Time) string {
 	if item == nil {
 		return ""
 	}
@@ -97,10 +94,10 @@ func fate(item *recipes.ItemInfo, now time.Time) string {
 	return " (waiting for a worker)"
 }
 
-// putJSON is what queue put writes.
+// putJSON is the JSON output of "lockctl queue put".
 type putJSON struct {
 	output.Header
 	ID    string          `json:"id"`
 	Added bool            `json:"added"`
-	Found *statejson.Item `json:"found,omitempty"` // the item of that ID that the queue had
+	Found *statejson.Item `json:"found,omitempty"` // the existing item with the same ID
 }

@@ -89,14 +89,14 @@ type takeOptions struct {
 	maxAttempts int
 }
 
-func (o *takeOptions) parse(args []string, dash int, given func(flag string) bool) error {
-	if err := parseRunArgs(&o.Options, "queue take NAME", "queue", args, dash, given); err != nil {
+func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	if err := parseRunArgs(&o.Options, "queue take NAME", "queue", args, dash, isSet); err != nil {
 		return err
 	}
 	switch {
 	case len(o.Command) == 0 && !o.ack:
 		return cmdutil.UsageErrorf("specify a command after \"--\" to process the item, or use --ack to print and remove it")
-	case o.ack && (given("finish") || given("max-run")):
+	case o.ack && (isSet("finish") || isSet("max-run")):
 		return cmdutil.UsageErrorf("--finish and --max-run require a command and cannot be combined with --ack")
 	case len(o.Command) > 0 && o.ack:
 		return cmdutil.UsageErrorf("--ack cannot be combined with a command; the item is acknowledged when the command exits with code 0")
@@ -105,10 +105,10 @@ func (o *takeOptions) parse(args []string, dash int, given func(flag string) boo
 	case o.maxAttempts < 1:
 		return cmdutil.UsageErrorf("--max-attempts must be at least 1, not %d", o.maxAttempts)
 	}
-	return checkAttemptFlags(o.AttemptOptions, given)
+	return checkAttemptFlags(o.AttemptOptions, isSet)
 }
 
-// runQueueTake works on one item, or with --follow on one after the other.
+// runQueueTake processes one item or, with --follow, keeps processing items.
 func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err error) {
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
@@ -129,6 +129,6 @@ func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err err
 		r.Env.NotifyReady("")
 		return w.follow(ctx)
 	}
-	_, err = w.one(ctx)
+	_, err = w.processNext(ctx)
 	return err
 }

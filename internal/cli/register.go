@@ -26,9 +26,20 @@ printed without quotes, and any other value as JSON. On a terminal, control char
 Exits with code 75 if the register has no value.`,
 		Example: `  lockctl get config/limit`,
 		Args:    nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return runGet(cmd.Context(), env, args[0])
-		},
+		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			r, err := recipes.NewRegister[json.RawMessage](c.Recipes, args[0])
+			if err != nil {
+				return err
+			}
+			v, err := r.Get(ctx)
+			switch {
+			case err != nil:
+				return err
+			case v.Version == 0:
+				return cmdutil.Errorf(cmdutil.ExitNotAcquired, "register %q has no value", args[0])
+			}
+			return writeResult(env, output.CompactValue(v.Value), newRegisterJSON(c, args[0], v))
+		}),
 	}
 }
 
@@ -90,27 +101,7 @@ Exits with code 75 if the version does not match.`,
 	return cmd
 }
 
-func runGet(ctx context.Context, env *cmdutil.Env, name string) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	r, err := recipes.NewRegister[json.RawMessage](c.Recipes, name)
-	if err != nil {
-		return err
-	}
-	v, err := r.Get(ctx)
-	switch {
-	case err != nil:
-		return err
-	case v.Version == 0:
-		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "register %q has no value", name)
-	}
-	return writeRegister(env, c, name, v, output.CompactValue(v.Value))
-}
-
-// runSet writes the value of a register, if it is still at the version, nil for any.
+// runSet sets the value of a register. If version is not nil, the register must be at that version.
 func runSet(ctx context.Context, env *cmdutil.Env, name string, data json.RawMessage, version *uint64) (err error) {
 	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
@@ -118,7 +109,7 @@ func runSet(ctx context.Context, env *cmdutil.Env, name string, data json.RawMes
 	}
 	defer c.Close(&err)
 	o := newOperator(env, c)
-	o.Silent = !cmdutil.IsTerminal(env.Stderr) // scripts write registers all the time
+	o.Silent = !cmdutil.IsTerminal(env.Stderr) // writes by scripts would flood the audit log
 	v, err := o.SetValue(ctx, name, data, version, "")
 	switch {
 	case err != nil && version != nil:
@@ -126,24 +117,17 @@ func runSet(ctx context.Context, env *cmdutil.Env, name string, data json.RawMes
 	case err != nil:
 		return err
 	}
-	return writeRegister(env, c, name, v, statejson.Token(v.Version))
+	return writeResult(env, statejson.Token(v.Version), newRegisterJSON(c, name, v))
 }
 
-type registerValue = recipes.Versioned[json.RawMessage]
-
-// writeRegister writes the text, and all there is with -o json.
-func writeRegister(env *cmdutil.Env, c *backend.Conn, name string, v registerValue, text string) error {
-	if !env.JSON() {
-		return output.WriteLine(env, text)
-	}
-	by := v.By
-	return output.WriteJSON(env, registerJSON{
+func newRegisterJSON(c *backend.Conn, name string, v recipes.Versioned[json.RawMessage]) registerJSON {
+	return registerJSON{
 		Header:  output.NewHeader(c, name),
-		Version: statejson.Token(v.Version), Value: v.Value, By: &by, At: statejson.Time(v.At),
-	})
+		Version: statejson.Token(v.Version), Value: v.Value, By: &v.By, At: statejson.Time(v.At),
+	}
 }
 
-// registerJSON is a register: what get, set and cas write.
+// registerJSON is the JSON output of get, set and cas.
 type registerJSON struct {
 	output.Header
 	Version string          `json:"version"`

@@ -36,7 +36,7 @@ func errorMessage(err error) string {
 	return text
 }
 
-// fieldFlags are the flags that set fields of options.
+// fieldFlags maps the fields of the libraries' options to the flags that set them.
 var fieldFlags = map[string]string{
 	"PutOptions.ID":        "--id",
 	"Options.BasePath":     "--base-path",

@@ -28,7 +28,7 @@ func TestConsoleWithoutHistory(t *testing.T) {
 		http.Error(w, "This console does not record history. To enable history, start it with --record.", http.StatusNotFound)
 	}))
 	defer server.Close()
-	code, _, errs := run(t, nil, "history", "--record", server.URL)
+	code, _, stderr := run(t, nil, "history", "--record", server.URL)
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Equal(t, "lockctl: the console at "+server.URL+" does not record history; start it with --record\n", errs)
+	require.Equal(t, "lockctl: the console at "+server.URL+" does not record history; start it with --record\n", stderr)
 }

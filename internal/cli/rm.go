@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// removeTimeout bounds a removal: a queue can have many items.
+// removeTimeout limits a removal. It is long because a queue can have many items.
 const removeTimeout = time.Minute
 
 func newRmCommand(env *cmdutil.Env) *cobra.Command {
@@ -31,24 +31,19 @@ Exits with code 75, without deleting the object, if the object is in use.`,
 		Example: `  lockctl rm config/old
   lockctl rm emails --kind queue`,
 		Args: nameArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return runRm(cmd.Context(), env, args[0], kinds, reason)
-		},
+		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			return runRm(ctx, env, c, args[0], kinds, reason)
+		}),
 	}
 	cmd.Flags().Var(&kinds, "kind", "`KIND` of object to delete, if several objects share the name: "+kindNames())
 	addReasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
 
-func runRm(ctx context.Context, env *cmdutil.Env, name string, kinds []recipes.Kind, reason string) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.NoTimeout)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	asking, done := context.WithTimeout(ctx, backend.RequestTimeout)
-	defer done()
-	objects, err := c.Recipes.Objects(asking, recipes.Filter{Kinds: kinds, Name: name})
+func runRm(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string, kinds []recipes.Kind, reason string) error {
+	readCtx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
+	defer cancel()
+	objects, err := c.Recipes.Objects(readCtx, recipes.Filter{Kinds: kinds, Name: name})
 	if err != nil {
 		return err
 	}
@@ -69,10 +64,10 @@ func runRm(ctx context.Context, env *cmdutil.Env, name string, kinds []recipes.K
 		}
 		return cmdutil.UsageErrorf("several objects are named %q; choose one with --kind: %s", name, strings.Join(found, ", "))
 	}
-	removing, done := context.WithTimeout(ctx, removeTimeout)
-	defer done()
+	removeCtx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
 	for _, o := range objects {
-		if err := newOperator(env, c).Remove(removing, o, reason); err != nil {
+		if err := newOperator(env, c).Remove(removeCtx, o, reason); err != nil {
 			return conflictAsNotAcquired(err)
 		}
 	}

@@ -8,12 +8,13 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
 // newRootCommand returns the command tree. The global flags are stored in env.
 func newRootCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.Command {
-	var showsVersion bool
+	var showVersion bool
 	root := &cobra.Command{
 		Use:   "lockctl",
 		Short: "Distributed locks, leader election, jobs, queues and rate limits",
@@ -37,14 +38,14 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if showsVersion {
-				return writeVersion(env)
+			if showVersion {
+				return output.WriteLine(env, versionLine())
 			}
 			return cmd.Help()
 		},
 	}
 	// cobra's own version flag uses text/template, which prevents the linker from removing unused methods.
-	root.Flags().BoolVarP(&showsVersion, "version", "v", false, "print the version")
+	root.Flags().BoolVarP(&showVersion, "version", "v", false, "print the version")
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&env.Backends, "backend", nil,
 		"backend `URL`, such as etcd://host:2379/root or zk://host:2181/root; use NAME=URL to name the backend\n"+
@@ -64,7 +65,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.SetHelpCommandGroupID(setupGroup)
 	root.SetCompletionCommandGroupID(setupGroup)
 	customizeBuiltins(root)
-	completeNames(env, root, nameKinds())
+	addCompletions(env, root, completionKinds())
 	help.DescribeFlags(root)
 	return root
 }
@@ -72,7 +73,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 // setupGroup is the title of the help group that includes cobra's built-in commands.
 const setupGroup = "Setup commands"
 
-// customizeBuiltins rewords cobra's help and completion commands, and makes them reject arguments that they would ignore.
+// customizeBuiltins rewords cobra's help and completion commands, and makes them reject unexpected arguments.
 func customizeBuiltins(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -103,13 +104,13 @@ const csvAnnotation = "lockctl_csv"
 func allowCSV(cmd *cobra.Command) { cmd.Annotations = map[string]string{csvAnnotation: ""} }
 
 func checkOutput(env *cmdutil.Env, cmd *cobra.Command) error {
-	_, tables := cmd.Annotations[csvAnnotation]
+	_, supportsCSV := cmd.Annotations[csvAnnotation]
 	switch {
-	case env.Format == cmdutil.FormatText, env.Format == cmdutil.FormatJSON, env.Format == cmdutil.FormatCSV && tables:
+	case env.Format == cmdutil.FormatText, env.Format == cmdutil.FormatJSON, env.Format == cmdutil.FormatCSV && supportsCSV:
 		return nil
 	case env.Format == cmdutil.FormatCSV:
 		return cmdutil.UsageErrorf("-o csv is supported only by history and stats; use text or json")
-	case tables:
+	case supportsCSV:
 		return cmdutil.UsageErrorf("unknown output format %q: expected text, json or csv", env.Format)
 	}
 	return cmdutil.UsageErrorf("unknown output format %q: expected text or json", env.Format)

@@ -24,39 +24,39 @@ func TestPostgresSchemas(t *testing.T) {
 	batch := strings.Replace(database, "://postgres@", "://batch@", 1)
 	hold := []string{"hold", "deploy", "--", "true"}
 
-	code, errs := runAlone(t, batch, hold...)
+	code, stderr := runSubprocess(t, batch, hold...)
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, "table=web.distributed_locks")
+	require.Contains(t, stderr, "table=web.distributed_locks")
 
-	code, errs = runAlone(t, batch, "ls")
+	code, stderr = runSubprocess(t, batch, "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, "table=web.distributed_locks")
-	require.NotContains(t, errs, "the first lock", "which is refused")
+	require.Contains(t, stderr, "table=web.distributed_locks")
+	require.NotContains(t, stderr, "the first lock", "acquiring a lock would not create the table")
 
-	_, errs = runAlone(t, batch+"&search_path=batch", "ls")
-	require.Contains(t, errs, "the first lock")
+	_, stderr = runSubprocess(t, batch+"&search_path=batch", "ls")
+	require.Contains(t, stderr, "the first lock")
 
-	code, errs = runAlone(t, batch+"&table=web.other", hold...)
+	code, stderr = runSubprocess(t, batch+"&table=web.other", hold...)
 	require.Equal(t, cmdutil.ExitDenied, code)
-	require.Contains(t, errs, "permission denied for schema web")
+	require.Contains(t, stderr, "permission denied for schema web")
 
 	_, err = db.Exec("REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE TABLE batch.orders (id int); GRANT ALL ON batch.orders TO batch")
 	require.NoError(t, err)
-	code, errs = runAlone(t, batch+"&table=public.locks", hold...)
+	code, stderr = runSubprocess(t, batch+"&table=public.locks", hold...)
 	require.Equal(t, cmdutil.ExitDenied, code)
-	require.Regexp(t, `cannot create the lock table public\.locks: permission denied for schema public: .*Migrate.*DDL`, errs)
+	require.Regexp(t, `cannot create the lock table public\.locks: permission denied for schema public: .*Migrate.*DDL`, stderr)
 
-	code, errs = runAlone(t, batch+"&table=batch.orders", "ls")
+	code, stderr = runSubprocess(t, batch+"&table=batch.orders", "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
-	require.Contains(t, errs, "not a lock table")
+	require.Contains(t, stderr, "not a lock table")
 
-	code, errs = runAlone(t, batch+"&table=batch.distributed_locks", hold...)
+	code, stderr = runSubprocess(t, batch+"&table=batch.distributed_locks", hold...)
 	require.Equal(t, cmdutil.ExitOK, code)
-	require.Empty(t, errs)
+	require.Empty(t, stderr)
 
 	for _, args := range [][]string{hold, {"ls"}} {
-		code, errs = runAlone(t, batch, args...)
+		code, stderr = runSubprocess(t, batch, args...)
 		require.Equal(t, cmdutil.ExitOK, code)
-		require.Contains(t, errs, "locks in batch.distributed_locks do not exclude locks in web.distributed_locks")
+		require.Contains(t, stderr, "locks in batch.distributed_locks do not exclude locks in web.distributed_locks")
 	}
 }

@@ -2,7 +2,7 @@ package cli
 
 import (
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,35 +19,33 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
-// A scriptService is what the scripts run against.
-type scriptService struct {
+// A scriptBackend describes the backend that scripts run against. All fields are optional.
+type scriptBackend struct {
 	scheme string
 	addr   string
 	expire func(t testing.TB, sessionID string)
-	// plant puts an entry into a lock's queue behind lockctl's back. It may be nil.
+	// plant writes an entry directly into a lock's wait queue.
 	plant func(t testing.TB, root, name, value string)
-	// litter stores rubbish beside all that an object of that name has. It may be nil.
+	// litter stores malformed copies of the named object.
 	litter func(t testing.TB, root, name string)
-	// fixed is the URL of each script's backend, in its directory, where that is not made
-	// of the scheme, the address and a root. It may be nil.
-	fixed func(dir string, addr string) string
-	// env is what the service needs in the environment of the commands.
+	// customURL returns the backend URL for the script in dir, for URLs that are not just a scheme, address and root.
+	customURL func(dir string, addr string) string
+	// env holds environment variables that lockctl needs for this backend.
 	env map[string]string
 }
 
-// url is the URL of a script's backend at an address: the service's own, or that of a link.
-func (s scriptService) url(env *testscript.Env, addr string, root int64, ttl string) string {
-	if s.fixed != nil {
-		return s.fixed(env.WorkDir, addr)
+// url returns a script's backend URL. addr is the address of the server or of a link to it.
+func (s scriptBackend) url(env *testscript.Env, addr string, root int64, ttl string) string {
+	if s.customURL != nil {
+		return s.customURL(env.WorkDir, addr)
 	}
 	return fmt.Sprintf("%s://%s/script%d?ttl=%s", s.scheme, addr, root, ttl)
 }
 
-// runScripts runs scripts of testdata against the service, at the same time. Each has a root of
-// its own, in LOCKCTL_BACKEND, a link that it can stall, in $LINK, free ports, in $PORT1 to $PORT3,
-// and an address at which nobody answers, in $NOBODY. Patterns are those of filepath.Glob, without
-// the ending.
-func runScripts(t *testing.T, s scriptService, patterns ...string) {
+// runScripts concurrently runs the scripts in testdata that match the glob patterns, which omit ".txtar". Each script
+// gets its own root in $LOCKCTL_BACKEND, a link that it can stall in $LINK, free ports in $PORT1 to $PORT3, and an
+// address that refuses connections in $NOBODY.
+func runScripts(t *testing.T, s scriptBackend, patterns ...string) {
 	t.Helper()
 	var files []string
 	for _, pattern := range patterns {
@@ -74,11 +72,15 @@ func runScripts(t *testing.T, s scriptService, patterns ...string) {
 	})
 }
 
-// setUp makes what a script uses: its environment, a link, and what it starts.
-func (s scriptService) setUp(env *testscript.Env, root int64) error {
+// setUp prepares a script's environment and registers its cleanup.
+func (s scriptBackend) setUp(env *testscript.Env, root int64) error {
 	started := processes{}
-	env.Defer(started.kill)
-	env.Values["service"], env.Values["started"] = s, started
+	env.Defer(func() {
+		for _, p := range started {
+			p.kill()
+		}
+	})
+	env.Values["backend"], env.Values["started"] = s, started
 	if s.addr != "" {
 		link, err := faultlink.New(s.addr)
 		if err != nil {
@@ -102,23 +104,23 @@ func (s scriptService) setUp(env *testscript.Env, root int64) error {
 		}
 		env.Setenv(fmt.Sprintf("PORT%d", i+1), strconv.Itoa(port))
 	}
-	nobody, free, err := reserve(0)
+	closedAddr, free, err := reservePort(0)
 	if err != nil {
 		return err
 	}
 	env.Defer(free)
-	env.Setenv("NOBODY", nobody)
+	env.Setenv("NOBODY", closedAddr)
 	return nil
 }
 
-// reserve takes a port of the loopback interface, 0 for any, without listening there: who connects
-// is refused, and no other program gets the port until it is freed.
-func reserve(port int) (addr string, free func(), err error) {
+// reservePort binds a loopback port, or any free one if port is 0, without listening on it. Connections to the port are
+// refused, and no other program can use it until free is called.
+func reservePort(port int) (addr string, free func(), err error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
 	if err != nil {
 		return "", nil, err
 	}
-	free = func() { _ = unix.Close(fd) } // nothing was sent
+	free = func() { _ = unix.Close(fd) }
 	unix.CloseOnExec(fd)
 	if err := unix.Bind(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		free()
@@ -132,29 +134,18 @@ func reserve(port int) (addr string, free func(), err error) {
 	return fmt.Sprintf("127.0.0.1:%d", name.(*unix.SockaddrInet4).Port), free, nil
 }
 
-// scriptCondition knows default-free: nothing serves at lockctl's default address, nor will
-// until the test ends; and etcdctl: it is installed, which CI takes for granted.
+// scriptCondition evaluates a script's custom conditions.
 func scriptCondition(t *testing.T, name string) (bool, error) {
 	switch name {
-	case "default-free":
-	case "etcdctl":
+	case "default-free": // nothing listens on lockctl's default address, and nothing will until the test ends
+		_, free, err := reservePort(int(netip.MustParseAddrPort(backend.DevAddress).Port()))
+		if err == nil {
+			t.Cleanup(free)
+		}
+		return err == nil, nil
+	case "etcdctl": // etcdctl is installed; CI must have it
 		_, err := exec.LookPath(name)
 		return err == nil || os.Getenv("CI") != "", nil
-	default:
-		return false, fmt.Errorf("unknown condition %q", name)
 	}
-	_, text, err := net.SplitHostPort(backend.DevAddress)
-	if err != nil {
-		return false, err
-	}
-	port, err := strconv.Atoi(text)
-	if err != nil {
-		return false, err
-	}
-	_, free, err := reserve(port)
-	if err != nil {
-		return false, nil // another program has it
-	}
-	t.Cleanup(free)
-	return true, nil
+	return false, fmt.Errorf("unknown condition %q", name)
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"strconv"
 
@@ -18,7 +17,7 @@ func newSemaphoreCommand(env *cmdutil.Env) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:     "semaphore NAME [NUMBER]",
-		Aliases: []string{"permits"}, // what it was called first
+		Aliases: []string{"permits"}, // the command's former name
 		Short:   "Print or change the limit of a semaphore",
 		Long: `Print the limit of a semaphore (its total number of permits), or set it to NUMBER. To acquire
 permits, use "lockctl hold" with --at-most or --permits.
@@ -46,7 +45,7 @@ Exits with code 75 if no limit has been set.`,
 	return cmd
 }
 
-// runSemaphore prints the limit, or changes it if it is not 0.
+// runSemaphore sets the semaphore's limit, unless limit is 0, and then prints it.
 func runSemaphore(ctx context.Context, env *cmdutil.Env, name string, limit int, reason string) (err error) {
 	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
@@ -56,19 +55,15 @@ func runSemaphore(ctx context.Context, env *cmdutil.Env, name string, limit int,
 	if limit > 0 {
 		err = newOperator(env, c).SetPermits(ctx, name, limit, reason)
 	} else {
-		limit, err = permits(ctx, c.Recipes, name)
+		limit, err = readSemaphoreLimit(ctx, c.Recipes, name)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return conflictAsNotAcquired(err)
-	case env.JSON():
-		return output.WriteJSON(env, semaphoreJSON{output.NewHeader(c, name), limit})
 	}
-	_, err = fmt.Fprintln(env.Stdout, limit)
-	return err
+	return writeResult(env, strconv.Itoa(limit), semaphoreJSON{output.NewHeader(c, name), limit})
 }
 
-func permits(ctx context.Context, client *recipes.Client, name string) (int, error) {
+func readSemaphoreLimit(ctx context.Context, client *recipes.Client, name string) (int, error) {
 	s, err := client.Semaphore(name, 0, nil)
 	if err != nil {
 		return 0, err
@@ -76,7 +71,7 @@ func permits(ctx context.Context, client *recipes.Client, name string) (int, err
 	return s.Limit(ctx)
 }
 
-// semaphoreJSON is what semaphore writes.
+// semaphoreJSON is the JSON output of "lockctl semaphore".
 type semaphoreJSON struct {
 	output.Header
 	Limit int `json:"limit"`

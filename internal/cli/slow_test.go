@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -19,9 +18,9 @@ import (
 	"github.com/lockctl/lockctl/zk"
 )
 
-// TestManyLocks lists more locks than a slow service tells of in the time for one answer, and
-// gives up when it answers no more.
-func TestManyLocks(t *testing.T) {
+// TestLsWaitsWhileBackendIsResponsive checks that a listing may take longer than the request timeout, but is canceled
+// if the backend stops responding.
+func TestLsWaitsWhileBackendIsResponsive(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
 	addr := server.Addrs()[0]
@@ -33,10 +32,7 @@ func TestManyLocks(t *testing.T) {
 		locks = 160 // two round trips for each, 16 at a time
 	)
 	for i := range locks {
-		m, err := client.Mutex(fmt.Sprint("job-", i), nil)
-		require.NoError(t, err)
-		_, err = m.Lock(testwait.Within(t))
-		require.NoError(t, err)
+		acquireMutex(t, client, fmt.Sprint("job-", i))
 	}
 	link, err := faultlink.New(addr)
 	require.NoError(t, err)
@@ -44,8 +40,8 @@ func TestManyLocks(t *testing.T) {
 	link.Delay(delay, 0)
 	env := []string{"LOCKCTL_BACKEND=zk://" + link.Addr()}
 	start := time.Now()
-	code, out, errs := run(t, env, "ls", "job-", "-o", "json")
-	require.Zero(t, code, errs)
+	code, out, stderr := run(t, env, "ls", "job-", "-o", "json")
+	require.Zero(t, code, stderr)
 	require.Equal(t, locks, strings.Count(out, "\n"))
 	require.Greater(t, time.Since(start), backend.RequestTimeout)
 
@@ -56,19 +52,17 @@ func TestManyLocks(t *testing.T) {
 	require.ErrorIs(t, interrupt.Cause(ctx, ctx.Err()), recipes.ErrUnavailable)
 }
 
-// TestManyDeadLetters removes more dead letters than a slow service does in the time
-// for one.
-func TestManyDeadLetters(t *testing.T) {
+// TestQueueRmOutlastsRequestTimeout removes more dead letters than a slow backend can handle within one request
+// timeout.
+func TestQueueRmOutlastsRequestTimeout(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	client, err := etcd.Dial(t.Context(), "etcd://"+server.Addr(), nil)
-	require.NoError(t, err)
-	defer client.Close()
+	client := dialEtcd(t, "etcd://"+server.Addr())
 	q, err := recipes.NewQueue[int](client, "jobs", &recipes.QueueOptions{MaxAttempts: 1})
 	require.NoError(t, err)
 	const delay = 300 * time.Millisecond
 	args := []string{"queue", "rm", "jobs"}
-	for i := range int(backend.RequestTimeout/(2*delay)) + 1 { // each takes a round trip at least
+	for i := range int(backend.RequestTimeout/(2*delay)) + 1 { // each removal takes at least one round trip
 		id, err := q.Put(t.Context(), i, &recipes.PutOptions{ID: fmt.Sprint("item-", i)})
 		require.NoError(t, err)
 		item, err := q.Take(t.Context())
@@ -84,8 +78,8 @@ func TestManyDeadLetters(t *testing.T) {
 	require.NoError(t, err)
 	defer link.Close()
 	link.Delay(delay, 0)
-	code, _, errs := run(t, []string{"LOCKCTL_BACKEND=etcd://" + link.Addr()}, args...)
-	require.Zero(t, code, errs)
+	code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=etcd://" + link.Addr()}, args...)
+	require.Zero(t, code, stderr)
 	dead, err = q.DeadLetters(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, dead)

@@ -43,12 +43,12 @@ released or lost), so the text output omits outcomes with a count of zero.
 			return runStats(cmd.Context(), env, o.record, q)
 		},
 	}
-	o.add(cmd)
+	o.addFlags(cmd)
 	return cmd
 }
 
-func runStats(ctx context.Context, env *cmdutil.Env, from string, q record.Query) (err error) {
-	ctx, r, err := history.Open(ctx, env, from)
+func runStats(ctx context.Context, env *cmdutil.Env, sourceURL string, q record.Query) (err error) {
+	ctx, r, err := history.Open(ctx, env, sourceURL)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func runStats(ctx context.Context, env *cmdutil.Env, from string, q record.Query
 	return err
 }
 
-// unknownOutcomes describes how many holds ended in an unknown way, or returns "" if it finds none. [record.Stats] has no
-// such count, so it reads the newest holds. The result is a lower bound if it cannot read all of them.
+// unknownOutcomes describes how many holds ended in an unknown way, or returns "" if it finds none. [record.Stats] has
+// no such count, so it reads the newest holds. The result is a lower bound if it cannot read all of them.
 func unknownOutcomes(ctx context.Context, source record.Source, q record.Query) string {
 	q.Limit = outcomeSample + 1
 	read, unknown, bound := 0, 0, ""

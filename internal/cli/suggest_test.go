@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-func TestGuessedCommands(t *testing.T) {
+func TestUnknownCommandSuggestions(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"run x -- true":              `unknown command "run"; use "lockctl hold NAME -- CMD"`,
@@ -47,11 +47,11 @@ func TestGuessedCommands(t *testing.T) {
 		"lock list":                  `has no subcommands`,
 		"lock acquire x -- true":     `use "lockctl hold acquire" for a lock named "acquire"`,
 	} {
-		code, out, errs := run(t, nil, strings.Fields(line)...)
+		code, out, stderr := run(t, nil, strings.Fields(line)...)
 		assert.Equal(t, cmdutil.ExitUsage, code, line)
 		assert.Empty(t, out, line)
-		assert.Contains(t, errs, want, line)
-		assert.Equal(t, 1, strings.Count(errs, "\n"), line)
+		assert.Contains(t, stderr, want, line)
+		assert.Equal(t, 1, strings.Count(stderr, "\n"), line)
 	}
 }
 
@@ -99,8 +99,8 @@ func TestFlagAdvice(t *testing.T) {
 		"unknown flag: --wait; use --timeout DURATION to limit the wait; see":   {"hold", "z", "--wait", "5s"},
 		"unknown flag: --force; see":                                            {"rm", "z", "--force"},
 	} {
-		code, _, errs := run(t, nil, args...)
+		code, _, stderr := run(t, nil, args...)
 		require.Equal(t, cmdutil.ExitUsage, code)
-		require.Contains(t, errs, want)
+		require.Contains(t, stderr, want)
 	}
 }

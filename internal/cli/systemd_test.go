@@ -9,9 +9,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// scriptSystemd is "systemd FILE": what commands tell systemd from now on is written there, a line each.
+// scriptSystemd implements "systemd FILE", which writes each subsequent sd_notify message to FILE as a line.
 func scriptSystemd(ts *testscript.TestScript, _ bool, args []string) {
-	dir, err := os.MkdirTemp("", "") // the names of sockets are short
+	dir, err := os.MkdirTemp("", "") // socket paths have a short length limit
 	ts.Check(err)
 	socket, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
 	ts.Check(err)
@@ -26,11 +26,11 @@ func scriptSystemd(ts *testscript.TestScript, _ bool, args []string) {
 			if err != nil {
 				return
 			}
-			_, _ = file.WriteString(string(message[:n]) + "\n") // the script misses it
+			_, _ = file.WriteString(string(message[:n]) + "\n") // the script fails if the line is missing
 		}
 	})
 	ts.Defer(func() {
-		_ = socket.Close() // which ends the reading
+		_ = socket.Close() // unblocks ReadFrom
 		reading.Wait()
 		_ = os.RemoveAll(dir)
 	})

@@ -1,8 +1,7 @@
 package cli
 
 import (
-	"os"
-	"os/exec"
+	"io"
 	"strings"
 	"sync"
 	"syscall"
@@ -12,150 +11,132 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/ptytest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// screenText collects what a terminal was sent.
-type screenText struct {
-	mu   sync.Mutex
-	text strings.Builder
+// A terminal is a pseudoterminal that records the output of lockctl processes.
+type terminal struct {
+	ptytest.PTY
+	t       *testing.T
+	backend string
+	reading sync.WaitGroup
+
+	mu     sync.Mutex
+	screen strings.Builder
 }
 
-func (s *screenText) read(pty ptytest.PTY) {
-	buf := make([]byte, 4096)
-	for {
-		n, err := pty.Master.Read(buf)
-		s.mu.Lock()
-		s.text.Write(buf[:n])
-		s.mu.Unlock()
-		if err != nil {
-			return // the other side was closed
-		}
-	}
+// newTerminal starts an etcd server, and returns a terminal and a client for it.
+func newTerminal(t *testing.T) (*terminal, *recipes.Client) {
+	url := "etcd://" + etcdtest.Start(t).Addr()
+	client := dialEtcd(t, url)
+	term := &terminal{PTY: ptytest.Open(t), t: t, backend: url}
+	term.reading.Go(func() { _, _ = io.Copy(term, term.Master) }) // fails when the other side is closed
+	return term, client
 }
 
-func (s *screenText) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.text.String()
+func (term *terminal) Write(p []byte) (int, error) {
+	term.mu.Lock()
+	defer term.mu.Unlock()
+	return term.screen.Write(p)
 }
 
-// TestWatchOnTerminal looks at the table as it is drawn.
-func TestWatchOnTerminal(t *testing.T) {
-	t.Parallel()
-	server := etcdtest.Start(t)
-	url := "etcd://" + server.Addr()
-	client, err := etcd.Dial(t.Context(), url, nil)
-	require.NoError(t, err)
-	defer client.Close()
+func (term *terminal) output() string {
+	term.mu.Lock()
+	defer term.mu.Unlock()
+	return term.screen.String()
+}
 
-	pty := ptytest.Open(t)
-	pty.Resize(t, 120, 20)
-	self, err := os.Executable()
-	require.NoError(t, err)
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), "NO_COLOR=1", "LOCKCTL_TEST_ARGS=--backend "+url+" watch")
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Terminal, pty.Terminal, pty.Terminal
+// start starts lockctl with this controlling terminal. The returned function waits for the exit code.
+func (term *terminal) start(args string, env ...string) (wait func() int) {
+	cmd := lockctlCommand(term.t, term.backend, strings.Fields(args)...)
+	cmd.Env = append(cmd.Env, env...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = term.Terminal, term.Terminal, term.Terminal
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	require.NoError(t, cmd.Start())
-	var seen screenText
-	var reading sync.WaitGroup
-	reading.Go(func() { seen.read(pty) })
-	shows := func(text string) {
-		t.Helper()
-		require.Eventually(t, func() bool { return strings.Contains(seen.String(), text) }, patience, 10*time.Millisecond, text)
+	require.NoError(term.t, cmd.Start())
+	return func() int {
+		_ = cmd.Wait() // the caller checks the exit code
+		return cmd.ProcessState.ExitCode()
 	}
-
-	shows("0 objects  live")
-	mutex, err := client.Mutex("on/screen", nil)
-	require.NoError(t, err)
-	hold, err := mutex.Lock(t.Context())
-	require.NoError(t, err)
-	shows("on/screen")
-	require.NoError(t, hold.Unlock(t.Context()))
-	pty.Type(t, "\x03") // Ctrl-C
-	require.NoError(t, cmd.Wait())
-	shows("\x1b[?25h\x1b[?1049l")            // shows the cursor and leaves the alternate screen
-	require.NoError(t, pty.Terminal.Close()) // ends the reading
-	reading.Wait()
-	require.True(t, strings.HasPrefix(seen.String(), "\x1b[?1049h\x1b[?25l"))
-	require.NotContains(t, seen.String(), "\x1b[1m", "NO_COLOR is set")
 }
 
-// TestBreakAtTerminal types the lock's name, wrong at first, after another holder
-// has come in between, and in the end right.
-func TestBreakAtTerminal(t *testing.T) {
-	t.Parallel()
-	server := etcdtest.Start(t)
-	url := "etcd://" + server.Addr()
-	client, err := etcd.Dial(t.Context(), url, nil)
-	require.NoError(t, err)
-	defer client.Close()
-	mutex, err := client.Mutex("job", nil)
-	require.NoError(t, err)
-	hold, err := mutex.Lock(t.Context())
-	require.NoError(t, err)
+// await waits until text has appeared n times.
+func (term *terminal) await(text string, n int) {
+	term.t.Helper()
+	require.Eventually(term.t, func() bool { return strings.Count(term.output(), text) >= n }, waitTimeout, 10*time.Millisecond, text)
+}
 
-	pty := ptytest.Open(t)
-	var seen screenText
-	var reading sync.WaitGroup
-	reading.Go(func() { seen.read(pty) })
+// finish closes the terminal and returns all of its output.
+func (term *terminal) finish() string {
+	require.NoError(term.t, term.Terminal.Close())
+	term.reading.Wait()
+	return term.output()
+}
+
+const ctrlC = "\x03"
+
+func TestWatchDrawsTableOnTerminal(t *testing.T) {
+	t.Parallel()
+	term, client := newTerminal(t)
+	term.Resize(t, 120, 20)
+	wait := term.start("watch", "NO_COLOR=1")
+	term.await("0 objects  live", 1)
+	hold := acquireMutex(t, client, "on/screen")
+	term.await("on/screen", 1)
+	require.NoError(t, hold.Unlock(t.Context()))
+	term.Type(t, ctrlC)
+	require.Equal(t, cmdutil.ExitOK, wait())
+	term.await("\x1b[?25h\x1b[?1049l", 1) // shows the cursor and leaves the alternate screen
+	out := term.finish()
+	require.True(t, strings.HasPrefix(out, "\x1b[?1049h\x1b[?25l"))
+	require.NotContains(t, out, "\x1b[1m", "NO_COLOR is set")
+}
+
+// TestBreakConfirmationPrompt checks that a wrong name, a change of holder and Ctrl-C each leave the lock held, and
+// that the correct name breaks it.
+func TestBreakConfirmationPrompt(t *testing.T) {
+	t.Parallel()
+	term, client := newTerminal(t)
+	hold := acquireMutex(t, client, "job")
+	const prompt = "Type the name of the lock to break it (job): "
 	prompts := 0
-	breakJob := func(answer string, meanwhile func()) int {
-		self, err := os.Executable()
-		require.NoError(t, err)
-		cmd := exec.Command(self)
-		cmd.Env = append(os.Environ(), "LOCKCTL_TEST_ARGS=--backend "+url+" break job --reason hangs")
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Terminal, pty.Terminal, pty.Terminal
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-		require.NoError(t, cmd.Start())
+	breakJob := func(answer string, duringPrompt func()) int {
+		wait := term.start("break job --reason hangs")
 		prompts++
-		require.Eventually(t, func() bool {
-			return strings.Count(seen.String(), "Type the name of the lock to break it (job): ") == prompts
-		}, patience, 10*time.Millisecond)
-		meanwhile()
-		pty.Type(t, answer)
-		_ = cmd.Wait() // the exit code is looked at
-		return cmd.ProcessState.ExitCode()
+		term.await(prompt, prompts)
+		duringPrompt()
+		term.Type(t, answer)
+		return wait()
 	}
 
 	require.Equal(t, cmdutil.ExitNotAcquired, breakJob("jobs\n", func() {}))
 	require.NoError(t, hold.Context().Err())
 	require.Equal(t, cmdutil.ExitNotAcquired, breakJob("job\n", func() {
 		require.NoError(t, hold.Unlock(t.Context()))
-		hold, err = mutex.Lock(t.Context())
-		require.NoError(t, err)
+		hold = acquireMutex(t, client, "job")
 	}))
-	require.NoError(t, hold.Context().Err(), "it was not the one that was shown")
-	require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), breakJob("\x03", func() {}))
+	require.NoError(t, hold.Context().Err(), "only the hold shown in the prompt may be broken")
+	require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), breakJob(ctrlC, func() {}))
 	require.NoError(t, hold.Context().Err())
 	require.Equal(t, cmdutil.ExitOK, breakJob("job\n", func() {}))
 	<-hold.Context().Done()
 
-	require.NoError(t, pty.Terminal.Close()) // ends the reading
-	reading.Wait()
-	require.Contains(t, seen.String(), `lock "job" was not broken: the hold shown above has already ended`)
-	require.Contains(t, seen.String(), `holds lock "job" (entry `)
-	require.Contains(t, seen.String(), `lock "job" was not broken: the name you typed does not match`)
-	require.Equal(t, 1, strings.Count(seen.String(), `broke lock "job", which was held by`))
+	out := term.finish()
+	require.Equal(t, prompts, strings.Count(out, prompt))
+	require.Contains(t, out, `lock "job" was not broken: the hold shown above has already ended`)
+	require.Contains(t, out, `holds lock "job" (entry `)
+	require.Contains(t, out, `lock "job" was not broken: the name you typed does not match`)
+	require.Equal(t, 1, strings.Count(out, `broke lock "job", which was held by`))
 }
 
 // TestBreakWaiterThatAcquires checks the message for a waiter that acquires the lock during the prompt.
 func TestBreakWaiterThatAcquires(t *testing.T) {
 	t.Parallel()
-	url := "etcd://" + etcdtest.Start(t).Addr()
-	client, err := etcd.Dial(t.Context(), url, nil)
-	require.NoError(t, err)
-	defer client.Close()
-	first, err := client.Mutex("job", nil)
-	require.NoError(t, err)
+	term, client := newTerminal(t)
+	hold := acquireMutex(t, client, "job")
 	second, err := client.Mutex("job", &recipes.MutexOptions{Label: "second"})
-	require.NoError(t, err)
-	hold, err := first.Lock(t.Context())
 	require.NoError(t, err)
 	acquired := make(chan *recipes.Hold, 1)
 	go func() {
@@ -166,69 +147,42 @@ func TestBreakWaiterThatAcquires(t *testing.T) {
 	require.Eventually(t, func() bool {
 		lock, err = client.Inspect(t.Context(), "job")
 		return err == nil && len(lock.Waiters()) == 1
-	}, patience, 10*time.Millisecond)
+	}, waitTimeout, 10*time.Millisecond)
 
-	pty := ptytest.Open(t)
-	var seen screenText
-	var reading sync.WaitGroup
-	reading.Go(func() { seen.read(pty) })
-	self, err := os.Executable()
-	require.NoError(t, err)
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), "LOCKCTL_TEST_ARGS=--backend "+url+" break job --reason hangs --entry "+lock.Waiters()[0].ID)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Terminal, pty.Terminal, pty.Terminal
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	require.NoError(t, cmd.Start())
-	require.Eventually(t, func() bool { return strings.Contains(seen.String(), "Type the name") }, patience, 10*time.Millisecond)
+	wait := term.start("break job --reason hangs --entry " + lock.Waiters()[0].ID)
+	term.await("Type the name", 1)
 	require.NoError(t, hold.Unlock(t.Context()))
 	next := <-acquired
 	require.NotNil(t, next)
-	pty.Type(t, "job\n")
-	require.NoError(t, cmd.Wait())
+	term.Type(t, "job\n")
+	require.Equal(t, cmdutil.ExitOK, wait())
 	<-next.Context().Done()
 
-	require.NoError(t, pty.Terminal.Close()) // ends the reading
-	reading.Wait()
-	require.Contains(t, seen.String(), `(second) is waiting for lock "job"`)
-	require.Contains(t, seen.String(), `(second) has acquired lock "job" in the meantime`)
-	require.Regexp(t, `broke lock "job", which was held by \S+ \(second\)`, seen.String())
-	require.NotContains(t, seen.String(), "from the wait queue")
+	out := term.finish()
+	require.Contains(t, out, `(second) is waiting for lock "job"`)
+	require.Contains(t, out, `(second) has acquired lock "job" in the meantime`)
+	require.Regexp(t, `broke lock "job", which was held by \S+ \(second\)`, out)
+	require.NotContains(t, out, "from the wait queue")
 }
 
-// TestWaitAtTerminal has a person told why nothing happens, without --verbose.
-func TestWaitAtTerminal(t *testing.T) {
+// TestWaitIsReportedOnTerminal checks that lockctl names the holder that it is waiting for, even without --verbose.
+func TestWaitIsReportedOnTerminal(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	url := "etcd://" + server.Addr()
-	client, err := etcd.Dial(t.Context(), url, nil)
-	require.NoError(t, err)
-	defer client.Close()
+	term, client := newTerminal(t)
 	e, err := election.New(client, "main", nil)
 	require.NoError(t, err)
 	lead, err := e.Campaign(t.Context(), "")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, lead.Resign(t.Context())) }()
 
-	pty := ptytest.Open(t)
-	var seen screenText
-	var reading sync.WaitGroup
-	reading.Go(func() { seen.read(pty) })
-	self, err := os.Executable()
-	require.NoError(t, err)
-	for args, says := range map[string]string{
+	for args, want := range map[string]string{
 		"hold main":  `waiting for lock "main", held by`,
 		"elect main": `campaigning in election "main", led by`,
 	} {
-		cmd := exec.Command(self)
-		cmd.Env = append(os.Environ(), "LOCKCTL_TEST_ARGS=--backend "+url+" "+args)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Terminal, pty.Terminal, pty.Terminal
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-		require.NoError(t, cmd.Start())
-		require.Eventually(t, func() bool { return strings.Contains(seen.String(), says) }, patience, 10*time.Millisecond, says)
-		pty.Type(t, "\x03") // Ctrl-C
-		_ = cmd.Wait()      // the exit code is looked at
-		require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), cmd.ProcessState.ExitCode())
+		wait := term.start(args)
+		term.await(want, 1)
+		term.Type(t, ctrlC)
+		require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), wait())
 	}
-	require.NoError(t, pty.Terminal.Close()) // ends the reading
-	reading.Wait()
+	term.finish()
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
-// TestImmuneCommandIsToldFirst has an ordinary user hold a lock for a program that is set-uid as sudo is. The
-// warning is there before the lock is: nobody can get this one.
-func TestImmuneCommandIsToldFirst(t *testing.T) {
+// TestUnkillableWarningPrecedesAcquisition runs a setuid program, like sudo, as an unprivileged user. The backend is
+// unavailable, so the warning can appear only if it is logged before the lock is acquired.
+func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
-		t.Skip("can't change the user")
+		t.Skip("changing the user requires root and setpriv")
 	}
-	dir := t.TempDir() // others don't get this far, except from within
+	dir := t.TempDir() // other users cannot traverse its parent, so the command uses relative paths
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil || fs.Flags&unix.ST_NOSUID != 0 {
-		t.Skip("no set-uid programs here")
+		t.Skip("the file system does not support setuid programs")
 	}
 	lockctl, err := exec.LookPath("lockctl")
 	require.NoError(t, err)

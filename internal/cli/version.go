@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
-	"github.com/lockctl/lockctl/internal/cli/output"
 )
 
 func newVersionCommand(env *cmdutil.Env) *cobra.Command {
@@ -17,23 +16,17 @@ func newVersionCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Print the version",
 		Args:  nameArgs(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			if env.JSON() {
-				return output.WriteJSON(env, map[string]string{"version": version(), "go": goVersion()})
-			}
-			return writeVersion(env)
+			return writeResult(env, versionLine(), map[string]string{"version": version(), "go": runtime.Version()})
 		},
 	}
 }
 
-func writeVersion(env *cmdutil.Env) error {
-	_, err := fmt.Fprintf(env.Stdout, "lockctl %s (%s)\n", version(), goVersion())
-	return err
-}
+func versionLine() string { return fmt.Sprintf("lockctl %s (%s)", version(), runtime.Version()) }
 
-// released is the version of a release, which the linker sets.
+// released is the version of a release build. It is set by the linker.
 var released string
 
-// version is that of the release, of the module, or of the checkout that it was built from.
+// version returns the release version, the module version or the VCS revision, whichever is available first.
 func version() string {
 	if released != "" {
 		return released
@@ -56,5 +49,3 @@ func version() string {
 	}
 	return revision
 }
-
-func goVersion() string { return runtime.Version() }

@@ -35,7 +35,7 @@ has caught up.`,
 			if exact && len(args) == 0 {
 				return cmdutil.UsageErrorf("--exact requires a name; see lockctl watch --help")
 			}
-			if exact && args[0] == "" { // which would be no name in particular
+			if exact && args[0] == "" { // an empty name would match every object
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
 			}
 			filter := recipes.Filter{Kinds: kinds, Prefix: optionalArg(args)}
@@ -46,15 +46,14 @@ has caught up.`,
 		},
 	}
 	cmd.Flags().BoolVar(&exact, "exact", false, "treat the argument as a full name instead of a prefix")
-	kinds.add(cmd)
+	kinds.addTo(cmd)
 	return cmd
 }
 
-// tickPause is the time between two looks at whether there is something to draw,
-// so that a busy service does not make the terminal flicker.
-const tickPause = 100 * time.Millisecond
+// redrawInterval limits how often the table is redrawn, so that a busy backend does not make the terminal flicker.
+const redrawInterval = 100 * time.Millisecond
 
-// runWatch follows the objects until it is interrupted.
+// runWatch shows the matching objects and their changes until it is interrupted.
 func runWatch(ctx context.Context, env *cmdutil.Env, filter recipes.Filter) (err error) {
 	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
 	if err != nil {
@@ -63,19 +62,19 @@ func runWatch(ctx context.Context, env *cmdutil.Env, filter recipes.Filter) (err
 	defer c.Close(&err)
 	v := output.NewViewer(env, c)
 	defer v.Close()
-	return follow(ctx, c.Client, filter, v)
+	return streamChanges(ctx, c.Client, filter, v)
 }
 
-// follow hands the changes to the viewer. The watch runs in a goroutine that ends
-// before follow returns.
-func follow(ctx context.Context, client backend.Client, filter recipes.Filter, v output.Viewer) error {
+// streamChanges passes changes and periodic ticks to v. The watch runs in a goroutine that exits before streamChanges
+// returns.
+func streamChanges(ctx context.Context, client backend.Client, filter recipes.Filter, v output.Viewer) error {
 	ctx, cancel := context.WithCancel(ctx)
-	changes, ended := make(chan recipes.Change), make(chan error, 1)
+	changes, errc := make(chan recipes.Change), make(chan error, 1)
 	go func() {
 		defer close(changes)
 		for change, err := range client.Watch(ctx, filter) {
 			if err != nil {
-				ended <- err
+				errc <- err
 				return
 			}
 			select {
@@ -87,18 +86,18 @@ func follow(ctx context.Context, client backend.Client, filter recipes.Filter, v
 	}()
 	defer func() {
 		cancel()
-		for range changes { // until the watch has ended
+		for range changes { // wait for the goroutine to exit
 		}
 	}()
-	ticker := time.NewTicker(tickPause)
+	ticker := time.NewTicker(redrawInterval)
 	defer ticker.Stop()
 	for {
 		var err error
 		select {
 		case change, ok := <-changes:
 			switch {
-			case !ok && len(ended) > 0:
-				return <-ended
+			case !ok && len(errc) > 0:
+				return <-errc
 			case !ok:
 				return nil
 			default:

@@ -13,17 +13,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
-// TestZooKeeper runs the scripts that every engine must pass. The quick ones are those that show
-// what the engine makes of names, sessions and what is stored; how its recipes behave is what
-// recipetest finds out.
+// TestZooKeeper runs the scripts that every coordination store must pass. The short run covers only the driver's
+// handling of names, sessions and stored data, because package recipetest covers the recipes.
 func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
 	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places", "core/blocked"}
-	runScripts(t, scriptService{scheme: "zk", addr: server.Addrs()[0]}, soak.Or(quick, []string{"core/*"})...)
+	runScripts(t, scriptBackend{scheme: "zk", addr: server.Addrs()[0]}, soak.Or(quick, []string{"core/*"})...)
 }
 
-// TestPathOnZooKeeper has another library hold a lock, which excludes lockctl at the same path.
+// TestPathOnZooKeeper checks that a lock held through another library excludes "lockctl hold --path".
 func TestPathOnZooKeeper(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
@@ -31,7 +30,7 @@ func TestPathOnZooKeeper(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	lockctl := func(args ...string) (code int, stderr string) {
-		return runAlone(t, "zk://"+server.Addrs()[0], args...)
+		return runSubprocess(t, "zk://"+server.Addrs()[0], args...)
 	}
 	code, stderr := lockctl("hold", "new", "--path", "/jobs/new", "--", "true")
 	require.Equal(t, cmdutil.ExitOK, code, stderr)
@@ -55,7 +54,7 @@ func TestFullSessionOnZooKeeper(t *testing.T) {
 		"hold job -- true", "elect leader -- true", "queue take mail -- true", "group join fleet -- true",
 		"job report --every 1h -- true",
 	} {
-		code, stderr := runAlone(t, url, strings.Fields(command)...)
+		code, stderr := runSubprocess(t, url, strings.Fields(command)...)
 		require.Equal(t, cmdutil.ExitUsage, code, "%s: %s", command, stderr)
 		require.Regexp(t, `^lockctl: .*session is full: .*the limit is 50; .*max-session-bytes.*\n$`, stderr, command)
 	}

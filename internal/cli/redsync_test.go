@@ -15,9 +15,9 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// TestRedsync has redsync and "lockctl hold" exclude each other by the same name, as docs/reference/stores.md
-// says: on one server, and on several as a Redlock.
-func TestRedsync(t *testing.T) {
+// TestHoldAndRedsyncExcludeEachOther checks the compatibility that docs/reference/stores.md describes, on a single
+// server and with Redlock.
+func TestHoldAndRedsyncExcludeEachOther(t *testing.T) {
 	t.Parallel()
 	for scheme, n := range map[string]int{"redis": 1, "redlock": 3} {
 		t.Run(scheme, func(t *testing.T) {
@@ -32,17 +32,17 @@ func TestRedsync(t *testing.T) {
 			backend := scheme + "://" + strings.Join(addrs, ",")
 			other := redsync.New(pools...).NewMutex("jobs/daily", redsync.WithTries(1), redsync.WithExpiry(time.Minute))
 			require.NoError(t, other.LockContext(testwait.Within(t)))
-			code, errs := runAlone(t, backend, "hold", "jobs/daily", "--try", "--", "true")
-			require.Equal(t, cmdutil.ExitNotAcquired, code, errs)
-			require.Equal(t, "lockctl: lock \"jobs/daily\" is held by another program\n", errs)
+			code, stderr := runSubprocess(t, backend, "hold", "jobs/daily", "--try", "--", "true")
+			require.Equal(t, cmdutil.ExitNotAcquired, code, stderr)
+			require.Equal(t, "lockctl: lock \"jobs/daily\" is held by another program\n", stderr)
 			_, err := other.UnlockContext(testwait.Within(t))
 			require.NoError(t, err)
 
-			// The command runs while lockctl holds the lock, and asks for it as redsync does. The last
-			// server of a Redlock may not have it yet.
+			// While lockctl holds the lock, the command tries to acquire it as redsync does. A minority of the servers
+			// may grant it, because lockctl's own request may not have reached them yet.
 			script := "for a in " + strings.Join(addrs, " ") + "; do redis-cli -u redis://$a SET jobs/daily me NX PX 60000; done | grep -c OK || :"
-			code, errs = runAlone(t, backend, "hold", "jobs/daily", "--", "sh", "-c", "exit $("+script+")")
-			require.LessOrEqual(t, code, n/2, errs)
+			code, stderr = runSubprocess(t, backend, "hold", "jobs/daily", "--", "sh", "-c", "exit $("+script+")")
+			require.LessOrEqual(t, code, n/2, stderr)
 			require.NoError(t, other.LockContext(testwait.Within(t)))
 		})
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
-// code N CMD… runs a command and checks its exit code.
+// scriptCode implements "code N CMD…", which runs a command and checks its exit code.
 func scriptCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: code N command…")
@@ -43,36 +43,34 @@ func scriptCode(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// refused lockctl ARGS… checks that bad input is refused, before anything is done.
+// scriptRefused implements "refused lockctl ARGS…", which expects a usage error.
 func scriptRefused(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || args[0] != "lockctl" {
 		ts.Fatalf("usage: refused lockctl arguments…")
 	}
-	expect(ts, cmdutil.ExitUsage, args)
+	expectExitCode(ts, cmdutil.ExitUsage, args)
 }
 
-// expect runs a command that only looks, has its output looked at by what follows, and checks
-// its exit code.
-func expect(ts *testscript.TestScript, want int, args []string) {
-	code, stdout, stderr := look(ts, args)
-	_, outErr := io.WriteString(ts.Stdout(), stdout)
-	_, errsErr := io.WriteString(ts.Stderr(), stderr)
-	ts.Check(errors.Join(outErr, errsErr))
+// expectExitCode runs a read-only command, makes its output available to the script, and checks its exit code.
+func expectExitCode(ts *testscript.TestScript, want int, args []string) {
+	code, stdout, stderr := runReadOnly(ts, args)
+	_, stdoutErr := io.WriteString(ts.Stdout(), stdout)
+	_, stderrErr := io.WriteString(ts.Stderr(), stderr)
+	ts.Check(errors.Join(stdoutErr, stderrErr))
 	if code != want {
-		ts.Fatalf("exit code %d, want %d; it said: %s%s", code, want, stdout, stderr)
+		ts.Fatalf("exit code %d, want %d; output: %s%s", code, want, stdout, stderr)
 	}
 }
 
-// look lockctl ARGS… is exec for what only looks.
+// scriptLook implements "look lockctl ARGS…", a faster exec for read-only commands.
 func scriptLook(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || args[0] != "lockctl" {
 		ts.Fatalf("usage: look lockctl arguments…")
 	}
-	expect(ts, cmdutil.ExitOK, args)
+	expectExitCode(ts, cmdutil.ExitOK, args)
 }
 
-// until REGEXP CMD… runs a command that looks at something again and again, until its output
-// matches.
+// scriptUntil implements "until REGEXP CMD…", which repeats a read-only command until its output matches.
 func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 2 {
 		ts.Fatalf("usage: until regexp command…")
@@ -83,11 +81,11 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	found := false
 	defer func() {
 		if !found {
-			ts.Logf("[the last output]\n%s", stdout)
+			ts.Logf("[last output]\n%s", stdout)
 		}
 	}()
 	poll(ts, "the output of "+strings.Join(args[1:], " "), func() bool {
-		_, stdout, _ = look(ts, args[1:])
+		_, stdout, _ = runReadOnly(ts, args[1:])
 		found = want.MatchString(stdout) != neg
 		return found
 	})
@@ -95,16 +93,16 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// look runs a command that only looks. What scripts often look with needs no process: lockctl,
-// unless the service wants something in the process's environment, and "cat FILE".
-func look(ts *testscript.TestScript, args []string) (code int, stdout, stderr string) {
-	s := ts.Value("service").(scriptService)
+// runReadOnly runs a read-only command. For speed, it avoids starting a process for "cat FILE", and for lockctl unless
+// the backend requires environment variables.
+func runReadOnly(ts *testscript.TestScript, args []string) (code int, stdout, stderr string) {
+	s := ts.Value("backend").(scriptBackend)
 	switch {
 	case args[0] == "cat" && len(args) == 2:
-		data, _ := os.ReadFile(ts.MkAbs(args[1])) // what is not there yet is waited for
+		data, _ := os.ReadFile(ts.MkAbs(args[1])) // the script may be waiting for the file to appear
 		return 0, string(data), ""
 	case args[0] == "lockctl" && len(s.env) == 0:
-		code, stdout, stderr, err := runInside(context.Background(), []string{"LOCKCTL_BACKEND=" + ts.Getenv("LOCKCTL_BACKEND")}, args[1:])
+		code, stdout, stderr, err := runInProcess(context.Background(), []string{"LOCKCTL_BACKEND=" + ts.Getenv("LOCKCTL_BACKEND")}, args[1:])
 		ts.Check(err)
 		return code, stdout, stderr
 	}
@@ -116,7 +114,7 @@ func look(ts *testscript.TestScript, args []string) (code int, stdout, stderr st
 	return code, ts.ReadFile("stdout"), ts.ReadFile("stderr")
 }
 
-// json FILE checks that each line is JSON, of UTF-8.
+// scriptJSON implements "json FILE", which checks that each line is valid JSON and valid UTF-8.
 func scriptJSON(ts *testscript.TestScript, neg bool, args []string) {
 	for line := range strings.Lines(ts.ReadFile(args[0])) {
 		if (json.Valid([]byte(line)) && utf8.ValidString(line)) == neg {
@@ -125,7 +123,7 @@ func scriptJSON(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// file NAME… waits until the files exist and are not empty.
+// scriptFile implements "file NAME…", which waits until the files exist and are not empty.
 func scriptFile(ts *testscript.TestScript, neg bool, args []string) {
 	for _, name := range args {
 		poll(ts, "file "+name, func() bool {
@@ -135,16 +133,16 @@ func scriptFile(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// dead PIDFILE waits until the process is gone, or a zombie.
+// scriptDead implements "dead PIDFILE", which waits until the process is gone or is a zombie.
 func scriptDead(ts *testscript.TestScript, neg bool, args []string) {
 	pid := strings.TrimSpace(ts.ReadFile(args[0]))
-	poll(ts, "the end of process "+pid, func() bool {
+	poll(ts, "process "+pid+" to exit", func() bool {
 		stat, err := os.ReadFile("/proc/" + pid + "/stat")
 		return err != nil || strings.Contains(string(stat), ") Z ")
 	})
 }
 
-// stall requests|replies|both|none makes the script's link do that.
+// scriptStall implements "stall requests|replies|both|none", which stalls or resumes traffic through $LINK.
 func scriptStall(ts *testscript.TestScript, neg bool, args []string) {
 	link := ts.Value("link").(*faultlink.Link)
 	switch args[0] {
@@ -161,39 +159,38 @@ func scriptStall(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// expire LOCK ends the session of a lock's holder a session as the
-// service does when its TTL has passed.
+// scriptExpire implements "expire LOCK", which ends the holder's session as if its TTL had expired.
 func scriptExpire(ts *testscript.TestScript, neg bool, args []string) {
-	s := ts.Value("service").(scriptService)
+	s := ts.Value("backend").(scriptBackend)
 	ts.Check(ts.Exec("lockctl", "show", args[0], "-o", "json"))
 	var lock struct{ Holders []statejson.Entry }
 	ts.Check(json.Unmarshal([]byte(ts.ReadFile("stdout")), &lock))
-	s.expire(failer{ts: ts}, lock.Holders[0].Session)
+	s.expire(scriptTB{ts: ts}, lock.Holders[0].Session)
 }
 
-// plant NAME VALUE puts an entry into a lock's queue behind lockctl's back.
+// scriptPlant implements "plant NAME VALUE", which writes an entry directly into a lock's wait queue.
 func scriptPlant(ts *testscript.TestScript, neg bool, args []string) {
-	s := ts.Value("service").(scriptService)
-	s.plant(failer{ts: ts}, ts.Getenv("ROOT"), args[0], args[1])
+	s := ts.Value("backend").(scriptBackend)
+	s.plant(scriptTB{ts: ts}, ts.Getenv("ROOT"), args[0], args[1])
 }
 
-// litter NAME puts rubbish beside everything that is called NAME, as other programs may leave it: names
-// that begin with "litter", for whatever is stored of the object.
+// scriptLitter implements "litter NAME", which stores malformed copies of an object, as another program might. The
+// copies are named litter00, litter01 and so on.
 func scriptLitter(ts *testscript.TestScript, neg bool, args []string) {
-	s := ts.Value("service").(scriptService)
-	s.litter(failer{ts: ts}, ts.Getenv("ROOT"), args[0])
+	s := ts.Value("backend").(scriptBackend)
+	s.litter(scriptTB{ts: ts}, ts.Getenv("ROOT"), args[0])
 }
 
-// browse lockctl ARGS… looks at each object that litter has made, in the place of NAME in the arguments. What
-// can't be read may be an error; all that is written is one piece of text or JSON.
+// scriptBrowse implements "browse lockctl ARGS…", which runs the command with NAME replaced by each object that litter
+// created. The command may fail, but its output must be well formed and escaped, with at most one line of errors.
 func scriptBrowse(ts *testscript.TestScript, neg bool, args []string) {
-	for i := range rubbish("{}") {
+	for i := range malformedValues("{}") {
 		for _, format := range []string{"text", "json"} {
 			call := append(slices.Clone(args), "-o", format)
 			for j := range call {
 				call[j] = strings.ReplaceAll(call[j], "NAME", fmt.Sprintf("litter%02d", i))
 			}
-			code, stdout, stderr := look(ts, call)
+			code, stdout, stderr := runReadOnly(ts, call)
 			if !utf8.ValidString(stdout+stderr) || strings.Contains(stdout+stderr, "\x1b") || strings.Count(stderr, "\n") > 1 {
 				ts.Fatalf("%q: exit code %d: %.500q %.500q", call, code, stdout, stderr)
 			}
@@ -206,9 +203,9 @@ func scriptBrowse(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// rubbish is made of a good value: cut off, of other types, in another encoding, with numbers and times
-// that no version writes, deep and long.
-func rubbish(value string) []string {
+// malformedValues derives values from a valid one: truncated, mistyped, wrongly encoded, deeply nested, very long, or
+// with out-of-range numbers and times.
+func malformedValues(value string) []string {
 	all := []string{"", "not json \x1b[2J", "\xff\xfe\x00", "null", "{}", "[]", "7", `"text"`, value[:len(value)/2], value + "}",
 		strings.Repeat("[", 9000) + strings.Repeat("]", 9000), `"` + strings.Repeat("x", 300<<10) + `"`}
 	deep := strings.Repeat(`{"a":`, 5000) + "1" + strings.Repeat("}", 5000)
@@ -221,7 +218,7 @@ func rubbish(value string) []string {
 	return all
 }
 
-// capture NAME REGEXP sets a variable to what the first group matches in the last output.
+// scriptCapture implements "capture NAME REGEXP", which sets a variable to the first submatch in the last output.
 func scriptCapture(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: capture name regexp")
@@ -233,23 +230,23 @@ func scriptCapture(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], found[1])
 }
 
-// get URL PATTERN reads a page until the pattern is in it: what it shows comes by a
-// watch.
+// scriptGet implements "get URL PATTERN [FORM]", which fetches a page, or posts a form, until the response matches. It
+// polls because the console is updated asynchronously.
 func scriptGet(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 || len(args) > 3 {
 		ts.Fatalf("usage: get url pattern [form to post]")
 	}
-	client := http.Client{Timeout: patience}
+	client := http.Client{Timeout: waitTimeout}
 	defer client.CloseIdleConnections()
-	ask := func() (*http.Response, error) { return client.Get(args[0]) }
+	fetch := func() (*http.Response, error) { return client.Get(args[0]) }
 	if len(args) == 3 {
-		ask = func() (*http.Response, error) {
+		fetch = func() (*http.Response, error) {
 			return client.Post(args[0], "application/x-www-form-urlencoded", strings.NewReader(args[2]))
 		}
 	}
 	pattern := regexp.MustCompile(args[1])
 	poll(ts, args[1]+" in "+args[0], func() bool {
-		response, err := ask()
+		response, err := fetch()
 		ts.Check(err)
 		defer response.Body.Close()
 		page, err := io.ReadAll(response.Body)
@@ -258,28 +255,28 @@ func scriptGet(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// failer fails a script where a testing.TB is asked for.
-type failer struct {
+// scriptTB adapts a script to testing.TB, so that failed assertions fail the script.
+type scriptTB struct {
 	testing.TB
 	ts *testscript.TestScript
 }
 
-func (f failer) Helper()                           {}
-func (f failer) Errorf(format string, args ...any) { f.ts.Fatalf(format, args...) }
-func (f failer) FailNow()                          { f.ts.Fatalf("failed") }
+func (f scriptTB) Helper()                           {}
+func (f scriptTB) Errorf(format string, args ...any) { f.ts.Fatalf(format, args...) }
+func (f scriptTB) FailNow()                          { f.ts.Fatalf("failed") }
 
-// poll looks until the condition holds. It spends no more than half of the time on looking.
+// poll waits until condition is true. It spends at most half of the time evaluating the condition.
 func poll(ts *testscript.TestScript, what string, condition func() bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	for {
-		began := time.Now()
+		start := time.Now()
 		if condition() {
 			return
 		}
-		retry.Sleep(ctx, max(20*time.Millisecond, time.Since(began)))
+		retry.Sleep(ctx, max(20*time.Millisecond, time.Since(start)))
 		if ctx.Err() != nil {
-			ts.Fatalf("waited too long for %s", what)
+			ts.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
