@@ -23,7 +23,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// A site to act on: a console that may change a service, and a client of that service.
+// A fixture is a running console that can perform actions, together with a client of its backend.
 type stage struct {
 	t      *testing.T
 	c      *Console
@@ -31,50 +31,48 @@ type stage struct {
 	client *recipes.Client
 }
 
-// openMemory opens a client of a service in memory.
+// openMemory returns a client of an in-memory store.
 func openMemory(t *testing.T, server *memory.Server, owner recipes.Owner) *recipes.Client {
-	client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: owner, BreakGrace: time.Millisecond}})
-	require.NoError(t, err)
+	client := must(memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: owner, BreakGrace: time.Millisecond}}))
 	t.Cleanup(func() { client.Close() })
 	return client
+}
+
+// actOnMemory returns a Backend.Act function for an in-memory store.
+func actOnMemory(server *memory.Server) func(context.Context, recipes.Owner) (*operate.Client, error) {
+	return func(_ context.Context, by recipes.Owner) (*operate.Client, error) {
+		client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: by, BreakGrace: time.Millisecond}})
+		return operate.New(client), err
+	}
 }
 
 func newStage(t *testing.T, opts *Options) stage {
 	server := memory.NewServer()
 	s := stage{t: t, client: openMemory(t, server, recipes.Owner{Program: "deployer", Host: "ci-4", PID: 11})}
-	backend := Backend{Name: "mem", Recorded: "etcd://h:1", Client: s.client, Act: func(_ context.Context, by recipes.Owner) (*operate.Client, error) {
-		client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: by, BreakGrace: time.Millisecond}})
-		return operate.New(client), err
-	}}
-	var err error
-	s.c, err = New([]Backend{backend}, opts)
-	require.NoError(t, err)
+	s.c = must(New([]Backend{{Name: "mem", Recorded: "etcd://h:1", Client: s.client, Act: actOnMemory(server)}}, opts))
 	s.c.stream.Timing.Frame, s.c.alerts.Interval = time.Millisecond, time.Millisecond
 	s.url = serve(t, s.c)
 	awaitLive(t, s.c)
 	return s
 }
 
-// seen waits until the console has an object as it should be.
+// seen waits until the console's copy of an object meets the condition, and returns it.
 func (s stage) seen(kind recipes.Kind, name string, as func(recipes.Object) bool) recipes.Object {
 	s.t.Helper()
 	var o recipes.Object
-	eventually(s.t, "the console should see it", func() bool {
+	eventually(s.t, "the object should reach the expected state", func() bool {
 		o = s.c.model.Object("mem", recipes.Object{Kind: kind, Name: name}).Object
 		return as(o)
 	})
 	return o
 }
 
-// send posts a form, and returns the answer and its page without following redirects.
+// send posts a form without following redirects, and returns the response and its unescaped body.
 func (s stage) send(path string, form url.Values, header ...string) (answered, string) {
 	s.t.Helper()
-	request, err := http.NewRequest(http.MethodPost, s.url+path, strings.NewReader(form.Encode()))
-	require.NoError(s.t, err)
+	request := must(http.NewRequest(http.MethodPost, s.url+path, strings.NewReader(form.Encode())))
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	for i := 0; i < len(header); i += 2 {
-		request.Header.Set(header[i], header[i+1])
-	}
+	setPairs(request.Header, header)
 	response, err := http.DefaultTransport.RoundTrip(request)
 	require.NoError(s.t, err)
 	defer response.Body.Close()
@@ -83,7 +81,7 @@ func (s stage) send(path string, form url.Values, header ...string) (answered, s
 	return answered{response.StatusCode, response.Header, path}, html.UnescapeString(string(body))
 }
 
-// form is the one that the page of an act has, as it was filled in, with more fields.
+// form returns the prefilled form of an action's page, with a reason and the given field names and values.
 func (s stage) form(do string, kind recipes.Kind, name string, more ...string) url.Values {
 	s.t.Helper()
 	response, page := get(s.t, s.url+"/act?do="+do+"&"+url.Values{"backend": {"mem"}, "kind": {string(kind)}, "name": {name}}.Encode())
@@ -101,13 +99,10 @@ func (s stage) form(do string, kind recipes.Kind, name string, more ...string) u
 		}
 	}
 	form.Set("reason", "because")
-	for i := 0; i < len(more); i += 2 {
-		form.Set(more[i], more[i+1])
-	}
-	return form
+	return setPairs(form, more)
 }
 
-// done sends a form that is to be heeded, and returns what the object's page says then.
+// done submits a form that must succeed, and returns the confirmation on the object's page.
 func (s stage) done(form url.Values) string {
 	s.t.Helper()
 	response, page := s.send("/act", form)
@@ -118,15 +113,14 @@ func (s stage) done(form url.Values) string {
 	return said[1]
 }
 
-func held(o recipes.Object) bool { return len(o.Holders()) > 0 }
+func held(o recipes.Object) bool     { return len(o.Holders()) > 0 }
+func hasState(o recipes.Object) bool { return o.State != nil }
 
 func TestActsOnLocks(t *testing.T) {
 	t.Parallel()
 	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})
-	m, err := s.client.Mutex("deploy/prod", nil)
-	require.NoError(t, err)
-	hold, err := m.Lock(ctx)
-	require.NoError(t, err)
+	m := must(s.client.Mutex("deploy/prod", nil))
+	hold := must(m.Lock(ctx))
 	s.seen(recipes.KindLock, "deploy/prod", held)
 
 	_, page := get(t, s.url+"/object?backend=mem&name=deploy/prod")
@@ -145,16 +139,15 @@ func TestActsOnLocks(t *testing.T) {
 	response, page := s.send("/act", form)
 	require.Equal(t, http.StatusBadRequest, response.code)
 	require.Contains(t, page, "The name you typed does not match the lock's name.")
-	require.Contains(t, page, `value="because"`, "what was typed is still there")
+	require.Contains(t, page, `value="because"`, "the form keeps its input")
 	form.Set("typed", "deploy/prod")
 
-	// It changes hands while the page is open.
+	// The lock changes hands while the form is open.
 	require.NoError(t, hold.Unlock(ctx))
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusGone, response.code)
 	require.Contains(t, page, "The lock is no longer held")
-	hold, err = m.Lock(ctx)
-	require.NoError(t, err)
+	hold = must(m.Lock(ctx))
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
 	require.Contains(t, page, "The lock has changed hands, so it was not broken. The current holder is deployer@ci-4:11.")
@@ -204,19 +197,15 @@ func TestBreakSelectsAnEntry(t *testing.T) {
 func TestActsOnWhatIsStored(t *testing.T) {
 	t.Parallel()
 	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})
-	there := func(o recipes.Object) bool { return o.State != nil }
 
 	require.Equal(t, "The barrier was set.", s.done(s.form("set", recipes.KindBarrier, "gate")))
-	barrier, err := s.client.Barrier("gate")
-	require.NoError(t, err)
-	set, err := barrier.IsSet(ctx)
-	require.NoError(t, err)
-	require.True(t, set)
+	barrier := must(s.client.Barrier("gate"))
+	require.True(t, must(barrier.IsSet(ctx)))
 	s.done(s.form("lift", recipes.KindBarrier, "gate"))
 	require.NoError(t, barrier.Wait(ctx))
 
 	require.Equal(t, "The limit was changed.", s.done(s.form("limit", recipes.KindLimiter, "api", "rate", "10/s", "burst", "5")))
-	s.seen(recipes.KindLimiter, "api", there)
+	s.seen(recipes.KindLimiter, "api", hasState)
 	form := s.form("limit", recipes.KindLimiter, "api")
 	require.Equal(t, [2]string{"10/s", "5"}, [2]string{form.Get("rate"), form.Get("burst")})
 	form.Set("rate", "many")
@@ -226,78 +215,64 @@ func TestActsOnWhatIsStored(t *testing.T) {
 	require.Contains(t, page, `value="many"`)
 	form.Set("rate", "20/s")
 	s.done(form)
-	state, err := ratelimit.Inspect(ctx, s.client, "api")
-	require.NoError(t, err)
-	require.Equal(t, "20/s, burst 5", operate.Allows(state.Config))
+	require.Equal(t, "20/s, burst 5", operate.Allows(must(ratelimit.Inspect(ctx, s.client, "api")).Config))
 
-	const odd = "\"\n\u202e<b>" // stays as it is through a form
-	register, err := recipes.NewRegister[string](s.client, "config")
-	require.NoError(t, err)
-	v, err := register.CompareAndSwap(ctx, 0, odd)
-	require.NoError(t, err)
-	s.seen(recipes.KindRegister, "config", there)
+	const odd = "\"\n\u202e<b>" // must survive a round trip through the form
+	register := must(recipes.NewRegister[string](s.client, "config"))
+	v := must(register.CompareAndSwap(ctx, 0, odd))
+	s.seen(recipes.KindRegister, "config", hasState)
 	form = s.form("value", recipes.KindRegister, "config")
 	require.Equal(t, strconv.FormatUint(v.Version, 10), form.Get("version"))
 	_, page = get(t, s.url+"/act?do=value&backend=mem&kind=register&name=config")
 	typed := regexp.MustCompile(`(?s)<textarea[^>]*>\n(.*)</textarea>`).FindStringSubmatch(page)[1]
 	form.Set("value", html.UnescapeString(typed))
 	s.done(form)
-	v, err = register.Get(ctx)
-	require.NoError(t, err)
+	v = must(register.Get(ctx))
 	require.Equal(t, odd, v.Value)
-	form.Set("value", "mine\r\nis text") // but the version is not that any more
+	form.Set("value", "mine\r\nis text") // the form's version is stale
 	response, page = s.send("/act", form)
 	require.Equal(t, http.StatusConflict, response.code)
 	require.Contains(t, page, "The value has changed since you loaded the page")
 	form.Set("version", strconv.FormatUint(v.Version, 10))
 	s.done(form)
-	v, err = register.Get(ctx)
-	require.NoError(t, err)
+	v = must(register.Get(ctx))
 	require.Equal(t, "mine\nis text", v.Value)
 	require.Equal(t, "console", v.By.Program)
 	require.Equal(t, "The stored state was removed.", s.done(s.form("remove", recipes.KindRegister, "config")))
 
-	latch, err := s.client.Latch("migrated", 1)
-	require.NoError(t, err)
-	_, err = latch.Left(ctx)
-	require.NoError(t, err)
+	latch := must(s.client.Latch("migrated", 1))
+	must(latch.Left(ctx))
 	response, _ = s.send("/act", s.form("remove", recipes.KindLatch, "migrated"))
 	require.Equal(t, http.StatusGone, response.code)
-	_, err = latch.CountDown(ctx)
-	require.NoError(t, err)
-	s.seen(recipes.KindLatch, "migrated", there)
+	must(latch.CountDown(ctx))
+	s.seen(recipes.KindLatch, "migrated", hasState)
 	s.done(s.form("remove", recipes.KindLatch, "migrated"))
 
-	semaphore, err := s.client.Semaphore("gpus", 2, nil)
-	require.NoError(t, err)
-	hold, err := semaphore.Lock(ctx)
-	require.NoError(t, err)
+	semaphore := must(s.client.Semaphore("gpus", 2, nil))
+	hold := must(semaphore.Lock(ctx))
 	defer func() { _ = hold.Unlock(ctx) }()
 	s.seen(recipes.KindLock, "gpus", held)
 	s.done(s.form("permits", recipes.KindSemaphore, "gpus", "permits", "7"))
-	limit, err := semaphore.Limit(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 7, limit)
+	require.Equal(t, 7, must(semaphore.Limit(ctx)))
 	response, page = s.send("/act", s.form("remove", recipes.KindSemaphore, "gpus"))
 	require.Equal(t, http.StatusConflict, response.code)
 	require.Contains(t, page, "Nothing was removed: the object is in use.")
-	acts, err := s.client.Acts(ctx)
-	require.NoError(t, err)
+	acts := must(s.client.Acts(ctx))
 	require.Len(t, acts, 9)
 	require.Equal(t, "because", acts[0].Reason)
 }
 
-// bury puts items into a queue that are dead letters at once, each with the error of its number modulo 2.
+// addDeadLetter puts an item into a queue that allows one attempt, and fails that attempt.
+func addDeadLetter[T any](t *testing.T, q *recipes.Queue[T], id string, value T, failure recipes.Failure) {
+	must(q.Put(t.Context(), value, &recipes.PutOptions{ID: id}))
+	require.NoError(t, must(q.Take(t.Context())).Fail(t.Context(), 0, failure))
+}
+
+// bury adds n dead letters to the queue "mails", alternating between two errors.
 func (s stage) bury(n int) {
-	ctx := context.Background()
-	q, err := recipes.NewQueue[int](s.client, "mails", &recipes.QueueOptions{MaxAttempts: 1})
-	require.NoError(s.t, err)
+	q := must(recipes.NewQueue[int](s.client, "mails", &recipes.QueueOptions{MaxAttempts: 1}))
 	for i := range n {
-		_, err := q.Put(ctx, i, &recipes.PutOptions{ID: fmt.Sprint("m", i)})
-		require.NoError(s.t, err)
-		item, err := q.Take(ctx)
-		require.NoError(s.t, err)
-		require.NoError(s.t, item.Fail(ctx, 0, recipes.Failure{Error: fmt.Sprint("no host ", i%2)}))
+		addDeadLetter(s.t, q, fmt.Sprint("m", i), i, recipes.Failure{Error: fmt.Sprint("no host ", i%2)})
 	}
 }
 
@@ -336,14 +311,11 @@ func TestActsOnQueues(t *testing.T) {
 	require.Equal(t, http.StatusConflict, response.code)
 	require.Contains(t, page, "The number of matching dead letters has grown")
 
-	q, err := recipes.NewQueue[int](s.client, "mails", nil)
-	require.NoError(t, err)
+	q := must(recipes.NewQueue[int](s.client, "mails", nil))
 	response, _ = s.send("/act", s.form("pause", recipes.KindQueue, "mails", "for", "soon"))
 	require.Equal(t, http.StatusBadRequest, response.code)
 	s.done(s.form("pause", recipes.KindQueue, "mails", "for", "2h"))
-	pause, err := q.Paused(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "because", pause.Reason)
+	require.Equal(t, "because", must(q.Paused(ctx)).Reason)
 	s.done(s.form("resume", recipes.KindQueue, "mails"))
 	response, _ = s.send("/act", s.form("resume", recipes.KindQueue, "mails"))
 	require.Equal(t, http.StatusGone, response.code)
@@ -353,7 +325,7 @@ func TestWhoMayNotAct(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, nil)
 	_, page := get(t, s.url+"/object?backend=mem&kind=barrier&name=gate")
-	require.Contains(t, page, `href="/act?do=set&amp;`, "it leads to the command")
+	require.Contains(t, page, `href="/act?do=set&amp;`, "the button links to the equivalent command")
 	require.Contains(t, page, "read-only")
 	_, page = get(t, s.url+"/act?do=set&backend=mem&kind=barrier&name=gate")
 	require.Contains(t, page, "lockctl barrier set gate --backend etcd://h:1")
@@ -379,29 +351,19 @@ func TestWhoMayNotAct(t *testing.T) {
 	response, page = s.send("/api/act", form)
 	require.Equal(t, http.StatusBadRequest, response.code)
 	require.Contains(t, page, `"field":"reason"`)
-	barrier, err := s.client.Barrier("gate")
-	require.NoError(t, err)
-	set, err := barrier.IsSet(context.Background())
-	require.NoError(t, err)
-	require.False(t, set, "nothing was done")
+	require.False(t, must(must(s.client.Barrier("gate")).IsSet(t.Context())), "rejected actions have no effect")
 }
 
-// TestBrowserActs has somebody come because a deploy hangs, ask for its lock, and take it. Then a limit is raised.
+// TestBrowserActs requests the release of a lock, breaks it, raises a rate limit and selects a dead letter.
 func TestBrowserActs(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})
-	m, err := s.client.Mutex("deploy/prod", nil)
-	require.NoError(t, err)
-	hold, err := m.Lock(ctx)
-	require.NoError(t, err)
-	_, err = ratelimit.Set(ctx, s.client, "api", ratelimit.Config{Rate: ratelimit.PerSecond(10)})
-	require.NoError(t, err)
-	s.seen(recipes.KindLimiter, "api", func(o recipes.Object) bool { return o.State != nil })
+	hold := must(must(s.client.Mutex("deploy/prod", nil)).Lock(ctx))
+	must(ratelimit.Set(ctx, s.client, "api", ratelimit.Config{Rate: ratelimit.PerSecond(10)}))
+	s.seen(recipes.KindLimiter, "api", hasState)
 
-	page := openTab(browser, t)
-	page.open(s.url)
-	page.until(isLive)
+	page := startBrowser(t).openTab()
+	page.openLive(s.url)
 	page.click("tr[data-name='deploy/prod'] th a")
 	page.until("location.pathname === '/object' && " + isLive)
 	page.click("a[href*='do=ask']")
@@ -411,7 +373,7 @@ func TestBrowserActs(t *testing.T) {
 	page.click(".buttons button")
 	page.until("document.querySelector('.done').innerText === 'The release request was sent.' && " + isLive)
 	require.Equal(t, "urgent fix", (<-hold.Asked()).Why)
-	page.until("!location.search.includes('done')") // a reload does not say it again
+	page.until("!location.search.includes('done')") // so that a reload does not repeat the confirmation
 
 	page.click("a[href*='do=break']")
 	page.until("document.querySelector('#typed')")
@@ -422,25 +384,21 @@ func TestBrowserActs(t *testing.T) {
 	page.until("document.querySelector('.done').innerText === 'The lock was broken.' && " + isLive)
 	<-hold.Context().Done()
 
-	page.open(s.url + "/object?backend=mem&kind=limiter&name=api")
-	page.until(isLive)
+	page.openLive(s.url + "/object?backend=mem&kind=limiter&name=api")
 	page.click("a[href*='do=limit']")
 	page.until("document.querySelector('#rate')")
 	page.write("#rate", "50/s")
 	page.write("#reason", "sale")
 	page.click(".buttons button")
 	page.until("document.querySelector('#object').innerText.includes('50/s') && " + isLive)
-	state, err := ratelimit.Inspect(ctx, s.client, "api")
-	require.NoError(t, err)
-	require.Equal(t, ratelimit.PerSecond(50), state.Config.Rate)
+	require.Equal(t, ratelimit.PerSecond(50), must(ratelimit.Inspect(ctx, s.client, "api")).Config.Rate)
 
-	// What is chosen stays so while others come and go.
+	// The selection survives changes to other rows.
 	s.bury(2)
 	page.open(s.url + "/object?backend=mem&kind=queue&name=mails")
 	page.until(isLive + " && " + row("m1"))
 	page.click("tr[data-key=m1] .c-pick input")
-	q, err := recipes.NewQueue[int](s.client, "mails", nil)
-	require.NoError(t, err)
+	q := must(recipes.NewQueue[int](s.client, "mails", nil))
 	require.NoError(t, q.Remove(ctx, "m0"))
 	page.until("!" + row("m0"))
 	page.click(".acts button[value=requeue]")

@@ -113,7 +113,8 @@ type Readiness struct {
 	Status string `json:"status"`
 }
 
-// ready says whether the console can serve, also while it can't reach backends: its pages say so.
+// ready reports whether the console can serve requests. An unreachable backend does not affect readiness, because
+// pages report the outage.
 func (c *Console) ready(ec echo.Context) error {
 	if _, stopped := c.stream.Clients(); stopped {
 		return ec.JSON(http.StatusServiceUnavailable, Readiness{"stopped"})
@@ -180,7 +181,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 		}
 		_, _ = w.WriteString(separator)
 		if _, err := w.Write(data); err != nil {
-			return err // the reader has gone
+			return err // the client has disconnected
 		}
 		separator = ","
 	}
@@ -188,7 +189,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	return w.Flush()
 }
 
-// indented is JSON laid out to be read, if that does not make it very long.
+// indented pretty-prints JSON, unless the result would exceed 1 MiB.
 func indented(data []byte) []byte {
 	const most = 1 << 20
 	if laid := termtext.Layout(data, most); len(laid) < most {
@@ -197,15 +198,15 @@ func indented(data []byte) []byte {
 	return data
 }
 
-// encodeObject is an ObjectStatus as JSON in UTF-8, whatever is stored: of an object for which that can't be
-// made, it has the name and what is wrong.
+// encodeObject encodes an ObjectStatus as valid UTF-8 JSON. If the stored data cannot be encoded, the result
+// contains only the object's identity and the error.
 func encodeObject(row *live.Snapshot, now time.Time) []byte {
 	must := func(s ObjectStatus) []byte {
 		data, err := json.Marshal(s)
 		if err != nil {
 			panic(err)
 		}
-		if !utf8.Valid(data) { // what is stored as JSON is passed on as it is
+		if !utf8.Valid(data) { // stored JSON is copied verbatim and may be invalid UTF-8
 			data = bytes.ToValidUTF8(data, []byte(string(utf8.RuneError)))
 		}
 		return data

@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"net/http"
-	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
@@ -27,22 +25,17 @@ const asAnn = `console@\S+ \(ann\)`
 
 // forAnn returns options that let ann do everything, with an empty history database.
 func forAnn(t *testing.T) *Options {
-	history := must(recordurl.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "history.db"), nil))
-	t.Cleanup(func() { require.NoError(t, history.Close()) })
 	return &Options{
 		Access:         &access.Policy{Rules: []access.Rule{{Users: []string{"ann"}, May: access.Verbs()}}},
-		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
-		Record:         history,
+		TrustedProxies: loopback,
+		Record:         openHistory(t),
 	}
 }
 
 // annDoes performs an action as ann. The fields are pairs of names and values.
 func (s stage) annDoes(do, backend string, kind recipes.Kind, name string, fields ...string) {
 	s.t.Helper()
-	form := filledIn(do, backend, recipes.Object{Kind: kind, Name: name})
-	for i := 0; i < len(fields); i += 2 {
-		form.Set(fields[i], fields[i+1])
-	}
+	form := setPairs(filledIn(do, backend, recipes.Object{Kind: kind, Name: name}), fields)
 	response, body := s.send("/api/act", form, "X-Forwarded-User", "ann")
 	require.Equal(s.t, http.StatusOK, response.code, body)
 }
@@ -90,7 +83,7 @@ func TestActionsNameTheUser(t *testing.T) {
 	s.annDoes("pause", "mem", recipes.KindQueue, "mail")
 	s.annDoes("set", "mem", recipes.KindBarrier, "gate")
 	for kind, name := range map[recipes.Kind]string{recipes.KindQueue: "mail", recipes.KindBarrier: "gate"} {
-		o := s.seen(kind, name, func(o recipes.Object) bool { return o.State != nil })
+		o := s.seen(kind, name, hasState)
 		require.Regexp(t, "by "+asAnn, statejson.Summary(o, time.Now()))
 	}
 	for _, a := range must(s.client.Acts(ctx)) {

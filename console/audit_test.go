@@ -10,10 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// told is a client that tells of acts when a test does.
+// A fakeAuditClient is a client whose audit entries come from the test.
 type told struct {
 	Watcher
 	acts chan []recipes.Act
@@ -34,15 +33,14 @@ func (t told) WatchActs(ctx context.Context) iter.Seq2[[]recipes.Act, error] {
 	}
 }
 
-// TestActsShow has people ask for a lock and break it while its page is open.
+// TestActsShow requests the release of a lock and breaks it while its page is open.
 func TestActsShow(t *testing.T) {
 	t.Parallel()
 	s, people := newScript("etcd"), make(chan []recipes.Act)
-	c, err := New([]Backend{{Name: "etcd", Client: told{client(t, s), people}}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: told{client(t, s), people}}}, nil))
 	c.stream.Timing.Frame = time.Millisecond
 	url := serve(t, c)
-	s.say(t, event(driver.Reset), put("deploy", "1", 5, recipes.Owner{Program: "deploy.sh", Host: "build-2", Label: "release 4.2"}), event(driver.Synced))
+	s.sync(t, put("deploy", "1", 5, recipes.Owner{Program: "deploy.sh", Host: "build-2", Label: "release 4.2"}))
 	awaitLive(t, c)
 	f := follow(t, url, "view=object&backend=etcd&kind=mutex&name=deploy")
 	f.next()
@@ -64,22 +62,19 @@ func TestActsShow(t *testing.T) {
 	f.until(func() bool { return strings.Contains(f.parts["object"], "it hung") })
 	s.say(t, gone("deploy", "1"))
 	f.until(func() bool { return strings.Contains(f.parts["object"], "This lock is not held") })
-	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock or removed a waiter on", "who has broken it stays")
-	require.NotContains(t, f.parts["object"], "urgent", "nobody is asked any more")
+	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock or removed a waiter on", "the break is still shown after the hold ends")
+	require.NotContains(t, f.parts["object"], "urgent", "the release request ends with the hold")
 
 	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")
-	require.Contains(t, textOf(page), "ann changed the limit ( 5 → 8 ) on", "of an object that is not there now")
+	require.Contains(t, textOf(page), "ann changed the limit ( 5 → 8 ) on", "an absent object still has audit entries")
 }
 
-// TestLinkToAJob follows links of holders to web pages, and to nothing else.
+// TestLinkToAJob checks that an owner's link is clickable only if it is a web URL.
 func TestLinkToAJob(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset),
+	_, url, _ := startSynced(t, nil,
 		put("good", "1", 5, recipes.Owner{Program: "deploy.sh", Link: "https://ci.example.com/jobs/7"}),
-		put("bad", "2", 6, recipes.Owner{Program: "deploy.sh", Link: "javascript:alert(1)"}), event(driver.Synced))
-	awaitLive(t, c)
+		put("bad", "2", 6, recipes.Owner{Program: "deploy.sh", Link: "javascript:alert(1)"}))
 	_, page := get(t, url+"/lock?backend=etcd&name=good")
 	require.Contains(t, page, `<a class="who" href="https://ci.example.com/jobs/7" rel="noreferrer noopener"`)
 	require.Contains(t, page, `>ci.example.com</a>`)

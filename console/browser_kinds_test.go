@@ -17,7 +17,7 @@ const (
 	shownNames = "[...document.querySelectorAll('#rows tr')].map((tr) => tr.dataset.name).join()"
 )
 
-// shows waits until the list has these objects, in this order.
+// shows waits until the list shows exactly the given comma-separated names, in order.
 func (b *tab) shows(names string) {
 	b.t.Helper()
 	b.until(shownNames + " === '" + names + "'")
@@ -25,14 +25,12 @@ func (b *tab) shows(names string) {
 
 func TestBrowserFiltersByKind(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, s := varied(t)
-	list := openTab(browser, t)
-	list.open(url)
-	list.until(isLive)
+	list := startBrowser(t).openTab()
+	list.openLive(url)
 	list.until(chosenKind + " === 'All 13'")
 
-	// By the keyboard alone.
+	// Select a kind with the keyboard.
 	list.keys("t")
 	require.Empty(t, list.eval(focusKind))
 	list.keys(kb.ArrowRight, kb.Enter)
@@ -49,7 +47,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.until(chosenKind + " === 'All 13'")
 	require.Empty(t, list.eval("location.search"))
 
-	// Together with words, and while things change. The focus stays on the links.
+	// The focus stays on the kind links after a search and during updates.
 	list.keys("/", "w", "e", "b", kb.Escape, kb.Escape, "t", kb.ArrowRight, kb.Enter)
 	s.say(t, partOf(driver.SpaceLock, "new", "n1", 80, recipes.KindMutex, "", app("app-9")))
 	list.until("document.querySelector('#rows [data-name=new]')")
@@ -59,7 +57,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.until("document.querySelector('#kinds [data-kind=group]').innerText.includes('2')")
 	list.shows("boss,job,main,new,pool")
 
-	// A kind of which nothing is left can be chosen off.
+	// The filter can be cleared after the last object of its kind is gone.
 	list.eval("document.querySelector('#kinds [data-kind=barrier]').click(), ''")
 	list.shows("frozen")
 	s.say(t, removed(storedOf(driver.SpaceBarrier, "frozen", 33, "{}", app(""))))
@@ -68,7 +66,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.click("#clear")
 	list.until(chosenKind + " === 'All 14'")
 
-	// Those that have no room are in a menu, which stays open while things change.
+	// Kinds that do not fit go into a menu, which stays open during updates.
 	list.eval("document.querySelector('#more-kinds summary').focus(), ''")
 	list.keys(kb.Enter)
 	s.say(t, partOf(driver.SpaceGroup, "third", "n3", 82, recipes.KindGroup, "", app("web-9")))
@@ -77,24 +75,22 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.keys(kb.ArrowDown, kb.Enter)
 	list.shows("ready")
 	list.until(chosenKind + " === 'latch 1' && document.querySelector('.chips [data-kind=latch]') && !document.querySelector('.menu[open]')")
-	require.Equal(t, "1", list.eval("String(new Set([...document.querySelectorAll('.chips a')].map((a) => a.offsetTop)).size)"), "it is one row")
+	require.Equal(t, "1", list.eval("String(new Set([...document.querySelectorAll('.chips a')].map((a) => a.offsetTop)).size)"), "the links fit on one line")
 
-	list.open(url + "/?kind=queue")
-	list.until(isLive)
+	list.openLive(url + "/?kind=queue")
 	list.shows("mail")
 	list.until(chosenKind + " === 'queue 1'")
 	list.keys("j", kb.Enter)
 	list.until("location.pathname === '/object' && " + isLive)
 	require.Equal(t, "queue", list.eval("document.querySelector('.title .tag').innerText"))
 	list.keys("j", "j", "j", "j", "j")
-	require.Equal(t, "t1", list.eval("document.activeElement.dataset.key"), "from the items on to the workers")
+	require.Equal(t, "t1", list.eval("document.activeElement.dataset.key"), "the focus moves from the items to the workers")
 }
 
 func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, _ := varied(t)
-	page := openTab(browser, t, withoutScript())
+	page := startBrowser(t).openTab(withoutScript())
 	page.open(url)
 	page.click("#kinds [data-kind=queue]")
 	page.until("location.search === '?kind=queue' && document.querySelectorAll('#rows tr').length === 1")
@@ -106,7 +102,7 @@ func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 	require.Contains(t, text, "UTC")
 }
 
-// kindPages are the pages of an object of each kind.
+// kindPages returns the paths of the list and of an existing and an absent object of each kind.
 func kindPages() []string {
 	pages := []string{"/"}
 	for kind, name := range map[string]string{
@@ -118,39 +114,34 @@ func kindPages() []string {
 	return pages
 }
 
-// TestBrowserPagesOfAllKinds looks at each page in both color schemes, on a desk and on a phone.
+// TestBrowserPagesOfAllKinds checks each page in both color schemes, at desktop and phone sizes.
 func TestBrowserPagesOfAllKinds(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, s := varied(t)
 	s.say(t, pauseOf(51, app("adm-3")))
-	page := openTab(browser, t)
+	page := startBrowser(t).openTab()
 	for _, path := range kindPages() {
 		page.do(chromedp.ResetViewport())
-		page.open(url + path)
-		page.until(isLive)
+		page.openLive(url + path)
 		require.Equal(t, "0", page.eval("String([...document.querySelectorAll('use')].filter((u) => !document.querySelector(u.getAttribute('href'))).length)"),
-			"every shape is there")
+			"every icon is defined")
 		page.isReadable(path)
 		page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 		page.until("innerWidth === 390")
 		page.isReadable("on a phone, " + path)
-		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s is as wide as the screen", path)
+		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s fits the screen", path)
 	}
 }
 
-// TestBrowserOverdueTick shows a job whose next run is long overdue, and what it says
-// of one to come.
+// TestBrowserOverdueTick checks how a job's next tick is displayed when it is overdue and when it is upcoming.
 func TestBrowserOverdueTick(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, s := varied(t)
 	s.say(t, partOf(driver.SpaceLock, "nightly", "n1", 90, recipes.KindJob, "", app("ctl-1")),
 		storedOf(driver.SpaceJob, "nightly", 91, `{"schedule":"CRON_TZ=UTC 0 3 * * *","settled":"2020-03-01T03:00:00Z"}`, app("ctl-1")))
-	page := openTab(browser, t)
+	page := startBrowser(t).openTab()
 	for _, path := range []string{"/?q=nightly", "/object?backend=etcd&kind=job&name=nightly"} {
-		page.open(url + path)
-		page.until(isLive)
+		page.openLive(url + path)
 		const tick = "document.querySelector('time[data-soon]')"
 		page.until("/^overdue by \\d+d/.test(" + tick + ".innerText)")
 		page.eval("String(" + tick + ".dataset.until = Date.now() + 7e6)")

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/internal/ui"
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/problems"
@@ -18,23 +17,13 @@ import (
 	"github.com/lockctl/lockctl/zk"
 )
 
-// onEtcd is a console over an etcd of its own, that runs and is not served.
+// onEtcd starts an etcd and runs a console on it, without serving the console. url is the backend's URL.
 func onEtcd(t *testing.T, rules ...problems.Rule) (c *Console, server *etcdtest.Server, url string) {
 	t.Helper()
 	server = etcdtest.Start(t)
 	url = "etcd://" + server.Addr()
-	ctx, cancel := context.WithCancel(context.Background())
-	client, err := etcd.Dial(ctx, url, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { client.Close() })
-	c, err = New([]Backend{{Name: "etcd", Client: client}}, &Options{Rules: rules})
-	require.NoError(t, err)
-	ran := make(chan error, 1)
-	go func() { ran <- c.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		require.NoError(t, <-ran)
-	})
+	c = must(New([]Backend{{Name: "etcd", Client: dialEtcd(t, url, nil)}}, &Options{Rules: rules}))
+	runConsole(t, c)
 	awaitLive(t, c)
 	return c, server, url
 }
@@ -46,7 +35,7 @@ func TestBrowserFollowsALock(t *testing.T) {
 	browser := startBrowser(t)
 	c, _, url := onEtcd(t)
 	d := newDoor(t, c)
-	list, lock := openTab(browser, t), openTab(browser, t)
+	list, lock := browser.openTab(), browser.openTab()
 	list.open(d.url())
 	lock.open(d.url() + "/lock?backend=etcd&name=jobs/daily")
 	list.until(isLive)
@@ -74,10 +63,10 @@ func TestBrowserFollowsALock(t *testing.T) {
 
 	third := contend(t, url, "jobs/daily", "third")
 	list.until(row(daily) + ".dataset.depth === '1'")
-	second.kill() // its lease runs out
+	second.kill() // its session expires
 	list.until(row(daily) + ".dataset.depth === '0' && " + row(daily) + ".innerText.includes('third')")
 
-	// The page counts by itself.
+	// The page updates durations without the server.
 	age := list.eval(row(daily) + ".querySelector('time').innerText")
 	list.until(row(daily) + ".querySelector('time').innerText !== '" + age + "'")
 
@@ -92,9 +81,8 @@ func TestBrowserReconnects(t *testing.T) {
 	browser := startBrowser(t)
 	c, _, url := onEtcd(t)
 	d := newDoor(t, c)
-	list := openTab(browser, t)
-	list.open(d.url())
-	list.until(isLive)
+	list := browser.openTab()
+	list.openLive(d.url())
 	first := contend(t, url, "jobs/daily", "first")
 	list.until(row(daily))
 
@@ -103,7 +91,7 @@ func TestBrowserReconnects(t *testing.T) {
 	reconnecting()
 	list.until("document.querySelector('#link-word').innerText === 'stale' && /last update \\d+ s ago/.test(document.querySelector('#link-since').innerText)")
 	list.until("document.title.includes('stale')")
-	require.Contains(t, list.eval(row(daily)+".innerText"), "first", "the last picture stays")
+	require.Contains(t, list.eval(row(daily)+".innerText"), "first", "the last known state is still shown")
 	first.release(t)
 	contend(t, url, "jobs/nightly", "second")
 	eventually(t, "the console should see the change", func() bool {
@@ -115,23 +103,11 @@ func TestBrowserReconnects(t *testing.T) {
 	list.until("!" + row(daily) + " && " + row("etcd/lock/jobs%2Fnightly"))
 	require.NotContains(t, list.eval("document.title"), "stale")
 
-	// Another life of the console, with other revisions.
+	// A different console process has unrelated revisions.
 	d.shut()
 	list.until("document.querySelector('#link-word').innerText !== 'live'")
-	ctx, cancel := context.WithTimeout(context.Background(), pagePatience)
-	defer cancel()
-	client, err := etcd.Dial(ctx, url+"/other", nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { client.Close() })
-	next, err := New([]Backend{{Name: "etcd", Client: client}}, nil)
-	require.NoError(t, err)
-	running, stop := context.WithCancel(context.Background())
-	ran := make(chan error, 1)
-	go func() { ran <- next.Run(running) }()
-	t.Cleanup(func() {
-		stop()
-		require.NoError(t, <-ran)
-	})
+	next := must(New([]Backend{{Name: "etcd", Client: dialEtcd(t, url+"/other", nil)}}, nil))
+	runConsole(t, next)
 	d.open(next)
 	list.until(isLive)
 	list.until("document.querySelectorAll('#rows tr').length === 0")
@@ -142,10 +118,10 @@ func TestBrowserShowsThatABackendIsLost(t *testing.T) {
 	browser := startBrowser(t)
 	c, server, url := onEtcd(t)
 	d := newDoor(t, c)
-	list, lock := openTab(browser, t), openTab(browser, t)
+	list, lock := browser.openTab(), browser.openTab()
 	list.open(d.url())
 	lock.open(d.url() + "/lock?backend=etcd&name=jobs/daily")
-	contend(t, url+"?ttl=60s", "jobs/daily", "first") // so that its entry outlasts the server's stop
+	contend(t, url+"?ttl=60s", "jobs/daily", "first") // the entry must outlive the outage
 	list.until(row(daily))
 
 	server.Stop()
@@ -153,7 +129,7 @@ func TestBrowserShowsThatABackendIsLost(t *testing.T) {
 		page.until("/etcd is unreachable/.test(document.querySelector('#alerts').innerText)")
 		page.until("document.querySelector('main').innerText.includes('stale')")
 	}
-	list.until(isLive) // the page itself is
+	list.until(isLive) // the page is still connected to the console
 	server.Start(t)
 	for _, page := range []*tab{list, lock} {
 		page.until("document.querySelector('#alerts').innerText.trim() === ''")
@@ -167,28 +143,23 @@ func TestBrowserShowsBothEngines(t *testing.T) {
 	urls := map[string]string{"etcd": "etcd://" + etcdtest.Start(t).Addr(), "zk": "zk://" + zkserver.Start(t, 1).Addrs()[0]}
 	ctx, cancel := context.WithTimeout(context.Background(), pagePatience)
 	defer cancel()
-	onEtcd, err := etcd.Dial(ctx, urls["etcd"], nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { onEtcd.Close() })
+	etcdClient := dialEtcd(t, urls["etcd"], nil)
 	onZK, err := zk.Dial(ctx, urls["zk"], nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { onZK.Close() })
-	c, err := New([]Backend{{Name: "etcd", Client: onEtcd}, {Name: "zk", Client: onZK}}, nil)
-	require.NoError(t, err)
-	list := openTab(browser, t)
+	c := must(New([]Backend{{Name: "etcd", Client: etcdClient}, {Name: "zk", Client: onZK}}, nil))
+	list := browser.openTab()
 	url := serve(t, c)
-	list.open(url)
-	list.until(isLive)
+	list.openLive(url)
 	list.until("document.querySelectorAll('#backends li[data-state=live]').length === 2")
 
-	for name, client := range map[string]*recipes.Client{"etcd": onEtcd, "zk": onZK} {
-		mutex, err := client.Mutex("jobs/daily", nil)
-		require.NoError(t, err)
+	for name, client := range map[string]*recipes.Client{"etcd": etcdClient, "zk": onZK} {
+		mutex := must(client.Mutex("jobs/daily", nil))
 		held := row(name + "/lock/jobs%2Fdaily")
 		require.NoError(t, mutex.Do(ctx, func(_ context.Context, hold *recipes.Hold) error {
 			list.until(held)
 			_, page := get(t, url+"/object?kind=mutex&name=jobs/daily&backend="+name)
-			require.Contains(t, page, strconv.FormatUint(hold.Token(), 10), "the token that the holder has")
+			require.Contains(t, page, strconv.FormatUint(hold.Token(), 10), "the page shows the holder's fencing token")
 			require.Regexp(t, "^"+name, list.eval(held+".querySelector('.c-backend').innerText"))
 			return nil
 		}))
@@ -198,26 +169,21 @@ func TestBrowserShowsBothEngines(t *testing.T) {
 
 func TestBrowserNoticesSilence(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil))
 	c.stream.Timing.Heartbeat, c.stream.Timing.Pong = time.Hour, time.Hour
 	url := serve(t, c)
-	list := openTab(browser, t)
-	list.open(url)
-	list.until(isLive)
+	list := startBrowser(t).openTab()
+	list.openLive(url)
 	list.expect("document.querySelector('#link-word').innerText !== 'live'")()
 	list.until(isLive)
 }
 
 func TestBrowserKeyboard(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, s := furnished(t)
-	list := openTab(browser, t)
-	list.open(url)
-	list.until(isLive)
+	list := startBrowser(t).openTab()
+	list.openLive(url)
 	const focus = "document.activeElement.closest('tr')?.dataset.name || document.activeElement.id"
 
 	list.keys("j")
@@ -225,9 +191,9 @@ func TestBrowserKeyboard(t *testing.T) {
 	list.keys("j", kb.ArrowDown, "k")
 	require.Equal(t, "deploy/prod", list.eval(focus))
 	list.keys("k", kb.ArrowUp, "k")
-	require.Equal(t, "billing/charge", list.eval(focus), "the first row is the first")
+	require.Equal(t, "billing/charge", list.eval(focus), "the focus stops at the first row")
 
-	// The focus stays when the row changes, and also when it is free.
+	// The row keeps the focus when it changes, even if the lock is released.
 	s.say(t, put("billing/charge", "9", 99, program("next")))
 	list.until(row("etcd/lock/billing%2Fcharge") + ".dataset.depth === '1'")
 	require.Equal(t, "billing/charge", list.eval(focus))
@@ -265,11 +231,10 @@ func TestBrowserKeyboard(t *testing.T) {
 	require.Equal(t, "2", list.eval("document.activeElement.dataset.key"))
 	list.keys("u")
 	list.until("location.pathname === '/' && " + isLive)
-	require.Equal(t, "?sort=-queue", list.eval("location.search"), "the list is as it was")
+	require.Equal(t, "?sort=-queue", list.eval("location.search"), "the sort order is restored")
 	require.Equal(t, "jobs/daily", list.eval(focus))
 
-	list.open(url)
-	list.until(isLive)
+	list.openLive(url)
 	list.keys(kb.Tab)
 	require.Equal(t, "skip", list.eval("document.activeElement.className"))
 
@@ -286,14 +251,13 @@ func TestBrowserKeyboard(t *testing.T) {
 	list.shows("deploy/prod,legacy")
 }
 
-// TestBrowserRests: a page on which rows change all the time is painted when they do, and not in between.
+// TestBrowserRests checks that a changed row is highlighted without an animation, which would repaint a busy
+// page continuously.
 func TestBrowserRests(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, s := furnished(t)
-	list := openTab(browser, t)
-	list.open(url)
-	list.until(isLive)
+	list := startBrowser(t).openTab()
+	list.openLive(url)
 	lit := row("etcd/lock/billing%2Fcharge") + ".matches('.changed, .fresh')"
 	litAndStill := list.expect(lit + " && document.getAnimations().length === 0")
 	s.say(t, put("billing/charge", "9", 99, program("next")))

@@ -8,14 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func TestBrowserWithoutScript(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, s := furnished(t)
-	page := openTab(browser, t, withoutScript())
+	page := startBrowser(t).openTab(withoutScript())
 	page.open(url)
 	text := words(page.eval("document.body.innerText"))
 	require.Contains(t, text, "JavaScript is disabled, so this page shows the state as of")
@@ -38,38 +36,34 @@ func TestBrowserWithoutScript(t *testing.T) {
 
 func TestBrowserOnAPhone(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, s := furnished(t)
 	long := fmt.Sprintf("%0200d", 7)
 	s.say(t, put("long/"+long, "8", 98, recipes.Owner{Program: long, Host: long, Label: long, User: long}))
-	page := openTab(browser, t, chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
+	page := startBrowser(t).openTab(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=long/" + long, "/nothing"} {
 		page.open(url + path)
-		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s is as wide as the screen", path)
+		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s fits the screen", path)
 	}
-	page.open(url)
-	page.until(isLive)
-	// The cells of a row are below each other, and all of them are on the screen.
+	page.openLive(url)
+	// The cells of each row are stacked, and all are on the screen.
 	require.Equal(t, "ok", page.eval(`[...document.querySelectorAll('#rows tr')].every((tr) => {
 		const box = (name) => tr.querySelector('.c-' + name).getBoundingClientRect();
 		return box('holder').top >= box('name').bottom - 1 && box('host').top >= box('holder').bottom - 1 &&
 			['name', 'holder', 'held', 'queue', 'host', 'backend'].every((name) => box(name).right <= 390 && box(name).width > 0);
 	}) ? 'ok' : document.querySelector('#rows').innerHTML`))
-	require.Equal(t, "row", page.eval("document.querySelector('#rows tr').role"), "to a screen reader it is still a table")
+	require.Equal(t, "row", page.eval("document.querySelector('#rows tr').role"), "screen readers still see a table")
 }
 
 func TestBrowserOfManyLocks(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, s := crowded(t)
-	page := openTab(browser, t)
-	page.open(url)
-	page.until(isLive)
+	page := startBrowser(t).openTab()
+	page.openLive(url)
 	const (
 		first = "document.querySelector('#rows tr').dataset.name"
 		last  = "[...document.querySelectorAll('#rows tr')].at(-1).dataset.name"
 		count = "document.querySelectorAll('#rows tr').length"
-		// length is that of the page if it had all rows, to within one of them.
+		// The list is as tall as if all rows were rendered, give or take one row.
 		length = "Math.abs(document.querySelector('#list').offsetHeight / document.querySelector('#rows tr').offsetHeight - 311) < 2"
 	)
 	page.until(first + " === 'lock-000' && " + count + " < 150 && " + length)
@@ -80,7 +74,7 @@ func TestBrowserOfManyLocks(t *testing.T) {
 	page.keys("k")
 	require.Equal(t, "lock-309", page.eval("document.activeElement.closest('tr').dataset.name"))
 	for last := ""; last != "lock-209"; last = page.eval("document.activeElement.closest('tr').dataset.name") {
-		page.keys("k") // a browser that is told of a hundred keys at once can be faster than the server
+		page.keys("k") // one at a time, because a burst of keys can outrun the server
 	}
 	page.keys("\r")
 	page.until("location.pathname === '/object' && " + isLive)
@@ -97,7 +91,7 @@ func TestBrowserOfManyLocks(t *testing.T) {
 	page.keys("\u001b")
 	page.until(first + " === 'lock-000' && " + length)
 
-	// On a phone rows are higher, and some more than others.
+	// On a phone, rows are taller and vary in height.
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	page.until("document.querySelector('#list').offsetHeight > 310 * 60")
 	page.eval("scrollTo(0, 155 * 80), ''")
@@ -106,12 +100,10 @@ func TestBrowserOfManyLocks(t *testing.T) {
 
 func TestBrowserColorSchemes(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, _ := furnished(t)
-	page := openTab(browser, t)
+	page := startBrowser(t).openTab()
 	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free"} {
-		page.open(url + path)
-		page.until(isLive)
+		page.openLive(url + path)
 		page.isReadable(path)
 	}
 	background := func(scheme string) string {
@@ -121,10 +113,10 @@ func TestBrowserColorSchemes(t *testing.T) {
 	require.NotEqual(t, background("light"), background("dark"))
 }
 
-// isReadable checks the contrast of all texts, in both color schemes.
+// isReadable checks the contrast of all text in both color schemes.
 func (b *tab) isReadable(what string) {
 	b.t.Helper()
-	// contrast is the least ratio of contrast between a text and what is behind it.
+	// contrast evaluates to the lowest contrast ratio between any text and its background.
 	const contrast = `(() => {
 		const rgb = (color) => color.match(/[\d.]+/g).map(Number);
 		const light = (color) => {
@@ -156,14 +148,9 @@ func (b *tab) isReadable(what string) {
 
 func TestBrowserHostileText(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), event(driver.Synced))
-	awaitLive(t, c)
-	page := openTab(browser, t)
-	page.open(url)
-	page.until(isLive)
+	_, url, s := startSynced(t, nil)
+	page := startBrowser(t).openTab()
+	page.openLive(url)
 	const evil = "\u202e" + `"><img src=x onerror="document.title='evil'"><script>document.title='evil'</script>`
 	s.say(t, put(evil, evil, 5, recipes.Owner{Program: evil, Label: evil, User: evil, Host: evil}))
 	page.until("document.querySelectorAll('#rows tr').length === 1")
@@ -177,16 +164,14 @@ func TestBrowserHostileText(t *testing.T) {
 
 func TestBrowserEnforcesThePolicy(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	_, url, _ := furnished(t)
-	page := openTab(browser, t)
-	page.open(url)
-	page.until(isLive)
+	page := startBrowser(t).openTab()
+	page.openLive(url)
 	require.Empty(t, page.complaints())
 	page.eval("document.body.setAttribute('style', 'color: red'), ''")
 	page.eval("(() => { try { document.body.innerHTML = '<b>'; } catch (e) { return String(e); } return ''; })()")
-	eventually(t, "the browser should complain", func() bool { return len(page.complaints()) >= 2 })
+	eventually(t, "the browser should report both violations", func() bool { return len(page.complaints()) >= 2 })
 	page.mu.Lock()
-	page.log = nil // that was on purpose
+	page.log = nil // the violations were intentional
 	page.mu.Unlock()
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pagePatience is for what a browser does on a busy machine.
+// pagePatience limits each browser operation. It allows for a busy machine.
 const pagePatience = time.Minute
 
 // A tab is a page in the browser.
@@ -30,9 +30,9 @@ type tab struct {
 	log []chromedp.ConsoleMessage
 }
 
-// openTab opens a page. When the test ends, nothing may have been written to its
-// console, except that the network failed.
-func openTab(browser profile, t *testing.T, before ...chromedp.Action[chromedp.Void]) *tab {
+// openTab opens a tab and runs the setup actions. The test fails if the tab logs anything but network errors.
+func (browser profile) openTab(setup ...chromedp.Action[chromedp.Void]) *tab {
+	t := browser.t
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser.ctx, chromedp.WithExistingBrowserContext(browser.id))
 	b := &tab{t: t, ctx: ctx}
@@ -54,13 +54,13 @@ func openTab(browser profile, t *testing.T, before ...chromedp.Action[chromedp.V
 		<-read
 		require.Empty(t, b.complaints())
 	})
-	// Only one tab of a browser has the focus, unless each is told that it has.
+	// Without focus emulation, only one tab of a browser has the focus.
 	b.do(command(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}))
-	b.do(before...)
+	b.do(setup...)
 	return b
 }
 
-// complaints are the messages about the page itself.
+// complaints returns the messages in the browser's console, except for network errors.
 func (b *tab) complaints() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,21 +82,23 @@ func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 
 func (b *tab) open(url string) { b.t.Helper(); b.do(chromedp.Navigate(url)) }
 
-// keys presses keys, one after the other.
+// openLive opens a page and waits until it is connected to the update stream.
+func (b *tab) openLive(url string) { b.t.Helper(); b.open(url); b.until(isLive) }
+
+// keys presses the keys in order.
 func (b *tab) keys(keys ...string) {
 	b.t.Helper()
 	for _, key := range keys {
 		events := kb.Encode([]rune(key)[0])
 		down, up := events[0], events[len(events)-1]
-		if len(events) == 3 { // the page can refuse a text that is part of the key's event
+		if len(events) == 3 { // attach the text to keydown, so that preventDefault suppresses it
 			down.Text, down.UnmodifiedText = events[1].Text, events[1].UnmodifiedText
 		}
 		b.do(command(input.DispatchKeyEvent, *down), command(input.DispatchKeyEvent, *up))
 	}
 }
 
-// mouse does something with the mouse in the middle of an element, or far from all rows if
-// there is none.
+// mouse dispatches a mouse event at the center of an element, or in the corner of the page if element is empty.
 func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
 	b.t.Helper()
 	event := input.DispatchMouseEventParams{Type: what, X: 2, Y: 2}
@@ -111,8 +113,9 @@ func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
 	b.do(command(input.DispatchMouseEvent, event))
 }
 
-// click waits for the element of a CSS selector, and clicks on it. A new page takes no input until it is painted, so the
-// mouse aims first. A live one can move under it even then: a click that misses has no effect, and is made again.
+// click waits for the element that matches a CSS selector and clicks it. A new page ignores input until it is
+// painted, so click hovers first. A live update can still move the element; a click that misses is suppressed and
+// retried.
 func (b *tab) click(selector string) {
 	b.t.Helper()
 	element := fmt.Sprintf("document.querySelector(%q)", selector)
@@ -135,12 +138,12 @@ func (b *tab) click(selector string) {
 		}
 		b.mouse(input.DispatchMouseEventTypeMousePressed, element)
 		b.mouse(input.DispatchMouseEventTypeMouseReleased, element)
-		missed, _ := b.holds("window.missed") // a page that does not answer is being left
+		missed, _ := b.holds("window.missed") // an error means that the click started a navigation
 		return !missed, nil
 	})
 }
 
-// write types a text over what the field of a CSS selector has.
+// write replaces the contents of the field that matches a CSS selector by typing text.
 func (b *tab) write(selector, text string) {
 	b.t.Helper()
 	b.eval(fmt.Sprintf("document.querySelector(%q).select(), ''", selector))
@@ -151,12 +154,12 @@ func (b *tab) write(selector, text string) {
 func (b *tab) back() {
 	b.t.Helper()
 	left := b.eval("location.href")
-	_, _ = b.holds("history.back()") // the page may be gone before it answers
+	_, _ = b.holds("history.back()") // the navigation may discard the result
 	b.until(fmt.Sprintf("location.href !== %q", left))
 }
 
-// eval evaluates a JavaScript expression of type string. It must not leave the page, which would lose the answer now and
-// then: click and back do that.
+// eval evaluates a JavaScript expression of type string. The expression must not navigate, because that can discard
+// the result. Use click or back instead.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
 	value, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](expression))
@@ -164,20 +167,20 @@ func (b *tab) eval(expression string) string {
 	return value
 }
 
-// holds reports whether a JavaScript condition holds. None does before the page is loaded, as its markup is there
-// before its styles and scripts are.
+// holds reports whether a JavaScript condition is true. It returns false until the page has loaded, because the
+// markup arrives before the styles and scripts.
 func (b *tab) holds(condition string) (bool, error) {
 	return chromedp.Run(b.ctx, chromedp.Evaluate[bool]("document.readyState === 'complete' && !!("+condition+")"))
 }
 
-// until waits until a JavaScript condition holds.
+// until waits until a JavaScript condition is true.
 func (b *tab) until(condition string) {
 	b.t.Helper()
 	b.poll(condition, func() (bool, error) { return b.holds(condition) })
 }
 
-// expect is for a condition that will hold for a moment only, which until could miss. The page looks for it from now on,
-// and the function that is returned waits until it has held.
+// expect starts observing a transient condition that polling could miss. The returned function waits until the
+// condition has been true.
 func (b *tab) expect(condition string) (wait func()) {
 	b.t.Helper()
 	held := fmt.Sprintf("window[%q]", condition)
@@ -186,7 +189,7 @@ func (b *tab) expect(condition string) (wait func()) {
 	return func() { b.t.Helper(); b.until(held) }
 }
 
-// poll asks until the answer is yes. An error is a no: while a page is being replaced there is nothing to ask.
+// poll calls check until it returns true. It retries after errors, which are expected during a navigation.
 func (b *tab) poll(what string, ask func() (bool, error)) {
 	b.t.Helper()
 	deadline := time.Now().Add(pagePatience)
@@ -196,13 +199,13 @@ func (b *tab) poll(what string, ask func() (bool, error)) {
 			return
 		}
 		if time.Now().After(deadline) {
-			b.t.Fatalf("%s does not hold (%v) on %s", what, err, b.eval("document.body.innerText"))
+			b.t.Fatalf("timed out waiting for %s (last error: %v); page text: %s", what, err, b.eval("document.body.innerText"))
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// row is the row of a lock in the list, or of the n-th entry of a queue.
+// row returns a JavaScript expression for the table row with the given key.
 func row(key string) string { return fmt.Sprintf("document.querySelector('tr[data-key=%q]')", key) }
 
 const (
@@ -210,7 +213,7 @@ const (
 	isEmpty = "document.querySelector('#empty').checkVisibility()"
 )
 
-// command is an action that has no result.
+// command wraps a DevTools command that has no result.
 func command[P any](c cdp.Command[P, cdp.Empty], params P) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, c, params)
@@ -228,7 +231,7 @@ func withScheme(scheme string) chromedp.Action[chromedp.Void] {
 	})
 }
 
-// A door serves a console on one address, and can be shut and opened again.
+// A restartableServer serves a console, and can be stopped and started again on the same address.
 type door struct {
 	t      *testing.T
 	addr   string
@@ -236,7 +239,7 @@ type door struct {
 	served chan struct{}
 
 	mu    sync.Mutex
-	conns map[net.Conn]bool // those that the server has handed over to streams
+	conns map[net.Conn]bool // hijacked by streams, so Server.Close does not close them
 }
 
 func newDoor(t *testing.T, c *Console) *door {
@@ -262,11 +265,11 @@ func (d *door) open(c *Console) {
 	}}
 	go func() {
 		defer close(d.served)
-		_ = d.server.Serve(listener) // reports that it was shut
+		_ = d.server.Serve(listener) // always returns an error after Close
 	}()
 }
 
-// shut ends the server with all connections, as the death of its process does.
+// shut closes the server and all connections, as if its process had crashed.
 func (d *door) shut() {
 	_ = d.server.Close()
 	<-d.served

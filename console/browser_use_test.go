@@ -17,36 +17,22 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// listed is a page with the list of a scripted service that has some locks.
-func listed(t *testing.T, path string, locks ...driver.Event) (*tab, string, *script) {
+// openList starts a console with the given entries and opens a tab on path.
+func openList(t *testing.T, path string, entries ...driver.Event) (c *Console, page *tab, url string, s *script) {
 	t.Helper()
-	_, page, url, s := listedBy(t, path, locks...)
-	return page, url, s
-}
-
-// listedBy is listed, and also returns the console.
-func listedBy(t *testing.T, path string, locks ...driver.Event) (*Console, *tab, string, *script) {
-	t.Helper()
-	browser := startBrowser(t)
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	s.say(t, locks...)
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
-	page := openTab(browser, t)
-	page.open(url + path)
-	page.until(isLive)
+	page = startBrowser(t).openTab()
+	c, url, s = startSynced(t, nil, entries...)
+	page.openLive(url + path)
 	return c, page, url, s
 }
 
-// TestBrowserUsesABusyRow selects text in a row and clicks on it while it changes.
+// TestBrowserUsesABusyRow selects text in a row and clicks the row while it changes.
 func TestBrowserUsesABusyRow(t *testing.T) {
 	t.Parallel()
-	page, url, s := listed(t, "", put("hot", "1", 1, program("first")))
+	_, page, url, s := openList(t, "", put("hot", "1", 1, program("first")))
 	hot := row("etcd/lock/hot")
 	turn := 1
-	next := func() { // another one holds the lock
+	next := func() { // hands the lock to a new holder
 		turn++
 		s.say(t, put("hot", fmt.Sprint(turn), uint64(turn), program(fmt.Sprintf("turn-%d", turn))), gone("hot", fmt.Sprint(turn-1)))
 		page.until(fmt.Sprintf("document.body.innerText.includes('turn-%d') && !document.body.innerText.includes('turn-%d')", turn, turn-1))
@@ -60,8 +46,7 @@ func TestBrowserUsesABusyRow(t *testing.T) {
 	page.mouse(input.DispatchMouseEventTypeMouseReleased, hot+".querySelector('.c-holder')")
 	page.until("location.pathname === '/object' && " + isLive)
 
-	page.open(url + "/lock?backend=etcd&name=hot")
-	page.until(isLive)
+	page.openLive(url + "/lock?backend=etcd&name=hot")
 	s.say(t, put("hot", "waits", 1000, program("other")))
 	page.until(row("waits"))
 	page.eval("getSelection().selectAllChildren(" + row("waits") + ".querySelector('.c-host bdi')), ''")
@@ -69,10 +54,10 @@ func TestBrowserUsesABusyRow(t *testing.T) {
 	require.Equal(t, "web-1", page.eval("String(getSelection())"))
 }
 
-// TestBrowserKeepsRowsInPlace has the mouse on the rows while their order changes.
+// TestBrowserKeepsRowsInPlace checks that rows are not reordered while the pointer is over the table.
 func TestBrowserKeepsRowsInPlace(t *testing.T) {
 	t.Parallel()
-	c, page, _, s := listedBy(t, "/?sort=queue", put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), put("c", "3", 3, program("p")))
+	c, page, _, s := openList(t, "/?sort=queue", put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), put("c", "3", 3, program("p")))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, row("etcd/lock/b"))
 	testwait.Eventually(t, "the server to learn that the pointer is over the table", func() bool {
 		return c.model.Stats().PinnedWindows > 0
@@ -96,11 +81,9 @@ func TestBrowserKeepsRowsInPlace(t *testing.T) {
 
 func TestBrowserGoesBack(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	url, _ := varied(t)
-	list := openTab(browser, t)
-	list.open(url + "/?sort=-name")
-	list.until(isLive)
+	list := startBrowser(t).openTab()
+	list.openLive(url + "/?sort=-name")
 	all := list.eval(shownNames)
 	list.click("#kinds [data-kind=queue]")
 	list.shows("mail")
@@ -112,19 +95,19 @@ func TestBrowserGoesBack(t *testing.T) {
 	list.until(shownNames + " === '" + all + "'")
 	require.Equal(t, "?sort=-name", list.eval("location.search"))
 
-	// The second stop of the keyboard leads to the rows.
-	list.open(url)
-	list.until(isLive)
+	// The second tab stop skips to the rows.
+	list.openLive(url)
 	list.keys(kb.Tab, kb.Tab, kb.Enter, kb.Tab)
 	require.Equal(t, "api", list.eval("document.activeElement.closest('tr').dataset.name"))
 }
 
-// TestBrowserTellsOfClocks shows a moment that is to come, and one of a backend that is lost.
+// TestBrowserTellsOfClocks checks that a future timestamp is flagged, and that durations stop while the
+// backend is unreachable.
 func TestBrowserTellsOfClocks(t *testing.T) {
 	t.Parallel()
 	ahead := put("ahead", "1", 1, program("p"))
 	ahead.Entry.Value = []byte(strings.Replace(string(ahead.Entry.Value), time.Now().Format(`"since":"2006`), `"since":"2999`, 1))
-	page, _, s := listed(t, "", ahead, put("held", "2", 2, program("p")))
+	_, page, _, s := openList(t, "", ahead, put("held", "2", 2, program("p")))
 	const time1, time2 = ".querySelector('time').innerText", ".querySelector('time').title"
 	require.Regexp(t, `^clock \+\d+d$`, page.eval(row("etcd/lock/ahead")+time1))
 	require.Contains(t, page.eval(row("etcd/lock/ahead")+time2), "a clock that is ahead")
@@ -136,7 +119,7 @@ func TestBrowserTellsOfClocks(t *testing.T) {
 	require.Equal(t, frozen, page.eval(row("etcd/lock/held")+time1))
 }
 
-// TestBrowserCutsNoNumbers has more waiting than there is room to picture.
+// TestBrowserCutsNoNumbers checks that large counts and the ends of long names stay visible in narrow cells.
 func TestBrowserCutsNoNumbers(t *testing.T) {
 	t.Parallel()
 	var waiting []driver.Event
@@ -146,42 +129,36 @@ func TestBrowserCutsNoNumbers(t *testing.T) {
 	for i := range 3 {
 		waiting = append(waiting, put(fmt.Sprintf("%s/step-0%d", strings.Repeat("long", 20), i), "1", 1, program("p")))
 	}
-	page, _, _ := listed(t, "", waiting...)
-	// seen is what of a text is inside its cell.
+	_, page, _, _ := openList(t, "", waiting...)
+	// visibleText returns an element's text, or "cut" if the element overflows its cell.
 	const seen = `((text) => { const [box, cell] = [text, text.closest('td, th')].map((e) => e.getBoundingClientRect());
 		return box.left >= cell.left && box.right <= cell.right ? text.innerText : 'cut'; })`
 	require.Equal(t, "1234", page.eval(seen+"("+row("etcd/lock/hot")+".querySelector('.c-queue b'))"))
 	require.Equal(t, "step-00,step-01,step-02", page.eval(
 		"[...document.querySelectorAll('#rows .begin')].map((e) => "+seen+"(e.parentNode) && e.nextSibling.innerText.slice(-7)).join()"))
 
-	// On a phone, the numbers of a limiter's processes stand beside each other.
+	// On a phone, the numbers in a limiter's process table do not overlap.
 	s := newScript("zookeeper")
 	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), recipes.Owner{}), event(driver.Synced))
+	s.sync(t, storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), recipes.Owner{}))
 	awaitLive(t, c)
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
-	page.open(url + "/object?backend=zookeeper&kind=limiter&name=api")
-	page.until(isLive)
+	page.openLive(url + "/object?backend=zookeeper&kind=limiter&name=api")
 	require.Equal(t, "true", page.eval(`(() => {
 		const [out, wanted] = [...document.querySelectorAll('.of-limiter tbody .c-number')].map((e) => e.getBoundingClientRect());
 		return String(out.bottom <= wanted.top || out.right <= wanted.left);
 	})()`))
 }
 
-// TestBrowserSearches: as long as the server has not answered, nobody knows that nothing matches.
+// TestBrowserSearches checks that the page does not report an empty result before the server has responded.
 func TestBrowserSearches(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("a", "1", 1, program("p")), put("b", "2", 2, program("p")), event(driver.Synced))
-	awaitLive(t, c)
-	page := openTab(browser, t)
-	page.open(url)
-	page.until(isLive)
+	c, url, _ := startSynced(t, nil, put("a", "1", 1, program("p")), put("b", "2", 2, program("p")))
+	page := startBrowser(t).openTab()
+	page.openLive(url)
 	const nothing = "document.querySelector('#nomatch').checkVisibility()"
-	c.model.View(func(live.Tx) { // keeps the server busy
-		page.keys("/", "q") // which is in no word
+	c.model.View(func(live.Tx) { // blocks the server
+		page.keys("/", "q") // matches no object
 		page.until("document.querySelector('#count').innerText === 'Searching…'")
 		require.Equal(t, "false", page.eval("String("+nothing+")"))
 	})

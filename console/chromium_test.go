@@ -15,16 +15,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/chromium"
 )
 
-// shared is the headless browser that all tests share, as its start takes longer than most
-// of them. It starts with the first test that needs it, and ends after the last.
+// shared is the headless browser that all tests use, because starting it takes longer than most tests. It starts on
+// first use and stops after the last test.
 var shared struct {
 	start sync.Once
-	ctx   context.Context // nil if it does not run
+	ctx   context.Context // nil if the browser is not running
 	err   error
 	end   context.CancelFunc
 }
 
-// endChromium ends the browser, if a test has started it.
+// endChromium stops the browser if it is running.
 func endChromium() error {
 	if shared.ctx == nil {
 		return nil
@@ -35,14 +35,14 @@ func endChromium() error {
 	return chromedp.Cancel(ending)
 }
 
-// A profile is a test's own part of the browser: no storage, cookie or cache is another's.
+// A profile is a browser context that isolates a test's storage, cookies and cache.
 type profile struct {
+	t   *testing.T
 	ctx context.Context
 	id  cdp.BrowserContextID
 }
 
-// startBrowser makes a profile for a test. Where there is no browser, the test is skipped,
-// except in CI.
+// startBrowser creates a profile for a test. If no browser is installed, it skips the test, except in CI.
 func startBrowser(t *testing.T) profile {
 	t.Helper()
 	shared.start.Do(func() { shared.ctx, shared.end, shared.err = chromium.Start(context.Background()) })
@@ -56,5 +56,5 @@ func startBrowser(t *testing.T) profile {
 		_, err := chromedp.CallBrowser(shared.ctx, target.DisposeBrowserContext, target.DisposeBrowserContextParams(made))
 		require.NoError(t, err)
 	})
-	return profile{shared.ctx, made.BrowserContextID}
+	return profile{t, shared.ctx, made.BrowserContextID}
 }

@@ -315,7 +315,7 @@ func (o *Options) withDefaults() (Options, error) {
 	return opts, nil
 }
 
-// pathProblem says what is wrong with a base path, or "".
+// pathProblem returns why a base path is invalid, or "" if it is valid.
 func pathProblem(path string) string {
 	plain := func(r rune) bool {
 		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.~/", r)

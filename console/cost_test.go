@@ -17,7 +17,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// allocated is how many bytes are allocated for a page, and the page. No other test may run.
+// allocated serves a page and returns the bytes allocated and the page. No other test may run concurrently.
 func allocated(t *testing.T, c *Console, path string) (uint64, string) {
 	t.Helper()
 	var before, after runtime.MemStats
@@ -30,16 +30,10 @@ func allocated(t *testing.T, c *Console, path string) (uint64, string) {
 	return after.TotalAlloc - before.TotalAlloc, recorder.Body.String()
 }
 
-// TestPagesCostWhatTheyShow has objects that are far larger than what is shown of them.
-func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it counts what the process allocates
+// TestPagesCostWhatTheyShow checks that the cost of a page depends on what it shows, not on the size of the
+// object.
+func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // measures the allocations of the whole process
 	long := strings.Repeat("x", 256<<10)
-	many := func(n int, one func(i int) driver.Event) []driver.Event {
-		events := make([]driver.Event, 0, n)
-		for i := range n {
-			events = append(events, one(i))
-		}
-		return events
-	}
 	keys := make([]string, 50_000)
 	for i := range keys {
 		keys[i] = fmt.Sprintf(`{"key":"order/%d","value":1}`, i)
@@ -47,7 +41,7 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 	for _, test := range []struct {
 		kind   recipes.Kind
 		name   string
-		want   string // on its page
+		want   string // text on the object's page
 		events []driver.Event
 	}{
 		{recipes.KindRegister, "nested", "[\n  [\n    [", []driver.Event{
@@ -59,10 +53,10 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 		{recipes.KindMutex, "long", "xxx…", []driver.Event{
 			put("long", "a", 1, recipes.Owner{Program: long, Host: long, User: long, Label: long}),
 		}},
-		{recipes.KindGroup, "talkative", "300 more not shown", many(500, func(i int) driver.Event {
+		{recipes.KindGroup, "talkative", "300 more not shown", generate(500, func(i int) driver.Event {
 			return partOf(driver.SpaceGroup, "talkative", fmt.Sprint("g", i), uint64(i+1), recipes.KindGroup, `"published":"`+long[:64<<10]+`"`, app("a"))
 		})},
-		{recipes.KindQueue, "mail", "19800 more", many(20_000, func(i int) driver.Event {
+		{recipes.KindQueue, "mail", "19800 more", generate(20_000, func(i int) driver.Event {
 			return itemOf(fmt.Sprint("item-", i), uint64(i+1), "", app("a"))
 		})},
 		{recipes.KindOnce, "pay", "49800 older", []driver.Event{
@@ -75,17 +69,12 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // it count
 		{recipes.KindLatch, "ready", "1 of 2000000000", []driver.Event{
 			storedOf(driver.SpaceLatch, "ready", 1, `{"id":"x","total":2000000000,"left":1999999999}`, app("a")),
 		}},
-		{recipes.KindPartition, "ingest", "2048 of 4096", append(many(2048, func(i int) driver.Event {
+		{recipes.KindPartition, "ingest", "2048 of 4096", append(generate(2048, func(i int) driver.Event {
 			return partOf(driver.SpaceShard, fmt.Sprint("ingest", driver.PartSeparator, 2*i), "s", 2, "shard", `"published":{"member":"one","shards":4096}`, app("a"))
 		}), partOf(driver.SpacePartition, "ingest", "s", 1, recipes.KindGroup, `"published":{"member":"one","shards":4096}`, app("a")))},
 	} {
 		t.Run(test.name, func(t *testing.T) { //nolint:paralleltest // as above
-			s := newScript("etcd")
-			c, _ := start(t, nil, s)
-			s.say(t, event(driver.Reset))
-			s.say(t, test.events...)
-			s.say(t, event(driver.Synced))
-			awaitLive(t, c)
+			c, _, _ := startSynced(t, nil, test.events...)
 			bytes, page := allocated(t, c, "/")
 			require.Contains(t, page, `data-name="`+test.name+`"`)
 			require.Less(t, bytes, uint64(1<<20))

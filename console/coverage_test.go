@@ -26,7 +26,7 @@ func reached(n int, revision uint64) *recipes.Event {
 type eventSource struct {
 	Watcher
 	events chan *recipes.Event
-	clock  atomic.Pointer[time.Time] // nil, for minute 60, except during handle
+	clock  atomic.Pointer[time.Time] // set during handle; nil means minute 60
 }
 
 func (s *eventSource) now() time.Time { return *cmp.Or(s.clock.Load(), new(minute(60))) }
@@ -54,7 +54,7 @@ func (s *eventSource) handle(e *recipes.Event, at time.Time) {
 	s.clock.Store(nil)
 }
 
-// failingShelf is a history database whose writes can fail.
+// A failingHistory is a history database whose writes can fail.
 type failingShelf struct {
 	shelf
 	failing atomic.Bool
@@ -72,7 +72,7 @@ func (s *failingShelf) Problem() error {
 	return nil
 }
 
-// TestHistoryDistinguishesFreeFromNotObserved has a console observe minutes 0 to 30 and 40 to 60.
+// TestHistoryDistinguishesFreeFromNotObserved uses a console that observed minutes 0 to 30 and 40 to 60.
 func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	t.Parallel()
 	history := &failingShelf{}

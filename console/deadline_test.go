@@ -3,7 +3,6 @@ package console
 import (
 	"bufio"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -13,23 +12,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// counted serves a console that has much to show, and counts the requests that are under way.
+// counted serves a console with large responses, and counts the requests in flight.
 func counted(t *testing.T, adjust func(*Console)) (url string, busy *atomic.Int64) {
 	t.Helper()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil))
 	adjust(c)
 	serve(t, c)
-	s.say(t, event(driver.Reset))
-	for i := range 3000 {
-		s.say(t, put(fmt.Sprint("lock-", i), "a", uint64(i+1), program("p")))
-	}
-	s.say(t, event(driver.Synced))
+	s.sync(t, numberedLocks(3000, "lock-%d")...)
 	awaitLive(t, c)
 	busy = &atomic.Int64{}
 	return listen(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +31,7 @@ func counted(t *testing.T, adjust func(*Console)) (url string, busy *atomic.Int6
 	})), busy
 }
 
-// ask sends a request as it is written, over a connection on which little is under way.
+// ask sends a raw HTTP request over a connection with a small receive buffer.
 func ask(t *testing.T, url, request string) net.Conn {
 	t.Helper()
 	conn, err := narrow("tcp", strings.TrimPrefix(url, "http://"))
@@ -56,11 +48,11 @@ func TestReaderThatStops(t *testing.T) {
 	for _, path := range []string{"/?show=all", "/api/objects"} {
 		ask(t, url, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		eventually(t, "the request should arrive", func() bool { return busy.Load() > 0 })
-		eventually(t, "the reader should be given up", func() bool { return busy.Load() == 0 })
+		eventually(t, "the stalled client should be disconnected", func() bool { return busy.Load() == 0 })
 	}
 }
 
-// TestReaderThatIsSlow takes longer for an answer than it may take for a piece.
+// TestReaderThatIsSlow reads a response more slowly than the timeout for one chunk.
 func TestReaderThatIsSlow(t *testing.T) {
 	t.Parallel()
 	const stall = 2 * time.Second
@@ -79,11 +71,11 @@ func TestReaderThatIsSlow(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
-	require.Contains(t, []error{io.EOF, io.ErrUnexpectedEOF}, err) // ReadFull says so of the last piece
+	require.Contains(t, []error{io.EOF, io.ErrUnexpectedEOF}, err) // ReadFull returns either at the end of the body
 	require.True(t, json.Valid(all))
 }
 
-// TestViewerThatIsSlow takes longer for a message than it may take for a piece, or for the answer to a ping.
+// TestViewerThatIsSlow reads a message more slowly than the write and pong timeouts.
 func TestViewerThatIsSlow(t *testing.T) {
 	t.Parallel()
 	const most = 2 * time.Second
@@ -100,7 +92,7 @@ func TestViewerThatIsSlow(t *testing.T) {
 		n, err = message.Read(piece)
 		all = append(all, piece[:n]...)
 		if time.Since(began) < most*3/2 {
-			time.Sleep(time.Until(began.Add(time.Duration(len(all)) * most / (400 << 10)))) // a busy machine is not slower still
+			time.Sleep(time.Until(began.Add(time.Duration(len(all)) * most / (400 << 10)))) // paced by elapsed time, so load adds no delay
 		}
 	}
 	require.Equal(t, io.EOF, err)
@@ -119,6 +111,6 @@ func TestRequestThatNeverEnds(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, http.StatusOK, response.StatusCode)
 		require.NoError(t, response.Body.Close())
-		eventually(t, "the request should be over", func() bool { return busy.Load() == 0 })
+		eventually(t, "the request should finish", func() bool { return busy.Load() == 0 })
 	}
 }

@@ -18,14 +18,13 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A hostGuard knows the hosts under which the console answers. A page on another
-// site can make its own name resolve to this address, and would then be allowed
-// by the browser to read the answers; it can't choose the Host header, though.
-// Names are refused unless they were allowed. An IP address resolves to nothing
-// else, so any is answered, such as that of a machine whose port leads here.
+// A hostGuard protects against DNS rebinding. A malicious site can point its own name at the console's address,
+// which lets its pages read the responses, but it cannot change the Host header. The guard therefore rejects host
+// names that are not on the allowlist. An IP address cannot be rebound, so all are accepted, including that of a
+// machine that forwards a port to the console.
 type hostGuard struct {
 	hosts   map[string]bool // "name" for any port, or "name:port"
-	proxies []netip.Prefix  // which say truly whom they ask for, and under which name
+	proxies []netip.Prefix  // trusted to report the user and the original host
 }
 
 func newHostGuard(allowed []string, proxies []netip.Prefix) (hostGuard, error) {
@@ -47,8 +46,7 @@ func newHostGuard(allowed []string, proxies []netip.Prefix) (hostGuard, error) {
 	return g, nil
 }
 
-// splitHost takes a host with or without a port apart. The name comes in lower
-// case, without brackets or a final dot.
+// splitHost splits a host with an optional port. It lowercases the name and removes brackets and a trailing dot.
 func splitHost(hostport string) (name, port string) {
 	name = hostport
 	if host, p, err := net.SplitHostPort(hostport); err == nil {
@@ -58,13 +56,13 @@ func splitHost(hostport string) (name, port string) {
 	return strings.TrimSuffix(strings.ToLower(name), "."), port
 }
 
-// listed reports whether the host was allowed by name.
+// listed reports whether the host is in Options.AllowedHosts.
 func (g hostGuard) listed(hostport string) bool {
 	name, port := splitHost(hostport)
 	return g.hosts[name] || port != "" && g.hosts[net.JoinHostPort(name, port)]
 }
 
-// answers reports whether the console answers a request that names this host.
+// answers reports whether the console accepts requests with the given Host header.
 func (g hostGuard) answers(hostport string) bool {
 	name, _ := splitHost(hostport)
 	_, err := netip.ParseAddr(name)
@@ -77,7 +75,7 @@ func (g hostGuard) proxied(r *http.Request) bool {
 	return err == nil && slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from.Addr().Unmap().WithZone("")) })
 }
 
-// host is the one that the browser has asked: a trusted proxy can ask the console under another one.
+// host returns the host that the browser requested, which a trusted proxy may have rewritten.
 func (g hostGuard) host(r *http.Request) string {
 	if g.proxied(r) {
 		first, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
@@ -86,12 +84,11 @@ func (g hostGuard) host(r *http.Request) string {
 	return r.Host
 }
 
-// streams reports whether the page that asks for a socket may have it: one of
-// the same host and port, or of a host that was allowed by name. Programs that
-// are no browsers send no Origin.
+// streams reports whether a request may open a WebSocket. Its origin must have the same host and port as the
+// request, or be on the allowlist. Clients other than browsers send no Origin, and are accepted.
 func (g hostGuard) streams(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	if origin == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" { // browsers say that over HTTPS
+	if origin == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" { // browsers send this header over HTTPS
 		return true
 	}
 	u, err := url.Parse(origin)
@@ -100,17 +97,17 @@ func (g hostGuard) streams(r *http.Request) bool {
 	}
 	name, port := splitHost(g.host(r))
 	ofName, ofPort := splitHost(u.Host)
-	usual := map[string]string{"http": "80", "https": "443"}[u.Scheme] // browsers leave it out, and proxies may add it
+	usual := map[string]string{"http": "80", "https": "443"}[u.Scheme] // browsers omit it, and proxies may add it
 	return name == ofName && cmp.Or(port, usual) == cmp.Or(ofPort, usual) || g.listed(u.Host)
 }
 
-// hint ends the message to a page that is taken for another site's, and may not be one.
+// hint returns a suffix for cross-origin errors, because a misconfigured proxy can cause them too.
 func (g hostGuard) hint(r *http.Request) string {
 	return fmt.Sprintf(". The request was addressed to “%s”. If a proxy rewrites the Host header, configure it to preserve the header, or to send "+
 		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", human.Escape(g.host(r), 100))
 }
 
-// maxForm is how many bytes a form may have.
+// maxForm is the maximum size of a form, in bytes.
 const maxForm = 1 << 20
 
 // sameOrigin protects a handler that changes something against cross-site requests, and limits the size of its form.
@@ -130,8 +127,7 @@ func (c *Console) sameOrigin(next echo.HandlerFunc) echo.HandlerFunc {
 
 const nonceKey = "nonce" // in the echo.Context
 
-// secure refuses hosts that are not the console's and sets the headers that every
-// answer has.
+// secure sets the security headers of every response and rejects hosts that are not allowed.
 func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		nonce := rand.Text()
@@ -153,10 +149,10 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 	}
 }
 
-// open reports whether a path is answered under a host name that was not allowed.
+// open reports whether a path is served even though the host is not allowed.
 func (c *Console) open(path, host string) bool {
 	switch strings.TrimPrefix(path, c.opts.BasePath) {
-	case healthPath, readyPath: // load balancers probe under names of their own, or none
+	case healthPath, readyPath: // load balancers send arbitrary host names, or none
 		return true
 	case metricsPath:
 		return private(host)
@@ -164,16 +160,16 @@ func (c *Console) open(path, host string) bool {
 	return false
 }
 
-// private reports whether nobody on the Internet can make the name resolve to anything: a name without a dot,
-// as that of a container, or one below a domain that is reserved for networks. Prometheus finds services by these.
+// private reports whether a host name cannot be registered in public DNS: it has no dot, like a container's name,
+// or is in a domain for private networks. Prometheus uses such names to reach its targets.
 func private(hostport string) bool {
 	name, _ := splitHost(hostport)
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	return name != "" && (last == name || last == "svc" || last == "local" || last == "internal")
 }
 
-// contentPolicy admits the console's own files, by a nonce so that other files
-// of a site that it is mounted in are not admitted.
+// contentPolicy returns the Content-Security-Policy header. It allows scripts and styles by nonce instead of by
+// origin, to exclude the other files of a site in which the console is mounted.
 func contentPolicy(nonce string) string {
 	return "default-src 'none'; script-src 'nonce-" + nonce + "'; style-src 'nonce-" + nonce + "'; " +
 		"img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +

@@ -12,8 +12,7 @@ import (
 
 func TestGuardHosts(t *testing.T) {
 	t.Parallel()
-	g, err := newHostGuard([]string{"Ops.Example.com", "locks.internal:8443", "[2001:db8::7]:80"}, nil)
-	require.NoError(t, err)
+	g := must(newHostGuard([]string{"Ops.Example.com", "locks.internal:8443", "[2001:db8::7]:80"}, nil))
 	for host, want := range map[string]bool{
 		"localhost": true, "LOCALHOST:8420": true, "localhost.": true,
 		"127.0.0.1:8420": true, "127.8.8.8": true, "[::1]:8420": true, "[::ffff:127.0.0.1]": true,
@@ -29,15 +28,14 @@ func TestGuardHosts(t *testing.T) {
 
 func TestGuardOrigins(t *testing.T) {
 	t.Parallel()
-	g, err := newHostGuard([]string{"ops.example.com"}, nil)
-	require.NoError(t, err)
+	g := must(newHostGuard([]string{"ops.example.com"}, nil))
 	for _, c := range []struct {
 		origin, host string
 		want         bool
 	}{
-		{"", "localhost:8420", true}, // no browser
+		{"", "localhost:8420", true}, // not a browser
 		{"http://localhost:8420", "localhost:8420", true},
-		{"https://localhost:8420", "localhost:8420", true}, // behind a proxy that ends TLS
+		{"https://localhost:8420", "localhost:8420", true}, // behind a proxy that terminates TLS
 		{"http://localhost:3000", "localhost:8420", false},
 		{"http://127.0.0.1:8420", "localhost:8420", false},
 		{"https://ops.example.com", "localhost:8420", true},
@@ -46,7 +44,7 @@ func TestGuardOrigins(t *testing.T) {
 		{"://", "localhost:8420", false},
 		{"http://localhost:8420@evil", "localhost:8420", false},
 		{"http://10.1.2.3", "10.1.2.3", true},
-		{"http://10.1.2.3", "10.1.2.3:80", true}, // proxies may add it
+		{"http://10.1.2.3", "10.1.2.3:80", true}, // proxies may add the default port
 		{"https://10.1.2.3", "10.1.2.3:443", true},
 		{"https://10.1.2.3", "10.1.2.3:80", false},
 		{"http://10.1.2.3:3000", "10.1.2.3", false},

@@ -26,13 +26,13 @@ import (
 )
 
 const (
-	// maxPage is how many holds or acts an answer has at the most, and has if the request does not say how many.
+	// maxPage is the default and maximum number of holds or audit entries in a response.
 	maxPage = 1000
 	// historyTimeout limits a query of the history database.
 	historyTimeout = 30 * time.Second
 )
 
-// errNoRecord is the answer of a console that has no record.
+// errNoRecord is the response to history requests if there is no history database.
 var errNoRecord = echo.NewHTTPError(http.StatusNotFound, "This console does not record history. To enable history, start it with --record.")
 
 // historyPage shows the history of one object.
@@ -171,8 +171,9 @@ func (c *Console) apiStats(ec echo.Context) error {
 	return writeJSON(ec, statejson.NewStats(stats))
 }
 
-// recordQuery reads what both of them are asked for. Other parameters than these and more are refused: one with a slip in
-// its name would select everything. So is what the user may not see all of.
+// recordQuery parses the filter parameters of /api/history and /api/stats; extra lists the caller's other
+// parameters. It rejects unknown parameters, because a misspelled filter would select everything. It also rejects a
+// query that includes objects that the user may not see.
 func (c *Console) recordQuery(ec echo.Context, more ...string) (q record.Query, err error) {
 	values := ec.QueryParams()
 	known := append([]string{"name", "prefix", "kind", "backend", "user", "since", "until"}, more...)

@@ -2,13 +2,11 @@ package console
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,7 +23,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// shelf is a record that was written before.
+// A fakeHistory is a history database with fixed contents.
 type shelf struct {
 	recordlist.List
 	problem atomic.Pointer[error]
@@ -43,10 +41,10 @@ func (s *shelf) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold
 	return s.List.Holds(ctx, q)
 }
 
-// night is when the holds of a shelf were.
+// night is the reference time of the holds in test histories.
 var night = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
 
-// filled has n holds, of which always three have begun at the same time.
+// filled returns a history of n holds that start in groups of three.
 func filled(n int) *shelf {
 	s := &shelf{}
 	for i := range n {
@@ -64,17 +62,8 @@ func filled(n int) *shelf {
 
 func startWith(t *testing.T, s *shelf) string {
 	t.Helper()
-	c, err := New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: s, BasePath: "/locks"})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: s, BasePath: "/locks"}))
 	return serve(t, c) + "/locks"
-}
-
-func getHistory(t *testing.T, address string) (h statejson.History) {
-	t.Helper()
-	answer, body := get(t, address)
-	require.Equal(t, http.StatusOK, answer.code, body)
-	require.NoError(t, json.Unmarshal([]byte(body), &h), body)
-	return h
 }
 
 func TestHistory(t *testing.T) {
@@ -86,13 +75,13 @@ func TestHistory(t *testing.T) {
 		"backend=etcd+a": 25, "backend=etcd://a:2379": 25, "backend=b": 0, "kind=lock": 25, "kind=election,mutex": 25, "kind=queue": 0,
 		"since=2026-12-01T03:07:01Z": 4, "until=2026-12-01T03:00:30Z": 3, "since=2026-12-01T03:01:00Z&until=2026-12-01T03:02:00Z": 6,
 	} {
-		h := getHistory(t, api+"history?"+query)
+		h := getJSON[statejson.History](t, api+"history?"+query, nil)
 		require.Nil(t, h.Acts)
 		require.Len(t, *h.Holds, want, query)
 	}
-	latest := (*getHistory(t, api+"history?limit=1").Holds)[0]
-	require.Equal(t, s.AllHolds[24], latest.Record(), "nothing is lost")
-	acts := getHistory(t, api+"history?acts=true&name=jobs/1")
+	latest := (*getJSON[statejson.History](t, api+"history?limit=1", nil).Holds)[0]
+	require.Equal(t, s.AllHolds[24], latest.Record(), "the API returns every field")
+	acts := getJSON[statejson.History](t, api+"history?acts=true&name=jobs/1", nil)
 	require.Nil(t, acts.Holds)
 	require.Equal(t, s.AllActs[0], (*acts.Acts)[0].Record())
 
@@ -103,17 +92,16 @@ func TestHistory(t *testing.T) {
 		"names":[{"backend":"etcd://a:2379","name":"jobs/1","kind":"mutex","holds":4}]}`, body)
 }
 
-// TestHistoryPages reads a record page by page, in which holds have begun at the same time, while new ones come in.
+// TestHistoryPages pages through holds with equal start times while new holds are added.
 func TestHistoryPages(t *testing.T) {
 	t.Parallel()
 	for limit := 1; limit < 8; limit++ {
 		s := filled(10)
-		c, err := New([]Backend{{Name: "a", Client: fullClient(t, newScript("etcd"))}}, &Options{Record: s})
-		require.NoError(t, err)
+		c := must(New([]Backend{{Name: "a", Client: fullClient(t, newScript("etcd"))}}, &Options{Record: s}))
 		url := listen(t, c)
 		var tokens []string
 		for next, more := "", true; more; more = next != "" {
-			h := getHistory(t, fmt.Sprintf("%s/api/history?limit=%d&cursor=%s", url, limit, next))
+			h := getJSON[statejson.History](t, fmt.Sprintf("%s/api/history?limit=%d&cursor=%s", url, limit, next), nil)
 			for _, hold := range *h.Holds {
 				tokens = append(tokens, hold.Token)
 			}
@@ -122,7 +110,7 @@ func TestHistoryPages(t *testing.T) {
 			late.Since = late.Since.Add(time.Minute)
 			s.AllHolds = append(s.AllHolds, late)
 		}
-		require.Equal(t, "10 9 8 7 6 5 4 3 2 1", strings.Join(tokens, " "), "%d a page", limit)
+		require.Equal(t, "10 9 8 7 6 5 4 3 2 1", strings.Join(tokens, " "), "page size %d", limit)
 	}
 }
 
@@ -164,7 +152,7 @@ func TestHistoryRefusals(t *testing.T) {
 	}
 }
 
-// deployed is a record of the night in which a deploy hung, until somebody broke its lock at twenty past three.
+// deployed returns a history in which a deploy hangs until an operator breaks its lock at 03:20.
 func deployed() *shelf {
 	s := &shelf{}
 	deploy := func(host, label string, since, granted, ended time.Duration) recipes.HoldRecord {
@@ -200,14 +188,11 @@ func TestTimeline(t *testing.T) {
 	require.Regexp(t, `<circle class="act broke" cx="83.33%"`, page)
 	require.Equal(t, 2, strings.Count(page, "<td role=\"cell\" class=\"c-held"), "the table has the same holds")
 	for _, title := range []string{"← Earlier", "Zoom in", "Zoom out"} {
-		href := regexp.MustCompile(`<a href="([^"]*)">` + title).FindStringSubmatch(page)
-		require.NotNil(t, href, title)
-		answer, other := get(t, strings.TrimSuffix(url, "/locks")+strings.ReplaceAll(href[1], "&amp;", "&"))
+		answer, other := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a href="([^"]*)">`+title))
 		require.Equal(t, http.StatusOK, answer.code)
 		require.Contains(t, other, "deploy.sh")
 	}
-	itself := regexp.MustCompile(`<a class="itself" href="([^"]*)"`).FindStringSubmatch(page)
-	_, again := get(t, strings.TrimSuffix(url, "/locks")+strings.ReplaceAll(itself[1], "&amp;", "&"))
+	_, again := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a class="itself" href="([^"]*)"`))
 	require.Equal(t, explained(page), explained(again))
 
 	_, page = get(t, url+deployHistory+"&at=2026-12-01T01:30&span=10m")
@@ -219,17 +204,15 @@ func TestTimeline(t *testing.T) {
 	}
 }
 
-// TestBrowserHistory explains a night: from the first page to the lock, to its history, and on to three o'clock. The browser is
-// in another time zone than the servers.
+// TestBrowserHistory navigates from the list to a lock's history at 03:00 UTC, in a browser with a different
+// time zone.
 func TestBrowserHistory(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
-	c, err := New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: deployed()})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: deployed()}))
 	at, _ := c.model.Backend("etcd a")
 	c.watchers[0].Apply(recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{night}})
 	require.Equal(t, "etcd a", at.Name)
-	page := openTab(browser, t, command(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}))
+	page := startBrowser(t).openTab(command(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}))
 	page.open(serve(t, c))
 	page.until("document.querySelector('#rows a')")
 	page.click("#rows a")
@@ -258,7 +241,6 @@ func TestHistoryPageGoesOn(t *testing.T) {
 	require.Equal(t, 100, strings.Count(page, `class="c-held`)-1)
 	require.Contains(t, textOf(page), "after 2026-12-01")
 	require.Contains(t, textOf(page), "by 2026-12-01")
-	older := regexp.MustCompile(`<a href="([^"]*)">Show older holds`).FindStringSubmatch(page)
-	_, page = get(t, strings.TrimSuffix(url, "/locks")+strings.ReplaceAll(older[1], "&amp;", "&"))
+	_, page = get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a href="([^"]*)">Show older holds`))
 	require.Equal(t, 50, strings.Count(page, `class="c-held`)-1)
 }

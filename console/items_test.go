@@ -11,24 +11,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// failures are what is stored of an item that has failed, and is a dead letter.
+// failures returns the JSON fields of a dead letter that failed with the given error.
 func failures(problem string) string {
 	return `,"attempts":2,"dead":"it failed in attempt 2: ` + problem + `","failures":[{"error":"` + problem + `","attempt":2,"at":"2026-03-01T12:00:00Z",` +
 		`"output":"the log of it","by":{"program":"mailer"}}]`
 }
 
-// TestWhyWorkFailedIsPrivate has a console that asks nobody who they are tell nobody why work has failed.
+// TestWhyWorkFailedIsPrivate checks that anonymous users see neither the errors nor the output of workers.
 func TestWhyWorkFailedIsPrivate(t *testing.T) {
 	t.Parallel()
 	for _, allowed := range []bool{false, true} {
-		s := newScript("etcd")
-		c, url := start(t, &Options{AllowChanges: allowed}, s)
-		s.say(t, event(driver.Reset), itemOf("1", 5, failures("no such mailbox: 214"), app("a")), event(driver.Synced))
-		awaitLive(t, c)
+		_, url, _ := startSynced(t, &Options{AllowChanges: allowed}, itemOf("1", 5, failures("no such mailbox: 214"), app("a")))
 		_, answer := get(t, url+"/api/objects")
 		_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 		require.Contains(t, page, "attempt 2 failed")
@@ -44,28 +40,23 @@ func TestWhyWorkFailedIsPrivate(t *testing.T) {
 	}
 }
 
-// TestDeadLettersByReason has dead letters in the order of why they are, and each with what its attempts have written.
+// TestDeadLettersByReason checks that dead letters are grouped by error, and that each item's page shows its
+// output.
 func TestDeadLettersByReason(t *testing.T) {
 	t.Parallel()
-	client, err := memory.Open(memory.NewServer(), nil)
-	require.NoError(t, err)
+	client := must(memory.Open(memory.NewServer(), nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	q, err := recipes.NewQueue[string](client, "mail", &recipes.QueueOptions{MaxAttempts: 1})
-	require.NoError(t, err)
+	q := must(recipes.NewQueue[string](client, "mail", &recipes.QueueOptions{MaxAttempts: 1}))
 	for i, problem := range []string{"the disk is full", "no such mailbox: 214", "no such mailbox: 7"} {
-		_, err := q.Put(t.Context(), "to <ann>", &recipes.PutOptions{ID: []string{"a/1", "b 2", "c-3"}[i]})
-		require.NoError(t, err)
-		item, err := q.Take(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, item.Fail(t.Context(), 0, recipes.Failure{Error: problem, Output: "smtp <\x1b[1m550>\n" + problem}))
+		failure := recipes.Failure{Error: problem, Output: "smtp <\x1b[1m550>\n" + problem}
+		addDeadLetter(t, q, []string{"a/1", "b 2", "c-3"}[i], "to <ann>", failure)
 	}
 	for _, allowed := range []bool{true, false} {
-		c, err := New([]Backend{{Name: "memory", Client: client}}, &Options{AllowChanges: allowed})
-		require.NoError(t, err)
+		c := must(New([]Backend{{Name: "memory", Client: client}}, &Options{AllowChanges: allowed}))
 		url := serve(t, c)
 		const queue = "/object?backend=memory&kind=queue&name=mail"
 		var page string
-		eventually(t, "the dead letters", func() bool { _, page = get(t, url+queue); return strings.Contains(page, "c-3") })
+		eventually(t, "the dead letters should be listed", func() bool { _, page = get(t, url+queue); return strings.Contains(page, "c-3") })
 		items := regexp.MustCompile(`<a href="(/item[^"]*)"><code title="([^"]*)"`).FindAllStringSubmatch(page, -1)
 		require.Len(t, items, 3)
 		answer, item := get(t, url+strings.ReplaceAll(items[0][1], "&amp;", "&"))
@@ -76,7 +67,7 @@ func TestDeadLettersByReason(t *testing.T) {
 			require.Contains(t, item, "lockctl queue show mail a/1")
 			continue
 		}
-		require.Equal(t, []string{"b 2", "c-3", "a/1"}, []string{items[0][2], items[1][2], items[2][2]}, "most have failed for the first reason")
+		require.Equal(t, []string{"b 2", "c-3", "a/1"}, []string{items[0][2], items[1][2], items[2][2]}, "the most common error comes first")
 		require.Contains(t, textOf(page), "2 no such mailbox: … 1 the disk is full")
 		require.Contains(t, textOf(item), `Attempt 1: no such mailbox: 214`)
 		require.Contains(t, item, "smtp &lt;\\x1b[1m550&gt;\nno such mailbox: 214")
@@ -84,7 +75,7 @@ func TestDeadLettersByReason(t *testing.T) {
 		_, page = get(t, url+queue+"&error=no+such+mailbox:+%E2%80%A6")
 		require.Contains(t, page, "c-3")
 		require.NotContains(t, page, "a/1")
-		f := follow(t, url, strings.ReplaceAll(regexp.MustCompile(`data-view="([^"]*)"`).FindStringSubmatch(page)[1], "&amp;", "&"))
+		f := follow(t, url, findAttr(t, page, `data-view="([^"]*)"`))
 		f.next()
 		require.NotContains(t, f.parts["object"], "a/1")
 		answer, _ = get(t, url+"/item?backend=memory&name=mail&id=none")
@@ -92,21 +83,16 @@ func TestDeadLettersByReason(t *testing.T) {
 	}
 }
 
-// TestBrowserDeadLetters has somebody come to a cold page, read why work has failed, and have it tried again.
+// TestBrowserDeadLetters navigates from the list to a dead letter's output, then requeues the items with one
+// error.
 func TestBrowserDeadLetters(t *testing.T) {
 	t.Parallel()
-	browser := startBrowser(t)
 	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})
-	q, err := recipes.NewQueue[string](s.client, "mails", &recipes.QueueOptions{MaxAttempts: 1})
-	require.NoError(t, err)
+	q := must(recipes.NewQueue[string](s.client, "mails", &recipes.QueueOptions{MaxAttempts: 1}))
 	for i, problem := range []string{"no route to 10.0.0.7", "no such mailbox", "no route to 10.0.0.8"} {
-		_, err := q.Put(ctx, "a letter", &recipes.PutOptions{ID: fmt.Sprint("letter-", i)})
-		require.NoError(t, err)
-		item, err := q.Take(ctx)
-		require.NoError(t, err)
-		require.NoError(t, item.Fail(ctx, 0, recipes.Failure{Error: problem, Output: "connecting\n" + problem + "\n"}))
+		addDeadLetter(t, q, fmt.Sprint("letter-", i), "a letter", recipes.Failure{Error: problem, Output: "connecting\n" + problem + "\n"})
 	}
-	page := openTab(browser, t)
+	page := startBrowser(t).openTab()
 	page.open(s.url)
 	page.until(isLive + " && document.querySelector('.needs')?.innerText.includes('3 dead letters')")
 	page.click(".needs a[href*=object]")
@@ -124,12 +110,10 @@ func TestBrowserDeadLetters(t *testing.T) {
 	page.write("#reason", "the network is back")
 	page.click(".buttons button")
 	page.until(isLive + " && document.querySelector('.done')")
-	dead, err := q.DeadLetters(ctx)
-	require.NoError(t, err)
+	dead := must(q.DeadLetters(ctx))
 	require.Len(t, dead, 1)
 	require.Equal(t, "letter-1", dead[0].ID)
-	item, err := q.Take(ctx)
-	require.NoError(t, err)
+	item := must(q.Take(ctx))
 	require.Equal(t, 1, item.Attempt())
 	require.NoError(t, item.Ack(ctx))
 }

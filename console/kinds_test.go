@@ -16,13 +16,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A part is an entry that comes into a queue of any space. value is what it says beside
-// its owner, in JSON without the braces.
+// partOf returns an event that adds a holder, waiter or member in any space. value contains additional metadata
+// fields, as JSON without braces.
 func partOf(space, name, id string, revision uint64, kind recipes.Kind, value string, owner recipes.Owner) driver.Event {
-	who, err := json.Marshal(owner)
-	if err != nil {
-		panic(err)
-	}
+	who := must(json.Marshal(owner))
 	note := fmt.Sprintf(`{"kind":%q,"since":%q,%s`, kind, time.Now().Add(-time.Minute).Format(time.RFC3339Nano), who[1:])
 	if value != "" {
 		note = strings.TrimSuffix(note, "}") + "," + value + "}"
@@ -37,27 +34,21 @@ func entryOf(space, name, id string, revision uint64, value string) driver.Event
 	}}
 }
 
-// storedOf is a value of a register.
+// storedOf returns an event that writes a stored value, such as that of a register.
 func storedOf(space, name string, revision uint64, value string, by recipes.Owner) driver.Event {
-	who, err := json.Marshal(by)
-	if err != nil {
-		panic(err)
-	}
+	who := must(json.Marshal(by))
 	return entryOf(space, name, fmt.Sprint("v", revision), revision,
 		fmt.Sprintf(`{"id":"x","by":%s,"at":"2026-03-01T12:00:00Z","value":%s}`, who, value))
 }
 
-// itemOf is an item of the queue "mail", with what it says beside who put it.
+// itemOf returns an event that adds an item to the queue "mail". value contains additional JSON fields.
 func itemOf(id string, revision uint64, value string, by recipes.Owner) driver.Event {
-	who, err := json.Marshal(by)
-	if err != nil {
-		panic(err)
-	}
+	who := must(json.Marshal(by))
 	return entryOf(driver.SpaceItem, "mail"+driver.PartSeparator+id, fmt.Sprint("v", revision), revision,
 		fmt.Sprintf(`{"by":%s,"at":"2026-03-01T12:00:00Z","value":"what is to be done"%s}`, who, value))
 }
 
-// pauseOf is the pause of the queue "mail".
+// pauseOf returns an event that pauses the queue "mail".
 func pauseOf(revision uint64, by recipes.Owner) driver.Event {
 	return storedOf(driver.SpaceClaim, "mail"+driver.PartSeparator, revision, `{"reason":"<new> server"}`, by)
 }
@@ -66,13 +57,13 @@ func removed(ev driver.Event) driver.Event {
 	return driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: ev.Entry.Queue, ID: ev.Entry.ID}}
 }
 
-// limiterRecord is what is stored of a limiter.
+// limiterRecord returns the stored state of a limiter.
 func limiterRecord(admitted, denied int) string {
 	return fmt.Sprintf(`{"rate":{"tokens":100,"per":1000000000},"burst":50,"policy":"bucket","mode":"leased","period":1000000000,"born":"x",`+
 		`"t":5,"level":20,"procs":{"p1":{"who":"app@api-1:7","out":30,"until":9,"demand":80}},"admitted":%d,"denied":%d}`, admitted, denied)
 }
 
-// allKinds is an object of each kind, those who take part being the owners' hosts.
+// allKinds returns the events that create one object of each kind. ownerOn returns the owner for a host.
 func allKinds(on func(host string) recipes.Owner) []driver.Event {
 	const claims, line = driver.SpaceClaim, driver.SpaceTurn
 	later := time.Now().Add(time.Hour).Format(time.RFC3339)
@@ -104,7 +95,6 @@ func allKinds(on func(host string) recipes.Owner) []driver.Event {
 	}
 }
 
-// TestPartition shows a partition, which has members and owners of shards, and a job.
 func TestPartition(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
@@ -117,15 +107,13 @@ func TestPartition(t *testing.T) {
 	}
 	member := partOf(driver.SpacePartition, "ingest", "p1", 10, recipes.KindGroup, `"published":{"member":"one","shards":5,"weight":3}`, app("etl-1"))
 	member.Entry.Session = "session-of-one"
-	s.say(t, event(driver.Reset))
-	s.say(t, member,
+	s.sync(t, member,
 		shard("0", "s0", 11, "one"), shard("1", "s1", 11, "one"), shard("3", "s3", 11, "one"), shard("1", "s2", 12, "two"),
 		partOf(driver.SpaceLock, "nightly", "j1", 13, recipes.KindJob, "", app("ctl-1")),
 		storedOf(driver.SpaceJob, "nightly", 14, `{"schedule":"CRON_TZ=UTC 0 3 * * *","settled":"2026-03-01T03:00:00Z",`+
 			`"last":{"tick":"2026-03-01T03:00:00Z","attempt":1,"token":"7","outcome":"completed"}}`, app("ctl-1")),
 		storedOf(driver.SpaceJob, "broken", 15, `7`, app("ctl-1")),
 	)
-	s.say(t, event(driver.Synced))
 	awaitLive(t, c)
 	_, page := get(t, url)
 	row := cells(t, page, "ingest")
@@ -150,18 +138,13 @@ func TestPartition(t *testing.T) {
 
 func app(host string) recipes.Owner { return recipes.Owner{Program: "app", Host: host, PID: 7} }
 
-// varied is a console that shows an object of each kind.
+// varied starts a console with one object of each kind.
 func varied(t *testing.T) (string, *script) {
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	s.say(t, allKinds(app)...)
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
+	_, url, s := startSynced(t, nil, allKinds(app)...)
 	return url, s
 }
 
-// cells are the texts of a row, by the classes of its cells.
+// cells returns the text of each cell in an object's row, by column. The key "row" has the row's HTML.
 func cells(t *testing.T, page, name string) map[string]string {
 	t.Helper()
 	row := regexp.MustCompile(`(?s)<tr[^>]* data-name="` + name + `".*?</tr>`).FindString(page)
@@ -203,17 +186,17 @@ func TestListOfAllKinds(t *testing.T) {
 		if want.kind == "boss" {
 			shape = "kind-lock"
 		}
-		require.Contains(t, row["row"], `<use href="#`+shape+`">`, "a kind has a shape")
+		require.Contains(t, row["row"], `<use href="#`+shape+`">`, "each kind has an icon")
 		require.Contains(t, page, `<symbol id="`+shape+`"`)
 	}
-	require.Len(t, names(page), 13, "inboxes, limits and claims are nobody's to see")
+	require.Len(t, names(page), 13, "inboxes, limits and claims are not listed")
 	require.NotContains(t, page, "what is to be done")
 	require.Contains(t, page, "Work items")
 	require.Contains(t, page, "1 dead")
 	require.Contains(t, page, `class="list single"`, "one backend needs no column")
 }
 
-// links are the links by kind: their kinds with counts, and the one that is current.
+// links returns each kind link as "kind count", and the selected kind followed by "!".
 func links(page string) (all []string, current string) {
 	for _, m := range regexp.MustCompile(`(?s)<a class="chip"[^>]*data-kind="([^"]*)"[^>]*aria-current="([a-z]+)".*?<b class="num">(\d+)</b>`).FindAllStringSubmatch(page, -1) {
 		all = append(all, m[1]+" "+m[3])
@@ -245,29 +228,28 @@ func TestListFiltersByKind(t *testing.T) {
 	}
 	_, page = get(t, url+"/?kind=rwmutex&q=a&sort=kind")
 	all, current = links(page)
-	require.Contains(t, all, "rwmutex 0", "what is wanted is there to be chosen off")
+	require.Contains(t, all, "rwmutex 0", "the selected kind is listed even if it has no objects")
 	require.Equal(t, "rwmutex!", current)
-	require.Contains(t, page, `href="/?kind=queue&amp;q=a&amp;sort=kind"`, "a link keeps words and order")
+	require.Contains(t, page, `href="/?kind=queue&amp;q=a&amp;sort=kind"`, "links keep the search text and the sort order")
 	require.Contains(t, page, `<input type="hidden" name="kind" value="rwmutex">`)
 	require.Contains(t, page, ">0 of 13 objects<")
 	_, page = get(t, url+"/?sort=kind")
 	require.Equal(t, "frozen boss builds phase main web ready api job pay mail config pool", strings.Join(names(page), " "))
 	_, page = get(t, url+"/?sort=held")
-	require.Equal(t, []string{"api", "builds", "config", "frozen", "pay", "phase", "ready"}, names(page)[:7], "written at the same time, and before locks were taken")
-	require.Equal(t, []string{"mail", "web"}, names(page)[11:], "without a time")
+	require.Equal(t, []string{"api", "builds", "config", "frozen", "pay", "phase", "ready"}, names(page)[:7], "stored values tie, and are older than the locks")
+	require.Equal(t, []string{"mail", "web"}, names(page)[11:], "objects without a time come last")
 }
 
-// explained is the sentence on top of an object's page.
+// explained returns the summary sentence at the top of an object's page.
 func explained(page string) string {
 	said := regexp.MustCompile(`(?s)<p class="said">(.*?)</p>`).FindStringSubmatch(page)
 	if said == nil {
 		return ""
 	}
-	text := regexp.MustCompile(`<span class="unscripted">.*?</span>|<[^>]*>`).ReplaceAllString(said[1], "")
-	return text
+	return regexp.MustCompile(`<span class="unscripted">.*?</span>|<[^>]*>`).ReplaceAllString(said[1], "")
 }
 
-// text is a page's text without markup.
+// textOf returns a page's text without markup.
 func textOf(page string) string {
 	page = regexp.MustCompile(`(?s)<(script|style|symbol).*?</`).ReplaceAllString(page, "<")
 	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(page, " ")), " ")
@@ -301,7 +283,7 @@ func TestPageOfEachKind(t *testing.T) {
 		require.NotContains(t, page, "the result")
 	}
 	_, old := get(t, url+"/lock?backend=etcd&name=main")
-	require.Contains(t, textOf(old), "State has leader", "an older address leads to the lock")
+	require.Contains(t, textOf(old), "State has leader", "the legacy /lock route still works")
 }
 
 func TestPageOfWhatIsNotThere(t *testing.T) {
@@ -311,14 +293,13 @@ func TestPageOfWhatIsNotThere(t *testing.T) {
 		_, page := get(t, url+"/object?backend=etcd&name=none&kind="+string(kind))
 		require.Regexp(t, "This console has not seen any "+string(kind)+" with this name.", page, kind)
 		_, page = get(t, url+"/object?backend=etcd&name=job&kind="+string(kind))
-		require.Equal(t, kind.Family() == recipes.KindLock, strings.Contains(page, "app-1"), "a name can be another kind's too")
+		require.Equal(t, kind.Family() == recipes.KindLock, strings.Contains(page, "app-1"), "each family of kinds has its own namespace")
 	}
 	response, _ := get(t, url+"/object?backend=etcd&name=job&kind="+strings.Repeat("x", live.MaxKind+1))
 	require.Equal(t, http.StatusNotFound, response.code)
 }
 
-// TestStreamOfKinds follows objects as they change, the links by kind, and the page of
-// a queue.
+// TestStreamOfKinds checks the updates to rows, to the kind links and to a queue's page.
 func TestStreamOfKinds(t *testing.T) {
 	t.Parallel()
 	url, s := varied(t)
@@ -330,19 +311,13 @@ func TestStreamOfKinds(t *testing.T) {
 
 	claim := partOf(driver.SpaceClaim, "mail"+driver.PartSeparator+"ready-1", "c2", 50, recipes.KindQueue, "", app("mail-2"))
 	s.say(t, claim)
-	queue.until(func() bool {
-		return strings.Contains(textOf(queue.parts["object"]), "Ready 0 Delayed 1 Taken 2 Dead 1")
-	})
+	queue.waitForText("Ready 0 Delayed 1 Taken 2 Dead 1")
 	list.until(func() bool { return strings.Contains(list.rows["etcd/queue/mail"], "1 delayed, 2 taken, 1 dead") })
 	s.say(t, removed(itemOf("ready-1", 20, "", app("")))) // acknowledged
-	queue.until(func() bool {
-		return strings.Contains(textOf(queue.parts["object"]), "Ready 0 Delayed 1 Taken 1 Dead 1")
-	})
+	queue.waitForText("Ready 0 Delayed 1 Taken 1 Dead 1")
 
 	s.say(t, pauseOf(51, app("adm-3")))
-	queue.until(func() bool {
-		return strings.Contains(textOf(queue.parts["object"]), "Resumes manually Paused by app adm-3")
-	})
+	queue.waitForText("Resumes manually Paused by app adm-3")
 	require.Contains(t, textOf(queue.parts["object"]), "Reason &lt;new&gt; server Workers that ignore the pause because their version does not support it app mail-1")
 	list.until(func() bool { return strings.Contains(list.rows["etcd/queue/mail"], "paused") })
 	s.say(t, removed(pauseOf(51, app(""))))
@@ -357,7 +332,7 @@ func TestStreamOfKinds(t *testing.T) {
 	list.until(func() bool { return strings.Contains(list.rows["etcd/barrier/frozen"], "adm-9") })
 }
 
-// TestChangesOfAnEntryShow changes what an entry shows, and nothing else.
+// TestChangesOfAnEntryShow changes the metadata of entries without adding or removing any.
 func TestChangesOfAnEntryShow(t *testing.T) {
 	t.Parallel()
 	url, s := varied(t)
@@ -365,7 +340,7 @@ func TestChangesOfAnEntryShow(t *testing.T) {
 	leader.next()
 	s.say(t, partOf(driver.SpaceLock, "main", "e1", 11, recipes.KindElection,
 		`"published":{"priority":3,"lead":{"term":"11264","value":"moved","since":"2026-03-01T12:00:00Z"}}`, app("ctl-1")))
-	leader.until(func() bool { return strings.Contains(textOf(leader.parts["object"]), "Value moved") })
+	leader.waitForText("Value moved")
 	index := follow(t, url, "view=object&backend=etcd&kind=lock&name=index")
 	index.next()
 	s.say(t, partOf(driver.SpaceLock, "index", "r1", 70, recipes.KindRWMutex, "", app("web-1")))
@@ -375,20 +350,18 @@ func TestChangesOfAnEntryShow(t *testing.T) {
 	fresh.next()
 	require.Contains(t, textOf(fresh.parts["object"]), "fresh lock")
 	s.say(t, partOf(driver.SpaceLock, "fresh", "c1", 80, recipes.KindElection, "", app("ctl-1")))
-	fresh.until(func() bool { return strings.Contains(textOf(fresh.parts["object"]), "fresh election") })
+	fresh.waitForText("fresh election")
 	require.Contains(t, fresh.parts["object"], "#kind-election")
 	s.say(t, partOf(driver.SpaceLock, "index", "r1", 70, recipes.KindRWMutex, `"mode":"shared"`, app("web-1")))
 	index.until(func() bool { return strings.Contains(index.parts["object"], ">shared<") })
 }
 
-// TestItemsComeDue has an item's delay pass, of which nobody tells.
+// TestItemsComeDue checks that a delayed item is shown as ready when it is due, although the store sends no
+// event.
 func TestItemsComeDue(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
 	soon := time.Now().Add(2 * time.Second).Format(time.RFC3339Nano)
-	s.say(t, event(driver.Reset), itemOf("1", 5, `,"due":"`+soon+`"`, app("a")), event(driver.Synced))
-	awaitLive(t, c)
+	_, url, _ := startSynced(t, nil, itemOf("1", 5, `,"due":"`+soon+`"`, app("a")))
 	f := follow(t, url, "view=list")
 	f.next()
 	require.Contains(t, f.rows["etcd/queue/mail"], "1 delayed")
@@ -400,8 +373,7 @@ func TestHostileKinds(t *testing.T) {
 	const evil = "\x1b[31m\u202e<img src=x onerror=alert(1)>\u200b"
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
-	quoted, err := json.Marshal(evil)
-	require.NoError(t, err)
+	quoted := must(json.Marshal(evil))
 	hostile := func(host string) recipes.Owner {
 		return recipes.Owner{Program: evil, Host: evil + host, User: evil, Label: evil}
 	}
@@ -435,9 +407,7 @@ func TestHostileKinds(t *testing.T) {
 func TestSnapshotOfAllKinds(t *testing.T) {
 	t.Parallel()
 	url, _ := varied(t)
-	_, body := get(t, url+"/api/objects")
-	var s Snapshot
-	require.NoError(t, json.Unmarshal([]byte(body), &s))
+	s := getJSON[Snapshot](t, url+"/api/objects", nil)
 	require.Nil(t, s.Locks)
 	require.Len(t, *s.Objects, 13)
 	byName := map[string]ObjectStatus{}
@@ -451,14 +421,11 @@ func TestSnapshotOfAllKinds(t *testing.T) {
 	require.Equal(t, 3, *byName["ready"].Left)
 	require.JSONEq(t, `{"limit":20,"hosts":["a","b"]}`, string(byName["config"].Value))
 	require.Equal(t, `led by app@ctl-1:7, "10.0.0.1:80"`, byName["main"].Summary)
+	_, body := get(t, url+"/api/objects")
 	require.NotContains(t, body, "what is to be done")
 
-	_, body = get(t, url+"/api/objects?kind=group&q=web-3")
-	require.NoError(t, json.Unmarshal([]byte(body), &s))
-	require.Len(t, *s.Objects, 1)
-	s = Snapshot{}
-	_, body = get(t, url+"/api/locks")
-	require.NoError(t, json.Unmarshal([]byte(body), &s))
+	require.Len(t, *getJSON[Snapshot](t, url+"/api/objects?kind=group&q=web-3", nil).Objects, 1)
+	s = getJSON[Snapshot](t, url+"/api/locks", nil)
 	require.Nil(t, s.Objects)
 	require.Len(t, *s.Locks, 4)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestLimiterPage follows a limiter as processes tell of what they do.
 func TestLimiterPage(t *testing.T) {
 	t.Parallel()
 	url, s := varied(t)
@@ -30,7 +29,5 @@ func TestLimiterPage(t *testing.T) {
 			strings.Contains(part, `class="denied"`) && strings.Contains(textOf(part), "degraded")
 	})
 	s.say(t, storedOf(driver.SpaceRate, "api", 60, "7", app("api-1")), driver.Event{Type: driver.Delete, Entry: storedOf(driver.SpaceRate, "api", 50, "", app("")).Entry})
-	viewer.until(func() bool {
-		return strings.Contains(textOf(viewer.parts["object"]), "The stored state of this limiter is malformed.")
-	})
+	viewer.waitForText("The stored state of this limiter is malformed.")
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// onLeases runs a console on SQLite, where the lock "deploy" is held. adjust can change the backend, which lacks LocksOnly.
+// onLeases runs a console on SQLite with the lock "deploy" held. adjust can modify the Backend, in which LocksOnly
+// is not set.
 func onLeases(t *testing.T, adjust func(*Backend)) (stage, recipes.Entry) {
 	file := "sqlite:" + filepath.Join(t.TempDir(), "locks.db")
 	client := must(sqlite.Dial(t.Context(), file, nil))
@@ -40,7 +41,7 @@ func onLeases(t *testing.T, adjust func(*Backend)) (stage, recipes.Entry) {
 	return s, must(client.Inspect(t.Context(), "deploy")).Entries[0]
 }
 
-// filledIn is a form that is valid for every action.
+// filledIn returns a form that is valid for every action.
 func filledIn(do, backend string, o recipes.Object) url.Values {
 	return url.Values{
 		"do": {do}, "backend": {backend}, "kind": {string(o.Kind)}, "name": {o.Name}, "reason": {"why"}, "typed": {o.Name},
@@ -64,7 +65,7 @@ func TestLocksOnly(t *testing.T) {
 			for _, a := range action.All() {
 				if a.Name != "break" {
 					form := filledIn(a.Name, "db", recipes.Object{Kind: a.Kinds[0], Name: "deploy"})
-					if a.Kinds[0] == recipes.KindSemaphore { // which shares its names with locks
+					if a.Kinds[0] == recipes.KindSemaphore { // semaphores share a namespace with locks
 						form.Set("name", "pool")
 					}
 					for _, path := range []string{"/act", "/api/act"} {
@@ -120,7 +121,8 @@ func TestLeaseStorePages(t *testing.T) {
 	require.True(t, s.c.scopes.pagesFor(viewers.Rights(access.Person{Name: "ann"})).Model.Backends()[0].Leases, "restricted roles have their own view")
 }
 
-// TestIncompleteConfiguration checks that what an embedding program leaves out causes an error, not a panic.
+// TestIncompleteConfiguration checks that incomplete values from an embedding program cause an error, not a
+// panic.
 func TestIncompleteConfiguration(t *testing.T) {
 	t.Parallel()
 	_, err := New([]Backend{{Name: "a", Client: (*recipes.Client)(nil)}}, nil)

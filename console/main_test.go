@@ -8,7 +8,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,7 +23,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-const patience = time.Minute // for what takes milliseconds on an idle machine
+const patience = time.Minute // generous, because CI machines can be slow
 
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, condition func() bool) {
@@ -27,7 +31,7 @@ func eventually(t testing.TB, what string, condition func() bool) {
 	require.Eventually(t, condition, patience, 5*time.Millisecond, what)
 }
 
-// script is a service that reports what a test tells it to.
+// A fakeStore is a driver.Store whose events come from the test.
 type script struct {
 	engine string
 	events chan driver.Event
@@ -66,31 +70,26 @@ func (s *script) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Eve
 	}
 }
 
+// emit delivers events to the store's watch.
 func (s *script) say(t testing.TB, events ...driver.Event) {
 	t.Helper()
 	for _, ev := range events {
 		select {
 		case s.events <- ev:
 		case <-time.After(patience):
-			t.Fatalf("nobody watches the %s backend", s.engine)
+			t.Fatalf("timed out waiting for a watch on the %s backend", s.engine)
 		}
 	}
 }
 
-// put is an entry that comes into the queue of a lock.
+// put returns an event that adds an entry to the wait queue of a mutex.
 func put(name, id string, revision uint64, owner recipes.Owner) driver.Event {
-	value, err := json.Marshal(struct {
+	value := must(json.Marshal(struct {
 		Kind string `json:"kind"`
 		recipes.Owner
 		Since time.Time `json:"since"`
-	}{"mutex", owner, time.Now().Add(-time.Minute)})
-	if err != nil {
-		panic(err)
-	}
-	return driver.Event{Type: driver.Put, Entry: driver.Entry{
-		Queue: driver.Queue{Space: driver.SpaceLock, Name: name}, ID: id, Revision: revision,
-		Session: "session-" + id, Value: value,
-	}}
+	}{"mutex", owner, time.Now().Add(-time.Minute)}))
+	return entryOf(driver.SpaceLock, name, id, revision, string(value))
 }
 
 func gone(name, id string) driver.Event {
@@ -105,18 +104,17 @@ func lost(problem string) driver.Event {
 	return driver.Event{Type: driver.Lost, Err: errors.New(problem)}
 }
 
-// client makes a client of a scripted service, which tells each event to one watch. So it is nothing but a Watcher.
+// client returns a client that implements only Watcher, because a fakeStore delivers each event to just one watch.
 func client(t testing.TB, s *script) Watcher { return struct{ Watcher }{fullClient(t, s)} }
 
-// fullClient makes one that can be followed too.
+// fullClient returns a client that also implements record.Follower.
 func fullClient(t testing.TB, s *script) *recipes.Client {
-	c, err := recipes.NewClient(s, nil)
-	require.NoError(t, err)
+	c := must(recipes.NewClient(s, nil))
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
-// start runs a console over scripted services and serves it.
+// start runs and serves a console with one backend for each store.
 func start(t testing.TB, opts *Options, scripts ...*script) (*Console, string) {
 	t.Helper()
 	var backends []Backend
@@ -127,31 +125,61 @@ func start(t testing.TB, opts *Options, scripts ...*script) (*Console, string) {
 		}
 		backends = append(backends, Backend{Name: name, Client: client(t, s)})
 	}
-	c, err := New(backends, opts)
-	require.NoError(t, err)
+	c := must(New(backends, opts))
 	c.stream.Timing.Frame, c.alerts.Interval, c.model.Linger = time.Millisecond, time.Millisecond, 100*time.Millisecond
 	return c, serve(t, c)
 }
 
-// serve runs a console and serves it until the test ends.
-func serve(t testing.TB, c *Console) string {
+// startSynced starts a console whose only backend, "etcd", initially has the given entries.
+func startSynced(t testing.TB, opts *Options, entries ...driver.Event) (c *Console, url string, s *script) {
+	t.Helper()
+	s = newScript("etcd")
+	c, url = start(t, opts, s)
+	s.sync(t, entries...)
+	awaitLive(t, c)
+	return c, url, s
+}
+
+// sync replaces the store's contents with the given entries.
+func (s *script) sync(t testing.TB, entries ...driver.Event) {
+	t.Helper()
+	s.say(t, slices.Concat([]driver.Event{event(driver.Reset)}, entries, []driver.Event{event(driver.Synced)})...)
+}
+
+// generate returns n events.
+func generate(n int, nth func(i int) driver.Event) (events []driver.Event) {
+	for i := range n {
+		events = append(events, nth(i))
+	}
+	return events
+}
+
+// runConsole runs a console until stop is called or the test ends.
+func runConsole(t testing.TB, c *Console) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	ran := make(chan error, 1)
-	go func() { ran <- c.Run(ctx) }()
-	url := listen(t, c)
-	t.Cleanup(func() {
+	done := make(chan error, 1)
+	go func() { done <- c.Run(ctx) }()
+	stop = sync.OnceFunc(func() {
 		cancel()
-		require.NoError(t, <-ran)
+		require.NoError(t, <-done)
 	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// serve runs and serves a console until the test ends, and returns its URL.
+func serve(t testing.TB, c *Console) string {
+	url := listen(t, c)
+	runConsole(t, c)
 	return url
 }
 
-// listen serves over connections on which little is under way, until the test ends.
+// listen serves h until the test ends. Send buffers are small, so that a slow client soon blocks the server.
 func listen(t testing.TB, h http.Handler) string {
 	server := httptest.NewUnstartedServer(h)
 	server.Config.ConnState = func(conn net.Conn, state http.ConnState) {
 		if state == http.StateNew {
-			_ = conn.(*net.TCPConn).SetWriteBuffer(16 << 10) // or it takes a little more
+			_ = conn.(*net.TCPConn).SetWriteBuffer(16 << 10) // on failure, the buffer only takes longer to fill
 		}
 	}
 	server.Start()
@@ -162,30 +190,29 @@ func listen(t testing.TB, h http.Handler) string {
 	return server.URL
 }
 
-// awaitLive waits until all backends are.
+// awaitLive waits until all backends are live.
 func awaitLive(t testing.TB, c *Console) {
 	t.Helper()
 	eventually(t, "the backends should be live", func() bool { return len(live.NotLive(c.model.Backends())) == 0 })
 }
 
-// answered is what was answered to a request.
+// An httpResult is the metadata of a response.
 type answered struct {
 	code   int
 	header http.Header
 	path   string // after redirects
 }
 
-// get fetches a page and returns the answer and its text.
+// get sends a GET request and returns the response and its body.
 func get(t testing.TB, url string) (answered, string) {
 	t.Helper()
 	return fetch(t, http.MethodGet, url, nil)
 }
 
-// fetch sends a request, with headers.
+// fetch sends a request with the given headers and returns the response and its body.
 func fetch(t testing.TB, method, url string, header http.Header) (answered, string) {
 	t.Helper()
-	request, err := http.NewRequest(method, url, nil)
-	require.NoError(t, err)
+	request := must(http.NewRequest(method, url, nil))
 	request.Host = header.Get("Host")
 	for name, values := range header {
 		request.Header[name] = values
@@ -196,4 +223,37 @@ func fetch(t testing.TB, method, url string, header http.Header) (answered, stri
 	body, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	return answered{response.StatusCode, response.Header, response.Request.URL.Path}, string(body)
+}
+
+// getJSON sends a GET request with the given headers and decodes the response.
+func getJSON[T any](t testing.TB, url string, header http.Header) (result T) {
+	t.Helper()
+	response, body := fetch(t, http.MethodGet, url, header)
+	require.Equal(t, http.StatusOK, response.code, body)
+	require.NoError(t, json.Unmarshal([]byte(body), &result), body)
+	return result
+}
+
+// setPairs sets form fields or headers from alternating names and values.
+func setPairs[T interface{ Set(name, value string) }](dst T, pairs []string) T {
+	for i := 0; i < len(pairs); i += 2 {
+		dst.Set(pairs[i], pairs[i+1])
+	}
+	return dst
+}
+
+// findAttr returns the unescaped attribute value that the pattern's first group matches in a page.
+func findAttr(t testing.TB, page, pattern string) string {
+	t.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(page)
+	require.NotNil(t, match, pattern)
+	return strings.ReplaceAll(match[1], "&amp;", "&")
+}
+
+// must returns the result of a setup call, and panics if the call failed.
+func must[T any](result T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return result
 }

@@ -24,13 +24,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// nested is JSON of almost as many levels as encoding/json takes, with so many values on the innermost.
+// nested returns JSON that is nested almost as deeply as encoding/json allows, with values+1 innermost elements.
 func nested(values int) string {
 	const levels = 9000
 	return strings.Repeat("[", levels) + strings.Repeat("1,", values) + "1" + strings.Repeat("]", levels)
 }
 
-// rubbish is what other programs may store where recipes expect something else.
+// rubbish returns values that other programs might store in place of a recipe's data.
 func rubbish() []string {
 	long := strings.Repeat("x", 20<<10)
 	huge := `9223372036854775807`
@@ -38,7 +38,7 @@ func rubbish() []string {
 		"", "{", "7", "null", `""`, "[]", "{}", "\xff\x00\xfe", long, `{"kind":"mutex"`, nested(0),
 		`{"id":7,"by":"me","at":"yesterday","value":null}`,
 	}
-	// What is stored in registers.
+	// Stored values.
 	for _, value := range []string{
 		"null", "7", "-1", huge, "1e999", `"\xff"`, nested(0), `"` + long + `"`, `[{"key":"\xff"},{"key":7}]`, `[{"key":"a"},{"key":"a"}]`,
 		`{"total":` + huge + `,"left":-` + huge + `}`, `{"count":-5,"number":1,"members":["x","x"]}`,
@@ -50,7 +50,7 @@ func rubbish() []string {
 		values = append(values, `{"id":"x","by":{"program":"\u001b[31m","host":"`+long+`","pid":-7},"at":"9999-12-31T23:59:59-01:00","value":`+
 			strings.ReplaceAll(value, `\xff`, "\xff")+`,"due":"9999-12-31T23:59:59+24:00","priority":-`+huge+`,"attempts":-1}`)
 	}
-	// What those who take part say.
+	// Metadata of holders, waiters and members.
 	for _, published := range []string{
 		`"\xff"`, "7", nested(0), `"` + long + `"`, `{"priority":` + huge + `,"lead":{"term":"18446744073709551615","value":"` + long + `"}}`,
 		`{"member":"` + long + `","shards":` + huge + `,"weight":-1,"has":[` + huge + `,-1]}`, `{"lead":{"term":"-1"}}`,
@@ -63,10 +63,9 @@ func rubbish() []string {
 	return values
 }
 
-// litter puts rubbish of every kind beside one object that is as it should be.
+// litter stores every malformed value in every space, and one valid register.
 func litter(t *testing.T, server *memory.Server) {
-	store, err := memory.NewStore(server, &memory.Options{TTL: time.Hour})
-	require.NoError(t, err)
+	store := must(memory.NewStore(server, &memory.Options{TTL: time.Hour}))
 	session, err := store.Connect(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() {
@@ -107,16 +106,14 @@ func litter(t *testing.T, server *memory.Server) {
 	require.NoError(t, err)
 }
 
-// TestRubbish looks at all that other programs can store.
+// TestRubbish checks that pages, streams and the API handle arbitrary stored data.
 func TestRubbish(t *testing.T) {
 	t.Parallel()
 	server := memory.NewServer()
 	litter(t, server)
-	client, err := memory.Open(server, nil)
-	require.NoError(t, err)
+	client := must(memory.Open(server, nil))
 	t.Cleanup(func() { client.Close() })
-	c, err := New([]Backend{{Name: "memory", Client: client}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "memory", Client: client}}, nil))
 	at := serve(t, c)
 	awaitLive(t, c)
 
@@ -163,7 +160,7 @@ func TestRubbish(t *testing.T) {
 		require.NotContains(t, recorder.Body.String(), "Inf", query)
 		require.Less(t, recorder.Body.Len(), 150<<10, query)
 		for _, p := range c.pages.Since(ui.View{Backend: o.Backend, Object: recipes.Object{Kind: recipes.Kind(o.Kind), Name: o.Name}}, 0).Parts {
-			var sent partMessage // on the stream of that page
+			var sent partMessage // what the page's stream would send
 			require.NoError(t, json.Unmarshal(p.JSON(), &sent), query)
 			if p.ID == "object" {
 				require.Contains(t, recorder.Body.String(), sent.HTML, query)
@@ -176,7 +173,7 @@ func TestRubbish(t *testing.T) {
 	require.Contains(t, f.parts["object"], "limit")
 }
 
-// strange is a client that shows objects which no recipe makes.
+// A staticWatcher reports a fixed list of objects, which need not be valid.
 type strange []recipes.Object
 
 func (strange) Engine() string { return "strange" }
@@ -193,7 +190,7 @@ func (s strange) Watch(ctx context.Context, _ recipes.Filter) iter.Seq2[recipes.
 	}
 }
 
-// TestPanicIsConfined has an object that makes whoever draws it panic.
+// TestPanicIsConfined checks that a panic while rendering one object does not affect the others.
 func TestPanicIsConfined(t *testing.T) {
 	t.Parallel()
 	stored := recipes.RegisterState{Value: json.RawMessage("42")}
@@ -211,9 +208,7 @@ func TestPanicIsConfined(t *testing.T) {
 	}
 	_, page := get(t, at+"/object?backend=strange&kind=mutex&name=worse")
 	require.Contains(t, page, "This object cannot be displayed")
-	_, body := get(t, at+"/api/objects?pretty")
-	var all Snapshot
-	require.NoError(t, json.Unmarshal([]byte(body), &all))
+	all := getJSON[Snapshot](t, at+"/api/objects?pretty", nil)
 	require.Len(t, *all.Objects, 3)
 	require.Contains(t, (*all.Objects)[0].Summary, "malformed data")
 	require.JSONEq(t, "42", string((*all.Objects)[1].Value))

@@ -2,7 +2,6 @@ package console
 
 import (
 	"compress/gzip"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,7 +18,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// scrapeMetrics are the samples of a scrape, by name and labels.
+// scrapeMetrics returns the samples of a scrape, keyed by name and labels.
 func scrapeMetrics(t testing.TB, url string) map[string]float64 {
 	t.Helper()
 	response, text := get(t, url+"/metrics")
@@ -60,7 +59,7 @@ func TestMetrics(t *testing.T) {
 		`backend_up{backend="etcd"}`:                                                     1,
 		`objects{backend="etcd",group="db/",kind="mutex"}`:                               3,
 		`locks_held{backend="etcd",group="db/",kind="mutex"}`:                            3,
-		`locks_held{backend="etcd",group="/",kind="lock"}`:                               1, // its own kind of lock
+		`locks_held{backend="etcd",group="/",kind="lock"}`:                               1, // a custom kind of lock
 		`lock_waiters{backend="etcd",group="db/",kind="mutex"}`:                          1,
 		`elections{backend="etcd",group="/",kind="election",state="led"}`:                1,
 		`jobs{backend="etcd",group="/",kind="job",outcome="failed"}`:                     1,
@@ -79,20 +78,21 @@ func TestMetrics(t *testing.T) {
 	put := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	require.InDelta(t, time.Since(put).Seconds(), got[`queue_oldest_item_age_seconds{backend="etcd",group="/",kind="queue"}`], 60)
 	require.InDelta(t, 60, got[`lock_longest_wait_seconds{backend="etcd",group="db/",kind="mutex"}`], 50)
-	require.NotContains(t, got, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome="admitted"}`, "it was before")
+	require.NotContains(t, got, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome="admitted"}`, "usage from before the console started is not counted")
 	for name := range got {
-		require.NotContains(t, name, "boss", "each program can make kinds of its own")
+		require.NotContains(t, name, "boss", "custom kinds would make the label unbounded")
 	}
 }
 
-// TestMetricsOfChanges follows what ends, what is used and what is away.
+// TestMetricsOfChanges checks the metrics after a hold ends, a limiter is used and a backend becomes
+// unreachable.
 func TestMetricsOfChanges(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	candidate := partOf(driver.SpaceLock, "main", "e1", 11, recipes.KindElection, `"published":{"priority":3}`, app("ctl-1"))
 	limiter := storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), app("api-1"))
-	s.say(t, event(driver.Reset), candidate, limiter, event(driver.Synced))
+	s.sync(t, candidate, limiter)
 	awaitLive(t, c)
 	const elections, tokens = `elections{backend="etcd",group="/",kind="election",state=`, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome=`
 	const holds = `hold_duration_seconds_bucket{backend="etcd",group="db/",kind="mutex",le="86400"}`
@@ -112,37 +112,32 @@ func TestMetricsOfChanges(t *testing.T) {
 	require.Equal(t, 0.0, got[elections+`"leaderless"}`])
 	require.Equal(t, 30.0, got[tokens+`"admitted"}`])
 	require.Equal(t, 1.0, got[tokens+`"refused"}`])
-	require.Contains(t, got, `locks_held{backend="etcd",group="db/",kind="mutex"}`, "what was there is 0 now")
+	require.Contains(t, got, `locks_held{backend="etcd",group="db/",kind="mutex"}`, "the series remains after the release")
 
 	s.say(t, lost("gone fishing"))
 	eventually(t, "the backend should be down", func() bool { got = scrapeMetrics(t, url); return got[`backend_up{backend="etcd"}`] == 0 })
 	require.InDelta(t, time.Now().Unix(), got[`backend_last_seen_timestamp_seconds{backend="etcd"}`], 60)
-	require.Equal(t, 1.0, got[holds], "what has happened stays")
-	require.NotContains(t, got, elections+`"deserted"}`, "nobody knows")
+	require.Equal(t, 1.0, got[holds], "histograms survive an outage")
+	require.NotContains(t, got, elections+`"deserted"}`, "gauges are omitted during an outage")
 
 	again := storedOf(driver.SpaceRate, "api", 42, limiterRecord(5, 0), app("api-1"))
-	s.say(t, event(driver.Reset), candidate, again, event(driver.Synced))
+	s.sync(t, candidate, again)
 	awaitLive(t, c)
 	got = scrapeMetrics(t, url)
 	require.Equal(t, 0.0, got[elections+`"deserted"}`])
-	require.Equal(t, 35.0, got[tokens+`"admitted"}`], "it was made anew")
+	require.Equal(t, 35.0, got[tokens+`"admitted"}`], "a recreated limiter adds to the counter")
 }
 
-// TestMetricsBounded has more names than there can be series.
 func TestMetricsBounded(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	for i := range 3000 {
-		s.say(t, put(fmt.Sprintf("%d/x", i), "a", uint64(i+1), app("web-1")))
-	}
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
+	_, url, _ := startSynced(t, nil, generate(3000, func(i int) driver.Event {
+		return put(fmt.Sprintf("%d/x", i), "a", uint64(i+1), app("web-1"))
+	})...)
 	require.Less(t, len(scrapeMetrics(t, url)), 1000)
 }
 
-// TestMetricsAnswer: Prometheus asks for its own format, compressed, and under the name of a service.
+// TestMetricsAnswer scrapes as Prometheus does: in the OpenMetrics format, compressed, and by a service's host
+// name.
 func TestMetricsAnswer(t *testing.T) {
 	t.Parallel()
 	_, url := start(t, &Options{BasePath: "/locks"}, newScript("etcd"))
@@ -173,7 +168,7 @@ func TestMetricsAnswer(t *testing.T) {
 	}
 }
 
-// TestReady is about the console itself: a backend that is away is shown as such.
+// TestReady checks that readiness depends on the console's state, not on whether backends are reachable.
 func TestReady(t *testing.T) {
 	t.Parallel()
 	ready := func(url string) (int, string) {
@@ -181,26 +176,21 @@ func TestReady(t *testing.T) {
 		return response.code, strings.TrimSpace(body)
 	}
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}, {Name: "silent", Client: client(t, newScript("zookeeper"))}}, &Options{BasePath: "/locks"})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}, {Name: "silent", Client: client(t, newScript("zookeeper"))}}, &Options{BasePath: "/locks"}))
 	url := listen(t, c)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	ran := make(chan error, 1)
-	go func() { ran <- c.Run(ctx) }()
+	stop := runConsole(t, c)
 	code, body := ready(url)
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"starting"}`, body)
 	s.say(t, lost("gone fishing"))
 	eventually(t, "the console should be ready", func() bool { code, _ = ready(url); return code == http.StatusOK })
 	stop()
-	require.NoError(t, <-ran)
 	code, body = ready(url)
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"stopped"}`, body)
 }
 
-// BenchmarkMetrics scrapes a fleet of 50,000 locks, a tenth of which somebody waits for.
+// BenchmarkMetrics scrapes 50,000 locks, a tenth of which have a waiter.
 func BenchmarkMetrics(b *testing.B) {
 	s := newScript("etcd")
 	c, _ := start(b, nil, s)

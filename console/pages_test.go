@@ -24,27 +24,26 @@ import (
 // The documented row limits of the list and of an object's tables.
 const maxListed, maxQueue = 100, 200
 
-// furnished is a console that shows some locks of two services.
+// furnished starts a console with a few locks on two backends, and returns the first backend's store.
 func furnished(t *testing.T) (*Console, string, *script) {
 	a, b := newScript("etcd"), newScript("zookeeper")
 	c, url := start(t, &Options{Title: "Locks of <us>", Version: "v9"}, a, b)
-	a.say(t, event(driver.Reset),
+	a.sync(t,
 		put("jobs/daily", "1", 10, recipes.Owner{Program: "report", Host: "web-1", PID: 11, User: "ann", Label: "nightly"}),
 		put("jobs/daily", "2", 11, recipes.Owner{Program: "report", Host: "web-2", PID: 12}),
-		put("billing/charge", "3", 12, recipes.Owner{Program: "charger", Host: "worker-7"}),
-		event(driver.Synced))
+		put("billing/charge", "3", 12, recipes.Owner{Program: "charger", Host: "worker-7"}))
 	old := put("deploy/prod", "4", 1<<40, recipes.Owner{Program: "deployer", Host: "ci-4"})
 	old.Entry.Value = []byte(strings.Replace(string(old.Entry.Value), `"since":"2`, `"since":"1`, 1))
-	b.say(t, event(driver.Reset), old,
+	b.sync(t, old,
 		driver.Event{Type: driver.Put, Entry: driver.Entry{
 			Queue: driver.Queue{Space: driver.SpaceLock, Name: "legacy"}, ID: "5", Revision: 3,
 			Value: []byte("10.0.0.9"), Created: time.Now(),
-		}}, event(driver.Synced))
+		}})
 	awaitLive(t, c)
 	return c, url, a
 }
 
-// names are the locks of a page in order.
+// names returns the names of the objects in a list page, in order.
 func names(page string) []string {
 	var all []string
 	for _, m := range regexp.MustCompile(`<tr[^>]* data-name="([^"]*)"`).FindAllStringSubmatch(page, -1) {
@@ -104,7 +103,7 @@ func TestListPageSortsWithoutScript(t *testing.T) {
 	require.Contains(t, page, `<input type="hidden" name="sort" value="held">`)
 }
 
-// TestClusters chooses one of three backends, one of which was named.
+// TestClusters selects each of three backends, one of which was renamed.
 func TestClusters(t *testing.T) {
 	t.Parallel()
 	a, b, z := newScript("etcd"), newScript("etcd"), newScript("zookeeper")
@@ -114,9 +113,9 @@ func TestClusters(t *testing.T) {
 	}, &Options{Record: filled(3)})
 	require.NoError(t, err)
 	url := serve(t, c)
-	a.say(t, event(driver.Reset), put("jobs/daily", "1", 10, program("p")), put("jobs/daily", "2", 11, program("q")), event(driver.Synced))
-	b.say(t, event(driver.Reset), put("jobs/daily", "1", 10, program("p")), put("jobs/nightly", "1", 12, program("p")), event(driver.Synced))
-	z.say(t, event(driver.Reset), storedOf(driver.SpaceBarrier, "frozen", 33, "{}", program("p")), event(driver.Synced))
+	a.sync(t, put("jobs/daily", "1", 10, program("p")), put("jobs/daily", "2", 11, program("q")))
+	b.sync(t, put("jobs/daily", "1", 10, program("p")), put("jobs/nightly", "1", 12, program("p")))
+	z.sync(t, storedOf(driver.SpaceBarrier, "frozen", 33, "{}", program("p")))
 	awaitLive(t, c)
 
 	_, page := get(t, url)
@@ -143,29 +142,27 @@ func TestClusters(t *testing.T) {
 	require.Contains(t, page, `"backend":"zk","name":"frozen"`)
 	require.NotContains(t, page, "jobs/")
 
-	// The page of an object leads back to the list as it was, and is found by the name that the backend had.
+	// An object's page accepts the backend's former name, and links back to the filtered list.
 	from := http.Header{"Referer": {url + "/?cluster=prod&kind=mutex&q=da&sort=held"}}
 	_, page = fetch(t, http.MethodGet, url+"/object?backend=etcd+10.0.0.1:2379&kind=mutex&name=jobs/daily", from)
 	require.Contains(t, page, `<a href="/?cluster=prod&amp;kind=mutex&amp;q=da&amp;sort=held" id="up">`)
 	require.Contains(t, page, "<bdi>prod</bdi>")
 	require.Contains(t, page, ">holder</span>")
 	for _, name := range []string{"prod", "etcd 10.0.0.1:2379", "etcd://a:2379"} {
-		past := getHistory(t, url+"/api/history?backend="+neturl.QueryEscape(name))
+		past := getJSON[statejson.History](t, url+"/api/history?backend="+neturl.QueryEscape(name), nil)
 		require.Len(t, *past.Holds, 3, name)
 		require.Equal(t, "prod", (*past.Holds)[0].Backend)
 	}
 }
 
-// crowded is a console that shows more locks than fit into a list.
+// numberedLocks returns the entries of n locks. format produces a name from an index.
+func numberedLocks(n int, format string) []driver.Event {
+	return generate(n, func(i int) driver.Event { return put(fmt.Sprintf(format, i), "a", uint64(i+1), program("p")) })
+}
+
+// crowded starts a console with more locks than the list shows at once.
 func crowded(t *testing.T) (string, *script) {
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	for i := range 310 {
-		s.say(t, put(fmt.Sprintf("lock-%03d", i), "a", uint64(i+1), program("p")))
-	}
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
+	_, url, s := startSynced(t, nil, numberedLocks(310, "lock-%03d")...)
 	return url, s
 }
 
@@ -176,9 +173,7 @@ func TestListPageIsCut(t *testing.T) {
 	require.Len(t, names(page), maxListed)
 	require.Contains(t, page, ">310 objects<")
 	require.Contains(t, page, "Showing the first 100 of 310 objects.")
-	all := regexp.MustCompile(`<a href="(/\?[^"]*show=all[^"]*)"`).FindStringSubmatch(page)
-	require.NotNil(t, all)
-	_, page = get(t, url+strings.ReplaceAll(all[1], "&amp;", "&"))
+	_, page = get(t, url+findAttr(t, page, `<a href="(/\?[^"]*show=all[^"]*)"`))
 	require.Len(t, names(page), 310)
 	require.NotContains(t, page, "Showing the first")
 	_, page = get(t, url+"/?q=lock-305")
@@ -195,7 +190,7 @@ func TestLockPage(t *testing.T) {
 	require.Equal(t, 1, strings.Count(page, ">holder</span>"))
 	require.Equal(t, 1, strings.Count(page, ">waiting</span>"))
 	require.Contains(t, page, "session-2")
-	require.Contains(t, page, "40960", "the token is the revision with room for hand-offs")
+	require.Contains(t, page, "40960", "the fencing token is the revision, shifted to leave room for handoffs")
 
 	response, page = get(t, url+"/lock?backend=etcd&name=nobody%2Fwants%20it")
 	require.Equal(t, http.StatusOK, response.code)
@@ -226,28 +221,21 @@ func TestSharedHolders(t *testing.T) {
 
 func TestLockPageOfALongQueue(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	for i := range maxQueue + 50 {
-		s.say(t, put("hot", string(rune('a'+i)), uint64(i+1), recipes.Owner{Program: "p", Host: fmt.Sprintf("node-%d.", i)}))
-	}
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
+	_, url, _ := startSynced(t, nil, generate(maxQueue+50, func(i int) driver.Event {
+		return put("hot", string(rune('a'+i)), uint64(i+1), recipes.Owner{Program: "p", Host: fmt.Sprintf("node-%d.", i)})
+	})...)
 	_, page := get(t, url+"/lock?backend=etcd&name=hot")
 	require.Equal(t, maxQueue-1, strings.Count(page, ">waiting</span>"))
 	require.Contains(t, page, "50 more not shown.")
 	require.Regexp(t, `The next waiter is p on node-1\., which has waited .*, followed by 248 more\.$`, explained(page))
 
-	all := regexp.MustCompile(`<a href="(\?[^"]*show=all)"`).FindStringSubmatch(page)
-	require.NotNil(t, all)
-	_, page = get(t, url+"/object"+strings.ReplaceAll(all[1], "&amp;", "&"))
+	_, page = get(t, url+"/object"+findAttr(t, page, `<a href="(\?[^"]*show=all)"`))
 	require.Equal(t, 249, strings.Count(page, ">waiting</span>"))
-	f := follow(t, url, strings.ReplaceAll(regexp.MustCompile(`data-view="([^"]*)"`).FindStringSubmatch(page)[1], "&amp;", "&"))
+	f := follow(t, url, findAttr(t, page, `data-view="([^"]*)"`))
 	f.next()
 	require.Contains(t, f.parts["object"], "node-249.")
 	_, page = get(t, url+"/?q=node-249.")
-	require.Equal(t, []string{"hot"}, names(page), "the filter knows all who wait")
+	require.Equal(t, []string{"hot"}, names(page), "the filter matches waiters beyond the row limit")
 }
 
 func TestDeadLettersAreSeen(t *testing.T) {
@@ -275,7 +263,7 @@ func TestAnswersAreCompressed(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	handshake.Body.Close()
 	require.Contains(t, handshake.Header.Get("Sec-WebSocket-Extensions"), "permessage-deflate")
-	for range 2 { // the hello is sent as it is, the first picture is not
+	for range 2 { // the hello is not compressed, but the snapshot is
 		_, data, err := conn.ReadMessage()
 		require.NoError(t, err)
 		require.True(t, json.Valid(data))
@@ -299,7 +287,7 @@ func TestPagesThatAreNotThere(t *testing.T) {
 		require.Equal(t, http.StatusNotFound, response.code, path)
 		require.Contains(t, page, want, path)
 		require.Contains(t, page, "All objects")
-		require.NotContains(t, page, "<script", "there is nothing to follow")
+		require.NotContains(t, page, "<script", "error pages have no live updates")
 	}
 	response, _ := fetch(t, http.MethodPost, url+"/", nil)
 	require.Equal(t, http.StatusMethodNotAllowed, response.code)
@@ -308,8 +296,8 @@ func TestPagesThatAreNotThere(t *testing.T) {
 	require.Equal(t, http.StatusMisdirectedRequest, response.code)
 }
 
-// TestOtherHosts has requests name the machine whose port leads here, and load balancers ask how
-// the console is.
+// TestOtherHosts checks that any IP address is accepted as the host, and that a load balancer can check health
+// under any name.
 func TestOtherHosts(t *testing.T) {
 	t.Parallel()
 	_, url := start(t, &Options{BasePath: "/locks"}, newScript("etcd"))
@@ -322,7 +310,7 @@ func TestOtherHosts(t *testing.T) {
 	}
 	response, page := fetch(t, http.MethodGet, url+"/healthz", at("balancer.example"))
 	require.Equal(t, http.StatusOK, response.code)
-	require.Contains(t, page, `"backends":[]`, "a name that could be any page's")
+	require.Contains(t, page, `"backends":[]`, "backends are hidden from hosts that are not allowed")
 	for _, path := range []string{"/", "/api/objects", "/healthz/", "/nothing"} {
 		response, _ := fetch(t, http.MethodGet, url+path, at("balancer.example"))
 		require.Equal(t, http.StatusMisdirectedRequest, response.code, path)
@@ -374,14 +362,13 @@ func TestAssets(t *testing.T) {
 func TestBelowABasePath(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, &Options{BasePath: "/ops/locks"})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, &Options{BasePath: "/ops/locks"}))
 	serve(t, c)
 	mux := http.NewServeMux()
 	mux.Handle("/ops/locks/", c)
 	mux.Handle("/ops/locks", c)
 	url := listen(t, mux)
-	s.say(t, event(driver.Reset), put("a", "1", 2, program("p")), event(driver.Synced))
+	s.sync(t, put("a", "1", 2, program("p")))
 	awaitLive(t, c)
 
 	response, page := get(t, url+"/ops/locks")
@@ -408,15 +395,13 @@ func TestHostileText(t *testing.T) {
 	foreign.Entry.Value = []byte(evil + "\xff" + strings.Repeat("y", 1<<20))
 	hostile := put("evil/"+evil+"\xfe", evil, 2, recipes.Owner{Program: evil, Host: evil, User: evil, Label: evil + strings.Repeat("x", 5000)})
 	hostile.Entry.Session = evil
-	s.say(t, event(driver.Reset), hostile, foreign, event(driver.Synced))
+	s.sync(t, hostile, foreign)
 	awaitLive(t, c)
 
 	_, list := get(t, url)
-	href := regexp.MustCompile(`href="(/object\?backend=etcd&amp;kind=mutex&amp;name=evil[^"]*)"`).FindStringSubmatch(list)
-	require.NotNil(t, href)
-	response, detail := get(t, url+strings.ReplaceAll(href[1], "&amp;", "&"))
+	response, detail := get(t, url+findAttr(t, list, `href="(/object\?backend=etcd&amp;kind=mutex&amp;name=evil[^"]*)"`))
 	require.Equal(t, http.StatusOK, response.code)
-	require.Contains(t, detail, ">holder</span>", "the link leads to this very lock")
+	require.Contains(t, detail, ">holder</span>", "the link preserves the lock's name")
 	_, other := get(t, url+"/lock?backend=etcd&name=foreign")
 	for _, page := range []string{list, detail, other} {
 		require.Contains(t, page, shown)
@@ -425,7 +410,7 @@ func TestHostileText(t *testing.T) {
 		require.NotContains(t, page, "\x1b")
 		require.NotContains(t, page, "\x00")
 		require.NotContains(t, page, "\u200b")
-		require.Less(t, len(page), 40_000, "what others wrote is cut")
+		require.Less(t, len(page), 40_000, "untrusted text is truncated")
 		require.Contains(t, page, "…")
 	}
 	require.Contains(t, other, "another program")
@@ -444,12 +429,12 @@ func TestEmptyListSaysWhatItKnows(t *testing.T) {
 	_, page := get(t, url)
 	require.Contains(t, page, "is connecting. Its objects have not been loaded yet.")
 	require.Contains(t, page, "No objects to show yet.")
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	_, page = get(t, url)
 	require.Contains(t, page, "lockctl hold NAME -- CMD")
 	s.say(t, lost("connection refused"))
-	eventually(t, "the loss should show", func() bool { _, page = get(t, url); return strings.Contains(page, "is unreachable") })
+	eventually(t, "the outage should be reported", func() bool { _, page = get(t, url); return strings.Contains(page, "is unreachable") })
 	require.Contains(t, page, "connection refused")
 	require.Contains(t, page, "No objects to show yet.")
 }
@@ -459,7 +444,7 @@ func TestDeniedBackend(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	s.say(t, driver.Event{Err: driver.ErrDenied})
-	eventually(t, "the refusal should show", func() bool { return c.model.Backends()[0].State == live.StateLost })
+	eventually(t, "the backend should be marked as lost", func() bool { return c.model.Backends()[0].State == live.StateLost })
 	_, page := get(t, url)
 	require.Contains(t, page, "access denied")
 }
@@ -468,22 +453,17 @@ func TestHealth(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
-	health := func() (h Health) {
-		response, body := get(t, url+"/healthz")
-		require.Equal(t, http.StatusOK, response.code)
-		require.NoError(t, json.Unmarshal([]byte(body), &h))
-		return h
-	}
+	health := func() Health { return getJSON[Health](t, url+"/healthz", nil) }
 	h := health()
 	require.Equal(t, "degraded", h.Status)
 	require.Equal(t, "connecting", h.Backends[0].State)
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	h = health()
 	require.Equal(t, "ok", h.Status)
 	require.Equal(t, BackendStatus{Name: "etcd", Engine: "etcd", State: "live", Since: h.Backends[0].Since}, h.Backends[0])
 	s.say(t, lost("gone fishing"))
-	eventually(t, "the loss should show", func() bool { return health().Status == "degraded" })
+	eventually(t, "the outage should be reported", func() bool { return health().Status == "degraded" })
 	require.Equal(t, "lost", health().Backends[0].State)
 	require.Contains(t, health().Backends[0].Error, "gone fishing")
 }
@@ -508,21 +488,16 @@ func TestSnapshot(t *testing.T) {
 	require.Contains(t, body, `"token":"40960"`)
 	require.Equal(t, []byte("10.0.0.9"), (*s.Locks)[3].Queue[0].Value)
 
-	_, body = get(t, url+"/api/locks?q=charger")
-	require.NoError(t, json.Unmarshal([]byte(body), &s))
-	require.Len(t, *s.Locks, 1)
+	require.Len(t, *getJSON[Snapshot](t, url+"/api/locks?q=charger", nil).Locks, 1)
 	_, body = get(t, url+"/api/locks?q=nothing")
 	require.Contains(t, body, `"locks":[]`)
 }
 
-// TestStrangeAddresses asks for what is long, of another encoding, or nothing at all.
+// TestStrangeAddresses sends query parameters that are very long, invalid UTF-8 or unprintable.
 func TestStrangeAddresses(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
 	long := strings.Repeat("long/", 60)
-	s.say(t, event(driver.Reset), put("caf\xe9", "a", 1, program("p")), put(long, "b", 2, program("p")), event(driver.Synced))
-	awaitLive(t, c)
+	_, url, _ := startSynced(t, nil, put("caf\xe9", "a", 1, program("p")), put(long, "b", 2, program("p")))
 	for query, want := range map[string]int{
 		"caf%E9": 1, `caf\xe9`: 1, long: 1, "caf%09%0D%0A%20": 1, "%FF": 0, "%00": 0, "%E2%80%AE": 0, strings.Repeat("%F0%9F%98%80", 5000): 0, "%zz": 2,
 	} {
@@ -543,7 +518,7 @@ func TestStrangeAddresses(t *testing.T) {
 	}
 }
 
-// TestPlaceHasAll compares what the console says of those who take part with what the command does.
+// TestPlaceHasAll checks that the API reports every field of an entry that the CLI reports.
 func TestPlaceHasAll(t *testing.T) {
 	t.Parallel()
 	for _, field := range exported(statejson.Entry{}) {

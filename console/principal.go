@@ -108,7 +108,7 @@ func displayName(text string) string {
 	return human.Escape(text, human.Short)
 }
 
-// may reports whether the principal may do that to an object, or to a name that nothing has yet.
+// may reports whether the principal has a permission on the named object, which need not exist.
 func (p principal) may(do access.Verb, backend, name string) bool {
 	if p.policy != nil {
 		return p.rights.May(do, backend, name)
@@ -116,8 +116,8 @@ func (p principal) may(do access.Verb, backend, name string) bool {
 	return do == access.See || p.console.opts.AllowChanges
 }
 
-// mayAll reports whether the principal may do that to all objects of a backend whose names begin so. A backend "" stands
-// for all of them.
+// mayAll reports whether the principal has a permission on all objects whose names start with prefix. An empty
+// backend means all backends.
 func (p principal) mayAll(do access.Verb, backend, prefix string) bool {
 	if p.policy != nil {
 		return p.rights.MayAll(do, backend, prefix)
@@ -125,8 +125,8 @@ func (p principal) mayAll(do access.Verb, backend, prefix string) bool {
 	return p.may(do, backend, prefix)
 }
 
-// reauthenticated returns the principal with the rights that the same request would have now. Rules and tokens change while a stream is
-// open or an action is pending.
+// reauthenticated returns the principal with the rights that the same request would have now. Rules and tokens can
+// change while a stream is open or an action is pending.
 func (p principal) reauthenticated() principal {
 	if p.policy == nil {
 		return p

@@ -3,7 +3,6 @@ package console
 import (
 	"encoding/json"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,34 +17,34 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// policed is a console that asks who people are, in front of which a proxy on loopback says so.
+// policed starts a console with access control that trusts a proxy on loopback. emit sends events from its first
+// backend.
 func policed(t *testing.T) (c *Console, url string, say func(...driver.Event)) {
-	policy, err := access.Read("access.yml", []byte(`
+	policy := policyOf(`
 rules:
   - {groups: sre, may: all}
   - {groups: billing, clusters: etcd, names: billing/, may: [see, ask]}
-  - {groups: auditors, may: see}`))
-	require.NoError(t, err)
+  - {groups: auditors, may: see}`)
 	a, b := newScript("etcd"), newScript("zookeeper")
-	c, url = start(t, &Options{Access: policy, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}, a, b)
+	c, url = start(t, &Options{Access: policy, TrustedProxies: loopback}, a, b)
 	register := func(name, value string) driver.Event {
 		return driver.Event{Type: driver.Put, Entry: driver.Entry{
 			Queue: driver.Queue{Space: driver.SpaceRegister, Name: name}, ID: "r" + name, Revision: 9, Value: []byte(value),
 		}}
 	}
-	a.say(t, event(driver.Reset), put("billing/charge", "1", 1, recipes.Owner{Program: "charger"}), put("jobs/daily", "2", 2, recipes.Owner{Program: "report"}),
-		register("billing/key", `{"kind":"register","value":"hush"}`), event(driver.Synced))
-	b.say(t, event(driver.Reset), put("billing/old", "3", 3, recipes.Owner{Program: "charger"}), event(driver.Synced))
+	a.sync(t, put("billing/charge", "1", 1, recipes.Owner{Program: "charger"}), put("jobs/daily", "2", 2, recipes.Owner{Program: "report"}),
+		register("billing/key", `{"kind":"register","value":"hush"}`))
+	b.sync(t, put("billing/old", "3", 3, recipes.Owner{Program: "charger"}))
 	awaitLive(t, c)
 	return c, url, func(events ...driver.Event) { a.say(t, events...) }
 }
 
-// as are the headers that the proxy sends for somebody.
+// as returns the headers that a proxy sends for a signed-in user.
 func as(name, groups string) http.Header {
 	return http.Header{"X-Forwarded-User": {name}, "X-Forwarded-Groups": {groups}}
 }
 
-// dialStream is the stream of all objects for somebody.
+// dialStream opens the list's stream with the given headers.
 func dialStream(t *testing.T, url string, who http.Header) *websocket.Conn {
 	t.Helper()
 	conn, answer, err := websocket.DefaultDialer.Dial("ws"+strings.TrimPrefix(url, "http")+"/socket?view=list", who)
@@ -90,7 +89,7 @@ func TestEveryoneSeesTheirOwn(t *testing.T) {
 		}
 	}
 
-	// What changes reaches those who may see it, and nobody else.
+	// Updates reach only the users who may see them.
 	conn := dialStream(t, url, as("bob", "billing"))
 	say(put("jobs/secret", "4", 4, recipes.Owner{}), put("billing/charge", "5", 5, recipes.Owner{Program: "refunder"}))
 	said := ""
@@ -101,30 +100,31 @@ func TestEveryoneSeesTheirOwn(t *testing.T) {
 	}
 	require.NotContains(t, said, "jobs/")
 	say(gone("billing/charge", "1"), gone("billing/charge", "5"))
-	eventually(t, "the lock should go", func() bool {
+	eventually(t, "the lock should disappear", func() bool {
 		_, page := fetch(t, http.MethodGet, url+"/api/locks", as("bob", "billing"))
 		return !strings.Contains(page, "charge")
 	})
-	require.Len(t, c.scopes.byKey, 2, "people with the same rights share a picture")
+	require.Len(t, c.scopes.byKey, 2, "users with the same rights share a scope")
 }
 
-// TestSocketIsRenewed has pages connect anew, so that who has lost the right to see them does not go on to.
+// TestSocketIsRenewed checks that pages must reconnect periodically, so that users who lost access stop
+// receiving updates.
 func TestSocketIsRenewed(t *testing.T) {
 	t.Parallel()
 	c, url, _ := policed(t)
 	c.stream.Timing.Reauthenticate = 1
 	bye := hungUp(t, dialStream(t, url, as("bob", "sre")))
-	require.True(t, bye, "the page is told that the console goes away")
+	require.True(t, bye, "the console sends a close frame")
 }
 
-// hungUp waits until the console has ended a stream, and reports whether it has said so first.
+// hungUp waits until the console closes a stream, and reports whether it sent a "going away" frame.
 func hungUp(t *testing.T, conn *websocket.Conn) bool {
 	t.Helper()
 	err := conn.SetReadDeadline(time.Now().Add(patience))
 	for err == nil {
 		_, _, err = conn.ReadMessage()
 	}
-	require.False(t, os.IsTimeout(err), "the stream goes on")
+	require.False(t, os.IsTimeout(err), "the stream is still open")
 	return websocket.IsCloseError(err, websocket.CloseGoingAway)
 }
 
@@ -159,7 +159,7 @@ func TestStreamsEndWithRights(t *testing.T) {
 	require.NoError(t, kept.SetReadDeadline(time.Now().Add(patience)))
 	for said := ""; !strings.Contains(said, "later"); {
 		_, data, err := kept.ReadMessage()
-		require.NoError(t, err, "who may see the same stays")
+		require.NoError(t, err, "a stream whose scope is unchanged stays open")
 		said = string(data)
 	}
 
@@ -168,7 +168,7 @@ func TestStreamsEndWithRights(t *testing.T) {
 	require.ErrorIs(t, open.SetAccess(policy), recipes.ErrInvalid)
 }
 
-// TestTrustedProxy has pages that were asked for under the name of a proxy.
+// TestTrustedProxy checks the origin of WebSocket requests that arrive through a proxy.
 func TestTrustedProxy(t *testing.T) {
 	t.Parallel()
 	_, trusting, _ := policed(t)
@@ -179,10 +179,7 @@ func TestTrustedProxy(t *testing.T) {
 		h.Set("Upgrade", "websocket")
 		h.Set("Sec-Websocket-Version", "13")
 		h.Set("Sec-Websocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
-		for i := 0; i < len(more); i += 2 {
-			h.Set(more[i], more[i+1])
-		}
-		return h
+		return setPairs(h, more)
 	}
 	for _, c := range []struct {
 		url  string
@@ -195,8 +192,7 @@ func TestTrustedProxy(t *testing.T) {
 		{other, []string{"Origin", "https://ops.example.com", "Sec-Fetch-Site", "same-origin"}, http.StatusSwitchingProtocols},
 		{other, []string{"Origin", "https://ops.example.com", "Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
 	} {
-		request, err := http.NewRequest(http.MethodGet, c.url+"/socket?view=list", nil)
-		require.NoError(t, err)
+		request := must(http.NewRequest(http.MethodGet, c.url+"/socket?view=list", nil))
 		request.Header = headers(c.more...)
 		response, err := http.DefaultTransport.RoundTrip(request)
 		require.NoError(t, err)

@@ -1,8 +1,6 @@
 package console
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,15 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
-	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/record"
 )
 
-// TestProblems follows a lock that is held for too long, on a console whose clock the test moves.
+// TestProblems advances the console's clock until a lock has been held for too long, and then resolves the
+// problem.
 func TestProblems(t *testing.T) {
 	t.Parallel()
 	var ahead atomic.Int64
@@ -38,12 +35,7 @@ func TestProblems(t *testing.T) {
 			}
 		},
 	}, s)
-	list := func(query string) Problems {
-		var answer Problems
-		_, text := get(t, url+"/api/problems"+query)
-		require.NoError(t, json.Unmarshal([]byte(text), &answer), text)
-		return answer
-	}
+	list := func(query string) Problems { return getJSON[Problems](t, url+"/api/problems"+query, nil) }
 	next := func(over bool) problems.Problem {
 		t.Helper()
 		for {
@@ -53,18 +45,18 @@ func TestProblems(t *testing.T) {
 					return change.Problem
 				}
 			case <-time.After(patience):
-				t.Fatal("nothing was told")
+				t.Fatal("timed out waiting for OnProblem")
 			}
 		}
 	}
-	s.say(t, event(driver.Reset), put("jobs/a", "a1", 60, app("web-1")), event(driver.Synced))
+	s.sync(t, put("jobs/a", "a1", 60, app("web-1")))
 	awaitLive(t, c)
 	require.Equal(t, []problems.Problem{}, list("").Problems)
 	require.Equal(t, 0.0, scrapeMetrics(t, url)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
 	ahead.Add(int64(5 * time.Hour))
-	s.say(t, put("other", "b1", 61, app("web-1"))) // any change has it look at the clock
-	found, other := next(false), next(false)       // both locks are old by now
+	s.say(t, put("other", "b1", 61, app("web-1"))) // any change triggers an evaluation
+	found, other := next(false), next(false)       // both locks have been held for too long
 	if found.Name != "jobs/a" {
 		found, other = other, found
 	}
@@ -75,22 +67,21 @@ func TestProblems(t *testing.T) {
 	require.Empty(t, list("?prefix=none").Problems)
 	require.Equal(t, 2.0, scrapeMetrics(t, url)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
-	// While the backend is away nobody knows whether it is over. When it is back, the lock is gone.
+	// Problems stay open while the backend is unreachable. When it returns, one lock is gone.
 	s.say(t, lost("away"))
-	eventually(t, "the backend is lost", func() bool { return list("").Backends[0].State == "lost" })
+	eventually(t, "the backend should be marked as lost", func() bool { return list("").Backends[0].State == "lost" })
 	ahead.Add(int64(time.Hour))
 	s.say(t, lost("still away"))
 	require.Equal(t, "backend-away", next(false).Rule)
 	require.Len(t, list("").Problems, 3)
-	s.say(t, event(driver.Reset), put("other", "b1", 61, app("web-1")), event(driver.Synced))
-	eventually(t, "two are over", func() bool { return len(list("").Problems) == 1 })
+	s.sync(t, put("other", "b1", 61, app("web-1")))
+	eventually(t, "two problems should be resolved", func() bool { return len(list("").Problems) == 1 })
 	ahead.Add(int64(time.Hour))
 	s.say(t, put("third", "c1", 62, app("web-1")))
 	over := []string{next(true).Rule, next(true).Rule}
 	require.ElementsMatch(t, []string{"lock-held", "backend-away"}, over)
 }
 
-// TestAcknowledge has a person say that a lock is held for long on purpose.
 func TestAcknowledge(t *testing.T) {
 	t.Parallel()
 	var ahead atomic.Int64
@@ -104,17 +95,12 @@ func TestAcknowledge(t *testing.T) {
 			}
 		},
 	}, s)
-	list := func() []problems.Problem {
-		var answer Problems
-		_, text := get(t, address+"/api/problems")
-		require.NoError(t, json.Unmarshal([]byte(text), &answer), text)
-		return answer.Problems
-	}
-	s.say(t, event(driver.Reset), put("deploy", "a1", 60, app("ci-1")), event(driver.Synced))
+	list := func() []problems.Problem { return getJSON[Problems](t, address+"/api/problems", nil).Problems }
+	s.sync(t, put("deploy", "a1", 60, app("ci-1")))
 	awaitLive(t, c)
 	ahead.Add(int64(5 * time.Hour))
 	s.say(t, put("other", "b1", 61, app("web-1")))
-	eventually(t, "both are problems", func() bool { return len(list()) == 2 })
+	eventually(t, "both locks should be reported", func() bool { return len(list()) == 2 })
 	<-told
 	<-told
 	_, page := get(t, address)
@@ -124,11 +110,7 @@ func TestAcknowledge(t *testing.T) {
 	require.Contains(t, textOf(page), "deploy held for")
 	require.NotContains(t, page, "disabled")
 	send := func(fields ...string) (int, string) {
-		values := url.Values{"id": {form[1]}}
-		for i := 0; i < len(fields); i += 2 {
-			values.Set(fields[i], fields[i+1])
-		}
-		response, err := http.PostForm(address+"/acknowledge", values)
+		response, err := http.PostForm(address+"/acknowledge", setPairs(url.Values{"id": {form[1]}}, fields))
 		require.NoError(t, err)
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
@@ -149,10 +131,10 @@ func TestAcknowledge(t *testing.T) {
 	require.Equal(t, known, (<-told).Problem.Acknowledged)
 	require.Equal(t, 1.0, scrapeMetrics(t, address)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
-	// It comes back when the time is over, and when somebody takes it back.
+	// The problem needs attention again when the acknowledgement expires or is removed.
 	ahead.Add(int64(5 * time.Hour))
 	s.say(t, put("third", "c1", 62, app("web-1")))
-	eventually(t, "it is back", func() bool { return list()[0].Acknowledged == nil })
+	eventually(t, "the acknowledgement should expire", func() bool { return list()[0].Acknowledged == nil })
 	for back := false; !back; {
 		change := <-told
 		back = change.Problem.Name == "deploy" && change.Problem.Acknowledged == nil
@@ -164,13 +146,13 @@ func TestAcknowledge(t *testing.T) {
 	require.Nil(t, list()[0].Acknowledged)
 }
 
-// TestAcknowledgeRefused: a console that only shows says so in place of the form, and when it is sent all the same.
+// TestAcknowledgeRefused checks that a read-only console disables the form and rejects a submission.
 func TestAcknowledgeRefused(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	c, address := start(t, &Options{Rules: []problems.Rule{{ID: "held", When: problems.Held, LongerThan: time.Second, Severity: problems.Critical}}}, s)
-	s.say(t, event(driver.Reset), put("deploy", "a1", 60, app("ci-1")), event(driver.Synced))
-	eventually(t, "it is a problem", func() bool { return len(c.alerts.Assess().Problems) == 1 })
+	s.sync(t, put("deploy", "a1", 60, app("ci-1")))
+	eventually(t, "the lock should be reported", func() bool { return len(c.alerts.Assess().Problems) == 1 })
 	id := c.alerts.Assess().Problems[0].ID
 	_, page := get(t, address+"/acknowledge?id="+id)
 	require.Contains(t, page, "<fieldset disabled>")
@@ -184,7 +166,7 @@ func TestAcknowledgeRefused(t *testing.T) {
 	require.Contains(t, page, "This problem has been resolved.")
 }
 
-// TestRecall has a console that was started again: the record knows what it has seen before.
+// TestRecall checks that a console restores leaderless elections and acknowledgements from the history.
 func TestRecall(t *testing.T) {
 	t.Parallel()
 	before := time.Now().Add(-2 * time.Hour)
@@ -200,17 +182,16 @@ func TestRecall(t *testing.T) {
 		After: time.Now().Add(time.Hour).Format(time.RFC3339),
 	}}}
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s), Recorded: "a"}}, &Options{Record: shelf})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s), Recorded: "a"}}, &Options{Record: shelf}))
 	c.alerts.Interval, c.catchUpTimeout = time.Millisecond, time.Millisecond
 	address := serve(t, c)
-	s.say(t, event(driver.Reset), event(driver.Synced))
-	eventually(t, "both are missed", func() bool { return len(c.alerts.Assess().Problems) == 2 })
+	s.sync(t)
+	eventually(t, "both elections should be reported", func() bool { return len(c.alerts.Assess().Problems) == 2 })
 	_, page := get(t, address)
 	require.Regexp(t, "critical: boss no leader and no candidates \\(ongoing for since .* 1 acknowledged critical: known", textOf(page))
 }
 
-// TestBrowserProblems comes to a page for the first time when the leader of an election has died.
+// TestBrowserProblems opens the console for the first time after an election's leader has crashed.
 func TestBrowserProblems(t *testing.T) {
 	t.Parallel()
 	browser := startBrowser(t)
@@ -219,11 +200,11 @@ func TestBrowserProblems(t *testing.T) {
 	select {
 	case <-first.held:
 	case <-time.After(patience):
-		t.Fatal("nobody leads")
+		t.Fatal("the process was not elected")
 	}
 	first.kill()
 
-	page := openTab(browser, t)
+	page := browser.openTab()
 	page.open(listen(t, c))
 	page.until("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader and no candidates')")
 	page.isReadable("a problem")
@@ -242,28 +223,23 @@ func TestBrowserProblems(t *testing.T) {
 	page.until("document.querySelector('#needs')?.innerText.trim() === 'No problems need attention.'")
 }
 
-// TestAcknowledgementsAreShared by the consoles of a service, also by one that is started later.
+// TestAcknowledgementsAreShared checks that all consoles of a backend see an acknowledgement, even one that
+// starts later.
 func TestAcknowledgementsAreShared(t *testing.T) {
 	t.Parallel()
 	server := memory.NewServer()
 	console := func() (*Console, string) {
-		c, err := New([]Backend{{Name: "memory", Client: openMemory(t, server, recipes.Owner{}), Act: func(_ context.Context, by recipes.Owner) (*operate.Client, error) {
-			client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: by}})
-			return operate.New(client), err
-		}}}, &Options{AllowChanges: true, Rules: []problems.Rule{{ID: "held", When: problems.Held, LongerThan: time.Millisecond, Severity: problems.Warning}}})
-		require.NoError(t, err)
+		backend := Backend{Name: "memory", Client: openMemory(t, server, recipes.Owner{}), Act: actOnMemory(server)}
+		c := must(New([]Backend{backend}, new(only(problems.Held))))
 		c.alerts.Interval = time.Millisecond
 		return c, serve(t, c)
 	}
-	mutex, err := openMemory(t, server, app("ci-1")).Mutex("deploy", nil)
-	require.NoError(t, err)
-	_, err = mutex.Lock(t.Context())
-	require.NoError(t, err)
+	must(must(openMemory(t, server, app("ci-1")).Mutex("deploy", nil)).Lock(t.Context()))
 
 	a, address := console()
 	b, _ := console()
 	for _, c := range []*Console{a, b} {
-		eventually(t, "it is a problem", func() bool { return len(c.alerts.Assess().Problems) == 1 })
+		eventually(t, "the lock should be reported", func() bool { return len(c.alerts.Assess().Problems) == 1 })
 	}
 	response, err := http.PostForm(address+"/acknowledge", url.Values{"id": {a.alerts.Assess().Problems[0].ID}, "reason": {"on purpose"}})
 	require.NoError(t, err)
@@ -271,7 +247,7 @@ func TestAcknowledgementsAreShared(t *testing.T) {
 	require.Equal(t, http.StatusOK, response.StatusCode)
 	later, _ := console()
 	for _, c := range []*Console{a, b, later} {
-		eventually(t, "all know", func() bool {
+		eventually(t, "every console should see the acknowledgement", func() bool {
 			found := c.alerts.Assess().Problems
 			return len(found) == 1 && found[0].Acknowledged != nil && found[0].Acknowledged.Reason == "on purpose"
 		})

@@ -19,11 +19,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// holdVariable makes the test binary a program that takes a lock: its value is
-// the backend's URL, the lock's name and a label.
+// holdVariable is the environment variable that makes the test binary acquire a lock instead of running tests. Its
+// value is the backend's URL, the lock's name and a label, separated by spaces.
 const holdVariable = "CONSOLE_TEST_HOLD"
 
-// leads is the label of a program that leads an election of the name.
+// leads makes the process campaign in an election instead of acquiring a mutex.
 const leads = "leads"
 
 func TestMain(m *testing.M) {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(tests{m})
 }
 
-// tests end what they share, before goleak looks at what is left.
+// A testSuite stops the shared browser before goleak checks for leaked goroutines.
 type tests struct{ *testing.M }
 
 func (m tests) Run() int {
@@ -49,7 +49,7 @@ func (m tests) Run() int {
 	return code
 }
 
-// hold takes a lock, says so, and gives it up when its input ends.
+// hold acquires a lock, prints "held", and releases the lock when standard input is closed.
 func hold(what string) error {
 	words := strings.Fields(what)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -74,7 +74,7 @@ func hold(what string) error {
 		if _, err := e.Campaign(ctx, "here"); err != nil {
 			return err
 		}
-		return holding() // and the end of the client ends the term
+		return holding() // closing the client ends the term
 	}
 	mutex, err := client.Mutex(words[1], nil)
 	if err != nil {
@@ -87,10 +87,10 @@ func hold(what string) error {
 type contender struct {
 	cmd   *exec.Cmd
 	stdin io.Closer
-	held  chan struct{} // closed when it says so
+	held  chan struct{} // closed when the process has acquired the lock
 }
 
-// contend runs a program that takes a lock.
+// contend starts a process that acquires a lock.
 func contend(t *testing.T, url, name, label string) *contender {
 	t.Helper()
 	p := &contender{cmd: exec.Command(os.Args[0]), held: make(chan struct{})}
@@ -114,12 +114,12 @@ func contend(t *testing.T, url, name, label string) *contender {
 	t.Cleanup(func() {
 		p.kill()
 		<-read
-		_ = p.cmd.Wait() // reports the signal, or that it was waited for
+		_ = p.cmd.Wait() // fails if the process was killed
 	})
 	return p
 }
 
-// release makes the process give the lock up and end.
+// release waits until the process holds the lock, and then makes it release the lock and exit.
 func (p *contender) release(t *testing.T) {
 	t.Helper()
 	select {
@@ -130,4 +130,4 @@ func (p *contender) release(t *testing.T) {
 	require.NoError(t, p.stdin.Close())
 }
 
-func (p *contender) kill() { _ = p.cmd.Process.Kill() } // it may have ended
+func (p *contender) kill() { _ = p.cmd.Process.Kill() } // it may have exited already

@@ -4,22 +4,19 @@ import (
 	"context"
 	"net/http"
 	"net/http/httputil"
-	"net/netip"
 	"net/url"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// through serves a console as a proxy does at which somebody has signed in. It asks the console under another host name.
+// through starts a reverse proxy that authenticates every request as the given user and rewrites the Host header.
 func through(t *testing.T, console, user, groups string) string {
 	t.Helper()
-	to, err := url.Parse(console)
-	require.NoError(t, err)
+	to := must(url.Parse(console))
 	return listen(t, &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(to)
 		r.SetXForwarded()
@@ -28,28 +25,24 @@ func through(t *testing.T, console, user, groups string) string {
 	}})
 }
 
-// TestBrowserRefusesAColleague has somebody try to break a lock who may only ask for it, and then somebody who may.
+// TestBrowserRefusesAColleague tries to break a lock as a user who may only request its release, and then as
+// one who may break it.
 func TestBrowserRefusesAColleague(t *testing.T) {
 	t.Parallel()
-	policy, err := access.Read("access.yml", []byte(`
+	policy := policyOf(`
 rules:
   - {groups: sre, may: all}
-  - {groups: billing, names: deploy/, may: ask}`))
-	require.NoError(t, err)
-	s := newStage(t, &Options{Access: policy, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+  - {groups: billing, names: deploy/, may: ask}`)
+	s := newStage(t, &Options{Access: policy, TrustedProxies: loopback})
 	for _, name := range []string{"deploy/prod", "payroll"} {
-		m, err := s.client.Mutex(name, nil)
-		require.NoError(t, err)
-		hold, err := m.Lock(context.Background())
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = hold.Unlock(context.Background()) }) // one is broken
+		hold := must(must(s.client.Mutex(name, nil)).Lock(context.Background()))
+		t.Cleanup(func() { _ = hold.Unlock(context.Background()) }) // fails for the broken lock
 		s.seen(recipes.KindLock, name, held)
 	}
 	browser := startBrowser(t)
 
-	b := openTab(browser, t)
-	b.open(through(t, s.url, "bob", "billing"))
-	b.until(isLive)
+	b := browser.openTab()
+	b.openLive(through(t, s.url, "bob", "billing"))
 	require.Equal(t, "deploy/prod", b.eval("[...document.querySelectorAll('#rows th a')].map(a => a.innerText).join()"))
 	b.click("#rows th a")
 	b.until(isLive + " && document.querySelector('#object')")
@@ -65,9 +58,8 @@ rules:
 	b.until("document.title === '403'")
 	require.NotEmpty(t, s.seen(recipes.KindLock, "deploy/prod", held).Entries)
 
-	b = openTab(browser, t)
-	b.open(through(t, s.url, "ann", "sre,billing") + "/object?backend=mem&name=deploy/prod")
-	b.until(isLive)
+	b = browser.openTab()
+	b.openLive(through(t, s.url, "ann", "sre,billing") + "/object?backend=mem&name=deploy/prod")
 	require.Equal(t, "ann", b.eval("document.querySelector('.visitor').innerText"))
 	b.click("a[href*='do=break']")
 	b.until("document.querySelector('#typed')")
@@ -76,21 +68,17 @@ rules:
 	b.click(".buttons button")
 	b.until("document.querySelector('.done')")
 	s.seen(recipes.KindLock, "deploy/prod", func(o recipes.Object) bool { return !held(o) })
-	acts, err := s.client.Acts(context.Background())
-	require.NoError(t, err)
+	acts := must(s.client.Acts(context.Background()))
 	require.Equal(t, "ann bob may not", acts[0].By.User+" "+acts[0].Reason)
 }
 
-// TestWritersSeeNoValues has somebody write a register who may not read it.
+// TestWritersSeeNoValues writes a register as a user who may not read it.
 func TestWritersSeeNoValues(t *testing.T) {
 	t.Parallel()
-	policy, err := access.Read("access.yml", []byte("rules: [{groups: ops, may: configure}]"))
-	require.NoError(t, err)
-	s := newStage(t, &Options{Access: policy, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
-	r, err := recipes.NewRegister[string](s.client, "key")
-	require.NoError(t, err)
-	_, err = r.CompareAndSwap(t.Context(), 0, "hush")
-	require.NoError(t, err)
+	policy := policyOf("rules: [{groups: ops, may: configure}]")
+	s := newStage(t, &Options{Access: policy, TrustedProxies: loopback})
+	r := must(recipes.NewRegister[string](s.client, "key"))
+	must(r.CompareAndSwap(t.Context(), 0, "hush"))
 	s.seen(recipes.KindRegister, "key", func(o recipes.Object) bool { return !o.Gone() })
 	s.url = through(t, s.url, "ann", "ops")
 	form := s.form("value", recipes.KindRegister, "key", "version", "999", "value", "mine")
@@ -99,7 +87,5 @@ func TestWritersSeeNoValues(t *testing.T) {
 	require.NotContains(t, page, "hush")
 	require.Contains(t, page, "You do not have permission to see the current value.")
 	require.NotEmpty(t, s.done(s.form("value", recipes.KindRegister, "key", "value", "mine")))
-	now, err := r.Get(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, "mine", now.Value)
+	require.Equal(t, "mine", must(r.Get(t.Context())).Value)
 }

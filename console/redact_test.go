@@ -35,12 +35,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Every field that an application or an operator fills in gets a canary. One that starts with "secret-" needs see-values, one
-// that starts with "open-" needs see, and one that starts with "never-" is on no page.
+// canary matches the markers that the tests put into every field that an application or operator controls. A
+// "secret-" marker requires the see-values permission, an "open-" marker requires see, and a "never-" marker must
+// not appear on any page.
 var canary = regexp.MustCompile(`(secret|open|never)-[a-z]+`)
 
 func canariesIn(text, prefix string) []string {
-	text = strings.ReplaceAll(text, base64.StdEncoding.EncodeToString([]byte("secret-foreign")), "secret-foreign") // as JSON has it
+	text = strings.ReplaceAll(text, base64.StdEncoding.EncodeToString([]byte("secret-foreign")), "secret-foreign") // JSON encodes raw values in base64
 	all := slices.DeleteFunc(canary.FindAllString(text, -1), func(c string) bool { return !strings.HasPrefix(c, prefix) })
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -50,7 +51,7 @@ func (d *deployment) publish(hold *recipes.Hold, value string) {
 	require.NoError(d.t, hold.Publish(d.t.Context(), value))
 }
 
-// malformed stores what the recipe of a space can't read.
+// malformed stores a value that the space's recipe cannot decode.
 func (d *deployment) malformed(space, name, value string) {
 	must(must(recipes.NewRegisterIn[string](d.client, space, name)).CompareAndSwap(d.t.Context(), 0, value))
 }
@@ -91,7 +92,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 	recipes.KindQueue: func(ctx context.Context, d *deployment) {
 		must(d.mails().Put(ctx, "secret-undecodable", &recipes.PutOptions{ID: "undecodable"}))
 		stop := d.background(func(ctx context.Context) error {
-			_, err := must(recipes.NewQueue[time.Time](d.client, "mails", nil)).Take(ctx) // whose decoding error quotes the value
+			_, err := must(recipes.NewQueue[time.Time](d.client, "mails", nil)).Take(ctx) // the decoding error quotes the value
 			return err
 		})
 		eventually(d.t, "the item should be a dead letter", func() bool { return len(must(d.mails().DeadLetters(ctx))) == 1 })
@@ -152,7 +153,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 	},
 }
 
-// The canaries that the planters and planted leave.
+// The canaries that startWithCanaries stores, without their prefixes.
 const (
 	secrets = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
 		"key leader member mutex orphan output register removed rwmutex semaphore undecodable"
@@ -199,7 +200,7 @@ func (c crawler) socket(query string) (all string) {
 	return all
 }
 
-// each joins what a request returns for every object.
+// each concatenates the responses to a request for each object.
 func (c crawler) each(request func(o recipes.Object, query string) string) (all string) {
 	for _, o := range c.objects {
 		all += request(o, url.Values{"backend": {"prod"}, "kind": {string(o.Kind)}, "name": {o.Name}}.Encode())
@@ -207,7 +208,7 @@ func (c crawler) each(request func(o recipes.Object, query string) string) (all 
 	return all
 }
 
-// eachAct joins what a request returns for every action on every object.
+// eachAct concatenates the responses to a request for each action on each object.
 func (c crawler) eachAct(request func(form url.Values) string) string {
 	return c.each(func(o recipes.Object, _ string) (all string) {
 		for _, a := range action.For(o.Kind, live.Backend{}) {
@@ -217,7 +218,7 @@ func (c crawler) eachAct(request func(form url.Values) string) string {
 	})
 }
 
-// conflicts submits the forms that fail because the object has changed, and whose answers show its present state.
+// conflicts submits forms that fail because the object has changed. The responses show its current state.
 func (c crawler) conflicts(path string) string {
 	return c.eachAct(func(form url.Values) string {
 		if !slices.Contains([]string{"break", "value", "delete"}, form.Get("do")) {
@@ -234,7 +235,7 @@ func (c crawler) eachProblem(request func(id string) string) (all string) {
 	return all
 }
 
-// history reads all pages of a query, with one row on each.
+// history reads all pages of a query, one row per page.
 func (c crawler) history(query string) (all string) {
 	for cursor := ""; ; {
 		var page statejson.History
@@ -246,7 +247,7 @@ func (c crawler) history(query string) (all string) {
 	}
 }
 
-// A probe reads all that a route can return.
+// A probe reads everything that a route can return.
 type probe struct {
 	read  func(c crawler) string
 	shows string // some of the secrets that the route shows with see-values
@@ -299,7 +300,7 @@ var probes = map[string]probe{
 	}, "job failure register leader key member"},
 }
 
-// planted returns a console with objects of every kind, and what it has passed to Options.OnProblem.
+// planted starts a console with objects of every kind. notified returns what it has passed to Options.OnProblem.
 func planted(t *testing.T) (d *deployment, objects []recipes.Object, notified func() string) {
 	var mu sync.Mutex
 	var texts string
@@ -322,7 +323,7 @@ rules:
 	})
 	d.client = d.dial(recipes.Owner{Program: "open-program", Host: "open-host", User: "open-user", Label: "open-label", Link: "https://example.com/open-link"})
 	d.start()
-	crawler{deployment: d, group: "operators"}.get("/") // this role's hub follows the changes; the others start from a copy
+	crawler{deployment: d, group: "operators"}.get("/") // this role's mirror applies each change; the others start from a copy
 	for _, kind := range recipes.Kinds() {
 		require.Contains(t, planters, kind, "add a planter with canaries for the new kind")
 		planters[kind](t.Context(), d)
@@ -341,7 +342,8 @@ rules:
 	}
 }
 
-// plantForeign stores a lock entry as another program would: beside that of the lock "mutex", with a value of its own.
+// plantForeign stores a lock entry with a raw value, as another program would. It derives the key from that of the
+// lock "mutex".
 func plantForeign(t *testing.T, server *etcdtest.Server) {
 	raw := server.Client(t)
 	for _, kv := range must(raw.Get(t.Context(), "\x00", clientv3.WithFromKey())).Kvs {
@@ -351,12 +353,12 @@ func plantForeign(t *testing.T, server *etcdtest.Server) {
 	}
 }
 
-// TestRedaction checks every route against objects of every kind, in both directions.
+// TestRedaction checks that each route shows exactly the canaries that a role may see.
 func TestRedaction(t *testing.T) {
 	t.Parallel()
 	d, objects, notified := planted(t)
 	for _, route := range d.c.router.Routes() {
-		if route.Method != http.MethodHead { // which has the handler of GET
+		if route.Method != http.MethodHead { // HEAD shares the GET handler
 			require.Contains(t, slices.Collect(maps.Keys(probes)), route.Method+" "+route.Path, "add a probe for the new route")
 		}
 	}
@@ -381,7 +383,7 @@ func TestRedaction(t *testing.T) {
 	assert.Empty(t, canariesIn(notified(), "secret-"), "webhooks have no role")
 }
 
-// checkFilters checks that a right guess at a secret has the same result as a wrong one.
+// checkFilters checks that filters give the same result for a correct guess at a secret as for a wrong one.
 func checkFilters(t *testing.T, d *deployment) {
 	volatile := regexp.MustCompile(`nonce="[^"]*"|[0-9]+`)
 	telling := map[string]bool{}
@@ -417,8 +419,8 @@ func checkFilters(t *testing.T, d *deployment) {
 	}
 }
 
-// TestRedactionKnowsEveryField fails when a type that pages show gets a new text field. Decide in redact.go whether the field
-// needs see-values, plant a canary in it, and list it here.
+// TestRedactionKnowsEveryField fails when a displayed type gets a new text field. Decide in package redact
+// whether the field requires see-values, plant a canary in it, and list it here.
 func TestRedactionKnowsEveryField(t *testing.T) {
 	t.Parallel()
 	for want, value := range map[string]any{

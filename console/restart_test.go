@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,7 +18,6 @@ import (
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/record"
 )
 
@@ -81,7 +79,7 @@ func (d *deployment) put(id string) {
 	must(d.mails().Put(d.t.Context(), "", &recipes.PutOptions{ID: id}))
 }
 
-// await waits until the store has so many entries for the lock "deploy".
+// await waits until the lock "deploy" has the given number of entries.
 func (d *deployment) await(entries int) {
 	eventually(d.t, "the lock should have its entries", func() bool {
 		return len(must(d.client.Inspect(d.t.Context(), "deploy")).Entries) == entries
@@ -96,7 +94,7 @@ func (d *deployment) contend() (stop func()) {
 	})
 }
 
-// lose has a holder's session end, and returns the hold's fencing token.
+// lose acquires the lock "deploy", calls whileHeld, and ends the holder's session. It returns the fencing token.
 func (d *deployment) lose(meanwhile func(token uint64)) uint64 {
 	client := d.dial(app("web-2"))
 	token := must(must(client.Mutex("deploy", nil)).Lock(d.t.Context())).Token()
@@ -105,7 +103,7 @@ func (d *deployment) lose(meanwhile func(token uint64)) uint64 {
 	return token
 }
 
-// runJob runs a job until one of its runs has ended with the result.
+// runJob runs a job until one run has finished with the given result.
 func (d *deployment) runJob(result error) {
 	j := must(job.New(d.client, "nightly", &job.Options{Every: time.Second, MaxAttempts: 1}))
 	var ran atomic.Bool
@@ -120,8 +118,9 @@ func (d *deployment) runJob(result error) {
 	stop()
 }
 
-// occurrences raise a problem for each condition. They return what keeps that problem going, and what replaces it with a
-// new one. Where possible, the cause of the new one already exists at the time of the acknowledgement.
+// occurrences has a function for each condition that raises a problem. prolong continues that problem, and replace
+// replaces it with a new one. Where possible, the cause of the new problem already exists at the time of the
+// acknowledgement.
 var occurrences = map[problems.Condition]func(d *deployment) (prolong, replace func()){
 	problems.DeadLetters: func(d *deployment) (func(), func()) {
 		d.put("first")
@@ -189,7 +188,8 @@ func TestAcknowledgementAcrossRestarts(t *testing.T) {
 	}
 }
 
-// TestAcknowledgementEndsWithItsProblem has the same item fail again after the console saw the problem end.
+// TestAcknowledgementEndsWithItsProblem fails the same item again after the console has seen the problem
+// resolved.
 func TestAcknowledgementEndsWithItsProblem(t *testing.T) {
 	t.Parallel()
 	var resolved atomic.Bool
@@ -211,7 +211,7 @@ func TestAcknowledgementEndsWithItsProblem(t *testing.T) {
 	eventually(t, "the problem should be resolved", resolved.Load)
 	d.fail()
 	require.Nil(t, d.problem().Acknowledged)
-	eventually(t, "the end should be in the audit log", func() bool { return must(d.client.Acts(t.Context()))[0].Do == recipes.ActUnacknowledge })
+	eventually(t, "the resolution should be in the audit log", func() bool { return must(d.client.Acts(t.Context()))[0].Do == recipes.ActUnacknowledge })
 
 	d.restart()
 	require.Nil(t, d.problem().Acknowledged)
@@ -240,7 +240,7 @@ func TestAcknowledgementOfEarlierVersion(t *testing.T) {
 	require.Nil(t, d.problem().Acknowledged)
 }
 
-// TestAcknowledgedElectionAcrossRestarts has a leader come and go while no console is running.
+// TestAcknowledgedElectionAcrossRestarts elects and loses a leader while no console is running.
 func TestAcknowledgedElectionAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	opts := only(problems.Leaderless)
@@ -283,7 +283,7 @@ func TestLockLostAcrossRestarts(t *testing.T) {
 	})
 	d.start()
 	require.Equal(t, "deploy", d.problem().Name)
-	require.Regexp(t, `session ended between \S+ and \S+$`, d.problem().Text, "no console saw the moment")
+	require.Regexp(t, `session ended between \S+ and \S+$`, d.problem().Text, "no console observed the exact time")
 	d.recorded(func(h record.Hold) bool { return h.Token == first && h.End == recipes.EndSession })
 	d.acknowledge()
 
@@ -309,7 +309,7 @@ func TestRecallRetries(t *testing.T) {
 	history.problem.Store(new(errors.New("connection refused")))
 	s := newScript("etcd")
 	c, _ := start(t, &Options{Record: history, Warn: func(string) { history.problem.Store(nil) }}, s)
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	eventually(t, "the recent loss should be reported", func() bool { return len(c.alerts.Assess().Problems) > 0 })
 	require.Len(t, c.alerts.Assess().Problems, 1)
 	require.Equal(t, "lock-0", c.alerts.Assess().Problems[0].Name)
@@ -317,12 +317,7 @@ func TestRecallRetries(t *testing.T) {
 
 // assessment returns the problems that the console reports, and whether it claims that the list is complete.
 func (d *deployment) assessment(prefix string) (found int, complete bool) {
-	var answer struct {
-		Problems []problems.Problem
-		Unknown  []string
-	}
-	_, text := get(d.t, d.url+"/api/problems?prefix="+prefix)
-	require.NoError(d.t, json.Unmarshal([]byte(text), &answer), text)
+	answer := getJSON[Problems](d.t, d.url+"/api/problems?prefix="+prefix, nil)
 	return len(answer.Problems), len(answer.Unknown) == 0
 }
 
@@ -355,7 +350,7 @@ func TestNoFalseRecoveryAfterRestart(t *testing.T) {
 	require.Zero(t, first())
 }
 
-// TestMissingSinceUnknown starts a console that can't know for how long a required election has been missing.
+// TestMissingSinceUnknown starts a console that cannot know how long a required election has been missing.
 func TestMissingSinceUnknown(t *testing.T) {
 	t.Parallel()
 	opts := only(problems.Leaderless)
@@ -370,6 +365,6 @@ func TestMissingSinceUnknown(t *testing.T) {
 	require.NotContains(t, scrapeMetrics(t, d.url), series)
 
 	must(must(election.New(d.client, "boss", nil)).Campaign(t.Context(), ""))
-	eventually(t, "a leader should settle it", func() bool { _, complete := d.assessment(""); return complete })
+	eventually(t, "a leader should make the list complete", func() bool { _, complete := d.assessment(""); return complete })
 	require.Contains(t, scrapeMetrics(t, d.url), series)
 }

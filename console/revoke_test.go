@@ -34,7 +34,8 @@ func TestRevokedStreamGetsNoUpdate(t *testing.T) {
 	require.Contains(t, page, "No access rules are in effect")
 }
 
-// TestRevocationWithdrawsRequests checks that the console stops asking for a lock on behalf of a user who lost that right.
+// TestRevocationWithdrawsRequests checks that the console withdraws the release request of a user who lost the
+// ask permission.
 func TestRevocationWithdrawsRequests(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, etcdtest.Start(t), "ask", Options{Access: policyOf("rules: [{users: [ann, bob], may: ask}]")})

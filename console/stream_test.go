@@ -18,18 +18,17 @@ import (
 	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// follower is a page, as far as the stream is concerned.
+// A streamClient applies the messages of an update stream, as a page does.
 type follower struct {
 	t        *testing.T
 	conn     *websocket.Conn
 	hello    frame
 	revision uint64
-	rows     map[string]string // by key, what the page shows
+	rows     map[string]string // HTML by key
 	parts    map[string]string
-	frames   int // messages with content
+	frames   int // number of messages other than heartbeats
 }
 
 type rowMessage struct{ Key, HTML string }
@@ -59,7 +58,7 @@ func follow(t *testing.T, url, query string) *follower {
 	return f
 }
 
-// narrow makes a connection on which little is under way.
+// narrow dials a connection with a small receive buffer.
 func narrow(network, addr string) (net.Conn, error) {
 	conn, err := net.Dial(network, addr)
 	if err != nil {
@@ -78,7 +77,7 @@ func (f *follower) read() frame {
 	return m
 }
 
-// next takes in one message that has content.
+// next skips heartbeats, and applies and returns the next message.
 func (f *follower) next() frame {
 	f.t.Helper()
 	for {
@@ -104,12 +103,18 @@ func (f *follower) next() frame {
 	}
 }
 
-// until takes in messages until a condition holds.
+// until applies messages until the condition is true.
 func (f *follower) until(condition func() bool) {
 	f.t.Helper()
 	for !condition() {
 		f.next()
 	}
+}
+
+// waitForText applies messages until the object's page contains the text.
+func (f *follower) waitForText(text string) {
+	f.t.Helper()
+	f.until(func() bool { return strings.Contains(textOf(f.parts["object"]), text) })
 }
 
 func program(name string) recipes.Owner {
@@ -118,10 +123,7 @@ func program(name string) recipes.Owner {
 
 func TestStreamFromSnapshotToChanges(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("jobs/daily", "a", 5, program("report")), event(driver.Synced))
-	awaitLive(t, c)
+	c, url, s := startSynced(t, nil, put("jobs/daily", "a", 5, program("report")))
 
 	first, second := follow(t, url, "view=list"), follow(t, url, "view=list")
 	require.Equal(t, c.model.Epoch, first.hello.Epoch)
@@ -141,7 +143,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 	}
 	require.Equal(t, first.rows[key], second.rows[key])
 	_, page := get(t, url)
-	require.Contains(t, page, first.rows[key], "the row of the first page is the row that is pushed")
+	require.Contains(t, page, first.rows[key], "the page and the stream render the same row")
 
 	s.say(t, gone("jobs/daily", "a"))
 	first.until(func() bool { return strings.Contains(first.rows[key], "other") })
@@ -151,10 +153,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 
 func TestStreamReplaysAfterReconnect(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("p")), event(driver.Synced))
-	awaitLive(t, c)
+	c, url, s := startSynced(t, nil, put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("p")))
 	f := follow(t, url, "view=list")
 	f.next()
 	require.Len(t, f.rows, 3)
@@ -166,10 +165,10 @@ func TestStreamReplaysAfterReconnect(t *testing.T) {
 	again := follow(t, url, query)
 	m := again.next()
 	require.Equal(t, "changes", m.Type)
-	require.Len(t, m.Rows, 2, "what did not change is not sent again")
+	require.Len(t, m.Rows, 2, "unchanged rows are not sent again")
 
 	idle := follow(t, url, fmt.Sprintf("view=list&epoch=%s&revision=%d", f.hello.Epoch, m.Revision))
-	require.Equal(t, "beat", idle.read().Type, "a page that lacks nothing is told so")
+	require.Equal(t, "beat", idle.read().Type, "an up-to-date page gets a heartbeat")
 
 	for _, query := range []string{
 		"view=list&epoch=another&revision=7",
@@ -182,10 +181,7 @@ func TestStreamReplaysAfterReconnect(t *testing.T) {
 
 func TestStreamOfOneLock(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("other", "o", 5, program("p")), event(driver.Synced))
-	awaitLive(t, c)
+	c, url, s := startSynced(t, nil, put("other", "o", 5, program("p")))
 	f := follow(t, url, "view=object&backend=etcd&name=jobs/daily")
 	f.next()
 	require.Contains(t, f.parts["object"], "has not seen any lock with this name")
@@ -201,7 +197,7 @@ func TestStreamOfOneLock(t *testing.T) {
 
 	require.NoError(t, f.conn.Close())
 	s.say(t, gone("jobs/daily", "a"), gone("jobs/daily", "b"))
-	eventually(t, "it should be free", func() bool { return len(c.pages.Since(ui.View{}, 0).Rows) == 0 })
+	eventually(t, "the lock should be free", func() bool { return len(c.pages.Since(ui.View{}, 0).Rows) == 0 })
 	again := follow(t, url, fmt.Sprintf("view=object&backend=etcd&name=jobs/daily&epoch=%s&revision=%d", f.hello.Epoch, f.revision))
 	again.next()
 	require.Contains(t, again.parts["object"], "This lock is not held")
@@ -212,7 +208,7 @@ func TestStreamCoalesces(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	c.stream.Timing.Frame = 50 * time.Millisecond
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
@@ -234,7 +230,7 @@ func TestStreamOfASlowViewer(t *testing.T) {
 	s := newScript("etcd")
 	c, url := start(t, nil, s)
 	c.stream.Timing.Frame, c.stream.Timing.Write, c.stream.Timing.Pong = time.Nanosecond, time.Minute, time.Minute
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	f.next()
@@ -259,20 +255,13 @@ func TestStreamOfASlowViewer(t *testing.T) {
 	for !complete() {
 		rows += len(f.next().Rows)
 	}
-	require.Less(t, rows, locks*rounds/2, "a viewer that did not read for long is spared what was overtaken")
+	require.Less(t, rows, locks*rounds/2, "a slow viewer skips superseded updates")
 }
 
 func TestStreamInPieces(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
 	const n = 2*stream.MaxRows + 7
-	for i := range n {
-		s.say(t, put(fmt.Sprint("lock-", i), "a", uint64(i+1), program("p")))
-	}
-	s.say(t, event(driver.Synced))
-	awaitLive(t, c)
+	_, url, _ := startSynced(t, nil, numberedLocks(n, "lock-%d")...)
 	f := follow(t, url, "view=list")
 	all := map[string]string{}
 	for i := range 3 {
@@ -292,8 +281,8 @@ func TestStreamTakesNothing(t *testing.T) {
 	c, url := start(t, nil, newScript("etcd"))
 	for _, say := range []string{"unlock", strings.Repeat("x", 100<<10)} {
 		f := follow(t, url, "view=list")
-		_ = f.conn.WriteMessage(websocket.TextMessage, []byte(say)) // the server may hang up meanwhile
-		eventually(t, "the viewer should be put out", func() bool { return viewers(c) == 0 })
+		_ = f.conn.WriteMessage(websocket.TextMessage, []byte(say)) // the server may disconnect during the write
+		eventually(t, "the viewer should be disconnected", func() bool { return viewers(c) == 0 })
 	}
 }
 
@@ -305,8 +294,7 @@ func viewers(c *Console) int {
 func TestStreamDropsTheDead(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil))
 	c.stream.Timing = stream.Timing{Frame: time.Millisecond, Heartbeat: 20 * time.Millisecond, Pong: 2 * time.Second, Write: 10 * time.Second}
 	url := serve(t, c)
 	alive := follow(t, url, "view=list")
@@ -321,24 +309,22 @@ func TestStreamDropsTheDead(t *testing.T) {
 		}
 	}()
 	require.Equal(t, 2, viewers(c))
-	eventually(t, "the silent one should be put out", func() bool { return viewers(c) == 1 })
-	enough := beats.Load() + 150 // for longer than the time in which it must answer
-	eventually(t, "the other one should be served", func() bool { return beats.Load() > enough })
-	require.Equal(t, 1, viewers(c), "the other one stays")
+	eventually(t, "the unresponsive viewer should be disconnected", func() bool { return viewers(c) == 1 })
+	enough := beats.Load() + 150 // longer than the pong timeout
+	eventually(t, "the responsive viewer should get heartbeats", func() bool { return beats.Load() > enough })
+	require.Equal(t, 1, viewers(c), "the responsive viewer stays connected")
 	require.NoError(t, alive.conn.Close())
-	eventually(t, "all gone", func() bool { return viewers(c) == 0 })
+	eventually(t, "all viewers should be disconnected", func() bool { return viewers(c) == 0 })
 }
 
-// TestStreamKeepsTheBusy has something to send in every frame, for longer than the
-// time in which the viewer must answer a ping.
+// TestStreamKeepsTheBusy sends an update in every frame for longer than the pong timeout.
 func TestStreamKeepsTheBusy(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil))
 	c.stream.Timing = stream.Timing{Frame: 50 * time.Millisecond, Heartbeat: 100 * time.Millisecond, Pong: 2 * time.Second, Write: 10 * time.Second}
 	url := serve(t, c)
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	f := follow(t, url, "view=list")
 	began := time.Now()
@@ -352,8 +338,7 @@ func TestStreamKeepsTheBusy(t *testing.T) {
 func TestStreamEndsWithTheConsole(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil)
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, nil))
 	c.stream.Timing.Frame, c.stream.Timing.Write, c.stream.Timing.Pong = time.Nanosecond, time.Hour, time.Hour
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
@@ -361,9 +346,9 @@ func TestStreamEndsWithTheConsole(t *testing.T) {
 	server := listen(t, c)
 	f := follow(t, server, "view=list")
 
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	big := strings.Repeat("x", 250)
-	for i := range 1000 { // until its buffers are full and the viewer is stuck in a write
+	for i := range 1000 { // fill the buffers so that the server blocks in a write
 		s.say(t, put(fmt.Sprint("lock-", i), "a", uint64(i+1), recipes.Owner{Program: big, Label: big, User: big}))
 	}
 	cancel()
@@ -374,12 +359,12 @@ func TestStreamEndsWithTheConsole(t *testing.T) {
 		t.Fatal("Run did not return")
 	}
 	require.Zero(t, viewers(c))
-	require.Equal(t, live.StateLost, c.model.Backends()[0].State, "a page loaded now says that it is not live")
+	require.Equal(t, live.StateLost, c.model.Backends()[0].State, "pages report that the backend is no longer live")
 	_, response, err := websocket.DefaultDialer.Dial(strings.Replace(server, "http", "ws", 1)+"/socket", nil)
 	require.Error(t, err)
 	require.Equal(t, http.StatusServiceUnavailable, response.StatusCode)
 	response.Body.Close()
-	require.Error(t, c.Run(ctx), "it was run before")
+	require.Error(t, c.Run(ctx), "Run may be called only once")
 	_ = f.conn.Close()
 }
 
@@ -404,14 +389,11 @@ func TestStreamRefuses(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, dial("", nil))
 }
 
-// TestStreamAnswersQuestions: the page of the list asks for other rows on its connection. Other views have nothing to
-// say there.
+// TestStreamAnswersQuestions checks that the list page can request other rows over its connection, and that
+// other views may not send messages.
 func TestStreamAnswersQuestions(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("q")), event(driver.Synced))
-	awaitLive(t, c)
+	c, url, _ := startSynced(t, nil, put("a", "1", 5, program("p")), put("b", "2", 6, program("p")), put("c", "3", 7, program("q")))
 	f := follow(t, url, "view=rows&count=2")
 	answer := func(number int) string {
 		t.Helper()
@@ -439,6 +421,6 @@ func TestStreamAnswersQuestions(t *testing.T) {
 	require.NoError(t, f.conn.WriteMessage(websocket.TextMessage, []byte("hello")))
 	list := follow(t, url, "view=list")
 	require.NoError(t, list.conn.WriteJSON(stream.Query{}))
-	eventually(t, "both should have been hung up on", func() bool { return viewers(c) == 0 })
-	eventually(t, "no sorted list should be kept for nobody", func() bool { return c.model.Stats().Listings == 1 })
+	eventually(t, "both viewers should be disconnected", func() bool { return viewers(c) == 0 })
+	eventually(t, "unused listings should be discarded", func() bool { return c.model.Stats().Listings == 1 })
 }

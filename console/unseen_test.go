@@ -6,18 +6,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// TestUnseen asks for names that nothing has.
 func TestUnseen(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
 	_, url := start(t, nil, s)
-	s.say(t, event(driver.Reset), put("deploy/production", "1", 1, app("ci-1")), put("jobs/daily", "2", 2, app("ci-1")), event(driver.Synced))
+	s.sync(t, put("deploy/production", "1", 1, app("ci-1")), put("jobs/daily", "2", 2, app("ci-1")))
 	const object = "/object?backend=etcd&name="
-	eventually(t, "it was seen", func() bool {
+	eventually(t, "the console should see the lock", func() bool {
 		_, page := get(t, url+object+"jobs/daily")
 		return !strings.Contains(page, "This console has not seen any")
 	})
@@ -29,9 +26,9 @@ func TestUnseen(t *testing.T) {
 	_, page = get(t, url+object+"other")
 	require.NotContains(t, page, "Did you mean")
 
-	// One that was seen is free, and offered too.
+	// A lock that the console has seen is shown as free, and is still suggested.
 	s.say(t, gone("deploy/production", "1"))
-	eventually(t, "it is free", func() bool {
+	eventually(t, "the lock should be free", func() bool {
 		_, page := get(t, url+object+"deploy/production")
 		return !strings.Contains(page, "This console has not seen any") && strings.Contains(textOf(page), "State free")
 	})
@@ -39,14 +36,13 @@ func TestUnseen(t *testing.T) {
 	require.Contains(t, textOf(page), "deploy/production mutex on etcd")
 }
 
-// TestUnseenButRecorded: the record knows names from before the console was started.
+// TestUnseenButRecorded checks that the history supplies names from before the console started.
 func TestUnseenButRecorded(t *testing.T) {
 	t.Parallel()
 	s := newScript("etcd")
-	c, err := New([]Backend{{Name: "etcd a", Client: client(t, s), Recorded: "etcd://a:2379"}}, &Options{Record: filled(21)})
-	require.NoError(t, err)
+	c := must(New([]Backend{{Name: "etcd a", Client: client(t, s), Recorded: "etcd://a:2379"}}, &Options{Record: filled(21)}))
 	url := serve(t, c)
-	s.say(t, event(driver.Reset), event(driver.Synced))
+	s.sync(t)
 	awaitLive(t, c)
 	_, page := get(t, url+"/object?backend=etcd+a&name=jobs/1")
 	require.Regexp(t, `The last recorded holder was .*, which acquired it on 1 Dec 03:0\d:\d\d UTC`, textOf(page))
