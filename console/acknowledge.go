@@ -148,7 +148,7 @@ func (c *Console) storeAct(ctx context.Context, b Backend, act recipes.Act) erro
 		}
 	}
 	if log, ok := c.opts.Record.(auditLog); ok {
-		return log.Note(ctx, b.recorded(), act)
+		return log.Note(ctx, b.recordedName(), act)
 	}
 	return nil
 }
@@ -158,15 +158,15 @@ func (c *Console) storeAct(ctx context.Context, b Backend, act recipes.Act) erro
 func (c *Console) storeResolutions(ctx context.Context) {
 	var failed []alerts.Resolution
 	for {
-		var again <-chan time.Time
+		var retryTimer <-chan time.Time
 		if len(failed) > 0 {
-			again = time.After(retry.Jitter(history.RetryDelay))
+			retryTimer = time.After(retry.Jitter(history.RetryDelay))
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.alerts.Resolved():
-		case <-again:
+		case <-retryTimer:
 		}
 		retries, pending := len(failed), append(failed, c.alerts.TakeResolutions()...)
 		failed = nil

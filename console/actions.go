@@ -42,7 +42,7 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 		return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
 	}
 	r := &action.Request{
-		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), Recorded: backend.recorded(),
+		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), Recorded: backend.recordedName(),
 		Refusal: user.check(a.Permission, v.Backend, o.Name), SeesValues: user.may(access.SeeValues, v.Backend, o.Name),
 		Connect:      func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) },
 		StillAllowed: func() bool { return user.reauthenticated().may(a.Permission, v.Backend, o.Name) },
@@ -113,7 +113,7 @@ func (c *Console) connect(ctx context.Context, b Backend, by recipes.Owner) (*op
 	}
 	if log, ok := c.opts.Record.(auditLog); ok && client.Keep == nil {
 		client.Keep = func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error {
-			return log.Note(ctx, b.recorded(), act, broken)
+			return log.Note(ctx, b.recordedName(), act, broken)
 		}
 	}
 	if client.Unnoted == nil {

@@ -23,7 +23,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Health is the response of /healthz. Future versions may add fields, but will not rename a field or change its meaning.
+// Health is the response of /healthz. Future versions may add fields, but will not rename a field or change its
+// meaning.
 type Health struct {
 	// Status is "ok" if all backends are live, and "degraded" otherwise.
 	Status string `json:"status"`
@@ -94,19 +95,20 @@ type Place struct {
 }
 
 func (c *Console) health(ec echo.Context) error {
-	h := Health{Status: "ok", Backends: statuses(c.model.Backends())}
+	h := Health{Status: "ok", Backends: backendStatuses(c.model.Backends())}
 	for _, b := range h.Backends {
 		if b.State != string(live.StateLive) {
 			h.Status = "degraded"
 		}
 	}
-	if !c.guard.answers(ec.Request().Host) || c.opts.Access != nil {
+	if !c.guard.allowsHost(ec.Request().Host) || c.opts.Access != nil {
 		h.Backends = []BackendStatus{}
 	}
 	return ec.JSON(http.StatusOK, h)
 }
 
-// Readiness is the response of /readyz. Future versions may add fields, but will not rename a field or change its meaning.
+// Readiness is the response of /readyz. Future versions may add fields, but will not rename a field or change its
+// meaning.
 type Readiness struct {
 	// Status is "ready" (HTTP 200), "starting" or "stopped" (both HTTP 503). The console is starting until at least one
 	// backend has responded or is known to be unreachable, and stopped after its Run method has returned.
@@ -125,11 +127,11 @@ func (c *Console) ready(ec echo.Context) error {
 	return ec.JSON(http.StatusOK, Readiness{"ready"})
 }
 
-func statuses(views []live.Backend) []BackendStatus {
-	all := make([]BackendStatus, 0, len(views))
-	for _, v := range views {
+func backendStatuses(backends []live.Backend) []BackendStatus {
+	all := make([]BackendStatus, 0, len(backends))
+	for _, b := range backends {
 		all = append(all, BackendStatus{
-			Name: v.Name, Engine: v.Engine, State: string(v.State), Since: v.Since.UTC(), Error: v.Error,
+			Name: b.Name, Engine: b.Engine, State: string(b.State), Since: b.Since.UTC(), Error: b.Error,
 		})
 	}
 	return all
@@ -162,7 +164,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	var rows []*live.Snapshot
 	model.View(func(tx live.Tx) {
 		rows, _ = tx.Find(query.Filter(), math.MaxInt)
-		snapshot.Revision, snapshot.Backends = tx.Revision, statuses(tx.Backends())
+		snapshot.Revision, snapshot.Backends = tx.Revision, backendStatuses(tx.Backends())
 	})
 	head, err := json.Marshal(snapshot)
 	if err != nil {
@@ -177,7 +179,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	for _, row := range rows {
 		data := encodeObject(row, now)
 		if pretty {
-			data = indented(data)
+			data = indentJSON(data)
 		}
 		_, _ = w.WriteString(separator)
 		if _, err := w.Write(data); err != nil {
@@ -189,11 +191,11 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	return w.Flush()
 }
 
-// indented pretty-prints JSON, unless the result would exceed 1 MiB.
-func indented(data []byte) []byte {
-	const most = 1 << 20
-	if laid := termtext.Layout(data, most); len(laid) < most {
-		return append([]byte("\n"), laid...)
+// indentJSON pretty-prints JSON, unless the result would exceed 1 MiB.
+func indentJSON(data []byte) []byte {
+	const maxSize = 1 << 20
+	if indented := termtext.Layout(data, maxSize); len(indented) < maxSize {
+		return append([]byte("\n"), indented...)
 	}
 	return data
 }
@@ -201,7 +203,7 @@ func indented(data []byte) []byte {
 // encodeObject encodes an ObjectStatus as valid UTF-8 JSON. If the stored data cannot be encoded, the result
 // contains only the object's identity and the error.
 func encodeObject(row *live.Snapshot, now time.Time) []byte {
-	must := func(s ObjectStatus) []byte {
+	marshal := func(s ObjectStatus) []byte {
 		data, err := json.Marshal(s)
 		if err != nil {
 			panic(err)
@@ -211,8 +213,8 @@ func encodeObject(row *live.Snapshot, now time.Time) []byte {
 		}
 		return data
 	}
-	return live.Recover(func() []byte { return must(objectStatus(row, now)) }, func(problem string) []byte {
-		return must(ObjectStatus{
+	return live.Recover(func() []byte { return marshal(objectStatus(row, now)) }, func(problem string) []byte {
+		return marshal(ObjectStatus{
 			Backend: row.Backend.Name, Name: row.Object.Name, Stale: row.Stale, Queue: []Place{}, Kind: string(row.Object.Kind),
 			Word: "unknown", Summary: "malformed data: " + problem,
 		})
@@ -255,7 +257,7 @@ func (c *Console) apiProblems(ec echo.Context) error {
 	pages, prefix, assessment := principalOf(ec).pages, ec.QueryParam("prefix"), c.alerts.Assess()
 	include := func(p problems.Problem) bool { return strings.HasPrefix(p.Name, prefix) && pages.Shows(p) }
 	response := Problems{
-		Now: c.opts.Now().UTC(), Backends: statuses(pages.Model.Backends()), Problems: []problems.Problem{},
+		Now: c.opts.Now().UTC(), Backends: backendStatuses(pages.Model.Backends()), Problems: []problems.Problem{},
 		Unknown: assessment.Unknown(pages.Model.BackendNames(), include),
 	}
 	for _, p := range assessment.Problems {

@@ -20,11 +20,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// asAnn matches the identity of actions that the user ann performs in the console.
-const asAnn = `console@\S+ \(ann\)`
+// annPattern matches the identity of actions that the user ann performs in the console.
+const annPattern = `console@\S+ \(ann\)`
 
-// forAnn returns options that let ann do everything, with an empty history database.
-func forAnn(t *testing.T) *Options {
+// optionsForAnn returns options that let ann do everything, with an empty history database.
+func optionsForAnn(t *testing.T) *Options {
 	return &Options{
 		Access:         &access.Policy{Rules: []access.Rule{{Users: []string{"ann"}, May: access.Verbs()}}},
 		TrustedProxies: loopback,
@@ -32,16 +32,16 @@ func forAnn(t *testing.T) *Options {
 	}
 }
 
-// annDoes performs an action as ann. The fields are pairs of names and values.
-func (s stage) annDoes(do, backend string, kind recipes.Kind, name string, fields ...string) {
+// performAsAnn performs an action as ann. The fields are pairs of names and values.
+func (s fixture) performAsAnn(do, backend string, kind recipes.Kind, name string, fields ...string) {
 	s.t.Helper()
-	form := setPairs(filledIn(do, backend, recipes.Object{Kind: kind, Name: name}), fields)
-	response, body := s.send("/api/act", form, "X-Forwarded-User", "ann")
+	form := setPairs(validForm(do, backend, recipes.Object{Kind: kind, Name: name}), fields)
+	response, body := s.postForm("/api/act", form, "X-Forwarded-User", "ann")
 	require.Equal(s.t, http.StatusOK, response.code, body)
 }
 
 // requireBrokenByAnn checks the outcome of the hold of "deploy", as the history page and lockctl history print it.
-func (s stage) requireBrokenByAnn(backend string) {
+func (s fixture) requireBrokenByAnn(backend string) {
 	s.t.Helper()
 	var outcome string
 	eventually(s.t, "the break should be recorded", func() bool {
@@ -53,19 +53,19 @@ func (s stage) requireBrokenByAnn(backend string) {
 		}
 		return strings.Contains(outcome, "broken")
 	})
-	require.Regexp(s.t, "broken by "+asAnn+": why", outcome)
-	_, page := fetch(s.t, http.MethodGet, s.url+"/history?name=deploy&backend="+backend, as("ann", ""))
-	require.Regexp(s.t, "broken by "+asAnn, page)
+	require.Regexp(s.t, "broken by "+annPattern+": why", outcome)
+	_, page := fetch(s.t, http.MethodGet, s.url+"/history?name=deploy&backend="+backend, userHeader("ann", ""))
+	require.Regexp(s.t, "broken by "+annPattern, page)
 	require.Contains(s.t, textOf(page), "break console ann ")
 	require.NotContains(s.t, textOf(page), "ann ann", "the label repeats the user")
 }
 
 func TestActionsNameTheUser(t *testing.T) {
 	t.Parallel()
-	ctx, s := t.Context(), newStage(t, forAnn(t))
+	ctx, s := t.Context(), newFixture(t, optionsForAnn(t))
 	hold := must(must(s.client.Mutex("deploy", nil)).Lock(ctx))
-	entry := s.seen(recipes.KindLock, "deploy", held).Entries[0]
-	eventually(t, "the history should follow the backend", func() bool { return observing(s.c, "mem") })
+	entry := s.waitForObject(recipes.KindLock, "deploy", isHeld).Entries[0]
+	eventually(t, "the history should follow the backend", func() bool { return historyCaughtUp(s.c, "mem") })
 	eventually(t, "the hold should be recorded", func() bool {
 		for _, err := range s.c.opts.Record.Holds(ctx, record.Query{Name: "deploy"}) {
 			return err == nil
@@ -73,21 +73,21 @@ func TestActionsNameTheUser(t *testing.T) {
 		return false
 	})
 
-	s.annDoes("ask", "mem", recipes.KindLock, "deploy")
-	require.Regexp(t, asAnn, (<-hold.Asked()).By.String())
-	s.annDoes("break", "mem", recipes.KindLock, "deploy", "entry", action.EntryValue(entry))
+	s.performAsAnn("ask", "mem", recipes.KindLock, "deploy")
+	require.Regexp(t, annPattern, (<-hold.Asked()).By.String())
+	s.performAsAnn("break", "mem", recipes.KindLock, "deploy", "entry", action.EntryValue(entry))
 	<-hold.Context().Done()
-	require.Regexp(t, "broken by "+asAnn+": why", context.Cause(hold.Context()).Error())
+	require.Regexp(t, "broken by "+annPattern+": why", context.Cause(hold.Context()).Error())
 	s.requireBrokenByAnn("mem")
 
-	s.annDoes("pause", "mem", recipes.KindQueue, "mail")
-	s.annDoes("set", "mem", recipes.KindBarrier, "gate")
+	s.performAsAnn("pause", "mem", recipes.KindQueue, "mail")
+	s.performAsAnn("set", "mem", recipes.KindBarrier, "gate")
 	for kind, name := range map[recipes.Kind]string{recipes.KindQueue: "mail", recipes.KindBarrier: "gate"} {
-		o := s.seen(kind, name, hasState)
-		require.Regexp(t, "by "+asAnn, statejson.Summary(o, time.Now()))
+		o := s.waitForObject(kind, name, hasState)
+		require.Regexp(t, "by "+annPattern, statejson.Summary(o, time.Now()))
 	}
 	for _, a := range must(s.client.Acts(ctx)) {
-		require.Regexp(t, asAnn, a.By.String(), a.Do)
+		require.Regexp(t, annPattern, a.By.String(), a.Do)
 	}
 }
 
@@ -102,16 +102,16 @@ func TestBreakOnLeasesNamesTheUser(t *testing.T) {
 		client, err := sqlite.Dial(ctx, file, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{Owner: by}}})
 		return operate.New(client), err
 	}}
-	s := stage{t: t, c: must(New([]Backend{backend}, forAnn(t)))}
+	s := fixture{t: t, c: must(New([]Backend{backend}, optionsForAnn(t)))}
 	s.url = serve(t, s.c)
-	eventually(t, "the history should follow the backend", func() bool { return observing(s.c, "db") })
+	eventually(t, "the history should follow the backend", func() bool { return historyCaughtUp(s.c, "db") })
 
-	s.annDoes("break", "db", recipes.KindLock, "deploy", "entry", action.EntryValue(must(client.Inspect(ctx, "deploy")).Entries[0]))
+	s.performAsAnn("break", "db", recipes.KindLock, "deploy", "entry", action.EntryValue(must(client.Inspect(ctx, "deploy")).Entries[0]))
 	s.requireBrokenByAnn("db")
 }
 
-// observing reports whether the history writer has caught up with a backend.
-func observing(c *Console, backend string) bool {
+// historyCaughtUp reports whether the history writer has caught up with a backend.
+func historyCaughtUp(c *Console, backend string) bool {
 	now := time.Now()
 	return c.writers[backend].Coverage().Includes(now)
 }

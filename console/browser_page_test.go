@@ -12,33 +12,33 @@ import (
 
 func TestBrowserWithoutScript(t *testing.T) {
 	t.Parallel()
-	_, url, s := furnished(t)
+	_, url, s := startWithLocks(t)
 	page := startBrowser(t).openTab(withoutScript())
 	page.open(url)
-	text := words(page.eval("document.body.innerText"))
+	text := collapseSpace(page.eval("document.body.innerText"))
 	require.Contains(t, text, "JavaScript is disabled, so this page shows the state as of")
 	require.Contains(t, text, "jobs/daily")
 	require.Contains(t, text, "static as of")
 	require.Contains(t, text, "Since (UTC)")
 	require.NotContains(t, text, "j k move")
 
-	s.say(t, put("taken/meanwhile", "8", 98, program("p")))
+	s.emit(t, putEntry("taken/meanwhile", "8", 98, program("p")))
 	eventually(t, "a reload should show the change", func() bool {
 		page.do(chromedp.Reload())
-		return page.eval("String(!!"+row("etcd/lock/taken%2Fmeanwhile")+")") == "true"
+		return page.eval("String(!!"+rowElement("etcd/lock/taken%2Fmeanwhile")+")") == "true"
 	})
-	page.write("#q", "nightly")
+	page.typeInto("#q", "nightly")
 	page.click("#filter button")
-	page.until("location.search === '?q=nightly' && document.querySelectorAll('#rows tr').length === 1")
+	page.waitFor("location.search === '?q=nightly' && document.querySelectorAll('#rows tr').length === 1")
 	page.click("#rows a")
-	page.until("location.pathname === '/object' && document.body.innerText.includes('waiting')")
+	page.waitFor("location.pathname === '/object' && document.body.innerText.includes('waiting')")
 }
 
 func TestBrowserOnAPhone(t *testing.T) {
 	t.Parallel()
-	_, url, s := furnished(t)
+	_, url, s := startWithLocks(t)
 	long := fmt.Sprintf("%0200d", 7)
-	s.say(t, put("long/"+long, "8", 98, recipes.Owner{Program: long, Host: long, Label: long, User: long}))
+	s.emit(t, putEntry("long/"+long, "8", 98, recipes.Owner{Program: long, Host: long, Label: long, User: long}))
 	page := startBrowser(t).openTab(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=long/" + long, "/nothing"} {
 		page.open(url + path)
@@ -54,9 +54,9 @@ func TestBrowserOnAPhone(t *testing.T) {
 	require.Equal(t, "row", page.eval("document.querySelector('#rows tr').role"), "screen readers still see a table")
 }
 
-func TestBrowserOfManyLocks(t *testing.T) {
+func TestBrowserVirtualizesLongList(t *testing.T) {
 	t.Parallel()
-	url, s := crowded(t)
+	url, s := startWithManyLocks(t)
 	page := startBrowser(t).openTab()
 	page.openLive(url)
 	const (
@@ -66,45 +66,45 @@ func TestBrowserOfManyLocks(t *testing.T) {
 		// The list is as tall as if all rows were rendered, give or take one row.
 		length = "Math.abs(document.querySelector('#list').offsetHeight / document.querySelector('#rows tr').offsetHeight - 311) < 2"
 	)
-	page.until(first + " === 'lock-000' && " + count + " < 150 && " + length)
-	page.until("document.querySelector('#count').innerText === '310 objects'")
+	page.waitFor(first + " === 'lock-000' && " + count + " < 150 && " + length)
+	page.waitFor("document.querySelector('#count').innerText === '310 objects'")
 	page.eval("scrollTo(0, document.body.scrollHeight), ''")
-	page.until(last + " === 'lock-309' && " + count + " < 150 && " + length)
+	page.waitFor(last + " === 'lock-309' && " + count + " < 150 && " + length)
 	require.Equal(t, "311", page.eval("[...document.querySelectorAll('#rows tr')].at(-1).ariaRowIndex"))
-	page.keys("k")
+	page.press("k")
 	require.Equal(t, "lock-309", page.eval("document.activeElement.closest('tr').dataset.name"))
 	for last := ""; last != "lock-209"; last = page.eval("document.activeElement.closest('tr').dataset.name") {
-		page.keys("k") // one at a time, because a burst of keys can outrun the server
+		page.press("k") // one at a time, because a burst of keys can outrun the server
 	}
-	page.keys("\r")
-	page.until("location.pathname === '/object' && " + isLive)
-	page.keys("u")
-	page.until("location.pathname === '/' && document.activeElement.closest('tr')?.dataset.name === 'lock-209'")
-	s.say(t, put("lock-210", "b", 998, program("q")))
-	page.until(row("etcd/lock/lock-210") + ".dataset.depth === '1'")
+	page.press("\r")
+	page.waitFor("location.pathname === '/object' && " + isLive)
+	page.press("u")
+	page.waitFor("location.pathname === '/' && document.activeElement.closest('tr')?.dataset.name === 'lock-209'")
+	s.emit(t, putEntry("lock-210", "b", 998, program("q")))
+	page.waitFor(rowElement("etcd/lock/lock-210") + ".dataset.depth === '1'")
 
-	page.keys("/", "3", "0", "5")
-	page.shows("lock-305")
-	page.until("document.querySelector('#count').innerText === '1 of 310 objects'")
-	s.say(t, put("lock-305", "b", 999, program("q")))
-	page.until(row("etcd/lock/lock-305") + ".dataset.depth === '1'")
-	page.keys("\u001b")
-	page.until(first + " === 'lock-000' && " + length)
+	page.press("/", "3", "0", "5")
+	page.waitForRows("lock-305")
+	page.waitFor("document.querySelector('#count').innerText === '1 of 310 objects'")
+	s.emit(t, putEntry("lock-305", "b", 999, program("q")))
+	page.waitFor(rowElement("etcd/lock/lock-305") + ".dataset.depth === '1'")
+	page.press("\u001b")
+	page.waitFor(first + " === 'lock-000' && " + length)
 
 	// On a phone, rows are taller and vary in height.
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
-	page.until("document.querySelector('#list').offsetHeight > 310 * 60")
+	page.waitFor("document.querySelector('#list').offsetHeight > 310 * 60")
 	page.eval("scrollTo(0, 155 * 80), ''")
-	page.until("/^lock-1[3-7]/.test(document.elementFromPoint(200, 400).closest('#rows tr')?.dataset.name)")
+	page.waitFor("/^lock-1[3-7]/.test(document.elementFromPoint(200, 400).closest('#rows tr')?.dataset.name)")
 }
 
 func TestBrowserColorSchemes(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	page := startBrowser(t).openTab()
 	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free"} {
 		page.openLive(url + path)
-		page.isReadable(path)
+		page.requireContrast(path)
 	}
 	background := func(scheme string) string {
 		page.do(withScheme(scheme))
@@ -113,8 +113,8 @@ func TestBrowserColorSchemes(t *testing.T) {
 	require.NotEqual(t, background("light"), background("dark"))
 }
 
-// isReadable checks the contrast of all text in both color schemes.
-func (b *tab) isReadable(what string) {
+// requireContrast checks the contrast of all text in both color schemes.
+func (b *tab) requireContrast(what string) {
 	b.t.Helper()
 	// contrast evaluates to the lowest contrast ratio between any text and its background.
 	const contrast = `(() => {
@@ -146,31 +146,29 @@ func (b *tab) isReadable(what string) {
 	}
 }
 
-func TestBrowserHostileText(t *testing.T) {
+func TestBrowserEscapesUntrustedText(t *testing.T) {
 	t.Parallel()
-	_, url, s := startSynced(t, nil)
-	page := startBrowser(t).openTab()
-	page.openLive(url)
+	_, page, _, s := openList(t, "")
 	const evil = "\u202e" + `"><img src=x onerror="document.title='evil'"><script>document.title='evil'</script>`
-	s.say(t, put(evil, evil, 5, recipes.Owner{Program: evil, Label: evil, User: evil, Host: evil}))
-	page.until("document.querySelectorAll('#rows tr').length === 1")
+	s.emit(t, putEntry(evil, evil, 5, recipes.Owner{Program: evil, Label: evil, User: evil, Host: evil}))
+	page.waitFor("document.querySelectorAll('#rows tr').length === 1")
 	require.Equal(t, "0 0", page.eval("document.images.length + ' ' + document.querySelectorAll('tbody script').length"))
 	require.Equal(t, "Objects · lockctl", page.eval("document.title"))
 	require.Contains(t, page.eval("document.querySelector('#rows').innerText"), `\u202e`)
 	page.click("#rows a")
-	page.until("location.pathname === '/object' && document.querySelectorAll('.queue tbody tr').length === 1")
+	page.waitFor("location.pathname === '/object' && document.querySelectorAll('.queue tbody tr').length === 1")
 	require.Equal(t, "0", page.eval("String(document.images.length)"))
 }
 
-func TestBrowserEnforcesThePolicy(t *testing.T) {
+func TestBrowserEnforcesContentSecurityPolicy(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	page := startBrowser(t).openTab()
 	page.openLive(url)
-	require.Empty(t, page.complaints())
+	require.Empty(t, page.consoleErrors())
 	page.eval("document.body.setAttribute('style', 'color: red'), ''")
 	page.eval("(() => { try { document.body.innerHTML = '<b>'; } catch (e) { return String(e); } return ''; })()")
-	eventually(t, "the browser should report both violations", func() bool { return len(page.complaints()) >= 2 })
+	eventually(t, "the browser should report both violations", func() bool { return len(page.consoleErrors()) >= 2 })
 	page.mu.Lock()
 	page.log = nil // the violations were intentional
 	page.mu.Unlock()

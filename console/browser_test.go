@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pagePatience limits each browser operation. It allows for a busy machine.
-const pagePatience = time.Minute
+// browserTimeout limits each browser operation. It allows for a busy machine.
+const browserTimeout = time.Minute
 
 // A tab is a page in the browser.
 type tab struct {
@@ -52,7 +52,7 @@ func (browser profile) openTab(setup ...chromedp.Action[chromedp.Void]) *tab {
 	t.Cleanup(func() {
 		cancel()
 		<-read
-		require.Empty(t, b.complaints())
+		require.Empty(t, b.consoleErrors())
 	})
 	// Without focus emulation, only one tab of a browser has the focus.
 	b.do(command(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}))
@@ -60,8 +60,8 @@ func (browser profile) openTab(setup ...chromedp.Action[chromedp.Void]) *tab {
 	return b
 }
 
-// complaints returns the messages in the browser's console, except for network errors.
-func (b *tab) complaints() []string {
+// consoleErrors returns the messages in the browser's console, except for network errors.
+func (b *tab) consoleErrors() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var all []string
@@ -75,7 +75,7 @@ func (b *tab) complaints() []string {
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, pagePatience)
+	ctx, cancel := context.WithTimeout(b.ctx, browserTimeout)
 	defer cancel()
 	require.NoError(b.t, chromedp.Do(ctx, actions...))
 }
@@ -83,10 +83,10 @@ func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 func (b *tab) open(url string) { b.t.Helper(); b.do(chromedp.Navigate(url)) }
 
 // openLive opens a page and waits until it is connected to the update stream.
-func (b *tab) openLive(url string) { b.t.Helper(); b.open(url); b.until(isLive) }
+func (b *tab) openLive(url string) { b.t.Helper(); b.open(url); b.waitFor(isLive) }
 
-// keys presses the keys in order.
-func (b *tab) keys(keys ...string) {
+// press presses the keys in order.
+func (b *tab) press(keys ...string) {
 	b.t.Helper()
 	for _, key := range keys {
 		events := kb.Encode([]rune(key)[0])
@@ -99,27 +99,26 @@ func (b *tab) keys(keys ...string) {
 }
 
 // mouse dispatches a mouse event at the center of an element, or in the corner of the page if element is empty.
-func (b *tab) mouse(what input.DispatchMouseEventType, element string) {
+func (b *tab) mouse(eventType input.DispatchMouseEventType, element string) {
 	b.t.Helper()
-	event := input.DispatchMouseEventParams{Type: what, X: 2, Y: 2}
+	event := input.DispatchMouseEventParams{Type: eventType, X: 2, Y: 2}
 	if element != "" {
 		at := b.eval("(() => { const box = " + element + ".getClientRects()[0]; return `${box.x + box.width / 2} ${box.y + box.height / 2}`; })()")
 		_, err := fmt.Sscan(at, &event.X, &event.Y)
 		require.NoError(b.t, err)
 	}
-	if what != input.DispatchMouseEventTypeMouseMoved {
+	if eventType != input.DispatchMouseEventTypeMouseMoved {
 		event.Button, event.ClickCount = input.MouseButtonLeft, 1
 	}
 	b.do(command(input.DispatchMouseEvent, event))
 }
 
-// click waits for the element that matches a CSS selector and clicks it. A new page ignores input until it is
-// painted, so click hovers first. A live update can still move the element; a click that misses is suppressed and
-// retried.
+// click waits for the element that matches a CSS selector and clicks it. A new page ignores input until it is painted,
+// so click hovers first. A live update can still move the element; a click that misses is suppressed and retried.
 func (b *tab) click(selector string) {
 	b.t.Helper()
 	element := fmt.Sprintf("document.querySelector(%q)", selector)
-	b.until(element + ".checkVisibility()")
+	b.waitFor(element + ".checkVisibility()")
 	b.eval(`{
 		const hit = new AbortController(), first = {capture: true, signal: hit.signal};
 		addEventListener('mousedown', () => { window.missed = true; }, first);
@@ -133,33 +132,33 @@ func (b *tab) click(selector string) {
 	b.poll("a click on "+selector, func() (bool, error) {
 		b.eval(element + ".scrollIntoViewIfNeeded(), ''")
 		b.mouse(input.DispatchMouseEventTypeMouseMoved, element)
-		if aimed, err := b.holds(element + ".matches(':hover')"); !aimed {
+		if hovering, err := b.isTrue(element + ".matches(':hover')"); !hovering {
 			return false, err
 		}
 		b.mouse(input.DispatchMouseEventTypeMousePressed, element)
 		b.mouse(input.DispatchMouseEventTypeMouseReleased, element)
-		missed, _ := b.holds("window.missed") // an error means that the click started a navigation
+		missed, _ := b.isTrue("window.missed") // an error means that the click started a navigation
 		return !missed, nil
 	})
 }
 
-// write replaces the contents of the field that matches a CSS selector by typing text.
-func (b *tab) write(selector, text string) {
+// typeInto replaces the contents of the field that matches a CSS selector by typing text.
+func (b *tab) typeInto(selector, text string) {
 	b.t.Helper()
 	b.eval(fmt.Sprintf("document.querySelector(%q).select(), ''", selector))
-	b.keys(strings.Split(text, "")...)
+	b.press(strings.Split(text, "")...)
 }
 
 // back goes one step back in the tab's history.
 func (b *tab) back() {
 	b.t.Helper()
 	left := b.eval("location.href")
-	_, _ = b.holds("history.back()") // the navigation may discard the result
-	b.until(fmt.Sprintf("location.href !== %q", left))
+	_, _ = b.isTrue("history.back()") // the navigation may discard the result
+	b.waitFor(fmt.Sprintf("location.href !== %q", left))
 }
 
-// eval evaluates a JavaScript expression of type string. The expression must not navigate, because that can discard
-// the result. Use click or back instead.
+// eval evaluates a JavaScript expression of type string. The expression must not navigate, because that can discard the
+// result. Use click or back instead.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
 	value, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](expression))
@@ -167,34 +166,34 @@ func (b *tab) eval(expression string) string {
 	return value
 }
 
-// holds reports whether a JavaScript condition is true. It returns false until the page has loaded, because the
-// markup arrives before the styles and scripts.
-func (b *tab) holds(condition string) (bool, error) {
+// isTrue reports whether a JavaScript condition is true. It returns false until the page has loaded, because the markup
+// arrives before the styles and scripts.
+func (b *tab) isTrue(condition string) (bool, error) {
 	return chromedp.Run(b.ctx, chromedp.Evaluate[bool]("document.readyState === 'complete' && !!("+condition+")"))
 }
 
-// until waits until a JavaScript condition is true.
-func (b *tab) until(condition string) {
+// waitFor waits until a JavaScript condition is true.
+func (b *tab) waitFor(condition string) {
 	b.t.Helper()
-	b.poll(condition, func() (bool, error) { return b.holds(condition) })
+	b.poll(condition, func() (bool, error) { return b.isTrue(condition) })
 }
 
 // expect starts observing a transient condition that polling could miss. The returned function waits until the
 // condition has been true.
 func (b *tab) expect(condition string) (wait func()) {
 	b.t.Helper()
-	held := fmt.Sprintf("window[%q]", condition)
-	b.eval("new MutationObserver(() => { " + held + " ||= " + condition + "; })" +
+	wasTrue := fmt.Sprintf("window[%q]", condition)
+	b.eval("new MutationObserver(() => { " + wasTrue + " ||= " + condition + "; })" +
 		".observe(document, {subtree: true, childList: true, attributes: true}), ''")
-	return func() { b.t.Helper(); b.until(held) }
+	return func() { b.t.Helper(); b.waitFor(wasTrue) }
 }
 
 // poll calls check until it returns true. It retries after errors, which are expected during a navigation.
-func (b *tab) poll(what string, ask func() (bool, error)) {
+func (b *tab) poll(what string, check func() (bool, error)) {
 	b.t.Helper()
-	deadline := time.Now().Add(pagePatience)
+	deadline := time.Now().Add(browserTimeout)
 	for {
-		ok, err := ask()
+		ok, err := check()
 		if err == nil && ok {
 			return
 		}
@@ -205,8 +204,10 @@ func (b *tab) poll(what string, ask func() (bool, error)) {
 	}
 }
 
-// row returns a JavaScript expression for the table row with the given key.
-func row(key string) string { return fmt.Sprintf("document.querySelector('tr[data-key=%q]')", key) }
+// rowElement returns a JavaScript expression for the table row with the given key.
+func rowElement(key string) string {
+	return fmt.Sprintf("document.querySelector('tr[data-key=%q]')", key)
+}
 
 const (
 	isLive  = "document.querySelector('#link').dataset.state === 'live' && document.querySelector('#link-word').innerText === 'live'"
@@ -232,7 +233,7 @@ func withScheme(scheme string) chromedp.Action[chromedp.Void] {
 }
 
 // A restartableServer serves a console, and can be stopped and started again on the same address.
-type door struct {
+type restartableServer struct {
 	t      *testing.T
 	addr   string
 	server *http.Server
@@ -242,42 +243,42 @@ type door struct {
 	conns map[net.Conn]bool // hijacked by streams, so Server.Close does not close them
 }
 
-func newDoor(t *testing.T, c *Console) *door {
-	d := &door{t: t, addr: "127.0.0.1:0"}
-	d.open(c)
-	t.Cleanup(d.shut)
-	return d
+func newRestartableServer(t *testing.T, c *Console) *restartableServer {
+	s := &restartableServer{t: t, addr: "127.0.0.1:0"}
+	s.start(c)
+	t.Cleanup(s.stop)
+	return s
 }
 
-func (d *door) url() string { return "http://" + d.addr }
+func (s *restartableServer) url() string { return "http://" + s.addr }
 
-func (d *door) open(c *Console) {
-	d.t.Helper()
-	listener, err := net.Listen("tcp", d.addr)
-	require.NoError(d.t, err)
-	d.addr, d.conns, d.served = listener.Addr().String(), map[net.Conn]bool{}, make(chan struct{})
-	d.server = &http.Server{Handler: c, ConnState: func(conn net.Conn, state http.ConnState) {
+func (s *restartableServer) start(c *Console) {
+	s.t.Helper()
+	listener, err := net.Listen("tcp", s.addr)
+	require.NoError(s.t, err)
+	s.addr, s.conns, s.served = listener.Addr().String(), map[net.Conn]bool{}, make(chan struct{})
+	s.server = &http.Server{Handler: c, ConnState: func(conn net.Conn, state http.ConnState) {
 		if state == http.StateHijacked {
-			d.mu.Lock()
-			d.conns[conn] = true
-			d.mu.Unlock()
+			s.mu.Lock()
+			s.conns[conn] = true
+			s.mu.Unlock()
 		}
 	}}
 	go func() {
-		defer close(d.served)
-		_ = d.server.Serve(listener) // always returns an error after Close
+		defer close(s.served)
+		_ = s.server.Serve(listener) // always returns an error after Close
 	}()
 }
 
-// shut closes the server and all connections, as if its process had crashed.
-func (d *door) shut() {
-	_ = d.server.Close()
-	<-d.served
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for conn := range d.conns {
+// stop closes the server and all connections, as if its process had crashed.
+func (s *restartableServer) stop() {
+	_ = s.server.Close()
+	<-s.served
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for conn := range s.conns {
 		_ = conn.Close()
 	}
 }
 
-func words(text string) string { return strings.Join(strings.Fields(text), " ") }
+func collapseSpace(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -15,24 +15,24 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/chromium"
 )
 
-// shared is the headless browser that all tests use, because starting it takes longer than most tests. It starts on
-// first use and stops after the last test.
-var shared struct {
-	start sync.Once
-	ctx   context.Context // nil if the browser is not running
-	err   error
-	end   context.CancelFunc
+// sharedBrowser is the headless browser that all tests use, because starting it takes longer than most tests. It starts
+// on first use and stops after the last test.
+var sharedBrowser struct {
+	start  sync.Once
+	ctx    context.Context // nil if the browser is not running
+	err    error
+	cancel context.CancelFunc
 }
 
-// endChromium stops the browser if it is running.
-func endChromium() error {
-	if shared.ctx == nil {
+// stopBrowser stops the browser if it is running.
+func stopBrowser() error {
+	if sharedBrowser.ctx == nil {
 		return nil
 	}
-	defer shared.end()
-	ending, cancel := context.WithTimeout(shared.ctx, pagePatience)
+	defer sharedBrowser.cancel()
+	ctx, cancel := context.WithTimeout(sharedBrowser.ctx, browserTimeout)
 	defer cancel()
-	return chromedp.Cancel(ending)
+	return chromedp.Cancel(ctx)
 }
 
 // A profile is a browser context that isolates a test's storage, cookies and cache.
@@ -45,16 +45,18 @@ type profile struct {
 // startBrowser creates a profile for a test. If no browser is installed, it skips the test, except in CI.
 func startBrowser(t *testing.T) profile {
 	t.Helper()
-	shared.start.Do(func() { shared.ctx, shared.end, shared.err = chromium.Start(context.Background()) })
-	if errors.Is(shared.err, chromium.ErrMissing) && os.Getenv("CI") == "" {
-		t.Skip(shared.err)
+	sharedBrowser.start.Do(func() {
+		sharedBrowser.ctx, sharedBrowser.cancel, sharedBrowser.err = chromium.Start(context.Background())
+	})
+	if errors.Is(sharedBrowser.err, chromium.ErrMissing) && os.Getenv("CI") == "" {
+		t.Skip(sharedBrowser.err)
 	}
-	require.NoError(t, shared.err)
-	made, err := chromedp.CallBrowser(shared.ctx, target.CreateBrowserContext, target.CreateBrowserContextParams{})
+	require.NoError(t, sharedBrowser.err)
+	created, err := chromedp.CallBrowser(sharedBrowser.ctx, target.CreateBrowserContext, target.CreateBrowserContextParams{})
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		_, err := chromedp.CallBrowser(shared.ctx, target.DisposeBrowserContext, target.DisposeBrowserContextParams(made))
+		_, err := chromedp.CallBrowser(sharedBrowser.ctx, target.DisposeBrowserContext, target.DisposeBrowserContextParams(created))
 		require.NoError(t, err)
 	})
-	return profile{t, shared.ctx, made.BrowserContextID}
+	return profile{t, sharedBrowser.ctx, created.BrowserContextID}
 }

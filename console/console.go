@@ -56,8 +56,8 @@ type LateWatcher interface {
 	Connected(ctx context.Context) (Watcher, error)
 }
 
-// connected waits for the client that w stands in for, or returns w itself.
-func connected(ctx context.Context, w Watcher) (Watcher, error) {
+// awaitClient waits for the client that w stands in for, or returns w itself.
+func awaitClient(ctx context.Context, w Watcher) (Watcher, error) {
 	if late, ok := w.(LateWatcher); ok {
 		return late.Connected(ctx)
 	}
@@ -110,7 +110,7 @@ func (b Backend) open(ctx context.Context, by recipes.Owner) (*operate.Client, e
 func (b Backend) source() live.Source {
 	return live.Source{
 		Name: b.Name, Former: b.Former, Leases: b.LocksOnly, Client: b.Client,
-		Connected: func(ctx context.Context) (live.Client, error) { return connected(ctx, b.Client) },
+		Connected: func(ctx context.Context) (live.Client, error) { return awaitClient(ctx, b.Client) },
 	}
 }
 
@@ -120,7 +120,7 @@ func isNil(v any) bool {
 	return !value.IsValid() || value.Kind() == reflect.Pointer && value.IsNil()
 }
 
-func (b Backend) recorded() string { return cmp.Or(b.Recorded, b.Name) }
+func (b Backend) recordedName() string { return cmp.Or(b.Recorded, b.Name) }
 
 // A Recorder is a history database that the console reads and writes, usually a [*record.Record].
 //
@@ -262,7 +262,7 @@ func (c *Console) build(backends []Backend) {
 		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, hooks))
 		if follower, _ := b.Client.(record.Follower); o.Record != nil {
 			c.writers[b.Name] = history.NewWriter(history.WriterConfig{
-				Backend: b.Name, Recorded: b.recorded(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,
+				Backend: b.Name, Recorded: b.recordedName(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,
 			})
 		}
 	}
@@ -284,7 +284,7 @@ func (o *Options) withDefaults() (Options, error) {
 	if opts.BasePath == "/" {
 		opts.BasePath = ""
 	}
-	if problem := pathProblem(opts.BasePath); problem != "" {
+	if problem := checkBasePath(opts.BasePath); problem != "" {
 		return opts, &recipes.InvalidError{Field: "Options.BasePath", Problem: problem}
 	}
 	if opts.MaxViewers < 0 {
@@ -315,9 +315,9 @@ func (o *Options) withDefaults() (Options, error) {
 	return opts, nil
 }
 
-// pathProblem returns why a base path is invalid, or "" if it is valid.
-func pathProblem(path string) string {
-	plain := func(r rune) bool {
+// checkBasePath returns why a base path is invalid, or "" if it is valid.
+func checkBasePath(path string) string {
+	allowed := func(r rune) bool {
 		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.~/", r)
 	}
 	switch {
@@ -329,7 +329,7 @@ func pathProblem(path string) string {
 		return `must not end with "/"`
 	case strings.Contains(path, "//"), strings.Contains(path, "/."):
 		return `has a path segment that is empty or begins with "."`
-	case strings.IndexFunc(path, func(r rune) bool { return !plain(r) }) >= 0:
+	case strings.IndexFunc(path, func(r rune) bool { return !allowed(r) }) >= 0:
 		return `may contain only letters, digits and "-_.~/"`
 	}
 	return ""

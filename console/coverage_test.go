@@ -16,9 +16,9 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-func minute(n int) time.Time { return night.Add(time.Duration(n) * time.Minute) }
+func minute(n int) time.Time { return baseTime.Add(time.Duration(n) * time.Minute) }
 
-func reached(n int, revision uint64) *recipes.Event {
+func reachedEvent(n int, revision uint64) *recipes.Event {
 	return &recipes.Event{Type: recipes.EventReached, Position: recipes.Position{Position: driver.Position{Revision: revision}, At: minute(n)}}
 }
 
@@ -55,17 +55,17 @@ func (s *eventSource) handle(e *recipes.Event, at time.Time) {
 }
 
 // A failingHistory is a history database whose writes can fail.
-type failingShelf struct {
-	shelf
+type failingHistory struct {
+	fakeHistory
 	failing atomic.Bool
 }
 
-func (s *failingShelf) Follow(ctx context.Context, _ string, client record.Follower) error {
+func (s *failingHistory) Follow(ctx context.Context, _ string, client record.Follower) error {
 	client.Follow(ctx, recipes.Position{})(func(recipes.Event, error) bool { return true })
 	return ctx.Err()
 }
 
-func (s *failingShelf) Problem() error {
+func (s *failingHistory) Problem() error {
 	if s.failing.Load() {
 		return errors.New("the disk is full")
 	}
@@ -75,7 +75,7 @@ func (s *failingShelf) Problem() error {
 // TestHistoryDistinguishesFreeFromNotObserved uses a console that observed minutes 0 to 30 and 40 to 60.
 func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	t.Parallel()
-	history := &failingShelf{}
+	history := &failingHistory{}
 	for _, h := range []recipes.HoldRecord{
 		{ID: "1", Since: minute(10), Granted: recipes.Moment{At: minute(10)}, Ended: recipes.Moment{At: minute(12)}},
 		{ID: "2", Since: minute(28), Granted: recipes.Moment{At: minute(28)}, Ended: recipes.Moment{After: minute(30), At: minute(33)}},
@@ -83,13 +83,13 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 		h.Kind, h.Name, h.Owner, h.End = recipes.KindMutex, "deploy", recipes.Owner{Program: "app"}, recipes.EndUnknown
 		history.AllHolds = append(history.AllHolds, record.Hold{Backend: "a", HoldRecord: h})
 	}
-	o := &eventSource{Watcher: client(t, newScript("etcd")), events: make(chan *recipes.Event)}
+	o := &eventSource{Watcher: newWatchClient(t, newFakeStore("etcd")), events: make(chan *recipes.Event)}
 	c := must(New([]Backend{{Name: "a", Client: o}}, &Options{Record: history, Now: o.now}))
 	go c.writers["a"].Run(t.Context())
 	o.handle(&recipes.Event{Type: recipes.EventSynced}, minute(0))
-	o.handle(reached(30, 1), minute(30))
+	o.handle(reachedEvent(30, 1), minute(30))
 	o.handle(&recipes.Event{Type: recipes.EventLost}, minute(31))
-	o.handle(reached(40, 1), minute(40))
+	o.handle(reachedEvent(40, 1), minute(40))
 	url := listen(t, c)
 	at := func(n int) string {
 		_, page := get(t, url+"/history?backend=a&name=deploy&span=2m&at="+minute(n).Format(time.RFC3339))
@@ -107,7 +107,7 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 		50: "03:50:00, the lock was free.",
 		70: "04:10:00 is in the future.",
 	} {
-		require.Contains(t, explained(at(n)), want, "minute %d", n)
+		require.Contains(t, summaryOf(at(n)), want, "minute %d", n)
 	}
 	require.Contains(t, at(36), `<rect class="gap" x="0%" y="18" width="100%"`)
 	require.Contains(t, at(36), "so holds may be missing.</p>")
@@ -115,8 +115,8 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	require.NotContains(t, at(50), `class="gap"`)
 	require.Contains(t, at(50), "This console was observing the backend")
 
-	o.handle(reached(59, 0), minute(59))
-	require.Contains(t, explained(at(50)), "On this store, the console can miss short holds.", "a store without revisions can skip holds")
+	o.handle(reachedEvent(59, 0), minute(59))
+	require.Contains(t, summaryOf(at(50)), "On this store, the console can miss short holds.", "a store without revisions can skip holds")
 	history.failing.Store(true)
-	require.Contains(t, explained(at(50)), unobserved, "holds may not have been written")
+	require.Contains(t, summaryOf(at(50)), unobserved, "holds may not have been written")
 }

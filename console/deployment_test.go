@@ -22,20 +22,20 @@ import (
 
 // A deployment is a namespace on a real etcd with a history database, and a console that can be restarted.
 type deployment struct {
-	stage
-	backend string // its URL
-	opts    Options
-	ahead   atomic.Int64 // offset of the console's clock, in nanoseconds
-	stop    func()
+	fixture
+	backend     string // its URL
+	opts        Options
+	clockOffset atomic.Int64 // offset of the console's clock, in nanoseconds
+	stop        func()
 }
 
-// deploy prepares a deployment. The console calls the backend "prod".
-func deploy(t *testing.T, server *etcdtest.Server, namespace string, opts Options) *deployment {
-	d := &deployment{stage: stage{t: t}, backend: "etcd://" + server.Addr() + "/" + namespace, opts: opts}
+// newDeployment prepares a deployment. The console calls the backend "prod".
+func newDeployment(t *testing.T, server *etcdtest.Server, namespace string, opts Options) *deployment {
+	d := &deployment{fixture: fixture{t: t}, backend: "etcd://" + server.Addr() + "/" + namespace, opts: opts}
 	d.opts.Record = openHistory(t)
-	d.opts.Now = func() time.Time { return time.Now().Add(time.Duration(d.ahead.Load())) }
+	d.opts.Now = func() time.Time { return time.Now().Add(time.Duration(d.clockOffset.Load())) }
 	d.opts.TrustedProxies = loopback
-	d.client = d.dial(app("web-1"))
+	d.client = d.dial(appOn("web-1"))
 	return d
 }
 
@@ -75,7 +75,7 @@ func (d *deployment) start(adjust ...func(*Console)) {
 
 // problems returns the problems that the console reports to a member of the group "sre".
 func (d *deployment) problems() []problems.Problem {
-	return getJSON[Problems](d.t, d.url+"/api/problems", as("ann", "sre")).Problems
+	return getJSON[Problems](d.t, d.url+"/api/problems", userHeader("ann", "sre")).Problems
 }
 
 // background runs f until the returned function is called or the test ends.
@@ -91,7 +91,7 @@ func (d *deployment) background(f func(ctx context.Context) error) (stop func())
 	return stop
 }
 
-func policyOf(text string) *access.Policy { return must(access.Read("access.yml", []byte(text))) }
+func parsePolicy(text string) *access.Policy { return must(access.Read("access.yml", []byte(text))) }
 
 // loopback makes the console trust the test as a proxy.
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}

@@ -56,37 +56,37 @@ func splitHost(hostport string) (name, port string) {
 	return strings.TrimSuffix(strings.ToLower(name), "."), port
 }
 
-// listed reports whether the host is in Options.AllowedHosts.
-func (g hostGuard) listed(hostport string) bool {
+// inAllowlist reports whether the host is in Options.AllowedHosts.
+func (g hostGuard) inAllowlist(hostport string) bool {
 	name, port := splitHost(hostport)
 	return g.hosts[name] || port != "" && g.hosts[net.JoinHostPort(name, port)]
 }
 
-// answers reports whether the console accepts requests with the given Host header.
-func (g hostGuard) answers(hostport string) bool {
+// allowsHost reports whether the console accepts requests with the given Host header.
+func (g hostGuard) allowsHost(hostport string) bool {
 	name, _ := splitHost(hostport)
 	_, err := netip.ParseAddr(name)
-	return err == nil || name == "localhost" || g.listed(hostport)
+	return err == nil || name == "localhost" || g.inAllowlist(hostport)
 }
 
-// proxied reports whether a request comes from a trusted proxy.
-func (g hostGuard) proxied(r *http.Request) bool {
+// fromTrustedProxy reports whether a request comes from a trusted proxy.
+func (g hostGuard) fromTrustedProxy(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from.Addr().Unmap().WithZone("")) })
 }
 
-// host returns the host that the browser requested, which a trusted proxy may have rewritten.
-func (g hostGuard) host(r *http.Request) string {
-	if g.proxied(r) {
+// originalHost returns the host that the browser requested, which a trusted proxy may have rewritten.
+func (g hostGuard) originalHost(r *http.Request) string {
+	if g.fromTrustedProxy(r) {
 		first, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
 		return cmp.Or(strings.TrimSpace(first), r.Host)
 	}
 	return r.Host
 }
 
-// streams reports whether a request may open a WebSocket. Its origin must have the same host and port as the
+// allowsOrigin reports whether a request may open a WebSocket. Its origin must have the same host and port as the
 // request, or be on the allowlist. Clients other than browsers send no Origin, and are accepted.
-func (g hostGuard) streams(r *http.Request) bool {
+func (g hostGuard) allowsOrigin(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" { // browsers send this header over HTTPS
 		return true
@@ -95,32 +95,32 @@ func (g hostGuard) streams(r *http.Request) bool {
 	if err != nil || u.Host == "" {
 		return false
 	}
-	name, port := splitHost(g.host(r))
-	ofName, ofPort := splitHost(u.Host)
-	usual := map[string]string{"http": "80", "https": "443"}[u.Scheme] // browsers omit it, and proxies may add it
-	return name == ofName && cmp.Or(port, usual) == cmp.Or(ofPort, usual) || g.listed(u.Host)
+	name, port := splitHost(g.originalHost(r))
+	originName, originPort := splitHost(u.Host)
+	defaultPort := map[string]string{"http": "80", "https": "443"}[u.Scheme] // browsers omit it, and proxies may add it
+	return name == originName && cmp.Or(port, defaultPort) == cmp.Or(originPort, defaultPort) || g.inAllowlist(u.Host)
 }
 
-// hint returns a suffix for cross-origin errors, because a misconfigured proxy can cause them too.
-func (g hostGuard) hint(r *http.Request) string {
+// proxyHint returns a suffix for cross-origin errors, because a misconfigured proxy can cause them too.
+func (g hostGuard) proxyHint(r *http.Request) string {
 	return fmt.Sprintf(". The request was addressed to “%s”. If a proxy rewrites the Host header, configure it to preserve the header, or to send "+
-		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", human.Escape(g.host(r), 100))
+		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", human.Escape(g.originalHost(r), 100))
 }
 
-// maxForm is the maximum size of a form, in bytes.
-const maxForm = 1 << 20
+// maxFormSize is the maximum size of a form, in bytes.
+const maxFormSize = 1 << 20
 
 // sameOrigin protects a handler that changes something against cross-site requests, and limits the size of its form.
 // Clients other than browsers send no origin, and are accepted.
 func (c *Console) sameOrigin(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		r := ec.Request()
-		asked := *r
-		asked.Host = c.guard.host(r)
-		if err := new(http.CrossOriginProtection).Check(&asked); err != nil {
-			return echo.NewHTTPError(http.StatusForbidden, "Cross-origin requests are not allowed"+c.guard.hint(r))
+		original := *r
+		original.Host = c.guard.originalHost(r)
+		if err := new(http.CrossOriginProtection).Check(&original); err != nil {
+			return echo.NewHTTPError(http.StatusForbidden, "Cross-origin requests are not allowed"+c.guard.proxyHint(r))
 		}
-		r.Body = http.MaxBytesReader(ec.Response(), r.Body, maxForm)
+		r.Body = http.MaxBytesReader(ec.Response(), r.Body, maxFormSize)
 		return next(ec)
 	}
 }
@@ -133,14 +133,14 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 		nonce := rand.Text()
 		ec.Set(nonceKey, nonce)
 		h := ec.Response().Header()
-		h.Set("Content-Security-Policy", contentPolicy(nonce))
+		h.Set("Content-Security-Policy", contentSecurityPolicy(nonce))
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
-		if r := ec.Request(); !c.guard.answers(r.Host) && !c.guard.proxied(r) && !c.open(ec.Path(), r.Host) {
+		if r := ec.Request(); !c.guard.allowsHost(r.Host) && !c.guard.fromTrustedProxy(r) && !c.allowsUnlistedHost(ec.Path(), r.Host) {
 			return echo.NewHTTPError(http.StatusMisdirectedRequest, fmt.Sprintf(
 				"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
 					"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100)))
@@ -149,28 +149,28 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 	}
 }
 
-// open reports whether a path is served even though the host is not allowed.
-func (c *Console) open(path, host string) bool {
+// allowsUnlistedHost reports whether a path is served even though the host is not allowed.
+func (c *Console) allowsUnlistedHost(path, host string) bool {
 	switch strings.TrimPrefix(path, c.opts.BasePath) {
 	case healthPath, readyPath: // load balancers send arbitrary host names, or none
 		return true
 	case metricsPath:
-		return private(host)
+		return isPrivateName(host)
 	}
 	return false
 }
 
-// private reports whether a host name cannot be registered in public DNS: it has no dot, like a container's name,
+// isPrivateName reports whether a host name cannot be registered in public DNS: it has no dot, like a container's name,
 // or is in a domain for private networks. Prometheus uses such names to reach its targets.
-func private(hostport string) bool {
+func isPrivateName(hostport string) bool {
 	name, _ := splitHost(hostport)
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	return name != "" && (last == name || last == "svc" || last == "local" || last == "internal")
 }
 
-// contentPolicy returns the Content-Security-Policy header. It allows scripts and styles by nonce instead of by
+// contentSecurityPolicy returns the Content-Security-Policy header. It allows scripts and styles by nonce instead of by
 // origin, to exclude the other files of a site in which the console is mounted.
-func contentPolicy(nonce string) string {
+func contentSecurityPolicy(nonce string) string {
 	return "default-src 'none'; script-src 'nonce-" + nonce + "'; style-src 'nonce-" + nonce + "'; " +
 		"img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +
 		"require-trusted-types-for 'script'; trusted-types console"

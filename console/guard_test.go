@@ -22,7 +22,7 @@ func TestGuardHosts(t *testing.T) {
 		"evil.example": false, "localhost.evil.example": false, "evil.localhost": false,
 		"": false, "127.0.0.1.evil.example": false, "0": false, "10.1.2": false, "2130706433": false,
 	} {
-		require.Equal(t, want, g.answers(host), host)
+		require.Equal(t, want, g.allowsHost(host), host)
 	}
 }
 
@@ -56,13 +56,13 @@ func TestGuardOrigins(t *testing.T) {
 		if c.origin != "" {
 			r.Header.Set("Origin", c.origin)
 		}
-		require.Equal(t, c.want, g.streams(r), "%+v", c)
+		require.Equal(t, c.want, g.allowsOrigin(r), "%+v", c)
 	}
 }
 
-func TestInvalidInput(t *testing.T) {
+func TestNewRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
-	c := client(t, newScript("etcd"))
+	c := newWatchClient(t, newFakeStore("etcd"))
 	one := []Backend{{Name: "etcd", Client: c}}
 	for name, test := range map[string]struct {
 		backends []Backend

@@ -26,19 +26,19 @@ import (
 )
 
 const (
-	// maxPage is the default and maximum number of holds or audit entries in a response.
-	maxPage = 1000
+	// maxPageSize is the default and maximum number of holds or audit entries in a response.
+	maxPageSize = 1000
 	// historyTimeout limits a query of the history database.
 	historyTimeout = 30 * time.Second
 )
 
-// errNoRecord is the response to history requests if there is no history database.
-var errNoRecord = echo.NewHTTPError(http.StatusNotFound, "This console does not record history. To enable history, start it with --record.")
+// errHistoryDisabled is the response to history requests if there is no history database.
+var errHistoryDisabled = echo.NewHTTPError(http.StatusNotFound, "This console does not record history. To enable history, start it with --record.")
 
 // historyPage shows the history of one object.
 func (c *Console) historyPage(ec echo.Context) error {
 	if c.opts.Record == nil {
-		return errNoRecord
+		return errHistoryDisabled
 	}
 	v, err := parseObjectView(ec)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *Console) historyPage(ec echo.Context) error {
 	defer cancel()
 	page.Object, err = history.ReadObject(ctx, c.historyFor(principalOf(ec)), c.objectQuery(v), page.Requested, from, r.Now)
 	if err != nil {
-		return unreadable(err)
+		return historyError(err)
 	}
 	return writePage(ec, http.StatusOK, r.History(v, page))
 }
@@ -106,17 +106,17 @@ func parsePeriod(get func(string) string, now time.Time) (p history.Period, err 
 // apiHistory responds with a statejson.History.
 func (c *Console) apiHistory(ec echo.Context) error {
 	if c.opts.Record == nil {
-		return errNoRecord
+		return errHistoryDisabled
 	}
 	source, values := c.historyFor(principalOf(ec)), ec.QueryParams()
-	q, err := c.recordQuery(ec, "limit", "cursor", "acts")
+	q, err := c.parseHistoryQuery(ec, "limit", "cursor", "acts")
 	if err != nil {
 		return err
 	}
-	limit, acts := maxPage, false
+	limit, acts := maxPageSize, false
 	if text := values.Get("limit"); text != "" {
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > maxPage {
-			return badParameter("limit", text, fmt.Sprintf("expected a number from 1 to %d", maxPage))
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > maxPageSize {
+			return badParameter("limit", text, fmt.Sprintf("expected a number from 1 to %d", maxPageSize))
 		}
 	}
 	if text := values.Get("acts"); text != "" {
@@ -145,7 +145,7 @@ func (c *Console) apiHistory(ec echo.Context) error {
 		})
 	}
 	if err != nil {
-		return unreadable(err)
+		return historyError(err)
 	}
 	return writeJSON(ec, page)
 }
@@ -153,9 +153,9 @@ func (c *Console) apiHistory(ec echo.Context) error {
 // apiStats responds with a statejson.Stats.
 func (c *Console) apiStats(ec echo.Context) error {
 	if c.opts.Record == nil {
-		return errNoRecord
+		return errHistoryDisabled
 	}
-	q, err := c.recordQuery(ec)
+	q, err := c.parseHistoryQuery(ec)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c *Console) apiStats(ec echo.Context) error {
 	defer cancel()
 	stats, err := c.historyFor(principalOf(ec)).Stats(ctx, q)
 	if err != nil {
-		return unreadable(err)
+		return historyError(err)
 	}
 	for i := range stats.Names {
 		stats.Names[i].Backend = c.names.displayed(stats.Names[i].Backend)
@@ -171,12 +171,12 @@ func (c *Console) apiStats(ec echo.Context) error {
 	return writeJSON(ec, statejson.NewStats(stats))
 }
 
-// recordQuery parses the filter parameters of /api/history and /api/stats; extra lists the caller's other
+// parseHistoryQuery parses the filter parameters of /api/history and /api/stats; extra lists the caller's other
 // parameters. It rejects unknown parameters, because a misspelled filter would select everything. It also rejects a
 // query that includes objects that the user may not see.
-func (c *Console) recordQuery(ec echo.Context, more ...string) (q record.Query, err error) {
+func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.Query, err error) {
 	values := ec.QueryParams()
-	known := append([]string{"name", "prefix", "kind", "backend", "user", "since", "until"}, more...)
+	known := append([]string{"name", "prefix", "kind", "backend", "user", "since", "until"}, extra...)
 	for name := range values {
 		if !slices.Contains(known, name) {
 			return q, echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Unknown parameter “%s”. Valid parameters: %s.", human.Escape(name, 100), strings.Join(known, ", ")))
@@ -201,7 +201,7 @@ func (c *Console) recordQuery(ec echo.Context, more ...string) (q record.Query, 
 	if !q.Until.IsZero() && !q.Since.Before(q.Until) {
 		return q, badParameter("until", values.Get("until"), "it must be later than “since”")
 	}
-	if v := principalOf(ec); !v.mayQuery(c.names.resolve(values.Get("backend")), q) {
+	if user := principalOf(ec); !user.mayQuery(c.names.resolve(values.Get("backend")), q) {
 		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. Narrow it with name=, or with prefix= and backend=.")
 	}
 	return q, nil
@@ -219,7 +219,7 @@ func badParameter(name, value, problem string) error {
 	return echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Invalid %s “%s”: %s.", name, human.Escape(value, 100), problem))
 }
 
-func unreadable(err error) error {
+func historyError(err error) error {
 	problem := err.Error()
 	if errors.Is(err, context.DeadlineExceeded) {
 		problem = "the query timed out; narrow it, for example with since=24h"
@@ -228,8 +228,8 @@ func unreadable(err error) error {
 }
 
 // writeJSON responds with one line of JSON.
-func writeJSON(ec echo.Context, answer any) error {
-	data, err := json.Marshal(answer)
+func writeJSON(ec echo.Context, response any) error {
+	data, err := json.Marshal(response)
 	if err != nil {
 		return err
 	}
@@ -246,11 +246,11 @@ type backendNames struct {
 func newBackendNames(backends []Backend, model *live.Model) backendNames {
 	n := backendNames{model, map[string]string{}, map[string]string{}}
 	for _, b := range backends {
-		n.toRecorded[b.Name] = b.recorded()
+		n.toRecorded[b.Name] = b.recordedName()
 	}
 	for _, b := range backends {
 		if b.Former != "" {
-			n.renamed[b.recorded()], n.toRecorded[b.Former] = b.Name, cmp.Or(n.toRecorded[b.Former], b.recorded())
+			n.renamed[b.recordedName()], n.toRecorded[b.Former] = b.Name, cmp.Or(n.toRecorded[b.Former], b.recordedName())
 		}
 	}
 	return n

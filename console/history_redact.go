@@ -25,11 +25,11 @@ type redactedHistory struct {
 }
 
 // backend returns the console's name for the backend of a row.
-func (r redactedHistory) backend(q record.Query, ofRow string) string {
+func (r redactedHistory) backend(q record.Query, name string) string {
 	if q.Backend != "" { // the row can have another name of the same backend
-		ofRow = q.Backend
+		name = q.Backend
 	}
-	return r.user.console.names.resolve(ofRow)
+	return r.user.console.names.resolve(name)
 }
 
 // Holds implements record.Source.
@@ -46,7 +46,8 @@ func (r redactedHistory) Holds(ctx context.Context, q record.Query) iter.Seq2[re
 	}
 }
 
-// Acts implements record.Source. Omitted entries don't count toward the limit, so paging neither stops early nor reveals them.
+// Acts implements record.Source. Omitted entries don't count toward the limit, so paging neither stops early nor
+// reveals them.
 func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	return func(yield func(record.Act, error) bool) {
 		left, all := q.Limit, q

@@ -24,52 +24,52 @@ import (
 )
 
 // A fakeHistory is a history database with fixed contents.
-type shelf struct {
+type fakeHistory struct {
 	recordlist.List
-	problem atomic.Pointer[error]
+	readErr atomic.Pointer[error]
 }
 
-func (s *shelf) Follow(ctx context.Context, _ string, _ record.Follower) error {
+func (s *fakeHistory) Follow(ctx context.Context, _ string, _ record.Follower) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func (s *shelf) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
-	if problem := s.problem.Load(); problem != nil {
+func (s *fakeHistory) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
+	if problem := s.readErr.Load(); problem != nil {
 		return func(yield func(record.Hold, error) bool) { yield(record.Hold{}, *problem) }
 	}
 	return s.List.Holds(ctx, q)
 }
 
-// night is the reference time of the holds in test histories.
-var night = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
+// baseTime is the reference time of the holds in test histories.
+var baseTime = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
 
-// filled returns a history of n holds that start in groups of three.
-func filled(n int) *shelf {
-	s := &shelf{}
+// historyWithHolds returns a history of n holds that start in groups of three.
+func historyWithHolds(n int) *fakeHistory {
+	s := &fakeHistory{}
 	for i := range n {
-		at := night.Add(time.Duration(i/3) * time.Minute)
+		at := baseTime.Add(time.Duration(i/3) * time.Minute)
 		s.AllHolds = append(s.AllHolds, record.Hold{Backend: "etcd://a:2379", HoldRecord: recipes.HoldRecord{
 			Kind: "mutex", Name: fmt.Sprintf("jobs/%d", i%7), ID: fmt.Sprint("id", i), Token: uint64(i + 1), Owner: recipes.Owner{User: []string{"ann", "bob"}[i%2]},
 			Since: at, Granted: recipes.Moment{At: at.Add(time.Second)}, Ended: recipes.Moment{At: at.Add(3 * time.Second)}, End: recipes.EndReleased,
 		}})
 	}
 	s.AllActs = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
-		Do: recipes.ActBreak, Kind: "mutex", Name: "jobs/1", Reason: "<b>stuck</b>", By: recipes.Owner{User: "ann"}, At: night,
+		Do: recipes.ActBreak, Kind: "mutex", Name: "jobs/1", Reason: "<b>stuck</b>", By: recipes.Owner{User: "ann"}, At: baseTime,
 	}}}
 	return s
 }
 
-func startWith(t *testing.T, s *shelf) string {
+func serveHistory(t *testing.T, s *fakeHistory) string {
 	t.Helper()
-	c := must(New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: s, BasePath: "/locks"}))
+	c := must(New([]Backend{{Name: "etcd a", Client: newClient(t, newFakeStore("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: s, BasePath: "/locks"}))
 	return serve(t, c) + "/locks"
 }
 
-func TestHistory(t *testing.T) {
+func TestHistoryAPIFiltersAndStats(t *testing.T) {
 	t.Parallel()
-	s := filled(25)
-	api := startWith(t, s) + "/api/"
+	s := historyWithHolds(25)
+	api := serveHistory(t, s) + "/api/"
 	for query, want := range map[string]int{
 		"": 25, "name=jobs/1": 4, "prefix=jobs/": 25, "prefix=x": 0, "user=ann": 13, "user=ann&name=jobs/1": 2,
 		"backend=etcd+a": 25, "backend=etcd://a:2379": 25, "backend=b": 0, "kind=lock": 25, "kind=election,mutex": 25, "kind=queue": 0,
@@ -85,19 +85,19 @@ func TestHistory(t *testing.T) {
 	require.Nil(t, acts.Holds)
 	require.Equal(t, s.AllActs[0], (*acts.Acts)[0].Record())
 
-	answer, body := get(t, api+"stats?name=jobs/1&since=2026-12-01")
-	require.Equal(t, http.StatusOK, answer.code)
+	response, body := get(t, api+"stats?name=jobs/1&since=2026-12-01")
+	require.Equal(t, http.StatusOK, response.code)
 	require.JSONEq(t, `{"holds":4,"gave_up":0,"broken":0,"expired":0,"waited":{"count":4,"mean":1,"p50":1,"p99":1,"most":1},
 		"held":{"count":4,"mean":2,"p50":2,"p99":2,"most":2},"hours":[{"start":"2026-12-01T03:00:00Z","holds":4}],
 		"names":[{"backend":"etcd://a:2379","name":"jobs/1","kind":"mutex","holds":4}]}`, body)
 }
 
-// TestHistoryPages pages through holds with equal start times while new holds are added.
-func TestHistoryPages(t *testing.T) {
+// TestHistoryAPIPagination pages through holds with equal start times while new holds are added.
+func TestHistoryAPIPagination(t *testing.T) {
 	t.Parallel()
 	for limit := 1; limit < 8; limit++ {
-		s := filled(10)
-		c := must(New([]Backend{{Name: "a", Client: fullClient(t, newScript("etcd"))}}, &Options{Record: s}))
+		s := historyWithHolds(10)
+		c := must(New([]Backend{{Name: "a", Client: newClient(t, newFakeStore("etcd"))}}, &Options{Record: s}))
 		url := listen(t, c)
 		var tokens []string
 		for next, more := "", true; more; more = next != "" {
@@ -114,10 +114,10 @@ func TestHistoryPages(t *testing.T) {
 	}
 }
 
-func TestHistoryRefusals(t *testing.T) {
+func TestHistoryAPIErrors(t *testing.T) {
 	t.Parallel()
-	s := filled(1)
-	api := startWith(t, s) + "/api/"
+	s := historyWithHolds(1)
+	api := serveHistory(t, s) + "/api/"
 	for query, want := range map[string]string{
 		"history?limit=0":           "Invalid limit “0”: expected a number from 1 to 1000.\n",
 		"history?limit=x%0a":        "Invalid limit “x\\n”: expected a number from 1 to 1000.\n",
@@ -126,39 +126,39 @@ func TestHistoryRefusals(t *testing.T) {
 		"history?since=1h&until=2h": "Invalid until “2h”: it must be later than “since”.\n",
 		"history?kind=":             "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
 		"history?cursor=x":          "Invalid cursor “x”: expected a cursor from a previous response.\n",
-		"history?cursor=" + url.QueryEscape(history.Cursor{At: night, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
+		"history?cursor=" + url.QueryEscape(history.Cursor{At: baseTime, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
 		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
 		"stats?limit=3":   "Unknown parameter “limit”. Valid parameters: name, prefix, kind, backend, user, since, until.\n",
 	} {
-		answer, body := get(t, api+query)
-		require.Equal(t, http.StatusBadRequest, answer.code, query)
+		response, body := get(t, api+query)
+		require.Equal(t, http.StatusBadRequest, response.code, query)
 		require.Equal(t, want, body)
-		require.Contains(t, answer.header.Get("Content-Type"), "text/plain")
+		require.Contains(t, response.header.Get("Content-Type"), "text/plain")
 	}
 	problem := errors.New("the disk\nis full")
-	s.problem.Store(&problem)
-	answer, body := get(t, api+"history")
-	require.Equal(t, http.StatusServiceUnavailable, answer.code)
+	s.readErr.Store(&problem)
+	response, body := get(t, api+"history")
+	require.Equal(t, http.StatusServiceUnavailable, response.code)
 	require.Equal(t, "Cannot read the history database: the disk\\nis full\n", body)
-	answer, body = fetch(t, http.MethodGet, api+"history", http.Header{"Host": {"evil.example"}})
-	require.Equal(t, http.StatusMisdirectedRequest, answer.code)
+	response, body = fetch(t, http.MethodGet, api+"history", http.Header{"Host": {"evil.example"}})
+	require.Equal(t, http.StatusMisdirectedRequest, response.code)
 	require.NotContains(t, body, "<")
 
-	_, without := start(t, nil, newScript("etcd"))
+	_, without := startConsole(t, nil, newFakeStore("etcd"))
 	for _, path := range []string{"/api/history", "/api/stats"} {
-		answer, body := get(t, without+path)
-		require.Equal(t, http.StatusNotFound, answer.code)
+		response, body := get(t, without+path)
+		require.Equal(t, http.StatusNotFound, response.code)
 		require.Equal(t, "This console does not record history. To enable history, start it with --record.\n", body)
 	}
 }
 
-// deployed returns a history in which a deploy hangs until an operator breaks its lock at 03:20.
-func deployed() *shelf {
-	s := &shelf{}
+// hungDeployHistory returns a history in which a deploy hangs until an operator breaks its lock at 03:20.
+func hungDeployHistory() *fakeHistory {
+	s := &fakeHistory{}
 	deploy := func(host, label string, since, granted, ended time.Duration) recipes.HoldRecord {
 		return recipes.HoldRecord{
 			Kind: "mutex", Name: "deploy/production", ID: host, Owner: recipes.Owner{Program: "deploy.sh", Host: host, User: "ci", Label: label},
-			Since: night.Add(since), Granted: recipes.Moment{At: night.Add(granted)}, Ended: recipes.Moment{At: night.Add(ended)}, End: recipes.EndReleased,
+			Since: baseTime.Add(since), Granted: recipes.Moment{At: baseTime.Add(granted)}, Ended: recipes.Moment{At: baseTime.Add(ended)}, End: recipes.EndReleased,
 		}
 	}
 	hung := deploy("build-2", "release 4.2", -47*time.Minute, -47*time.Minute, 20*time.Minute)
@@ -174,69 +174,68 @@ func deployed() *shelf {
 	return s
 }
 
-const deployHistory = "/history?backend=etcd+a&kind=mutex&name=deploy/production"
+const deployHistoryPath = "/history?backend=etcd+a&kind=mutex&name=deploy/production"
 
-func TestTimeline(t *testing.T) {
+func TestHistoryPageDrawsTimeline(t *testing.T) {
 	t.Parallel()
-	url := startWith(t, deployed())
-	_, page := get(t, url+deployHistory+"&at=2026-12-01T03:00&span=1h")
+	url := serveHistory(t, hungDeployHistory())
+	_, page := get(t, url+deployHistoryPath+"&at=2026-12-01T03:00&span=1h")
 	require.Equal(t, "At 2026-12-01 03:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 02:13:00. "+
-		"The lock was broken by ann at 2026-12-01 03:20:00 (reason: it &lt;b&gt;hung&lt;/b&gt;). 1 process was waiting.", explained(page))
+		"The lock was broken by ann at 2026-12-01 03:20:00 (reason: it &lt;b&gt;hung&lt;/b&gt;). 1 process was waiting.", summaryOf(page))
 	require.Regexp(t, `<rect class="failed" x="0%" y="40" width="83.33%"`, page)
 	require.Regexp(t, `<rect class="wait" x="30%" y="60" width="53.33%"`, page)
 	require.Regexp(t, `<rect class="over" x="83.33%" y="60" width="16.67%"`, page)
 	require.Regexp(t, `<circle class="act broke" cx="83.33%"`, page)
 	require.Equal(t, 2, strings.Count(page, "<td role=\"cell\" class=\"c-held"), "the table has the same holds")
 	for _, title := range []string{"← Earlier", "Zoom in", "Zoom out"} {
-		answer, other := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a href="([^"]*)">`+title))
-		require.Equal(t, http.StatusOK, answer.code)
+		response, other := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a href="([^"]*)">`+title))
+		require.Equal(t, http.StatusOK, response.code)
 		require.Contains(t, other, "deploy.sh")
 	}
 	_, again := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a class="itself" href="([^"]*)"`))
-	require.Equal(t, explained(page), explained(again))
+	require.Equal(t, summaryOf(page), summaryOf(again))
 
-	_, page = get(t, url+deployHistory+"&at=2026-12-01T01:30&span=10m")
-	require.Equal(t, "At 2026-12-01 01:30:00, the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", explained(page))
+	_, page = get(t, url+deployHistoryPath+"&at=2026-12-01T01:30&span=10m")
+	require.Equal(t, "At 2026-12-01 01:30:00, the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", summaryOf(page))
 	require.Contains(t, page, "No holds are recorded for this period.")
 	for _, bad := range []string{"at=soon", "at=2026-12-01&span=x", "since=2026-12-02&until=2026-12-01", "at=2026-12-01&span=99999w"} {
-		answer, _ := get(t, url+deployHistory+"&"+bad)
-		require.Equal(t, http.StatusBadRequest, answer.code, bad)
+		response, _ := get(t, url+deployHistoryPath+"&"+bad)
+		require.Equal(t, http.StatusBadRequest, response.code, bad)
 	}
 }
 
-// TestBrowserHistory navigates from the list to a lock's history at 03:00 UTC, in a browser with a different
-// time zone.
+// TestBrowserHistory navigates from the list to a lock's history at 03:00 UTC, in a browser with a different time zone.
 func TestBrowserHistory(t *testing.T) {
 	t.Parallel()
-	c := must(New([]Backend{{Name: "etcd a", Client: fullClient(t, newScript("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: deployed()}))
+	c := must(New([]Backend{{Name: "etcd a", Client: newClient(t, newFakeStore("etcd")), Recorded: "etcd://a:2379"}}, &Options{Record: hungDeployHistory()}))
 	at, _ := c.model.Backend("etcd a")
-	c.watchers[0].Apply(recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{night}})
+	c.watchers[0].Apply(recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{baseTime}})
 	require.Equal(t, "etcd a", at.Name)
 	page := startBrowser(t).openTab(command(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}))
 	page.open(serve(t, c))
-	page.until("document.querySelector('#rows a')")
+	page.waitFor("document.querySelector('#rows a')")
 	page.click("#rows a")
-	page.until("document.querySelector('.crumbs .past')")
+	page.waitFor("document.querySelector('.crumbs .past')")
 	page.click(".crumbs .past")
-	page.until("location.pathname === '/history' && document.querySelectorAll('.timeline rect.failed').length === 1")
+	page.waitFor("location.pathname === '/history' && document.querySelectorAll('.timeline rect.failed').length === 1")
 	require.Equal(t, "Asia/Tokyo", page.eval("document.querySelector('.picker [data-zone]').innerText"))
 	page.eval("document.querySelector('[name=at]').value = '2026-12-01T12:00:00', ''")
 	page.click(".picker button")
-	page.until("new URLSearchParams(location.search).get('at') === '2026-12-01T03:00:00Z' && document.querySelector('.said')")
+	page.waitFor("new URLSearchParams(location.search).get('at') === '2026-12-01T03:00:00Z' && document.querySelector('.said')")
 	require.Equal(t, "At 2026-12-01 12:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 11:13:00. "+
-		"The lock was broken by ann at 2026-12-01 12:20:00 (reason: it <b>hung</b>). 1 process was waiting.", words(page.eval("document.querySelector('.said').innerText")))
+		"The lock was broken by ann at 2026-12-01 12:20:00 (reason: it <b>hung</b>). 1 process was waiting.", collapseSpace(page.eval("document.querySelector('.said').innerText")))
 	require.Equal(t, "2026-12-01T12:00:00", page.eval("document.querySelector('[name=at]').value.padEnd(19, ':00')"))
-	page.isReadable("a history")
+	page.requireContrast("a history")
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"))
 }
 
-func TestHistoryPageGoesOn(t *testing.T) {
+func TestHistoryPageLinksToOlderHolds(t *testing.T) {
 	t.Parallel()
-	s := filled(7 * 150)
+	s := historyWithHolds(7 * 150)
 	s.AllHolds[1036].Granted = recipes.Moment{At: s.AllHolds[1036].Ended.At, After: s.AllHolds[1036].Since}
 	s.AllHolds[1029].Granted = recipes.Moment{At: s.AllHolds[1029].Ended.At, After: time.Unix(0, 0)}
-	url := startWith(t, s)
+	url := serveHistory(t, s)
 	_, page := get(t, url+"/history?backend=etcd+a&name=jobs/0")
 	require.Equal(t, 100, strings.Count(page, `class="c-held`)-1)
 	require.Contains(t, textOf(page), "after 2026-12-01")

@@ -14,35 +14,32 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// failures returns the JSON fields of a dead letter that failed with the given error.
-func failures(problem string) string {
+// deadLetterFields returns the JSON fields of a dead letter that failed with the given error.
+func deadLetterFields(problem string) string {
 	return `,"attempts":2,"dead":"it failed in attempt 2: ` + problem + `","failures":[{"error":"` + problem + `","attempt":2,"at":"2026-03-01T12:00:00Z",` +
 		`"output":"the log of it","by":{"program":"mailer"}}]`
 }
 
-// TestWhyWorkFailedIsPrivate checks that anonymous users see neither the errors nor the output of workers.
-func TestWhyWorkFailedIsPrivate(t *testing.T) {
+// TestReadOnlyConsoleHidesItemErrors checks that anonymous users see neither the errors nor the output of workers.
+func TestReadOnlyConsoleHidesItemErrors(t *testing.T) {
 	t.Parallel()
 	for _, allowed := range []bool{false, true} {
-		_, url, _ := startSynced(t, &Options{AllowChanges: allowed}, itemOf("1", 5, failures("no such mailbox: 214"), app("a")))
-		_, answer := get(t, url+"/api/objects")
+		_, url, _ := startSynced(t, &Options{AllowChanges: allowed}, putItem("1", 5, deadLetterFields("no such mailbox: 214"), appOn("a")))
+		_, body := get(t, url+"/api/objects")
 		_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 		require.Contains(t, page, "attempt 2 failed")
-		for _, shown := range []string{answer, page} {
-			if !allowed {
-				require.NotContains(t, shown, "no such mailbox")
-				require.NotContains(t, shown, "the log of it")
-			}
-		}
 		if allowed {
-			require.Contains(t, answer, "no such mailbox: 214: the log of it")
+			require.Contains(t, body, "no such mailbox: 214: the log of it")
+		} else {
+			require.NotContains(t, body+page, "no such mailbox")
+			require.NotContains(t, body+page, "the log of it")
 		}
 	}
 }
 
-// TestDeadLettersByReason checks that dead letters are grouped by error, and that each item's page shows its
+// TestDeadLettersAreGroupedByError checks that dead letters are grouped by error, and that each item's page shows its
 // output.
-func TestDeadLettersByReason(t *testing.T) {
+func TestDeadLettersAreGroupedByError(t *testing.T) {
 	t.Parallel()
 	client := must(memory.Open(memory.NewServer(), nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
@@ -59,8 +56,8 @@ func TestDeadLettersByReason(t *testing.T) {
 		eventually(t, "the dead letters should be listed", func() bool { _, page = get(t, url+queue); return strings.Contains(page, "c-3") })
 		items := regexp.MustCompile(`<a href="(/item[^"]*)"><code title="([^"]*)"`).FindAllStringSubmatch(page, -1)
 		require.Len(t, items, 3)
-		answer, item := get(t, url+strings.ReplaceAll(items[0][1], "&amp;", "&"))
-		require.Equal(t, http.StatusOK, answer.code)
+		response, item := get(t, url+strings.ReplaceAll(items[0][1], "&amp;", "&"))
+		require.Equal(t, http.StatusOK, response.code)
 		if !allowed {
 			require.NotContains(t, page+item, "mailbox")
 			require.NotContains(t, item, "ann")
@@ -75,41 +72,40 @@ func TestDeadLettersByReason(t *testing.T) {
 		_, page = get(t, url+queue+"&error=no+such+mailbox:+%E2%80%A6")
 		require.Contains(t, page, "c-3")
 		require.NotContains(t, page, "a/1")
-		f := follow(t, url, findAttr(t, page, `data-view="([^"]*)"`))
+		f := subscribe(t, url, findAttr(t, page, `data-view="([^"]*)"`))
 		f.next()
 		require.NotContains(t, f.parts["object"], "a/1")
-		answer, _ = get(t, url+"/item?backend=memory&name=mail&id=none")
-		require.Equal(t, http.StatusNotFound, answer.code)
+		response, _ = get(t, url+"/item?backend=memory&name=mail&id=none")
+		require.Equal(t, http.StatusNotFound, response.code)
 	}
 }
 
-// TestBrowserDeadLetters navigates from the list to a dead letter's output, then requeues the items with one
-// error.
+// TestBrowserDeadLetters navigates from the list to a dead letter's output, then requeues the items with one error.
 func TestBrowserDeadLetters(t *testing.T) {
 	t.Parallel()
-	ctx, s := context.Background(), newStage(t, &Options{AllowChanges: true})
+	ctx, s := context.Background(), newFixture(t, &Options{AllowChanges: true})
 	q := must(recipes.NewQueue[string](s.client, "mails", &recipes.QueueOptions{MaxAttempts: 1}))
 	for i, problem := range []string{"no route to 10.0.0.7", "no such mailbox", "no route to 10.0.0.8"} {
 		addDeadLetter(t, q, fmt.Sprint("letter-", i), "a letter", recipes.Failure{Error: problem, Output: "connecting\n" + problem + "\n"})
 	}
 	page := startBrowser(t).openTab()
 	page.open(s.url)
-	page.until(isLive + " && document.querySelector('.needs')?.innerText.includes('3 dead letters')")
+	page.waitFor(isLive + " && document.querySelector('.needs')?.innerText.includes('3 dead letters')")
 	page.click(".needs a[href*=object]")
-	page.until(isLive + " && document.querySelector('.reasons')")
+	page.waitFor(isLive + " && document.querySelector('.reasons')")
 	require.Equal(t, "2 no route to …, 1 no such mailbox", page.eval("[...document.querySelectorAll('.reasons a')].map(a => a.innerText).join(', ')"))
 	page.click("tr[data-key=letter-0] .c-item a")
-	page.until("location.pathname === '/item' && document.body.innerText.includes('connecting')")
-	page.isReadable("an item's page")
+	page.waitFor("location.pathname === '/item' && document.body.innerText.includes('connecting')")
+	page.requireContrast("an item's page")
 	page.back()
-	page.until(isLive + " && document.querySelector('.reasons')")
+	page.waitFor(isLive + " && document.querySelector('.reasons')")
 	page.click(".reasons a")
-	page.until(isLive + " && location.search.includes('error=') && !" + row("letter-1"))
+	page.waitFor(isLive + " && location.search.includes('error=') && !" + rowElement("letter-1"))
 	page.click(".acts [href*='do=requeue'], .acts [value=requeue]")
-	page.until("document.querySelector('#reason')")
-	page.write("#reason", "the network is back")
+	page.waitFor("document.querySelector('#reason')")
+	page.typeInto("#reason", "the network is back")
 	page.click(".buttons button")
-	page.until(isLive + " && document.querySelector('.done')")
+	page.waitFor(isLive + " && document.querySelector('.done')")
 	dead := must(q.DeadLetters(ctx))
 	require.Len(t, dead, 1)
 	require.Equal(t, "letter-1", dead[0].ID)

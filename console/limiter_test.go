@@ -9,25 +9,25 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-func TestLimiterPage(t *testing.T) {
+func TestLimiterPageShowsUsage(t *testing.T) {
 	t.Parallel()
-	url, s := varied(t)
+	url, s := startWithAllKinds(t)
 	_, page := get(t, url+"/object?backend=etcd&kind=limiter&name=api")
 	text := textOf(page)
 	for _, want := range []string{"Limit 100/s, burst 50", "Mode leased", "Available 20", "Leased 30", "app@api-1:7 30 80 active", "500 admitted", "20 rejected"} {
 		require.Contains(t, text, want)
 	}
 	require.NotContains(t, text, "degraded")
-	viewer := follow(t, url, "view=object&backend=etcd&kind=limiter&name=api")
+	viewer := subscribe(t, url, "view=object&backend=etcd&kind=limiter&name=api")
 	viewer.next()
-	old := storedOf(driver.SpaceRate, "api", 40, "", app("api-1"))
-	s.say(t, storedOf(driver.SpaceRate, "api", 50, strings.Replace(limiterRecord(900, 60), `"demand":80`, `"demand":80,"degraded":true`, 1), app("api-1")),
+	old := putValue(driver.SpaceRate, "api", 40, "", appOn("api-1"))
+	s.emit(t, putValue(driver.SpaceRate, "api", 50, strings.Replace(limiterRecord(900, 60), `"demand":80`, `"demand":80,"degraded":true`, 1), appOn("api-1")),
 		driver.Event{Type: driver.Delete, Entry: old.Entry})
-	viewer.until(func() bool {
+	viewer.readUntil(func() bool {
 		part := viewer.parts["object"]
 		return strings.Contains(textOf(part), "900 admitted") && strings.Contains(part, `class="admitted"`) &&
 			strings.Contains(part, `class="denied"`) && strings.Contains(textOf(part), "degraded")
 	})
-	s.say(t, storedOf(driver.SpaceRate, "api", 60, "7", app("api-1")), driver.Event{Type: driver.Delete, Entry: storedOf(driver.SpaceRate, "api", 50, "", app("")).Entry})
+	s.emit(t, putValue(driver.SpaceRate, "api", 60, "7", appOn("api-1")), driver.Event{Type: driver.Delete, Entry: putValue(driver.SpaceRate, "api", 50, "", appOn("")).Entry})
 	viewer.waitForText("The stored state of this limiter is malformed.")
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/internal/live"
@@ -24,23 +23,23 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// nested returns JSON that is nested almost as deeply as encoding/json allows, with values+1 innermost elements.
-func nested(values int) string {
+// nestedJSON returns JSON that is nested almost as deeply as encoding/json allows, with values+1 innermost elements.
+func nestedJSON(values int) string {
 	const levels = 9000
 	return strings.Repeat("[", levels) + strings.Repeat("1,", values) + "1" + strings.Repeat("]", levels)
 }
 
-// rubbish returns values that other programs might store in place of a recipe's data.
-func rubbish() []string {
+// malformedValues returns values that other programs might store in place of a recipe's data.
+func malformedValues() []string {
 	long := strings.Repeat("x", 20<<10)
 	huge := `9223372036854775807`
 	values := []string{
-		"", "{", "7", "null", `""`, "[]", "{}", "\xff\x00\xfe", long, `{"kind":"mutex"`, nested(0),
+		"", "{", "7", "null", `""`, "[]", "{}", "\xff\x00\xfe", long, `{"kind":"mutex"`, nestedJSON(0),
 		`{"id":7,"by":"me","at":"yesterday","value":null}`,
 	}
 	// Stored values.
 	for _, value := range []string{
-		"null", "7", "-1", huge, "1e999", `"\xff"`, nested(0), `"` + long + `"`, `[{"key":"\xff"},{"key":7}]`, `[{"key":"a"},{"key":"a"}]`,
+		"null", "7", "-1", huge, "1e999", `"\xff"`, nestedJSON(0), `"` + long + `"`, `[{"key":"\xff"},{"key":7}]`, `[{"key":"a"},{"key":"a"}]`,
 		`{"total":` + huge + `,"left":-` + huge + `}`, `{"count":-5,"number":1,"members":["x","x"]}`,
 		`{"schedule":"` + long + `","settled":"9999-12-31T23:59:59-01:00"}`,
 		`{"schedule":"@every 1ns","last":{"tick":"0000-01-01T00:00:00+24:00","outcome":"\u001b[31m","error":"` + long + `"}}`,
@@ -52,7 +51,7 @@ func rubbish() []string {
 	}
 	// Metadata of holders, waiters and members.
 	for _, published := range []string{
-		`"\xff"`, "7", nested(0), `"` + long + `"`, `{"priority":` + huge + `,"lead":{"term":"18446744073709551615","value":"` + long + `"}}`,
+		`"\xff"`, "7", nestedJSON(0), `"` + long + `"`, `{"priority":` + huge + `,"lead":{"term":"18446744073709551615","value":"` + long + `"}}`,
 		`{"member":"` + long + `","shards":` + huge + `,"weight":-1,"has":[` + huge + `,-1]}`, `{"lead":{"term":"-1"}}`,
 	} {
 		for _, kind := range []string{"semaphore", "election", "\xff"} {
@@ -63,11 +62,10 @@ func rubbish() []string {
 	return values
 }
 
-// litter stores every malformed value in every space, and one valid register.
-func litter(t *testing.T, server *memory.Server) {
+// storeMalformed stores every malformed value in every space, and one valid register.
+func storeMalformed(t *testing.T, server *memory.Server) {
 	store := must(memory.NewStore(server, &memory.Options{TTL: time.Hour}))
-	session, err := store.Connect(t.Context())
-	require.NoError(t, err)
+	session := must(store.Connect(t.Context()))
 	t.Cleanup(func() {
 		require.NoError(t, session.Close(context.Background()))
 		require.NoError(t, store.Close())
@@ -80,17 +78,16 @@ func litter(t *testing.T, server *memory.Server) {
 		driver.SpaceLock, driver.SpaceGroup, driver.SpaceOnce, driver.SpaceClaim, driver.SpaceTurn, driver.SpaceInbox, driver.SpaceDoubleBarrier,
 		driver.SpacePartition, driver.SpaceShard,
 	}
-	for i, value := range rubbish() {
+	for i, value := range malformedValues() {
 		at := func(space string) driver.Queue {
-			q := driver.Queue{Space: space, Name: fmt.Sprint("rubbish-", i)}
+			q := driver.Queue{Space: space, Name: fmt.Sprint("garbage-", i)}
 			if slices.Contains([]string{driver.SpaceItem, driver.SpaceClaim, driver.SpaceOnce, driver.SpaceShard}, space) {
 				q.Name += driver.PartSeparator + "part"
 			}
 			return q
 		}
 		for _, space := range registers {
-			_, err := store.Swap(t.Context(), driver.Entry{Queue: at(space)}, []byte(value))
-			require.NoError(t, err)
+			must(store.Swap(t.Context(), driver.Entry{Queue: at(space)}, []byte(value)))
 		}
 		for _, space := range queues {
 			_, _, err := session.Enter(t.Context(), at(space), []byte(value))
@@ -101,31 +98,27 @@ func litter(t *testing.T, server *memory.Server) {
 		_, _, err := session.Enter(t.Context(), driver.Queue{Space: driver.SpaceLock, Name: name}, []byte("x"))
 		require.NoError(t, err)
 	}
-	_, err = store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "config"}},
-		[]byte(`{"id":"x","by":{"program":"app"},"at":"2026-03-01T12:00:00Z","value":{"limit":20}}`))
-	require.NoError(t, err)
+	must(store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "config"}},
+		[]byte(`{"id":"x","by":{"program":"app"},"at":"2026-03-01T12:00:00Z","value":{"limit":20}}`)))
 }
 
-// TestRubbish checks that pages, streams and the API handle arbitrary stored data.
-func TestRubbish(t *testing.T) {
+// TestMalformedDataIsDisplayedSafely checks that pages, streams and the API handle arbitrary stored data.
+func TestMalformedDataIsDisplayedSafely(t *testing.T) {
 	t.Parallel()
 	server := memory.NewServer()
-	litter(t, server)
-	client := must(memory.Open(server, nil))
-	t.Cleanup(func() { client.Close() })
+	storeMalformed(t, server)
+	client := openMemory(t, server, recipes.Owner{})
 	c := must(New([]Backend{{Name: "memory", Client: client}}, nil))
-	at := serve(t, c)
+	baseURL := serve(t, c)
 	awaitLive(t, c)
 
 	const broken = "malformed data"
-	_, page := get(t, at+"/?show=all")
+	_, page := get(t, baseURL+"/?show=all")
 	require.True(t, utf8.ValidString(page))
 	require.NotContains(t, page, broken)
-	require.Contains(t, cells(t, page, "config")["holder"], "20")
-	conn, answer, err := websocket.DefaultDialer.Dial(strings.Replace(at, "http", "ws", 1)+"/socket?view=list", nil)
-	require.NoError(t, err)
-	answer.Body.Close()
-	list := &follower{t: t, conn: conn, rows: map[string]string{}, parts: map[string]string{}}
+	require.Contains(t, rowCells(t, page, "config")["holder"], "20")
+	conn := dialStream(t, baseURL, "view=list", nil)
+	list := &streamClient{t: t, conn: conn, rows: map[string]string{}, parts: map[string]string{}}
 	require.Equal(t, "hello", list.read().Type)
 	rows := 0
 	for more := true; more; {
@@ -134,12 +127,12 @@ func TestRubbish(t *testing.T) {
 	}
 	require.NoError(t, conn.Close())
 
-	response, body := get(t, at+"/api/objects")
+	response, body := get(t, baseURL+"/api/objects")
 	require.Equal(t, http.StatusOK, response.code)
 	require.True(t, utf8.ValidString(body))
 	var all Snapshot
 	require.NoError(t, json.Unmarshal([]byte(body), &all))
-	require.Greater(t, len(*all.Objects), len(rubbish())*8)
+	require.Greater(t, len(*all.Objects), len(malformedValues())*8)
 	require.Equal(t, rows, len(*all.Objects))
 	kinds := map[string]bool{}
 	for _, o := range *all.Objects {
@@ -168,17 +161,17 @@ func TestRubbish(t *testing.T) {
 		}
 	}
 	require.GreaterOrEqual(t, len(kinds), 10)
-	f := follow(t, at, "view=object&backend=memory&kind=register&name=config")
+	f := subscribe(t, baseURL, "view=object&backend=memory&kind=register&name=config")
 	f.next()
 	require.Contains(t, f.parts["object"], "limit")
 }
 
 // A staticWatcher reports a fixed list of objects, which need not be valid.
-type strange []recipes.Object
+type staticWatcher []recipes.Object
 
-func (strange) Engine() string { return "strange" }
+func (staticWatcher) Engine() string { return "strange" }
 
-func (s strange) Watch(ctx context.Context, _ recipes.Filter) iter.Seq2[recipes.Change, error] {
+func (s staticWatcher) Watch(ctx context.Context, _ recipes.Filter) iter.Seq2[recipes.Change, error] {
 	return func(yield func(recipes.Change, error) bool) {
 		for _, o := range s {
 			if !yield(recipes.Change{Kind: recipes.ObjectChanged, Object: o}, nil) {
@@ -194,21 +187,21 @@ func (s strange) Watch(ctx context.Context, _ recipes.Filter) iter.Seq2[recipes.
 func TestPanicIsConfined(t *testing.T) {
 	t.Parallel()
 	stored := recipes.RegisterState{Value: json.RawMessage("42")}
-	c, err := New([]Backend{{Name: "strange", Client: strange{
+	c, err := New([]Backend{{Name: "strange", Client: staticWatcher{
 		{Kind: recipes.KindRegister, Name: "bad", State: stored, Holding: 7}, {Kind: recipes.KindRegister, Name: "good", State: stored},
 		{Kind: recipes.KindMutex, Name: "worse", Entries: []recipes.Entry{{ID: "a"}}, Holding: 1},
 	}}}, nil)
 	require.NoError(t, err)
-	at := serve(t, c)
+	url := serve(t, c)
 	awaitLive(t, c)
 	for _, sort := range []string{"", "queue", "holder", "held"} {
-		_, page := get(t, at+"/?sort="+sort)
-		require.Contains(t, cells(t, page, "bad")["holder"], "malformed data")
-		require.Equal(t, "42", cells(t, page, "good")["holder"])
+		_, page := get(t, url+"/?sort="+sort)
+		require.Contains(t, rowCells(t, page, "bad")["holder"], "malformed data")
+		require.Equal(t, "42", rowCells(t, page, "good")["holder"])
 	}
-	_, page := get(t, at+"/object?backend=strange&kind=mutex&name=worse")
+	_, page := get(t, url+"/object?backend=strange&kind=mutex&name=worse")
 	require.Contains(t, page, "This object cannot be displayed")
-	all := getJSON[Snapshot](t, at+"/api/objects?pretty", nil)
+	all := getJSON[Snapshot](t, url+"/api/objects?pretty", nil)
 	require.Len(t, *all.Objects, 3)
 	require.Contains(t, (*all.Objects)[0].Summary, "malformed data")
 	require.JSONEq(t, "42", string((*all.Objects)[1].Value))

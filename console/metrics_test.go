@@ -34,25 +34,25 @@ func scrapeMetrics(t testing.TB, url string) map[string]float64 {
 	return samples
 }
 
-func TestMetrics(t *testing.T) {
+func TestMetricsDescribeObjects(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
 	require.Equal(t, 0.0, scrapeMetrics(t, url)[`backend_last_seen_timestamp_seconds{backend="etcd"}`])
 	old, now := time.Now().Add(-time.Hour).UTC().Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339)
 	jobOf := func(name, completed, outcome string) driver.Event {
-		return storedOf(driver.SpaceJob, name, 50, fmt.Sprintf(`{"schedule":"@every 24h0m0s","settled":%q,"completed":%q,`+
-			`"last":{"tick":%q,"attempt":1,"token":"7","outcome":%q}}`, now, completed, old, outcome), app("ctl-1"))
+		return putValue(driver.SpaceJob, name, 50, fmt.Sprintf(`{"schedule":"@every 24h0m0s","settled":%q,"completed":%q,`+
+			`"last":{"tick":%q,"attempt":1,"token":"7","outcome":%q}}`, now, completed, old, outcome), appOn("ctl-1"))
 	}
-	s.say(t, event(driver.Reset))
-	s.say(t, allKinds(app)...)
-	s.say(t,
-		put("db/a", "a1", 60, app("web-1")), put("db/a", "a2", 61, app("web-2")), put("db/b", "b1", 62, app("web-1")),
-		partOf(driver.SpaceLock, "db/c", "c1", 63, recipes.KindMutex, `"since":"`+old+`"`, app("web-3")),
+	s.emit(t, event(driver.Reset))
+	s.emit(t, allKinds(appOn)...)
+	s.emit(t,
+		putEntry("db/a", "a1", 60, appOn("web-1")), putEntry("db/a", "a2", 61, appOn("web-2")), putEntry("db/b", "b1", 62, appOn("web-1")),
+		putMember(driver.SpaceLock, "db/c", "c1", 63, recipes.KindMutex, `"since":"`+old+`"`, appOn("web-3")),
 		jobOf("nightly", "2026-03-01T00:00:00Z", "failed"), jobOf("weekly", "2026-02-01T00:00:00Z", "completed"),
-		storedOf(driver.SpaceJob, "broken", 51, `7`, app("ctl-1")),
+		putValue(driver.SpaceJob, "broken", 51, `7`, appOn("ctl-1")),
 	)
-	s.say(t, event(driver.Synced))
+	s.emit(t, event(driver.Synced))
 	awaitLive(t, c)
 	got := scrapeMetrics(t, url)
 	for name, want := range map[string]float64{
@@ -75,8 +75,8 @@ func TestMetrics(t *testing.T) {
 		require.Contains(t, got, name)
 		require.Equal(t, want, got[name], name)
 	}
-	put := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	require.InDelta(t, time.Since(put).Seconds(), got[`queue_oldest_item_age_seconds{backend="etcd",group="/",kind="queue"}`], 60)
+	putAt := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	require.InDelta(t, time.Since(putAt).Seconds(), got[`queue_oldest_item_age_seconds{backend="etcd",group="/",kind="queue"}`], 60)
 	require.InDelta(t, 60, got[`lock_longest_wait_seconds{backend="etcd",group="db/",kind="mutex"}`], 50)
 	require.NotContains(t, got, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome="admitted"}`, "usage from before the console started is not counted")
 	for name := range got {
@@ -84,29 +84,25 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestMetricsOfChanges checks the metrics after a hold ends, a limiter is used and a backend becomes
-// unreachable.
-func TestMetricsOfChanges(t *testing.T) {
+// TestMetricsTrackChanges checks the metrics after a hold ends, a limiter is used and a backend becomes unreachable.
+func TestMetricsTrackChanges(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	candidate := partOf(driver.SpaceLock, "main", "e1", 11, recipes.KindElection, `"published":{"priority":3}`, app("ctl-1"))
-	limiter := storedOf(driver.SpaceRate, "api", 40, limiterRecord(500, 20), app("api-1"))
-	s.sync(t, candidate, limiter)
-	awaitLive(t, c)
+	candidate := putMember(driver.SpaceLock, "main", "e1", 11, recipes.KindElection, `"published":{"priority":3}`, appOn("ctl-1"))
+	limiter := putValue(driver.SpaceRate, "api", 40, limiterRecord(500, 20), appOn("api-1"))
+	c, url, s := startSynced(t, nil, candidate, limiter)
 	const elections, tokens = `elections{backend="etcd",group="/",kind="election",state=`, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome=`
 	const holds = `hold_duration_seconds_bucket{backend="etcd",group="db/",kind="mutex",le="86400"}`
 	require.Equal(t, 1.0, scrapeMetrics(t, url)[elections+`"leaderless"}`])
 
-	next := storedOf(driver.SpaceRate, "api", 41, limiterRecord(530, 21), app("api-1"))
-	rubbish := storedOf(driver.SpaceRate, "junk", 41, strings.ReplaceAll(limiterRecord(0, 0), `"admitted":0`, `"admitted":9223372036854775807`), app("api-1"))
-	s.say(t, removed(candidate), next, removed(limiter), rubbish, put("db/a", "a1", 60, app("web-1")))
+	next := putValue(driver.SpaceRate, "api", 41, limiterRecord(530, 21), appOn("api-1"))
+	malformed := putValue(driver.SpaceRate, "junk", 41, strings.ReplaceAll(limiterRecord(0, 0), `"admitted":0`, `"admitted":9223372036854775807`), appOn("api-1"))
+	s.emit(t, deletionOf(candidate), next, deletionOf(limiter), malformed, putEntry("db/a", "a1", 60, appOn("web-1")))
 	var got map[string]float64
 	eventually(t, "the lock should be held", func() bool {
 		got = scrapeMetrics(t, url)
 		return got[`locks_held{backend="etcd",group="db/",kind="mutex"}`] == 1
 	})
-	s.say(t, gone("db/a", "a1"))
+	s.emit(t, deleteEntry("db/a", "a1"))
 	eventually(t, "the hold should be counted", func() bool { got = scrapeMetrics(t, url); return got[holds] == 1 })
 	require.Equal(t, 1.0, got[elections+`"deserted"}`])
 	require.Equal(t, 0.0, got[elections+`"leaderless"}`])
@@ -114,33 +110,33 @@ func TestMetricsOfChanges(t *testing.T) {
 	require.Equal(t, 1.0, got[tokens+`"refused"}`])
 	require.Contains(t, got, `locks_held{backend="etcd",group="db/",kind="mutex"}`, "the series remains after the release")
 
-	s.say(t, lost("gone fishing"))
+	s.emit(t, connectionLost("gone fishing"))
 	eventually(t, "the backend should be down", func() bool { got = scrapeMetrics(t, url); return got[`backend_up{backend="etcd"}`] == 0 })
 	require.InDelta(t, time.Now().Unix(), got[`backend_last_seen_timestamp_seconds{backend="etcd"}`], 60)
 	require.Equal(t, 1.0, got[holds], "histograms survive an outage")
 	require.NotContains(t, got, elections+`"deserted"}`, "gauges are omitted during an outage")
 
-	again := storedOf(driver.SpaceRate, "api", 42, limiterRecord(5, 0), app("api-1"))
-	s.sync(t, candidate, again)
+	again := putValue(driver.SpaceRate, "api", 42, limiterRecord(5, 0), appOn("api-1"))
+	s.load(t, candidate, again)
 	awaitLive(t, c)
 	got = scrapeMetrics(t, url)
 	require.Equal(t, 0.0, got[elections+`"deserted"}`])
 	require.Equal(t, 35.0, got[tokens+`"admitted"}`], "a recreated limiter adds to the counter")
 }
 
-func TestMetricsBounded(t *testing.T) {
+func TestMetricsCardinalityIsBounded(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startSynced(t, nil, generate(3000, func(i int) driver.Event {
-		return put(fmt.Sprintf("%d/x", i), "a", uint64(i+1), app("web-1"))
+		return putEntry(fmt.Sprintf("%d/x", i), "a", uint64(i+1), appOn("web-1"))
 	})...)
 	require.Less(t, len(scrapeMetrics(t, url)), 1000)
 }
 
-// TestMetricsAnswer scrapes as Prometheus does: in the OpenMetrics format, compressed, and by a service's host
+// TestMetricsFormatAndHosts scrapes as Prometheus does: in the OpenMetrics format, compressed, and by a service's host
 // name.
-func TestMetricsAnswer(t *testing.T) {
+func TestMetricsFormatAndHosts(t *testing.T) {
 	t.Parallel()
-	_, url := start(t, &Options{BasePath: "/locks"}, newScript("etcd"))
+	_, url := startConsole(t, &Options{BasePath: "/locks"}, newFakeStore("etcd"))
 	url += "/locks"
 	response, body := fetch(t, http.MethodGet, url+"/metrics", http.Header{
 		"Accept": {"application/openmetrics-text;version=1.0.0"}, "Accept-Encoding": {"gzip"}, "Host": {"console:8700"},
@@ -148,10 +144,7 @@ func TestMetricsAnswer(t *testing.T) {
 	require.Equal(t, http.StatusOK, response.code)
 	require.Contains(t, response.header.Get("Content-Type"), "application/openmetrics-text")
 	require.Equal(t, []string{"gzip"}, response.header["Content-Encoding"])
-	unpacked, err := gzip.NewReader(strings.NewReader(body))
-	require.NoError(t, err)
-	text, err := io.ReadAll(unpacked)
-	require.NoError(t, err)
+	text := must(io.ReadAll(must(gzip.NewReader(strings.NewReader(body)))))
 	require.Contains(t, string(text), "lockctl_fleet_backend_up")
 	require.True(t, strings.HasSuffix(string(text), "# EOF\n"))
 	for host, want := range map[string]int{
@@ -168,21 +161,22 @@ func TestMetricsAnswer(t *testing.T) {
 	}
 }
 
-// TestReady checks that readiness depends on the console's state, not on whether backends are reachable.
-func TestReady(t *testing.T) {
+// TestReadinessFollowsConsoleLifecycle checks that readiness depends on the console's state, not on whether backends
+// are reachable.
+func TestReadinessFollowsConsoleLifecycle(t *testing.T) {
 	t.Parallel()
 	ready := func(url string) (int, string) {
 		response, body := fetch(t, http.MethodGet, url+"/locks/readyz", http.Header{"Host": {"balancer.example"}})
 		return response.code, strings.TrimSpace(body)
 	}
-	s := newScript("etcd")
-	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}, {Name: "silent", Client: client(t, newScript("zookeeper"))}}, &Options{BasePath: "/locks"}))
+	s := newFakeStore("etcd")
+	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(t, s)}, {Name: "silent", Client: newWatchClient(t, newFakeStore("zookeeper"))}}, &Options{BasePath: "/locks"}))
 	url := listen(t, c)
 	stop := runConsole(t, c)
 	code, body := ready(url)
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"starting"}`, body)
-	s.say(t, lost("gone fishing"))
+	s.emit(t, connectionLost("gone fishing"))
 	eventually(t, "the console should be ready", func() bool { code, _ = ready(url); return code == http.StatusOK })
 	stop()
 	code, body = ready(url)
@@ -192,17 +186,17 @@ func TestReady(t *testing.T) {
 
 // BenchmarkMetrics scrapes 50,000 locks, a tenth of which have a waiter.
 func BenchmarkMetrics(b *testing.B) {
-	s := newScript("etcd")
-	c, _ := start(b, nil, s)
-	s.say(b, event(driver.Reset))
+	s := newFakeStore("etcd")
+	c, _ := startConsole(b, nil, s)
+	s.emit(b, event(driver.Reset))
 	for i := range 50_000 {
 		name := fmt.Sprintf("team-%d/lock-%d", i%40, i)
-		s.say(b, put(name, "a", uint64(2*i+1), app("web-1")))
+		s.emit(b, putEntry(name, "a", uint64(2*i+1), appOn("web-1")))
 		if i%10 == 0 {
-			s.say(b, put(name, "b", uint64(2*i+2), app("web-2")))
+			s.emit(b, putEntry(name, "b", uint64(2*i+2), appOn("web-2")))
 		}
 	}
-	s.say(b, event(driver.Synced))
+	s.emit(b, event(driver.Synced))
 	awaitLive(b, c)
 	var locked time.Duration
 	for b.Loop() {

@@ -142,7 +142,7 @@ func (c *Console) itemPage(ec echo.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemTimeout)
 	defer cancel()
-	watcher, err := connected(ctx, c.backends[b.Name].Client)
+	watcher, err := awaitClient(ctx, c.backends[b.Name].Client)
 	if err != nil {
 		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
 	}
@@ -166,8 +166,8 @@ func (c *Console) itemPage(ec echo.Context) error {
 // socket connects a client to the update stream.
 func (c *Console) socket(ec echo.Context) error {
 	r, user, query := ec.Request(), principalOf(ec), ec.QueryParams()
-	if !c.guard.streams(r) {
-		return echo.NewHTTPError(http.StatusForbidden, "Cross-origin connections to the update stream are not allowed"+c.guard.hint(r))
+	if !c.guard.allowsOrigin(r) {
+		return echo.NewHTTPError(http.StatusForbidden, "Cross-origin connections to the update stream are not allowed"+c.guard.proxyHint(r))
 	}
 	var revision uint64 // 0 requests a snapshot
 	if query.Get("epoch") == user.pages.Model.Epoch {

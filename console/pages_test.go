@@ -24,17 +24,17 @@ import (
 // The documented row limits of the list and of an object's tables.
 const maxListed, maxQueue = 100, 200
 
-// furnished starts a console with a few locks on two backends, and returns the first backend's store.
-func furnished(t *testing.T) (*Console, string, *script) {
-	a, b := newScript("etcd"), newScript("zookeeper")
-	c, url := start(t, &Options{Title: "Locks of <us>", Version: "v9"}, a, b)
-	a.sync(t,
-		put("jobs/daily", "1", 10, recipes.Owner{Program: "report", Host: "web-1", PID: 11, User: "ann", Label: "nightly"}),
-		put("jobs/daily", "2", 11, recipes.Owner{Program: "report", Host: "web-2", PID: 12}),
-		put("billing/charge", "3", 12, recipes.Owner{Program: "charger", Host: "worker-7"}))
-	old := put("deploy/prod", "4", 1<<40, recipes.Owner{Program: "deployer", Host: "ci-4"})
+// startWithLocks starts a console with a few locks on two backends, and returns the first backend's store.
+func startWithLocks(t *testing.T) (*Console, string, *fakeStore) {
+	a, b := newFakeStore("etcd"), newFakeStore("zookeeper")
+	c, url := startConsole(t, &Options{Title: "Locks of <us>", Version: "v9"}, a, b)
+	a.load(t,
+		putEntry("jobs/daily", "1", 10, recipes.Owner{Program: "report", Host: "web-1", PID: 11, User: "ann", Label: "nightly"}),
+		putEntry("jobs/daily", "2", 11, recipes.Owner{Program: "report", Host: "web-2", PID: 12}),
+		putEntry("billing/charge", "3", 12, recipes.Owner{Program: "charger", Host: "worker-7"}))
+	old := putEntry("deploy/prod", "4", 1<<40, recipes.Owner{Program: "deployer", Host: "ci-4"})
 	old.Entry.Value = []byte(strings.Replace(string(old.Entry.Value), `"since":"2`, `"since":"1`, 1))
-	b.sync(t, old,
+	b.load(t, old,
 		driver.Event{Type: driver.Put, Entry: driver.Entry{
 			Queue: driver.Queue{Space: driver.SpaceLock, Name: "legacy"}, ID: "5", Revision: 3,
 			Value: []byte("10.0.0.9"), Created: time.Now(),
@@ -43,8 +43,8 @@ func furnished(t *testing.T) (*Console, string, *script) {
 	return c, url, a
 }
 
-// names returns the names of the objects in a list page, in order.
-func names(page string) []string {
+// listedNames returns the names of the objects in a list page, in order.
+func listedNames(page string) []string {
 	var all []string
 	for _, m := range regexp.MustCompile(`<tr[^>]* data-name="([^"]*)"`).FindAllStringSubmatch(page, -1) {
 		all = append(all, m[1])
@@ -54,10 +54,10 @@ func names(page string) []string {
 
 func TestListPage(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	response, page := get(t, url+"/")
 	require.Equal(t, http.StatusOK, response.code)
-	require.Equal(t, []string{"billing/charge", "deploy/prod", "jobs/daily", "legacy"}, names(page))
+	require.Equal(t, []string{"billing/charge", "deploy/prod", "jobs/daily", "legacy"}, listedNames(page))
 	for _, want := range []string{
 		"<title>Objects · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
 		`href="/object?backend=etcd&amp;kind=mutex&amp;name=jobs/daily"`, "report", "nightly", "ann", "web-1", "another program", "10.0.0.9",
@@ -69,13 +69,13 @@ func TestListPage(t *testing.T) {
 
 func TestListPageFiltersWithoutScript(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	for query, want := range map[string][]string{
 		"jobs": {"jobs/daily"}, "WEB-2": {"jobs/daily"}, "zookeeper": {"deploy/prod", "legacy"},
 		"ann+nightly": {"jobs/daily"}, "ann+charge": nil, "session-3": {"billing/charge"}, "%20": {"billing/charge", "deploy/prod", "jobs/daily", "legacy"},
 	} {
 		_, page := get(t, url+"/?q="+query)
-		require.Equal(t, want, names(page), query)
+		require.Equal(t, want, listedNames(page), query)
 	}
 	_, page := get(t, url+"/?q=%22%3E%3Cscript%3E")
 	require.NotContains(t, page, `"><script>`)
@@ -85,7 +85,7 @@ func TestListPageFiltersWithoutScript(t *testing.T) {
 
 func TestListPageSortsWithoutScript(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	for sort, want := range map[string]string{
 		"name": "billing/charge deploy/prod jobs/daily legacy", "-name": "legacy jobs/daily deploy/prod billing/charge",
 		"backend": "billing/charge jobs/daily deploy/prod legacy",
@@ -95,27 +95,27 @@ func TestListPageSortsWithoutScript(t *testing.T) {
 		"nothing": "billing/charge deploy/prod jobs/daily legacy",
 	} {
 		_, page := get(t, url+"/?sort="+sort)
-		require.Equal(t, want, strings.Join(names(page), " "), sort)
+		require.Equal(t, want, strings.Join(listedNames(page), " "), sort)
 	}
 	_, page := get(t, url+"/?sort=held&q=o")
-	require.Equal(t, "deploy/prod", names(page)[0])
+	require.Equal(t, "deploy/prod", listedNames(page)[0])
 	require.Regexp(t, `class="c-held num" aria-sort="descending"><a class="sort" href="/\?q=o&amp;sort=-held"`, page)
 	require.Contains(t, page, `<input type="hidden" name="sort" value="held">`)
 }
 
-// TestClusters selects each of three backends, one of which was renamed.
-func TestClusters(t *testing.T) {
+// TestListFiltersByBackend selects each of three backends, one of which was renamed.
+func TestListFiltersByBackend(t *testing.T) {
 	t.Parallel()
-	a, b, z := newScript("etcd"), newScript("etcd"), newScript("zookeeper")
+	a, b, z := newFakeStore("etcd"), newFakeStore("etcd"), newFakeStore("zookeeper")
 	c, err := New([]Backend{
-		{Name: "prod", Former: "etcd 10.0.0.1:2379", Recorded: "etcd://a:2379", Client: client(t, a)},
-		{Name: "etcd b", Client: client(t, b)}, {Name: "zk", Client: client(t, z)},
-	}, &Options{Record: filled(3)})
+		{Name: "prod", Former: "etcd 10.0.0.1:2379", Recorded: "etcd://a:2379", Client: newWatchClient(t, a)},
+		{Name: "etcd b", Client: newWatchClient(t, b)}, {Name: "zk", Client: newWatchClient(t, z)},
+	}, &Options{Record: historyWithHolds(3)})
 	require.NoError(t, err)
 	url := serve(t, c)
-	a.sync(t, put("jobs/daily", "1", 10, program("p")), put("jobs/daily", "2", 11, program("q")))
-	b.sync(t, put("jobs/daily", "1", 10, program("p")), put("jobs/nightly", "1", 12, program("p")))
-	z.sync(t, storedOf(driver.SpaceBarrier, "frozen", 33, "{}", program("p")))
+	a.load(t, putEntry("jobs/daily", "1", 10, program("p")), putEntry("jobs/daily", "2", 11, program("q")))
+	b.load(t, putEntry("jobs/daily", "1", 10, program("p")), putEntry("jobs/nightly", "1", 12, program("p")))
+	z.load(t, putValue(driver.SpaceBarrier, "frozen", 33, "{}", program("p")))
 	awaitLive(t, c)
 
 	_, page := get(t, url)
@@ -123,10 +123,10 @@ func TestClusters(t *testing.T) {
 	require.Contains(t, page, ">4 objects<")
 	for cluster, want := range map[string]string{"prod": "jobs/daily", "etcd+10.0.0.1:2379": "jobs/daily", "etcd+b": "jobs/daily jobs/nightly", "zk": "frozen"} {
 		_, page = get(t, url+"/?sort=kind&cluster="+cluster)
-		require.Equal(t, want, strings.Join(names(page), " "), cluster)
-		n := len(names(page))
+		require.Equal(t, want, strings.Join(listedNames(page), " "), cluster)
+		n := len(listedNames(page))
 		require.Contains(t, page, fmt.Sprintf(">%d object", n))
-		all, _ := links(page)
+		all, _ := kindLinks(page)
 		require.Equal(t, fmt.Sprint(" ", n), all[0])
 		require.Contains(t, page, `<a href="/?sort=kind" data-cluster="" aria-current="false">`)
 		require.Contains(t, page, `class="list single"`)
@@ -157,32 +157,32 @@ func TestClusters(t *testing.T) {
 
 // numberedLocks returns the entries of n locks. format produces a name from an index.
 func numberedLocks(n int, format string) []driver.Event {
-	return generate(n, func(i int) driver.Event { return put(fmt.Sprintf(format, i), "a", uint64(i+1), program("p")) })
+	return generate(n, func(i int) driver.Event { return putEntry(fmt.Sprintf(format, i), "a", uint64(i+1), program("p")) })
 }
 
-// crowded starts a console with more locks than the list shows at once.
-func crowded(t *testing.T) (string, *script) {
+// startWithManyLocks starts a console with more locks than the list shows at once.
+func startWithManyLocks(t *testing.T) (string, *fakeStore) {
 	_, url, s := startSynced(t, nil, numberedLocks(310, "lock-%03d")...)
 	return url, s
 }
 
-func TestListPageIsCut(t *testing.T) {
+func TestListPageIsTruncated(t *testing.T) {
 	t.Parallel()
-	url, _ := crowded(t)
+	url, _ := startWithManyLocks(t)
 	_, page := get(t, url)
-	require.Len(t, names(page), maxListed)
+	require.Len(t, listedNames(page), maxListed)
 	require.Contains(t, page, ">310 objects<")
 	require.Contains(t, page, "Showing the first 100 of 310 objects.")
 	_, page = get(t, url+findAttr(t, page, `<a href="(/\?[^"]*show=all[^"]*)"`))
-	require.Len(t, names(page), 310)
+	require.Len(t, listedNames(page), 310)
 	require.NotContains(t, page, "Showing the first")
 	_, page = get(t, url+"/?q=lock-305")
-	require.Equal(t, []string{"lock-305"}, names(page))
+	require.Equal(t, []string{"lock-305"}, listedNames(page))
 }
 
 func TestLockPage(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	response, page := get(t, url+"/lock?backend=etcd&name=jobs/daily")
 	require.Equal(t, http.StatusOK, response.code)
 	require.Contains(t, page, "<bdi>jobs/daily</bdi></h1>")
@@ -200,62 +200,58 @@ func TestLockPage(t *testing.T) {
 
 func TestSharedHolders(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
+	s.emit(t, event(driver.Reset))
 	for i, host := range []string{"web-1", "web-2", "web-3"} {
-		ev := put("index", host, uint64(i+1), recipes.Owner{Program: "search", Host: host})
+		ev := putEntry("index", host, uint64(i+1), recipes.Owner{Program: "search", Host: host})
 		ev.Entry.Value = []byte(strings.Replace(string(ev.Entry.Value), `"mutex"`, `"rwmutex","mode":"shared"`, 1))
-		s.say(t, ev)
+		s.emit(t, ev)
 	}
-	s.say(t, put("index", "build-1", 4, recipes.Owner{Program: "rebuild", Host: "build-1"}))
-	s.say(t, event(driver.Synced))
+	s.emit(t, putEntry("index", "build-1", 4, recipes.Owner{Program: "rebuild", Host: "build-1"}))
+	s.emit(t, event(driver.Synced))
 	awaitLive(t, c)
 	_, page := get(t, url+"/")
 	require.Contains(t, page, "and 2 other holders")
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
 	require.Equal(t, 3, strings.Count(page, ">holder</span>"))
 	require.Equal(t, 1, strings.Count(page, ">waiting</span>"))
-	require.Regexp(t, `^Held for .* by search on web-1 and 2 other holders\. The next waiter is rebuild on build-1, which has waited .*\.$`, explained(page))
+	require.Regexp(t, `^Held for .* by search on web-1 and 2 other holders\. The next waiter is rebuild on build-1, which has waited .*\.$`, summaryOf(page))
 }
 
 func TestLockPageOfALongQueue(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startSynced(t, nil, generate(maxQueue+50, func(i int) driver.Event {
-		return put("hot", string(rune('a'+i)), uint64(i+1), recipes.Owner{Program: "p", Host: fmt.Sprintf("node-%d.", i)})
+		return putEntry("hot", string(rune('a'+i)), uint64(i+1), recipes.Owner{Program: "p", Host: fmt.Sprintf("node-%d.", i)})
 	})...)
 	_, page := get(t, url+"/lock?backend=etcd&name=hot")
 	require.Equal(t, maxQueue-1, strings.Count(page, ">waiting</span>"))
 	require.Contains(t, page, "50 more not shown.")
-	require.Regexp(t, `The next waiter is p on node-1\., which has waited .*, followed by 248 more\.$`, explained(page))
+	require.Regexp(t, `The next waiter is p on node-1\., which has waited .*, followed by 248 more\.$`, summaryOf(page))
 
 	_, page = get(t, url+"/object"+findAttr(t, page, `<a href="(\?[^"]*show=all)"`))
 	require.Equal(t, 249, strings.Count(page, ">waiting</span>"))
-	f := follow(t, url, findAttr(t, page, `data-view="([^"]*)"`))
+	f := subscribe(t, url, findAttr(t, page, `data-view="([^"]*)"`))
 	f.next()
 	require.Contains(t, f.parts["object"], "node-249.")
 	_, page = get(t, url+"/?q=node-249.")
-	require.Equal(t, []string{"hot"}, names(page), "the filter matches waiters beyond the row limit")
+	require.Equal(t, []string{"hot"}, listedNames(page), "the filter matches waiters beyond the row limit")
 }
 
-func TestDeadLettersAreSeen(t *testing.T) {
+func TestLongQueueStillShowsDeadLetters(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, event(driver.Reset))
-	for i := range maxQueue + 7 {
-		s.say(t, itemOf(fmt.Sprint("item-", i), uint64(i+1), "", program("p")))
-	}
-	s.say(t, itemOf("bad-one", 999, `,"dead":"nobody could"`, program("p")), event(driver.Synced))
-	awaitLive(t, c)
+	items := generate(maxQueue+7, func(i int) driver.Event {
+		return putItem(fmt.Sprint("item-", i), uint64(i+1), "", program("p"))
+	})
+	_, url, _ := startSynced(t, nil, append(items, putItem("bad-one", 999, `,"dead":"poison message"`, program("p")))...)
 	_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
 	require.Contains(t, page, "bad-one")
 	require.Contains(t, page, "7 more not shown.")
 }
 
-func TestAnswersAreCompressed(t *testing.T) {
+func TestResponsesAreCompressed(t *testing.T) {
 	t.Parallel()
-	_, url := start(t, nil, newScript("etcd"))
+	_, url := startConsole(t, nil, newFakeStore("etcd"))
 	response, _ := fetch(t, http.MethodGet, url, http.Header{"Accept-Encoding": {"gzip"}})
 	require.Equal(t, "gzip", response.header.Get("Content-Encoding"))
 	conn, handshake, err := (&websocket.Dialer{EnableCompression: true}).Dial(strings.Replace(url, "http", "ws", 1)+"/socket?view=list", nil)
@@ -270,9 +266,9 @@ func TestAnswersAreCompressed(t *testing.T) {
 	}
 }
 
-func TestPagesThatAreNotThere(t *testing.T) {
+func TestErrorPages(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	for path, want := range map[string]string{
 		"/lock?backend=nope&name=x":                           "Backend “nope” not found.",
 		"/lock?backend=%E2%80%AE&name=x":                      "“\\u202e”",
@@ -296,11 +292,11 @@ func TestPagesThatAreNotThere(t *testing.T) {
 	require.Equal(t, http.StatusMisdirectedRequest, response.code)
 }
 
-// TestOtherHosts checks that any IP address is accepted as the host, and that a load balancer can check health
-// under any name.
-func TestOtherHosts(t *testing.T) {
+// TestUnlistedHosts checks that any IP address is accepted as the host, and that a load balancer can check health under
+// any name.
+func TestUnlistedHosts(t *testing.T) {
 	t.Parallel()
-	_, url := start(t, &Options{BasePath: "/locks"}, newScript("etcd"))
+	_, url := startConsole(t, &Options{BasePath: "/locks"}, newFakeStore("etcd"))
 	url += "/locks"
 	at := func(host string) http.Header { return http.Header{"Host": {host}} }
 	for _, path := range []string{"/", "/api/objects", "/healthz"} {
@@ -317,9 +313,9 @@ func TestOtherHosts(t *testing.T) {
 	}
 }
 
-func TestPagesHaveAStrictPolicy(t *testing.T) {
+func TestPagesSetSecurityHeaders(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	inline := regexp.MustCompile(`(?i)<style|\sstyle=|\son[a-z]+=|<script[^>]*>[^<]|javascript:`)
 	seen := map[string]bool{}
 	for _, path := range []string{"/", "/?q=x", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free", "/nothing"} {
@@ -341,9 +337,9 @@ func TestPagesHaveAStrictPolicy(t *testing.T) {
 	}
 }
 
-func TestAssets(t *testing.T) {
+func TestAssetsAreCacheable(t *testing.T) {
 	t.Parallel()
-	_, url, _ := furnished(t)
+	_, url, _ := startWithLocks(t)
 	_, page := get(t, url)
 	files := regexp.MustCompile(`(?:href|src)="(/assets/[^"]+)"`).FindAllStringSubmatch(page, -1)
 	require.Len(t, files, 4)
@@ -359,16 +355,16 @@ func TestAssets(t *testing.T) {
 	require.Equal(t, http.StatusOK, response.code)
 }
 
-func TestBelowABasePath(t *testing.T) {
+func TestBasePathPrefixesAllURLs(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c := must(New([]Backend{{Name: "etcd", Client: client(t, s)}}, &Options{BasePath: "/ops/locks"}))
+	s := newFakeStore("etcd")
+	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(t, s)}}, &Options{BasePath: "/ops/locks"}))
 	serve(t, c)
 	mux := http.NewServeMux()
 	mux.Handle("/ops/locks/", c)
 	mux.Handle("/ops/locks", c)
 	url := listen(t, mux)
-	s.sync(t, put("a", "1", 2, program("p")))
+	s.load(t, putEntry("a", "1", 2, program("p")))
 	awaitLive(t, c)
 
 	response, page := get(t, url+"/ops/locks")
@@ -380,22 +376,22 @@ func TestBelowABasePath(t *testing.T) {
 		response, _ := get(t, url+"/ops/locks"+path)
 		require.Equal(t, http.StatusOK, response.code, path)
 	}
-	f := follow(t, url+"/ops/locks", "view=list")
+	f := subscribe(t, url+"/ops/locks", "view=list")
 	f.next()
 	require.Contains(t, f.rows["etcd/lock/a"], `href="/ops/locks/object?backend=etcd&amp;kind=mutex&amp;name=a"`)
 }
 
-func TestHostileText(t *testing.T) {
+func TestUntrustedTextIsEscaped(t *testing.T) {
 	t.Parallel()
 	const evil = "\x1b[31m\u202e<img src=x onerror=alert(1)>\u0000\n\"'\u200b"
 	const shown = `\x1b[31m\u202e&lt;img src=x onerror=alert(1)&gt;\x00\n&#34;&#39;\u200b`
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	foreign := put("foreign", "f", 3, recipes.Owner{})
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
+	foreign := putEntry("foreign", "f", 3, recipes.Owner{})
 	foreign.Entry.Value = []byte(evil + "\xff" + strings.Repeat("y", 1<<20))
-	hostile := put("evil/"+evil+"\xfe", evil, 2, recipes.Owner{Program: evil, Host: evil, User: evil, Label: evil + strings.Repeat("x", 5000)})
+	hostile := putEntry("evil/"+evil+"\xfe", evil, 2, recipes.Owner{Program: evil, Host: evil, User: evil, Label: evil + strings.Repeat("x", 5000)})
 	hostile.Entry.Session = evil
-	s.sync(t, hostile, foreign)
+	s.load(t, hostile, foreign)
 	awaitLive(t, c)
 
 	_, list := get(t, url)
@@ -414,7 +410,7 @@ func TestHostileText(t *testing.T) {
 		require.Contains(t, page, "…")
 	}
 	require.Contains(t, other, "another program")
-	f := follow(t, url, "view=list")
+	f := subscribe(t, url, "view=list")
 	f.next()
 	for _, row := range f.rows {
 		require.Contains(t, row, shown)
@@ -422,55 +418,55 @@ func TestHostileText(t *testing.T) {
 	}
 }
 
-func TestEmptyListSaysWhatItKnows(t *testing.T) {
+func TestEmptyListReflectsBackendState(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
 	_, page := get(t, url)
 	require.Contains(t, page, "is connecting. Its objects have not been loaded yet.")
 	require.Contains(t, page, "No objects to show yet.")
-	s.sync(t)
+	s.load(t)
 	awaitLive(t, c)
 	_, page = get(t, url)
 	require.Contains(t, page, "lockctl hold NAME -- CMD")
-	s.say(t, lost("connection refused"))
+	s.emit(t, connectionLost("connection refused"))
 	eventually(t, "the outage should be reported", func() bool { _, page = get(t, url); return strings.Contains(page, "is unreachable") })
 	require.Contains(t, page, "connection refused")
 	require.Contains(t, page, "No objects to show yet.")
 }
 
-func TestDeniedBackend(t *testing.T) {
+func TestListShowsRejectedCredentials(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
-	s.say(t, driver.Event{Err: driver.ErrDenied})
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
+	s.emit(t, driver.Event{Err: driver.ErrDenied})
 	eventually(t, "the backend should be marked as lost", func() bool { return c.model.Backends()[0].State == live.StateLost })
 	_, page := get(t, url)
 	require.Contains(t, page, "access denied")
 }
 
-func TestHealth(t *testing.T) {
+func TestHealthReflectsBackendState(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, url := start(t, nil, s)
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, nil, s)
 	health := func() Health { return getJSON[Health](t, url+"/healthz", nil) }
 	h := health()
 	require.Equal(t, "degraded", h.Status)
 	require.Equal(t, "connecting", h.Backends[0].State)
-	s.sync(t)
+	s.load(t)
 	awaitLive(t, c)
 	h = health()
 	require.Equal(t, "ok", h.Status)
 	require.Equal(t, BackendStatus{Name: "etcd", Engine: "etcd", State: "live", Since: h.Backends[0].Since}, h.Backends[0])
-	s.say(t, lost("gone fishing"))
+	s.emit(t, connectionLost("gone fishing"))
 	eventually(t, "the outage should be reported", func() bool { return health().Status == "degraded" })
 	require.Equal(t, "lost", health().Backends[0].State)
 	require.Contains(t, health().Backends[0].Error, "gone fishing")
 }
 
-func TestSnapshot(t *testing.T) {
+func TestLocksAPIReturnsSnapshot(t *testing.T) {
 	t.Parallel()
-	c, url, _ := furnished(t)
+	c, url, _ := startWithLocks(t)
 	response, body := get(t, url+"/api/locks")
 	require.Equal(t, http.StatusOK, response.code)
 	require.Contains(t, response.header.Get("Content-Type"), "application/json")
@@ -493,24 +489,24 @@ func TestSnapshot(t *testing.T) {
 	require.Contains(t, body, `"locks":[]`)
 }
 
-// TestStrangeAddresses sends query parameters that are very long, invalid UTF-8 or unprintable.
-func TestStrangeAddresses(t *testing.T) {
+// TestMalformedQueryParameters sends query parameters that are very long, invalid UTF-8 or unprintable.
+func TestMalformedQueryParameters(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("long/", 60)
-	_, url, _ := startSynced(t, nil, put("caf\xe9", "a", 1, program("p")), put(long, "b", 2, program("p")))
+	_, url, _ := startSynced(t, nil, putEntry("caf\xe9", "a", 1, program("p")), putEntry(long, "b", 2, program("p")))
 	for query, want := range map[string]int{
 		"caf%E9": 1, `caf\xe9`: 1, long: 1, "caf%09%0D%0A%20": 1, "%FF": 0, "%00": 0, "%E2%80%AE": 0, strings.Repeat("%F0%9F%98%80", 5000): 0, "%zz": 2,
 	} {
-		answer, page := get(t, url+"/?q="+query)
-		require.Equal(t, http.StatusOK, answer.code)
-		require.Len(t, names(page), want, "%.20s", query)
+		response, page := get(t, url+"/?q="+query)
+		require.Equal(t, http.StatusOK, response.code)
+		require.Len(t, listedNames(page), want, "%.20s", query)
 		require.True(t, utf8.ValidString(page))
 	}
 	strange := []string{"%FF", "%00", "%E2%80%AE", "%22%3E%3Cscript%3E", strings.Repeat("x", 50_000)}
 	for _, value := range strange {
 		for _, address := range []string{"/?sort=", "/?kind=", "/?show=", "/api/objects?kind=", "/object?kind=mutex&name=x&backend=", "/object?backend=etcd&name=", "/object?backend=etcd&name=x&kind="} {
-			answer, page := get(t, url+address+value)
-			require.Contains(t, []int{http.StatusOK, http.StatusNotFound}, answer.code, address)
+			response, page := get(t, url+address+value)
+			require.Contains(t, []int{http.StatusOK, http.StatusNotFound}, response.code, address)
 			require.True(t, utf8.ValidString(page), address)
 			require.NotContains(t, page, "\u202e", address)
 			require.Less(t, len(page), 50_000, address)
@@ -518,10 +514,10 @@ func TestStrangeAddresses(t *testing.T) {
 	}
 }
 
-// TestPlaceHasAll checks that the API reports every field of an entry that the CLI reports.
-func TestPlaceHasAll(t *testing.T) {
+// TestPlaceHasAllEntryFields checks that the API reports every field of an entry that the CLI reports.
+func TestPlaceHasAllEntryFields(t *testing.T) {
 	t.Parallel()
-	for _, field := range exported(statejson.Entry{}) {
+	for _, field := range exportedFields(statejson.Entry{}) {
 		_, ok := reflect.TypeFor[Place]().FieldByName(field.Name)
 		require.True(t, ok, "%s is missing in /api/objects", field.Name)
 	}

@@ -44,8 +44,8 @@ func (c *Console) SetAccess(policy *access.Policy) error {
 }
 
 const (
-	principalKey = "principal" // in the echo.Context
-	noRules      = "No access rules are in effect, so this console denies every request. Check its access file and its log."
+	principalKey   = "principal" // in the echo.Context
+	noRulesMessage = "No access rules are in effect, so this console denies every request. Check its access file and its log."
 )
 
 // principalOf returns the sender of a request, or the zero value if the request has not been authenticated.
@@ -64,14 +64,14 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 		}
 		p := principal{console: c, pages: c.pages, policy: c.policy.Load()}
 		if p.policy != nil {
-			p.header, p.proxied = ec.Request().Header, c.guard.proxied(ec.Request())
-			who, err := p.policy.Identify(ec.Request(), p.proxied)
+			p.header, p.proxied = ec.Request().Header, c.guard.fromTrustedProxy(ec.Request())
+			person, err := p.policy.Identify(ec.Request(), p.proxied)
 			switch {
 			case len(p.policy.Rules) == 0 && err == nil:
-				return echo.NewHTTPError(http.StatusForbidden, noRules)
+				return echo.NewHTTPError(http.StatusForbidden, noRulesMessage)
 			case len(p.policy.Rules) == 0:
 				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
-				return echo.NewHTTPError(http.StatusUnauthorized, noRules)
+				return echo.NewHTTPError(http.StatusUnauthorized, noRulesMessage)
 			case errors.Is(err, access.ErrUnknown):
 				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
 				return echo.NewHTTPError(http.StatusUnauthorized, "Authentication is required. Sign in through an authenticating proxy "+
@@ -79,10 +79,10 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 			case err != nil:
 				return echo.NewHTTPError(http.StatusUnauthorized, human.Capitalize(err.Error())+".")
 			}
-			p.name, p.rights = who.Name, p.policy.Rights(who)
+			p.name, p.rights = person.Name, p.policy.Rights(person)
 			if p.pages = c.scopes.pagesFor(p.rights); p.pages == nil {
 				return echo.NewHTTPError(http.StatusForbidden, fmt.Sprintf(
-					"User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).", displayName(who.Name), displayName(strings.Join(who.Groups, ", "))))
+					"User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).", displayName(person.Name), displayName(strings.Join(person.Groups, ", "))))
 			}
 		}
 		ec.Set(principalKey, p)
@@ -109,20 +109,20 @@ func displayName(text string) string {
 }
 
 // may reports whether the principal has a permission on the named object, which need not exist.
-func (p principal) may(do access.Verb, backend, name string) bool {
+func (p principal) may(verb access.Verb, backend, name string) bool {
 	if p.policy != nil {
-		return p.rights.May(do, backend, name)
+		return p.rights.May(verb, backend, name)
 	}
-	return do == access.See || p.console.opts.AllowChanges
+	return verb == access.See || p.console.opts.AllowChanges
 }
 
 // mayAll reports whether the principal has a permission on all objects whose names start with prefix. An empty
 // backend means all backends.
-func (p principal) mayAll(do access.Verb, backend, prefix string) bool {
+func (p principal) mayAll(verb access.Verb, backend, prefix string) bool {
 	if p.policy != nil {
-		return p.rights.MayAll(do, backend, prefix)
+		return p.rights.MayAll(verb, backend, prefix)
 	}
-	return p.may(do, backend, prefix)
+	return p.may(verb, backend, prefix)
 }
 
 // reauthenticated returns the principal with the rights that the same request would have now. Rules and tokens can
@@ -132,8 +132,8 @@ func (p principal) reauthenticated() principal {
 		return p
 	}
 	p.policy, p.rights = p.console.policy.Load(), access.Rights{}
-	if who, err := p.policy.Identify(&http.Request{Header: p.header}, p.proxied); err == nil {
-		p.rights = p.policy.Rights(who)
+	if person, err := p.policy.Identify(&http.Request{Header: p.header}, p.proxied); err == nil {
+		p.rights = p.policy.Rights(person)
 	}
 	return p
 }
@@ -142,27 +142,28 @@ func (p principal) reauthenticated() principal {
 func (p principal) hasSameScope() bool { return p.reauthenticated().rights.Scope() == p.rights.Scope() }
 
 // check returns why the principal lacks a permission on an object, or "" if the principal has it.
-func (p principal) check(do access.Verb, backend, name string) string {
-	if p.may(do, backend, name) {
+func (p principal) check(verb access.Verb, backend, name string) string {
+	if p.may(verb, backend, name) {
 		return ""
 	}
-	return p.refusal(do, backend, name)
+	return p.refusal(verb, backend, name)
 }
 
 // refusal explains that a permission is required, and names who has it.
-func (p principal) refusal(do access.Verb, backend, name string) string {
+func (p principal) refusal(verb access.Verb, backend, name string) string {
 	if p.policy == nil {
 		return "This console is read-only. To enable actions, start it with --allow-changes or --access."
 	}
-	who := p.policy.Who(do, backend, name)
-	if len(who) == 0 {
-		return fmt.Sprintf("This requires the “%s” permission, which no access rule grants for this object.", do)
+	grantees := p.policy.Who(verb, backend, name)
+	if len(grantees) == 0 {
+		return fmt.Sprintf("This requires the “%s” permission, which no access rule grants for this object.", verb)
 	}
-	return fmt.Sprintf("This requires the “%s” permission, which is granted to: %s.", do, displayName(strings.Join(who, ", ")))
+	return fmt.Sprintf("This requires the “%s” permission, which is granted to: %s.", verb, displayName(strings.Join(grantees, ", ")))
 }
 
-// owner returns the identity that the principal's actions are attributed to. The label repeats the signed-in user because
-// Owner.String omits User, and it is what holders, logs and the history print, including those of older versions.
+// owner returns the identity that the principal's actions are attributed to. The label repeats the signed-in user
+// because Owner.String omits User, and it is what holders, logs and the history print, including those of older
+// versions.
 func (p principal) owner() recipes.Owner {
 	o := recipes.Self()
 	o.Program = "console"

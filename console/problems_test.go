@@ -20,43 +20,43 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// TestProblems advances the console's clock until a lock has been held for too long, and then resolves the
-// problem.
-func TestProblems(t *testing.T) {
+// TestProblemsAreReportedAndResolved advances the console's clock until a lock has been held for too long, and then
+// resolves the problem.
+func TestProblemsAreReportedAndResolved(t *testing.T) {
 	t.Parallel()
-	var ahead atomic.Int64
-	told := make(chan problems.Change, 100)
-	s := newScript("etcd")
-	c, url := start(t, &Options{
-		Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+	var clockOffset atomic.Int64
+	notified := make(chan problems.Change, 100)
+	s := newFakeStore("etcd")
+	c, url := startConsole(t, &Options{
+		Now: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) },
 		OnProblem: func(changes []problems.Change) {
 			for _, change := range changes {
-				told <- change
+				notified <- change
 			}
 		},
 	}, s)
 	list := func(query string) Problems { return getJSON[Problems](t, url+"/api/problems"+query, nil) }
-	next := func(over bool) problems.Problem {
+	next := func(resolved bool) problems.Problem {
 		t.Helper()
 		for {
 			select {
-			case change := <-told:
-				if over == !change.Over.IsZero() {
+			case change := <-notified:
+				if resolved == !change.Over.IsZero() {
 					return change.Problem
 				}
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("timed out waiting for OnProblem")
 			}
 		}
 	}
-	s.sync(t, put("jobs/a", "a1", 60, app("web-1")))
+	s.load(t, putEntry("jobs/a", "a1", 60, appOn("web-1")))
 	awaitLive(t, c)
 	require.Equal(t, []problems.Problem{}, list("").Problems)
 	require.Equal(t, 0.0, scrapeMetrics(t, url)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
-	ahead.Add(int64(5 * time.Hour))
-	s.say(t, put("other", "b1", 61, app("web-1"))) // any change triggers an evaluation
-	found, other := next(false), next(false)       // both locks have been held for too long
+	clockOffset.Add(int64(5 * time.Hour))
+	s.emit(t, putEntry("other", "b1", 61, appOn("web-1"))) // any change triggers an evaluation
+	found, other := next(false), next(false)               // both locks have been held for too long
 	if found.Name != "jobs/a" {
 		found, other = other, found
 	}
@@ -68,41 +68,41 @@ func TestProblems(t *testing.T) {
 	require.Equal(t, 2.0, scrapeMetrics(t, url)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
 	// Problems stay open while the backend is unreachable. When it returns, one lock is gone.
-	s.say(t, lost("away"))
+	s.emit(t, connectionLost("away"))
 	eventually(t, "the backend should be marked as lost", func() bool { return list("").Backends[0].State == "lost" })
-	ahead.Add(int64(time.Hour))
-	s.say(t, lost("still away"))
+	clockOffset.Add(int64(time.Hour))
+	s.emit(t, connectionLost("still away"))
 	require.Equal(t, "backend-away", next(false).Rule)
 	require.Len(t, list("").Problems, 3)
-	s.sync(t, put("other", "b1", 61, app("web-1")))
+	s.load(t, putEntry("other", "b1", 61, appOn("web-1")))
 	eventually(t, "two problems should be resolved", func() bool { return len(list("").Problems) == 1 })
-	ahead.Add(int64(time.Hour))
-	s.say(t, put("third", "c1", 62, app("web-1")))
-	over := []string{next(true).Rule, next(true).Rule}
-	require.ElementsMatch(t, []string{"lock-held", "backend-away"}, over)
+	clockOffset.Add(int64(time.Hour))
+	s.emit(t, putEntry("third", "c1", 62, appOn("web-1")))
+	resolved := []string{next(true).Rule, next(true).Rule}
+	require.ElementsMatch(t, []string{"lock-held", "backend-away"}, resolved)
 }
 
-func TestAcknowledge(t *testing.T) {
+func TestAcknowledgeUntilExpiryOrRemoval(t *testing.T) {
 	t.Parallel()
-	var ahead atomic.Int64
-	told := make(chan problems.Change, 100)
-	s := newScript("etcd")
-	c, address := start(t, &Options{
-		AllowChanges: true, Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+	var clockOffset atomic.Int64
+	notified := make(chan problems.Change, 100)
+	s := newFakeStore("etcd")
+	c, address := startConsole(t, &Options{
+		AllowChanges: true, Now: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) },
 		OnProblem: func(changes []problems.Change) {
 			for _, change := range changes {
-				told <- change
+				notified <- change
 			}
 		},
 	}, s)
 	list := func() []problems.Problem { return getJSON[Problems](t, address+"/api/problems", nil).Problems }
-	s.sync(t, put("deploy", "a1", 60, app("ci-1")))
+	s.load(t, putEntry("deploy", "a1", 60, appOn("ci-1")))
 	awaitLive(t, c)
-	ahead.Add(int64(5 * time.Hour))
-	s.say(t, put("other", "b1", 61, app("web-1")))
+	clockOffset.Add(int64(5 * time.Hour))
+	s.emit(t, putEntry("other", "b1", 61, appOn("web-1")))
 	eventually(t, "both locks should be reported", func() bool { return len(list()) == 2 })
-	<-told
-	<-told
+	<-notified
+	<-notified
 	_, page := get(t, address)
 	form := regexp.MustCompile(`/acknowledge\?id=([0-9a-f]+)"`).FindStringSubmatch(page)
 	require.NotNil(t, form)
@@ -125,19 +125,19 @@ func TestAcknowledge(t *testing.T) {
 	code, text := send("reason", "a <long> migration")
 	require.Equal(t, http.StatusOK, code)
 	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration \\); expires", text)
-	known := list()[0].Acknowledged
-	require.Equal(t, "a <long> migration", known.Reason)
-	require.WithinDuration(t, c.model.Now().Add(defaultAck), known.Until, time.Minute)
-	require.Equal(t, known, (<-told).Problem.Acknowledged)
+	ack := list()[0].Acknowledged
+	require.Equal(t, "a <long> migration", ack.Reason)
+	require.WithinDuration(t, c.model.Now().Add(defaultAck), ack.Until, time.Minute)
+	require.Equal(t, ack, (<-notified).Problem.Acknowledged)
 	require.Equal(t, 1.0, scrapeMetrics(t, address)[`lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`])
 
 	// The problem needs attention again when the acknowledgement expires or is removed.
-	ahead.Add(int64(5 * time.Hour))
-	s.say(t, put("third", "c1", 62, app("web-1")))
+	clockOffset.Add(int64(5 * time.Hour))
+	s.emit(t, putEntry("third", "c1", 62, appOn("web-1")))
 	eventually(t, "the acknowledgement should expire", func() bool { return list()[0].Acknowledged == nil })
-	for back := false; !back; {
-		change := <-told
-		back = change.Problem.Name == "deploy" && change.Problem.Acknowledged == nil
+	for reopened := false; !reopened; {
+		change := <-notified
+		reopened = change.Problem.Name == "deploy" && change.Problem.Acknowledged == nil
 	}
 	send("reason", "again", "for", "hours", "hours", "100")
 	require.NotNil(t, list()[0].Acknowledged)
@@ -146,12 +146,12 @@ func TestAcknowledge(t *testing.T) {
 	require.Nil(t, list()[0].Acknowledged)
 }
 
-// TestAcknowledgeRefused checks that a read-only console disables the form and rejects a submission.
-func TestAcknowledgeRefused(t *testing.T) {
+// TestReadOnlyConsoleRejectsAcknowledgement checks that a read-only console disables the form and rejects a submission.
+func TestReadOnlyConsoleRejectsAcknowledgement(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c, address := start(t, &Options{Rules: []problems.Rule{{ID: "held", When: problems.Held, LongerThan: time.Second, Severity: problems.Critical}}}, s)
-	s.sync(t, put("deploy", "a1", 60, app("ci-1")))
+	s := newFakeStore("etcd")
+	c, address := startConsole(t, &Options{Rules: []problems.Rule{{ID: "held", When: problems.Held, LongerThan: time.Second, Severity: problems.Critical}}}, s)
+	s.load(t, putEntry("deploy", "a1", 60, appOn("ci-1")))
 	eventually(t, "the lock should be reported", func() bool { return len(c.alerts.Assess().Problems) == 1 })
 	id := c.alerts.Assess().Problems[0].ID
 	_, page := get(t, address+"/acknowledge?id="+id)
@@ -161,13 +161,14 @@ func TestAcknowledgeRefused(t *testing.T) {
 	require.NoError(t, err)
 	response.Body.Close()
 	require.Equal(t, http.StatusForbidden, response.StatusCode)
-	over, page := get(t, address+"/acknowledge?id=1")
-	require.Equal(t, http.StatusNotFound, over.code)
+	notFound, page := get(t, address+"/acknowledge?id=1")
+	require.Equal(t, http.StatusNotFound, notFound.code)
 	require.Contains(t, page, "This problem has been resolved.")
 }
 
-// TestRecall checks that a console restores leaderless elections and acknowledgements from the history.
-func TestRecall(t *testing.T) {
+// TestProblemsAreRestoredFromHistory checks that a console restores leaderless elections and acknowledgements from the
+// history.
+func TestProblemsAreRestoredFromHistory(t *testing.T) {
 	t.Parallel()
 	before := time.Now().Add(-2 * time.Hour)
 	term := func(name string, how recipes.Ending) record.Hold {
@@ -175,17 +176,17 @@ func TestRecall(t *testing.T) {
 			Kind: recipes.KindElection, Name: name, ID: name, Token: 7, Since: before, Granted: recipes.Moment{At: before}, Ended: recipes.Moment{At: before.Add(time.Hour)}, End: how,
 		}}
 	}
-	shelf := &shelf{}
-	shelf.AllHolds = []record.Hold{term("boss", recipes.EndSession), term("resigned", recipes.EndReleased), term("known", recipes.EndSession)}
-	shelf.AllActs = []record.Act{{Backend: "a", Act: recipes.Act{
+	history := &fakeHistory{}
+	history.AllHolds = []record.Hold{term("boss", recipes.EndSession), term("resigned", recipes.EndReleased), term("known", recipes.EndSession)}
+	history.AllActs = []record.Act{{Backend: "a", Act: recipes.Act{
 		Do: recipes.ActAcknowledge, Kind: recipes.KindElection, Name: "known", Part: "no-leader", Reason: "moved", At: time.Now().Add(-time.Minute),
 		After: time.Now().Add(time.Hour).Format(time.RFC3339),
 	}}}
-	s := newScript("etcd")
-	c := must(New([]Backend{{Name: "etcd", Client: client(t, s), Recorded: "a"}}, &Options{Record: shelf}))
+	s := newFakeStore("etcd")
+	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(t, s), Recorded: "a"}}, &Options{Record: history}))
 	c.alerts.Interval, c.catchUpTimeout = time.Millisecond, time.Millisecond
 	address := serve(t, c)
-	s.sync(t)
+	s.load(t)
 	eventually(t, "both elections should be reported", func() bool { return len(c.alerts.Assess().Problems) == 2 })
 	_, page := get(t, address)
 	require.Regexp(t, "critical: boss no leader and no candidates \\(ongoing for since .* 1 acknowledged critical: known", textOf(page))
@@ -195,49 +196,49 @@ func TestRecall(t *testing.T) {
 func TestBrowserProblems(t *testing.T) {
 	t.Parallel()
 	browser := startBrowser(t)
-	c, _, address := onEtcd(t, problems.Rule{ID: "no-leader", When: problems.Leaderless, LongerThan: time.Second, Severity: problems.Critical})
-	first := contend(t, address+"?ttl=2s", "billing/boss", leads)
+	c, _, address := runOnEtcd(t, problems.Rule{ID: "no-leader", When: problems.Leaderless, LongerThan: time.Second, Severity: problems.Critical})
+	first := startContender(t, address+"?ttl=2s", "billing/boss", leaderLabel)
 	select {
 	case <-first.held:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the process was not elected")
 	}
 	first.kill()
 
 	page := browser.openTab()
 	page.open(listen(t, c))
-	page.until("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader and no candidates')")
-	page.isReadable("a problem")
-	page.until("!document.querySelector('#needs .act')") // the console is read-only
+	page.waitFor("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader and no candidates')")
+	page.requireContrast("a problem")
+	page.waitFor("!document.querySelector('#needs .act')") // the console is read-only
 	page.open(page.eval("location.origin") + "/acknowledge?id=" + c.alerts.Assess().Problems[0].ID)
-	page.until("document.querySelector('[data-tomorrow]')?.checkVisibility() && document.querySelector('fieldset').disabled")
-	page.isReadable("a form")
+	page.waitFor("document.querySelector('[data-tomorrow]')?.checkVisibility() && document.querySelector('fieldset').disabled")
+	page.requireContrast("a form")
 	page.back()
-	page.until("document.querySelector('#needs .is-critical .need a')")
+	page.waitFor("document.querySelector('#needs .is-critical .need a')")
 	page.click("#needs .is-critical .need a")
-	page.until("location.pathname === '/object' && document.querySelector('h1').innerText === 'billing/boss'")
+	page.waitFor("location.pathname === '/object' && document.querySelector('h1').innerText === 'billing/boss'")
 
-	contend(t, address, "billing/boss", leads)
-	page.until("document.querySelector('#object').innerText.includes('Led for')")
+	startContender(t, address, "billing/boss", leaderLabel)
+	page.waitFor("document.querySelector('#object').innerText.includes('Led for')")
 	page.click("#up")
-	page.until("document.querySelector('#needs')?.innerText.trim() === 'No problems need attention.'")
+	page.waitFor("document.querySelector('#needs')?.innerText.trim() === 'No problems need attention.'")
 }
 
-// TestAcknowledgementsAreShared checks that all consoles of a backend see an acknowledgement, even one that
-// starts later.
+// TestAcknowledgementsAreShared checks that all consoles of a backend see an acknowledgement, even one that starts
+// later.
 func TestAcknowledgementsAreShared(t *testing.T) {
 	t.Parallel()
 	server := memory.NewServer()
-	console := func() (*Console, string) {
+	newConsole := func() (*Console, string) {
 		backend := Backend{Name: "memory", Client: openMemory(t, server, recipes.Owner{}), Act: actOnMemory(server)}
-		c := must(New([]Backend{backend}, new(only(problems.Held))))
+		c := must(New([]Backend{backend}, new(singleRule(problems.Held))))
 		c.alerts.Interval = time.Millisecond
 		return c, serve(t, c)
 	}
-	must(must(openMemory(t, server, app("ci-1")).Mutex("deploy", nil)).Lock(t.Context()))
+	must(must(openMemory(t, server, appOn("ci-1")).Mutex("deploy", nil)).Lock(t.Context()))
 
-	a, address := console()
-	b, _ := console()
+	a, address := newConsole()
+	b, _ := newConsole()
 	for _, c := range []*Console{a, b} {
 		eventually(t, "the lock should be reported", func() bool { return len(c.alerts.Assess().Problems) == 1 })
 	}
@@ -245,7 +246,7 @@ func TestAcknowledgementsAreShared(t *testing.T) {
 	require.NoError(t, err)
 	response.Body.Close()
 	require.Equal(t, http.StatusOK, response.StatusCode)
-	later, _ := console()
+	later, _ := newConsole()
 	for _, c := range []*Console{a, b, later} {
 		eventually(t, "every console should see the acknowledgement", func() bool {
 			found := c.alerts.Assess().Problems
@@ -257,18 +258,18 @@ func TestAcknowledgementsAreShared(t *testing.T) {
 // TestAcknowledgeLinks checks that a page offers the link for exactly the problems that its reader may acknowledge.
 func TestAcknowledgeLinks(t *testing.T) {
 	t.Parallel()
-	opts := only(problems.Held)
-	opts.AllowChanges, opts.Access = false, policyOf(`
+	opts := singleRule(problems.Held)
+	opts.AllowChanges, opts.Access = false, parsePolicy(`
 rules:
   - {groups: sre, may: all}
   - {groups: [viewers, deployers], may: see}
   - {groups: auditors, may: see-values}
   - {groups: deployers, names: deploy, may: ask}`)
-	d := deploy(t, etcdtest.Start(t), "links", opts)
+	d := newDeployment(t, etcdtest.Start(t), "links", opts)
 	for _, name := range []string{"deploy", "other"} {
 		must(must(d.client.Mutex(name, nil)).Lock(t.Context()))
 	}
-	links := func(group string) int {
+	countLinks := func(group string) int {
 		var page string
 		eventually(t, "both problems should be listed", func() bool {
 			page = crawler{deployment: d, group: group}.get("/problems")
@@ -278,10 +279,10 @@ rules:
 	}
 	d.start()
 	for group, want := range map[string]int{"sre": 2, "deployers": 1, "viewers": 0, "auditors": 0} {
-		require.Equal(t, want, links(group), group)
+		require.Equal(t, want, countLinks(group), group)
 	}
 	d.stop()
 	d.opts.Access = nil
 	d.start()
-	require.Zero(t, links(""), "a read-only console")
+	require.Zero(t, countLinks(""), "a read-only console")
 }

@@ -19,43 +19,43 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// holdVariable is the environment variable that makes the test binary acquire a lock instead of running tests. Its
-// value is the backend's URL, the lock's name and a label, separated by spaces.
-const holdVariable = "CONSOLE_TEST_HOLD"
+// holdEnv is the environment variable that makes the test binary acquire a lock instead of running tests. Its value is
+// the backend's URL, the lock's name and a label, separated by spaces.
+const holdEnv = "CONSOLE_TEST_HOLD"
 
-// leads makes the process campaign in an election instead of acquiring a mutex.
-const leads = "leads"
+// leaderLabel makes the process campaign in an election instead of acquiring a mutex.
+const leaderLabel = "leads"
 
 func TestMain(m *testing.M) {
-	if what := os.Getenv(holdVariable); what != "" {
-		if err := hold(what); err != nil {
+	if what := os.Getenv(holdEnv); what != "" {
+		if err := runContender(what); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 		return
 	}
-	goleak.VerifyTestMain(tests{m})
+	goleak.VerifyTestMain(testSuite{m})
 }
 
 // A testSuite stops the shared browser before goleak checks for leaked goroutines.
-type tests struct{ *testing.M }
+type testSuite struct{ *testing.M }
 
-func (m tests) Run() int {
+func (m testSuite) Run() int {
 	code := m.M.Run()
-	if err := endChromium(); err != nil {
+	if err := stopBrowser(); err != nil {
 		fmt.Fprintln(os.Stderr, "end Chromium:", err)
 		return 1
 	}
 	return code
 }
 
-// hold acquires a lock, prints "held", and releases the lock when standard input is closed.
-func hold(what string) error {
-	words := strings.Fields(what)
+// runContender acquires a lock, prints "held", and releases the lock when standard input is closed.
+func runContender(spec string) error {
+	args := strings.Fields(spec)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	client, err := etcd.Dial(ctx, words[0], &etcd.Options{Client: recipes.ClientOptions{
-		Owner: recipes.Owner{Program: "worker", Host: "worker-7", Label: words[2]},
+	client, err := etcd.Dial(ctx, args[0], &etcd.Options{Client: recipes.ClientOptions{
+		Owner: recipes.Owner{Program: "worker", Host: "worker-7", Label: args[2]},
 	}})
 	if err != nil {
 		return err
@@ -66,8 +66,8 @@ func hold(what string) error {
 		_, err := io.Copy(io.Discard, os.Stdin)
 		return err
 	}
-	if words[2] == leads {
-		e, err := election.New(client, words[1], nil)
+	if args[2] == leaderLabel {
+		e, err := election.New(client, args[1], nil)
 		if err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func hold(what string) error {
 		}
 		return holding() // closing the client ends the term
 	}
-	mutex, err := client.Mutex(words[1], nil)
+	mutex, err := client.Mutex(args[1], nil)
 	if err != nil {
 		return err
 	}
@@ -90,17 +90,14 @@ type contender struct {
 	held  chan struct{} // closed when the process has acquired the lock
 }
 
-// contend starts a process that acquires a lock.
-func contend(t *testing.T, url, name, label string) *contender {
+// startContender starts a process that acquires a lock.
+func startContender(t *testing.T, url, name, label string) *contender {
 	t.Helper()
 	p := &contender{cmd: exec.Command(os.Args[0]), held: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), holdVariable+"="+url+" "+name+" "+label)
+	p.cmd.Env = append(os.Environ(), holdEnv+"="+url+" "+name+" "+label)
 	p.cmd.Stderr = os.Stderr
-	stdin, err := p.cmd.StdinPipe()
-	require.NoError(t, err)
-	p.stdin = stdin
-	stdout, err := p.cmd.StdoutPipe()
-	require.NoError(t, err)
+	p.stdin = must(p.cmd.StdinPipe())
+	stdout := must(p.cmd.StdoutPipe())
 	require.NoError(t, p.cmd.Start())
 	read := make(chan struct{})
 	go func() {
@@ -124,7 +121,7 @@ func (p *contender) release(t *testing.T) {
 	t.Helper()
 	select {
 	case <-p.held:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the process did not get the lock")
 	}
 	require.NoError(t, p.stdin.Close())

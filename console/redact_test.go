@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -35,9 +34,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// canary matches the markers that the tests put into every field that an application or operator controls. A
-// "secret-" marker requires the see-values permission, an "open-" marker requires see, and a "never-" marker must
-// not appear on any page.
+// canary matches the markers that the tests put into every field that an application or operator controls. A "secret-"
+// marker requires the see-values permission, an "open-" marker requires see, and a "never-" marker must not appear on
+// any page.
 var canary = regexp.MustCompile(`(secret|open|never)-[a-z]+`)
 
 func canariesIn(text, prefix string) []string {
@@ -51,8 +50,8 @@ func (d *deployment) publish(hold *recipes.Hold, value string) {
 	require.NoError(d.t, hold.Publish(d.t.Context(), value))
 }
 
-// malformed stores a value that the space's recipe cannot decode.
-func (d *deployment) malformed(space, name, value string) {
+// storeMalformed stores a value that the space's recipe cannot decode.
+func (d *deployment) storeMalformed(space, name, value string) {
 	must(must(recipes.NewRegisterIn[string](d.client, space, name)).CompareAndSwap(d.t.Context(), 0, value))
 }
 
@@ -71,14 +70,14 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 	},
 	recipes.KindSemaphore: func(ctx context.Context, d *deployment) {
 		d.publish(must(must(d.client.Semaphore("semaphore", 2, nil)).Lock(ctx)), "secret-semaphore")
-		d.malformed(driver.SpaceLimit, "bad-semaphore", "secret-badlimit")
+		d.storeMalformed(driver.SpaceLimit, "bad-semaphore", "secret-badlimit")
 	},
 	recipes.KindElection: func(ctx context.Context, d *deployment) {
 		must(must(election.New(d.client, "election", nil)).Campaign(ctx, "secret-leader"))
 	},
 	recipes.KindJob: func(_ context.Context, d *deployment) {
 		d.runJob(errors.New("secret-job"))
-		d.malformed(driver.SpaceJob, "bad-job", "secret-badjob")
+		d.storeMalformed(driver.SpaceJob, "bad-job", "secret-badjob")
 	},
 	recipes.KindGroup: func(ctx context.Context, d *deployment) {
 		must(must(d.client.Group("group")).Join(ctx, "secret-member"))
@@ -110,23 +109,23 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 	},
 	recipes.KindCounter: func(ctx context.Context, d *deployment) {
 		must(must(d.client.Counter("counter")).Add(ctx, 1))
-		d.malformed(driver.SpaceCounter, "bad-counter", "secret-badcounter")
+		d.storeMalformed(driver.SpaceCounter, "bad-counter", "secret-badcounter")
 	},
 	recipes.KindLatch: func(ctx context.Context, d *deployment) {
 		must(must(d.client.Latch("latch", 2)).CountDown(ctx))
-		d.malformed(driver.SpaceLatch, "bad-latch", "secret-badlatch")
+		d.storeMalformed(driver.SpaceLatch, "bad-latch", "secret-badlatch")
 	},
 	recipes.KindBarrier: func(ctx context.Context, d *deployment) {
 		require.NoError(d.t, operate.New(d.client).SetBarrier(ctx, "barrier", true, "open-barrier"))
 	},
 	recipes.KindDoubleBarrier: func(ctx context.Context, d *deployment) {
 		must(must(d.client.DoubleBarrier("round", 1)).Enter(ctx))
-		d.malformed(driver.SpaceRound, "bad-round", "secret-badround")
+		d.storeMalformed(driver.SpaceRound, "bad-round", "secret-badround")
 	},
 	recipes.KindOnce: func(ctx context.Context, d *deployment) {
 		once := must(recipes.NewOnce[string](d.client, "once", nil))
 		must(once.Do(ctx, "open-key", func(context.Context, *recipes.Hold) (string, error) { return "never-result", nil }))
-		d.malformed(driver.SpaceResult, "bad-once", "secret-badonce")
+		d.storeMalformed(driver.SpaceResult, "bad-once", "secret-badonce")
 	},
 	recipes.KindLimiter: func(ctx context.Context, d *deployment) {
 		config := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 1}
@@ -149,15 +148,15 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 			must(limiter.Allow(ctx, "secret-key"))
 		}
 		eventually(d.t, "the refused key should be stored", func() bool { return len(must(ratelimit.TopRefused(ctx, d.client, "api"))) > 0 })
-		d.malformed(driver.SpaceRate, "bad-limiter", "secret-badlimiter")
+		d.storeMalformed(driver.SpaceRate, "bad-limiter", "secret-badlimiter")
 	},
 }
 
 // The canaries that startWithCanaries stores, without their prefixes.
 const (
-	secrets = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
+	secretCanaries = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
 		"key leader member mutex orphan output register removed rwmutex semaphore undecodable"
-	opens = "ack barrier break host item key label limiter link member pause program reason user"
+	openCanaries = "ack barrier break host item key label limiter link member pause program reason user"
 )
 
 func prefixed(prefix, words string) (all []string) {
@@ -175,23 +174,21 @@ type crawler struct {
 }
 
 func (c crawler) get(path string) string {
-	response, page := fetch(c.t, http.MethodGet, c.url+path, as("ann", c.group))
+	response, page := fetch(c.t, http.MethodGet, c.url+path, userHeader("ann", c.group))
 	require.Less(c.t, response.code, http.StatusInternalServerError, "%s: %s", path, page)
 	return page
 }
 
 func (c crawler) post(path string, form url.Values) string {
-	_, page := c.send(path, form, "X-Forwarded-User", "ann", "X-Forwarded-Groups", c.group)
+	_, page := c.postForm(path, form, "X-Forwarded-User", "ann", "X-Forwarded-Groups", c.group)
 	return page
 }
 
 // socket returns the messages of a stream up to the end of its first delivery.
 func (c crawler) socket(query string) (all string) {
-	conn, response, err := websocket.DefaultDialer.Dial("ws"+strings.TrimPrefix(c.url, "http")+"/socket?"+query, as("ann", c.group))
-	require.NoError(c.t, err)
-	require.NoError(c.t, response.Body.Close())
+	conn := dialStream(c.t, c.url, query, userHeader("ann", c.group))
 	defer func() { require.NoError(c.t, conn.Close()) }()
-	require.NoError(c.t, conn.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(c.t, conn.SetReadDeadline(time.Now().Add(waitTimeout)))
 	for range 2 { // the greeting and the snapshot
 		_, data, err := conn.ReadMessage()
 		require.NoError(c.t, err)
@@ -200,19 +197,19 @@ func (c crawler) socket(query string) (all string) {
 	return all
 }
 
-// each concatenates the responses to a request for each object.
-func (c crawler) each(request func(o recipes.Object, query string) string) (all string) {
+// eachObject concatenates the responses to a request for each object.
+func (c crawler) eachObject(request func(o recipes.Object, query string) string) (all string) {
 	for _, o := range c.objects {
 		all += request(o, url.Values{"backend": {"prod"}, "kind": {string(o.Kind)}, "name": {o.Name}}.Encode())
 	}
 	return all
 }
 
-// eachAct concatenates the responses to a request for each action on each object.
-func (c crawler) eachAct(request func(form url.Values) string) string {
-	return c.each(func(o recipes.Object, _ string) (all string) {
+// eachAction concatenates the responses to a request for each action on each object.
+func (c crawler) eachAction(request func(form url.Values) string) string {
+	return c.eachObject(func(o recipes.Object, _ string) (all string) {
 		for _, a := range action.For(o.Kind, live.Backend{}) {
-			all += request(filledIn(a.Name, "prod", o))
+			all += request(validForm(a.Name, "prod", o))
 		}
 		return all
 	})
@@ -220,7 +217,7 @@ func (c crawler) eachAct(request func(form url.Values) string) string {
 
 // conflicts submits forms that fail because the object has changed. The responses show its current state.
 func (c crawler) conflicts(path string) string {
-	return c.eachAct(func(form url.Values) string {
+	return c.eachAction(func(form url.Values) string {
 		if !slices.Contains([]string{"break", "value", "delete"}, form.Get("do")) {
 			form.Del("reason") // so that nothing changes
 		}
@@ -253,37 +250,37 @@ type probe struct {
 	shows string // some of the secrets that the route shows with see-values
 }
 
-func plainly(path string) func(crawler) string { return func(c crawler) string { return c.get(path) } }
+func getPath(path string) func(crawler) string { return func(c crawler) string { return c.get(path) } }
 
 func perObject(path string) func(crawler) string {
 	return func(c crawler) string {
-		return c.each(func(_ recipes.Object, query string) string {
+		return c.eachObject(func(_ recipes.Object, query string) string {
 			return c.get(path+"?"+query) + c.get(path+"?show=all&"+query)
 		})
 	}
 }
 
 var probes = map[string]probe{
-	"GET /": {plainly("/?show=all"), "job failure register leader key foreign"},
+	"GET /": {getPath("/?show=all"), "job failure register leader key foreign"},
 	"GET /object": {func(c crawler) string {
 		return perObject("/object")(c) + c.get("/object?backend=prod&kind=limiter&name=api/s")
 	}, "job failure register leader key member"},
 	"GET /lock":         {perObject("/lock"), "job leader"},
 	"GET /history":      {perObject("/history"), "removed before after"},
-	"GET /item":         {plainly("/item?backend=prod&name=mails&id=open-item"), "item failure output"},
-	"GET /problems":     {plainly("/problems"), "job failure"},
-	"GET /api/locks":    {plainly("/api/locks"), "job leader mutex rwmutex semaphore custom foreign"},
-	"GET /api/objects":  {plainly("/api/objects"), "job failure undecodable register member key handset orphan badjob badlimiter badcounter"},
-	"GET /api/problems": {plainly("/api/problems"), "job failure"},
-	"GET /api/stats":    {plainly("/api/stats"), ""},
-	"GET /metrics":      {plainly("/metrics"), ""},
-	"GET /healthz":      {plainly("/healthz"), ""},
-	"GET /readyz":       {plainly("/readyz"), ""},
+	"GET /item":         {getPath("/item?backend=prod&name=mails&id=open-item"), "item failure output"},
+	"GET /problems":     {getPath("/problems"), "job failure"},
+	"GET /api/locks":    {getPath("/api/locks"), "job leader mutex rwmutex semaphore custom foreign"},
+	"GET /api/objects":  {getPath("/api/objects"), "job failure undecodable register member key handset orphan badjob badlimiter badcounter"},
+	"GET /api/problems": {getPath("/api/problems"), "job failure"},
+	"GET /api/stats":    {getPath("/api/stats"), ""},
+	"GET /metrics":      {getPath("/metrics"), ""},
+	"GET /healthz":      {getPath("/healthz"), ""},
+	"GET /readyz":       {getPath("/readyz"), ""},
 	"GET /assets/:name": {func(c crawler) string { return c.get(c.c.assets.Path("icon.svg")) }, ""},
 	"POST /act":         {func(c crawler) string { return c.conflicts("/act") }, "register failure"},
 	"POST /api/act":     {func(c crawler) string { return c.conflicts("/api/act") }, ""},
 	"GET /act": {func(c crawler) string {
-		return c.eachAct(func(form url.Values) string { form.Del("value"); return c.get("/act?" + form.Encode()) })
+		return c.eachAction(func(form url.Values) string { form.Del("value"); return c.get("/act?" + form.Encode()) })
 	}, "register failure"},
 	"GET /api/history": {func(c crawler) string {
 		return c.history("backend=prod") + c.history("backend=prod&acts=true") + c.get("/api/history") + c.get("/api/history?acts=true")
@@ -296,12 +293,13 @@ var probes = map[string]probe{
 	}, "job failure"},
 	"GET /socket": {func(c crawler) string {
 		return c.socket("view=list") + c.socket("view=problems") + c.socket("view=rows&count=100") +
-			c.each(func(_ recipes.Object, query string) string { return c.socket("view=object&" + query) })
+			c.eachObject(func(_ recipes.Object, query string) string { return c.socket("view=object&" + query) })
 	}, "job failure register leader key member"},
 }
 
-// planted starts a console with objects of every kind. notified returns what it has passed to Options.OnProblem.
-func planted(t *testing.T) (d *deployment, objects []recipes.Object, notified func() string) {
+// startWithCanaries starts a console with objects of every kind. notified returns what it has passed to
+// Options.OnProblem.
+func startWithCanaries(t *testing.T) (d *deployment, objects []recipes.Object, notified func() string) {
 	var mu sync.Mutex
 	var texts string
 	rules := problems.Defaults()
@@ -309,7 +307,7 @@ func planted(t *testing.T) (d *deployment, objects []recipes.Object, notified fu
 		rules[i].LongerThan, rules[i].Off = time.Millisecond, rules[i].When == problems.JobLate || rules[i].When == problems.BackendAway
 	}
 	server := etcdtest.Start(t)
-	d = deploy(t, server, "canary", Options{Rules: rules, Access: policyOf(`
+	d = newDeployment(t, server, "canary", Options{Rules: rules, Access: parsePolicy(`
 rules:
   - {groups: sre, may: all}
   - {groups: prod, clusters: prod, may: all}
@@ -342,8 +340,8 @@ rules:
 	}
 }
 
-// plantForeign stores a lock entry with a raw value, as another program would. It derives the key from that of the
-// lock "mutex".
+// plantForeign stores a lock entry with a raw value, as another program would. It derives the key from that of the lock
+// "mutex".
 func plantForeign(t *testing.T, server *etcdtest.Server) {
 	raw := server.Client(t)
 	for _, kv := range must(raw.Get(t.Context(), "\x00", clientv3.WithFromKey())).Kvs {
@@ -356,13 +354,13 @@ func plantForeign(t *testing.T, server *etcdtest.Server) {
 // TestRedaction checks that each route shows exactly the canaries that a role may see.
 func TestRedaction(t *testing.T) {
 	t.Parallel()
-	d, objects, notified := planted(t)
+	d, objects, notified := startWithCanaries(t)
 	for _, route := range d.c.router.Routes() {
 		if route.Method != http.MethodHead { // HEAD shares the GET handler
 			require.Contains(t, slices.Collect(maps.Keys(probes)), route.Method+" "+route.Path, "add a probe for the new route")
 		}
 	}
-	for group, want := range map[string]string{"sre": secrets, "prod": secrets, "operators": "", "jobs": "job"} {
+	for group, want := range map[string]string{"sre": secretCanaries, "prod": secretCanaries, "operators": "", "jobs": "job"} {
 		t.Run(group, func(t *testing.T) {
 			c, all := crawler{d, group, objects}, ""
 			for route, p := range probes {
@@ -374,7 +372,7 @@ func TestRedaction(t *testing.T) {
 				assert.Subset(t, found, shown, "%s hides too much", route)
 			}
 			assert.Equal(t, fmt.Sprint(prefixed("secret-", want)), fmt.Sprint(canariesIn(all, "secret-")))
-			assert.Equal(t, fmt.Sprint(prefixed("open-", opens)), fmt.Sprint(canariesIn(all, "open-")))
+			assert.Equal(t, fmt.Sprint(prefixed("open-", openCanaries)), fmt.Sprint(canariesIn(all, "open-")))
 			assert.Empty(t, canariesIn(all, "never-"))
 		})
 	}
@@ -386,7 +384,7 @@ func TestRedaction(t *testing.T) {
 // checkFilters checks that filters give the same result for a correct guess at a secret as for a wrong one.
 func checkFilters(t *testing.T, d *deployment) {
 	volatile := regexp.MustCompile(`nonce="[^"]*"|[0-9]+`)
-	telling := map[string]bool{}
+	confirmed := map[string]bool{}
 	for _, request := range []string{
 		"/?q=%s", "/api/objects?q=%s", "/api/locks?q=%s", "view=rows&count=100&q=%s", "/api/problems?prefix=api/%s",
 		"/api/history?acts=true&prefix=api/%s", "/api/history?acts=true&name=api/%s", "/api/stats?prefix=api/%s",
@@ -407,7 +405,7 @@ func checkFilters(t *testing.T, d *deployment) {
 			for _, secret := range prefixed("secret-", "job failure register leader member key handset foreign mutex") {
 				wrong := strings.Repeat("z", len(secret))
 				if same := slices.Equal(result(secret), result(wrong)); group == "sre" {
-					telling[secret] = telling[secret] || !same
+					confirmed[secret] = confirmed[secret] || !same
 				} else {
 					assert.True(t, same, "%s confirms %s", request, secret)
 				}
@@ -415,13 +413,13 @@ func checkFilters(t *testing.T, d *deployment) {
 		}
 	}
 	for _, secret := range prefixed("secret-", "failure key handset foreign") {
-		assert.True(t, telling[secret], "a role with see-values should find %s", secret)
+		assert.True(t, confirmed[secret], "a role with see-values should find %s", secret)
 	}
 }
 
-// TestRedactionKnowsEveryField fails when a displayed type gets a new text field. Decide in package redact
-// whether the field requires see-values, plant a canary in it, and list it here.
-func TestRedactionKnowsEveryField(t *testing.T) {
+// TestRedactionCoversEveryField fails when a displayed type gets a new text field. Decide in package redact whether the
+// field requires see-values, plant a canary in it, and list it here.
+func TestRedactionCoversEveryField(t *testing.T) {
 	t.Parallel()
 	for want, value := range map[string]any{
 		"ID Session Kind Part Published Value":           recipes.Entry{},
@@ -436,7 +434,7 @@ func TestRedactionKnowsEveryField(t *testing.T) {
 		"ID Rule Severity Backend Engine Kind Name Text": problems.Problem{},
 	} {
 		var texts []string
-		for _, field := range exported(value) {
+		for _, field := range exportedFields(value) {
 			kind := field.Type.Kind()
 			if kind == reflect.Slice {
 				kind = field.Type.Elem().Kind()
@@ -449,7 +447,7 @@ func TestRedactionKnowsEveryField(t *testing.T) {
 	}
 }
 
-func exported(v any) (fields []reflect.StructField) {
+func exportedFields(v any) (fields []reflect.StructField) {
 	for _, f := range reflect.VisibleFields(reflect.TypeOf(v)) {
 		if f.IsExported() && len(f.Index) == 1 {
 			fields = append(fields, f)

@@ -23,40 +23,40 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-const patience = time.Minute // generous, because CI machines can be slow
+const waitTimeout = time.Minute // generous, because CI machines can be slow
 
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	require.Eventually(t, condition, patience, 5*time.Millisecond, what)
+	require.Eventually(t, condition, waitTimeout, 5*time.Millisecond, what)
 }
 
 // A fakeStore is a driver.Store whose events come from the test.
-type script struct {
+type fakeStore struct {
 	engine string
 	events chan driver.Event
 }
 
-func newScript(engine string) *script {
-	return &script{engine: engine, events: make(chan driver.Event)}
+func newFakeStore(engine string) *fakeStore {
+	return &fakeStore{engine: engine, events: make(chan driver.Event)}
 }
 
-func (s *script) Engine() string { return s.engine }
-func (s *script) Close() error   { return nil }
+func (s *fakeStore) Engine() string { return s.engine }
+func (s *fakeStore) Close() error   { return nil }
 
-func (s *script) Connect(context.Context) (driver.Session, error) {
+func (s *fakeStore) Connect(context.Context) (driver.Session, error) {
 	return nil, errors.New("the console needs no session")
 }
 
-func (s *script) Swap(context.Context, driver.Entry, []byte) (driver.Entry, error) {
+func (s *fakeStore) Swap(context.Context, driver.Entry, []byte) (driver.Entry, error) {
 	return driver.Entry{}, errors.New("the console writes nothing")
 }
 
-func (s *script) List(context.Context, driver.Scope) ([]driver.Entry, error) {
+func (s *fakeStore) List(context.Context, driver.Scope) ([]driver.Entry, error) {
 	return nil, errors.New("the console lists nothing")
 }
 
-func (s *script) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Event)) error {
+func (s *fakeStore) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Event)) error {
 	for {
 		select {
 		case ev := <-s.events:
@@ -71,59 +71,60 @@ func (s *script) Watch(ctx context.Context, _ driver.Scope, sink func(driver.Eve
 }
 
 // emit delivers events to the store's watch.
-func (s *script) say(t testing.TB, events ...driver.Event) {
+func (s *fakeStore) emit(t testing.TB, events ...driver.Event) {
 	t.Helper()
 	for _, ev := range events {
 		select {
 		case s.events <- ev:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatalf("timed out waiting for a watch on the %s backend", s.engine)
 		}
 	}
 }
 
-// put returns an event that adds an entry to the wait queue of a mutex.
-func put(name, id string, revision uint64, owner recipes.Owner) driver.Event {
+// putEntry returns an event that adds an entry to the wait queue of a mutex.
+func putEntry(name, id string, revision uint64, owner recipes.Owner) driver.Event {
 	value := must(json.Marshal(struct {
 		Kind string `json:"kind"`
 		recipes.Owner
 		Since time.Time `json:"since"`
 	}{"mutex", owner, time.Now().Add(-time.Minute)}))
-	return entryOf(driver.SpaceLock, name, id, revision, string(value))
+	return putRaw(driver.SpaceLock, name, id, revision, string(value))
 }
 
-func gone(name, id string) driver.Event {
+func deleteEntry(name, id string) driver.Event {
 	return driver.Event{Type: driver.Delete, Entry: driver.Entry{
 		Queue: driver.Queue{Space: driver.SpaceLock, Name: name}, ID: id,
 	}}
 }
 
-func event(what driver.EventType) driver.Event { return driver.Event{Type: what} }
+func event(eventType driver.EventType) driver.Event { return driver.Event{Type: eventType} }
 
-func lost(problem string) driver.Event {
+func connectionLost(problem string) driver.Event {
 	return driver.Event{Type: driver.Lost, Err: errors.New(problem)}
 }
 
-// client returns a client that implements only Watcher, because a fakeStore delivers each event to just one watch.
-func client(t testing.TB, s *script) Watcher { return struct{ Watcher }{fullClient(t, s)} }
+// newWatchClient returns a client that implements only Watcher, because a fakeStore delivers each event to just one
+// watch.
+func newWatchClient(t testing.TB, s *fakeStore) Watcher { return struct{ Watcher }{newClient(t, s)} }
 
-// fullClient returns a client that also implements record.Follower.
-func fullClient(t testing.TB, s *script) *recipes.Client {
+// newClient returns a client that also implements record.Follower.
+func newClient(t testing.TB, s *fakeStore) *recipes.Client {
 	c := must(recipes.NewClient(s, nil))
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
-// start runs and serves a console with one backend for each store.
-func start(t testing.TB, opts *Options, scripts ...*script) (*Console, string) {
+// startConsole runs and serves a console with one backend for each store.
+func startConsole(t testing.TB, opts *Options, stores ...*fakeStore) (*Console, string) {
 	t.Helper()
 	var backends []Backend
-	for i, s := range scripts {
+	for i, s := range stores {
 		name := s.engine
 		if i > 0 {
 			name += "-" + strconv.Itoa(i+1)
 		}
-		backends = append(backends, Backend{Name: name, Client: client(t, s)})
+		backends = append(backends, Backend{Name: name, Client: newWatchClient(t, s)})
 	}
 	c := must(New(backends, opts))
 	c.stream.Timing.Frame, c.alerts.Interval, c.model.Linger = time.Millisecond, time.Millisecond, 100*time.Millisecond
@@ -131,19 +132,19 @@ func start(t testing.TB, opts *Options, scripts ...*script) (*Console, string) {
 }
 
 // startSynced starts a console whose only backend, "etcd", initially has the given entries.
-func startSynced(t testing.TB, opts *Options, entries ...driver.Event) (c *Console, url string, s *script) {
+func startSynced(t testing.TB, opts *Options, entries ...driver.Event) (c *Console, url string, s *fakeStore) {
 	t.Helper()
-	s = newScript("etcd")
-	c, url = start(t, opts, s)
-	s.sync(t, entries...)
+	s = newFakeStore("etcd")
+	c, url = startConsole(t, opts, s)
+	s.load(t, entries...)
 	awaitLive(t, c)
 	return c, url, s
 }
 
-// sync replaces the store's contents with the given entries.
-func (s *script) sync(t testing.TB, entries ...driver.Event) {
+// load replaces the store's contents with the given entries.
+func (s *fakeStore) load(t testing.TB, entries ...driver.Event) {
 	t.Helper()
-	s.say(t, slices.Concat([]driver.Event{event(driver.Reset)}, entries, []driver.Event{event(driver.Synced)})...)
+	s.emit(t, slices.Concat([]driver.Event{event(driver.Reset)}, entries, []driver.Event{event(driver.Synced)})...)
 }
 
 // generate returns n events.
@@ -197,20 +198,20 @@ func awaitLive(t testing.TB, c *Console) {
 }
 
 // An httpResult is the metadata of a response.
-type answered struct {
+type httpResult struct {
 	code   int
 	header http.Header
 	path   string // after redirects
 }
 
 // get sends a GET request and returns the response and its body.
-func get(t testing.TB, url string) (answered, string) {
+func get(t testing.TB, url string) (httpResult, string) {
 	t.Helper()
 	return fetch(t, http.MethodGet, url, nil)
 }
 
 // fetch sends a request with the given headers and returns the response and its body.
-func fetch(t testing.TB, method, url string, header http.Header) (answered, string) {
+func fetch(t testing.TB, method, url string, header http.Header) (httpResult, string) {
 	t.Helper()
 	request := must(http.NewRequest(method, url, nil))
 	request.Host = header.Get("Host")
@@ -222,7 +223,7 @@ func fetch(t testing.TB, method, url string, header http.Header) (answered, stri
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
-	return answered{response.StatusCode, response.Header, response.Request.URL.Path}, string(body)
+	return httpResult{response.StatusCode, response.Header, response.Request.URL.Path}, string(body)
 }
 
 // getJSON sends a GET request with the given headers and decodes the response.

@@ -17,8 +17,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// allocated serves a page and returns the bytes allocated and the page. No other test may run concurrently.
-func allocated(t *testing.T, c *Console, path string) (uint64, string) {
+// measureAllocs serves a page and returns the bytes allocated and the page. No other test may run concurrently.
+func measureAllocs(t *testing.T, c *Console, path string) (uint64, string) {
 	t.Helper()
 	var before, after runtime.MemStats
 	recorder := httptest.NewRecorder()
@@ -30,9 +30,8 @@ func allocated(t *testing.T, c *Console, path string) (uint64, string) {
 	return after.TotalAlloc - before.TotalAlloc, recorder.Body.String()
 }
 
-// TestPagesCostWhatTheyShow checks that the cost of a page depends on what it shows, not on the size of the
-// object.
-func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // measures the allocations of the whole process
+// TestPageAllocationsAreBounded checks that the cost of a page depends on what it shows, not on the size of the object.
+func TestPageAllocationsAreBounded(t *testing.T) { //nolint:paralleltest // measures the allocations of the whole process
 	long := strings.Repeat("x", 256<<10)
 	keys := make([]string, 50_000)
 	for i := range keys {
@@ -45,40 +44,40 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // measures
 		events []driver.Event
 	}{
 		{recipes.KindRegister, "nested", "[\n  [\n    [", []driver.Event{
-			storedOf(driver.SpaceRegister, "nested", 1, nested(5000), app("a")),
+			putValue(driver.SpaceRegister, "nested", 1, nestedJSON(5000), appOn("a")),
 		}},
 		{recipes.KindRegister, "nested and long", "[\n  [\n    [", []driver.Event{
-			storedOf(driver.SpaceRegister, "nested and long", 1, nested(119_000), app("a")),
+			putValue(driver.SpaceRegister, "nested and long", 1, nestedJSON(119_000), appOn("a")),
 		}},
 		{recipes.KindMutex, "long", "xxx…", []driver.Event{
-			put("long", "a", 1, recipes.Owner{Program: long, Host: long, User: long, Label: long}),
+			putEntry("long", "a", 1, recipes.Owner{Program: long, Host: long, User: long, Label: long}),
 		}},
 		{recipes.KindGroup, "talkative", "300 more not shown", generate(500, func(i int) driver.Event {
-			return partOf(driver.SpaceGroup, "talkative", fmt.Sprint("g", i), uint64(i+1), recipes.KindGroup, `"published":"`+long[:64<<10]+`"`, app("a"))
+			return putMember(driver.SpaceGroup, "talkative", fmt.Sprint("g", i), uint64(i+1), recipes.KindGroup, `"published":"`+long[:64<<10]+`"`, appOn("a"))
 		})},
 		{recipes.KindQueue, "mail", "19800 more", generate(20_000, func(i int) driver.Event {
-			return itemOf(fmt.Sprint("item-", i), uint64(i+1), "", app("a"))
+			return putItem(fmt.Sprint("item-", i), uint64(i+1), "", appOn("a"))
 		})},
 		{recipes.KindOnce, "pay", "49800 older", []driver.Event{
-			storedOf(driver.SpaceResult, "pay", 1, "["+strings.Join(keys, ",")+"]", app("a")),
+			putValue(driver.SpaceResult, "pay", 1, "["+strings.Join(keys, ",")+"]", appOn("a")),
 		}},
 		{recipes.KindSemaphore, "pool", "2000000000 of 2000000000", []driver.Event{
-			partOf(driver.SpaceLock, "pool", "s1", 1, recipes.KindSemaphore, `"permits":2000000000,"limit":2000000000`, app("a")),
-			storedOf(driver.SpaceLimit, "pool", 2, "2000000000", app("a")),
+			putMember(driver.SpaceLock, "pool", "s1", 1, recipes.KindSemaphore, `"permits":2000000000,"limit":2000000000`, appOn("a")),
+			putValue(driver.SpaceLimit, "pool", 2, "2000000000", appOn("a")),
 		}},
 		{recipes.KindLatch, "ready", "1 of 2000000000", []driver.Event{
-			storedOf(driver.SpaceLatch, "ready", 1, `{"id":"x","total":2000000000,"left":1999999999}`, app("a")),
+			putValue(driver.SpaceLatch, "ready", 1, `{"id":"x","total":2000000000,"left":1999999999}`, appOn("a")),
 		}},
 		{recipes.KindPartition, "ingest", "2048 of 4096", append(generate(2048, func(i int) driver.Event {
-			return partOf(driver.SpaceShard, fmt.Sprint("ingest", driver.PartSeparator, 2*i), "s", 2, "shard", `"published":{"member":"one","shards":4096}`, app("a"))
-		}), partOf(driver.SpacePartition, "ingest", "s", 1, recipes.KindGroup, `"published":{"member":"one","shards":4096}`, app("a")))},
+			return putMember(driver.SpaceShard, fmt.Sprint("ingest", driver.PartSeparator, 2*i), "s", 2, "shard", `"published":{"member":"one","shards":4096}`, appOn("a"))
+		}), putMember(driver.SpacePartition, "ingest", "s", 1, recipes.KindGroup, `"published":{"member":"one","shards":4096}`, appOn("a")))},
 	} {
 		t.Run(test.name, func(t *testing.T) { //nolint:paralleltest // as above
 			c, _, _ := startSynced(t, nil, test.events...)
-			bytes, page := allocated(t, c, "/")
+			bytes, page := measureAllocs(t, c, "/")
 			require.Contains(t, page, `data-name="`+test.name+`"`)
 			require.Less(t, bytes, uint64(1<<20))
-			bytes, page = allocated(t, c, fmt.Sprintf("/object?backend=etcd&kind=%s&name=%s", test.kind, url.QueryEscape(test.name)))
+			bytes, page = measureAllocs(t, c, fmt.Sprintf("/object?backend=etcd&kind=%s&name=%s", test.kind, url.QueryEscape(test.name)))
 			require.Contains(t, page, test.want)
 			require.Less(t, bytes, uint64(8<<20))
 		})
@@ -89,7 +88,7 @@ func TestPagesCostWhatTheyShow(t *testing.T) { //nolint:paralleltest // measures
 // with 50 different filters.
 func BenchmarkSecond(b *testing.B) {
 	const objects, viewers, changes, frames = 50_000, 200, 1000, 10
-	c := must(New([]Backend{{Name: "etcd", Client: client(b, newScript("etcd"))}}, nil))
+	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(b, newFakeStore("etcd"))}}, nil))
 	b.Cleanup(c.model.Close)
 	c.watchers[0].Synced()
 	hold := func(i, turn int) {

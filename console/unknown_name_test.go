@@ -8,18 +8,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestUnseen(t *testing.T) {
+func TestUnknownNameGetsSuggestions(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	_, url := start(t, nil, s)
-	s.sync(t, put("deploy/production", "1", 1, app("ci-1")), put("jobs/daily", "2", 2, app("ci-1")))
+	s := newFakeStore("etcd")
+	_, url := startConsole(t, nil, s)
+	s.load(t, putEntry("deploy/production", "1", 1, appOn("ci-1")), putEntry("jobs/daily", "2", 2, appOn("ci-1")))
 	const object = "/object?backend=etcd&name="
 	eventually(t, "the console should see the lock", func() bool {
 		_, page := get(t, url+object+"jobs/daily")
 		return !strings.Contains(page, "This console has not seen any")
 	})
-	answer, page := get(t, url+object+"deploy/prodution")
-	require.Equal(t, http.StatusOK, answer.code)
+	response, page := get(t, url+object+"deploy/prodution")
+	require.Equal(t, http.StatusOK, response.code)
 	require.Regexp(t, "deploy/prodution lock This console has not seen any lock with this name. The console has been watching the backend for since .* UTC . The object .* Did you mean one of these\\? deploy/production mutex on etcd", textOf(page))
 	require.NotContains(t, textOf(page), "free")
 	require.NotContains(t, page, "jobs/daily")
@@ -27,7 +27,7 @@ func TestUnseen(t *testing.T) {
 	require.NotContains(t, page, "Did you mean")
 
 	// A lock that the console has seen is shown as free, and is still suggested.
-	s.say(t, gone("deploy/production", "1"))
+	s.emit(t, deleteEntry("deploy/production", "1"))
 	eventually(t, "the lock should be free", func() bool {
 		_, page := get(t, url+object+"deploy/production")
 		return !strings.Contains(page, "This console has not seen any") && strings.Contains(textOf(page), "State free")
@@ -36,13 +36,13 @@ func TestUnseen(t *testing.T) {
 	require.Contains(t, textOf(page), "deploy/production mutex on etcd")
 }
 
-// TestUnseenButRecorded checks that the history supplies names from before the console started.
-func TestUnseenButRecorded(t *testing.T) {
+// TestUnknownNameShowsLastRecordedHolder checks that the history supplies names from before the console started.
+func TestUnknownNameShowsLastRecordedHolder(t *testing.T) {
 	t.Parallel()
-	s := newScript("etcd")
-	c := must(New([]Backend{{Name: "etcd a", Client: client(t, s), Recorded: "etcd://a:2379"}}, &Options{Record: filled(21)}))
+	s := newFakeStore("etcd")
+	c := must(New([]Backend{{Name: "etcd a", Client: newWatchClient(t, s), Recorded: "etcd://a:2379"}}, &Options{Record: historyWithHolds(21)}))
 	url := serve(t, c)
-	s.sync(t)
+	s.load(t)
 	awaitLive(t, c)
 	_, page := get(t, url+"/object?backend=etcd+a&name=jobs/1")
 	require.Regexp(t, `The last recorded holder was .*, which acquired it on 1 Dec 03:0\d:\d\d UTC`, textOf(page))
