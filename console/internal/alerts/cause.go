@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// An acknowledgement is for one occurrence of a problem. A console that has not watched the problem since then must
-// find out whether it is still that occurrence, so the audit entry lists the causes in Act.Before, which earlier
-// versions ignore.
+// An acknowledgement applies to one occurrence of a problem. A console that has not watched the problem continuously
+// must determine whether the occurrence is still the same, so the audit entry lists the problem's causes in Act.Before.
+// Earlier versions of lockctl ignore that field.
 
 const (
 	causesPrefix = "causes"
@@ -23,7 +23,7 @@ const (
 	maxCauses = 16
 )
 
-// A cause keeps a problem going for as long as it exists: a hold, a dead letter, or a job's latest success.
+// A cause sustains a problem for as long as it exists: a hold, a dead letter, or a job's latest success.
 type cause struct {
 	id    string
 	since time.Time // it did not exist earlier
@@ -71,7 +71,7 @@ func (e *Evaluator) Causes(p problems.Problem) string {
 	return strings.Join(words, " ")
 }
 
-// parseCauses returns the IDs in the text, nil for an acknowledgement of an earlier version.
+// parseCauses returns the IDs in the text, or nil if an earlier version of lockctl wrote the acknowledgement.
 func parseCauses(text string) []string {
 	if ids, ok := strings.CutPrefix(text, causesPrefix+" "); ok {
 		return strings.Fields(ids)
@@ -106,13 +106,13 @@ func (e *Evaluator) sameCause(a *ack, p problems.Problem) bool {
 			return slices.Contains(a.causes, c.id) || a.causes == nil && !c.since.After(a.At)
 		})
 	}
-	// The store does not say since when a leader or a job is missing, so Since is when this console first noticed it.
+	// The store does not record when a leader or a job went missing, so Since is when this console first noticed.
 	missing := when == problems.Leaderless || when == problems.JobLate && e.monitor.Subject(p).Gone()
 	return !p.Since.After(a.At) || missing && (!p.Since.After(e.firstSynced[p.Backend]) || p.Since.Equal(e.expectedSince))
 }
 
-// beganLater reports whether this console saw the problem begin after a moment. A problem that was there when the
-// console started may be older than it seems.
+// beganLater reports whether this console saw the problem begin after the given time. A problem that already existed
+// when the console started may be older than it seems.
 func (e *Evaluator) beganLater(p problems.Problem, at time.Time) bool {
 	since := p.Since
 	if since.IsZero() {

@@ -11,20 +11,20 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-var night = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
+var epoch = time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
 
-func minute(n int) time.Time { return night.Add(time.Duration(n) * time.Minute) }
+func minute(n int) time.Time { return epoch.Add(time.Duration(n) * time.Minute) }
 
 func reached(n int, revision uint64) *recipes.Event {
 	return &recipes.Event{Type: recipes.EventReached, Position: recipes.Position{Position: driver.Position{Revision: revision}, At: minute(n)}}
 }
 
-func TestObserver(t *testing.T) {
+func TestObserverReportsCoverageGaps(t *testing.T) {
 	t.Parallel()
 	var o observer
 	gaps := func(now int) (text string) {
 		for _, gap := range o.coverage(minute(now)).Gaps(Period{From: minute(0), Until: minute(now)}) {
-			text += fmt.Sprintf("[%v %v]", gap.From.Sub(night).Minutes(), gap.Until.Sub(night).Minutes())
+			text += fmt.Sprintf("[%v %v]", gap.From.Sub(epoch).Minutes(), gap.Until.Sub(epoch).Minutes())
 		}
 		return text
 	}

@@ -31,7 +31,7 @@ func heldCount(h *livetest.Fixture) int {
 	return totals.Held
 }
 
-func TestForgetsFreeLocks(t *testing.T) {
+func TestChangeLogEvictsReleasedLocks(t *testing.T) {
 	t.Parallel()
 	h := livetest.New(t)
 	h.Hold("kept", "1")
@@ -43,7 +43,7 @@ func TestForgetsFreeLocks(t *testing.T) {
 	}
 	require.Equal(t, []int{live.MaxRemoved + 1, live.MaxRemoved + 1, live.MaxRemoved}, h.LogSizes())
 
-	require.True(t, h.Delta(early).Full, "what was forgotten can't be replayed")
+	require.True(t, h.Delta(early).Full, "evicted changes can't be replayed")
 	names, _ := existing(h)
 	require.Equal(t, []string{"kept"}, names)
 	late := h.Revision()
@@ -51,7 +51,7 @@ func TestForgetsFreeLocks(t *testing.T) {
 	require.False(t, h.Delta(late).Full)
 }
 
-func TestIgnoresWhatIsNotNew(t *testing.T) {
+func TestRedundantUpdatesCreateNoRevision(t *testing.T) {
 	t.Parallel()
 	h := livetest.New(t)
 	h.Hold("a", "1")
@@ -62,7 +62,7 @@ func TestIgnoresWhatIsNotNew(t *testing.T) {
 	require.Equal(t, before, h.Revision())
 }
 
-func TestDropsWhatANewWatchDoesNotFind(t *testing.T) {
+func TestNewWatchRemovesMissingObjects(t *testing.T) {
 	t.Parallel()
 	h := livetest.New(t)
 	h.Hold("a", "1")
@@ -76,10 +76,10 @@ func TestDropsWhatANewWatchDoesNotFind(t *testing.T) {
 	require.Equal(t, 1, heldCount(h))
 }
 
-func TestRecordsHoldsThatItSaw(t *testing.T) {
+func TestOnlyFullyObservedHoldsAreRecorded(t *testing.T) {
 	t.Parallel()
 	h := livetest.New(t)
-	record := func() live.Holds {
+	holds := func() live.Holds {
 		return h.Object("etcd", recipes.Object{Kind: recipes.KindMutex, Name: "a"}).Activity.Holds
 	}
 	wait := func(d time.Duration) { h.Clock = h.Clock.Add(d) }
@@ -87,26 +87,25 @@ func TestRecordsHoldsThatItSaw(t *testing.T) {
 	h.HoldSince(livetest.Noon.Add(-time.Hour), "a", "1", "2") // it was held before the watch began
 	wait(time.Hour)
 	h.Hold("a", "2")
-	require.Zero(t, record().Count, "its begin was not seen")
+	require.Zero(t, holds().Count, "the start of the hold was not observed")
 	wait(3 * time.Second)
 	h.Hold("a", "3", "4")
-	require.Equal(t, []time.Duration{3 * time.Second}, record().Recent)
+	require.Equal(t, []time.Duration{3 * time.Second}, holds().Recent)
 	wait(time.Second)
 	h.Hold("a")
-	require.Equal(t, []time.Duration{3 * time.Second, time.Second}, record().Recent)
+	require.Equal(t, []time.Duration{3 * time.Second, time.Second}, holds().Recent)
 
 	wait(time.Second)
 	h.Hold("a", "5")
-	require.Equal(t, 2, record().Count, "the record outlives the lock's being free")
-	h.Lost(errors.New("away"))
+	require.Equal(t, 2, holds().Count, "the statistics should survive while the lock is free")
+	h.Lost(errors.New("unreachable"))
 	wait(time.Minute)
 	h.Hold("a", "6")
 	h.Synced()
-	require.Equal(t, 2, record().Count, "nobody knows when it ended")
+	require.Equal(t, 2, holds().Count, "the end of the hold was not observed")
 }
 
-// TestRecordsEachHolder: a lock can have several holders, and they leave in any order.
-func TestRecordsEachHolder(t *testing.T) {
+func TestConcurrentHoldsAreRecordedSeparately(t *testing.T) {
 	t.Parallel()
 	h := livetest.New(t)
 	lock := recipes.Object{Kind: recipes.KindSemaphore, Name: "pool"}
@@ -126,14 +125,14 @@ func TestRecordsEachHolder(t *testing.T) {
 		h.Clock = livetest.Noon.Add(time.Duration(i*i) * time.Second)
 		change()
 		h.Apply(lock)
-		require.LessOrEqual(t, heldCount(h), 1, "it is one lock")
+		require.LessOrEqual(t, heldCount(h), 1, "a semaphore counts as one lock")
 	}
-	record := h.Object("etcd", lock).Activity.Holds
-	require.Equal(t, []time.Duration{8 * time.Second, 16 * time.Second, 21 * time.Second}, record.Recent)
+	holds := h.Object("etcd", lock).Activity.Holds
+	require.Equal(t, []time.Duration{8 * time.Second, 16 * time.Second, 21 * time.Second}, holds.Recent)
 }
 
-// TestListingsFollow changes locks at random, and compares each window with the result of sorting from scratch.
-func TestListingsFollow(t *testing.T) {
+// TestListingsStaySorted changes locks at random, and compares each window with the result of sorting from scratch.
+func TestListingsStaySorted(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -171,7 +170,7 @@ func TestListingsFollow(t *testing.T) {
 	require.Equal(t, 1, h.Stats().Listings, "unused listings should be released")
 }
 
-// BenchmarkFilter is a key that is typed into the filter of 50,000 objects, which lie in memory in any order.
+// BenchmarkFilter measures one keystroke in the filter, with 50,000 objects that were added in random order.
 func BenchmarkFilter(b *testing.B) {
 	h := livetest.New(b)
 	for _, i := range rand.Perm(50_000) {

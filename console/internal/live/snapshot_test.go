@@ -32,35 +32,34 @@ func TestHoldsQuantiles(t *testing.T) {
 	require.Equal(t, 300*time.Millisecond, h.Quantile(1))
 
 	one := none.add(-time.Second)
-	require.Zero(t, one.Quantile(0.99), "a clock that was set back makes no negative hold")
+	require.Zero(t, one.Quantile(0.99), "a clock that steps back must not produce a negative duration")
 }
 
-// TestEachFieldShows changes each field of an object, and of one who takes part in it: the live
-// page has to show every one.
-func TestEachFieldShows(t *testing.T) {
+// A field that the comparison ignores would never be updated on an open page.
+func TestEveryFieldChangeIsDetected(t *testing.T) {
 	t.Parallel()
 	entry := recipes.Entry{ID: "a"}
 	object := recipes.Object{Kind: recipes.KindMutex, Entries: []recipes.Entry{entry}}
 	require.True(t, sameObject(object, object))
-	for _, field := range exported(entry) {
+	for _, field := range exportedFields(entry) {
 		other := entry
-		change(t, reflect.ValueOf(&other).Elem().FieldByIndex(field.Index))
+		mutate(t, reflect.ValueOf(&other).Elem().FieldByIndex(field.Index))
 		require.False(t, entry.Equal(other), field.Name)
 	}
-	for _, field := range exported(object) {
+	for _, field := range exportedFields(object) {
 		switch field.Name {
-		case "Name": // is part of the key
+		case "Name": // part of the key
 			continue
-		case "HeldSince": // is the first of HoldingSince
+		case "HeldSince": // derived from HoldingSince
 			continue
 		}
 		other := object
-		change(t, reflect.ValueOf(&other).Elem().FieldByIndex(field.Index))
+		mutate(t, reflect.ValueOf(&other).Elem().FieldByIndex(field.Index))
 		require.False(t, sameObject(object, other), field.Name)
 	}
 }
 
-func exported(v any) (fields []reflect.StructField) {
+func exportedFields(v any) (fields []reflect.StructField) {
 	for _, f := range reflect.VisibleFields(reflect.TypeOf(v)) {
 		if f.IsExported() && len(f.Index) == 1 {
 			fields = append(fields, f)
@@ -69,8 +68,8 @@ func exported(v any) (fields []reflect.StructField) {
 	return fields
 }
 
-// change gives a field another value than it has.
-func change(t *testing.T, field reflect.Value) {
+// mutate sets a field to a different value.
+func mutate(t *testing.T, field reflect.Value) {
 	t.Helper()
 	switch v := field.Addr().Interface().(type) {
 	case *time.Time:
@@ -92,42 +91,41 @@ func change(t *testing.T, field reflect.Value) {
 		case reflect.Slice:
 			field.Set(reflect.Append(field, reflect.Zero(field.Type().Elem())))
 		default:
-			t.Fatalf("a field of a new type, %s", field.Type())
+			t.Fatalf("unsupported field type %s", field.Type())
 		}
 	}
 }
 
-// TestTraffic spreads what a process tells of over the time since it was told before.
-func TestTraffic(t *testing.T) {
-	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	var f Traffic
-	f = f.add(limiterObject(100, 10), begin)
-	require.False(t, f.active(begin))
-	f = f.add(limiterObject(300, 10), begin.Add(2*time.Second))
-	f = f.add(limiterObject(300, 40), begin.Add(3*time.Second))
-	now := begin.Add(10 * time.Second)
-	require.True(t, f.active(now))
-	admitted, denied := f.PerSecond(now)
-	var sum, refused float64
+func TestTrafficSpreadsCountsBetweenSamples(t *testing.T) {
+	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	var traffic Traffic
+	traffic = traffic.add(limiterObject(100, 10), start)
+	require.False(t, traffic.active(start))
+	traffic = traffic.add(limiterObject(300, 10), start.Add(2*time.Second))
+	traffic = traffic.add(limiterObject(300, 40), start.Add(3*time.Second))
+	now := start.Add(10 * time.Second)
+	require.True(t, traffic.active(now))
+	admitted, denied := traffic.PerSecond(now)
+	var totalAdmitted, totalDenied float64
 	for i := range admitted {
-		sum, refused = sum+admitted[i], refused+denied[i]
+		totalAdmitted, totalDenied = totalAdmitted+admitted[i], totalDenied+denied[i]
 	}
-	require.InDelta(t, 200, sum, 1e-6)
-	require.InDelta(t, 30, refused, 1e-6)
+	require.InDelta(t, 200, totalAdmitted, 1e-6)
+	require.InDelta(t, 30, totalDenied, 1e-6)
 	require.InDelta(t, 100, admitted[TrafficSeconds-10], 1e-6)
 	require.InDelta(t, 100, admitted[TrafficSeconds-9], 1e-6)
 	require.InDelta(t, 30, denied[TrafficSeconds-8], 1e-6)
 
-	later := f.add(limiterObject(310, 40), begin.Add(100*time.Second))
-	require.Len(t, later.samples, 2, "what is older than the chart is dropped but for where it begins")
-	require.False(t, later.active(begin.Add(200*time.Second)))
-	require.Len(t, f.samples, 3, "a flow that was handed out stays as it is")
-	require.Len(t, f.add(limiterObject(1, 0), now).samples, 1, "the limiter was made anew")
-	require.Empty(t, f.add(recipes.Object{Kind: recipes.KindLimiter, State: recipes.LimiterState{Record: json.RawMessage("7")}}, now).samples)
+	later := traffic.add(limiterObject(310, 40), start.Add(100*time.Second))
+	require.Len(t, later.samples, 2, "only one sample from before the chart's start should be kept")
+	require.False(t, later.active(start.Add(200*time.Second)))
+	require.Len(t, traffic.samples, 3, "add must not modify its receiver")
+	require.Len(t, traffic.add(limiterObject(1, 0), now).samples, 1, "a recreated limiter should reset the samples")
+	require.Empty(t, traffic.add(recipes.Object{Kind: recipes.KindLimiter, State: recipes.LimiterState{Record: json.RawMessage("7")}}, now).samples)
 	for range 2 * maxSamples {
-		f = f.add(limiterObject(300, 40), now)
+		traffic = traffic.add(limiterObject(300, 40), now)
 	}
-	require.LessOrEqual(t, len(f.samples), maxSamples+1)
+	require.LessOrEqual(t, len(traffic.samples), maxSamples+1)
 }
 
 func TestShortNames(t *testing.T) {

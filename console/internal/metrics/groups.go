@@ -11,33 +11,32 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// The states that elections and jobs are counted by, beside the outcomes of package job.
+// Values of the state label for elections and jobs, in addition to the outcomes in package job.
 const (
 	electionLed        = "led"
-	electionLeaderless = "leaderless" // there are candidates
-	electionDeserted   = "deserted"   // there are none any more
+	electionLeaderless = "leaderless" // it has candidates, but no leader
+	electionDeserted   = "deserted"   // all of its candidates have left
 
-	jobNew = "none" // nothing was run yet
+	jobNeverRun = "none" // the job has never run
 )
 
-// A groupKey is what objects have in common that are counted together.
+// A groupKey identifies the objects that are aggregated into one time series.
 type groupKey struct {
 	backend string
 	kind    recipes.Kind
-	group   string // of names
+	group   string // the name group
 }
 
-// A groupState is how the objects of a group are at one moment. Where there is one figure for all of them it is
-// that of the worst.
+// A groupState holds the gauges of a group. Durations and times are those of the group's worst object.
 type groupState struct {
 	objects       int
-	held, waiting int            // locks, and those who wait for them
-	states        map[string]int // elections, jobs by their last outcome, or items of queues
+	held, waiting int            // held locks, and their waiters
+	states        map[string]int // elections by state, jobs by last outcome, or queue items by state
 
-	hold, wait time.Duration // the longest that lasts
+	hold, wait time.Duration // the longest current hold and wait
 	age        time.Duration // of the oldest item
-	late       time.Duration // the tick that should have begun before all others
-	completed  time.Time     // the latest tick of the job for which that is the longest ago; zero if none was
+	overdue    time.Duration // of the most overdue tick
+	completed  time.Time     // the earliest of the jobs' last completed ticks; zero if there is none
 }
 
 // A scrape is a copy of everything that the gauges are computed from, so that they are computed without a lock.
@@ -93,10 +92,10 @@ func (g *groupState) add(o *recipes.Object, now time.Time) {
 		g.held += min(1, o.Holding)
 		g.waiting += len(o.Waiters())
 		for _, since := range o.HoldingSince {
-			g.hold = max(g.hold, ago(since, now))
+			g.hold = max(g.hold, elapsed(since, now))
 		}
 		for i := range o.Waiters() {
-			g.wait = max(g.wait, ago(o.Entries[o.Holding+i].Since, now))
+			g.wait = max(g.wait, elapsed(o.Entries[o.Holding+i].Since, now))
 		}
 	}
 }
@@ -104,14 +103,14 @@ func (g *groupState) add(o *recipes.Object, now time.Time) {
 func (g *groupState) addJob(o recipes.Object, now time.Time) {
 	s, err := job.StateOf(o)
 	if err != nil {
-		return // what is stored is not a job's
+		return // the stored state is malformed
 	}
-	outcome := jobNew
+	outcome := jobNeverRun
 	if s.Last != nil {
 		outcome = string(s.Last.Outcome)
 	}
 	g.states[outcome]++
-	g.late = max(g.late, ago(s.Next, now))
+	g.overdue = max(g.overdue, elapsed(s.Next, now))
 	if !s.Completed.IsZero() && (g.completed.IsZero() || s.Completed.Before(g.completed)) {
 		g.completed = s.Completed
 	}
@@ -127,13 +126,13 @@ func (g *groupState) addItems(state recipes.State, now time.Time) {
 			if item.Due.After(since) {
 				since = item.Due
 			}
-			g.age = max(g.age, ago(since, now))
+			g.age = max(g.age, elapsed(since, now))
 		}
 	}
 }
 
-// ago is how long a moment has passed. One that is to come, by a clock that is ahead, is now.
-func ago(t, now time.Time) time.Duration {
+// elapsed returns the time since t. It returns 0 if t is zero, or in the future because of clock skew.
+func elapsed(t, now time.Time) time.Duration {
 	if t.IsZero() {
 		return 0
 	}

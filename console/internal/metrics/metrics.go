@@ -172,8 +172,8 @@ func (c *collector) send(ch chan<- prometheus.Metric, key groupKey, g *groupStat
 	case key.kind == recipes.KindElection:
 		by(c.elections, electionLed, electionLeaderless, electionDeserted)
 	case key.kind == recipes.KindJob:
-		by(c.jobs, jobNew, string(job.Completed), string(job.Failed), string(job.Abandoned))
-		gauge(ch, c.jobLate, g.late.Seconds(), labels...)
+		by(c.jobs, jobNeverRun, string(job.Completed), string(job.Failed), string(job.Abandoned))
+		gauge(ch, c.jobLate, g.overdue.Seconds(), labels...)
 		if !g.completed.IsZero() {
 			gauge(ch, c.jobCompleted, unix(g.completed), labels...)
 		}

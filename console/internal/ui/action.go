@@ -80,7 +80,7 @@ func (m actionModel) participants() (all []participant) {
 	o := m.Request.Object
 	id, token := m.Request.Entry()
 	for i, e := range o.Entries[:min(len(o.Entries), o.Holding+shownWaiters)] {
-		p := participant{Value: action.EntryValue(e), Owner: ownerOf(e), Holds: i < o.Holding, Since: "since an unknown time"}
+		p := participant{Value: action.EntryValue(e), Owner: entryOwner(e), Holds: i < o.Holding, Since: "since an unknown time"}
 		since := e.Since
 		if p.Holds && i < len(o.HoldingSince) {
 			since = o.HoldingSince[i]

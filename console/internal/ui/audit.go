@@ -9,28 +9,28 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const shownDone = 3 // audit entries on an object's page, other than release requests
+const shownRecentActions = 3 // audit entries on an object's page, other than release requests
 
-// requests are the acts by which people have asked those for the object who have it now.
-func (m detailModel) requests() []recipes.Act {
-	var asked []recipes.Act
+// releaseRequests returns the audit entries of the release requests that were sent to the current holders.
+func (m detailModel) releaseRequests() []recipes.Act {
+	var requests []recipes.Act
 	for _, a := range m.Acts {
 		if a.Do == recipes.ActAsk && slices.ContainsFunc(m.Holders(), func(e recipes.Entry) bool { return e.ID == a.Part }) {
-			asked = append(asked, a)
+			requests = append(requests, a)
 		}
 	}
-	return asked
+	return requests
 }
 
-// done are the latest acts that have changed something.
-func (m detailModel) done() []recipes.Act {
-	var done []recipes.Act
+// recentActions returns the latest audit entries other than release requests.
+func (m detailModel) recentActions() []recipes.Act {
+	var recent []recipes.Act
 	for _, a := range m.Acts {
-		if a.Do != recipes.ActAsk && len(done) < shownDone {
-			done = append(done, a)
+		if a.Do != recipes.ActAsk && len(recent) < shownRecentActions {
+			recent = append(recent, a)
 		}
 	}
-	return done
+	return recent
 }
 
 // otherPhrases describes the audit entries that no console action writes. See action.Action.Audit.
@@ -38,24 +38,24 @@ var otherPhrases = map[recipes.Action]string{
 	recipes.ActReset: "reset the state", recipes.ActAcknowledge: "acknowledged a problem", recipes.ActUnacknowledge: "removed an acknowledgement",
 }
 
-// actSentence says who has done what, when and why.
-func actSentence(a recipes.Act) sentence {
+// describeAuditEntry states who performed an action, when and why.
+func describeAuditEntry(a recipes.Act) sentence {
 	s := sentence{}.person(a.By)
 	if phrase := cmp.Or(action.AuditPhrase(a.Do), otherPhrases[a.Do]); phrase != "" {
-		s = s.say(" %s", phrase)
+		s = s.text(" %s", phrase)
 	} else {
-		s = s.say(": ").quote(string(a.Do))
+		s = s.text(": ").quote(string(a.Do))
 	}
 	switch {
 	case a.Do == recipes.ActRemove:
-		s = s.say(" ").quote(cmp.Or(a.Part, "the stored state"))
+		s = s.text(" ").quote(cmp.Or(a.Part, "the stored state"))
 	case a.Do == recipes.ActRequeue && a.Part != "":
-		s = s.say(" (").quote(a.Part).say(")")
+		s = s.text(" (").quote(a.Part).text(")")
 	case a.Do == recipes.ActLimit && statejson.Change(a) != "":
-		s = s.say(" (").quote(statejson.Change(a)).say(")")
+		s = s.text(" (").quote(statejson.Change(a)).text(")")
 	}
-	if s = s.say(" ").ago(a.At); a.Reason != "" {
-		s = s.say(" (reason: ").quote(a.Reason).say(")")
+	if s = s.text(" ").ago(a.At); a.Reason != "" {
+		s = s.text(" (reason: ").quote(a.Reason).text(")")
 	}
 	return s
 }

@@ -108,7 +108,7 @@ func (p *Pages) renderRow(s *live.Snapshot) []byte {
 	}
 	return live.Recover(
 		func() []byte { return render(objectRow(newRowModel(site, s, s.Object, now))) },
-		func(message string) []byte { return render(objectRow(newBrokenRow(site, s, now, message))) })
+		func(message string) []byte { return render(objectRow(newMalformedRow(site, s, now, message))) })
 }
 
 // rowHTML returns the markup of a row for the initial page. Only the JSON form is cached, to halve the memory.
@@ -122,7 +122,7 @@ func (p *Pages) rowHTML(s *live.Snapshot) []byte {
 
 // detailPart returns the body of an object's page. The caller must hold p.mu.
 func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
-	limit, cached := maxQueue, &cacheOf(s).detail
+	limit, cached := maxTableRows, &cacheOf(s).detail
 	if v.ShowAll {
 		limit, cached = math.MaxInt, &cacheOf(s).full
 	}
@@ -134,7 +134,7 @@ func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
 			return live.Recover(func() []byte {
 				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), limit, v.ErrorClass)))
 			}, func(message string) []byte {
-				return render(brokenDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
 			})
 		})
 	}

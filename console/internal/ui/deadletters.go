@@ -8,43 +8,43 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const maxReasons = 20 // error classes on a queue's page
+const maxErrorGroups = 20 // error classes on a queue's page
 
-// A errorGroup is why some dead letters are.
+// An errorGroup summarizes the dead letters that have the same error class.
 type errorGroup struct {
 	Text  safeText
 	Count int
-	Href  string // the page with those alone
+	Href  string // the URL of the queue's page, filtered by this error
 }
 
-// sortDead has the dead letters in the order of their reasons, the one that most have in front; and if one is asked for, those of
-// that alone.
-func (m *detailModel) sortDead(dead []*recipes.ItemInfo, wanted string) []*recipes.ItemInfo {
-	by := map[string][]*recipes.ItemInfo{}
+// groupDeadLetters sets m.ErrorGroups and returns the dead letters grouped by error class, largest group first. If
+// errorClass is set, it instead sets m.ErrorFilter and returns only the matching dead letters.
+func (m *detailModel) groupDeadLetters(dead []*recipes.ItemInfo, errorClass string) []*recipes.ItemInfo {
+	byClass := map[string][]*recipes.ItemInfo{}
 	var keys []string
 	for _, item := range dead {
 		key := action.ErrorClass(item.LastError)
-		if by[key] == nil {
+		if byClass[key] == nil {
 			keys = append(keys, key)
 		}
-		by[key] = append(by[key], item)
+		byClass[key] = append(byClass[key], item)
 	}
-	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(len(by[b]), len(by[a])) })
-	if wanted != "" {
-		m.Wanted = newText(wanted)
-		return slices.DeleteFunc(dead, func(item *recipes.ItemInfo) bool { return !action.ErrorMatches(item.LastError, wanted) })
+	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(len(byClass[b]), len(byClass[a])) })
+	if errorClass != "" {
+		m.ErrorFilter = newText(errorClass)
+		return slices.DeleteFunc(dead, func(item *recipes.ItemInfo) bool { return !action.ErrorMatches(item.LastError, errorClass) })
 	}
 	dead = dead[:0]
 	for _, key := range keys {
-		dead = append(dead, by[key]...)
-		if key == "" || len(m.Reasons) == maxReasons {
+		dead = append(dead, byClass[key]...)
+		if key == "" || len(m.ErrorGroups) == maxErrorGroups {
 			continue
 		}
-		r := errorGroup{Text: newText(key), Count: len(by[key]), Href: "?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(key)}
-		if r.Count == 1 {
-			r.Text = newText(by[key][0].LastError)
+		group := errorGroup{Text: newText(key), Count: len(byClass[key]), Href: "?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(key)}
+		if group.Count == 1 {
+			group.Text = newText(byClass[key][0].LastError)
 		}
-		m.Reasons = append(m.Reasons, r)
+		m.ErrorGroups = append(m.ErrorGroups, group)
 	}
 	return dead
 }

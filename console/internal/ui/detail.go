@@ -14,74 +14,74 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// detailModel is an object on its own page.
+// detailModel is the data of the body of an object's page.
 type detailModel struct {
 	objectView
 	Name    safeText
 	Backend live.Backend
 	Stale   bool
 	live.Activity
-	limit   int          // entries that a table has
-	Queue   []entryView  // of those who take part
-	Hidden  int          // others beyond those
-	Items   itemsView    // of a queue, but for dead letters
-	Dead    itemsView    // dead letters
-	Reasons []errorGroup // why they are
-	Wanted  safeText     // the only one of the reasons that is shown, or nothing
-	Keys    []safeText   // of a Once
-	Unnamed int          // others beyond those
+	limit       int // the maximum number of rows in each table
+	EntryRows   []entryView
+	MoreEntries int       // entries beyond the limit
+	Items       itemsView // a queue's items, except for dead letters
+	Dead        itemsView
+	ErrorGroups []errorGroup // of the dead letters
+	ErrorFilter safeText     // if set, only the dead letters with this error are shown
+	Keys        []safeText   // the latest keys of a Once
+	MoreKeys    int          // keys beyond the limit
 
-	Document string // what a register has
+	Document string // a register's formatted value
 }
 
-// itemsView is some of the items of a queue.
+// itemsView is a table of work queue items.
 type itemsView struct {
-	Items  []itemView
-	Unseen int // others beyond those
+	Items []itemView
+	More  int // items beyond the limit
 }
 
 func (v *itemsView) add(item *recipes.ItemInfo, now time.Time, limit int) {
 	if len(v.Items) < limit {
 		v.Items = append(v.Items, newItemView(item, now))
 	} else {
-		v.Unseen++
+		v.More++
 	}
 }
 
-// entryView is one who takes part.
+// entryView is a row in the table of holders, waiters or members.
 type entryView struct {
 	Position int
 	Key      string
 	Holder   bool
-	Role     string // as a word
+	Role     string
 	Shared   bool
 	Owner    ownerView
-	Since    time.Time // of the hold for the holder, of the waiting for others
+	Since    time.Time // when a lock's holder acquired it; otherwise, when the entry was created
 	Session  safeText
 	Token    string
 	Part     safeText // the key of a Once
-	Number   int      // of permits, or the priority of a candidate
-	Meta     safeText // what it shows
+	Number   int      // a semaphore entry's permits, or a candidate's priority
+	Metadata safeText // a group member's metadata
 }
 
-// itemView is an item of a queue.
+// itemView is a work queue item, ready for display.
 type itemView struct {
-	Raw      string // the ID as it is, "" for one of another program that no form can send
-	ID       safeText
-	Key      string
-	State    string
-	Priority int
-	Attempts int
-	By       ownerView
-	At       time.Time
-	Due      time.Time
-	Worker   *ownerView
-	Follows  bool // Worker has the one that this one has replaced
-	Dead     safeText
-	Href     string // the address of its page, "" for none
+	RawID      string // the unescaped ID; "" if it contains characters that a form can't submit
+	ID         safeText
+	Key        string
+	State      string
+	Priority   int
+	Attempts   int
+	By         ownerView
+	At         time.Time
+	Due        time.Time
+	Worker     *ownerView
+	Follows    bool // Worker has claimed the previous version of the item
+	DeadReason safeText
+	Href       string // the URL of the item's page, or ""
 }
 
-func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, reason string) detailModel {
+func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, errorClass string) detailModel {
 	o := s.Object
 	m := detailModel{
 		objectView: newObjectView(o, now), Name: newText(o.Name), Backend: *s.Backend, Stale: s.Stale, Activity: s.Activity,
@@ -93,7 +93,7 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, reaso
 		first = o.Holding
 		entries = o.Waiters()
 	}
-	m.Hidden = max(0, len(entries)-limit)
+	m.MoreEntries = max(0, len(entries)-limit)
 	entries = entries[:min(limit, len(entries))]
 	candidates := election.Candidates(recipes.Object{Entries: entries})
 	for i, e := range entries {
@@ -107,7 +107,7 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, reaso
 		case recipes.KindSemaphore:
 			v.Number = e.Permits
 		}
-		m.Queue = append(m.Queue, v)
+		m.EntryRows = append(m.EntryRows, v)
 	}
 	if o.Kind == recipes.KindRegister {
 		m.Document = m.document()
@@ -120,19 +120,19 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, reaso
 			m.Items.add(item, now, limit)
 		}
 	}
-	for _, item := range m.sortDead(dead, reason) {
+	for _, item := range m.groupDeadLetters(dead, errorClass) {
 		m.Dead.add(item, now, limit)
 	}
 	for _, v := range []itemsView{m.Items, m.Dead} {
 		for i := range v.Items {
-			if id := v.Items[i].Raw; id != "" {
+			if id := v.Items[i].RawID; id != "" {
 				v.Items[i].Href = site.item(s.Backend.Name, o.Name, id)
 			}
 		}
 	}
 	keys := m.keys()
-	m.Unnamed = max(0, len(keys)-limit)
-	for _, key := range keys[m.Unnamed:] { // the latest
+	m.MoreKeys = max(0, len(keys)-limit)
+	for _, key := range keys[m.MoreKeys:] {
 		m.Keys = append(m.Keys, newText(key))
 	}
 	return m
@@ -140,8 +140,8 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, reaso
 
 func newEntryView(o recipes.Object, i int, e recipes.Entry) entryView {
 	v := entryView{
-		Position: i + 1, Key: live.EscapeKey(e.ID), Holder: i < o.Holding, Role: roleWord(o.Role(i)), Shared: e.Shared,
-		Owner: ownerOf(e), Since: e.Since, Session: newText(e.Session), Token: statejson.Token(e.Token), Part: newText(e.Part),
+		Position: i + 1, Key: live.EscapeKey(e.ID), Holder: i < o.Holding, Role: roleLabel(o.Role(i)), Shared: e.Shared,
+		Owner: entryOwner(e), Since: e.Since, Session: newText(e.Session), Token: statejson.Token(e.Token), Part: newText(e.Part),
 	}
 	switch {
 	case o.Kind == recipes.KindQueue:
@@ -150,13 +150,12 @@ func newEntryView(o recipes.Object, i int, e recipes.Entry) entryView {
 		v.Since = o.HoldingSince[i]
 	}
 	if o.Kind == recipes.KindGroup {
-		v.Meta = newText(termtext.Plain(e.Published, human.Long))
+		v.Metadata = newText(termtext.Plain(e.Published, human.Long))
 	}
 	return v
 }
 
-// roleWord is a role for people.
-func roleWord(role recipes.Role) string {
+func roleLabel(role recipes.Role) string {
 	if role == recipes.RoleWaiter {
 		return "waiting"
 	}
@@ -166,16 +165,17 @@ func roleWord(role recipes.Role) string {
 func newItemView(item *recipes.ItemInfo, now time.Time) itemView {
 	v := itemView{
 		ID: newText(item.ID), Key: live.EscapeKey(item.ID), State: string(item.State(now)), Priority: item.Priority,
-		Attempts: item.Attempts, By: ownerText(item.By), At: item.At, Due: item.Due, Dead: newText(item.Dead), Follows: item.Follows,
+		Attempts: item.Attempts, By: newOwnerView(item.By), At: item.At, Due: item.Due, DeadReason: newText(item.Dead), Follows: item.Follows,
 	}
-	if quiet := item.WithoutError(); quiet.Dead != item.Dead && item.LastError != "" { // which says more than Dead
-		v.Dead = newText(quiet.Dead + ": " + item.LastError)
+	// Prefer LastError, which has more detail than the error in Dead.
+	if redacted := item.WithoutError(); redacted.Dead != item.Dead && item.LastError != "" {
+		v.DeadReason = newText(redacted.Dead + ": " + item.LastError)
 	}
 	if termtext.Escape(item.ID) == item.ID {
-		v.Raw = item.ID
+		v.RawID = item.ID
 	}
 	if item.Worker != nil {
-		worker := ownerText(*item.Worker)
+		worker := newOwnerView(*item.Worker)
 		v.Worker = &worker
 	}
 	return v
@@ -183,32 +183,32 @@ func newItemView(item *recipes.ItemInfo, now time.Time) itemView {
 
 func (m detailModel) class() string { return staleClass(m.Stale) }
 
-// all is the address of the page without a limit, from that with one.
-func (m detailModel) all() templ.SafeURL {
-	return templ.SafeURL("?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(m.Wanted.Whole) + "&" + showAll)
+// showAllURL returns the relative URL of the same page without truncated tables.
+func (m detailModel) showAllURL() templ.SafeURL {
+	return templ.SafeURL("?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(m.ErrorFilter.Full) + "&" + showAll)
 }
 
-// waiting is how many wait, listed or not.
-func (m detailModel) waiting() string { return strconv.Itoa(len(m.Waiters())) }
+// waiterCount returns the number of waiters, including those beyond the limit.
+func (m detailModel) waiterCount() string { return strconv.Itoa(len(m.Waiters())) }
 
-// recordTitle heads what is known of finished holds.
-func (m detailModel) recordTitle() string {
+// holdStatsTitle returns the heading of the statistics on completed holds.
+func (m detailModel) holdStatsTitle() string {
 	if m.Kind == recipes.KindElection {
 		return "Completed terms"
 	}
 	return "Completed holds"
 }
 
-// recordEmpty is the empty state below recordTitle.
-func (m detailModel) recordEmpty() string {
+// holdStatsEmpty returns the empty state below holdStatsTitle.
+func (m detailModel) holdStatsEmpty() string {
 	if m.Kind == recipes.KindElection {
 		return "No completed terms yet. A term is counted if the console sees it start and end."
 	}
 	return "No completed holds yet. A hold is counted if the console sees it start and end."
 }
 
-// members is how many members a partition has.
-func (m detailModel) members() (n int) {
+// memberCount returns the number of a partition's members.
+func (m detailModel) memberCount() (n int) {
 	for i := range m.Entries {
 		if m.Role(i) == recipes.RoleMember {
 			n++
@@ -217,16 +217,16 @@ func (m detailModel) members() (n int) {
 	return n
 }
 
-// part is what the parts of entries are, "" for nothing.
-func (m detailModel) part() string {
+// partColumn returns the header of the column for entryView.Part, or "" if the kind has no such column.
+func (m detailModel) partColumn() string {
 	if m.Kind == recipes.KindOnce {
 		return "Key"
 	}
 	return ""
 }
 
-// numbered is what the numbers of entries are, "" for nothing.
-func (m detailModel) numbered() string {
+// numberColumn returns the header of the column for entryView.Number, or "" if the kind has no such column.
+func (m detailModel) numberColumn() string {
 	switch m.Kind {
 	case recipes.KindElection:
 		return "Priority"

@@ -17,7 +17,7 @@ const (
 	// DefaultSpan is the length of the period around an instant, unless the URL specifies one.
 	DefaultSpan = "1h"
 
-	shownActs = 20 // audit entries in the table
+	shownAuditEntries = 20 // audit entries in the table
 	// notObserved explains the shaded parts of a timeline.
 	notObserved = "This console process was not observing the backend during this period, so holds may be missing."
 )
@@ -36,22 +36,22 @@ func (r Renderer) History(v View, h HistoryPage) templ.Component {
 	backend, _ := r.Pages.Model.Backend(v.Backend)
 	m := historyModel{
 		pageModel: r.page("History of " + name.Shown), Name: name, Kind: newKindView(v.Object.Kind), Backend: backend,
-		Object: r.Site.Object(v.Backend, v.Object), Period: h.Requested, Later: h.Continued, seen: h.Coverage,
+		Object: r.Site.Object(v.Backend, v.Object), Period: h.Requested, Continued: h.Continued, coverage: h.Coverage,
 		Query: url.Values{"backend": {v.Backend}, "kind": {string(v.Object.Kind)}, "name": {v.Object.Name}},
 	}
 	for _, hold := range h.Holds {
 		m.Holds = append(m.Holds, newHoldView(hold, r.Now))
 	}
-	for _, a := range h.Acts[:min(len(h.Acts), shownActs)] {
-		m.Acts = append(m.Acts, newAuditEntryView(a))
+	for _, a := range h.Acts[:min(len(h.Acts), shownAuditEntries)] {
+		m.AuditEntries = append(m.AuditEntries, newAuditEntryView(a))
 	}
 	if h.Next != "" {
 		m.Older = base + periodQuery(h.Requested) + "&cursor=" + h.Next
 	}
 	if h.Period.IsSet() {
-		m.Line = newTimeline(h.Period, h.Timeline, h.Acts, r.Now)
-		m.Line.shade(m.gaps(h.Period))
-		m.Itself, m.Moves = base+periodQuery(h.Period), periodLinks(base, h.Period, r.Now)
+		m.Timeline = newTimeline(h.Period, h.Timeline, h.Acts, r.Now)
+		m.Timeline.shade(m.gaps(h.Period))
+		m.Permalink, m.PeriodLinks = base+periodQuery(h.Period), periodLinks(base, h.Period, r.Now)
 	}
 	if h.Instant != nil {
 		m.Instant = describeInstant(h.Instant, v.Object.Kind, h.Coverage, r.Now)
@@ -59,31 +59,31 @@ func (r Renderer) History(v View, h HistoryPage) templ.Component {
 	return historyPage(m)
 }
 
-// historyModel is the page of an object's past.
+// historyModel is the data of an object's history page.
 type historyModel struct {
 	pageModel
-	Name    safeText
-	Kind    kindView
-	Backend live.Backend
-	Object  string // the address of the object's page
-	Query   url.Values
-	Period  history.Period
-	Itself  string // the address that shows the period again
-	Moves   []periodLink
-	Instant sentence // what was at the moment that was asked about
-	Line    *timeline
-	Holds   []holdView
-	Acts    []auditEntryView
-	Older   string // the address of the next page, "" if there is none
-	Later   bool   // it is such a page
+	Name         safeText
+	Kind         kindView
+	Backend      live.Backend
+	Object       string // the URL of the object's page
+	Query        url.Values
+	Period       history.Period
+	Permalink    string // the URL of the displayed period, with absolute times
+	PeriodLinks  []periodLink
+	Instant      sentence // the object's state at the requested instant
+	Timeline     *timeline
+	Holds        []holdView
+	AuditEntries []auditEntryView
+	Older        string // the URL of the next page, or ""
+	Continued    bool   // this is not the first page
 
-	seen history.Coverage
+	coverage history.Coverage
 }
 
-// shown is the period that the page shows, whether it was asked for or not.
-func (m historyModel) shown() history.Period {
-	if m.Line != nil {
-		return m.Line.period
+// shownPeriod returns the displayed period, which is chosen automatically if the request specifies none.
+func (m historyModel) shownPeriod() history.Period {
+	if m.Timeline != nil {
+		return m.Timeline.period
 	}
 	return m.Period
 }
@@ -91,23 +91,23 @@ func (m historyModel) shown() history.Period {
 // A periodLink is a link to another period.
 type periodLink struct{ Title, Href string }
 
-// A holdView is a hold or a wait of the record, for people.
+// A holdView is a recorded hold or wait, ready for display.
 type holdView struct {
-	About        string    // what is before When, such as "after "
-	When         time.Time // zero if that is not known
+	Qualifier    string    // qualifies When, such as "after "
+	When         time.Time // zero if unknown
 	Owner        ownerView
 	Part         safeText
 	Waited, Held string
 	Token        string
-	End          string
+	Outcome      string
 }
 
-// A auditEntryView is what somebody has done by hand.
+// An auditEntryView is an audit entry, ready for display.
 type auditEntryView struct {
-	When time.Time
-	Do   safeText
-	By   ownerView
-	Note string // what was changed, and why
+	When    time.Time
+	Action  safeText
+	By      ownerView
+	Details string // what was changed, and why
 }
 
 // gaps returns the parts of p, up to the present, that the console did not observe.
@@ -115,7 +115,7 @@ func (m historyModel) gaps(p history.Period) []history.Period {
 	if p.Until.After(m.Now) {
 		p.Until = m.Now
 	}
-	return m.seen.Gaps(p)
+	return m.coverage.Gaps(p)
 }
 
 // emptyPeriod explains what it means that the selected period has no holds.
@@ -126,15 +126,15 @@ func (m historyModel) emptyPeriod() string {
 		return "The period is in the future."
 	case len(m.gaps(m.Period)) > 0:
 		return "This console process was not observing the backend during the shaded part of the timeline, so holds may be missing."
-	case !m.seen.Exact:
+	case !m.coverage.Exact:
 		return observed + " " + shortHolds
 	}
 	return observed
 }
 
-// periodLinks are the ways from a period to others.
-func periodLinks(address string, p history.Period, now time.Time) []periodLink {
-	to := func(title string, p history.Period) periodLink { return periodLink{title, address + periodQuery(p)} }
+// periodLinks returns the links that pan and zoom the period. base is the URL of the history page.
+func periodLinks(base string, p history.Period, now time.Time) []periodLink {
+	to := func(title string, p history.Period) periodLink { return periodLink{title, base + periodQuery(p)} }
 	all := []periodLink{to("← Earlier", p.Shift(-0.5))}
 	if p.Until.Before(now) {
 		all = append(all, to("Later →", p.Shift(0.5)))
@@ -142,41 +142,41 @@ func periodLinks(address string, p history.Period, now time.Time) []periodLink {
 	if p.Length() > 10*history.MinPeriod {
 		all = append(all, to("Zoom in", p.Scale(1.0/3)))
 	}
-	return append(all, to("Zoom out", p.Scale(3)), periodLink{"Latest", address})
+	return append(all, to("Zoom out", p.Scale(3)), periodLink{"Latest", base})
 }
 
 func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
-	p := holdView{Owner: ownerText(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), End: human.Escape(statejson.Ending(h), human.Long)}
-	if h.Kind == recipes.KindJob && h.Part != "" { // a run, whose part is its tick
-		p.Part = newText("run for " + h.Part)
+	v := holdView{Owner: newOwnerView(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), Outcome: human.Escape(statejson.Ending(h), human.Long)}
+	if h.Kind == recipes.KindJob && h.Part != "" { // the part of a job's run is its tick
+		v.Part = newText("run for " + h.Part)
 	}
 	if h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
-		p.Token = "≥ " + p.Token
+		v.Token = "≥ " + v.Token
 	}
-	p.About = statejson.When(h, func(t time.Time) string {
-		p.When = t
+	v.Qualifier = statejson.When(h, func(t time.Time) string {
+		v.When = t
 		return ""
 	})
 	h = statejson.AsOf(now, h)
-	p.Waited, p.Held = spans(statejson.Waited(h)), spans(statejson.Held(h))
-	return p
+	v.Waited, v.Held = formatSpan(statejson.Waited(h)), formatSpan(statejson.Held(h))
+	return v
 }
 
 func newAuditEntryView(a recipes.Act) auditEntryView {
-	note := a.Reason
+	details := a.Reason
 	if change := statejson.Change(a); change != "" {
 		if a.Do == recipes.ActAcknowledge {
 			change = "until " + change
 		}
-		if note = change; a.Reason != "" {
-			note += "; reason: " + a.Reason
+		if details = change; a.Reason != "" {
+			details += "; reason: " + a.Reason
 		}
 	}
-	return auditEntryView{When: a.At, Do: newText(string(a.Do)), By: ownerText(a.By), Note: human.Escape(note, human.Long)}
+	return auditEntryView{When: a.At, Action: newText(string(a.Do)), By: newOwnerView(a.By), Details: human.Escape(details, human.Long)}
 }
 
-// spans is how long something has lasted, for people: with its bounds if that is not known exactly.
-func spans(s statejson.Span) string {
+// formatSpan formats a duration, or its bounds if it is not known exactly.
+func formatSpan(s statejson.Span) string {
 	switch {
 	case !s.Known:
 		return ""

@@ -13,21 +13,21 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// itemModel is the page of an item of a queue.
+// itemModel is the data of a work queue item's page.
 type itemModel struct {
 	pageModel
 	Queue    safeText
 	Backend  string
-	Object   string // the address of the queue's page
+	Object   string // the URL of the queue's page
 	ID       safeText
 	Item     itemView
 	Value    string
-	Attempts []attemptView // that have failed, the latest first
-	Refusal  string        // why no more is shown, "" if it is
-	Command  string        // that shows it
+	Attempts []attemptView // failed attempts, newest first
+	Refusal  string        // why the item is not shown, or ""
+	Command  string        // the CLI command that prints the item
 }
 
-// An attemptView is an attempt that has failed.
+// An attemptView is a failed attempt, ready for display.
 type attemptView struct {
 	recipes.Failure
 	Error  safeText
@@ -42,21 +42,21 @@ func (r Renderer) Item(backend, queue, id string, item recipes.QueuedItem[json.R
 		Command: "lockctl queue show " + termtext.ShellWord(queue) + " " + termtext.ShellWord(id),
 	}
 	if refusal == "" {
-		m.Item, m.Value = newItemView(&item.ItemInfo, r.Now), laidOut(item.Raw)
+		m.Item, m.Value = newItemView(&item.ItemInfo, r.Now), formatValue(item.Raw)
 		for _, f := range slices.Backward(item.Failures) {
-			m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), lines(f.Output)})
+			m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), escapeLines(f.Output)})
 		}
 	}
 	return itemPage(m)
 }
 
-// laidOut is JSON to be read, as much of it as a page shows.
-func laidOut(value json.RawMessage) string {
-	return human.Clip(lines(string(termtext.Layout(value, utf8.UTFMax*(maxValue+1)))), maxValue)
+// formatValue indents a JSON value and truncates it to maxValue characters.
+func formatValue(value json.RawMessage) string {
+	return human.Clip(escapeLines(string(termtext.Layout(value, utf8.UTFMax*(maxValue+1)))), maxValue)
 }
 
-// lines are the lines that others have written, made fit to be shown.
-func lines(text string) string {
+// escapeLines escapes untrusted text, but keeps its line breaks and expands its tabs.
+func escapeLines(text string) string {
 	all := strings.Split(strings.TrimRight(strings.ReplaceAll(text, "\r\n", "\n"), "\n"), "\n")
 	for i, line := range all {
 		all[i] = termtext.Escape(strings.ReplaceAll(line, "\t", "    "))

@@ -11,46 +11,46 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// kindView is a kind as it is shown: by a word and by a shape.
+// kindView holds the name and the icon of a kind.
 type kindView struct {
-	Word  safeText
-	Shape string // the ID of the shape, see kindShapes
+	Name safeText
+	Icon string // the ID of a symbol in kindIcons
 }
 
-// knownKinds have shapes of their own.
+// knownKinds lists the kinds that have their own icon.
 var knownKinds = recipes.Kinds()
 
 func newKindView(kind recipes.Kind) kindView {
-	v := kindView{Word: newText(string(kind)), Shape: "kind-lock"}
+	v := kindView{Name: newText(string(kind)), Icon: "kind-lock"}
 	if slices.Contains(knownKinds, kind) {
-		v.Shape = "kind-" + string(kind)
+		v.Icon = "kind-" + string(kind)
 	}
 	return v
 }
 
-// kindsModel is the links that filter the list by kind: those that stand in a row, and the rest, which are in a menu.
-type kindsModel struct{ Row, Rest []kindLink }
+// kindsModel holds the links that filter the list by kind. Links that don't fit in the row go into an overflow menu.
+type kindsModel struct{ Row, Overflow []kindLink }
 
-// maxChips is how many links stand in a row, which has room for that many beside the menu.
+// maxChips is the number of links that fit in the row beside the overflow menu.
 const maxChips = 9
 
 // A kindLink leads to the list of one kind, or of all.
 type kindLink struct {
 	Kind    string // "" for all
-	Name    string // for people
-	Shape   string // "" for all
+	Name    string
+	Icon    string // "" for all
 	Count   int
 	Href    templ.SafeURL
 	Current bool
 }
 
-// newKindsModel has a link for all objects, one for all locks if these are of several
-// kinds, and one for each kind that there is, or that is wanted. Kinds of which there are ten times as many come first, and
-// the wanted one is never in the menu: so links stay where they are while a few objects come and go.
+// newKindsModel returns a link to all objects, a link to all locks if there are several kinds of them, and a link for
+// each kind that exists or is selected. Kinds are sorted by the order of magnitude of their counts, so that the links
+// don't move when a few objects are added or removed. The selected kind is never in the overflow menu.
 func newKindsModel(s Site, count live.Counts, query ListQuery) kindsModel {
-	link := func(kind recipes.Kind, name, shape string, n int) kindLink {
+	link := func(kind recipes.Kind, name, iconID string, n int) kindLink {
 		return kindLink{
-			Kind: string(kind), Name: name, Shape: shape, Count: n, Current: query.Kind == kind,
+			Kind: string(kind), Name: name, Icon: iconID, Count: n, Current: query.Kind == kind,
 			Href: templ.SafeURL(s.query(query.withKind(kind))),
 		}
 	}
@@ -68,7 +68,7 @@ func newKindsModel(s Site, count live.Counts, query ListQuery) kindsModel {
 	for _, kind := range kindOrder(count.Kinds) {
 		if n := count.Kinds[kind]; kind != recipes.KindLock && (n > 0 || kind == query.Kind) {
 			view := newKindView(kind)
-			rest = append(rest, link(kind, view.Word.Shown, view.Shape, n))
+			rest = append(rest, link(kind, view.Name.Shown, view.Icon, n))
 		}
 	}
 	slices.SortStableFunc(rest, func(a, b kindLink) int { return len(strconv.Itoa(b.Count)) - len(strconv.Itoa(a.Count)) })
@@ -80,18 +80,10 @@ func newKindsModel(s Site, count live.Counts, query ListQuery) kindsModel {
 		chosen := rest[at]
 		rest = slices.Insert(slices.Delete(rest, at, at+1), room-1, chosen)
 	}
-	return kindsModel{Row: append(row, rest[:room]...), Rest: rest[room:]}
+	return kindsModel{Row: append(row, rest[:room]...), Overflow: rest[room:]}
 }
 
-// current is the value of aria-current.
-func current(is bool) string {
-	if is {
-		return "true"
-	}
-	return "false"
-}
-
-// kindOrder is the order in which kinds are shown: first those that are known.
+// kindOrder returns the known kinds, followed by the unknown kinds that are present.
 func kindOrder(present map[recipes.Kind]int) []recipes.Kind {
 	kinds := recipes.Kinds()
 	for _, kind := range slices.Sorted(maps.Keys(present)) {
@@ -102,38 +94,35 @@ func kindOrder(present map[recipes.Kind]int) []recipes.Kind {
 	return kinds
 }
 
-// A meter pictures how much of a whole there is: as marks of which some are filled, or
-// as a bar if they are many.
+// A meter shows a fraction as a row of filled and empty marks, or as a bar if Total exceeds maxMarks.
 type meter struct {
-	Full, Whole int
+	Value, Total int
 }
 
-// maxMarks is how many marks a meter has at the most.
 const maxMarks = 12
 
-// filled is how much is shown as full, whatever is said: of a semaphore more permits can be held than there
-// are, when their number was lowered.
-func (m meter) filled() int { return min(max(m.Full, 0), m.Whole) }
+// filled returns Value clamped to [0, Total]. A semaphore can exceed its limit after the limit is lowered.
+func (m meter) filled() int { return min(max(m.Value, 0), m.Total) }
 
 func (m meter) marks() []bool {
-	if m.Whole > maxMarks || m.Whole < 1 {
+	if m.Total > maxMarks || m.Total < 1 {
 		return nil
 	}
-	marks := make([]bool, m.Whole)
+	marks := make([]bool, m.Total)
 	for i := range m.filled() {
 		marks[i] = true
 	}
 	return marks
 }
 
-// A barSegment is a part of a bar of 100 units.
+// A barSegment is a part of a stacked bar that is 100 units wide.
 type barSegment struct {
 	Class    string
 	X, Width string
 	Title    string
 }
 
-// barSegments divides a bar among amounts, each of which is seen if it is above zero.
+// barSegments divides a bar in proportion to the positive amounts. classes holds the CSS class for each amount.
 func barSegments(classes []string, amounts []int) []barSegment {
 	total := 0.0
 	for _, n := range amounts {

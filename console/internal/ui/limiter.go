@@ -11,8 +11,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// allows is what a limiter allows, for people.
-func (v objectView) allows() string {
+// limitText describes a limiter's configured limit.
+func (v objectView) limitText() string {
 	c := v.limiter.Config
 	text := c.Rate.String()
 	if c.Policy == ratelimit.Window {
@@ -25,38 +25,38 @@ func (v objectView) allows() string {
 	return text
 }
 
-// level is how full a limiter is, in hundredths.
+// level returns a limiter's available tokens as a percentage of its limit.
 func (v objectView) level() meter {
 	s := v.limiter
 	if !s.Set {
 		return meter{}
 	}
 	full := 100 * float64(s.Level) / float64(max(s.Config.Limit(), 1))
-	return meter{Full: int(min(max(full, 0), 100)), Whole: 100}
+	return meter{Value: int(min(max(full, 0), 100)), Total: 100}
 }
 
-// A bar of a limiter's chart, in the units of its view box.
+// A trafficBar is a bar of a limiter's traffic chart, in the units of its view box.
 type trafficBar struct {
 	X, Y, Height string
 	Class        string
 	Title        string
 }
 
-const flowHeight = 64
+const trafficHeight = 64
 
-// flowBars are the bars of the chart: what was admitted, and above it what was denied.
-func (m detailModel) flowBars() []trafficBar {
+// trafficBars returns the chart's bars. For each second, the denied tokens are stacked on the admitted tokens.
+func (m detailModel) trafficBars() []trafficBar {
 	admitted, denied := m.Traffic.PerSecond(m.now)
-	most := m.flowMost()
+	peak := m.trafficMax()
 	var bars []trafficBar
 	for i := range admitted {
 		title := fmt.Sprintf("%s ago: %s admitted, %s rejected", time.Duration(live.TrafficSeconds-i)*time.Second, human.Number(admitted[i]), human.Number(denied[i]))
-		low := flowHeight * admitted[i] / most
-		high := flowHeight * denied[i] / most
+		low := trafficHeight * admitted[i] / peak
+		high := trafficHeight * denied[i] / peak
 		for _, bar := range []struct {
 			class      string
 			at, height float64
-		}{{"admitted", flowHeight - low, low}, {"denied", flowHeight - low - high, high}} {
+		}{{"admitted", trafficHeight - low, low}, {"denied", trafficHeight - low - high, high}} {
 			if bar.height > 0 {
 				bars = append(bars, trafficBar{strconv.Itoa(5 * i), decimal(bar.at), decimal(max(bar.height, 0.5)), bar.class, title})
 			}
@@ -65,72 +65,71 @@ func (m detailModel) flowBars() []trafficBar {
 	return bars
 }
 
-// flowMost is what the chart's height stands for: the busiest second, or the rate if that
-// is more.
-func (m detailModel) flowMost() float64 {
+// trafficMax returns the top of the chart's scale: the traffic in the busiest second, or the rate if that is higher.
+func (m detailModel) trafficMax() float64 {
 	admitted, denied := m.Traffic.PerSecond(m.now)
-	most := 1.0
+	peak := 1.0
 	if s := m.limiter; s.Set {
-		most = max(most, float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds())
+		peak = max(peak, float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds())
 	}
 	for i := range admitted {
-		most = max(most, admitted[i]+denied[i])
+		peak = max(peak, admitted[i]+denied[i])
 	}
-	return most
+	return peak
 }
 
-// flowRate is where the chart's line of the rate is, "" if there is none.
-func (m detailModel) flowRate() string {
+// rateLineY returns the y coordinate of the line that marks the configured rate, or "" if there is none.
+func (m detailModel) rateLineY() string {
 	s := m.limiter
 	if !s.Set {
 		return ""
 	}
-	return decimal(flowHeight - flowHeight*float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds()/m.flowMost())
+	return decimal(trafficHeight - trafficHeight*float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds()/m.trafficMax())
 }
 
-func (m detailModel) flowBox() string {
-	return fmt.Sprintf("0 0 %d %d", 5*live.TrafficSeconds, flowHeight)
+func (m detailModel) trafficViewBox() string {
+	return fmt.Sprintf("0 0 %d %d", 5*live.TrafficSeconds, trafficHeight)
 }
 
-// lately is what was admitted and denied a second, in the last five that are whole.
-func (m detailModel) lately() (admitted, denied string) {
+// recentRates returns the tokens that were admitted and denied per second, averaged over the last five full seconds.
+func (m detailModel) recentRates() (admitted, denied string) {
 	a, d := m.Traffic.PerSecond(m.now)
 	var sums [2]float64
-	const over = 5
-	for i := live.TrafficSeconds - 1 - over; i < live.TrafficSeconds-1; i++ {
-		sums[0] += a[i] / over
-		sums[1] += d[i] / over
+	const seconds = 5
+	for i := live.TrafficSeconds - 1 - seconds; i < live.TrafficSeconds-1; i++ {
+		sums[0] += a[i] / seconds
+		sums[1] += d[i] / seconds
 	}
 	return human.Number(sums[0]), human.Number(sums[1])
 }
 
-func (m detailModel) admittedLately() string { a, _ := m.lately(); return a }
-func (m detailModel) deniedLately() string   { _, d := m.lately(); return d }
+func (m detailModel) admittedRate() string { a, _ := m.recentRates(); return a }
+func (m detailModel) deniedRate() string   { _, d := m.recentRates(); return d }
 
-// refusedView is a key that a limiter has refused.
-type refusedView struct {
-	Key            safeText
-	Row, Href      string
-	Lately, Tokens string
+// rejectedKeyView is a row in the table of a limiter's most rejected keys.
+type rejectedKeyView struct {
+	Key           safeText
+	RowKey, Href  string
+	Recent, Total string
 }
 
-func (m detailModel) refused() []refusedView {
-	var views []refusedView
+func (m detailModel) rejectedKeys() []rejectedKeyView {
+	var views []rejectedKeyView
 	for _, r := range m.limiter.Refused {
-		of := recipes.Object{Kind: recipes.KindLimiter, Name: ratelimit.KeyName(m.Object.Name, r.Key)}
-		views = append(views, refusedView{
-			Key: newText(r.Key), Row: "refused-" + live.EscapeKey(r.Key), Href: "?" + objectQuery(m.Backend.Name, of),
-			Lately: strconv.FormatInt(r.Lately(m.now), 10), Tokens: strconv.FormatInt(r.Tokens, 10),
+		object := recipes.Object{Kind: recipes.KindLimiter, Name: ratelimit.KeyName(m.Object.Name, r.Key)}
+		views = append(views, rejectedKeyView{
+			Key: newText(r.Key), RowKey: "refused-" + live.EscapeKey(r.Key), Href: "?" + objectQuery(m.Backend.Name, object),
+			Recent: strconv.FormatInt(r.Lately(m.now), 10), Total: strconv.FormatInt(r.Tokens, 10),
 		})
 	}
 	return views
 }
 
-// processView is a process that has tokens.
+// processView is a row in the table of processes that have leased tokens.
 type processView struct {
-	Key, Out, Demand string
-	Who              safeText
-	Degraded         bool
+	Key, Leased, Demand string
+	Owner               safeText
+	Degraded            bool
 }
 
 func (m detailModel) processes() []processView {
@@ -138,7 +137,7 @@ func (m detailModel) processes() []processView {
 	var views []processView
 	for _, p := range all[:min(len(all), m.limit)] {
 		views = append(views, processView{
-			Key: live.EscapeKey(p.ID), Who: newText(p.Who), Out: strconv.FormatInt(p.Out, 10),
+			Key: live.EscapeKey(p.ID), Owner: newText(p.Who), Leased: strconv.FormatInt(p.Out, 10),
 			Demand: human.Number(float64(p.Demand)), Degraded: p.Degraded,
 		})
 	}

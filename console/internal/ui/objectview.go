@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	maxHosts = 3        // of a group's members that a row names
-	maxValue = 16 << 10 // characters of a register's value that its page shows
+	maxHosts = 3        // member hosts in a group's row
+	maxValue = 16 << 10 // characters of a register's or an item's value on its page
 )
 
-// An objectView is an object as it looks at one moment. What has to be read for that is read once.
+// An objectView is an object at one point in time. It decodes the object's state once, for use by all templates.
 type objectView struct {
 	recipes.Object
 	now     time.Time
-	summary func() safeText // the state in a line
+	summary func() safeText // the state in one line
 
-	job     job.State       // what is known of a job; nothing if what is stored can't be read
-	limiter ratelimit.State // the same of a limiter
-	leader  election.Leader // of an election
-	led     bool            // there is a leader
-	tally   []int           // how many items of a queue are in each of itemStates
+	job        job.State       // zero if the stored state is malformed
+	limiter    ratelimit.State // zero if the stored state is malformed
+	leader     election.Leader
+	hasLeader  bool
+	itemCounts []int // a queue's items by state, in the order of itemStates
 }
 
 func newObjectView(o recipes.Object, now time.Time) objectView {
@@ -48,72 +48,71 @@ func newObjectView(o recipes.Object, now time.Time) objectView {
 			v.limiter = s
 		}
 	case recipes.KindElection:
-		v.leader, v.led = election.LeaderOf(v.Object)
+		v.leader, v.hasLeader = election.LeaderOf(v.Object)
 	case recipes.KindQueue:
 		counts := recipes.QueueState{Items: v.items()}.Count(now)
 		for _, state := range itemStates() {
-			v.tally = append(v.tally, counts[state])
+			v.itemCounts = append(v.itemCounts, counts[state])
 		}
 	}
 	return v
 }
 
-// family is the kind as far as the layout goes.
+// family returns the family of the object's kind, which selects the layout.
 func (v objectView) family() recipes.Kind { return v.Kind.Family() }
 
-// word is the state in a word.
-func (v objectView) word() string { return statejson.Word(v.Object) }
+// backendStateLabel returns the state as one word, which is also used in CSS classes.
+func (v objectView) stateWord() string { return statejson.Word(v.Object) }
 
-// label is the state as people say it.
-func (v objectView) label() string {
+// stateLabel returns the state for display.
+func (v objectView) stateLabel() string {
 	if v.Kind != recipes.KindElection {
-		return v.word()
+		return v.stateWord()
 	}
-	if v.led {
+	if v.hasLeader {
 		return "has leader"
 	}
 	return "no leader"
 }
 
-// head is who holds the lock, or is the first in line for it.
-func (v objectView) head() ownerView { return ownerOf(v.Entries[0]) }
+// firstOwner returns the owner of the first entry, which must exist.
+func (v objectView) firstOwner() ownerView { return entryOwner(v.Entries[0]) }
 
-// more is how many others hold it too.
-func (v objectView) more() int { return v.Holding - 1 }
+// otherHolders returns the number of holders besides the first.
+func (v objectView) otherHolders() int { return v.Holding - 1 }
 
 func (v objectView) shared() bool { return len(v.Entries) > 0 && v.Entries[0].Shared }
 
-// proclaimed is what the leader of an election has said.
-func (v objectView) proclaimed() safeText { return newText(v.leader.Value) }
+// leaderValue returns the value that an election's leader has published.
+func (v objectView) leaderValue() safeText { return newText(v.leader.Value) }
 
-// permits are those of a semaphore that are held, of all. It has no whole if there is no
-// limit.
+// permits returns a semaphore's held permits out of its limit. Total is 0 if no limit is stored.
 func (v objectView) permits() meter {
 	m := meter{}
 	if s, ok := v.State.(recipes.SemaphoreState); ok {
-		m.Whole = s.Limit
+		m.Total = s.Limit
 	}
 	for _, e := range v.Holders() {
-		m.Full += e.Permits
+		m.Value += e.Permits
 	}
 	return m
 }
 
-// counted is how far a latch was counted down.
-func (v objectView) counted() meter {
+// latchProgress returns how far a latch has been counted down.
+func (v objectView) latchProgress() meter {
 	s, _ := v.State.(recipes.LatchState)
-	return meter{Full: s.Count - s.Left, Whole: s.Count}
+	return meter{Value: s.Count - s.Left, Total: s.Count}
 }
 
-func (v objectView) open() bool { return v.word() == "open" }
+func (v objectView) open() bool { return v.stateWord() == "open" }
 
-// inside is how many of a round are inside.
-func (v objectView) inside() meter {
+// roundProgress returns how many of a double barrier's participants are still in the current round.
+func (v objectView) roundProgress() meter {
 	s, _ := v.State.(recipes.DoubleBarrierState)
-	return meter{Full: v.Holding, Whole: s.Count}
+	return meter{Value: v.Holding, Total: s.Count}
 }
 
-// hosts are some of the members' hosts.
+// hosts returns the distinct hosts of a group's first maxHosts members.
 func (v objectView) hosts() []safeText {
 	var hosts []safeText
 	for _, e := range v.Entries[:min(maxHosts, len(v.Entries))] {
@@ -124,13 +123,12 @@ func (v objectView) hosts() []safeText {
 	return hosts
 }
 
-// items are those of a queue.
 func (v objectView) items() []*recipes.ItemInfo {
 	s, _ := v.State.(recipes.QueueState)
 	return s.Items
 }
 
-// pause is that of a queue, nil if it is not paused.
+// pause returns a queue's pause, or nil if the queue is not paused.
 func (v objectView) pause() *recipes.QueuePause {
 	if s, _ := v.State.(recipes.QueueState); s.Paused(v.now) {
 		return s.Pause
@@ -138,32 +136,32 @@ func (v objectView) pause() *recipes.QueuePause {
 	return nil
 }
 
-// stocked is the summary of a queue's items.
-func (v objectView) stocked() safeText {
+// itemSummary summarizes a queue's items, without mentioning a pause.
+func (v objectView) itemSummary() safeText {
 	return newText(statejson.Summary(recipes.Object{Kind: v.Kind, State: recipes.QueueState{Items: v.items()}}, v.now))
 }
 
-// itemStates are the states of a queue's items, in the order in which they are shown.
+// itemStates returns the states of a queue's items in display order.
 func itemStates() []recipes.ItemState {
 	return []recipes.ItemState{recipes.ItemReady, recipes.ItemDelayed, recipes.ItemTaken, recipes.ItemDead}
 }
 
-// stock divides a bar among the states of a queue's items.
-func (v objectView) stock() []barSegment {
+// itemSegments divides a bar among the states of a queue's items.
+func (v objectView) itemSegments() []barSegment {
 	var classes []string
 	for _, state := range itemStates() {
 		classes = append(classes, string(state))
 	}
-	return barSegments(classes, v.tally)
+	return barSegments(classes, v.itemCounts)
 }
 
-// value is what a register or a counter has, in one line.
+// value returns the value of a register or counter as one line.
 func (v objectView) value() safeText {
 	s, _ := v.State.(recipes.RegisterState)
 	return newText(s.Value)
 }
 
-// document is what a register has, laid out to be read: as much of it as its page shows.
+// document returns a register's value, indented and truncated to maxValue characters.
 func (v objectView) document() string {
 	s, _ := v.State.(recipes.RegisterState)
 	lines := strings.Split(string(termtext.Layout(s.Value, utf8.UTFMax*(maxValue+1))), "\n")
@@ -173,19 +171,19 @@ func (v objectView) document() string {
 	return human.Clip(strings.Join(lines, "\n"), maxValue)
 }
 
-// keys are those of a Once whose results are recorded.
+// keys returns the keys for which a Once has recorded a result.
 func (v objectView) keys() []string {
 	s, _ := v.State.(recipes.OnceState)
 	return s.Keys
 }
 
-// written says who wrote what is stored.
+// written returns the author, time and version of the stored state.
 func (v objectView) written() recipes.Written {
 	w, _ := recipes.WrittenOf(v.State)
 	return w
 }
 
-// round is the number of a double barrier's latest round.
+// round returns the number of a double barrier's latest round.
 func (v objectView) round() string {
 	s, _ := v.State.(recipes.DoubleBarrierState)
 	return fmt.Sprint(s.Round)

@@ -45,14 +45,14 @@ func (f fixture) problems() string {
 	return regexp.MustCompile(` (Acknowledge|Change) \S+`).ReplaceAllString(textOf(f.part("needs")), "")
 }
 
-// after advances the clock, evaluates the rules and returns the problems.
-func (f fixture) after(d time.Duration) string {
+// evaluateAfter advances the clock, evaluates the rules and returns the problems.
+func (f fixture) evaluateAfter(d time.Duration) string {
 	f.Clock = f.Clock.Add(d)
 	f.alerts.Evaluate()
 	return f.problems()
 }
 
-func TestReplaysWhatChanged(t *testing.T) {
+func TestSinceReturnsOnlyChangedRows(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	for _, name := range []string{"a", "b", "c"} {
@@ -66,26 +66,26 @@ func TestReplaysWhatChanged(t *testing.T) {
 	h.Hold("a", "2")
 	u := h.list(base)
 	require.False(t, u.Full)
-	require.Equal(t, []string{"a", "c"}, livetest.Names(u.Rows), "each lock once, however often it changed")
-	require.NotContains(t, string(h.pages.Row(u.Rows[1])), "html", "a lock that is free is a row that is gone")
+	require.Equal(t, []string{"a", "c"}, livetest.Names(u.Rows), "each changed lock should appear once")
+	require.NotContains(t, string(h.pages.Row(u.Rows[1])), "html", "a released lock should be sent as a removed row")
 
-	require.True(t, h.list(0).Full, "a page that knows nothing gets everything")
-	require.True(t, h.list(u.Revision+1).Full, "a page from the future knows nothing")
-	require.Equal(t, []string{"b", "a"}, livetest.Names(h.list(0).Rows), "everything has no free locks")
+	require.True(t, h.list(0).Full, "revision 0 should get the full content")
+	require.True(t, h.list(u.Revision+1).Full, "a future revision should get the full content")
+	require.Equal(t, []string{"b", "a"}, livetest.Names(h.list(0).Rows), "the full content should omit free locks")
 }
 
-func TestRendersOnce(t *testing.T) {
+func TestRowsAndPartsAreRenderedOnce(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	h.Hold("a", "1")
 	first, second := h.pages.Row(h.list(0).Rows[0]), h.pages.Row(h.list(0).Rows[0])
 	require.Same(t, &first[0], &second[0])
-	sum := func(u Content) *Part { return u.Parts[len(u.Parts)-2] }
-	one, two := sum(h.list(0)), sum(h.list(0))
+	kindsPart := func(u Content) *Part { return u.Parts[len(u.Parts)-2] }
+	one, two := kindsPart(h.list(0)), kindsPart(h.list(0))
 	require.Same(t, &one.JSON()[0], &two.JSON()[0])
 }
 
-func TestMarksWhatMayBeOutOfDate(t *testing.T) {
+func TestRowsAreStaleWhileBackendIsUnreachable(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	h.Hold("a", "1")
@@ -102,9 +102,9 @@ func TestMarksWhatMayBeOutOfDate(t *testing.T) {
 	require.Equal(t, live.StateLost, h.Backends()[0].State)
 	again := h.Revision()
 	h.Lost(errors.New("no\x1b[31m route"))
-	require.Equal(t, again, h.Revision(), "no news")
+	require.Equal(t, again, h.Revision(), "the same error should not create a revision")
 
-	h.Hold("a", "2") // told while the watch catches up
+	h.Hold("a", "2") // arrives while the watch catches up
 	h.Synced()
 	u = h.list(again)
 	require.ElementsMatch(t, []string{"a", "b"}, livetest.Names(u.Rows))
@@ -114,7 +114,7 @@ func TestMarksWhatMayBeOutOfDate(t *testing.T) {
 	require.Equal(t, live.StateLive, h.Backends()[0].State)
 }
 
-func TestSummary(t *testing.T) {
+func TestSummaryShowsTotalsAndLongestHold(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	h.Hold("older", "1", "2", "3")
@@ -130,8 +130,7 @@ func TestSummary(t *testing.T) {
 	require.Contains(t, html, `name=newer"`)
 }
 
-// TestSummaryOfPassingLocks: that elections are held for long is no news.
-func TestSummaryOfPassingLocks(t *testing.T) {
+func TestLongestHoldExcludesElectionsAndJobs(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	for kind, since := range map[recipes.Kind]time.Duration{recipes.KindElection: 3, recipes.KindJob: 2, recipes.KindMutex: 1} {
@@ -146,104 +145,102 @@ func TestSummaryOfPassingLocks(t *testing.T) {
 	require.Contains(t, html, "name=a-mutex")
 }
 
-// TestSendsNoRowForAChart: the chart of a busy limiter moves every second, on its own page.
-func TestSendsNoRowForAChart(t *testing.T) {
+// The chart of a busy limiter changes every second, but it appears only on the limiter's own page.
+func TestChartUpdateDoesNotResendRow(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	h.Apply(livetest.Limiter(1, 0))
 	h.Clock = h.Clock.Add(time.Second)
 	h.Apply(livetest.Limiter(2, 0))
-	own := View{Backend: "etcd", Object: recipes.Object{Kind: recipes.KindLimiter, Name: "api"}}
-	base := h.Object(own.Backend, own.Object).RowRevision
-	require.Eventually(t, func() bool { return h.Object(own.Backend, own.Object).Revision > base }, time.Minute, 10*time.Millisecond)
+	view := View{Backend: "etcd", Object: recipes.Object{Kind: recipes.KindLimiter, Name: "api"}}
+	base := h.Object(view.Backend, view.Object).RowRevision
+	require.Eventually(t, func() bool { return h.Object(view.Backend, view.Object).Revision > base }, time.Minute, 10*time.Millisecond)
 	require.True(t, h.list(base).Empty())
-	u := h.pages.Since(own, base)
+	u := h.pages.Since(view, base)
 	require.Len(t, u.Parts, 1)
-	require.Equal(t, []string{"api"}, livetest.Names(h.list(base-1).Rows), "who does not know the last row gets it")
+	require.Equal(t, []string{"api"}, livetest.Names(h.list(base-1).Rows), "a client that lacks the latest row should get it")
 }
 
-// TestKnowsWhatItDoesNotKnow: that there is no such lock is known of a live backend alone.
-func TestKnowsWhatItDoesNotKnow(t *testing.T) {
+func TestAbsentLockIsUnknownWhileBackendIsUnreachable(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	free := View{Backend: "etcd", Object: recipes.Object{Kind: recipes.KindMutex, Name: "free"}}
-	said := func(u Content) string { return string(u.Parts[len(u.Parts)-1].HTML()) }
-	require.Contains(t, said(h.pages.Since(free, 0)), "This console has not seen any mutex with this name.")
+	body := func(u Content) string { return string(u.Parts[len(u.Parts)-1].HTML()) }
+	require.Contains(t, body(h.pages.Since(free, 0)), "This console has not seen any mutex with this name.")
 	base := h.Revision()
 	h.Lost(errors.New("gone"))
-	require.Contains(t, said(h.pages.Since(free, 0)), "The holder of this lock is unknown.")
+	require.Contains(t, body(h.pages.Since(free, 0)), "The holder of this lock is unknown.")
 	u := h.pages.Since(free, base)
-	require.Contains(t, said(u), "The holder of this lock is unknown.")
+	require.Contains(t, body(u), "The holder of this lock is unknown.")
 }
 
 func TestProblemsOnListPage(t *testing.T) {
 	t.Parallel()
-	j := newFixture(t)
-	require.Equal(t, "No problems found so far, but some checks are incomplete.", j.problems(), "nobody has looked")
-	require.Equal(t, "No problems need attention.", j.after(0))
+	h := newFixture(t)
+	require.Equal(t, "No problems found so far, but some checks are incomplete.", h.problems(), "before the first evaluation")
+	require.Equal(t, "No problems need attention.", h.evaluateAfter(0))
 	for i := range enoughHolds {
-		j.Hold("deploy", fmt.Sprint("x", i))
-		j.Clock = j.Clock.Add(14 * time.Second)
-		j.Hold("deploy")
+		h.Hold("deploy", fmt.Sprint("x", i))
+		h.Clock = h.Clock.Add(14 * time.Second)
+		h.Hold("deploy")
 	}
-	j.Hold("deploy", "1", "2", "3")
-	j.Hold("<other>", "4")
+	h.Hold("deploy", "1", "2", "3")
+	h.Hold("<other>", "4")
 	const deploy = "warning: deploy held for since 1 Mar 12:01:10 UTC by prog-1 on web-1 , 2 waiting, the longest for since 1 Mar 11:00:00 UTC ; a typical hold lasts 14 s"
-	require.Equal(t, deploy, j.after(0))
+	require.Equal(t, deploy, h.evaluateAfter(0))
 	const other = "warning: &lt;other&gt; held for since 1 Mar 12:01:10 UTC by prog-4 on web-1"
-	require.Equal(t, other+" "+deploy, j.after(5*time.Hour))
+	require.Equal(t, other+" "+deploy, h.evaluateAfter(5*time.Hour))
 
-	j.Hold("deploy") // the page need not wait for the evaluator
-	require.Equal(t, other, j.problems())
+	h.Hold("deploy") // the page need not wait for the evaluator
+	require.Equal(t, other, h.problems())
 }
 
-// TestProblemsAreFilteredPerScope: people are shown the problems of what they may see, also those whose page is opened later.
+// The scope's pages are created after the evaluation, and must still show its problems.
 func TestProblemsAreFilteredPerScope(t *testing.T) {
 	t.Parallel()
-	j := newFixture(t)
-	j.Hold("billing/a", "1")
-	j.Hold("deploy", "1")
-	j.after(5 * time.Hour)
-	theirs := fixture{Fixture: livetest.New(t)}
-	theirs.pages = NewPages(theirs.Model, Config{Alerts: j.alerts, Shows: func(p problems.Problem) bool { return p.Name == "billing/a" }})
-	theirs.Hold("billing/a", "1")
-	require.Contains(t, theirs.problems(), "billing/a held")
-	require.NotContains(t, theirs.problems(), "deploy")
-	j.Hold("billing/a")
-	require.Contains(t, j.after(time.Second), "deploy")
-	require.Equal(t, "No problems need attention.", theirs.problems())
+	h := newFixture(t)
+	h.Hold("billing/a", "1")
+	h.Hold("deploy", "1")
+	h.evaluateAfter(5 * time.Hour)
+	scoped := fixture{Fixture: livetest.New(t)}
+	scoped.pages = NewPages(scoped.Model, Config{Alerts: h.alerts, Shows: func(p problems.Problem) bool { return p.Name == "billing/a" }})
+	scoped.Hold("billing/a", "1")
+	require.Contains(t, scoped.problems(), "billing/a held")
+	require.NotContains(t, scoped.problems(), "deploy")
+	h.Hold("billing/a")
+	require.Contains(t, h.evaluateAfter(time.Second), "deploy")
+	require.Equal(t, "No problems need attention.", scoped.problems())
 }
 
-// TestAcknowledgementsEnd with what they are of.
-func TestAcknowledgementsEnd(t *testing.T) {
+func TestAcknowledgementEndsWithItsHold(t *testing.T) {
 	t.Parallel()
-	j := newFixture(t)
+	h := newFixture(t)
 	acknowledge := func() {
-		j.alerts.ApplyActs("etcd", []recipes.Act{{
+		h.alerts.ApplyActs("etcd", []recipes.Act{{
 			Do: recipes.ActAcknowledge, Kind: recipes.KindLock, Name: "deploy", Part: "lock-held", Reason: "why", By: recipes.Owner{Program: "app", Host: "a"},
-			At: j.Clock, After: j.Clock.Add(100 * time.Hour).Format(time.RFC3339),
+			At: h.Clock, After: h.Clock.Add(100 * time.Hour).Format(time.RFC3339),
 		}})
 	}
-	j.Hold("deploy", "1")
-	require.Contains(t, j.after(5*time.Hour), "warning: deploy")
+	h.Hold("deploy", "1")
+	require.Contains(t, h.evaluateAfter(5*time.Hour), "warning: deploy")
 	acknowledge()
-	require.Contains(t, j.problems(), "No problems need attention. 1 acknowledged warning: deploy")
-	require.Contains(t, j.after(time.Hour), "No problems need attention. 1 acknowledged")
-	j.Hold("deploy")
-	require.Equal(t, "No problems need attention.", j.after(time.Second))
-	j.Hold("deploy", "2")
-	j.after(2 * time.Minute)
-	require.Regexp(t, "^warning: deploy", j.after(5*time.Hour), "another hold")
+	require.Contains(t, h.problems(), "No problems need attention. 1 acknowledged warning: deploy")
+	require.Contains(t, h.evaluateAfter(time.Hour), "No problems need attention. 1 acknowledged")
+	h.Hold("deploy")
+	require.Equal(t, "No problems need attention.", h.evaluateAfter(time.Second))
+	h.Hold("deploy", "2")
+	h.evaluateAfter(2 * time.Minute)
+	require.Regexp(t, "^warning: deploy", h.evaluateAfter(5*time.Hour), "the acknowledgement should not cover the next hold")
 
-	// A console that is started again is told what was said before, of this hold and of the one before.
+	// A restarted console replays the acknowledgement, which applies only if it was made during the current hold.
 	for held, want := range map[time.Duration]string{5 * time.Hour: "No problems need attention. 1 acknowledged", 10 * time.Hour: "warning: deploy"} {
-		again := newFixture(t)
-		again.Clock = livetest.Noon.Add(held)
+		restarted := newFixture(t)
+		restarted.Clock = livetest.Noon.Add(held)
 		acknowledged := livetest.Noon.Add(5 * time.Hour)
-		again.Hold("deploy", "1")
-		again.alerts.ApplyActs("etcd", []recipes.Act{{
+		restarted.Hold("deploy", "1")
+		restarted.alerts.ApplyActs("etcd", []recipes.Act{{
 			Do: recipes.ActAcknowledge, Kind: recipes.KindMutex, Name: "deploy", Part: "lock-held", At: acknowledged, After: acknowledged.Add(100 * time.Hour).Format(time.RFC3339),
 		}})
-		require.Contains(t, again.after(5*time.Hour), want)
+		require.Contains(t, restarted.evaluateAfter(5*time.Hour), want)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// partitionView is a partition on its own page.
+// partitionView is the data of a partition's page.
 type partitionView struct {
-	Members []memberView
-	Hidden  int // members beyond those
-	Total   int // shards, by what the members say
-	Owned   int
-	Moving  []handoverView // shards that somebody waits for
-	Unseen  int            // others beyond those
+	Members     []memberView
+	MoreMembers int // members beyond the limit
+	Total       int // the number of shards, according to the members
+	Owned       int
+	Moving      []handoffView // shards that another member is waiting for
+	MoreMoving  int           // moving shards beyond the limit
 }
 
 // memberView is a member with its shards.
@@ -28,50 +28,50 @@ type memberView struct {
 	Weight  int
 	Leaving bool
 	Count   int
-	Shards  safeText // their numbers, as ranges
+	Shards  safeText // the shard numbers, as ranges
 }
 
-// handoverView is a shard that goes from one member to another.
-type handoverView struct {
+// handoffView is a shard that is moving from one member to another.
+type handoffView struct {
 	Shard    safeText
 	Key      string
 	From, To safeText
 }
 
-// partition is the partition that the entries tell of. Each entry is read once, and made ready to be
-// shown only if it is.
+// partition builds the view from the object's entries. It decodes each entry once, and formats only the entries that
+// are shown.
 func (m detailModel) partition() partitionView {
 	v := partitionView{}
 	shards := map[string][]int{}  // by member
 	owners := map[string]string{} // the members' names, by shard
-	said := make([]recipes.PartitionMember, len(m.Entries))
-	key := func(i int) string { return m.Entries[i].Session + "/" + said[i].Name }
+	members := make([]recipes.PartitionMember, len(m.Entries))
+	key := func(i int) string { return m.Entries[i].Session + "/" + members[i].Name }
 	for i, e := range m.Entries {
-		said[i], _ = recipes.PartitionMemberOf(e)
+		members[i], _ = recipes.PartitionMemberOf(e)
 		if m.Role(i) == recipes.RoleOwner {
-			number, _ := strconv.Atoi(e.Part) // what is none counts as one more
+			number, _ := strconv.Atoi(e.Part) // a malformed number still counts as a shard
 			shards[key(i)] = append(shards[key(i)], number)
-			owners[e.Part] = said[i].Name
+			owners[e.Part] = members[i].Name
 			v.Owned++
 		}
 	}
 	for i, e := range m.Entries {
 		switch role := m.Role(i); {
 		case role == recipes.RoleMember && len(v.Members) == m.limit:
-			v.Hidden++
+			v.MoreMembers++
 		case role == recipes.RoleMember:
 			if v.Total == 0 {
-				v.Total = said[i].Shards // of the first, with whom the others agree
+				v.Total = members[i].Shards // all members agree with the first
 			}
 			v.Members = append(v.Members, memberView{
-				entryView: newEntryView(m.Object, i, e), Member: newText(said[i].Name), Weight: said[i].Weight, Leaving: said[i].Leaving,
-				Count: len(shards[key(i)]), Shards: newText(ranges(shards[key(i)])),
+				entryView: newEntryView(m.Object, i, e), Member: newText(members[i].Name), Weight: members[i].Weight, Leaving: members[i].Leaving,
+				Count: len(shards[key(i)]), Shards: newText(formatRanges(shards[key(i)])),
 			})
 		case role == recipes.RoleWaiter && len(v.Moving) == m.limit:
-			v.Unseen++
+			v.MoreMoving++
 		case role == recipes.RoleWaiter:
-			v.Moving = append(v.Moving, handoverView{
-				Shard: newText(e.Part), Key: "shard-" + live.EscapeKey(e.Part), From: newText(owners[e.Part]), To: newText(said[i].Name),
+			v.Moving = append(v.Moving, handoffView{
+				Shard: newText(e.Part), Key: "shard-" + live.EscapeKey(e.Part), From: newText(owners[e.Part]), To: newText(members[i].Name),
 			})
 		}
 	}
@@ -79,8 +79,8 @@ func (m detailModel) partition() partitionView {
 	return v
 }
 
-// ranges are numbers as people write them: "0–3, 7". Of very many it has more than a text shows, and not all.
-func ranges(numbers []int) string {
+// formatRanges sorts numbers and formats them like "0–3, 7". It stops once the result is longer than a safeText can be.
+func formatRanges(numbers []int) string {
 	slices.Sort(numbers)
 	var b strings.Builder
 	for i := 0; i < len(numbers) && b.Len() <= utf8.UTFMax*human.Long; {

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/a-h/templ"
 
@@ -185,7 +184,7 @@ func (p *Pages) newProblemView(g alerts.Group, s *live.Snapshot) problemView {
 
 // describeAcknowledgement states who acknowledged a problem, why, and until when.
 func describeAcknowledgement(a problems.Acknowledgement) sentence {
-	return sentence{}.say("acknowledged by ").person(a.By).say(" (reason: ").quote(a.Reason).say("); expires ").in(a.Until)
+	return sentence{}.text("acknowledged by ").person(a.By).text(" (reason: ").quote(a.Reason).text("); expires ").in(a.Until)
 }
 
 // describeProblem returns the text of a problem's rule, followed by its age.
@@ -196,9 +195,9 @@ func describeProblem(p problems.Problem, event bool) sentence {
 	case p.Since.IsZero():
 		return s
 	case event:
-		return s.say(" (").ago(p.Since).say(")")
+		return s.text(" (").ago(p.Since).text(")")
 	}
-	return s.say(" (ongoing ").since(p.Since).say(")")
+	return s.text(" (ongoing ").since(p.Since).text(")")
 }
 
 // describeContention names a lock's oldest holder, and adds its waiters and the typical duration of a hold.
@@ -210,22 +209,19 @@ func describeContention(o recipes.Object, holds live.Holds) sentence {
 		}
 	}
 	since := o.HoldingSince[longest]
-	s := sentence{}.say("held ").since(since).say(" by ").owner(o.Entries[longest])
+	s := sentence{}.text("held ").since(since).text(" by ").owner(o.Entries[longest])
 	if others := o.Holding - 1; others > 0 {
-		s = s.say(" and %d more", others)
+		s = s.text(" and %d more", others)
 	}
-	var waited time.Time // if that is longer than the hold
 	if waiters := o.Waiters(); len(waiters) > 0 {
-		s = s.say(", %d waiting", len(waiters))
-		if first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) }); first.Since.Before(since) {
-			waited = first.Since
+		s = s.text(", %d waiting", len(waiters))
+		first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) })
+		if !first.Since.IsZero() && first.Since.Before(since) { // the wait is longer than the hold
+			s = s.text(", the longest ").since(first.Since)
 		}
 	}
-	if !waited.IsZero() {
-		s = s.say(", the longest ").since(waited)
-	}
 	if len(holds.Recent) >= enoughHolds {
-		s = s.say("; a typical hold lasts %s", strings.Replace(human.Duration(holds.Quantile(0.5)), ".0 ", " ", 1))
+		s = s.text("; a typical hold lasts %s", strings.Replace(human.Duration(holds.Quantile(0.5)), ".0 ", " ", 1))
 	}
 	return s
 }

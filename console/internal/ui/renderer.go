@@ -78,8 +78,8 @@ func (m pageModel) part(id string) templ.Component {
 // asset returns the URL of a static file.
 func (m pageModel) asset(name string) string { return m.Site.Base + m.Assets.Path(name) }
 
-// up returns the URL of the list.
-func (m pageModel) up() templ.SafeURL { return templ.SafeURL(m.Site.query(m.List)) }
+// listURL returns the URL of the list.
+func (m pageModel) listURL() templ.SafeURL { return templ.SafeURL(m.Site.query(m.List)) }
 
 // A backendLink leads to the list of one backend, or of all backends if Name is empty.
 type backendLink struct {

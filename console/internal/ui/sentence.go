@@ -9,32 +9,32 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A sentence says for people how something is. Its moments go on while it is shown.
+// A sentence is a description that mixes fixed text, untrusted text and times that the browser keeps up to date.
 type sentence []phrase
 
-// A phrase is words of ours, with their spaces; or one of the others.
+// A phrase is one element of a sentence. Only one of Text, Quote, For, Ago, In and On is set.
 type phrase struct {
-	Words string
-	Quote safeText  // what others have written
-	Who   bool      // Quote is who it is about
-	Title string    // more about Quote
-	Href  string    // a page about Quote
-	For   time.Time // since when something goes on
-	Ago   time.Time // when it was
-	In    time.Time // when it will be
-	Soon  string    // before In, as long as that is to come
-	On    time.Time // when it was, on the clock
+	Text     string    // fixed text, including its surrounding spaces
+	Quote    safeText  // untrusted text
+	IsActor  bool      // Quote names a process or a user, and is emphasized
+	Title    string    // the tooltip for Quote
+	Href     string    // the URL that Quote links to
+	For      time.Time // shown as "for 5 s"
+	Ago      time.Time // shown as "5 s ago"
+	In       time.Time // shown as "in 5 s"
+	InPrefix string    // precedes In until that time has passed
+	On       time.Time // shown as a date and time
 }
 
-func (s sentence) say(format string, args ...any) sentence {
-	return append(s, phrase{Words: fmt.Sprintf(format, args...)})
+func (s sentence) text(format string, args ...any) sentence {
+	return append(s, phrase{Text: fmt.Sprintf(format, args...)})
 }
 
 func (s sentence) quote(words string) sentence { return append(s, phrase{Quote: newText(words)}) }
 
 func (s sentence) since(t time.Time) sentence {
 	if t.IsZero() {
-		return s.say("for an unknown time")
+		return s.text("for an unknown time")
 	}
 	return append(s, phrase{For: t})
 }
@@ -42,103 +42,103 @@ func (s sentence) since(t time.Time) sentence {
 func (s sentence) ago(t time.Time) sentence { return append(s, phrase{Ago: t}) }
 func (s sentence) in(t time.Time) sentence  { return append(s, phrase{In: t}) }
 
-// due is for a moment that can pass without what is to happen: it is overdue then.
-func (s sentence) due(t time.Time) sentence { return append(s, phrase{In: t, Soon: "due "}) }
+// due appends a future time that is shown as overdue once it has passed.
+func (s sentence) due(t time.Time) sentence { return append(s, phrase{In: t, InPrefix: "due "}) }
 
 func (s sentence) on(t time.Time) sentence { return append(s, phrase{On: t}) }
 
-// plain is the sentence as a text, without its moments.
+// plain returns the sentence as plain text, without its times.
 func (s sentence) plain() string {
 	var words []string
 	for _, p := range s {
-		words = append(words, p.Words+p.Quote.Whole)
+		words = append(words, p.Text+p.Quote.Full)
 	}
 	return strings.Join(strings.Fields(strings.Join(words, "")), " ")
 }
 
-// owner names who has something or waits for it.
-func (s sentence) owner(e recipes.Entry) sentence { return s.process(ownerOf(e)) }
+// owner appends the owner of an entry.
+func (s sentence) owner(e recipes.Entry) sentence { return s.process(entryOwner(e)) }
 
-// process names a program, where it runs, and what it says that it is doing.
+// process appends an owner's program, host and label.
 func (s sentence) process(o ownerView) sentence {
-	if o.Other {
-		if s = s.say("another program"); !o.Foreign.empty() {
-			s = append(s.say(" ("), phrase{Quote: o.Foreign}).say(")")
+	if o.Foreign {
+		if s = s.text("another program"); !o.RawValue.empty() {
+			s = append(s.text(" ("), phrase{Quote: o.RawValue}).text(")")
 		}
 		return s
 	}
 	if o.Program.empty() {
-		s = s.say("an unknown program")
+		s = s.text("an unknown program")
 	} else {
-		s = append(s, phrase{Quote: o.Program, Who: true, Title: o.Program.Whole, Href: o.Href})
+		s = append(s, phrase{Quote: o.Program, IsActor: true, Title: o.Program.Full, Href: o.Href})
 	}
 	if !o.Host.empty() {
-		s = append(s.say(" on "), phrase{Quote: o.Host})
+		s = append(s.text(" on "), phrase{Quote: o.Host})
 	}
 	if !o.Label.empty() {
-		s = append(s.say(" ("), phrase{Quote: o.Label}).say(")")
+		s = append(s.text(" ("), phrase{Quote: o.Label}).text(")")
 	}
 	return s
 }
 
-// person names who has done something: people are known by their names.
+// person appends the user who performed an action, or the full owner if the user name is unknown.
 func (s sentence) person(o recipes.Owner) sentence {
 	name := newText(o.User)
 	if name.empty() {
 		name = newText(o.String())
 	}
-	return append(s, phrase{Quote: name, Who: true, Title: newText(o.String()).Whole})
+	return append(s, phrase{Quote: name, IsActor: true, Title: newText(o.String()).Full})
 }
 
-// next appends a sentence about the waiters of a lock, or the other candidates of an election.
-func (m detailModel) next(s sentence) sentence {
+// describeWaiters appends a sentence about the waiters of a lock, or the other candidates of an election.
+func (m detailModel) describeWaiters(s sentence) sentence {
 	waiting, election := m.Waiters(), m.Kind == recipes.KindElection
 	switch {
 	case m.Backend.Leases && election:
-		return s.say(" The other candidates are unknown because this store does not track them.")
+		return s.text(" The other candidates are unknown because this store does not track them.")
 	case m.Backend.Leases:
-		return s.say(" %s", waitersUnknown)
+		return s.text(" %s", waitersUnknown)
 	case len(waiting) == 0 && election:
-		return s.say(" There are no other candidates.")
+		return s.text(" There are no other candidates.")
 	case len(waiting) == 0:
-		return s.say(" There are no waiters.")
+		return s.text(" There are no waiters.")
 	case election:
-		s = s.say(" The next candidate is ")
+		s = s.text(" The next candidate is ")
 	default:
-		s = s.say(" The next waiter is ")
+		s = s.text(" The next waiter is ")
 	}
 	first := waiting[0]
-	if s = s.owner(first).say(", which "); m.Kind == recipes.KindSemaphore && first.Permits > 1 {
-		s = s.say("needs %d permits and ", first.Permits)
+	if s = s.owner(first).text(", which "); m.Kind == recipes.KindSemaphore && first.Permits > 1 {
+		s = s.text("needs %d permits and ", first.Permits)
 	}
-	if s = s.say("has waited ").since(first.Since); len(waiting) > 1 {
-		s = s.say(", followed by %d more", len(waiting)-1)
+	if s = s.text("has waited ").since(first.Since); len(waiting) > 1 {
+		s = s.text(", followed by %d more", len(waiting)-1)
 	}
-	return s.say(".")
+	return s.text(".")
 }
 
 // waitersUnknown explains why a lease store has no count of waiters.
 const waitersUnknown = "The number of waiters is unknown because lease stores have no wait queue."
 
-// said is the object in a sentence, nothing for those of which the facts say it all.
-func (m detailModel) said() sentence {
+// describe summarizes the object's state. It returns nil for kinds whose figures need no explanation.
+func (m detailModel) describe() sentence {
 	if m.Gone() {
 		return nil
 	}
 	switch m.Kind.Family() {
 	case recipes.KindLock:
-		return m.lockSaid()
+		return m.describeLock()
 	case recipes.KindQueue:
-		return m.queueSaid()
+		return m.describeQueue()
 	case recipes.KindLimiter:
-		return m.limiterSaid()
+		return m.describeLimiter()
 	}
 	return nil
 }
 
-func (m detailModel) lockSaid() sentence {
+func (m detailModel) describeLock() sentence {
 	if m.job.Schedule != "" {
-		return m.jobSaid()
+		return m.describeJob()
 	}
 	if len(m.Entries) == 0 {
 		return nil
@@ -146,46 +146,46 @@ func (m detailModel) lockSaid() sentence {
 	first, since := m.Entries[0], m.HeldSince
 	var s sentence
 	switch {
-	case m.Kind == recipes.KindElection && !m.led:
-		return m.next(s.say("No leader yet. The first candidate is ").owner(first).say("."))
-	case m.led:
-		return m.next(s.say("Led ").since(m.leader.Since).say(" by ").owner(first).say(" in term %d.", m.leader.Term))
+	case m.Kind == recipes.KindElection && !m.hasLeader:
+		return m.describeWaiters(s.text("No leader yet. The first candidate is ").owner(first).text("."))
+	case m.hasLeader:
+		return m.describeWaiters(s.text("Led ").since(m.leader.Since).text(" by ").owner(first).text(" in term %d.", m.leader.Term))
 	}
-	if s = s.say("Held ").since(since).say(" by ").owner(first); m.more() > 0 {
-		s = s.say(" and %s", human.Plural(m.more(), "other holder", "other holders"))
+	if s = s.text("Held ").since(since).text(" by ").owner(first); m.otherHolders() > 0 {
+		s = s.text(" and %s", human.Plural(m.otherHolders(), "other holder", "other holders"))
 	}
-	return m.next(s.say("."))
+	return m.describeWaiters(s.text("."))
 }
 
-// jobSaid says what a job does, or did last, and when it goes on.
-func (m detailModel) jobSaid() (s sentence) {
+// describeJob reports a job's current run, next tick and last run.
+func (m detailModel) describeJob() (s sentence) {
 	j := m.job
 	switch {
 	case j.Running:
-		if s = s.owner(*j.Holder).say(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
-			s = s.say(" (attempt %d)", j.Current.Attempt)
+		if s = s.owner(*j.Holder).text(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
+			s = s.text(" (attempt %d)", j.Current.Attempt)
 		}
 	case j.Holder != nil:
-		s = s.say("Idle. The job's lock is held by ").owner(*j.Holder)
+		s = s.text("Idle. The job's lock is held by ").owner(*j.Holder)
 	default:
-		s = s.say("No process is running this job")
+		s = s.text("No process is running this job")
 	}
-	if s = s.say("."); !j.Next.IsZero() {
-		s = s.say(" The next tick is ").due(j.Next).say(".")
+	if s = s.text("."); !j.Next.IsZero() {
+		s = s.text(" The next tick is ").due(j.Next).text(".")
 	}
 	if last := j.Last; last != nil {
-		s = s.say(" Last run: ").quote(string(last.Outcome)).say(" (scheduled ").ago(last.Tick).say(").")
+		s = s.text(" Last run: ").quote(string(last.Outcome)).text(" (scheduled ").ago(last.Tick).text(").")
 	}
 	if j.Waiting > 0 {
-		s = s.say(" %s on standby.", human.Plural(j.Waiting, "other process is", "other processes are"))
+		s = s.text(" %s on standby.", human.Plural(j.Waiting, "other process is", "other processes are"))
 	}
 	return s
 }
 
-// queueSaid says whether there is work, and who does it.
-func (m detailModel) queueSaid() (s sentence) {
+// describeQueue reports a queue's ready items and its workers.
+func (m detailModel) describeQueue() (s sentence) {
 	if m.pause() != nil {
-		s = s.say("Paused. ")
+		s = s.text("Paused. ")
 	}
 	ready, oldest := 0, time.Time{}
 	for _, item := range m.items() {
@@ -198,32 +198,32 @@ func (m detailModel) queueSaid() (s sentence) {
 	}
 	switch ready {
 	case 0:
-		s = s.say("No items are ready.")
+		s = s.text("No items are ready.")
 	case 1:
-		s = s.say("1 item is ready and has waited ").since(oldest).say(".")
+		s = s.text("1 item is ready and has waited ").since(oldest).text(".")
 	default:
-		s = s.say("%d items are ready, and the oldest has waited ", ready).since(oldest).say(".")
+		s = s.text("%d items are ready, and the oldest has waited ", ready).since(oldest).text(".")
 	}
 	if busy, idle := m.Holding, len(m.Waiters()); busy+idle == 0 {
-		s = s.say(" There are no workers.")
+		s = s.text(" There are no workers.")
 	} else {
-		s = s.say(" Workers: %d busy, %d idle.", busy, idle)
+		s = s.text(" Workers: %d busy, %d idle.", busy, idle)
 	}
 	return s
 }
 
-// limiterSaid says whether all get what they ask for.
-func (m detailModel) limiterSaid() (s sentence) {
+// describeLimiter reports whether a limiter is rejecting requests.
+func (m detailModel) describeLimiter() (s sentence) {
 	if !m.limiter.Set {
 		return nil
 	}
-	switch admitted, denied := m.lately(); {
+	switch admitted, denied := m.recentRates(); {
 	case m.limiter.Degraded():
-		return s.say("Some processes cannot reach the backend and are making rate-limit decisions locally.")
+		return s.text("Some processes cannot reach the backend and are making rate-limit decisions locally.")
 	case denied != "0":
-		return s.say("Demand exceeds the limit, so some requests are being rejected.")
+		return s.text("Demand exceeds the limit, so some requests are being rejected.")
 	case admitted != "0":
-		return s.say("All requests are being admitted.")
+		return s.text("All requests are being admitted.")
 	}
-	return s.say("No requests in the last few seconds.")
+	return s.text("No requests in the last few seconds.")
 }

@@ -14,33 +14,33 @@ import (
 
 const (
 	maxLanes  = 12  // rows of bars
-	maxLabels = 200 // bars with a name on them
+	maxLabels = 200 // labeled bars
 
-	pixel     = 0.25 // of the width, in percent: nothing is narrower, and what would be is joined
-	labelled  = 8.0  // from what width on a bar has a name on it
-	laneTop   = 40   // of the first row, below the scale and the marks of acts
-	laneStep  = 20
-	barHeight = 15
+	minBarWidth   = 0.25 // in percent; narrower bars are widened, and merged with their neighbors
+	minLabelWidth = 8.0  // in percent; narrower bars have no label
+	laneTop       = 40   // the y coordinate of the first lane, below the axis and the action markers
+	laneStep      = 20
+	barHeight     = 15
 )
 
-// A timeline pictures a period of an object's past. Places are in percent of its width, heights in pixels.
+// A timeline is a chart of an object's history. Horizontal values are percentages, and vertical values are pixels.
 type timeline struct {
-	Bars   []timeBar
-	Gaps   []timeBar // the periods that the console did not observe
-	Acts   []timeMark
-	Scale  []timeMark
-	At     string // where the moment is that was asked about, "" for none
-	Height int
-	Holds  int
-	Cut    bool // there are more holds in the period than are drawn
-	Packed bool // more were there at a time than there are rows
+	Bars      []timeBar
+	Gaps      []timeBar // the periods that the console did not observe
+	Actions   []timeMark
+	Ticks     []timeMark
+	At        string // the position of the requested instant, or ""
+	Height    int
+	Holds     int
+	Truncated bool // the period has more holds than are drawn
+	Overflows bool // more than maxLanes holds and waits overlap
 
 	period history.Period
 	now    time.Time
 	lanes  []lane
 }
 
-// A timeBar is a part of a hold or of a wait, or several that are too short to be told apart.
+// A timeBar is a part of a hold or a wait, or several parts that are too short to distinguish.
 type timeBar struct {
 	X, Width string
 	Y        int
@@ -49,18 +49,18 @@ type timeBar struct {
 	Label    string
 }
 
-// A timeMark is a moment.
+// A timeMark is a tick on the axis, or the marker of an action.
 type timeMark struct {
-	X     string
-	Class string
-	Title string
-	At    time.Time
-	Form  string // of the scale: how the moment is written
+	X      string
+	Class  string
+	Title  string
+	At     time.Time
+	Format string // for a tick, the name of a format in history.js
 }
 
-// A lane is a row of bars, in order.
+// A lane is a row of bars in chronological order.
 type lane struct {
-	until time.Time // its last hold was there
+	until time.Time // the end of its last hold
 	bars  []laneBar
 }
 
@@ -72,9 +72,9 @@ type laneBar struct {
 	label    string
 }
 
-// newTimeline draws holds, of which the latest comes first.
+// newTimeline returns the chart of a period. holds must be sorted newest first.
 func newTimeline(p history.Period, holds []recipes.HoldRecord, acts []recipes.Act, now time.Time) *timeline {
-	t := &timeline{period: p, now: now, Cut: len(holds) > history.MaxTimelineHolds, Scale: scale(p)}
+	t := &timeline{period: p, now: now, Truncated: len(holds) > history.MaxTimelineHolds, Ticks: axisTicks(p)}
 	holds = holds[:min(len(holds), history.MaxTimelineHolds)]
 	t.Holds = len(holds)
 	for i := range slices.Backward(holds) {
@@ -86,7 +86,7 @@ func newTimeline(p history.Period, holds []recipes.HoldRecord, acts []recipes.Ac
 			bar := timeBar{X: percent(b.from), Width: percent(b.to - b.from), Y: laneTop + i*laneStep, Class: b.class, Title: b.title}
 			if b.holds > 1 {
 				bar.Title = strconv.Itoa(b.holds) + " holds or waits; zoom in to see them separately"
-			} else if b.to-b.from >= labelled && labels < maxLabels {
+			} else if b.to-b.from >= minLabelWidth && labels < maxLabels {
 				labels++
 				bar.Label = b.label
 			}
@@ -94,16 +94,16 @@ func newTimeline(p history.Period, holds []recipes.HoldRecord, acts []recipes.Ac
 		}
 	}
 	for _, a := range acts {
-		if x := t.place(a.At); x >= 0 && x <= 100 {
+		if x := t.position(a.At); x >= 0 && x <= 100 {
 			class := "act"
 			if a.Do == recipes.ActBreak {
 				class = "act broke"
 			}
-			t.Acts = append(t.Acts, timeMark{X: percent(x), Class: class, Title: human.Escape(clock(a.At)+": "+actSentence(a).plain(), human.Long)})
+			t.Actions = append(t.Actions, timeMark{X: percent(x), Class: class, Title: human.Escape(formatUTC(a.At)+": "+describeAuditEntry(a).plain(), human.Long)})
 		}
 	}
 	if !p.At.IsZero() {
-		t.At = percent(t.place(p.At))
+		t.At = percent(t.position(p.At))
 	}
 	t.Height = laneTop + max(len(t.lanes), 1)*laneStep
 	return t
@@ -112,64 +112,64 @@ func newTimeline(p history.Period, holds []recipes.HoldRecord, acts []recipes.Ac
 // shade marks the periods that the console did not observe.
 func (t *timeline) shade(gaps []history.Period) {
 	for _, gap := range gaps {
-		from, to := t.place(gap.From), t.place(gap.Until)
-		t.Gaps = append(t.Gaps, timeBar{X: percent(from), Width: percent(max(to-from, pixel))})
+		from, to := t.position(gap.From), t.position(gap.Until)
+		t.Gaps = append(t.Gaps, timeBar{X: percent(from), Width: percent(max(to-from, minBarWidth))})
 	}
 }
 
 func percent(x float64) string { return decimal(x) + "%" }
 
-// place is where a moment is.
-func (t *timeline) place(at time.Time) float64 {
+// position returns the x coordinate of a time, in percent.
+func (t *timeline) position(at time.Time) float64 {
 	return 100 * float64(at.Sub(t.period.From)) / float64(t.period.Length())
 }
 
-// draw puts a hold and the wait before it into the first row that has room.
+// draw adds a hold and the wait before it to the first lane that has room.
 func (t *timeline) draw(h *recipes.HoldRecord) {
-	begun, over := statejson.Begun(*h), t.now
+	start, end := statejson.Begun(*h), t.now
 	if !h.Ended.IsZero() {
-		over = h.Ended.At
+		end = h.Ended.At
 	}
-	i := slices.IndexFunc(t.lanes, func(l lane) bool { return !l.until.After(begun) })
+	i := slices.IndexFunc(t.lanes, func(l lane) bool { return !l.until.After(start) })
 	switch {
 	case i >= 0:
 	case len(t.lanes) < maxLanes:
 		i = len(t.lanes)
 		t.lanes = append(t.lanes, lane{})
 	default:
-		i, t.Packed = maxLanes-1, true
+		i, t.Overflows = maxLanes-1, true
 	}
 	l := &t.lanes[i]
-	if over.After(l.until) {
-		l.until = over
+	if end.After(l.until) {
+		l.until = end
 	}
-	title, label := pastTitle(h, t.now), human.Escape(h.Owner.Program+" "+h.Owner.Host, human.Short)
-	part := func(from, to time.Time, class string) {
-		a, b := max(t.place(from), 0), min(t.place(to), 100)
+	title, label := holdTooltip(h, t.now), human.Escape(h.Owner.Program+" "+h.Owner.Host, human.Short)
+	addBar := func(from, to time.Time, class string) {
+		a, b := max(t.position(from), 0), min(t.position(to), 100)
 		if b >= a && a <= 100 && b >= 0 && to.After(from) {
 			l.add(laneBar{a, b, class, 1, title, label})
 		}
 	}
 	if h.Granted.IsZero() {
-		part(begun, over, "wait")
+		addBar(start, end, "wait")
 		return
 	}
-	// What has no exact time has happened within a while, in which nobody watched.
-	granted, left := h.Granted.At, over
-	if !h.Granted.Exact() && h.Granted.After.After(begun) {
-		part(begun, h.Granted.After, "wait")
-		part(h.Granted.After, granted, "maybe")
+	// An inexact time lies within an interval that was not observed, which is drawn as "maybe".
+	granted, heldUntil := h.Granted.At, end
+	if !h.Granted.Exact() && h.Granted.After.After(start) {
+		addBar(start, h.Granted.After, "wait")
+		addBar(h.Granted.After, granted, "maybe")
 	} else {
-		part(begun, granted, "wait")
+		addBar(start, granted, "wait")
 	}
 	if !h.Ended.IsZero() && !h.Ended.Exact() && h.Ended.After.After(granted) {
-		left = h.Ended.After
-		part(left, over, "maybe")
+		heldUntil = h.Ended.After
+		addBar(heldUntil, end, "maybe")
 	}
-	part(granted, left, endClass(h))
+	addBar(granted, heldUntil, endClass(h))
 }
 
-// endClass tells ends that were no releases from others.
+// endClass returns the CSS class of a hold, depending on whether it is current, ended normally or failed.
 func endClass(h *recipes.HoldRecord) string {
 	switch h.End {
 	case "":
@@ -180,12 +180,12 @@ func endClass(h *recipes.HoldRecord) string {
 	return "failed"
 }
 
-// add puts a bar behind the others, or joins it to the last of its class if the two can't be told apart.
+// add appends a bar, or merges it into a recent bar of the same class if the two would be indistinguishable.
 func (l *lane) add(b laneBar) {
-	b.to = max(b.to, b.from+pixel)
+	b.to = max(b.to, b.from+minBarWidth)
 	for i := len(l.bars) - 1; i >= 0 && i >= len(l.bars)-4; i-- {
 		last := &l.bars[i]
-		if last.class == b.class && b.from < last.to+pixel/2 && (b.to-b.from <= 2*pixel || last.to-last.from <= 2*pixel || last.holds > 1) {
+		if last.class == b.class && b.from < last.to+minBarWidth/2 && (b.to-b.from <= 2*minBarWidth || last.to-last.from <= 2*minBarWidth || last.holds > 1) {
 			last.to, last.holds = max(last.to, b.to), last.holds+1
 			return
 		}
@@ -193,55 +193,55 @@ func (l *lane) add(b laneBar) {
 	l.bars = append(l.bars, b)
 }
 
-// pastTitle is a hold in a line, for its bar.
-func pastTitle(h *recipes.HoldRecord, now time.Time) string {
-	lasting := statejson.AsOf(now, *h)
-	text := h.Owner.String() + ", " + statejson.When(*h, clock)
-	if waited := spans(statejson.Waited(lasting)); waited != "" {
+// holdTooltip describes a hold in one line.
+func holdTooltip(h *recipes.HoldRecord, now time.Time) string {
+	current := statejson.AsOf(now, *h)
+	text := h.Owner.String() + ", " + statejson.When(*h, formatUTC)
+	if waited := formatSpan(statejson.Waited(current)); waited != "" {
 		text += ", waited " + waited
 	}
-	if held := spans(statejson.Held(lasting)); held != "" {
+	if held := formatSpan(statejson.Held(current)); held != "" {
 		text += ", held " + held
 	}
 	return human.Escape(text+", "+statejson.Ending(*h), human.Long)
 }
 
-func clock(t time.Time) string { return human.DateTime(t) + " UTC" }
+func formatUTC(t time.Time) string { return human.DateTime(t) + " UTC" }
 
-// scaleSteps are the distances that the marks of a scale can have.
-var scaleSteps = []time.Duration{
+// axisSteps lists the possible intervals between ticks on the axis.
+var axisSteps = []time.Duration{
 	time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute, 10 * time.Minute, 15 * time.Minute, 30 * time.Minute,
 	time.Hour, 2 * time.Hour, 3 * time.Hour, 6 * time.Hour, 12 * time.Hour, 24 * time.Hour, 2 * 24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour,
 	90 * 24 * time.Hour, 365 * 24 * time.Hour,
 }
 
-// scale has up to six marks, which a narrow screen has room for.
-func scale(p history.Period) []timeMark {
-	step := scaleSteps[len(scaleSteps)-1]
-	for _, s := range scaleSteps {
+// axisTicks returns up to six ticks, which is as many as fit on a narrow screen.
+func axisTicks(p history.Period) []timeMark {
+	step := axisSteps[len(axisSteps)-1]
+	for _, s := range axisSteps {
 		if p.Length() <= 6*s {
 			step = s
 			break
 		}
 	}
-	form, layout := "time", "15:04"
+	format, layout := "time", "15:04"
 	switch {
 	case step < time.Minute:
-		form, layout = "second", time.TimeOnly
+		format, layout = "second", time.TimeOnly
 	case step >= 24*time.Hour:
-		form, layout = "day", "2 Jan"
+		format, layout = "day", "2 Jan"
 	}
 	var marks []timeMark
 	for at := p.From.UTC().Truncate(step).Add(step); at.Before(p.Until) && len(marks) < 12; at = at.Add(step) {
 		if x := 100 * float64(at.Sub(p.From)) / float64(p.Length()); x > 2 && x < 96 {
-			marks = append(marks, timeMark{X: percent(x), At: at, Form: form, Title: at.Format(layout)})
+			marks = append(marks, timeMark{X: percent(x), At: at, Format: format, Title: at.Format(layout)})
 		}
 	}
 	return marks
 }
 
-// describe says to those who don't see it what the timeline has.
+// describe returns the timeline's text alternative for screen readers.
 func (t *timeline) describe() string {
 	return fmt.Sprintf("Timeline of %s and %s. The tables below list the same data.",
-		human.Plural(t.Holds, "hold or wait", "holds and waits"), human.Plural(len(t.Acts), "operator action", "operator actions"))
+		human.Plural(t.Holds, "hold or wait", "holds and waits"), human.Plural(len(t.Actions), "operator action", "operator actions"))
 }

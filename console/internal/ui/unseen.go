@@ -9,12 +9,12 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const maxAlike = 3 // suggestions for an unknown name
+const maxSuggestions = 3 // suggestions for an unknown name
 
 // A hint helps a user who has opened the page of an unknown object.
 type hint struct {
-	Alike []rowModel // objects with similar names
-	Last  sentence   // the last holder in the history, or nil
+	Similar    []rowModel // objects with similar names
+	LastHolder sentence   // the last holder in the history, or nil
 }
 
 // newHint returns the hint for the view's object, or nil if the object is known. lastHold may be nil.
@@ -25,69 +25,69 @@ func (r Renderer) newHint(v View, lastHold func() recipes.HoldRecord) (h *hint) 
 			h, all = &hint{}, tx.All()
 		}
 	})
-	for _, s := range alike(v.Object.Name, all) {
-		h.Alike = append(h.Alike, newGoneRow(r.Site, s))
+	for _, s := range similarObjects(v.Object.Name, all) {
+		h.Similar = append(h.Similar, newGoneRow(r.Site, s))
 	}
 	if h == nil || lastHold == nil {
 		return h
 	}
 	if last := lastHold(); !last.Granted.IsZero() {
 		by := recipes.Entry{Kind: last.Kind, Owner: last.Owner}
-		h.Last = sentence{}.say("The last recorded holder was ").owner(by).say(", which acquired it ").ago(last.Granted.At).say(".")
+		h.LastHolder = sentence{}.text("The last recorded holder was ").owner(by).text(", which acquired it ").ago(last.Granted.At).text(".")
 	}
 	return h
 }
 
-// alike returns the objects whose names are nearly that one, the nearest first.
-func alike(name string, all []*live.Snapshot) []*live.Snapshot {
+// similarObjects returns up to maxSuggestions objects whose names resemble name, closest first.
+func similarObjects(name string, all []*live.Snapshot) []*live.Snapshot {
 	type match struct {
 		*live.Snapshot
-		far int
+		distance int
 	}
 	var found []match
 	name = strings.ToLower(name)
 	for _, s := range all {
-		if far, ok := distance(name, s.NameKey()); ok {
-			found = append(found, match{s, far})
+		if distance, ok := nameDistance(name, s.NameKey()); ok {
+			found = append(found, match{s, distance})
 		}
 	}
-	slices.SortFunc(found, func(a, b match) int { return cmp.Or(a.far-b.far, cmp.Compare(a.Key, b.Key)) })
+	slices.SortFunc(found, func(a, b match) int { return cmp.Or(a.distance-b.distance, cmp.Compare(a.Key, b.Key)) })
 	var nearest []*live.Snapshot
-	for _, m := range found[:min(len(found), maxAlike)] {
+	for _, m := range found[:min(len(found), maxSuggestions)] {
 		nearest = append(nearest, m.Snapshot)
 	}
 	return nearest
 }
 
-// distance is how many letters have to be changed, left out or put in to make one name of another, if those are few; or
-// one begins with the other.
-func distance(a, b string) (int, bool) {
-	most := min(1+min(len(a), len(b))/5, 3)
+// nameDistance returns the Levenshtein distance between two names, and reports whether they are similar: the distance
+// is small for their length, or one is a prefix of the other. A match by prefix alone ranks behind the others.
+func nameDistance(a, b string) (int, bool) {
+	limit := min(1+min(len(a), len(b))/5, 3)
 	if len(a) > len(b) {
 		a, b = b, a
 	}
-	if len(b)-len(a) > most {
-		return most + len(b) - len(a), len(a) >= 3 && strings.HasPrefix(b, a)
+	if len(b)-len(a) > limit {
+		return limit + len(b) - len(a), len(a) >= 3 && strings.HasPrefix(b, a)
 	}
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
 	for i := range len(a) {
-		before, nearest := row[0], i+1
+		diagonal, rowMin := row[0], i+1
 		row[0] = i + 1
 		for j := range len(b) {
-			change := before
+			substitution := diagonal
 			if a[i] != b[j] {
-				change++
+				substitution++
 			}
-			before = row[j+1]
-			row[j+1] = min(change, before+1, row[j]+1)
-			nearest = min(nearest, row[j+1])
+			diagonal = row[j+1]
+			row[j+1] = min(substitution, diagonal+1, row[j]+1)
+			rowMin = min(rowMin, row[j+1])
 		}
-		if nearest > most {
+		if rowMin > limit {
 			return 0, false
 		}
 	}
-	return row[len(b)], row[len(b)] <= most
+	return row[len(b)], row[len(b)] <= limit
 }

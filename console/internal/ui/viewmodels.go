@@ -19,62 +19,62 @@ import (
 )
 
 const (
-	maxQueue  = 200 // entries that a lock's page lists
-	maxPips   = 6   // marks that picture a queue in the list
-	maxSparks = 64  // finished holds that the chart shows
+	maxTableRows = 200 // rows in each table on an object's page, unless all are requested
+	maxPips      = 6   // marks that represent the waiters in a row of the list
+	maxSparks    = 64  // completed holds in the sparkline
 )
 
-// A safeText is an untrusted text made fit to be shown: the whole of it is for the
-// tooltip, if it does not fit.
+// A safeText is untrusted text that has been escaped and truncated for display.
 type safeText struct {
 	Shown string
-	Whole string
+	Full  string // a longer form, for the tooltip
 }
 
 func newText[T ~string | ~[]byte](raw T) safeText {
-	whole := human.Escape(raw, human.Long)
-	return safeText{Shown: human.Clip(whole, human.Short), Whole: whole}
+	full := human.Escape(raw, human.Long)
+	return safeText{Shown: human.Clip(full, human.Short), Full: full}
 }
 
 func (t safeText) empty() bool { return t.Shown == "" }
 
-// ends divides a long text into what may be cut, and its end, by which names often differ: the last word or words of it, if
-// they are not long. In other scripts than ours a word can't be divided anywhere, so those stay whole.
-func (t safeText) ends() (begin, end string) {
-	const least, usual, most = 5, 8, 24 // characters of the end; and in front of it there are 3
-	n := len(t.Whole) - usual
-	plain := strings.IndexFunc(t.Whole, func(r rune) bool { return r < ' ' || r > '~' }) < 0
-	if n < usual || !plain {
+// splitSuffix splits a long text into a prefix that may be truncated and a short suffix that stays visible, because
+// names often differ only at the end. It prefers to split at a separator. Non-ASCII text is not split, because other
+// scripts can't be broken at arbitrary positions.
+func (t safeText) splitSuffix() (prefix, suffix string) {
+	const shortest, usual, longest = 5, 8, 24 // lengths of the suffix; the prefix has at least 3 characters
+	n := len(t.Full) - usual
+	ascii := strings.IndexFunc(t.Full, func(r rune) bool { return r < ' ' || r > '~' }) < 0
+	if n < usual || !ascii {
 		return t.Shown, ""
 	}
-	latest := t.Whole[:len(t.Whole)-least+1]
-	if at := strings.LastIndexAny(latest, "/:. _-"); at >= max(3, len(t.Whole)-most) {
+	searched := t.Full[:len(t.Full)-shortest+1]
+	if at := strings.LastIndexAny(searched, "/:. _-"); at >= max(3, len(t.Full)-longest) {
 		n = at
 	}
-	return human.Clip(t.Whole[:n], human.Short-len(t.Whole)+n), t.Whole[n:]
+	return human.Clip(t.Full[:n], human.Short-len(t.Full)+n), t.Full[n:]
 }
 
-// ownerView says who an entry belongs to.
+// ownerView is an owner, ready for display.
 type ownerView struct {
-	Program safeText
-	Label   safeText
-	User    safeText
-	Host    safeText
-	PID     string
-	Link    safeText // a page about what it does
-	Href    string   // the same if it can be followed
-	Foreign safeText // what another program wrote, instead of all others
-	Other   bool     // it was another program
+	Program  safeText
+	Label    safeText
+	User     safeText
+	Host     safeText
+	PID      string
+	Link     safeText // a page about the owner's work, such as a CI job
+	Href     string   // the same URL, if it is safe to link to
+	RawValue safeText // the raw value of a foreign entry
+	Foreign  bool     // the entry was not created by lockctl, so only RawValue is set
 }
 
-func ownerOf(e recipes.Entry) ownerView {
+func entryOwner(e recipes.Entry) ownerView {
 	if e.Kind == "" {
-		return ownerView{Other: true, Foreign: newText(e.Value)}
+		return ownerView{Foreign: true, RawValue: newText(e.Value)}
 	}
-	return ownerText(e.Owner)
+	return newOwnerView(e.Owner)
 }
 
-func ownerText(owner recipes.Owner) ownerView {
+func newOwnerView(owner recipes.Owner) ownerView {
 	o := ownerView{
 		Program: newText(owner.Program), Label: newText(owner.Label), User: newText(owner.User), Host: newText(owner.Host),
 	}
@@ -90,24 +90,24 @@ func ownerText(owner recipes.Owner) ownerView {
 	return o
 }
 
-// rowModel is an object in the list.
+// rowModel is the data of an object's row in the list.
 type rowModel struct {
-	Key     string
-	Href    string
-	Name    safeText
-	Kind    kindView
-	Backend live.Backend
-	Object  objectView
-	Since   time.Time // see live.Since
-	Waiters int
-	Stale   bool
-	Broken  string // why the object can't be shown, "" if it can
+	Key       string
+	Href      string
+	Name      safeText
+	Kind      kindView
+	Backend   live.Backend
+	Object    objectView
+	Since     time.Time // see live.Since
+	Waiters   int
+	Stale     bool
+	Malformed string // why the object can't be shown, or ""
 
-	Turn     string // changes when the lock changes hands
-	Search   string // what the filter looks at; for programs that follow all rows, as SinceKey
-	Holder   string // what rows are sorted by
-	SinceKey string
-	Gone     string // the word for what has just gone, or ""
+	HoldKey   string // changes with each handoff
+	Search    string // the text that the filter matches; like SinceKey, for clients that stream all rows
+	HolderKey string // the sort key of the holder column
+	SinceKey  string
+	Gone      string // the label of an object that was just removed, or ""
 }
 
 // newRowModel returns the row of a snapshot. o is the snapshot's object, or the part of it that can be shown.
@@ -115,22 +115,22 @@ func newRowModel(site Site, s *live.Snapshot, o recipes.Object, now time.Time) r
 	r := rowModel{
 		Key: s.Key, Href: site.Object(s.Backend.Name, o), Name: newText(o.Name), Kind: newKindView(o.Kind),
 		Backend: *s.Backend, Object: newObjectView(o, now), Since: live.Since(o), SinceKey: strconv.FormatInt(s.SinceKey(), 10),
-		Waiters: len(o.Waiters()), Stale: s.Stale, Search: s.SearchText(), Holder: s.HolderKey(),
+		Waiters: len(o.Waiters()), Stale: s.Stale, Search: s.SearchText(), HolderKey: s.HolderKey(),
 	}
 	if live.IsLock(o.Kind) && len(o.Entries) > 0 {
-		r.Turn = cmp.Or(statejson.Token(o.Entries[0].Token), live.EscapeKey(o.Entries[0].ID))
+		r.HoldKey = cmp.Or(statejson.Token(o.Entries[0].Token), live.EscapeKey(o.Entries[0].ID))
 	}
 	return r
 }
 
-// newBrokenRow returns the row of a malformed object, which shows only its name and the error message.
-func newBrokenRow(site Site, s *live.Snapshot, now time.Time, message string) rowModel {
+// newMalformedRow returns the row of a malformed object, which shows only its name and the error message.
+func newMalformedRow(site Site, s *live.Snapshot, now time.Time, message string) rowModel {
 	r := newRowModel(site, s, recipes.Object{Kind: s.Object.Kind, Name: s.Object.Name}, now)
-	r.Broken = message
+	r.Malformed = message
 	return r
 }
 
-// newGoneRow is the row of an object that has just gone.
+// newGoneRow returns the row of an object that was just removed.
 func newGoneRow(site Site, s *live.Snapshot) rowModel {
 	r := rowModel{
 		Key: s.Key, Href: site.Object(s.Backend.Name, s.Object), Name: newText(s.Object.Name), Kind: newKindView(s.Object.Kind),
@@ -143,18 +143,18 @@ func newGoneRow(site Site, s *live.Snapshot) rowModel {
 	return r
 }
 
-// word is the state in a word.
-func (r rowModel) word() string {
+// backendStateLabel returns the row's state for its mark and for screen readers.
+func (r rowModel) stateWord() string {
 	if r.Gone != "" {
 		return r.Gone
 	}
-	if r.Broken != "" {
+	if r.Malformed != "" {
 		return "unknown"
 	}
-	return r.Object.word()
+	return r.Object.stateWord()
 }
 
-// class is what the row is called in the stylesheet.
+// class returns the row's CSS class.
 func (r rowModel) class() string {
 	if r.Gone != "" {
 		return "gone"
@@ -162,8 +162,8 @@ func (r rowModel) class() string {
 	return staleClass(r.Stale)
 }
 
-// frozen has the script count the ages of what is stale up to when its backend was lost.
-func frozen(stale bool, b live.Backend) templ.Attributes {
+// freezeAges returns the attribute that stops a stale element's ages at the time when its backend became unreachable.
+func freezeAges(stale bool, b live.Backend) templ.Attributes {
 	if !stale {
 		return nil
 	}
@@ -182,7 +182,7 @@ func nameIncludesEngine(b live.Backend) bool {
 	return strings.Contains(strings.ToLower(b.Name), strings.ToLower(b.Engine))
 }
 
-// A sparkBar is one bar of the chart of finished holds, in the units of its view box.
+// A sparkBar is a bar in the sparkline of completed holds, in the units of its view box.
 type sparkBar struct {
 	X, Y, Height string
 	Title        string
@@ -210,7 +210,7 @@ func (m detailModel) sparks() []sparkBar {
 	return bars
 }
 
-func (m detailModel) sparkBox() string { return fmt.Sprintf("0 0 %d %d", 5*maxSparks, sparkHeight) }
+func (m detailModel) sparkViewBox() string { return fmt.Sprintf("0 0 %d %d", 5*maxSparks, sparkHeight) }
 
 func millis(t time.Time) string { return strconv.FormatInt(t.UnixMilli(), 10) }
 
@@ -223,15 +223,15 @@ func backendNames(backends []live.Backend) string {
 	return strings.Join(names, ", ")
 }
 
-// stateWord returns a backend's state for display.
-func stateWord(b live.Backend) string {
+// backendStateLabel returns a backend's state for display.
+func backendStateLabel(b live.Backend) string {
 	if b.State == live.StateLost {
 		return "unreachable"
 	}
 	return string(b.State)
 }
 
-// hostOf is the host that a link leads to.
+// hostOf returns the host name of a URL, for use as link text.
 func hostOf(link string) string {
 	u, err := url.Parse(link)
 	if err != nil {
@@ -240,21 +240,21 @@ func hostOf(link string) string {
 	return human.Escape(u.Hostname(), human.Short)
 }
 
-// decimal is a number with up to two decimals.
+// decimal formats a number with up to two decimal places.
 func decimal(x float64) string { return strconv.FormatFloat(math.Round(100*x)/100, 'f', -1, 64) }
 
-// A holdStat is a duration that says something of many.
+// A holdStat is a statistic of hold durations.
 type holdStat struct {
 	name  string
 	value time.Duration
 }
 
-// holdSpread returns the statistics that are meaningful for the number of recent holds.
-func holdSpread(h live.Holds) []holdStat {
+// holdQuantiles returns the statistics that are meaningful for the number of recent holds.
+func holdQuantiles(h live.Holds) []holdStat {
 	longest := holdStat{"Longest", h.Quantile(1)}
 	switch n := len(h.Recent); {
 	case n < 2:
-		return nil // it is the mean
+		return nil // every statistic would equal the mean
 	case n < statejson.EnoughForP50:
 		return []holdStat{{"Shortest", h.Quantile(0)}, longest}
 	case n < statejson.EnoughForP99:

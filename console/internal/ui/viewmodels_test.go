@@ -22,12 +22,12 @@ func textOf(html string) string {
 func TestLeaseStoresHaveUnknownWaiters(t *testing.T) {
 	t.Parallel()
 	election := detailModel{Backend: live.Backend{Leases: true}, objectView: objectView{Object: recipes.Object{Kind: recipes.KindElection}}}
-	require.Contains(t, election.next(nil).plain(), "The other candidates are unknown")
+	require.Contains(t, election.describeWaiters(nil).plain(), "The other candidates are unknown")
 	mixed := live.Totals{Counts: live.Counts{Waiting: 3}, Leases: true}
 	require.Contains(t, textOf(string(render(summaryStrip(Site{}, mixed)))), "Lock waiters at least 3")
 }
 
-func TestEndsOfNames(t *testing.T) {
+func TestSplitSuffix(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string][2]string{
 		"jobs/daily":                       {"jobs/daily", ""},
@@ -38,17 +38,17 @@ func TestEndsOfNames(t *testing.T) {
 		"reports/monthly/année":            {"reports/monthly/année", ""},
 		strings.Repeat("x", 200) + "/last": {strings.Repeat("x", 74) + "…", "/last"},
 	} {
-		begin, end := newText(name).ends()
-		require.Equal(t, want, [2]string{begin, end})
+		prefix, suffix := newText(name).splitSuffix()
+		require.Equal(t, want, [2]string{prefix, suffix})
 	}
 }
 
-func TestDistance(t *testing.T) {
+func TestNameDistance(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		a, b string
-		far  int
-		near bool
+		a, b     string
+		distance int
+		near     bool
 	}{
 		{"deploy/production", "deploy/production", 0, true},
 		{"deploy/prodution", "deploy/production", 1, true},
@@ -59,28 +59,27 @@ func TestDistance(t *testing.T) {
 		{"deploy/staging", "deploy/production", 0, false},
 		{"", "abc", 0, false},
 	} {
-		far, near := distance(c.a, c.b)
+		distance, near := nameDistance(c.a, c.b)
 		require.Equal(t, c.near, near, "%s %s", c.a, c.b)
-		back, _ := distance(c.b, c.a)
-		require.Equal(t, far, back)
+		back, _ := nameDistance(c.b, c.a)
+		require.Equal(t, distance, back)
 		if near {
-			require.Equal(t, c.far, far, "%s %s", c.a, c.b)
+			require.Equal(t, c.distance, distance, "%s %s", c.a, c.b)
 		}
 	}
 }
 
-func TestShares(t *testing.T) {
+func TestBarSegmentsAndMeterMarks(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, []barSegment{{"a", "0", "25", "a"}, {"c", "25", "75", "c"}}, barSegments([]string{"a", "b", "c"}, []int{1, 0, 3}))
 	require.Empty(t, barSegments([]string{"a"}, []int{0}))
 	require.Equal(t, []bool{true, true, false}, meter{2, 3}.marks())
-	require.Equal(t, []bool{true}, meter{5, 1}.marks(), "more than there are, after the limit was lowered")
+	require.Equal(t, []bool{true}, meter{5, 1}.marks(), "the value can exceed a limit that was lowered")
 	require.Nil(t, meter{5, 100}.marks())
 	require.Nil(t, meter{}.marks())
 }
 
-// TestTimelineOfManyHolds joins what is too short to be told apart, and keeps what was broken in sight.
-func TestTimelineOfManyHolds(t *testing.T) {
+func TestTimelineMergesShortHoldsButKeepsBrokenOnes(t *testing.T) {
 	t.Parallel()
 	var holds []recipes.HoldRecord
 	for i := range 5000 {
@@ -91,18 +90,18 @@ func TestTimelineOfManyHolds(t *testing.T) {
 		}
 		holds = append(holds, h)
 	}
-	line := newTimeline(history.Period{From: livetest.Noon, Until: livetest.Noon.Add(time.Hour)}, holds, nil, livetest.Noon.Add(time.Hour))
+	chart := newTimeline(history.Period{From: livetest.Noon, Until: livetest.Noon.Add(time.Hour)}, holds, nil, livetest.Noon.Add(time.Hour))
 	classes := map[string]int{}
-	for _, bar := range line.Bars {
+	for _, bar := range chart.Bars {
 		classes[bar.Class]++
 	}
 	require.Equal(t, 1, classes["failed"])
-	require.Less(t, len(line.Bars), 50)
-	require.Less(t, line.Height, 150)
+	require.Less(t, len(chart.Bars), 50)
+	require.Less(t, chart.Height, 150)
 }
 
 func TestAcknowledgementInHistory(t *testing.T) {
 	t.Parallel()
 	a := recipes.Act{Do: recipes.ActAcknowledge, Before: "causes 1", After: "2026-03-01T03:00:00Z", Reason: "known"}
-	require.Equal(t, "until 2026-03-01T03:00:00Z; reason: known", newAuditEntryView(a).Note)
+	require.Equal(t, "until 2026-03-01T03:00:00Z; reason: known", newAuditEntryView(a).Details)
 }

@@ -1,6 +1,5 @@
-// The script of the console's pages. The server has rendered the page completely; this
-// follows the stream of changes, makes the page as the server rendered it, counts
-// ages, asks for the rows that are to be seen, and says when the picture is not live.
+// Keeps a server-rendered page up to date. This script applies the updates from the websocket, updates ages, requests
+// the visible rows of the list, and shows the connection status. It depends on markup.js.
 'use strict';
 
 (() => {
@@ -10,167 +9,172 @@
   const tbody = byID('rows'); // null on an object's page
   const filter = byID('q');
 
-  // ---- The list: the server filters and sorts it, and sends the rows of a window
+  // ---- The list. The server filters and sorts it, and sends only a window of its rows.
 
-  const rows = new Map(); // key → row of the window
-  let listed = []; // the keys of the window, in the server's order
-  const SPARE = 40; // rows of the window before those on the screen, and behind them
+  const rows = new Map(); // the window's rows by key
+  let windowKeys = []; // the window's keys, in the server's order
+  const OVERSCAN = 40; // extra rows to request above and below the viewport
   let order = table ? table.dataset.sort : 'name';
-  let kind = table ? table.dataset.kind : ''; // wanted; "lock" are all locks
-  let first = 0; // the place in the list of the first row of the window
-  let length = table ? Number(table.dataset.found) : 0; // of the list
-  let wanted = { first: 0, count: 0 }; // the window that was asked for
-  let still = false; // no row is to move, as was asked for
-  let number = 0; // of the latest question
-  let sought = 0; // of the latest one with another filter or order
-  let answered = 0;
+  let kind = table ? table.dataset.kind : ''; // the kind filter; "lock" matches all kinds of locks
+  let first = 0; // the index of the window's first row in the list
+  let length = table ? Number(table.dataset.found) : 0; // rows in the whole list
+  let requested = { first: 0, count: 0 };
+  let pinned = false; // whether the server was asked to keep the rows in place
+  let queryNumber = 0; // the sequence number of the latest query
+  let searchNumber = 0; // the number of the latest query that changed the filter or the order
+  let answeredNumber = 0; // the number of the latest query that the server has answered
 
-  const question = () => ({ number, q: filter.value.slice(0, 1000), kind, cluster: table.dataset.cluster, sort: order, ...wanted, still });
+  const currentQuery = () => ({
+    number: queryNumber, q: filter.value.slice(0, 1000), kind, cluster: table.dataset.cluster, sort: order,
+    ...requested, still: pinned,
+  });
 
-  // ask has the server send another window, or the same otherwise.
-  function ask() {
-    number++;
-    if (socket && socket.readyState === WebSocket.OPEN) socket.send(JSON.stringify(question()));
+  function sendQuery() {
+    queryNumber++;
+    if (socket && socket.readyState === WebSocket.OPEN) socket.send(JSON.stringify(currentQuery()));
   }
 
-  // seek shows another list from its beginning. Until there is an answer nobody knows what it has.
-  function seek() {
+  // search requests the top of the list, at first only its visible rows, after the filter or the order has changed.
+  function search() {
     const top = table.getBoundingClientRect().top;
     if (top < 0) scrollBy(0, top - table.tHead.offsetHeight);
-    wanted = { first: 0, count: Math.ceil(innerHeight / (height || ROW)) }; // what is on the screen comes first
-    ask();
-    clearTimeout(spare); // to lay them out takes the browser longer than to type the next letter
-    spare = 0;
-    sought = number;
-    setTimeout(report, 150);
-    remember();
+    requested = { first: 0, count: Math.ceil(innerHeight / (rowHeight || DEFAULT_ROW_HEIGHT)) };
+    sendQuery();
+    clearTimeout(overscanTimer); // laying out the extra rows would delay the next keystroke
+    overscanTimer = 0;
+    searchNumber = queryNumber;
+    setTimeout(updateCount, 150);
+    saveToURL();
   }
 
-  const ROW = 34; // px, of a row that was not measured yet
-  let height = 0; // of a row; all are of the same, or nearly
+  const DEFAULT_ROW_HEIGHT = 34; // px, until a row has been measured
+  let rowHeight = 0; // px; all rows have about the same height
 
-  // onScreen is which rows of the list are to be seen.
-  function onScreen() {
+  // visibleRange returns the indexes of the rows in the viewport.
+  function visibleRange() {
     const box = tbody.getBoundingClientRect();
-    if (!height && box.height) height = box.height / tbody.rows.length;
-    const at = (y) => Math.min(Math.max(Math.floor((y - box.top) / (height || ROW)) + first, 0), length);
+    if (!rowHeight && box.height) rowHeight = box.height / tbody.rows.length;
+    const at = (y) => Math.min(Math.max(Math.floor((y - box.top) / (rowHeight || DEFAULT_ROW_HEIGHT)) + first, 0), length);
     return { from: at(0), to: at(innerHeight) + 1 };
   }
 
-  let due = false;
-  let spare = 0; // the timer that has the page ask for rows beyond the screen, which can wait
+  let checkScheduled = false;
+  let overscanTimer = 0; // delays the request for rows outside the viewport
 
-  // soon is scrolled, when the page is painted next.
-  function soon() {
-    if (!due) requestAnimationFrame(() => { due = false; scrolled(); });
-    due = true;
+  // scheduleWindowCheck calls checkWindow before the next repaint.
+  function scheduleWindowCheck() {
+    if (!checkScheduled) requestAnimationFrame(() => { checkScheduled = false; checkWindow(); });
+    checkScheduled = true;
   }
 
-  // scrolled asks for other rows before the ones there are have been passed.
-  function scrolled() {
-    const { from, to } = onScreen();
-    const end = wanted.first + wanted.count;
-    if (from >= Math.min(wanted.first + SPARE / 2, wanted.first && length) && (to + SPARE / 2 <= end || end >= length)) return;
-    reach();
-    ask();
+  // checkWindow requests a new window before the viewport reaches the edge of the current one.
+  function checkWindow() {
+    const { from, to } = visibleRange();
+    const end = requested.first + requested.count;
+    const marginAbove = from >= Math.min(requested.first + OVERSCAN / 2, requested.first && length);
+    const marginBelow = to + OVERSCAN / 2 <= end || end >= length;
+    if (marginAbove && marginBelow) return;
+    fitWindowToViewport();
+    sendQuery();
   }
 
-  function reach() {
-    const { from, to } = onScreen();
-    wanted = { first: Math.max(from - SPARE, 0), count: to - from + 2 * SPARE };
+  function fitWindowToViewport() {
+    const { from, to } = visibleRange();
+    requested = { first: Math.max(from - OVERSCAN, 0), count: to - from + 2 * OVERSCAN };
   }
 
-  const INDEX = 'aria-rowindex'; // which the server leaves to the page
+  const ROW_INDEX = 'aria-rowindex'; // set here, not by the server
 
-  // takeWindow shows what the server says of the window.
-  function takeWindow(m) {
-    const changed = state === 'live' && m.number === answered; // so what is new in it has just happened
-    const found = answered < sought && m.number >= sought;
-    const inPlace = !m.keys && !moved && m.first === first; // no row comes, goes or moves
-    // To measure after a change has the browser lay out the page at once, so that comes first.
-    const anchor = !inPlace && !found && table.getBoundingClientRect().top < 0 && [...tbody.rows].find(isSeen);
+  // applyWindow updates the table from a window message.
+  function applyWindow(m) {
+    const isLiveUpdate = state === 'live' && m.number === answeredNumber; // not the answer to a new query
+    const isNewSearch = answeredNumber < searchNumber && m.number >= searchNumber;
+    const inPlace = !m.keys && !outOfOrder && m.first === first; // no row is added, removed or moved
+    // Measure before changing the DOM, to avoid a forced layout.
+    const anchor = !inPlace && !isNewSearch && table.getBoundingClientRect().top < 0 && [...tbody.rows].find(isVisible);
     const top = anchor && anchor.getBoundingClientRect().top;
-    for (const row of m.rows || []) putRow(row.key, row.html, changed);
-    const used = inUse() && !found && m.first === first;
+    for (const row of m.rows || []) applyRow(row.key, row.html, isLiveUpdate);
+    const keepOrder = inUse() && !isNewSearch && m.first === first;
     ({ first, length } = m);
-    answered = m.number;
-    if (m.keys) listed = m.keys;
+    answeredNumber = m.number;
+    if (m.keys) windowKeys = m.keys;
     if (!inPlace) {
-      arrange(used);
-      [...tbody.rows].forEach((tr, i) => tr.setAttribute(INDEX, first + i + 2));
+      arrangeRows(keepOrder);
+      [...tbody.rows].forEach((tr, i) => tr.setAttribute(ROW_INDEX, first + i + 2));
     }
     table.setAttribute('aria-rowcount', length + 1);
-    leaveRoom();
+    resizeSpacers();
     if (anchor && anchor.isConnected) scrollBy(0, anchor.getBoundingClientRect().top - top);
-    latest = m;
-    report();
-    if (left) focusLeft();
-    if (m.number === number) wanted.first = first; // it moves along with its rows
-    spare ||= setTimeout(() => { spare = 0; scrolled(); }, 300);
+    lastWindow = m;
+    updateCount();
+    if (pendingFocusKey) focusPendingRow();
+    if (m.number === queryNumber) requested.first = first; // the window follows its rows
+    overscanTimer ||= setTimeout(() => { overscanTimer = 0; checkWindow(); }, 300);
   }
 
-  // leaveRoom has the page as long as if it had all rows.
-  function leaveRoom() {
-    const rest = { above: first, below: length - first - tbody.rows.length };
-    if (!height) onScreen(); // which measures the rows
-    for (const [id, n] of Object.entries(rest)) {
+  // resizeSpacers makes the page as tall as it would be with all rows.
+  function resizeSpacers() {
+    const missing = { above: first, below: length - first - tbody.rows.length };
+    if (!rowHeight) visibleRange(); // measures rowHeight
+    for (const [id, n] of Object.entries(missing)) {
       byID(id).hidden = n <= 0;
-      byID(id).rows[0].cells[0].style.height = `${n * height}px`;
+      byID(id).rows[0].cells[0].style.height = `${n * rowHeight}px`;
     }
   }
 
-  function putRow(key, html, fresh) {
-    const tr = parse(html).firstElementChild;
+  function applyRow(key, html, isLive) {
+    const tr = parseHTML(html).firstElementChild;
     const old = rows.get(key);
-    settle(tr);
+    initTimes(tr);
     if (!old) {
-      if (fresh) light(tr, 'fresh');
+      if (isLive) highlight(tr, 'fresh');
       rows.set(key, tr);
       return;
     }
-    if (old.hasAttribute(INDEX)) tr.setAttribute(INDEX, old.getAttribute(INDEX));
+    if (old.hasAttribute(ROW_INDEX)) tr.setAttribute(ROW_INDEX, old.getAttribute(ROW_INDEX));
     const was = { ...old.dataset };
     patch(old, tr);
     const now = old.dataset;
-    if (!fresh || old.classList.contains('gone')) return;
-    if (was.turn !== now.turn) light(old, 'fresh');
-    else if (was.depth !== now.depth) light(old, 'changed');
-    else if (was.holder !== now.holder) light(old, 'altered');
+    if (!isLive || old.classList.contains('gone')) return;
+    if (was.turn !== now.turn) highlight(old, 'fresh');
+    else if (was.depth !== now.depth) highlight(old, 'changed');
+    else if (was.holder !== now.holder) highlight(old, 'altered');
   }
 
-  const lit = new WeakMap(); // row → the timer that ends its light
+  const highlightTimers = new WeakMap(); // by row
 
-  // light points to what is new in a row, for a moment. To fade would have the table painted in each frame.
-  function light(tr, what) {
-    clearTimeout(lit.get(tr));
-    tr.classList.add(what);
-    lit.set(tr, setTimeout(() => tr.classList.remove('fresh', 'changed', 'altered'), 1500));
+  // highlight briefly marks a change in a row. It does not fade, because that would repaint the table in every frame.
+  function highlight(tr, className) {
+    clearTimeout(highlightTimers.get(tr));
+    tr.classList.add(className);
+    highlightTimers.set(tr, setTimeout(() => tr.classList.remove('fresh', 'changed', 'altered'), 1500));
   }
 
-  let pointed = false; // the mouse is on the rows
+  let hovered = false; // the mouse is over the rows
 
-  // inUse reports whether somebody is about to choose a row, so that none may move.
-  const inUse = () => pointed || tbody.contains(document.activeElement);
+  // inUse reports whether the user may be about to select a row, in which case the rows must not move.
+  const inUse = () => hovered || tbody.contains(document.activeElement);
 
-  // use has the server keep the rows in the window, or sort them again. What stands above them keeps its height.
-  function use() {
-    if (still === inUse()) return;
-    still = !still;
+  // updatePinned asks the server to pin the rows or to resume sorting. It also fixes the height of the problems above
+  // the table, so that they can't shift the rows.
+  function updatePinned() {
+    if (pinned === inUse()) return;
+    pinned = !pinned;
     const needs = byID('needs');
-    needs.style.height = still ? `${needs.offsetHeight}px` : '';
-    needs.classList.toggle('still', still);
-    ask();
+    needs.style.height = pinned ? `${needs.offsetHeight}px` : '';
+    needs.classList.toggle('still', pinned);
+    sendQuery();
   }
 
-  // arrange has the document show the rows of the window, in their order. Those in use stay where they are, and new
-  // ones come behind them.
-  function arrange(used) {
+  // arrangeRows puts the window's rows into the table in order. If keepOrder is set, existing rows stay in place and
+  // new rows are appended.
+  function arrangeRows(keepOrder) {
     const focused = document.activeElement.closest('#rows tr');
-    const keep = new Set(listed);
-    const places = new Map([...tbody.rows].map((tr, i) => [tr.dataset.key, i]));
-    const place = (key) => places.get(key) ?? places.size;
-    const sorted = used ? [...listed].sort((a, b) => place(a) - place(b)) : listed;
-    moved = sorted.some((key, i) => key !== listed[i]);
+    const keep = new Set(windowKeys);
+    const indexes = new Map([...tbody.rows].map((tr, i) => [tr.dataset.key, i]));
+    const indexOf = (key) => indexes.get(key) ?? indexes.size;
+    const sorted = keepOrder ? [...windowKeys].sort((a, b) => indexOf(a) - indexOf(b)) : windowKeys;
+    outOfOrder = sorted.some((key, i) => key !== windowKeys[i]);
     for (const [key, tr] of rows) {
       if (keep.has(key)) continue;
       tr.remove();
@@ -183,49 +187,48 @@
       else tbody.insertBefore(tr, at);
     }
     if (focused && focused.isConnected && document.activeElement === document.body) {
-      target(focused).focus({ preventScroll: true }); // it was lost when the row moved
+      focusTarget(focused).focus({ preventScroll: true }); // moving the row removed its focus
     }
   }
 
-  let latest = null; // the latest message of the window
-  let moved = false; // the rows are in another order than the server's
+  let lastWindow = null;
+  let outOfOrder = false; // the rows are not in the server's order
 
-  // report says how many rows there are, and what to do when there is none.
-  function report() {
-    if (answered < sought) {
+  // updateCount shows the number of objects, or the empty state.
+  function updateCount() {
+    if (answeredNumber < searchNumber) {
       byID('count').textContent = 'Searching…';
       return;
     }
-    if (!latest) return;
-    const { found, total, waits } = latest;
+    if (!lastWindow) return;
+    const { found, total, waits } = lastWindow;
     const all = `${total} ${total === 1 ? 'object' : 'objects'}`;
     byID('count').textContent = filter.value.trim() || kind ? `${found} of ${all}` : all;
     byID('empty').hidden = total > 0 || length > 0;
     byID('nomatch').hidden = total === 0 || length > 0;
-    byID('waits').hidden = !waits && !moved;
+    byID('waits').hidden = !waits && !outOfOrder;
     table.hidden = length === 0;
   }
 
-  // choose shows one kind, or all.
-  function choose(next) {
+  function selectKind(next) {
     kind = next;
-    seek();
+    search();
   }
 
-  // markKind shows which of the links is chosen, after the server has sent new ones too. They keep what else the list is
-  // filtered by, as those of the clusters do.
-  function markKind() {
+  // updateFilterLinks marks the selected kind, and adds the rest of the current filter to the kind and backend links.
+  // It must run again whenever the server replaces the links.
+  function updateFilterLinks() {
     for (const link of chips()) {
       link.setAttribute('aria-current', link.dataset.kind === kind);
-      link.href = address('kind', link.dataset.kind);
+      link.href = urlWith('kind', link.dataset.kind);
     }
-    for (const link of document.querySelectorAll('#clusters a')) link.href = address('cluster', link.dataset.cluster);
+    for (const link of document.querySelectorAll('#clusters a')) link.href = urlWith('cluster', link.dataset.cluster);
   }
 
   const chips = () => [...byID('kinds').querySelectorAll('a')];
 
-  // address is that of the list as it is, but for one parameter.
-  function address(name, value) {
+  // urlWith returns the list's current URL with one parameter replaced.
+  function urlWith(name, value) {
     const url = new URL(location.href);
     if (value) url.searchParams.set(name, value);
     else url.searchParams.delete(name);
@@ -233,8 +236,8 @@
     return url.pathname + url.search;
   }
 
-  // moveIn goes along the links in a part of the page, when one of them has the focus.
-  function moveIn(part, step) {
+  // moveFocusIn moves the focus between the links in an element, and reports whether it moved.
+  function moveFocusIn(part, step) {
     const all = part ? [...part.querySelectorAll('a, summary')].filter((link) => link.checkVisibility()) : [];
     const at = all.indexOf(document.activeElement);
     if (at < 0 || !all[at + step]) return false;
@@ -242,12 +245,12 @@
     return true;
   }
 
-  const moveKind = (step) => moveIn(byID('kinds'), step);
-  const moveMenu = (step) => moveIn(document.activeElement.closest('.menu[open]'), step);
+  const moveKind = (step) => moveFocusIn(byID('kinds'), step);
+  const moveMenu = (step) => moveFocusIn(document.activeElement.closest('.menu[open]'), step);
 
-  // fold closes the menus that are open, but for the one that has an element, and returns whether there were any.
-  function fold(but) {
-    const open = [...document.querySelectorAll('.menu[open]')].filter((menu) => !menu.contains(but));
+  // closeMenus closes all open menus except the one that contains the given element, and reports whether it closed any.
+  function closeMenus(except) {
+    const open = [...document.querySelectorAll('.menu[open]')].filter((menu) => !menu.contains(except));
     for (const menu of open) {
       if (menu.contains(document.activeElement)) menu.querySelector('summary').focus();
       menu.open = false;
@@ -257,144 +260,144 @@
 
   function sortBy(column) {
     order = order === column ? `-${column}` : column;
-    markOrder();
-    seek();
+    markSortColumn();
+    search();
   }
 
-  // markOrder shows which column the rows are sorted by.
-  function markOrder() {
+  // markSortColumn shows which column the rows are sorted by.
+  function markSortColumn() {
     for (const link of table.querySelectorAll('a.sort')) {
       const th = link.closest('th');
-      const falling = (link.dataset.sort === 'held' || link.dataset.sort === 'queue') !== order.startsWith('-');
+      const descending = (link.dataset.sort === 'held' || link.dataset.sort === 'queue') !== order.startsWith('-');
       const chosen = link.dataset.sort === order.replace('-', '');
-      th.setAttribute('aria-sort', !chosen ? 'none' : falling ? 'descending' : 'ascending');
+      th.setAttribute('aria-sort', !chosen ? 'none' : descending ? 'descending' : 'ascending');
     }
   }
 
-  // remember keeps filter and order in the address, for reloads and bookmarks. Another kind
-  // is a page of its own, which one can go back from.
-  function remember() {
+  // saveToURL stores the filter and the order in the URL, for reloads and bookmarks. Only a change of kind adds an
+  // entry to the browser's history.
+  function saveToURL() {
     const url = new URL(location.href);
     const set = (name, value) => (value ? url.searchParams.set(name, value) : url.searchParams.delete(name));
     set('q', filter.value.trim());
     set('kind', kind);
     set('sort', order === 'name' ? '' : order);
     set('show', '');
-    const other = url.searchParams.get('kind') !== new URLSearchParams(location.search).get('kind');
-    if (url.href !== location.href) history[other ? 'pushState' : 'replaceState'](null, '', url);
-    markKind();
+    const kindChanged = url.searchParams.get('kind') !== new URLSearchParams(location.search).get('kind');
+    if (url.href !== location.href) history[kindChanged ? 'pushState' : 'replaceState'](null, '', url);
+    updateFilterLinks();
   }
 
-  // revisit shows what the address says, after going back or forth.
-  function revisit() {
+  // restoreFromURL applies the URL's filter and order after the user has navigated back or forward.
+  function restoreFromURL() {
     const query = new URLSearchParams(location.search);
     filter.value = query.get('q') || '';
     kind = query.get('kind') || '';
     order = query.get('sort') || 'name';
-    markOrder();
-    seek();
+    markSortColumn();
+    search();
   }
 
-  // ---- Parts that are rendered as a whole
+  // ---- Parts, which the server renders as a whole
 
-  function putPart(id, html) {
+  function applyPart(id, html) {
     const part = byID(id);
     if (!part) return;
-    const content = parse(html);
-    settle(content);
+    const content = parseHTML(html);
+    initTimes(content);
     patchChildren(part, content);
-    if (id === 'kinds') markKind();
+    if (id === 'kinds') updateFilterLinks();
   }
 
   // ---- The stream
 
-  const SILENCE = 12000; // ms; the server says something every 5 s
-  const STALE = 5000; // ms without a connection
+  const READ_TIMEOUT = 12000; // ms; the server sends a message at least every 5 s
+  const STALE_AFTER = 5000; // ms without a message before a disconnected page is marked stale
   let socket = null;
-  let timer = 0;
-  let retry = 250;
-  let heard = Date.now(); // when the picture was last known to be right
-  let began = 0; // when the connection was begun
+  let reconnectTimer = 0;
+  let retryDelay = 250;
+  let lastMessageAt = Date.now(); // when the page was last known to be up to date
+  let connectStartedAt = 0;
   let state = '';
-  let epoch = page.epoch; // of the picture, with its revision
+  let epoch = page.epoch; // with revision, identifies the content of the page
   let revision = page.revision;
-  let coming = ''; // the epoch of the connection
+  let pendingEpoch = ''; // the connection's epoch, which is adopted after its first complete update
 
   function connect() {
-    clearTimeout(timer);
+    clearTimeout(reconnectTimer);
     if (socket) return;
     const url = new URL(page.socket, location.href);
     url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:';
-    if (tbody) reach();
-    const asked = number;
-    url.search = page.view + (tbody ? `&${new URLSearchParams(question())}` : epoch ? `&epoch=${epoch}&revision=${revision}` : '');
-    began = Date.now();
-    const mine = new WebSocket(url);
-    socket = mine;
-    mine.onopen = () => { if (number !== asked) ask(); };
-    let spoken = false;
-    mine.onmessage = (event) => { spoken = true; if (socket === mine) receive(JSON.parse(event.data)); };
-    mine.onclose = () => {
-      if (!spoken) explain(url);
-      if (socket === mine) lost();
+    if (tbody) fitWindowToViewport();
+    const initialNumber = queryNumber;
+    url.search = page.view + (tbody ? `&${new URLSearchParams(currentQuery())}` : epoch ? `&epoch=${epoch}&revision=${revision}` : '');
+    connectStartedAt = Date.now();
+    const ws = new WebSocket(url);
+    socket = ws;
+    ws.onopen = () => { if (queryNumber !== initialNumber) sendQuery(); };
+    let received = false;
+    ws.onmessage = (event) => { received = true; if (socket === ws) receive(JSON.parse(event.data)); };
+    ws.onclose = () => {
+      if (!received) explainRefusal(url);
+      if (socket === ws) reconnect();
     };
   }
 
-  // explain says why a connection was refused: the server tells it in an ordinary answer, and browsers don't.
-  async function explain(url) {
+  // explainRefusal repeats a failed handshake as a plain request, because browsers hide why a websocket was refused.
+  async function explainRefusal(url) {
     url.protocol = location.protocol;
-    const answer = await fetch(url, { redirect: 'manual' }).catch(() => null); // nobody answers: others say that
-    let why = '';
-    if (answer && answer.type === 'opaqueredirect') why = 'Your session may have expired. Reload the page to sign in again.';
-    else if (answer && [401, 403, 421].includes(answer.status)) why = await answer.text();
-    refused(why);
+    const response = await fetch(url, { redirect: 'manual' }).catch(() => null); // the status already shows an outage
+    let reason = '';
+    if (response && response.type === 'opaqueredirect') reason = 'Your session may have expired. Reload the page to sign in again.';
+    else if (response && [401, 403, 421].includes(response.status)) reason = await response.text();
+    showRefusal(reason);
   }
 
-  function refused(why) {
-    byID('refused').textContent = why;
-    byID('refused').hidden = !why;
+  function showRefusal(reason) {
+    byID('refused').textContent = reason;
+    byID('refused').hidden = !reason;
   }
 
-  function lost() {
+  function reconnect() {
     const old = socket;
     socket = null;
     if (old) old.close();
-    if (state !== 'stale') show('reconnecting');
-    timer = setTimeout(connect, retry * (0.75 + Math.random() / 2));
-    retry = Math.min(2 * retry, 5000);
+    if (state !== 'stale') setState('reconnecting');
+    reconnectTimer = setTimeout(connect, retryDelay * (0.75 + Math.random() / 2));
+    retryDelay = Math.min(2 * retryDelay, 5000);
   }
 
   function receive(m) {
-    heard = Date.now();
-    if (m.now) offset = m.now - heard;
+    lastMessageAt = Date.now();
+    if (m.now) clockOffset = m.now - lastMessageAt;
     if (m.type === 'hello') {
-      coming = m.epoch;
-      if (m.assets !== page.assets) renew();
+      pendingEpoch = m.epoch;
+      if (m.assets !== page.assets) reloadForNewVersion();
       return;
     }
-    if (m.type === 'window') takeWindow(m);
-    for (const part of m.parts || []) putPart(part.id, part.html);
+    if (m.type === 'window') applyWindow(m);
+    for (const part of m.parts || []) applyPart(part.id, part.html);
     if (m.more) return;
-    epoch = coming;
+    epoch = pendingEpoch;
     revision = m.revision;
-    retry = 250;
-    refused('');
-    show('live');
+    retryDelay = 250;
+    showRefusal('');
+    setState('live');
   }
 
-  // renew loads the page anew when the console is of another version by now, but
-  // not again and again, should there be two versions behind one address.
-  function renew() {
+  // reloadForNewVersion reloads the page after the console has been upgraded. It does so at most once a minute, to
+  // avoid a loop when two versions are behind the same address.
+  function reloadForNewVersion() {
     if (Date.now() - Number(sessionStorage.renewed || 0) < 60000) return;
     sessionStorage.renewed = Date.now();
     location.reload();
   }
 
-  // ---- How live the picture is
+  // ---- Connection status
 
   const title = document.title;
 
-  function show(next) {
+  function setState(next) {
     if (next !== state) {
       state = next;
       byID('link').dataset.state = state;
@@ -402,113 +405,112 @@
       document.documentElement.dataset.link = state;
       document.title = state === 'stale' ? `▲ stale · ${title}` : title;
     }
-    const quiet = state === 'live' || state === 'connecting';
-    byID('link-since').textContent = quiet ? '' : `last update ${age(Date.now() - heard)} ago`;
+    const healthy = state === 'live' || state === 'connecting';
+    byID('link-since').textContent = healthy ? '' : `last update ${formatDuration(Date.now() - lastMessageAt)} ago`;
   }
 
   function tick() {
-    if (state !== 'stale') { // or else nobody knows whether the holds go on
-      present = Date.now() + offset;
-      count(document);
+    if (state !== 'stale') { // ages stop on a stale page, because the holds may have ended
+      serverNow = Date.now() + clockOffset;
+      updateTimes(document);
     }
-    const silent = Date.now() - heard;
-    if (socket && Math.min(silent, Date.now() - began) > SILENCE) lost();
-    if (state !== 'live') show(silent > STALE ? 'stale' : state);
+    const idle = Date.now() - lastMessageAt;
+    if (socket && Math.min(idle, Date.now() - connectStartedAt) > READ_TIMEOUT) reconnect();
+    if (state !== 'live') setState(idle > STALE_AFTER ? 'stale' : state);
   }
 
   // ---- Keyboard and mouse
 
-  const target = (tr) => tr.querySelector('th a') || tr;
+  const focusTarget = (tr) => tr.querySelector('th a') || tr;
 
-  const HEAD = 80; // px that the page's head and the table's cover
-  function isSeen(tr) {
+  const HEADER_HEIGHT = 80; // px covered by the page header and the table header
+  function isVisible(tr) {
     const box = tr.getBoundingClientRect();
-    return box.bottom > HEAD && box.top < innerHeight;
+    return box.bottom > HEADER_HEIGHT && box.top < innerHeight;
   }
 
-  // move goes along the rows, from the first or the last one on the screen.
-  function move(step) {
+  // moveRow moves the focus to the next or previous row. If no row has the focus, it starts at a visible one.
+  function moveRow(step) {
     const all = [...document.querySelectorAll('tbody:not(.beyond) tr')];
     let at = all.findIndex((tr) => tr.contains(document.activeElement));
     if (at < 0) {
-      at = (step > 0 ? all.findIndex(isSeen) : all.findLastIndex(isSeen)) - step;
+      at = (step > 0 ? all.findIndex(isVisible) : all.findLastIndex(isVisible)) - step;
     }
     if (!all[at + step]) return false;
-    target(all[at + step]).focus();
+    focusTarget(all[at + step]).focus();
     return true;
   }
 
-  const keys = {
+  const shortcuts = {
     '/': () => filter && (filter.focus(), filter.select()),
-    j: () => move(1),
-    k: () => move(-1),
-    ArrowDown: () => moveMenu(1) || move(1),
-    ArrowUp: () => moveMenu(-1) || move(-1),
+    j: () => moveRow(1),
+    k: () => moveRow(-1),
+    ArrowDown: () => moveMenu(1) || moveRow(1),
+    ArrowUp: () => moveMenu(-1) || moveRow(-1),
     ArrowLeft: () => tbody && moveKind(-1),
     ArrowRight: () => tbody && moveKind(1),
     t: () => tbody && (chips().find((link) => link.dataset.kind === kind) || chips()[0]).focus(),
-    Escape: () => fold() || filter && clear(),
+    Escape: () => closeMenus() || filter && clearFilter(),
     u: () => !tbody && byID('up').click(),
   };
 
-  // clear shows everything again.
-  function clear() {
+  function clearFilter() {
     if (!filter.value && !kind) return;
     filter.value = '';
     kind = '';
-    seek();
+    search();
   }
 
-  function pressed(event) {
+  function onKeyDown(event) {
     if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
     if (event.target === filter) {
-      if (event.key === 'Escape') filter.value || kind ? clear() : filter.blur();
-      else if (event.key === 'ArrowDown') move(1);
+      if (event.key === 'Escape') filter.value || kind ? clearFilter() : filter.blur();
+      else if (event.key === 'ArrowDown') moveRow(1);
       else return;
-    } else if (!keys[event.key]) {
+    } else if (!shortcuts[event.key]) {
       return;
     } else {
-      // Arrows scroll, unless there is a row to go to.
-      const used = keys[event.key]();
-      if (event.key.startsWith('Arrow') && !used) return;
+      // Arrow keys scroll as usual unless they moved the focus.
+      const handled = shortcuts[event.key]();
+      if (event.key.startsWith('Arrow') && !handled) return;
     }
     event.preventDefault();
   }
 
   // A click anywhere on a row opens it, unless text is being selected.
-  function clicked(event) {
+  function onRowClick(event) {
     const tr = event.target.closest('tr');
     if (tr && event.target.closest('a')) {
-      sessionStorage.row = JSON.stringify({ list: here(), key: tr.dataset.key, at: first + tr.sectionRowIndex });
+      sessionStorage.row = JSON.stringify({ list: currentPath(), key: tr.dataset.key, at: first + tr.sectionRowIndex });
     } else if (tr && !String(getSelection())) {
-      target(tr).click();
+      focusTarget(tr).click();
     }
   }
 
-  const here = () => location.pathname + location.search;
-  let left = ''; // the key of the row from which somebody had left the list, until it is there
+  const currentPath = () => location.pathname + location.search;
+  let pendingFocusKey = ''; // the key of the row to focus as soon as it is loaded
 
-  // comeBack has the list show the row from which somebody had left it.
-  function comeBack() {
+  // restorePosition scrolls to and focuses the row that the user opened before returning to the list.
+  function restorePosition() {
     const row = JSON.parse(sessionStorage.row || '{}');
     delete sessionStorage.row;
-    if (row.list !== here()) return;
-    left = row.key;
-    if (focusLeft()) return;
-    left = row.key; // which is further down
-    leaveRoom();
-    scrollTo(0, scrollY + tbody.getBoundingClientRect().top + row.at * height - innerHeight / 2);
+    if (row.list !== currentPath()) return;
+    pendingFocusKey = row.key;
+    if (focusPendingRow()) return;
+    pendingFocusKey = row.key; // the row is outside the initial window
+    resizeSpacers();
+    scrollTo(0, scrollY + tbody.getBoundingClientRect().top + row.at * rowHeight - innerHeight / 2);
   }
 
-  function focusLeft() {
-    const tr = rows.get(left);
-    if (tr) target(tr).focus();
-    left = '';
+  function focusPendingRow() {
+    const tr = rows.get(pendingFocusKey);
+    if (tr) focusTarget(tr).focus();
+    pendingFocusKey = '';
     return Boolean(tr);
   }
 
-  // leadBack has an object's page lead to the list as it was when it was left.
-  function leadBack() {
+  // restoreListLink points the "All objects" link at the list as the user left it.
+  function restoreListLink() {
     const up = byID('up');
     const list = sessionStorage.list && new URL(sessionStorage.list, location.href);
     if (up && list && list.pathname === new URL(up.href).pathname) up.href = list.href;
@@ -516,27 +518,27 @@
 
   function startList() {
     for (const tr of tbody.rows) rows.set(tr.dataset.key, tr);
-    filter.addEventListener('input', seek);
-    addEventListener('scroll', soon, { passive: true });
+    filter.addEventListener('input', search);
+    addEventListener('scroll', scheduleWindowCheck, { passive: true });
     addEventListener('resize', () => {
-      height = 0;
-      leaveRoom();
-      soon();
+      rowHeight = 0;
+      resizeSpacers();
+      scheduleWindowCheck();
     });
     byID('filter').addEventListener('submit', (event) => {
       event.preventDefault();
-      move(1);
+      moveRow(1);
     });
     byID('kinds').addEventListener('click', (event) => {
       const link = event.target.closest('a');
       if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
       event.preventDefault();
-      fold();
-      choose(link.dataset.kind);
+      closeMenus();
+      selectKind(link.dataset.kind);
     });
     byID('clear').addEventListener('click', (event) => {
       event.preventDefault();
-      clear();
+      clearFilter();
       filter.focus();
     });
     table.tHead.addEventListener('click', (event) => {
@@ -545,19 +547,19 @@
       event.preventDefault();
       sortBy(link.dataset.sort);
     });
-    tbody.addEventListener('click', clicked);
+    tbody.addEventListener('click', onRowClick);
     tbody.addEventListener('pointerover', (event) => {
-      pointed = event.pointerType === 'mouse';
-      use();
+      hovered = event.pointerType === 'mouse';
+      updatePinned();
     });
     tbody.addEventListener('pointerleave', () => {
-      pointed = false;
-      use();
+      hovered = false;
+      updatePinned();
     });
-    tbody.addEventListener('focusin', use);
-    tbody.addEventListener('focusout', () => setTimeout(use, 0)); // when the focus has moved
-    addEventListener('popstate', revisit);
-    comeBack();
+    tbody.addEventListener('focusin', updatePinned);
+    tbody.addEventListener('focusout', () => setTimeout(updatePinned, 0)); // after the focus has moved
+    addEventListener('popstate', restoreFromURL);
+    restorePosition();
   }
 
   function resume() {
@@ -566,27 +568,27 @@
     if (!socket) connect();
   }
 
-  // forget takes out of the address what was just done, which a reload would say again.
-  function forget() {
+  // clearActionResult removes the outcome of an action from the URL, so that a reload does not confirm it again.
+  function clearActionResult() {
     const url = new URL(location.href);
     for (const name of ['done', 'count', 'left', 'passed']) url.searchParams.delete(name);
     if (url.href !== location.href) history.replaceState(null, '', url);
   }
 
   if (tbody) startList();
-  else leadBack(), forget();
-  settle(document);
+  else restoreListLink(), clearActionResult();
+  initTimes(document);
   byID('keys').hidden = false;
-  show('connecting');
-  document.addEventListener('keydown', pressed);
-  document.addEventListener('click', (event) => fold(event.target));
+  setState('connecting');
+  document.addEventListener('keydown', onKeyDown);
+  document.addEventListener('click', (event) => closeMenus(event.target));
   document.addEventListener('visibilitychange', resume);
   addEventListener('online', resume);
   addEventListener('pageshow', (event) => { if (event.persisted) resume(); });
   addEventListener('pagehide', () => {
-    if (socket) lost();
-    clearTimeout(timer);
-    if (tbody) sessionStorage.list = here();
+    if (socket) reconnect();
+    clearTimeout(reconnectTimer);
+    if (tbody) sessionStorage.list = currentPath();
   });
   setInterval(tick, 1000);
   connect();

@@ -1,23 +1,23 @@
-// The script of the pages with times to choose: it has them in the reader's time zone. Addresses have them in UTC, so that
-// they show the same to everybody.
+// Converts times and time fields to the user's time zone. URLs keep times in UTC, so that a shared link shows the same
+// period to every user.
 'use strict';
 
 (() => {
-  const two = (n) => String(n).padStart(2, '0');
-  const date = (t) => `${t.getFullYear()}-${two(t.getMonth() + 1)}-${two(t.getDate())}`;
-  const time = (t) => `${two(t.getHours())}:${two(t.getMinutes())}`;
-  const exact = (t) => `${time(t)}:${two(t.getSeconds())}`;
-  const forms = {
+  const pad2 = (n) => String(n).padStart(2, '0');
+  const date = (t) => `${t.getFullYear()}-${pad2(t.getMonth() + 1)}-${pad2(t.getDate())}`;
+  const time = (t) => `${pad2(t.getHours())}:${pad2(t.getMinutes())}`;
+  const timeWithSeconds = (t) => `${time(t)}:${pad2(t.getSeconds())}`;
+  const formats = {
     time,
-    second: exact,
+    second: timeWithSeconds,
     day: (t) => t.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' }),
   };
   for (const element of document.querySelectorAll('[data-moment]')) {
     const moment = new Date(Number(element.dataset.moment));
     if (element.localName === 'input') {
-      element.value = `${date(moment)}T${exact(moment)}`;
+      element.value = `${date(moment)}T${timeWithSeconds(moment)}`;
     } else {
-      element.textContent = element.dataset.form ? forms[element.dataset.form](moment) : `${date(moment)} ${exact(moment)}`;
+      element.textContent = element.dataset.form ? formats[element.dataset.form](moment) : `${date(moment)} ${timeWithSeconds(moment)}`;
     }
   }
   for (const button of document.querySelectorAll('[data-tomorrow]')) {
@@ -27,7 +27,7 @@
     button.value = morning.toISOString();
     button.hidden = false;
   }
-  if (typeof settle === 'function') settle(document); // there are ages
+  if (typeof initTimes === 'function') initTimes(document); // only pages with ages load markup.js
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone || 'your time zone';
   for (const element of document.querySelectorAll('[data-zone]')) element.textContent = zone;
   for (const form of document.querySelectorAll('form')) {

@@ -1,110 +1,109 @@
-// What the pages are made of: markup from the server, and times that count.
+// Helpers that patch the DOM with markup from the server and keep times up to date.
 'use strict';
 
-// ---- Markup from the server, which has escaped what other processes wrote
+// ---- Markup. The server has already escaped all untrusted text.
 
 const policy = window.trustedTypes
   ? window.trustedTypes.createPolicy('console', { createHTML: (html) => html })
   : { createHTML: (html) => html };
 
-function parse(html) {
+function parseHTML(html) {
   const template = document.createElement('template');
   template.innerHTML = policy.createHTML(html);
   return template.content;
 }
 
-// patch makes an element or a text as another one is. It leaves alone what is so already:
-// a click that has begun ends on the same row, and text that is selected stays selected. What somebody has opened stays open.
-function patch(old, fresh) {
+// patch updates a node in place to match another. It leaves unchanged nodes alone, so that a click in progress, a text
+// selection and an open <details> element all survive an update.
+function patch(old, updated) {
   if (old.nodeType !== Node.ELEMENT_NODE) {
-    if (old.data !== fresh.data) old.data = fresh.data;
+    if (old.data !== updated.data) old.data = updated.data;
     return;
   }
-  for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name) && name !== 'open') old.removeAttribute(name);
-  for (const { name, value } of fresh.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  patchChildren(old, fresh);
+  for (const { name } of [...old.attributes]) if (!updated.hasAttribute(name) && name !== 'open') old.removeAttribute(name);
+  for (const { name, value } of updated.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  patchChildren(old, updated);
 }
 
-// patchChildren does so with what is in a node. Rows and links are known by their keys,
-// and stay the same when others come and go.
-function patchChildren(parent, fresh) {
+// patchChildren patches the children of a node. It matches rows and links by their data-key attribute, so that they
+// keep their identity when siblings are added or removed.
+function patchChildren(parent, updated) {
   const keyOf = (node) => node.dataset && node.dataset.key;
   const idOf = (node) => keyOf(node) || node.nodeName;
   const keyed = new Map([...parent.childNodes].filter(keyOf).map((node) => [keyOf(node), node]));
-  const wanted = new Set([...fresh.childNodes].map(idOf));
-  let at = parent.firstChild;
+  const wanted = new Set([...updated.childNodes].map(idOf));
+  let cursor = parent.firstChild;
   const drop = () => {
-    const next = at.nextSibling;
-    at.remove();
-    at = next;
+    const next = cursor.nextSibling;
+    cursor.remove();
+    cursor = next;
   };
-  for (const node of [...fresh.childNodes]) {
+  for (const node of [...updated.childNodes]) {
     const key = keyOf(node);
-    while (at && (!wanted.has(idOf(at)) || key && at.nodeType === Node.TEXT_NODE)) drop();
-    if (keyed.has(key) && keyed.get(key) !== at) at = parent.insertBefore(keyed.get(key), at);
-    if (at && idOf(at) === idOf(node)) {
-      patch(at, node);
-      at = at.nextSibling;
+    while (cursor && (!wanted.has(idOf(cursor)) || key && cursor.nodeType === Node.TEXT_NODE)) drop();
+    if (keyed.has(key) && keyed.get(key) !== cursor) cursor = parent.insertBefore(keyed.get(key), cursor);
+    if (cursor && idOf(cursor) === idOf(node)) {
+      patch(cursor, node);
+      cursor = cursor.nextSibling;
     } else {
-      parent.insertBefore(node, at);
+      parent.insertBefore(node, cursor);
     }
   }
-  while (at) drop();
+  while (cursor) drop();
 }
 
-// ---- Time, by the server's clock
+// ---- Times, according to the server's clock
 
-let offset = Number(document.body.dataset.now) - Date.now();
-let present = Date.now() + offset; // what ages are counted to, for all at once
-const two = (n) => String(n).padStart(2, '0');
+let clockOffset = Number(document.body.dataset.now) - Date.now();
+let serverNow = Date.now() + clockOffset; // advanced once per tick, so that all ages change together
+const pad2 = (n) => String(n).padStart(2, '0');
 
-function age(ms) {
+function formatDuration(ms) {
   const s = Math.max(0, Math.floor(ms / 1000));
   if (s < 60) return `${s} s`;
-  if (s < 3600) return `${Math.floor(s / 60)}m ${two(s % 60)}s`;
-  if (s < 86400) return `${Math.floor(s / 3600)}h ${two(Math.floor(s / 60) % 60)}m`;
-  return `${Math.floor(s / 86400)}d ${two(Math.floor(s / 3600) % 24)}h`;
+  if (s < 3600) return `${Math.floor(s / 60)}m ${pad2(s % 60)}s`;
+  if (s < 86400) return `${Math.floor(s / 3600)}h ${pad2(Math.floor(s / 60) % 60)}m`;
+  return `${Math.floor(s / 86400)}d ${pad2(Math.floor(s / 3600) % 24)}h`;
 }
 
-// until is how long a moment takes to come. The tick of a job can be overdue.
-function until(time, ms) {
-  if (time.dataset.soon === undefined) return age(ms);
-  return ms <= -1000 ? `overdue by ${age(-ms)}` : time.dataset.soon + age(ms);
+// formatCountdown formats the time that remains. Only elements with data-soon, such as a job's tick, can be overdue.
+function formatCountdown(time, ms) {
+  if (time.dataset.soon === undefined) return formatDuration(ms);
+  return ms <= -1000 ? `overdue by ${formatDuration(-ms)}` : time.dataset.soon + formatDuration(ms);
 }
 
-const AHEAD = 3000; // ms by which clocks may differ without a word about it
+const MAX_SKEW = 3000; // ms of clock skew that are not reported
 
-// past is how long ago a moment was. One that is to come is by a clock that is ahead.
-const past = (ms) => (ms < -AHEAD ? `clock +${age(-ms).replace(/ \d+.$/, '')}` : age(ms));
+// formatAge formats the time since an event. A negative age means that the writer's clock is ahead.
+const formatAge = (ms) => (ms < -MAX_SKEW ? `clock +${formatDuration(-ms).replace(/ \d+.$/, '')}` : formatDuration(ms));
 
-// clock is what time it is for an element. It stands still for what is known of a
-// backend that is lost.
-function clock(element) {
+// nowFor returns the current time for an element. Time is frozen for the objects of an unreachable backend.
+function nowFor(element) {
   const frozen = element.closest('[data-asof]');
-  return frozen ? Number(frozen.dataset.asof) : present;
+  return frozen ? Number(frozen.dataset.asof) : serverNow;
 }
 
-function count(root) {
-  const put = (time, text) => {
+function updateTimes(root) {
+  const setText = (time, text) => {
     if (time.firstChild.data !== text) time.firstChild.data = text;
   };
-  for (const time of root.querySelectorAll('time[data-ms]')) put(time, past(clock(time) - Number(time.dataset.ms)));
-  for (const time of root.querySelectorAll('time[data-until]')) put(time, until(time, Number(time.dataset.until) - clock(time)));
+  for (const time of root.querySelectorAll('time[data-ms]')) setText(time, formatAge(nowFor(time) - Number(time.dataset.ms)));
+  for (const time of root.querySelectorAll('time[data-until]')) setText(time, formatCountdown(time, Number(time.dataset.until) - nowFor(time)));
 }
 
-// settle makes new markup ready to be shown: ages, and moments in local time.
-function settle(root) {
+// initTimes prepares the time elements in new markup: it adds tooltips, and shows ages and local times.
+function initTimes(root) {
   for (const time of root.querySelectorAll('time[data-ms]')) {
-    const ahead = Number(time.dataset.ms) - clock(time) > AHEAD;
+    const ahead = Number(time.dataset.ms) - nowFor(time) > MAX_SKEW;
     time.title = `since ${new Date(Number(time.dataset.ms)).toLocaleString()}${ahead ? ' (reported by a clock that is ahead of the console’s)' : ''}`;
   }
   for (const time of root.querySelectorAll('time[data-until]')) {
     time.title = new Date(Number(time.dataset.until)).toLocaleString();
   }
   for (const time of root.querySelectorAll('time[data-at]')) {
-    const moment = new Date(Number(time.dataset.at));
-    const today = moment.toDateString() === new Date().toDateString();
-    time.textContent = today ? moment.toLocaleTimeString() : moment.toLocaleString();
+    const date = new Date(Number(time.dataset.at));
+    const today = date.toDateString() === new Date().toDateString();
+    time.textContent = today ? date.toLocaleTimeString() : date.toLocaleString();
   }
-  count(root);
+  updateTimes(root);
 }
