@@ -41,7 +41,7 @@ func openMemory(t *testing.T, server *memory.Server, owner recipes.Owner) *recip
 // actOnMemory returns a Backend.Act function for an in-memory store.
 func actOnMemory(server *memory.Server) func(context.Context, recipes.Owner) (*operate.Client, error) {
 	return func(_ context.Context, by recipes.Owner) (*operate.Client, error) {
-		client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: by, BreakGrace: time.Millisecond}})
+		client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Owner: by}})
 		return operate.New(client), err
 	}
 }
