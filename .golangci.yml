@@ -319,8 +319,8 @@ linters:
           files: ["**/operate/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/when
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$

@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/problems"
@@ -225,7 +226,7 @@ func objectStatus(row *live.Snapshot, now time.Time) ObjectStatus {
 	o := row.Object
 	s := ObjectStatus{
 		Backend: row.Backend.Name, Name: o.Name, Stale: row.Stale, HeldSince: statejson.Time(o.HeldSince), Waiting: len(o.Waiters()),
-		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Word(o), Summary: statejson.Summary(o, now), State: statejson.New(o.State, now),
+		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Word(o), Summary: human.Summary(o, now), State: statejson.New(o.State, now),
 		WaitersUnknown: row.Backend.Leases,
 	}
 	for i := range o.Entries {

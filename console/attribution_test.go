@@ -12,7 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -49,7 +49,7 @@ func (s fixture) requireBrokenByAnn(backend string) {
 			if err != nil {
 				return false
 			}
-			outcome = statejson.Ending(h.HoldRecord)
+			outcome = human.HoldOutcome(h.HoldRecord)
 		}
 		return strings.Contains(outcome, "broken")
 	})
@@ -84,7 +84,7 @@ func TestActionsNameTheUser(t *testing.T) {
 	s.performAsAnn("set", "mem", recipes.KindBarrier, "gate")
 	for kind, name := range map[recipes.Kind]string{recipes.KindQueue: "mail", recipes.KindBarrier: "gate"} {
 		o := s.waitForObject(kind, name, hasState)
-		require.Regexp(t, "by "+annPattern, statejson.Summary(o, time.Now()))
+		require.Regexp(t, "by "+annPattern, human.Summary(o, time.Now()))
 	}
 	for _, a := range must(s.client.Acts(ctx)) {
 		require.Regexp(t, annPattern, a.By.String(), a.Do)

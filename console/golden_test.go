@@ -243,7 +243,7 @@ func (tr *transcript) subscribe(query string) {
 	conn, response, err := dialer.Dial("ws://localhost/socket?"+query, http.Header{"X-Forwarded-User": {"ann"}})
 	require.NoError(tr.t, err)
 	response.Body.Close()
-	tr.t.Cleanup(func() { conn.Close() })
+	tr.t.Cleanup(func() { _ = conn.Close() })
 	messages := make(chan string, 1000)
 	go func() {
 		for _, m, err := conn.ReadMessage(); err == nil; _, m, err = conn.ReadMessage() {

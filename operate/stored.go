@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -22,7 +22,7 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 		return err
 	}
 	c.Note(ctx, recipes.Act{
-		Do: recipes.ActRemove, Kind: seen.Kind, Name: seen.Name, Before: statejson.Summary(seen, time.Now()), Reason: reason,
+		Do: recipes.ActRemove, Kind: seen.Kind, Name: seen.Name, Before: human.Summary(seen, time.Now()), Reason: reason,
 	})
 	return nil
 }

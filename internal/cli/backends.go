@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
@@ -122,7 +122,7 @@ func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
 	measured := slices.ContainsFunc(all, func(c comparisonJSON) bool { return c.latencyJSON != nil })
 	if measured {
 		tail := "P99"
-		if all[0].Cycles < statejson.EnoughForP99 { // with so few samples, P99 is the maximum
+		if all[0].Cycles < human.MinSamplesP99 { // with so few samples, P99 is the maximum
 			tail = "MAX"
 		}
 		table.Header = append(table.Header, "ACQUIRE", tail, "RELEASE")

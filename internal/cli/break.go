@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -141,7 +142,7 @@ func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string
 	text := fmt.Sprintf("broke lock %q, which was held by %s", lock.Name, output.Owner(entry))
 	switch others := len(lock.Holders()) - 1; {
 	case others > 0:
-		return fmt.Sprintf("%s; it is still held by %s", text, output.Count(others, "other holder"))
+		return fmt.Sprintf("%s; it is still held by %s", text, human.Count(others, "other holder"))
 	case !queued:
 		return text + "; the holder is not notified and may keep working until its next lease renewal"
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -29,7 +30,7 @@ func reportHolders(ctx context.Context, r *runner.Runner, names []string) {
 		if lock, err := r.Conn.Client.Inspect(ctx, name); err == nil && len(lock.Holders()) > 0 {
 			more := ""
 			if waiters := len(lock.Waiters()); waiters > 0 {
-				more = fmt.Sprintf(", with %s ahead", output.Count(waiters, "waiter"))
+				more = fmt.Sprintf(", with %s ahead", human.Count(waiters, "waiter"))
 			}
 			r.Env.Logf("waiting for lock %q, held by %s%s", name, output.Owners(lock.Holders()), more)
 		}
@@ -118,7 +119,7 @@ func blockerText(r *runner.Runner, held *recipes.HeldError, verb string) string 
 func holdersText(lock recipes.Object) string {
 	text := "held by " + output.Owners(lock.Holders())
 	if n := len(lock.Waiters()); n > 0 {
-		text += ", with " + output.Count(n, "waiter") + " in the queue"
+		text += ", with " + human.Count(n, "waiter") + " in the queue"
 	}
 	return text
 }

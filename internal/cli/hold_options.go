@@ -10,8 +10,8 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
-	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/human"
 )
 
 // holdOptions are the flags and arguments of hold.
@@ -74,7 +74,7 @@ func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) boo
 	case isSet("permits") && o.Permits < 1:
 		return cmdutil.UsageErrorf("--permits must be at least 1, not %d", o.Permits)
 	case isSet(limit) && o.Limit < o.Permits:
-		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limit, o.Limit, output.Count(o.Permits, "permit"))
+		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limit, o.Limit, human.Count(o.Permits, "permit"))
 	case isSet("min-hold") && o.MinHold <= 0:
 		return cmdutil.UsageErrorf("--min-hold must be positive, not %v", o.MinHold)
 	case isSet("max-hold") && o.MaxHold < backend.MinTTL:

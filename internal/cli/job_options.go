@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	_ "time/tzdata"
+	_ "time/tzdata" // so that time zones work on a system without a time zone database
 
 	"github.com/spf13/cobra"
 

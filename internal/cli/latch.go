@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -89,7 +90,7 @@ func countdownsText(ctx context.Context, latch *recipes.Latch) string {
 	if err != nil || left == 0 {
 		return ""
 	}
-	return output.Count(left, "countdown") + " remaining"
+	return human.Count(left, "countdown") + " remaining"
 }
 
 func newLatchRmCommand(env *cmdutil.Env) *cobra.Command {

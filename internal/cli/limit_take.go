@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
@@ -119,7 +120,7 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 		return &cmdutil.ExitError{Code: cmdutil.ExitNotAcquired}
 	}
 	return cmdutil.Contendedf("limiter %q: %s requested, %d available; retry in %v (%s)",
-		name, output.Count(int(o.tokens), "token"), d.Remaining, d.RetryAfter.Round(time.Millisecond),
+		name, human.Count(int(o.tokens), "token"), d.Remaining, d.RetryAfter.Round(time.Millisecond),
 		operate.Allows(ratelimit.Config{Rate: d.Rate, Burst: d.Limit, Policy: d.Policy}))
 }
 
@@ -205,7 +206,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 	addWaitFlags(flags, &o.Timeout)
 	flags.StringVar(&o.Label, "label", "", "descriptive `TEXT` to show next to the owner")
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
-	o.tokenOptions.addFlags(flags, "number of `TOKENS` to take before running the command", "bucket")
+	o.addFlags(flags, "number of `TOKENS` to take before running the command", "bucket")
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/problems"
@@ -190,7 +191,7 @@ func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error
 	default:
 		state, code = "UNKNOWN", cmdutil.ExitUnknown
 	}
-	summary := output.Count(len(found), "problem")
+	summary := human.Count(len(found), "problem")
 	if err != nil {
 		summary += "; " + errorMessage(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -80,7 +81,7 @@ func writePause(env *cmdutil.Env, header output.Header, objects []recipes.Object
 		text = "until " + output.Time(until) + " (" + output.Age(now, until.Add(time.Second/2)) + " from now)"
 	}
 	if inProgress > 0 {
-		text += "; " + output.Count(inProgress, "item") + " still in progress"
+		text += "; " + human.Count(inProgress, "item") + " still in progress"
 	}
 	env.Logf("queue %q is paused %s", header.Name, text)
 	for _, worker := range state.Pause.IgnoredBy {

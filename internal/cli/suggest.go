@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
-	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
@@ -127,7 +127,7 @@ func adviceFor(parent *cobra.Command, word string) string {
 	if len(similar) == 0 {
 		return ""
 	}
-	return "did you mean " + output.JoinWords(similar, "or") + "?"
+	return "did you mean " + human.JoinWords(similar, "or") + "?"
 }
 
 // resembles reports whether word is a likely misspelling of name.

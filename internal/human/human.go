@@ -1,9 +1,10 @@
-// Package human formats durations, times, counts and untrusted text for people to read.
+// Package human formats durations, times, counts, object summaries and untrusted text for the CLI and the console.
 package human
 
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,6 +51,18 @@ func Plural(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
+// Count is like [Plural] for a noun whose plural ends in "s".
+func Count(n int, noun string) string { return Plural(n, noun, noun+"s") }
+
+// JoinWords joins one or more words as in "a, b and c".
+func JoinWords(words []string, conjunction string) string {
+	last := len(words) - 1
+	if last == 0 {
+		return words[0]
+	}
+	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
+}
+
 // Number formats a non-negative number compactly, such as "0.3", "42" or "12.3 k".
 func Number(n float64) string {
 	switch {
@@ -65,44 +78,19 @@ func Number(n float64) string {
 	return strconv.FormatFloat(n/1e6, 'f', 1, 64) + " M"
 }
 
-// Duration formats d with three digits or two units, such as "4.21 ms" or "3m 04s". It rounds down, and treats a
-// negative duration as zero.
-func Duration(d time.Duration) string {
-	d = max(d, 0)
-	switch {
-	case d < time.Second:
-		return threeDigits(float64(d)/float64(time.Millisecond)) + " ms"
-	case d < time.Minute:
-		return threeDigits(d.Seconds()) + " s"
-	case d < time.Hour:
-		return fmt.Sprintf("%dm %02ds", d/time.Minute, d%time.Minute/time.Second)
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%dh %02dm", d/time.Hour, d%time.Hour/time.Minute)
+// MinSamplesP50 and MinSamplesP99 are the sample sizes from which these percentiles are displayed. With fewer samples,
+// they would mostly reflect chance.
+const (
+	MinSamplesP50 = 5
+	MinSamplesP99 = 100
+)
+
+// Quantile returns the q-quantile of samples by the nearest-rank method, or 0 if there are none.
+func Quantile(samples []time.Duration, q float64) time.Duration {
+	if len(samples) == 0 {
+		return 0
 	}
-	return fmt.Sprintf("%dd %02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
-}
-
-func threeDigits(x float64) string {
-	decimals := 0
-	switch {
-	case x < 10:
-		decimals = 2
-	case x < 100:
-		decimals = 1
-	}
-	scale := math.Pow(10, float64(decimals))
-	return fmt.Sprintf("%.*f", decimals, math.Floor(x*scale)/scale)
-}
-
-// Timestamp formats a recent time in UTC, such as "1 Mar 12:00:00". The zero time is "unknown".
-func Timestamp(t time.Time) string { return formatUTC(t, "2 Jan 15:04:05") }
-
-// DateTime formats a time in UTC with its year, such as "2026-03-01 12:00:00". The zero time is "unknown".
-func DateTime(t time.Time) string { return formatUTC(t, time.DateTime) }
-
-func formatUTC(t time.Time, layout string) string {
-	if t.IsZero() {
-		return "unknown"
-	}
-	return t.UTC().Format(layout)
+	sorted := slices.Sorted(slices.Values(samples))
+	rank := int(math.Ceil(q * float64(len(sorted))))
+	return sorted[min(max(rank, 1), len(sorted))-1]
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestClip(t *testing.T) {
@@ -50,4 +52,16 @@ func TestNumber(t *testing.T) {
 	for n, want := range map[float64]string{0: "0", 0.26: "0.3", 42.4: "42", 9999: "9999", 12345: "12.3 k", 1.5e7: "15.0 M"} {
 		require.Equal(t, want, Number(n))
 	}
+}
+
+func TestHoldOutcomeDistinguishesBrokenHoldersFromRemovedWaiters(t *testing.T) {
+	t.Parallel()
+	now := recipes.Moment{At: time.Now()}
+	h := recipes.HoldRecord{ID: "s-1", Session: "s", Ended: now, End: recipes.EndBroken, By: recipes.Owner{Program: "ann"}, Reason: "why"}
+	require.Equal(t, "removed from the wait queue by ann: why", HoldOutcome(h))
+	lease := h
+	lease.ID = lease.Session
+	require.Equal(t, "broken by ann: why", HoldOutcome(lease), "a lease store has no waiters")
+	h.Granted = now
+	require.Equal(t, "broken by ann: why", HoldOutcome(h))
 }

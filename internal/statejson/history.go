@@ -9,14 +9,14 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// The states of a hold in a record.
+// The states of a hold in the history.
 const (
 	HoldWaiting = "waiting"
 	HoldHeld    = "held"
-	HoldEnded   = "ended" // also of a wait that was given up: nothing was granted then
+	HoldEnded   = "ended" // also for an abandoned wait
 )
 
-// A Hold is what a record has of one who waited for something and held it. The texts were written by other processes.
+// A Hold is the history of one wait and, if it succeeded, of the hold that followed.
 type Hold struct {
 	Backend string        `json:"backend"`
 	Name    string        `json:"name"`
@@ -24,9 +24,9 @@ type Hold struct {
 	State   string        `json:"state"`
 	Owner   recipes.Owner `json:"owner"`
 	Token   string        `json:"token,omitempty"`
-	Since   time.Time     `json:"since,omitzero"` // when it began to wait
+	Since   time.Time     `json:"since,omitzero"` // when the wait started
 
-	// A moment at which nobody watched is after the second of two times, and not later than the first.
+	// If an event was not observed, the field with the suffix After is its lower bound, and the other its upper bound.
 	Granted      time.Time `json:"granted,omitzero"`
 	GrantedAfter time.Time `json:"granted_after,omitzero"`
 	Ended        time.Time `json:"ended,omitzero"`
@@ -34,14 +34,14 @@ type Hold struct {
 
 	Waited Seconds `json:"waited,omitzero"`
 	Held   Seconds `json:"held,omitzero"`
-	// What is not known exactly has bounds instead.
+	// A duration that is not known exactly has bounds instead.
 	WaitedLeast Seconds `json:"waited_least,omitzero"`
 	WaitedMost  Seconds `json:"waited_most,omitzero"`
 	HeldLeast   Seconds `json:"held_least,omitzero"`
 	HeldMost    Seconds `json:"held_most,omitzero"`
 
-	End     string         `json:"end,omitempty"` // how it has ended
-	By      *recipes.Owner `json:"by,omitempty"`  // who has broken it
+	End     string         `json:"end,omitempty"` // how the hold ended
+	By      *recipes.Owner `json:"by,omitempty"`  // the operator who broke it
 	Reason  string         `json:"reason,omitempty"`
 	Part    string         `json:"part,omitempty"`
 	ID      string         `json:"id,omitempty"`
@@ -50,7 +50,7 @@ type Hold struct {
 	Permits int            `json:"permits,omitempty"`
 }
 
-// Seconds are a number in JSON, or nothing where they are not known. The zero value is not known.
+// Seconds is a duration that encodes as a JSON number. The zero value is an unknown duration.
 type Seconds struct {
 	time.Duration
 	Known bool
@@ -68,7 +68,7 @@ func (s *Seconds) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// NewHold is the form of a hold.
+// NewHold converts a hold.
 func NewHold(h record.Hold) Hold {
 	out := Hold{
 		Backend: h.Backend, Name: h.Name, Kind: string(h.Kind), State: HoldState(h.HoldRecord), Owner: h.Owner, Token: Token(h.Token),
@@ -86,7 +86,7 @@ func NewHold(h record.Hold) Hold {
 	return out
 }
 
-// Record is the hold that a form was made of.
+// Record is the inverse of NewHold.
 func (h Hold) Record() record.Hold {
 	out := record.Hold{Backend: h.Backend, HoldRecord: recipes.HoldRecord{
 		Kind: recipes.Kind(h.Kind), Name: h.Name, Part: h.Part, ID: h.ID, Session: h.Session, Owner: h.Owner,
@@ -94,14 +94,14 @@ func (h Hold) Record() record.Hold {
 		Granted: recipes.Moment{At: h.Granted, After: h.GrantedAfter}, Ended: recipes.Moment{At: h.Ended, After: h.EndedAfter},
 		End: recipes.Ending(h.End), Reason: h.Reason,
 	}}
-	out.Token, _ = strconv.ParseUint(h.Token, 10, 64) // "" is for none
+	out.Token, _ = strconv.ParseUint(h.Token, 10, 64) // "" becomes 0
 	if h.By != nil {
 		out.By = *h.By
 	}
 	return out
 }
 
-// An Act is what a person has done by hand. The texts were written by another process.
+// An Act is an audit entry.
 type Act struct {
 	Backend string        `json:"backend"`
 	Name    string        `json:"name"`
@@ -111,11 +111,11 @@ type Act struct {
 	At      time.Time     `json:"at,omitzero"`
 	Reason  string        `json:"reason,omitempty"`
 	Part    string        `json:"part,omitempty"`
-	Before  string        `json:"before,omitempty"` // what was changed, for people
+	Before  string        `json:"before,omitempty"` // the old value, as display text
 	After   string        `json:"after,omitempty"`
 }
 
-// NewAct is the form of an act.
+// NewAct converts an audit entry.
 func NewAct(a record.Act) Act {
 	return Act{
 		Backend: a.Backend, Name: a.Name, Kind: string(a.Kind), Act: string(a.Do), By: a.By, At: Time(a.At), Reason: a.Reason,
@@ -123,7 +123,7 @@ func NewAct(a record.Act) Act {
 	}
 }
 
-// Record is the act that a form was made of.
+// Record is the inverse of NewAct.
 func (a Act) Record() record.Act {
 	return record.Act{Backend: a.Backend, Act: recipes.Act{
 		Do: recipes.Action(a.Act), Kind: recipes.Kind(a.Kind), Name: a.Name, Part: a.Part, Before: a.Before, After: a.After,
@@ -131,26 +131,26 @@ func (a Act) Record() record.Act {
 	}}
 }
 
-// A History is a page of a record, the latest first: holds or acts.
+// A History is a page of holds or audit entries, newest first.
 type History struct {
 	Holds *[]Hold `json:"holds,omitempty"`
 	Acts  *[]Act  `json:"acts,omitempty"`
 	Next  string  `json:"next,omitempty"` // the cursor of the next page; "" if there is none
 }
 
-// Stats sum up holds.
+// Stats summarizes holds.
 type Stats struct {
-	Holds   int64  `json:"holds"`   // so many were granted
-	GaveUp  int64  `json:"gave_up"` // so many waits have ended without a hold
+	Holds   int64  `json:"holds"`   // granted holds
+	GaveUp  int64  `json:"gave_up"` // abandoned waits
 	Broken  int64  `json:"broken"`
-	Expired int64  `json:"expired"` // ended with their sessions
+	Expired int64  `json:"expired"` // holds that ended with their sessions
 	Waited  Times  `json:"waited"`
 	Held    Times  `json:"held"`
 	Hours   []Hour `json:"hours"`
-	Names   []Name `json:"names"` // those with the most holds
+	Names   []Name `json:"names"` // the objects with the most holds
 }
 
-// Times sum up durations that are known exactly. Without any, there is only the count.
+// Times summarizes the durations that are known exactly. If there are none, only the count is set.
 type Times struct {
 	Count int64   `json:"count"`
 	Mean  Seconds `json:"mean,omitzero"`
@@ -159,13 +159,13 @@ type Times struct {
 	Most  Seconds `json:"most,omitzero"`
 }
 
-// An Hour is how many holds were granted in it.
+// An Hour counts the holds that were granted in one hour.
 type Hour struct {
 	Start time.Time `json:"start"`
 	Holds int64     `json:"holds"`
 }
 
-// A Name is how many holds of it were granted.
+// A Name counts the holds of one object.
 type Name struct {
 	Backend string `json:"backend"`
 	Name    string `json:"name"`
@@ -173,14 +173,7 @@ type Name struct {
 	Holds   int64  `json:"holds"`
 }
 
-// EnoughForP50 and EnoughForP99 are of how many durations people are shown these percentiles: of fewer they would be one of
-// the longest, by chance.
-const (
-	EnoughForP50 = 5
-	EnoughForP99 = 100
-)
-
-// NewStats is the form of stats.
+// NewStats converts statistics.
 func NewStats(s record.Stats) Stats {
 	out := Stats{
 		Holds: s.Holds, GaveUp: s.GaveUp, Broken: s.Broken, Expired: s.Expired, Waited: newTimes(s.Waits), Held: newTimes(s.Held),
@@ -202,7 +195,7 @@ func newTimes(t record.Times) Times {
 	return Times{t.Count, Seconds{t.Mean, true}, Seconds{t.P50, true}, Seconds{t.P99, true}, Seconds{t.Most, true}}
 }
 
-// Record is the stats that a form was made of.
+// Record is the inverse of NewStats.
 func (s Stats) Record() record.Stats {
 	out := record.Stats{
 		Holds: s.Holds, GaveUp: s.GaveUp, Broken: s.Broken, Expired: s.Expired, Waits: s.Waited.record(), Held: s.Held.record(),

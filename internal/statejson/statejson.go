@@ -1,6 +1,7 @@
-// Package statejson is the JSON form of what is stored of an object and of who takes part, the same
-// for the command and for the console. It is part of the contract of docs/reference/json.md: fields are
-// added and never removed, renamed or given another type.
+// Package statejson defines the JSON for objects and history that the CLI and the console share. It is part of the
+// contract in docs/reference/json.md: fields may be added, but never removed, renamed or given another type.
+//
+// Text fields were written by other processes, and are not escaped.
 package statejson
 
 import (
@@ -8,19 +9,15 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/strictjson"
-	"github.com/lockctl/lockctl/job"
-	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// State is what is stored, for embedding. Which fields there are depends on the kind of
-// the object.
+// State is an object's stored state, for embedding. The fields that are set depend on the object's kind.
 type State struct {
-	Version string         `json:"version,omitempty"` // of what is stored, a decimal number
-	By      *recipes.Owner `json:"by,omitempty"`      // who wrote it last
-	At      time.Time      `json:"at,omitzero"`       // when
+	Version string         `json:"version,omitempty"` // a decimal number
+	By      *recipes.Owner `json:"by,omitempty"`      // the last writer
+	At      time.Time      `json:"at,omitzero"`       // the time of the last write
 
 	Limit int                       `json:"limit,omitempty"` // of a semaphore
 	Value json.RawMessage           `json:"value,omitempty"` // of a register, a counter, a job or a limiter
@@ -31,7 +28,7 @@ type State struct {
 	Items []Item                    `json:"items,omitempty"` // of a queue
 	Tally map[recipes.ItemState]int `json:"tally,omitempty"` // of a queue's items, by state
 
-	Paused *Pause `json:"paused,omitempty"` // of a queue that hands nothing out
+	Paused *Pause `json:"paused,omitempty"` // of a paused queue
 }
 
 // Pause is the pause of a queue.
@@ -40,10 +37,10 @@ type Pause struct {
 	At        time.Time       `json:"at,omitzero"`
 	Until     time.Time       `json:"until,omitzero"`
 	Reason    string          `json:"reason,omitempty"`
-	IgnoredBy []recipes.Owner `json:"ignored_by,omitempty"` // workers that don't know pauses
+	IgnoredBy []recipes.Owner `json:"ignored_by,omitempty"` // workers that are too old to support pauses
 }
 
-// NewPause is the form of a pause.
+// NewPause converts a pause.
 func NewPause(p *recipes.QueuePause) *Pause {
 	return &Pause{By: p.By, At: Time(p.At), Until: Time(p.Until), Reason: p.Reason, IgnoredBy: p.IgnoredBy}
 }
@@ -58,12 +55,12 @@ type Item struct {
 	At       time.Time         `json:"at,omitzero"`
 	Due      time.Time         `json:"due,omitzero"`
 	Worker   *recipes.Owner    `json:"worker,omitempty"`
-	Follows  bool              `json:"follows,omitempty"` // the worker has the one that this one has replaced
+	Follows  bool              `json:"follows,omitempty"` // the worker is processing the item that this one replaced
 	Dead     string            `json:"dead,omitempty"`    // why it is a dead letter
 	Error    string            `json:"last_error,omitempty"`
 }
 
-// New is the form of a state at that time of day.
+// New converts a state. now determines which queue items are due.
 func New(state recipes.State, now time.Time) State {
 	var j State
 	if w, ok := recipes.WrittenOf(state); ok {
@@ -96,13 +93,13 @@ func New(state recipes.State, now time.Time) State {
 	return j
 }
 
-// Time is a time that another process wrote, in UTC. It is the zero time if it has no
-// form in JSON then: "9999-12-31T23:59:59-01:00" is in the year 10000.
+// Time converts a time that another process wrote to UTC. It returns the zero time if JSON cannot represent the
+// result: for example, "9999-12-31T23:59:59-01:00" is in the year 10000.
 func Time(t time.Time) time.Time {
 	return strictjson.Time(t).UTC()
 }
 
-// NewItem is the form of an item at that time of day.
+// NewItem converts an item. now determines whether it is due.
 func NewItem(item *recipes.ItemInfo, now time.Time) Item {
 	return Item{
 		ID: item.ID, State: item.State(now), Priority: item.Priority, Attempts: item.Attempts,
@@ -111,21 +108,7 @@ func NewItem(item *recipes.ItemInfo, now time.Time) Item {
 	}
 }
 
-// Summary says in one line how an object is, at that time of day, for people. It has texts of other
-// processes as they wrote them.
-func Summary(o recipes.Object, now time.Time) string {
-	switch {
-	case o.Kind == recipes.KindElection:
-		return election.Summary(o)
-	case o.Kind == recipes.KindJob:
-		return job.Summary(o)
-	case o.Kind == recipes.KindLimiter && !o.Gone():
-		return ratelimit.Summary(o)
-	}
-	return o.Summary(now)
-}
-
-// An Entry is one who takes part in an object. The texts were written by another process.
+// An Entry is a participant in an object, such as a holder, a waiter or a member.
 type Entry struct {
 	ID      string `json:"id"`
 	Session string `json:"session,omitempty"`
@@ -134,13 +117,13 @@ type Entry struct {
 	Mode      string          `json:"mode,omitempty"` // "shared"
 	Since     time.Time       `json:"since,omitzero"`
 	Token     string          `json:"token,omitempty"`
-	Value     []byte          `json:"value,omitempty"`     // base64: of another program's entry
-	Published json.RawMessage `json:"published,omitempty"` // what the owner shows
-	Part      string          `json:"part,omitempty"`      // the item or the key that it is for
+	Value     []byte          `json:"value,omitempty"`     // the raw value of another program's entry, in base64
+	Published json.RawMessage `json:"published,omitempty"` // the owner's published value
+	Part      string          `json:"part,omitempty"`      // the queue item or once key
 	Permits   int             `json:"permits,omitempty"`   // of a semaphore
 }
 
-// NewEntry is the form of an entry.
+// NewEntry converts an entry.
 func NewEntry(e recipes.Entry) Entry {
 	out := Entry{
 		ID: e.ID, Session: e.Session, Kind: string(e.Kind), Owner: e.Owner, Since: Time(e.Since), Token: Token(e.Token),
@@ -152,11 +135,10 @@ func NewEntry(e recipes.Entry) Entry {
 	return out
 }
 
-// modeShared is the mode of who holds something together with others.
 const modeShared = "shared"
 
-// Token is a fencing token as a text, as it can exceed what JavaScript's numbers hold; "" for a lock
-// that has none.
+// Token formats a fencing token as a string, because it can exceed the precision of JavaScript numbers. It returns ""
+// if the lock has no fencing token.
 func Token(token uint64) string {
 	if token == 0 {
 		return ""
@@ -164,9 +146,8 @@ func Token(token uint64) string {
 	return strconv.FormatUint(token, 10)
 }
 
-// Word is the state of an object in a word: "held" or "free" for a lock, "open" or
-// "closed" for a latch, "set" for a barrier, "present" for others, and "gone" for what
-// there is nothing of.
+// Status returns "held" or "free" for a lock, "open" or "closed" for a latch, and "set" for a barrier. For other
+// objects it returns "present", or "gone" if the object does not exist.
 func Word(o recipes.Object) string {
 	switch s := o.State.(type) {
 	case recipes.LatchState:

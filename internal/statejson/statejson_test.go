@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func TestTime(t *testing.T) {
+func TestTimeAlwaysEncodes(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"2026-03-01T12:00:00+01:00": "2026-03-01T11:00:00Z",
@@ -33,16 +33,4 @@ func TestTime(t *testing.T) {
 			require.NoError(t, err, text)
 		}
 	}
-}
-
-func TestEndingOfBreak(t *testing.T) {
-	t.Parallel()
-	now := recipes.Moment{At: time.Now()}
-	h := recipes.HoldRecord{ID: "s-1", Session: "s", Ended: now, End: recipes.EndBroken, By: recipes.Owner{Program: "ann"}, Reason: "why"}
-	require.Equal(t, "removed from the wait queue by ann: why", statejson.Ending(h))
-	lease := h
-	lease.ID = lease.Session
-	require.Equal(t, "broken by ann: why", statejson.Ending(lease), "a lease store has no waiters")
-	h.Granted = now
-	require.Equal(t, "broken by ann: why", statejson.Ending(h))
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -86,7 +85,7 @@ var stateActions = []*Action{
 		},
 		Describe: func(r *Request) string {
 			return "The object's stored state is removed permanently, unless the object is in use. Current state: " +
-				human.Escape(statejson.Summary(r.Object, r.Now), human.Short)
+				human.Escape(human.Summary(r.Object, r.Now), human.Short)
 		},
 		Run: removeObject,
 		Command: func(r *Request) string {

@@ -1,10 +1,10 @@
 package live
 
 import (
-	"math"
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -64,14 +64,9 @@ func (h Holds) Mean() time.Duration {
 	return sum / time.Duration(max(len(h.Recent), 1))
 }
 
-// Quantile returns the q-quantile of the recent holds by the nearest-rank method, or 0 if there are none.
+// Quantile returns the q-quantile of the recent holds, or 0 if there are none.
 func (h Holds) Quantile(q float64) time.Duration {
-	if len(h.Recent) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(h.Recent))
-	rank := int(math.Ceil(q * float64(len(sorted))))
-	return sorted[min(max(rank, 1), len(sorted))-1]
+	return human.Quantile(h.Recent, q)
 }
 
 // Traffic records a limiter's counters over the last [TrafficSeconds].

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -135,7 +134,7 @@ func (s *Snapshot) HolderKey() string {
 func (s *Snapshot) holderText() string {
 	o := s.Object
 	if !IsLock(o.Kind) || len(o.Entries) == 0 {
-		return strings.ToLower(short(statejson.Summary(o, s.sortKey.now())))
+		return strings.ToLower(short(human.Summary(o, s.sortKey.now())))
 	}
 	by, foreign := ownerOf(o.Entries[0])
 	return strings.ToLower(strings.Join([]string{short(by.Program), short(foreign), short(by.Label), short(by.Host), pid(by)}, " "))

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -51,8 +51,8 @@ func describeAuditEntry(a recipes.Act) sentence {
 		s = s.text(" ").quote(cmp.Or(a.Part, "the stored state"))
 	case a.Do == recipes.ActRequeue && a.Part != "":
 		s = s.text(" (").quote(a.Part).text(")")
-	case a.Do == recipes.ActLimit && statejson.Change(a) != "":
-		s = s.text(" (").quote(statejson.Change(a)).text(")")
+	case a.Do == recipes.ActLimit && human.Change(a) != "":
+		s = s.text(" (").quote(human.Change(a)).text(")")
 	}
 	if s = s.text(" ").ago(a.At); a.Reason != "" {
 		s = s.text(" (reason: ").quote(a.Reason).text(")")

@@ -146,14 +146,14 @@ func periodLinks(base string, p history.Period, now time.Time) []periodLink {
 }
 
 func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
-	v := holdView{Owner: newOwnerView(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), Outcome: human.Escape(statejson.Ending(h), human.Long)}
+	v := holdView{Owner: newOwnerView(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), Outcome: human.Escape(human.HoldOutcome(h), human.Long)}
 	if h.Kind == recipes.KindJob && h.Part != "" { // the part of a job's run is its tick
 		v.Part = newText("run for " + h.Part)
 	}
 	if h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
 		v.Token = "≥ " + v.Token
 	}
-	v.Qualifier = statejson.When(h, func(t time.Time) string {
+	v.Qualifier = human.HoldStart(h, func(t time.Time) string {
 		v.When = t
 		return ""
 	})
@@ -164,7 +164,7 @@ func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
 
 func newAuditEntryView(a recipes.Act) auditEntryView {
 	details := a.Reason
-	if change := statejson.Change(a); change != "" {
+	if change := human.Change(a); change != "" {
 		if a.Do == recipes.ActAcknowledge {
 			change = "until " + change
 		}

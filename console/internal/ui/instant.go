@@ -6,7 +6,6 @@ import (
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -74,5 +73,5 @@ func (s sentence) ending(h recipes.HoldRecord) sentence {
 	case h.End == recipes.EndUnknown:
 		return s.text("The hold ended%s", at).on(h.Ended.At)
 	}
-	return s.text("The hold ended%s", at).on(h.Ended.At).text(" (").quote(statejson.Ending(h)).text(")")
+	return s.text("The hold ended%s", at).on(h.Ended.At).text(" (").quote(human.HoldOutcome(h)).text(")")
 }

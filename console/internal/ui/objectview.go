@@ -37,7 +37,7 @@ type objectView struct {
 
 func newObjectView(o recipes.Object, now time.Time) objectView {
 	v := objectView{Object: o, now: now}
-	v.summary = sync.OnceValue(func() safeText { return newText(statejson.Summary(o, now)) })
+	v.summary = sync.OnceValue(func() safeText { return newText(human.Summary(o, now)) })
 	switch v.Kind {
 	case recipes.KindJob:
 		if s, err := job.StateOf(v.Object); err == nil {
@@ -138,7 +138,7 @@ func (v objectView) pause() *recipes.QueuePause {
 
 // itemSummary summarizes a queue's items, without mentioning a pause.
 func (v objectView) itemSummary() safeText {
-	return newText(statejson.Summary(recipes.Object{Kind: v.Kind, State: recipes.QueueState{Items: v.items()}}, v.now))
+	return newText(human.Summary(recipes.Object{Kind: v.Kind, State: recipes.QueueState{Items: v.items()}}, v.now))
 }
 
 // itemStates returns the states of a queue's items in display order.

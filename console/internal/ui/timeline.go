@@ -196,14 +196,14 @@ func (l *lane) add(b laneBar) {
 // holdTooltip describes a hold in one line.
 func holdTooltip(h *recipes.HoldRecord, now time.Time) string {
 	current := statejson.AsOf(now, *h)
-	text := h.Owner.String() + ", " + statejson.When(*h, formatUTC)
+	text := h.Owner.String() + ", " + human.HoldStart(*h, formatUTC)
 	if waited := formatSpan(statejson.Waited(current)); waited != "" {
 		text += ", waited " + waited
 	}
 	if held := formatSpan(statejson.Held(current)); held != "" {
 		text += ", held " + held
 	}
-	return human.Escape(text+", "+statejson.Ending(*h), human.Long)
+	return human.Escape(text+", "+human.HoldOutcome(*h), human.Long)
 }
 
 func formatUTC(t time.Time) string { return human.DateTime(t) + " UTC" }

@@ -255,9 +255,9 @@ func holdQuantiles(h live.Holds) []holdStat {
 	switch n := len(h.Recent); {
 	case n < 2:
 		return nil // every statistic would equal the mean
-	case n < statejson.EnoughForP50:
+	case n < human.MinSamplesP50:
 		return []holdStat{{"Shortest", h.Quantile(0)}, longest}
-	case n < statejson.EnoughForP99:
+	case n < human.MinSamplesP99:
 		return []holdStat{{"p50", h.Quantile(0.50)}, longest}
 	}
 	return []holdStat{{"p50", h.Quantile(0.50)}, {"p99", h.Quantile(0.99)}}

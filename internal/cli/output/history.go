@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -65,7 +66,7 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 func holdTable(q record.Query, now time.Time) table[record.Hold] {
 	type columns = []column[record.Hold]
 	all := columns{
-		{header: "WHEN", cell: func(h record.Hold) string { return statejson.When(h.HoldRecord, Time) }},
+		{header: "WHEN", cell: func(h record.Hold) string { return human.HoldStart(h.HoldRecord, Time) }},
 		{header: "BACKEND", hideIfUniform: true, cell: func(h record.Hold) string { return termtext.Escape(h.Backend) }},
 		{header: "KIND", hideIfUniform: true, cell: func(h record.Hold) string { return termtext.Escape(string(h.Kind)) }},
 	}
@@ -79,7 +80,7 @@ func holdTable(q record.Query, now time.Time) table[record.Hold] {
 		{header: "WAITED", right: true, cell: func(h record.Hold) string { return spanText(statejson.Waited(statejson.AsOf(now, h.HoldRecord))) }},
 		{header: "HELD", right: true, cell: func(h record.Hold) string { return spanText(statejson.Held(statejson.AsOf(now, h.HoldRecord))) }},
 		{header: "TOKEN", right: true, cell: func(h record.Hold) string { return statejson.Token(h.Token) }},
-		{header: "OUTCOME", cell: func(h record.Hold) string { return termtext.Escape(statejson.Ending(h.HoldRecord)) }},
+		{header: "OUTCOME", cell: func(h record.Hold) string { return termtext.Escape(human.HoldOutcome(h.HoldRecord)) }},
 	}...)}
 }
 
@@ -98,7 +99,7 @@ func auditTable(q record.Query) table[record.Act] {
 		{header: "PART", hideIfEmpty: true, cell: func(a record.Act) string { return auditPart(a.Act) }},
 		{header: "BY", cell: func(a record.Act) string { return termtext.Escape(a.By.String()) }},
 		{header: "USER", cell: func(a record.Act) string { return termtext.Escape(a.By.User) }},
-		{header: "CHANGE", hideIfEmpty: true, cell: func(a record.Act) string { return clipCell(statejson.Change(a.Act)) }},
+		{header: "CHANGE", hideIfEmpty: true, cell: func(a record.Act) string { return clipCell(human.Change(a.Act)) }},
 		{header: "REASON", cell: func(a record.Act) string { return termtext.Escape(a.Reason) }},
 	}...)}
 }

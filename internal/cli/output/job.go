@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/job"
@@ -91,7 +92,7 @@ func writeJobText(w io.Writer, name string, s job.State, now time.Time) error {
 	}
 	holder := "none"
 	if s.Holder != nil {
-		holder = fmt.Sprintf("%s, %s", s.Holder.Owner, Count(s.Waiting, "waiter"))
+		holder = fmt.Sprintf("%s, %s", s.Holder.Owner, human.Count(s.Waiting, "waiter"))
 	}
 	return writeFields(w, [][2]string{
 		{"job", name}, {"schedule", s.Schedule}, {"completed", timeOr(s.Completed, "none")}, {"last", last},

@@ -7,6 +7,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -33,7 +34,7 @@ func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 	now, o := time.Now(), election.InOrder(o)
 	out := objectJSON{
 		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Word(o), Since: statejson.Time(o.HeldSince),
-		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: statejson.Summary(o, now),
+		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: human.Summary(o, now),
 		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
 	}
 	for _, e := range o.Holders() {
@@ -86,7 +87,7 @@ func summary(o recipes.Object, now time.Time) string {
 	if isLock(o) && len(o.Entries) > 0 && o.Entries[0].Kind == "" {
 		return "held by " + Owner(o.Entries[0])
 	}
-	return termtext.Escape(statejson.Summary(o, now))
+	return termtext.Escape(human.Summary(o, now))
 }
 
 // Owner describes the owner of an entry, escaped for a terminal. For an entry that another program wrote, it shows the
@@ -111,7 +112,7 @@ func Owners(entries []recipes.Entry) string {
 		names = append(names, Owner(e))
 	}
 	if more := len(entries) - len(names); more > 0 {
-		names = append(names, Count(more, "other"))
+		names = append(names, human.Count(more, "other"))
 	}
-	return JoinWords(names, "and")
+	return human.JoinWords(names, "and")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -91,7 +92,7 @@ func (s *screen) lines(now time.Time, width, height int) []string {
 		state = "connecting"
 	}
 	title := fmt.Sprintf("%s  %s  %s  %s", termtext.Escape(s.backend.Name()), now.UTC().Format("15:04:05 UTC"),
-		Count(len(s.objects), "object"), state)
+		human.Count(len(s.objects), "object"), state)
 	lines := []string{bold(s.env, termtext.Clip(title, width)), ""}
 
 	objects := slices.Collect(maps.Values(s.objects))

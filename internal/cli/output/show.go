@@ -10,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/job"
@@ -103,7 +104,7 @@ func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) 
 	case !b.Supports(backend.WaitQueue):
 		text = name + " is held, waiters unknown (this backend has no wait queue)"
 	default:
-		text = fmt.Sprintf("%s is held, %s", name, Count(len(o.Waiters()), "waiter"))
+		text = fmt.Sprintf("%s is held, %s", name, human.Count(len(o.Waiters()), "waiter"))
 	}
 	if _, ok := o.State.(recipes.SemaphoreState); ok {
 		return text + "\n" + summary(o, now)
@@ -121,9 +122,9 @@ func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) 
 func electionTitle(b backend.Backend, name string, o recipes.Object) string {
 	leader, ok := election.LeaderOf(o)
 	if !ok {
-		return fmt.Sprintf("%s has no leader, %s", name, Count(len(o.Entries), "candidate"))
+		return fmt.Sprintf("%s has no leader, %s", name, human.Count(len(o.Entries), "candidate"))
 	}
-	others := Count(len(o.Entries)-1, "other candidate")
+	others := human.Count(len(o.Entries)-1, "other candidate")
 	if !b.Supports(backend.WaitQueue) {
 		others = "other candidates unknown (this backend has no wait queue)"
 	}

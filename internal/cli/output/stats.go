@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/record"
@@ -19,7 +20,7 @@ const busiestHours = 5
 // statsSummary returns the first line of the text output. It omits outcomes whose count is zero, because most stores do not
 // report them, so zero could mean unknown.
 func statsSummary(s record.Stats, unknown string) string {
-	parts := []string{Count(int(s.Holds), "hold")}
+	parts := []string{human.Count(int(s.Holds), "hold")}
 	if s.Broken > 0 {
 		parts = append(parts, fmt.Sprintf("%d broken", s.Broken))
 	}
@@ -30,7 +31,7 @@ func statsSummary(s record.Stats, unknown string) string {
 		parts = append(parts, unknown)
 	}
 	if s.GaveUp > 0 {
-		parts = append(parts, Count(int(s.GaveUp), "abandoned wait"))
+		parts = append(parts, human.Count(int(s.GaveUp), "abandoned wait"))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -45,8 +46,8 @@ func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
 	}{{"wait time", s.Waits}, {"hold time", s.Held}} {
 		if row.Count > 0 {
 			times.Rows = append(times.Rows, []string{
-				row.header, strconv.FormatInt(row.Count, 10), shortDuration(row.Mean), percentile(row.P50, row.Count, statejson.EnoughForP50),
-				percentile(row.P99, row.Count, statejson.EnoughForP99), shortDuration(row.Most),
+				row.header, strconv.FormatInt(row.Count, 10), human.CompactPrecise(row.Mean), percentile(row.P50, row.Count, human.MinSamplesP50),
+				percentile(row.P99, row.Count, human.MinSamplesP99), human.CompactPrecise(row.Most),
 			})
 		}
 	}

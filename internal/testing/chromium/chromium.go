@@ -10,7 +10,7 @@ import (
 )
 
 // ErrMissing is returned by Start if no browser is installed.
-var ErrMissing = errors.New("Chromium is not installed")
+var ErrMissing = errors.New("the Chromium browser is not installed")
 
 // Start starts a browser. It returns a chromedp context and a function that stops the browser.
 func Start(parent context.Context) (context.Context, context.CancelFunc, error) {
