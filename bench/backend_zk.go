@@ -20,7 +20,7 @@ type zkBackend struct {
 
 func startZK(_ context.Context, w *workspace, nodes int) (backend, error) {
 	s := &zkBackend{host: &testHost{workspace: w, name: "zookeeper"}}
-	if err := s.host.try(func() { s.server = zkserver.StartFast(s.host, nodes) }); err != nil {
+	if err := s.host.try(func() { s.server = zkserver.StartForBenchmark(s.host, nodes) }); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil

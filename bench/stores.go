@@ -223,7 +223,7 @@ func dialRedlock(ctx context.Context, c *clientSet, env benchEnv, addrs []string
 
 func dialKubernetes(_ context.Context, c *clientSet, env benchEnv, addrs []string) (cycleFunc, error) {
 	server := kubeserver.Server{CA: env.backend.(*leaseBackend).file}
-	config := server.Config(addrs[0], kubeserver.Admin)
+	config := server.Config(addrs[0], kubeserver.AdminToken)
 	if addrs[0] != env.backend.addrs()[0] { // countRoundTrips can't separate HTTP/2 requests
 		config.NextProtos = []string{"http/1.1"}
 	}

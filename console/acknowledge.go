@@ -116,11 +116,11 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 
 // parseExpiry returns when the form's acknowledgement expires, and an error message if that is invalid.
 func parseExpiry(form url.Values, now time.Time) (until time.Time, invalid string) {
-	text := cmp.Or(form.Get("for"), when.Text(defaultAck))
+	text := cmp.Or(form.Get("for"), when.FormatDuration(defaultAck))
 	if text == "hours" {
 		text = form.Get("hours") + "h"
 	}
-	if d, ok := when.Duration(text); ok {
+	if d, ok := when.ParseDuration(text); ok {
 		until = now.Add(min(d, 2*alerts.MaxAck))
 	} else if t, err := time.Parse(time.RFC3339, text); err == nil {
 		until = t

@@ -42,7 +42,7 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 		return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
 	}
 	r := &action.Request{
-		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), Recorded: backend.recordedName(),
+		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), HistoryName: backend.recordedName(),
 		Refusal: user.check(a.Permission, v.Backend, o.Name), SeesValues: user.may(access.SeeValues, v.Backend, o.Name),
 		Connect:      func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) },
 		StillAllowed: func() bool { return user.reauthenticated().may(a.Permission, v.Backend, o.Name) },

@@ -195,7 +195,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 // indentJSON pretty-prints JSON, unless the result would exceed 1 MiB.
 func indentJSON(data []byte) []byte {
 	const maxSize = 1 << 20
-	if indented := termtext.Layout(data, maxSize); len(indented) < maxSize {
+	if indented := termtext.IndentJSON(data, maxSize); len(indented) < maxSize {
 		return append([]byte("\n"), indented...)
 	}
 	return data
@@ -226,7 +226,7 @@ func objectStatus(row *live.Snapshot, now time.Time) ObjectStatus {
 	o := row.Object
 	s := ObjectStatus{
 		Backend: row.Backend.Name, Name: o.Name, Stale: row.Stale, HeldSince: statejson.Time(o.HeldSince), Waiting: len(o.Waiters()),
-		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Word(o), Summary: human.Summary(o, now), State: statejson.New(o.State, now),
+		Queue: []Place{}, Kind: string(o.Kind), Word: statejson.Status(o), Summary: human.Summary(o, now), State: statejson.New(o.State, now),
 		WaitersUnknown: row.Backend.Leases,
 	}
 	for i := range o.Entries {

@@ -109,7 +109,7 @@ func (b Backend) open(ctx context.Context, by recipes.Owner) (*operate.Client, e
 // source returns the backend's configuration for the model.
 func (b Backend) source() live.Source {
 	return live.Source{
-		Name: b.Name, Former: b.Former, Leases: b.LocksOnly, Client: b.Client,
+		Name: b.Name, Alias: b.Former, Leases: b.LocksOnly, Client: b.Client,
 		Connected: func(ctx context.Context) (live.Client, error) { return awaitClient(ctx, b.Client) },
 	}
 }
@@ -262,7 +262,7 @@ func (c *Console) build(backends []Backend) {
 		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, hooks))
 		if follower, _ := b.Client.(record.Follower); o.Record != nil {
 			c.writers[b.Name] = history.NewWriter(history.WriterConfig{
-				Backend: b.Name, Recorded: b.recordedName(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,
+				Backend: b.Name, HistoryName: b.recordedName(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,
 			})
 		}
 	}
@@ -341,7 +341,7 @@ func validateBackends(backends []Backend) error {
 	}
 	seen := map[string]bool{}
 	for i, b := range backends {
-		problem := live.BackendNameProblem(b.Name)
+		problem := live.InvalidBackendNameReason(b.Name)
 		if seen[b.Name] {
 			problem = fmt.Sprintf("%q is used by more than one backend", b.Name)
 		}

@@ -177,7 +177,7 @@ func goldenHistory() *fixedHistory {
 		Kind: "mutex", Name: "job", ID: "old", Token: 4096, Owner: recipes.Owner{User: "bob"}, Since: at,
 		Granted: recipes.Moment{At: at.Add(time.Second)}, Ended: recipes.Moment{At: at.Add(time.Minute)}, End: recipes.EndReleased,
 	}}}
-	h.AllActs = []record.Act{{Backend: "prod", Act: recipes.Act{Do: recipes.ActBreak, Kind: "mutex", Name: "job", Reason: "stuck", At: at}}}
+	h.AuditEntries = []record.Act{{Backend: "prod", Act: recipes.Act{Do: recipes.ActBreak, Kind: "mutex", Name: "job", Reason: "stuck", At: at}}}
 	return h
 }
 

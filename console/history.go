@@ -91,7 +91,7 @@ func parsePeriod(get func(string) string, now time.Time) (p history.Period, err 
 		p.From = p.Until.Add(-24 * time.Hour)
 	case p.From.IsZero() && !p.At.IsZero():
 		text := cmp.Or(get("span"), ui.DefaultSpan)
-		span, ok := when.Duration(text)
+		span, ok := when.ParseDuration(text)
 		if !ok || span > history.MaxPeriod {
 			return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
 		}

@@ -54,7 +54,7 @@ func historyWithHolds(n int) *fakeHistory {
 			Since: at, Granted: recipes.Moment{At: at.Add(time.Second)}, Ended: recipes.Moment{At: at.Add(3 * time.Second)}, End: recipes.EndReleased,
 		}})
 	}
-	s.AllActs = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
+	s.AuditEntries = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
 		Do: recipes.ActBreak, Kind: "mutex", Name: "jobs/1", Reason: "<b>stuck</b>", By: recipes.Owner{User: "ann"}, At: baseTime,
 	}}}
 	return s
@@ -83,7 +83,7 @@ func TestHistoryAPIFiltersAndStats(t *testing.T) {
 	require.Equal(t, s.AllHolds[24], latest.Record(), "the API returns every field")
 	acts := getJSON[statejson.History](t, api+"history?acts=true&name=jobs/1", nil)
 	require.Nil(t, acts.Holds)
-	require.Equal(t, s.AllActs[0], (*acts.Acts)[0].Record())
+	require.Equal(t, s.AuditEntries[0], (*acts.Acts)[0].Record())
 
 	response, body := get(t, api+"stats?name=jobs/1&since=2026-12-01")
 	require.Equal(t, http.StatusOK, response.code)
@@ -168,7 +168,7 @@ func hungDeployHistory() *fakeHistory {
 	} {
 		s.AllHolds = append(s.AllHolds, record.Hold{Backend: "etcd://a:2379", HoldRecord: h})
 	}
-	s.AllActs = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
+	s.AuditEntries = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
 		Do: recipes.ActBreak, Kind: "lock", Name: "deploy/production", Part: "build-2", Reason: hung.Reason, By: hung.By, At: hung.Ended.At,
 	}}}
 	return s

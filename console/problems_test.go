@@ -178,7 +178,7 @@ func TestProblemsAreRestoredFromHistory(t *testing.T) {
 	}
 	history := &fakeHistory{}
 	history.AllHolds = []record.Hold{term("boss", recipes.EndSession), term("resigned", recipes.EndReleased), term("known", recipes.EndSession)}
-	history.AllActs = []record.Act{{Backend: "a", Act: recipes.Act{
+	history.AuditEntries = []record.Act{{Backend: "a", Act: recipes.Act{
 		Do: recipes.ActAcknowledge, Kind: recipes.KindElection, Name: "known", Part: "no-leader", Reason: "moved", At: time.Now().Add(-time.Minute),
 		After: time.Now().Add(time.Hour).Format(time.RFC3339),
 	}}}

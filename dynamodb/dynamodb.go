@@ -178,9 +178,9 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 func service(region, endpoint string) reach.Service {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" {
-		return reach.Service{Protocol: reach.DynamoDB, Servers: []string{region}, Given: true}
+		return reach.Service{Protocol: reach.DynamoDB, Servers: []string{region}, CallerSupplied: true}
 	}
-	s := reach.Service{Protocol: reach.DynamoDB, TLS: u.Scheme == "https", WithTLS: "https:// in endpoint="}
+	s := reach.Service{Protocol: reach.DynamoDB, TLS: u.Scheme == "https", TLSParam: "https:// in endpoint="}
 	port := map[bool]string{false: "80", true: "443"}[s.TLS]
 	s.Servers = []string{net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))}
 	return s
@@ -224,7 +224,7 @@ func prepare(ctx context.Context, client *dynamodb.Client, o *Options, endpoint 
 	case checkErr != nil:
 		checkErr = s.mapError(Migrate(ctx, client, o))
 	}
-	return cmp.Or(err, endpoint.Failed(checkErr))
+	return cmp.Or(err, endpoint.WrapError(checkErr))
 }
 
 // errNotActive means that the table is still being created.
@@ -239,7 +239,7 @@ func connectError(err error) error {
 		return nil
 	// This case comes first, because a credential lookup can fail with its own *url.Error.
 	case strings.Contains(err.Error(), "get identity: "):
-		return reach.Answered(err, "no AWS credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
+		return reach.StoreError(err, "no AWS credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
 	case errors.As(err, &urlErr):
 		return urlErr.Err
 	case errors.As(err, &decodeErr):
@@ -266,6 +266,6 @@ func parseURL(raw string, o *Options) (region, endpoint string, err error) {
 	if table := strings.Trim(u.Path, "/"); o.Table == "" {
 		o.Table = table
 	}
-	values, err := backendurl.LeaseParams(u.RawQuery, &o.Lease, "endpoint")
+	values, err := backendurl.ParseLeaseParams(u.RawQuery, &o.Lease, "endpoint")
 	return u.Host, values.Get("endpoint"), err
 }

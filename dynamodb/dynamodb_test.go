@@ -120,6 +120,6 @@ func (l *link) StallRequests() { l.Stall(faultlink.Requests) }
 func (l *link) StallReplies()  { l.Stall(faultlink.Replies) }
 func (l *link) StallBoth()     { l.Stall(faultlink.Both) }
 
-const waitTimeout = testwait.Patience
+const waitTimeout = testwait.Timeout
 
-var testContext = testwait.Within
+var testContext = testwait.Context

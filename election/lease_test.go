@@ -86,7 +86,7 @@ func TestFailoverOnLeaseStore(t *testing.T) {
 		next <- lead
 	})
 	link.StallRequests()
-	lost := testwait.Lost(first.Context(), first.Deadline)
+	lost := testwait.LossTime(first.Context(), first.Deadline)
 	second := <-next
 	campaign.Wait()
 	require.True(t, elected.After(lost), "the next leader was elected before the first detected its loss")

@@ -70,7 +70,7 @@ func LeaderOf(o recipes.Object) (leader Leader, ok bool) {
 		return Leader{}, false
 	}
 	return Leader{
-		Term: lead.Term, Value: lead.Value, Owner: first.Owner, Session: first.Session, Since: strictjson.Time(lead.Since),
+		Term: lead.Term, Value: lead.Value, Owner: first.Owner, Session: first.Session, Since: strictjson.RepairTime(lead.Since),
 	}, true
 }
 

@@ -49,7 +49,7 @@ func (a *authenticator) intercept(ctx context.Context, method string, req, reply
 		return err
 	}
 	var granted pb.AuthenticateResponse
-	err := invoke(ctx, method, &pb.AuthenticateRequest{Name: login.Name, Password: a.password.Now()}, &granted, conn, opts...)
+	err := invoke(ctx, method, &pb.AuthenticateRequest{Name: login.Name, Password: a.password.Current()}, &granted, conn, opts...)
 	if err == nil || errors.Is(rpctypes.Error(err), rpctypes.ErrAuthNotEnabled) {
 		a.token.Store(&granted.Token)
 	}

@@ -87,7 +87,7 @@ func TestClusterHandoffSurvivesPartition(t *testing.T) {
 	next := waiter.Granted(t)
 	t.Logf("granted %v after the member was cut off", time.Since(cut).Round(time.Millisecond))
 	unlock(t, next)
-	cluster.Mend(serving)
+	cluster.Rejoin(serving)
 	unlock(t, lock(t, mutex(t, b, "job")))
 }
 
@@ -190,7 +190,7 @@ func partitionMember(t testing.TB, cluster *etcdtest.Cluster, member *etcdtest.S
 		}
 	}
 	ahead := member.ClientAt(t, others...)
-	cluster.CutOff(member)
+	cluster.Isolate(member)
 	eventually(t, "the other members to commit", func() bool {
 		put, err := ahead.Put(ctx, "/elsewhere", "")
 		if err != nil {
@@ -253,7 +253,7 @@ func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
 	}
 	require.Less(t, total, 200, "requests to the member: %v, before %v", member.Calls(), before)
 	unlock(t, next.Granted(t))
-	cluster.Mend(member)
+	cluster.Rejoin(member)
 	unlock(t, lock(t, mutex(t, a, "job")))
 	unlock(t, lock(t, mutex(t, b, "job")))
 }

@@ -106,7 +106,7 @@ func (s *store) lastRequestError() error {
 // failure if that is known.
 func (s *store) explainConnectError(err error) error {
 	if errors.Is(err, rpctypes.ErrUserEmpty) {
-		return reach.Denied(err, err.Error()+": add a user to the URL, and "+backendurl.GivePassword)
+		return reach.Denied(err, err.Error()+": add a user to the URL, and "+backendurl.PasswordHint)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))

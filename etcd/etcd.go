@@ -110,7 +110,7 @@ func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes
 	}
 	s := newStore(o)
 	s.client = client
-	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), Given: true}, func(context.Context) error { return nil })
+	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), CallerSupplied: true}, func(context.Context) error { return nil })
 	if err == nil {
 		warnIfOldServer(ctx, client, o.Warn)
 	}
@@ -149,10 +149,10 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		return nil, err
 	}
 	if o.User != "" && o.tls == nil {
-		backendurl.WarnUnprotected(o.Warn, u.Servers, "tls=true")
+		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
 	}
 	s := newStore(o)
-	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"}
+	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
 	return open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
 }
 
@@ -172,10 +172,10 @@ func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
 		return o, err
 	}
-	o.Password = o.password.Now()
+	o.Password = o.password.Current()
 	if o.TLS != nil {
 		o.tls = reload.FixedTLS(o.TLS)
-	} else if o.tls, err = u.Secure(); err != nil {
+	} else if o.tls, err = u.LoadTLS(); err != nil {
 		return o, err
 	}
 	return o.withDefaults()

@@ -20,7 +20,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const waitTimeout = testwait.Patience
+const waitTimeout = testwait.Timeout
 
 var eventually = testwait.Eventually
 
@@ -82,7 +82,7 @@ func unlock(t testing.TB, h *recipes.Hold) {
 // An attempt is a call to Lock that runs in the background.
 type attempt = locktest.Attempt[*recipes.Hold]
 
-func lockAsync(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
+func lockAsync(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Async(ctx, m.Lock) }
 
 // awaitQueueLen waits until the lock "job" has n entries.
 func awaitQueueLen(t testing.TB, c *recipes.Client, n int) {

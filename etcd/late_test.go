@@ -67,7 +67,7 @@ func (w *delayFixture) holdBack(t *testing.T, f func()) {
 	w.slow.Stall(faultlink.Requests)
 	w.awaitQuiet(t, false) // let acknowledgments of earlier replies drain
 	w.slow.Mark()
-	w.slow.Deliver()
+	w.slow.DeliverMarked()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -83,9 +83,9 @@ func (w *delayFixture) holdBack(t *testing.T, f func()) {
 // wantData is set, it also waits for the buffer to be non-empty.
 func (w *delayFixture) awaitQuiet(t *testing.T, wantData bool) {
 	t.Helper()
-	last, since := w.slow.Waiting(), time.Now()
+	last, since := w.slow.Buffered(), time.Now()
 	eventually(t, "the link to be quiet", func() bool {
-		if now := w.slow.Waiting(); now != last {
+		if now := w.slow.Buffered(); now != last {
 			last, since = now, time.Now()
 		}
 		return time.Since(since) > delayTimeout/10 && (!wantData || last > 0)
@@ -97,7 +97,7 @@ func (w *delayFixture) deliver(t *testing.T) {
 	t.Helper()
 	requests := func() int { return w.server.Calls()["Txn"] + w.server.Calls()["DeleteRange"] }
 	before, applied := requests(), w.server.Counts(t).Proposals
-	w.slow.Deliver()
+	w.slow.DeliverMarked()
 	eventually(t, "the late request to arrive", func() bool { return requests() > before })
 	eventually(t, "the late request to be processed", func() bool { return w.server.Counts(t).Proposals > applied })
 	w.slow.Resume()

@@ -68,7 +68,7 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 	}
 	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
 	unsettled := false // an earlier attempt may have been applied, or may still be
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		start := time.Now()
 		attempt, cancel := s.store.attemptContext(ctx)
 		resp, err := commit(attempt, ops...)
@@ -187,7 +187,7 @@ func (s *session) aheadWithRetry(ctx context.Context, own driver.Entry) (*driver
 		if err == nil || isAny(err, driver.ErrGone, driver.ErrSessionOver, driver.ErrClosed) || ctx.Err() != nil {
 			return ahead, err
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *session) verifySoon() {
 		return
 	}
 	s.running.Go(func() {
-		for backoff := (retry.Backoff{}); s.ctx.Err() == nil; backoff.Pause(s.ctx) {
+		for backoff := (retry.Backoff{}); s.ctx.Err() == nil; backoff.Wait(s.ctx) {
 			requested := s.verifications.Load()
 			err := s.verify(s.ctx)
 			if errors.Is(err, driver.ErrSessionOver) {

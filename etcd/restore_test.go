@@ -80,7 +80,7 @@ func TestReconnectKeepsSession(t *testing.T) {
 	server := etcdtest.Start(t)
 	link := newLink(t, server)
 	session := connect(t, server.ClientAt(t, link.Addr()))
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	for range 10 {
 		verified := server.Calls()["LeaseTimeToLive"]
 		enter(t, session) // never removed
@@ -112,6 +112,6 @@ func TestRestoreReplacesAuthToken(t *testing.T) {
 	}
 	client := dial(t, "etcd://"+server.Addr(), teamOptions())
 	restore()
-	_, err := client.Inspect(testwait.Within(t), "job")
+	_, err := client.Inspect(testwait.Context(t), "job")
 	require.NoError(t, err)
 }

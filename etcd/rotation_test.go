@@ -18,9 +18,9 @@ func TestRotatedCertificatesAreReloaded(t *testing.T) {
 	t.Parallel()
 	front := tlsfront.Start(t, etcdtest.Start(t).Addr())
 	c := dial(t, "etcd://"+front.Addr()+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
-	front.Outlived(t, lock(t, mutex(t, c, "job")))
-	front.Lost(t, lock(t, mutex(t, c, "job")))
-	front.Renew(t) // so that Close can revoke the session
+	front.RequireSurvivesRotation(t, lock(t, mutex(t, c, "job")))
+	front.RequireLostWithStaleCert(t, lock(t, mutex(t, c, "job")))
+	front.Rotate(t) // so that Close can revoke the session
 }
 
 func TestRotatedPasswordIsReloaded(t *testing.T) {

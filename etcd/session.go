@@ -132,10 +132,10 @@ func (s *session) monitorKey(revision int64) {
 		if isPermanent(err) {
 			return
 		}
-		if time.Since(start) > retry.Last {
+		if time.Since(start) > retry.DefaultMax {
 			backoff.Reset()
 		}
-		backoff.Pause(s.ctx)
+		backoff.Wait(s.ctx)
 	}
 }
 

@@ -74,7 +74,7 @@ func (s *store) withRetry(ctx context.Context, request func(context.Context) err
 		default:
 			return err
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

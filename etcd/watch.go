@@ -59,10 +59,10 @@ func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch
 		default:
 			sink(driver.Event{Type: driver.Lost, Err: err})
 		}
-		if time.Since(start) > retry.Last {
+		if time.Since(start) > retry.DefaultMax {
 			backoff.Reset()
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

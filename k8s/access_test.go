@@ -36,7 +36,7 @@ func testMinimalRolesSuffice(t *testing.T, c *cluster) {
 	} {
 		config := c.account(t, name, rule)
 		hold := locktest.Lock(t, mutex(t, c.client(t, config, polling), name).Lock)
-		waiter := locktest.Aside(testContext(t), mutex(t, c.client(t, config, polling), name).Lock)
+		waiter := locktest.Async(testContext(t), mutex(t, c.client(t, config, polling), name).Lock)
 		locktest.Unlock(t, hold)
 		require.NoError(t, waiter.Wait(t).Err, name)
 	}
@@ -54,7 +54,7 @@ func testMinimalRolesSuffice(t *testing.T, c *cluster) {
 func testWaiterSurvivesServerRestart(t *testing.T, c *cluster) {
 	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
 	client := c.client(t, c.account(t, "app", `verbs: ["*"]`), leasetest.Options{TTL: time.Hour, Poll: 5 * time.Millisecond})
-	waiter := locktest.Aside(t.Context(), mutex(t, client, "x").Lock)
+	waiter := locktest.Async(t.Context(), mutex(t, client, "x").Lock)
 	c.Restart(t)
 	locktest.Unlock(t, hold)
 	require.NoError(t, waiter.Wait(t).Err)
@@ -71,7 +71,7 @@ func testCredentialPluginRecovers(t *testing.T, c *cluster) {
 			while [ -d "$0" ] && [ ! -e "$0/go" ]; do sleep 0.02; done
 			mkdir "$0/once" 2>/dev/null && set revoked
 			echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "'$1'"}}'`,
-			dir, kubeserver.Admin},
+			dir, kubeserver.AdminToken},
 	}
 	client := c.client(t, config, noTimers)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

@@ -44,7 +44,7 @@ func testElectionSharedWithClientGo(t *testing.T, c *cluster) {
 	var all []*candidate
 	for _, kind := range []string{ours, ours, theirs, theirs} {
 		link := newLink(t, c.Addr)
-		cand := &candidate{kind: kind, link: link, args: []string{c.Kubeconfig(t, link.Addr(), kubeserver.Admin), c.namespace, log}}
+		cand := &candidate{kind: kind, link: link, args: []string{c.Kubeconfig(t, link.Addr(), kubeserver.AdminToken), c.namespace, log}}
 		cand.start(t)
 		t.Cleanup(func() { cand.stop(syscall.SIGKILL) })
 		all = append(all, cand)
@@ -166,7 +166,7 @@ func readTerms(t *testing.T, log string) (terms []term) {
 func runCandidate(kind, kubeconfig, namespace, log string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	kubeapi.Silence()
+	kubeapi.DisableLogging()
 	file, fileErr := os.OpenFile(log, os.O_WRONLY|os.O_APPEND, 0)
 	lead := func(ctx context.Context, token uint64) {
 		from := time.Now()

@@ -101,7 +101,7 @@ func parseURL(raw string, o *Options) (url.Values, error) {
 		return nil, invalidURL("must have the form k8s://namespace: the server and credentials come from the kubeconfig or the pod's service account")
 	}
 	o.Namespace = cmp.Or(o.Namespace, strings.ToLower(u.Host))
-	return backendurl.LeaseParams(u.RawQuery, &o.Lease, "kubeconfig", "context")
+	return backendurl.ParseLeaseParams(u.RawQuery, &o.Lease, "kubeconfig", "context")
 }
 
 func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 	if kind := os.Getenv(candidateEnv); kind != "" {
 		os.Exit(runCandidate(kind, os.Args[1], os.Args[2], os.Args[3]))
 	}
-	kubeapi.Silence()
+	kubeapi.DisableLogging()
 	leasetest.Main(m, open)
 }
 

@@ -27,12 +27,12 @@ import (
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
 
-var testContext = testwait.Within
+var testContext = testwait.Context
 
 // noTimers configures a client that neither renews nor polls during a test.
 var noTimers = leasetest.Options{TTL: time.Hour, Poll: time.Hour}
 
-func (c *cluster) admin() *rest.Config { return c.Config(c.Addr, kubeserver.Admin) }
+func (c *cluster) admin() *rest.Config { return c.Config(c.Addr, kubeserver.AdminToken) }
 
 func (c *cluster) client(t *testing.T, config *rest.Config, o leasetest.Options) *recipes.LeaseClient {
 	t.Helper()
@@ -186,8 +186,8 @@ func testRequestCounts(t *testing.T, c *cluster) {
 func testWatchWakesWaiter(t *testing.T, c *cluster) {
 	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
 	link := newLink(t, c.Addr)
-	config, sent := logRequests(c.Config(link.Addr(), kubeserver.Admin))
-	waiter := locktest.Aside(testContext(t), mutex(t, c.client(t, config, noTimers), "x").Lock)
+	config, sent := logRequests(c.Config(link.Addr(), kubeserver.AdminToken))
+	waiter := locktest.Async(testContext(t), mutex(t, c.client(t, config, noTimers), "x").Lock)
 	watches := func(n int) {
 		testwait.Eventually(t, "a watch, and the read that follows it", func() bool { return strings.Count(sent.String(), "WATCH GET") == n })
 	}
@@ -211,7 +211,7 @@ func testExpiryIgnoresHolderClock(t *testing.T, c *cluster) {
 
 	c.createLease(t, "name: behind", `holderIdentity: a, leaseDurationSeconds: 3600, renewTime: "2000-01-01T00:00:00.000000Z"`)
 	config, sent := logRequests(c.admin())
-	try := locktest.Aside(t.Context(), mutex(t, c.client(t, config, leasetest.Options{TTL: time.Hour}), "behind").TryLock)
+	try := locktest.Async(t.Context(), mutex(t, c.client(t, config, leasetest.Options{TTL: time.Hour}), "behind").TryLock)
 	testwait.Eventually(t, "TryLock to start waiting", func() bool { return strings.Contains(sent.String(), "WATCH") })
 	c.Do(t, http.MethodPatch, c.path("behind"), kubeserver.Object{"spec": kubeserver.Object{"renewTime": "2000-01-01T00:00:01.000000Z"}}, nil)
 	require.ErrorIs(t, try.Wait(t).Err, recipes.ErrHeld)
@@ -221,7 +221,7 @@ func testExpiryIgnoresHolderClock(t *testing.T, c *cluster) {
 func testClientGoSeesRenewals(t *testing.T, c *cluster) {
 	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
 	link := newLink(t, c.Addr) // closing the link closes the connection
-	theirs, err := leaseLock(c.Config(link.Addr(), kubeserver.Admin), metav1.ObjectMeta{Namespace: c.namespace, Name: "x"}, "")
+	theirs, err := leaseLock(c.Config(link.Addr(), kubeserver.AdminToken), metav1.ObjectMeta{Namespace: c.namespace, Name: "x"}, "")
 	require.NoError(t, err)
 	var before string
 	var takeover time.Time
@@ -239,10 +239,10 @@ func testClientGoSeesRenewals(t *testing.T, c *cluster) {
 
 // testDeadConnectionIsReplaced stalls the server behind a load balancer, while new connections reach another.
 func testDeadConnectionIsReplaced(t *testing.T, c *cluster) {
-	testwait.Keep(t, 4*time.Second, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, 4*time.Second, func(ttl time.Duration) bool {
 		machine := newLink(t, c.Addr)
 		balancer := newLink(t, machine.Addr())
-		client := c.client(t, c.Config(balancer.Addr(), kubeserver.Admin), leasetest.Options{TTL: ttl})
+		client := c.client(t, c.Config(balancer.Addr(), kubeserver.AdminToken), leasetest.Options{TTL: ttl})
 		hold := locktest.Lock(t, mutex(t, client, ttl.String()).Lock)
 		balancer.Retarget(c.Addr)
 		machine.Stall(faultlink.Both)

@@ -25,7 +25,7 @@ func TestDocsTable(t *testing.T) {
 	require.True(t, found)
 	want := ""
 	for _, r := range Defaults() {
-		threshold := when.Text(r.LongerThan)
+		threshold := when.FormatDuration(r.LongerThan)
 		switch r.When {
 		case DeadLetters:
 			threshold = fmt.Sprint(r.AtLeast)

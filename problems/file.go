@@ -76,7 +76,7 @@ func (r *reader) rules(node *yaml.Node) error {
 			rule = r.Rules[i]
 		}
 		if err := r.rule(key, value, &rule); err != nil {
-			return r.About(key.Value, err)
+			return r.WrapField(key.Value, err)
 		}
 		if i >= 0 {
 			r.Rules[i] = rule
@@ -122,7 +122,7 @@ func (r *reader) rule(key, node *yaml.Node, rule *Rule) error {
 	case problem != "":
 		return r.Errorf(key, "%s", problem)
 	case except != nil:
-		return r.About("except", r.exceptions(except, rule))
+		return r.WrapField("except", r.exceptions(except, rule))
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (r *reader) commonFields(longer *time.Duration, least *int, severity *Sever
 			*off = !on
 			return nil
 		},
-		"names": func(n *yaml.Node) error { return r.Texts(n, names) },
+		"names": func(n *yaml.Node) error { return r.ParseStrings(n, names) },
 	}
 }
 
@@ -200,12 +200,12 @@ func (r *reader) webhooks(node *yaml.Node) error {
 	return r.List(node, "each webhook", func(item *yaml.Node) error {
 		w := Webhook{}
 		err := r.Fields(item, yamlfile.Fields{
-			"url":         func(n *yaml.Node) error { return r.Text(n, &w.URL) },
+			"url":         func(n *yaml.Node) error { return r.ParseString(n, &w.URL) },
 			"url-file":    func(n *yaml.Node) error { return r.Path(n, &w.URLFile) },
 			"secret-file": func(n *yaml.Node) error { return r.Path(n, &w.SecretFile) },
 			"form":        func(n *yaml.Node) error { return r.Choice(n, &w.Form, []string{"json", "slack", "alertmanager"}) },
 			"severity":    func(n *yaml.Node) error { return r.severity(n, &w.Severity) },
-			"names":       func(n *yaml.Node) error { return r.Texts(n, &w.Names) },
+			"names":       func(n *yaml.Node) error { return r.ParseStrings(n, &w.Names) },
 		})
 		switch {
 		case err != nil:
@@ -224,7 +224,7 @@ func (r *reader) console(node *yaml.Node) error {
 	if u, err := url.Parse(node.Value); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return r.Errorf(node, "expected a URL such as https://locks.example.com/")
 	}
-	return r.Text(node, &r.Console)
+	return r.ParseString(node, &r.Console)
 }
 
 func (r *reader) severity(node *yaml.Node, to *Severity) error {
@@ -233,7 +233,7 @@ func (r *reader) severity(node *yaml.Node, to *Severity) error {
 
 func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 	var names []string
-	if err := r.Texts(node, &names); err != nil {
+	if err := r.ParseStrings(node, &names); err != nil {
 		return err
 	}
 	*to = nil
@@ -254,9 +254,9 @@ func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 
 // duration reads a duration such as 30m, 4h or 2d.
 func (r *reader) duration(node *yaml.Node, to *time.Duration) error {
-	d, ok := when.Duration(node.Value)
+	d, ok := when.ParseDuration(node.Value)
 	if !ok {
-		return r.Errorf(node, "%s", backendurl.DurationProblem(node.Value))
+		return r.Errorf(node, "%s", backendurl.DurationHint(node.Value))
 	}
 	*to = d
 	return nil

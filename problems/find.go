@@ -95,7 +95,7 @@ func (r Rule) findHeld(o recipes.Object) (finding, bool) {
 		}
 	}
 	return r.afterThreshold(o.HoldingSince[first], func() string {
-		return fmt.Sprintf("held for more than %s by %s", when.Text(r.LongerThan), ownerText(o.Entries[first]))
+		return fmt.Sprintf("held for more than %s by %s", when.FormatDuration(r.LongerThan), ownerText(o.Entries[first]))
 	})
 }
 
@@ -106,7 +106,7 @@ func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
 	}
 	first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) })
 	return r.afterThreshold(first.Since, func() string {
-		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), when.Text(r.LongerThan))
+		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), when.FormatDuration(r.LongerThan))
 		if o.Holding > 0 {
 			text += "; held by " + ownerText(o.Entries[0])
 		}
@@ -135,7 +135,7 @@ func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 		}
 	}
 	return r.afterThreshold(oldest, func() string {
-		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", when.Text(r.LongerThan))
+		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", when.FormatDuration(r.LongerThan))
 		if s.Pause != nil {
 			text += "; the queue is " + clip(s.Pause.String())
 		}

@@ -138,7 +138,7 @@ func TestExactMatchesTheIdealLimiter(t *testing.T) {
 		shape := ratetrace.RandomShape(s.rnd, s.limit())
 		results := ratetrace.Replay(shape.Generate(s.rnd, double, 600, 10*time.Minute), s.start)
 		require.Less(s.t, ratetrace.Overshoot(results, s.limit()), 1e-6, "%v; %v", s, shape)
-		require.Empty(s.t, ratetrace.Unjustified(results, s.limit()), "%v; %v", s, shape)
+		require.Empty(s.t, ratetrace.FalseRefusals(results, s.limit()), "%v; %v", s, shape)
 	})
 }
 

@@ -82,7 +82,7 @@ func ParseRate(text string) (Rate, error) {
 
 // String returns the rate in the format that [ParseRate] accepts.
 func (r Rate) String() string {
-	per := when.Text(r.Per)
+	per := when.FormatDuration(r.Per)
 	switch r.Per {
 	case time.Millisecond, time.Second, time.Minute, time.Hour:
 		per = per[1:]

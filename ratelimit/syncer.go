@@ -41,7 +41,7 @@ const (
 func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) error {
 	s.roundStart, s.replica.conflict = time.Now(), nil
 	defer func() { s.outstanding.Store(s.listed() || s.inDoubt != nil) }()
-	backoff := retry.Backoff{First: minConflictBackoff, Last: maxConflictBackoff}
+	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
 	for conflicts := 0; ; conflicts++ {
 		err := s.try(ctx, task, timeout, conflicts > 0 || task == resizeLease)
 		switch {
@@ -54,7 +54,7 @@ func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) erro
 		// Retry at once if the conflict returned the current version, but only once, or other processes would starve.
 		if conflicts > 0 || s.replica.conflict == nil {
 			s.replica.conflict = nil
-			backoff.Pause(ctx)
+			backoff.Wait(ctx)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, must
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	backoff := retry.Backoff{First: minConflictBackoff, Last: maxConflictBackoff}
+	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
 	for fresh := mustRead || !s.replica.soleWriter; ; fresh = true {
 		if fresh {
 			if err := s.read(ctx); err != nil {
@@ -78,7 +78,7 @@ func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, must
 		case err == nil || isConflict(err) || !isTemporary(err) || ctx.Err() != nil:
 			return err
 		default:
-			backoff.Pause(ctx)
+			backoff.Wait(ctx)
 		}
 	}
 }

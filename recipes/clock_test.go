@@ -19,7 +19,7 @@ import (
 // clockEnv is set in the child process whose wall clock the test changes.
 const clockEnv = "RECIPES_TEST_CLOCK"
 
-const testTimeout = testwait.Patience
+const testTimeout = testwait.Timeout
 
 // TestWallClockJumps changes the wall clock while locks are held, in a child process. A forward jump looks like a
 // suspended machine and triggers an immediate renewal: the hold survives if the store replies, and is lost early if
@@ -35,7 +35,7 @@ func TestWallClockJumps(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 		return
 	}
-	clock, err := wallclock.Take()
+	clock, err := wallclock.Patch()
 	require.NoError(t, err)
 	t.Run("pause", func(t *testing.T) { testForwardJumpKeepsPause(t, clock) })
 	sessions, leases := memory.NewServer(), &memory.LeaseServer{}

@@ -140,7 +140,7 @@ func (c *Client) withGracePeriod(ctx context.Context) (context.Context, context.
 
 // ensureCount stores the member count if there is none, and otherwise checks that the stored count matches.
 func (b *DoubleBarrier) ensureCount(ctx context.Context) error {
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		stored, err := b.rounds.Get(ctx)
 		if err != nil {
 			return err

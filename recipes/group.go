@@ -93,7 +93,7 @@ func readMember(e driver.Entry) (m Member, ok bool) {
 	}
 	return Member{
 		ID: e.ID, Session: e.Session, Owner: meta.Owner,
-		Since: strictjson.Time(meta.Since), Meta: strictjson.Repair(meta.Published),
+		Since: strictjson.RepairTime(meta.Since), Meta: strictjson.Repair(meta.Published),
 	}, true
 }
 

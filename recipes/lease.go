@@ -184,7 +184,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 		return ErrClosed
 	}
 	retried := false
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
 		lease, err := c.leaseOf(attempt, name, entry)
 		if err == nil {

@@ -250,7 +250,7 @@ func (c *leaseCore) releaseUnconfirmed(lease driver.Lease) {
 		if err == nil || isPermanent(err) && !errors.Is(err, driver.ErrGone) || closing {
 			return
 		}
-		backoff.Pause(c.client.ctx) // retry even after ErrGone: the acquire request may still be in flight
+		backoff.Wait(c.client.ctx) // retry even after ErrGone: the acquire request may still be in flight
 	}
 }
 

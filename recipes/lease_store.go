@@ -48,7 +48,7 @@ func entryOfLease(l driver.Lease) driver.Entry {
 	id := sanitizeID(l.ID, maxText)
 	e := driver.Entry{
 		Queue: driver.Queue{Space: driver.SpaceLock, Name: sanitizeID(l.Name, driver.MaxName)}, ID: id, Session: id,
-		Token: l.Token, Value: l.Value, Created: strictjson.Time(l.Created),
+		Token: l.Token, Value: l.Value, Created: strictjson.RepairTime(l.Created),
 	}
 	if len(e.Value) > maxLeaseValue {
 		e.Value = e.Value[:maxLeaseValue]

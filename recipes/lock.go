@@ -175,7 +175,7 @@ func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Con
 			if fatal := qe.abandonIfFatal(ctx, waitCtx, err); fatal != nil {
 				return fatal
 			}
-			backoff.Pause(waitCtx)
+			backoff.Wait(waitCtx)
 			continue
 		}
 		if done {
@@ -269,7 +269,7 @@ func (qe *queueEntry) remove(retried bool) error {
 			s.client.spawn(qe.retryRemove)
 			return fmt.Errorf("release %q: %w", name, mapError(err))
 		}
-		backoff.Pause(s.ctx)
+		backoff.Wait(s.ctx)
 	}
 }
 
@@ -285,7 +285,7 @@ func (qe *queueEntry) removeOnce(ctx context.Context) error {
 // and nothing else removes the entry while the session is alive.
 func (qe *queueEntry) retryRemove() {
 	for ctx := qe.session.ctx; ctx.Err() == nil; {
-		retry.Sleep(ctx, retry.Jitter(2*retry.Last))
+		retry.Sleep(ctx, retry.Jitter(2*retry.DefaultMax))
 		err := qe.removeOnce(ctx)
 		if err == nil || errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrClosed) {
 			return

@@ -200,7 +200,7 @@ func (c *Client) awaitGone(ctx context.Context, s *session, name string, entry E
 		case isPermanent(err), errors.Is(err, ErrClosed), errors.Is(err, ErrDenied):
 			return mapError(err)
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 
@@ -220,7 +220,7 @@ func (c *Client) forceRemove(ctx context.Context, target driver.Entry) error {
 		case isPermanent(err):
 			return mapError(err)
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: outcome unknown: %w", mapError(err), ctx.Err())
 		}

@@ -62,7 +62,7 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 	writeCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
-	for backoff := (retry.Backoff{}); ; backoff.Pause(writeCtx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(writeCtx) {
 		if h.ctx.Err() != nil {
 			return h.endedError()
 		}

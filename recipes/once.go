@@ -214,7 +214,7 @@ func (o *Once[T]) record(ctx context.Context, key string, result T) (T, error) {
 	}
 	all, err := o.results.Update(ctx, add)
 	for backoff := (retry.Backoff{}); errors.Is(err, errOutcomeUnknown) && ctx.Err() == nil; {
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 		all, err = o.results.Update(ctx, add) // finds the result if the earlier write succeeded
 	}
 	if errors.Is(err, errNothingToDo) {

@@ -218,7 +218,7 @@ func (p *Partition) Run(ctx context.Context, work func(ctx context.Context, shar
 	if work == nil {
 		return &InvalidError{Field: "work", Problem: "is nil"}
 	}
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		m, err := p.join(ctx, work)
 		if err == nil {
 			err = m.run(ctx)

@@ -199,7 +199,7 @@ func (m *partitionMember) loop(ctx context.Context, updates <-chan memberUpdate)
 		now := time.Now()
 		next := min(m.reconcile(ctx, now), m.publishShards(now))
 		if m.missing {
-			next = min(next, retry.Last)
+			next = min(next, retry.DefaultMax)
 		}
 		check.Reset(next)
 	}

@@ -60,7 +60,7 @@ func (w *shardWorker) run() {
 
 // acquire blocks until the member owns the shard. It retries transient errors for as long as the session lasts.
 func (w *shardWorker) acquire() (*Hold, error) {
-	for backoff := (retry.Backoff{}); ; backoff.Pause(w.ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(w.ctx) {
 		hold, err := w.acquireOnce()
 		if err == nil || w.ctx.Err() != nil || !Retryable(err) || w.session().ended() {
 			return hold, err
@@ -110,7 +110,7 @@ func (w *shardWorker) serve(hold *Hold) {
 	defer cancel(nil)
 	defer context.AfterFunc(w.ctx, func() { cancel(context.Cause(w.ctx)) })()
 	shard := &Shard{index: w.shard, hold: hold}
-	for backoff := (retry.Backoff{First: minWorkBackoff, Last: maxWorkBackoff}); ctx.Err() == nil; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{Initial: minWorkBackoff, Max: maxWorkBackoff}); ctx.Err() == nil; backoff.Wait(ctx) {
 		began := time.Now()
 		err := w.member.work(ctx, shard)
 		if err == nil {
@@ -212,9 +212,9 @@ func (w *shardWorker) awaitSuccessor(ctx context.Context, successor string) bool
 	p := w.member.partition
 	q := p.queue(w.shard)
 	if successor == "" {
-		retry.Sleep(ctx, retry.Jitter(retry.First)) // the other members have only just been notified
+		retry.Sleep(ctx, retry.Jitter(retry.DefaultInitial)) // the other members have only just been notified
 	}
-	for backoff := (retry.Backoff{}); w.acquireSlot(ctx); backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); w.acquireSlot(ctx); backoff.Wait(ctx) {
 		entries, err := p.client.list(ctx, driver.Scope{Space: q.Space, Name: q.Name})
 		<-w.member.requestSem
 		if err != nil && !Retryable(err) { // the queue cannot be read, so hand off regardless

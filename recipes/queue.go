@@ -175,7 +175,7 @@ func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
 }
 
 func (q *Queue[T]) take(ctx context.Context) (*Item[T], error) {
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		item, err := q.tryClaim(ctx)
 		if item == nil && err == nil {
 			item, err = q.waitAndClaim(ctx)

@@ -210,7 +210,7 @@ func (i *Item[T]) write(rec *itemRecord) error {
 // claimLost asks the store whether the claim was lost, and retries until it replies or the session ends.
 func (i *Item[T]) claimLost() error {
 	s := i.hold.entry.session
-	for backoff := (retry.Backoff{}); ; backoff.Pause(s.ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(s.ctx) {
 		if err := i.lost(); err != nil {
 			return err
 		}
@@ -349,7 +349,7 @@ func (c *Client) swapItem(ctx context.Context, old driver.Entry, next *itemRecor
 func (c *Client) swapItemWithRetry(ctx context.Context, old driver.Entry, next *itemRecord) error {
 	data := next.encode()
 	retried := false
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		_, err := c.swapEncoded(ctx, old, next, data, retried)
 		switch {
 		case ctx.Err() != nil && err != nil:

@@ -156,7 +156,7 @@ func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, descri
 // one is settled.
 func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutResult, error) {
 	result, key := PutResult{ID: id}, q.itemKey(id)
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		old, err := q.client.readValue(ctx, key)
 		if err != nil {
 			return result, err

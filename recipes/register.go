@@ -138,7 +138,7 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 // After [ErrUnavailable], the outcome may be unknown; see [Register.CompareAndSwap].
 func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Versioned[T], error) {
 	known, err := r.Snapshot(ctx)
-	for backoff := (retry.Backoff{First: retry.First / 4, Last: retry.Last / 4}); ; {
+	for backoff := (retry.Backoff{Initial: retry.DefaultInitial / 4, Max: retry.DefaultMax / 4}); ; {
 		if err != nil {
 			return known.Versioned, err
 		}
@@ -151,7 +151,7 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 			return written.Versioned, swapErr
 		}
 		if known = written; !known.Known() { // if the conflicting value is known, retry immediately
-			backoff.Pause(ctx)
+			backoff.Wait(ctx)
 			known, err = r.Snapshot(ctx)
 		}
 		if ctx.Err() != nil {
@@ -242,7 +242,7 @@ func (r *Register[T]) decode(entry driver.Entry) (envelope, Versioned[T], error)
 	value := Versioned[T]{Version: entry.Revision}
 	err := json.Unmarshal(entry.Value, &env)
 	if err == nil {
-		value.By, value.At = env.By, strictjson.Time(env.At)
+		value.By, value.At = env.By, strictjson.RepairTime(env.At)
 		err = decodeValue(env.Value, &value.Value)
 	}
 	if err != nil {
@@ -299,7 +299,7 @@ func (r *Register[T]) decodeConflict(entry driver.Entry) (current Versioned[T], 
 
 // set writes value unconditionally, even if the current value cannot be decoded.
 func (r *Register[T]) set(ctx context.Context, value T) error {
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		old, err := r.client.readValue(ctx, r.queue)
 		if err != nil {
 			return fmt.Errorf("%s: read: %w", r.describe(), err)

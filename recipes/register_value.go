@@ -30,7 +30,7 @@ var errOutcomeUnknown = errors.New("outcome unknown")
 //
 // retried indicates that an earlier call may have written the same data.
 func (c *Client) swap(ctx context.Context, old driver.Entry, data []byte, isOwn func(driver.Entry) bool, retried bool) (driver.Entry, error) {
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		if c.ctx.Err() != nil {
 			return driver.Entry{}, ErrClosed
 		}

@@ -241,7 +241,7 @@ func (s *session) closeInStore() {
 		retry.Sleep(s.client.ctx, s.margin())
 	}
 	var err error
-	for backoff := (retry.Backoff{}); ; backoff.Pause(s.client.ctx) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(s.client.ctx) {
 		ctx, cancel := context.WithTimeout(context.Background(), s.client.opts.CloseTimeout)
 		err = s.drv.Close(ctx)
 		cancel()

@@ -69,7 +69,7 @@ func readStored[T any](e driver.Entry) (value T, written Written, err error) {
 	var env envelope
 	written.Version = e.Revision
 	if err = json.Unmarshal(e.Value, &env); err == nil {
-		written.By, written.At = env.By, strictjson.Time(env.At)
+		written.By, written.At = env.By, strictjson.RepairTime(env.At)
 		err = json.Unmarshal(env.Value, &value)
 	}
 	if err != nil {

@@ -28,7 +28,7 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
-	for backoff := (retry.Backoff{}); ; backoff.Pause(ctx) { // after a failed delete, list the values again
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
 		values, err := c.storedValues(ctx, kind, name)
 		if err != nil {
 			return fmt.Errorf("remove %s %q: %w", kind, name, err)

@@ -46,7 +46,7 @@ func (r *Record) Follow(ctx context.Context, backend string, client Follower) er
 			return err
 		}
 		service, failing = f.nextService, f.failing
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 
@@ -114,7 +114,7 @@ func (f *recorder) resume(ctx context.Context) error {
 			return ctx.Err()
 		}
 		f.report(err)
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 
@@ -337,7 +337,7 @@ func (f *recorder) save(ctx context.Context) error {
 		if attempt > 1 { // a single failure can be a conflict with another writer
 			f.report(err)
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 	if time.Since(f.lastReconcile) > reconcileInterval {
 		reconcile := func(ctx context.Context) error { return f.record.reconcile(ctx, f.backend, f.unsaved, f.loadedAt) }

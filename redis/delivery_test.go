@@ -56,9 +56,9 @@ func TestDeliveryRedlock(t *testing.T) {
 func loadScripts(t *testing.T, c leasetest.Client) {
 	m, err := c.Mutex("warm-up", nil)
 	require.NoError(t, err)
-	hold, err := m.Lock(testwait.Within(t))
+	hold, err := m.Lock(testwait.Context(t))
 	require.NoError(t, err)
-	require.NoError(t, hold.Publish(testwait.Within(t), 1))
-	require.NoError(t, hold.Unlock(testwait.Within(t)))
+	require.NoError(t, hold.Publish(testwait.Context(t), 1))
+	require.NoError(t, hold.Unlock(testwait.Context(t)))
 	require.NoError(t, c.Close())
 }

@@ -113,13 +113,13 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 		return nil, err
 	}
 	t.TLS = t.TLS || isSecure
-	t.master, t.prefix = t.More["master"], t.More["prefix"]
-	if text := t.More["poll"]; text != "" {
+	t.master, t.prefix = t.DriverParams["master"], t.DriverParams["prefix"]
+	if text := t.DriverParams["poll"]; text != "" {
 		if t.poll, err = time.ParseDuration(text); err != nil || t.poll <= 0 {
-			return nil, invalidURL("has an invalid poll %.60q: %s", text, backendurl.DurationProblem(text))
+			return nil, invalidURL("has an invalid poll %.60q: %s", text, backendurl.DurationHint(text))
 		}
 	}
-	switch text := t.More["cluster"]; text {
+	switch text := t.DriverParams["cluster"]; text {
 	case "", "false":
 	case "true":
 		t.cluster = true
@@ -137,12 +137,12 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	if t.password, err = t.Password(); err != nil {
 		return nil, err
 	}
-	if t.More[sentinelUser] != "" {
-		if t.sentinelPassword, err = backendurl.ReadPassword(t.More[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
+	if t.DriverParams[sentinelUser] != "" {
+		if t.sentinelPassword, err = backendurl.ReadPassword(t.DriverParams[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
 			return nil, err
 		}
 	}
-	t.tls, err = t.Secure()
+	t.tls, err = t.LoadTLS()
 	return t, err
 }
 
@@ -151,9 +151,9 @@ func (t *target) apply(o *Options) error {
 	switch {
 	case t.cluster && t.master != "":
 		return invalidURL("must not set both master and cluster")
-	case t.master == "" && (t.More[sentinelUser] != "" || t.More[sentinelPasswordFile] != ""):
+	case t.master == "" && (t.DriverParams[sentinelUser] != "" || t.DriverParams[sentinelPasswordFile] != ""):
 		return invalidURL("has Sentinel credentials but no master name: add master=NAME")
-	case t.More[sentinelUser] == "" && t.More[sentinelPasswordFile] != "":
+	case t.DriverParams[sentinelUser] == "" && t.DriverParams[sentinelPasswordFile] != "":
 		return invalidURL("sets %s without %s", sentinelPasswordFile, sentinelUser)
 	case t.cluster && t.db != 0:
 		return invalidURL("selects database %d, but Redis Cluster supports only database 0", t.db)
@@ -179,7 +179,7 @@ func (t *target) applyCommon(o *Options) {
 // warnIfUnprotected warns if a server or Sentinel password would be sent without TLS.
 func (t *target) warnIfUnprotected(warn func(problem string)) {
 	if t.tls == nil && (t.User != "" || t.sentinelPassword != nil) {
-		backendurl.WarnUnprotected(warn, t.Servers, "tls=true")
+		backendurl.WarnPlaintext(warn, t.Servers, "tls=true")
 	}
 }
 
@@ -194,11 +194,11 @@ func (t *target) newClient(timeout time.Duration) redis.UniversalClient {
 	case t.master != "":
 		var sentinel string
 		if t.sentinelPassword != nil {
-			sentinel = t.sentinelPassword.Now()
+			sentinel = t.sentinelPassword.Current()
 		}
 		return redis.NewFailoverClient(&redis.FailoverOptions{
 			MasterName: t.master, SentinelAddrs: t.Servers, DB: t.db, CredentialsProvider: t.credentials(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
-			SentinelUsername: t.More[sentinelUser], SentinelPassword: sentinel,
+			SentinelUsername: t.DriverParams[sentinelUser], SentinelPassword: sentinel,
 			MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
 		})
 	case t.cluster:
@@ -259,7 +259,7 @@ func (t *target) credentials() func() (user, password string) {
 	if user == "default" {
 		user = ""
 	}
-	return func() (string, string) { return user, t.password.Now() }
+	return func() (string, string) { return user, t.password.Current() }
 }
 
 // dialer returns a TLS dialer that reloads the certificates for each connection, or nil if TLS is off. With this
@@ -275,13 +275,13 @@ func (t *target) dialer() dialFunc {
 		if err != nil {
 			return nil, err
 		}
-		return t.tls.Client(ctx, conn, addr)
+		return t.tls.Handshake(ctx, conn, addr)
 	}
 }
 
 // service describes the target for package reach.
 func (t *target) service() reach.Service {
-	return reach.Service{Protocol: reach.Redis, Servers: t.Servers, TLS: t.tls != nil, WithTLS: "tls=true"}
+	return reach.Service{Protocol: reach.Redis, Servers: t.Servers, TLS: t.tls != nil, TLSParam: "tls=true"}
 }
 
 // explainConnectError adds advice to an authentication error, and marks other error replies as answers from the server.
@@ -295,11 +295,11 @@ func (t *target) explainConnectError(err error) error {
 	switch {
 	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
-		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.GivePassword)
+		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.PasswordHint)
 	case missing:
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", t.User, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", t.User, backendurl.PasswordHint))
 	case wrong:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", t.User))
 	}
-	return reach.Answered(err, err.Error())
+	return reach.StoreError(err, err.Error())
 }

@@ -28,7 +28,7 @@ type movingAddress struct {
 
 func newMovingAddress(t *testing.T) *movingAddress {
 	t.Helper()
-	a := &movingAddress{old: redisserver.StartEmpty(t), next: redisserver.StartEmpty(t)}
+	a := &movingAddress{old: redisserver.StartEphemeral(t), next: redisserver.StartEphemeral(t)}
 	var err error
 	a.Link, err = faultlink.New(a.old.Addr())
 	require.NoError(t, err)
@@ -226,7 +226,7 @@ func TestReplicaIsUnavailable(t *testing.T) {
 func TestRedlockFollowsFailoverOfMajority(t *testing.T) {
 	t.Parallel()
 	a, b := newMovingAddress(t), newMovingAddress(t)
-	c, err := redis.DialRedlock(testContext(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEmpty(t).Addr()+"?ttl=1m", nil)
+	c, err := redis.DialRedlock(testContext(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEphemeral(t).Addr()+"?ttl=1m", nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	for _, name := range []string{"before", "after"} {
@@ -276,7 +276,7 @@ func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
 // timeout setting does.
 func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	server := redisserver.StartEmpty(t)
+	server := redisserver.StartEphemeral(t)
 	front, admin := tlsfront.Start(t, server.Addr()), server.Client(t)
 	for _, url := range []string{
 		"redis://" + server.Addr(),
@@ -292,7 +292,7 @@ func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 
 func TestFlushAllLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
-	server := redisserver.StartEmpty(t)
+	server := redisserver.StartEphemeral(t)
 	c := dial(t, "redis://"+server.Addr()+"?ttl=4s", nil)
 	h := fencedLock(t, c, "job")
 	require.NoError(t, server.Client(t).FlushAll(testContext(t)).Err())

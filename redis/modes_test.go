@@ -87,7 +87,7 @@ func TestHoldSurvivesSentinelFailover(t *testing.T) {
 			url, password := sentinelURL(f), ""
 			if name == "protected" {
 				password = "server secret"
-				f.Protect(t, password, "sentinel secret")
+				f.SetPasswords(t, password, "sentinel secret")
 				url += "&user=default&password-file=" + passwordFile(t, password) +
 					"&sentinel-user=default&sentinel-password-file=" + passwordFile(t, "sentinel secret")
 			}
@@ -136,7 +136,7 @@ func passwordFile(t *testing.T, password string) string {
 func TestSentinelAndServerPasswordsAreBothRequired(t *testing.T) {
 	f := redisserver.StartFailover(t)
 	const serverPassword, sentinelPassword = "server secret", "sentinel secret"
-	f.Protect(t, serverPassword, sentinelPassword)
+	f.SetPasswords(t, serverPassword, sentinelPassword)
 	url := sentinelURL(f) + "&user=default"
 	for _, wrong := range []struct{ more, password, sentinel, wantErr string }{
 		{"", serverPassword, sentinelPassword, "NOAUTH"}, // no Sentinel user
@@ -163,7 +163,7 @@ func TestSentinelAndServerPasswordsAreBothRequired(t *testing.T) {
 // TestDataLossLosesHoldAndKeepsTokensIncreasing restarts the server without its data, which a failover can also lose.
 func TestDataLossLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
-	server := redisserver.StartEmpty(t)
+	server := redisserver.StartEphemeral(t)
 	c, other := dial(t, "redis://"+server.Addr()+"?ttl=2s", nil), dial(t, "redis://"+server.Addr(), nil)
 	first := fencedLock(t, c, "forgotten")
 	server.Restart(t)

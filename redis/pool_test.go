@@ -31,7 +31,7 @@ func openWithOneConn(t *testing.T, ttl time.Duration) (*goredis.Client, *recipes
 // than the TTL.
 func TestOneConnectionServesManyLocks(t *testing.T) {
 	t.Parallel()
-	testwait.Keep(t, 2*shortTTL, func(ttl time.Duration) bool { return oneConnKeepsLocks(t, ttl) })
+	testwait.RetryWithLongerTTL(t, 2*shortTTL, func(ttl time.Duration) bool { return oneConnKeepsLocks(t, ttl) })
 }
 
 // oneConnKeepsLocks runs the test with the given TTL, and reports whether no lock was lost.

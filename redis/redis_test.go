@@ -117,9 +117,9 @@ func (l *link) Resume()        { l.each((*faultlink.Link).Resume) }
 func (l *link) LoseReply()     { l.each((*faultlink.Link).LoseReply) }
 func (l *link) Cut()           { l.each((*faultlink.Link).Cut) }
 
-const waitTimeout = testwait.Patience
+const waitTimeout = testwait.Timeout
 
 var (
-	testContext = testwait.Within
+	testContext = testwait.Context
 	eventually  = testwait.Eventually
 )

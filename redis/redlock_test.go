@@ -89,7 +89,7 @@ func newRedlockFixture(t testing.TB) *redlockFixture {
 	t.Helper()
 	n := &redlockFixture{}
 	for range 5 {
-		n.servers = append(n.servers, redisserver.StartEmpty(t))
+		n.servers = append(n.servers, redisserver.StartEphemeral(t))
 	}
 	n.link = newLink(t, n.servers...)
 	return n
@@ -264,7 +264,7 @@ func TestRedlockRollsBackLateVote(t *testing.T) {
 	}
 	n.link.links[4].Stall(faultlink.Requests)
 	require.ErrorIs(t, tryUnfenced(t, c, "late"), recipes.ErrHeld)
-	eventually(t, "the request to be in flight", func() bool { return n.link.links[4].Waiting() > 0 })
+	eventually(t, "the request to be in flight", func() bool { return n.link.links[4].Buffered() > 0 })
 	n.link.Resume()
 	eventually(t, "the keys to be removed", func() bool {
 		return strings.Join(n.holders(t, "late"), ",") == "another,another,another,,"

@@ -16,9 +16,9 @@ func TestRotatedCertificatesAreReloaded(t *testing.T) {
 	front := tlsfront.Start(t, redisserver.Start(t).Addr())
 	files := "&cacert=" + front.CA + "&cert=" + front.Cert + "&key=" + front.Key
 	c := dial(t, "rediss://"+front.Addr()+"?ttl=8s"+files, nil)
-	front.Outlived(t, fencedLock(t, c, "job"))
-	front.Lost(t, fencedLock(t, c, "job"))
-	front.Renew(t) // so that Close can reach the server
+	front.RequireSurvivesRotation(t, fencedLock(t, c, "job"))
+	front.RequireLostWithStaleCert(t, fencedLock(t, c, "job"))
+	front.Rotate(t) // so that Close can reach the server
 }
 
 func TestRotatedPasswordIsReloaded(t *testing.T) {

@@ -24,7 +24,7 @@ type Source struct {
 // driver found by itself, or "". It takes precedence over LOCKCTL_PASSWORD, but not over a password or
 // password-file in the URL.
 func (s *Source) Password(found string) string {
-	if password := s.password.Now(); password != "" && (s.explicit || found == "") {
+	if password := s.password.Current(); password != "" && (s.explicit || found == "") {
 		return password
 	}
 	return found
@@ -42,7 +42,7 @@ func (s *Source) Take(name string) string {
 // URL returns the URL for a new connection, including the current password.
 func (s *Source) URL() *url.URL {
 	u := s.url
-	if password := s.password.Now(); u.User != nil && password != "" {
+	if password := s.password.Current(); u.User != nil && password != "" {
 		u.User = url.UserPassword(u.User.Username(), password)
 	}
 	return &u
@@ -76,13 +76,13 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if len(raw) > maxURLLength {
 		return nil, nil, invalidURL("is longer than 64 KiB")
 	}
-	raw, user := backendurl.CutUser(raw)
+	raw, user := backendurl.CutUserinfo(raw)
 	u, err := url.Parse(raw)
 	switch {
 	case strings.Contains(raw, "#"): // url.Parse would drop the rest as a fragment
 		return nil, nil, invalidURL("must not contain a #: encode it as %23 in a name or password")
 	case err != nil:
-		return nil, nil, invalidURL("cannot be parsed: " + backendurl.Encode)
+		return nil, nil, invalidURL("cannot be parsed: " + backendurl.EscapeHint)
 	}
 	known := false
 	for _, s := range schemes {
@@ -97,7 +97,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	}
 	for name := range values {
 		if strings.Contains(name, "@") { // probably the tail of an unescaped password
-			return nil, nil, invalidURL("has invalid parameters: " + backendurl.Encode)
+			return nil, nil, invalidURL("has invalid parameters: " + backendurl.EscapeHint)
 		}
 	}
 	take := func(name string) string {
@@ -111,7 +111,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 			continue
 		}
 		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationProblem(text)))
+			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationHint(text)))
 		}
 	}
 	if table := take("table"); table != "" && o.Table == "" {

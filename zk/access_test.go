@@ -199,7 +199,7 @@ func startStrictACLProxy(t *testing.T, server, node string) (address string) {
 func testHoldSurvivesCertificateRotation(t *testing.T, s *zkserver.Server) {
 	front := tlsfront.Start(t, s.Addrs()[0])
 	c := dial(t, "zk://"+front.Addr()+rootFor(t)+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
-	front.Outlived(t, lock(t, c, "job"))
-	front.Lost(t, lock(t, c, "job"))
-	front.Renew(t) // so that Close can connect and end the session
+	front.RequireSurvivesRotation(t, lock(t, c, "job"))
+	front.RequireLostWithStaleCert(t, lock(t, c, "job"))
+	front.Rotate(t) // so that Close can connect and end the session
 }

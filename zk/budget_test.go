@@ -180,7 +180,7 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 
 		for _, wait := range []func(context.Context) (*recipes.Hold, error){rwMutexOf(t, c).Lock, rwMutexOf(t, c).RLock} {
 			hold = lock(t, other, "job") // a waiter is removed, and never sends a delete
-			waiter := locktest.Aside(testCtx(t), wait)
+			waiter := locktest.Async(testCtx(t), wait)
 			awaitQueued(t, other, 2)
 			eventually(t, "the waiter to watch", func() bool {
 				return strings.Contains(strings.Join(watchedPaths(t, s, c.SessionID()), " "), queueDir(root, "job")+"/")

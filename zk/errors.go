@@ -90,13 +90,13 @@ const maxBackoff = 500 * time.Millisecond
 
 // retryUntilReply retries request until it succeeds, it fails permanently or ctx is canceled.
 func retryUntilReply(ctx context.Context, request func() error) error {
-	backoff := retry.Backoff{Last: maxBackoff}
+	backoff := retry.Backoff{Max: maxBackoff}
 	for {
 		err := request()
 		if err == nil || isPermanent(err) || ctx.Err() != nil {
 			return err
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

@@ -331,7 +331,7 @@ func TestEnterLeavesDivergedServer(t *testing.T) {
 	q := lockQueue("hot")
 	own := enter(t, healthy, q, nil)
 	require.NoError(t, leaveWithRetry(t, healthy, own))
-	s.Forget(t, victim, leader)
+	s.LoseData(t, victim, leader)
 	s.Run(t)
 	for _, name := range []string{"hot", "never used before"} {
 		checkEnterOnDivergedServer(t, s, healthy.store, victim, leader, lockQueue(name))

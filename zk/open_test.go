@@ -38,7 +38,7 @@ func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 
 	held := lock(t, c, "held")
 	require.Equal(t, formatSessionID(conn.SessionID()), held.SessionID())
-	waiter := locktest.Aside(context.Background(), mutexOf(t, c, "held").Lock)
+	waiter := locktest.Async(context.Background(), mutexOf(t, c, "held").Lock)
 	awaitChildren(t, conn, root+"/lock/held", 2)
 	session := conn.SessionID()
 	require.NoError(t, c.Close())
@@ -137,7 +137,7 @@ func testOpenRemovesStrayNode(t *testing.T, s *zkserver.Server) {
 	link.Stall(faultlink.Both)
 	link.Cut()
 	eventually(t, "the connection to be down", func() bool { return conn.State() != gozk.StateHasSession })
-	waiter := locktest.Aside(testCtx(t), mutexOf(t, c, "stray").Lock)
+	waiter := locktest.Async(testCtx(t), mutexOf(t, c, "stray").Lock)
 	expire(t, s, <-handshakes)
 	link.Resume()
 	hold := waiter.Granted(t)

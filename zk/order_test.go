@@ -77,11 +77,11 @@ func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 	hold := locktest.Lock(t, holder.RLock)
 	writing, cancelWriter := context.WithCancel(testCtx(t))
 	defer cancelWriter()
-	locktest.Aside(writing, rwMutexOf(t, dial(t, urlFor(s, root), nil)).Lock)
+	locktest.Async(writing, rwMutexOf(t, dial(t, urlFor(s, root), nil)).Lock)
 	awaitQueued(t, near, 2)
 	reading, cancelReader := context.WithCancel(testCtx(t))
 	defer cancelReader()
-	locktest.Aside(reading, rwMutexOf(t, dial(t, urlFor(s, root), nil)).RLock)
+	locktest.Async(reading, rwMutexOf(t, dial(t, urlFor(s, root), nil)).RLock)
 	awaitQueued(t, near, 3)
 
 	listings, stops := 0, 0
@@ -97,7 +97,7 @@ func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 			<-resume
 		}
 	})
-	far := locktest.Aside(testCtx(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
+	far := locktest.Async(testCtx(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
 	defer close(resume)
 
 	testwait.Await(t, stopped, "the reader to read the entries")

@@ -31,7 +31,7 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 		return zero, nil, errSessionClosed
 	}
 	defer s.entering.End()
-	backoff := retry.Backoff{Last: maxBackoff}
+	backoff := retry.Backoff{Max: maxBackoff}
 	for {
 		created, err := s.create(ctx, dir, value)
 		if errors.Is(err, driver.ErrSessionFull) {
@@ -71,7 +71,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (createR
 		return createResult{}, err
 	}
 	dirMissing := 0
-	backoff := retry.Backoff{Last: maxBackoff}
+	backoff := retry.Backoff{Max: maxBackoff}
 	for {
 		c, err := s.sendCreate(ctx, a, value)
 		if err == nil && !isRefused(c.err) {
@@ -103,7 +103,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte) (createR
 			budget.cancel(a)
 			return createResult{}, opError("create node in", dir, mapError(c.err))
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 		path, err := s.resolve(ctx, a)
 		switch {
 		case err != nil:

@@ -83,7 +83,7 @@ func (s *session) removeUnlisted(ctx context.Context, path string, backoff *retr
 	case !s.switchServer():
 		return errDiverged
 	}
-	backoff.Pause(ctx)
+	backoff.Wait(ctx)
 	return ctx.Err()
 }
 

@@ -82,10 +82,10 @@ func TestServer(t *testing.T) {
 	}
 }
 
-const waitTimeout = testwait.Patience
+const waitTimeout = testwait.Timeout
 
 var (
-	testCtx    = testwait.Within
+	testCtx    = testwait.Context
 	eventually = testwait.Eventually
 )
 
@@ -241,7 +241,7 @@ func testCanceledWaitsShareWatch(t *testing.T, s *zkserver.Server) {
 func watchedPaths(t *testing.T, s *zkserver.Server, session string) (paths []string) {
 	t.Helper()
 	ours := false
-	for line := range strings.Lines(s.Word(t, 0, "wchc")) {
+	for line := range strings.Lines(s.FourLetterWord(t, 0, "wchc")) {
 		if !strings.HasPrefix(line, "\t") {
 			ours = strings.TrimSpace(line) == session
 		} else if ours {
@@ -288,10 +288,10 @@ func testHeldErrorNamesPredecessor(t *testing.T, s *zkserver.Server) {
 	a, b, c := dialAs("a"), dialAs("b"), dialAs("c")
 	hold := lock(t, a, "job")
 	ctxB, cancelB := context.WithCancel(testCtx(t))
-	waiterB := locktest.Aside(ctxB, mutexOf(t, b, "job").Lock)
+	waiterB := locktest.Async(ctxB, mutexOf(t, b, "job").Lock)
 	awaitQueued(t, a, 2)
 	ctxC, cancelC := context.WithCancel(testCtx(t))
-	waiterC := locktest.Aside(ctxC, mutexOf(t, c, "job").Lock)
+	waiterC := locktest.Async(ctxC, mutexOf(t, c, "job").Lock)
 	awaitQueued(t, a, 3)
 	cancelB()
 	require.Error(t, waiterB.Wait(t).Err)

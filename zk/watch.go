@@ -28,7 +28,7 @@ var errDisconnected = errors.New("disconnected")
 // Watch implements driver.Store. It uses a treeWatcher if the scope covers whole spaces and a recursive watch is
 // possible, and a nodeWatcher otherwise.
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	backoff := retry.Backoff{Last: maxBackoff}
+	backoff := retry.Backoff{Max: maxBackoff}
 	d := s.newTreeDialer()
 	for {
 		synced, err := s.watch(ctx, d, scope, sink)
@@ -41,7 +41,7 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 			backoff.Reset()
 		}
 		sink(driver.Event{Type: driver.Lost, Err: err})
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

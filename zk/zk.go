@@ -180,7 +180,7 @@ func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Cli
 	if o.DisconnectIsLoss {
 		return nil, invalid("Options.DisconnectIsLoss", "is supported only by Dial: Open cannot detect disconnects on your connection")
 	}
-	return open(ctx, newStore(&conn{lib: userConn}, nil, o), o, reach.Service{Given: true})
+	return open(ctx, newStore(&conn{lib: userConn}, nil, o), o, reach.Service{CallerSupplied: true})
 }
 
 // Dialer returns a dialer for a connection that will be passed to [Open]. The timeout is the session timeout:
@@ -211,13 +211,13 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		return nil, err
 	}
 	if o.User != "" && o.tls == nil {
-		backendurl.WarnUnprotected(o.Warn, u.Servers, "tls=true")
+		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
 	}
 	if o.Warn != nil && o.MaxSessionBytes > DefaultMaxSessionBytes {
 		o.Warn(fmt.Sprintf("%s is %d: unless jute.maxbuffer is larger on every server, a full session leaves ZooKeeper unable to restart",
 			sessionBytesParameter, o.MaxSessionBytes))
 	}
-	return open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, WithTLS: "tls=true"})
+	return open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 }
 
 // fromURL returns opts with its unset fields filled in from the URL and the defaults.
@@ -232,7 +232,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if o.TTL == 0 {
 		o.TTL = u.TTL
 	}
-	if text, ok := u.More[sessionBytesParameter]; ok {
+	if text, ok := u.DriverParams[sessionBytesParameter]; ok {
 		n, err := strconv.Atoi(text)
 		if err != nil || n <= 0 {
 			return o, invalid("backend URL", "has an invalid "+sessionBytesParameter+": expected a positive number of bytes without a unit, such as 500000")
@@ -243,10 +243,10 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
 		return o, err
 	}
-	o.Password = o.password.Now()
+	o.Password = o.password.Current()
 	if o.TLS != nil {
 		o.tls = reload.FixedTLS(o.TLS)
-	} else if o.tls, err = u.Secure(); err != nil {
+	} else if o.tls, err = u.LoadTLS(); err != nil {
 		return o, err
 	}
 	return o.withDefaults(DefaultTTL)

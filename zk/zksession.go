@@ -51,7 +51,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	var fired <-chan gozk.Event
 	err := retryUntilReply(ctx, func() (err error) {
 		z.id = 0
-		if err = z.authorize(ctx, o.User, o.password.Now()); err != nil {
+		if err = z.authorize(ctx, o.User, o.password.Current()); err != nil {
 			return err
 		}
 		start := time.Now()
@@ -257,7 +257,7 @@ func (z *zkSession) awaitServer(ctx context.Context) error {
 		case z.ctx.Err() != nil:
 			return context.Cause(z.ctx)
 		}
-		retry.Sleep(ctx, retry.First)
+		retry.Sleep(ctx, retry.DefaultInitial)
 	}
 	return nil
 }

@@ -18,5 +18,5 @@ func main() {
 }
 
 func startServer(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
-	return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, History: o.History})
+	return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, Retention: o.History})
 }

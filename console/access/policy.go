@@ -122,7 +122,7 @@ func Read(file string, data []byte) (*Policy, error) {
 		"rules": p.rules, "tokens": p.tokens,
 		"user-header":      func(n *yaml.Node) error { return p.header(n, &p.UserHeader) },
 		"groups-header":    func(n *yaml.Node) error { return p.header(n, &p.GroupsHeader) },
-		"groups-separator": func(n *yaml.Node) error { return p.Text(n, &p.GroupsSeparator) },
+		"groups-separator": func(n *yaml.Node) error { return p.ParseString(n, &p.GroupsSeparator) },
 	})
 	switch {
 	case err != nil:
@@ -169,10 +169,10 @@ func (r *reader) rules(node *yaml.Node) error {
 
 // grants reads a list in which each item grants access. The list may be empty.
 func (r *reader) grants(node *yaml.Node, to *[]string) error {
-	if yamlfile.Blank(node) {
+	if yamlfile.IsBlank(node) {
 		return nil
 	}
-	return r.Texts(node, to)
+	return r.ParseStrings(node, to)
 }
 
 // restrictions reads a list that narrows a rule. It rejects an empty list, which would match everything, so that
@@ -203,7 +203,7 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 	}
 	for _, name := range *to {
 		if i := strings.IndexByte(name, '*'); i >= 0 && i < len(name)-1 {
-			if hint := yamlfile.Unbracketed(node); hint != "" {
+			if hint := yamlfile.MissingBracketsHint(node); hint != "" {
 				return r.Errorf(node, "%s", hint)
 			}
 			return r.Errorf(node, `invalid pattern %q: "*" is allowed only at the end`, name)
@@ -213,7 +213,7 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 }
 
 func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
-	if hint := yamlfile.Unbracketed(node); hint != "" {
+	if hint := yamlfile.MissingBracketsHint(node); hint != "" {
 		return r.Errorf(node, "%s", hint)
 	}
 	var words []string
@@ -237,10 +237,10 @@ func (r *reader) tokens(node *yaml.Node) error {
 	return r.List(node, "each token", func(item *yaml.Node) error {
 		t, hash := Token{}, ""
 		err := r.Fields(item, yamlfile.Fields{
-			"name":   func(n *yaml.Node) error { return r.Text(n, &t.Name) },
+			"name":   func(n *yaml.Node) error { return r.ParseString(n, &t.Name) },
 			"groups": func(n *yaml.Node) error { return r.grants(n, &t.Groups) },
 			"file":   func(n *yaml.Node) error { return r.Path(n, &t.File) },
-			"sha256": func(n *yaml.Node) error { return r.Text(n, &hash) },
+			"sha256": func(n *yaml.Node) error { return r.ParseString(n, &hash) },
 		})
 		switch {
 		case err != nil:
@@ -265,7 +265,7 @@ func (r *reader) tokens(node *yaml.Node) error {
 }
 
 func (r *reader) header(node *yaml.Node, to *string) error {
-	if err := r.Text(node, to); err != nil {
+	if err := r.ParseString(node, to); err != nil {
 		return err
 	}
 	if strings.ContainsAny(*to, " :\t\r\n") {

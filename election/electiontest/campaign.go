@@ -18,13 +18,13 @@ import (
 )
 
 // testOneLeader checks that competing candidates lead one at a time, with increasing terms.
-func testOneLeader(t *testing.T, w *suite.World) {
+func testOneLeader(t *testing.T, env *suite.Env) {
 	const candidates, turns = 5, 6
 	var leading atomic.Int32
 	var last atomic.Uint64
 	var wg sync.WaitGroup
 	for range candidates {
-		_, e := newCandidate(t, w, "")
+		_, e := newCandidate(t, env, "")
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
@@ -54,15 +54,15 @@ func testOneLeader(t *testing.T, w *suite.World) {
 
 // testCost checks the cost of an uncontended term: three commits to join the wait queue, publish the election and
 // leave, and one read of the queue to compare priorities.
-func testCost(t *testing.T, w *suite.World) {
+func testCost(t *testing.T, env *suite.Env) {
 	const cycles = 20
-	_, e := newCandidate(t, w, "")
+	_, e := newCandidate(t, env, "")
 	resign(t, elect(t, e, "")) // warm up: open the session and create any persistent nodes
-	before := w.Server.Cost(t)
+	before := env.Server.Cost(t)
 	for range cycles {
 		resign(t, elect(t, e, "x"))
 	}
-	cost := w.Server.Cost(t).Sub(before)
+	cost := env.Server.Cost(t).Sub(before)
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
 	require.Equal(t, 3*cycles, cost.Commits, "commits")
 	const once = 3 // the session may start watching its inbox during the measurement
@@ -71,10 +71,10 @@ func testCost(t *testing.T, w *suite.World) {
 	require.Zero(t, cost.Events, "events")
 }
 
-func testResign(t *testing.T, w *suite.World) {
-	ctx := testwait.Within(t)
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
+func testResign(t *testing.T, env *suite.Env) {
+	ctx := testwait.Context(t)
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
 	_, err := a.Leader(ctx)
 	require.ErrorIs(t, err, election.ErrNoLeader)
 	first := elect(t, a, "at a")
@@ -87,11 +87,11 @@ func testResign(t *testing.T, w *suite.World) {
 	require.Equal(t, first.Owner(), leader.Owner)
 	require.Equal(t, first.SessionID(), leader.Session)
 	require.Equal(t, first.Term(), leader.Term)
-	require.WithinDuration(t, time.Now(), leader.Since, testwait.Patience)
+	require.WithinDuration(t, time.Now(), leader.Since, testwait.Timeout)
 	require.True(t, first.Deadline().After(time.Now()))
 
 	next := startCampaign(ctx, b, "at b")
-	suite.Queued(t, ca, name, 2)
+	suite.WaitForEntries(t, ca, name, 2)
 	require.NoError(t, first.Proclaim(ctx, "still a"))
 	leader, err = b.Leader(ctx)
 	require.NoError(t, err)
@@ -135,28 +135,28 @@ func testResign(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, election.ErrNoLeader)
 }
 
-func testExpiredLeader(t *testing.T, w *suite.World) {
+func testExpiredLeader(t *testing.T, env *suite.Env) {
 	var events recipetest.Heard
-	ca := w.Client(t, recipetest.Options{Label: "a", Trace: events.Trace()})
+	ca := env.Client(t, recipetest.Options{Label: "a", Trace: events.Trace()})
 	a := newElection(t, ca, nil)
-	cb, b := newCandidate(t, w, "b")
+	cb, b := newCandidate(t, env, "b")
 	first := elect(t, a, "")
 	events.Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1")
-	next := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, cb, name, 2)
-	w.Server.Expire(t, ca.SessionID())
+	next := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, cb, name, 2)
+	env.Server.Expire(t, ca.SessionID())
 	testwait.Await(t, first.Context().Done(), "the leader to detect that its session expired")
 	require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
 	require.NoError(t, next.wait(t).err)
-	require.ErrorIs(t, first.Proclaim(testwait.Within(t), "late"), recipes.ErrLost)
-	require.ErrorIs(t, first.Resign(testwait.Within(t)), recipes.ErrLost)
+	require.ErrorIs(t, first.Proclaim(testwait.Context(t), "late"), recipes.ErrLost)
+	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
 	events.Expect(t, "lost: election e/1: lost (span of e/1)", "session ended: lost")
 	require.NoError(t, next.lead.Context().Err())
-	leader, err := a.Leader(testwait.Within(t))
+	leader, err := a.Leader(testwait.Context(t))
 	require.NoError(t, err)
 	require.Equal(t, next.lead.Term(), leader.Term)
-	again := startCampaign(testwait.Within(t), a, "") // the client opens a new session
-	suite.Queued(t, cb, name, 2)
+	again := startCampaign(testwait.Context(t), a, "") // the client opens a new session
+	suite.WaitForEntries(t, cb, name, 2)
 	resign(t, next.lead)
 	require.NoError(t, again.wait(t).err)
 	require.Greater(t, again.lead.Term(), next.lead.Term())
@@ -164,93 +164,93 @@ func testExpiredLeader(t *testing.T, w *suite.World) {
 }
 
 // testLossPrecedesTakeover stalls the leader's link. The leader must detect the loss before the next one is elected.
-func testLossPrecedesTakeover(t *testing.T, w *suite.World) {
-	link := w.Server.Link(t)
-	a := newElection(t, w.Client(t, recipetest.Options{TTL: suite.ShortTTL, Link: link}), nil)
-	cb, b := newCandidate(t, w, "b")
+func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
+	link := env.Server.Link(t)
+	a := newElection(t, env.Client(t, recipetest.Options{TTL: suite.ShortTTL, Link: link}), nil)
+	cb, b := newCandidate(t, env, "b")
 	first := elect(t, a, "")
-	next := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, cb, name, 2)
+	next := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, cb, name, 2)
 	link.StallBoth()
-	lost := testwait.Lost(first.Context(), first.Deadline)
+	lost := testwait.LossTime(first.Context(), first.Deadline)
 	require.NoError(t, next.wait(t).err)
 	require.True(t, next.returnedAt.After(lost), "the next leader was elected before the first detected its loss")
 	link.Resume()
-	require.ErrorIs(t, first.Resign(testwait.Within(t)), recipes.ErrLost)
+	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
 	resign(t, next.lead)
 }
 
-func testExpiredCandidate(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	cb, b := newCandidate(t, w, "b")
+func testExpiredCandidate(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	cb, b := newCandidate(t, env, "b")
 	lead := elect(t, a, "")
-	waiter := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, ca, name, 2)
-	suite.Entered(t, cb)
-	w.Server.Expire(t, cb.SessionID())
+	waiter := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, ca, name, 2)
+	suite.FlushRequests(t, cb)
+	env.Server.Expire(t, cb.SessionID())
 	require.ErrorIs(t, waiter.wait(t).err, recipes.ErrLost)
 	require.Nil(t, waiter.lead)
-	suite.Queued(t, ca, name, 1)
+	suite.WaitForEntries(t, ca, name, 1)
 	resign(t, lead)
 }
 
 // testExpiredBeforeElection expires a partitioned candidate's session, and then the leader resigns. The candidate must
 // not consider itself elected when it reconnects.
-func testExpiredBeforeElection(t *testing.T, w *suite.World) {
-	link := w.Server.Link(t)
-	ca, a := newCandidate(t, w, "a")
-	cb := w.Client(t, recipetest.Options{Link: link})
+func testExpiredBeforeElection(t *testing.T, env *suite.Env) {
+	link := env.Server.Link(t)
+	ca, a := newCandidate(t, env, "a")
+	cb := env.Client(t, recipetest.Options{Link: link})
 	b := newElection(t, cb, nil)
 	lead := elect(t, a, "")
-	waiter := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, ca, name, 2)
-	suite.Entered(t, cb)
+	waiter := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, ca, name, 2)
+	suite.FlushRequests(t, cb)
 	id := cb.SessionID()
 	link.StallBoth()
-	w.Server.Expire(t, id)
-	suite.Queued(t, ca, name, 1)
+	env.Server.Expire(t, id)
+	suite.WaitForEntries(t, ca, name, 1)
 	resign(t, lead)
 	link.Resume()
 	require.ErrorIs(t, waiter.wait(t).err, recipes.ErrLost)
 	require.Nil(t, waiter.lead)
-	_, err := a.Leader(testwait.Within(t))
+	_, err := a.Leader(testwait.Context(t))
 	require.ErrorIs(t, err, election.ErrNoLeader)
 	resign(t, elect(t, b, ""))
 }
 
 // testEntryDeleted deletes the leader's entry directly in the store, while its session stays alive.
-func testEntryDeleted(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
+func testEntryDeleted(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
 	first := elect(t, a, "")
-	next := startCampaign(testwait.Within(t), b, "b")
-	suite.Queued(t, ca, name, 2)
-	w.Server.Remove(t, w.Root, name)
+	next := startCampaign(testwait.Context(t), b, "b")
+	suite.WaitForEntries(t, ca, name, 2)
+	env.Server.Remove(t, env.Root, name)
 	require.NoError(t, next.wait(t).err)
-	require.ErrorIs(t, first.Proclaim(testwait.Within(t), "late"), recipes.ErrLost)
-	require.ErrorIs(t, first.Resign(testwait.Within(t)), recipes.ErrLost)
-	leader, err := a.Leader(testwait.Within(t))
+	require.ErrorIs(t, first.Proclaim(testwait.Context(t), "late"), recipes.ErrLost)
+	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
+	leader, err := a.Leader(testwait.Context(t))
 	require.NoError(t, err)
 	require.Equal(t, "b", leader.Value)
 	resign(t, next.lead)
 }
 
-func testCanceledCampaign(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	cb, b := newCandidate(t, w, "b")
+func testCanceledCampaign(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	cb, b := newCandidate(t, env, "b")
 	lead := elect(t, a, "")
-	ctx, cancel := context.WithCancel(testwait.Within(t))
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	waiter := startCampaign(ctx, b, "")
-	suite.Queued(t, ca, name, 2)
-	suite.Entered(t, cb)
+	suite.WaitForEntries(t, ca, name, 2)
+	suite.FlushRequests(t, cb)
 	cancel()
 	require.ErrorIs(t, waiter.wait(t).err, context.Canceled)
 	require.Nil(t, waiter.lead)
-	suite.Queued(t, ca, name, 1)
+	suite.WaitForEntries(t, ca, name, 1)
 	if err := lead.Resign(ctx); err != nil { // the resignation continues in the background
 		require.ErrorIs(t, err, context.Canceled)
 	}
-	suite.Queued(t, ca, name, 0)
+	suite.WaitForEntries(t, ca, name, 0)
 	for i := range 10 {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(i)*2*time.Millisecond)
 		lead, err := b.Campaign(ctx, "")
@@ -260,14 +260,14 @@ func testCanceledCampaign(t *testing.T, w *suite.World) {
 		} else {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		suite.Queued(t, ca, name, 0)
+		suite.WaitForEntries(t, ca, name, 0)
 	}
 }
 
-func testLostReplies(t *testing.T, w *suite.World) {
-	link := w.Server.Link(t)
-	a := newElection(t, w.Client(t, recipetest.Options{Link: link}), nil)
-	_, observer := newCandidate(t, w, "")
+func testLostReplies(t *testing.T, env *suite.Env) {
+	link := env.Server.Link(t)
+	a := newElection(t, env.Client(t, recipetest.Options{Link: link}), nil)
+	_, observer := newCandidate(t, env, "")
 	resign(t, elect(t, a, "")) // opens the session
 	var last uint64
 	for _, value := range []string{"1", "2", "3"} {
@@ -276,26 +276,26 @@ func testLostReplies(t *testing.T, w *suite.World) {
 		require.Greater(t, lead.Term(), last)
 		last = lead.Term()
 		link.LoseReply()
-		require.NoError(t, lead.Proclaim(testwait.Within(t), value+"'"))
-		leader, err := observer.Leader(testwait.Within(t))
+		require.NoError(t, lead.Proclaim(testwait.Context(t), value+"'"))
+		leader, err := observer.Leader(testwait.Context(t))
 		require.NoError(t, err)
 		require.Equal(t, value+"'", leader.Value)
 		link.LoseReply()
 		resign(t, lead)
-		_, err = observer.Leader(testwait.Within(t))
+		_, err = observer.Leader(testwait.Context(t))
 		require.ErrorIs(t, err, election.ErrNoLeader)
 	}
 }
 
 // testFailuresWhileWaiting breaks a candidate's link just as the leader resigns. The candidate must still be elected.
-func testFailuresWhileWaiting(t *testing.T, w *suite.World) {
-	link := w.Server.Link(t)
-	ca, a := newCandidate(t, w, "a")
-	b := newElection(t, w.Client(t, recipetest.Options{Link: link}), nil)
+func testFailuresWhileWaiting(t *testing.T, env *suite.Env) {
+	link := env.Server.Link(t)
+	ca, a := newCandidate(t, env, "a")
+	b := newElection(t, env.Client(t, recipetest.Options{Link: link}), nil)
 	for i := range 6 {
 		lead := elect(t, a, "")
-		next := startCampaign(testwait.Within(t), b, "")
-		suite.Queued(t, ca, name, 2)
+		next := startCampaign(testwait.Context(t), b, "")
+		suite.WaitForEntries(t, ca, name, 2)
 		if i%2 == 0 {
 			link.Cut()
 		} else {
@@ -305,17 +305,17 @@ func testFailuresWhileWaiting(t *testing.T, w *suite.World) {
 		require.NoError(t, next.wait(t).err)
 		require.Greater(t, next.lead.Term(), lead.Term())
 		resign(t, next.lead)
-		suite.Queued(t, ca, name, 0)
+		suite.WaitForEntries(t, ca, name, 0)
 	}
 }
 
 // testDrain checks that no other candidate is elected until a resigning leader's work has returned.
-func testDrain(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
+func testDrain(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
 	lead := elect(t, a, "")
-	next := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, ca, name, 2)
+	next := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, ca, name, 2)
 	var working atomic.Int32
 	stop := make(chan struct{})
 	for range 3 {
@@ -327,12 +327,12 @@ func testDrain(t *testing.T, w *suite.World) {
 		}))
 	}
 	resigned := make(chan error, 1)
-	go func() { resigned <- lead.Resign(testwait.Within(t)) }()
+	go func() { resigned <- lead.Resign(testwait.Context(t)) }()
 	testwait.Await(t, lead.Context().Done(), "the leader's context to be canceled")
-	leader, err := b.Leader(testwait.Within(t))
+	leader, err := b.Leader(testwait.Context(t))
 	require.NoError(t, err)
 	require.Equal(t, lead.Term(), leader.Term, "the leader should remain elected while it drains")
-	suite.Entered(t, ca)
+	suite.FlushRequests(t, ca)
 	require.True(t, next.waiting())
 	close(stop)
 	require.NoError(t, next.wait(t).err)
@@ -342,17 +342,17 @@ func testDrain(t *testing.T, w *suite.World) {
 }
 
 // testDrainInTheBackground checks that a resignation completes even if Resign returns before the work does.
-func testDrainInTheBackground(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
+func testDrainInTheBackground(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
 	lead := elect(t, a, "")
 	stop := make(chan struct{})
 	require.True(t, lead.Go(func(context.Context) { <-stop }))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	require.ErrorIs(t, lead.Resign(ctx), context.Canceled)
-	next := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, ca, name, 2)
+	next := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, ca, name, 2)
 	require.True(t, next.waiting())
 	close(stop)
 	require.NoError(t, next.wait(t).err)
@@ -361,21 +361,21 @@ func testDrainInTheBackground(t *testing.T, w *suite.World) {
 }
 
 // testSameProcess checks candidates that share a client.
-func testSameProcess(t *testing.T, w *suite.World) {
-	c, a := newCandidate(t, w, "a")
+func testSameProcess(t *testing.T, env *suite.Env) {
+	c, a := newCandidate(t, env, "a")
 	b := newElection(t, c, &election.Options{Label: "b"})
 	first := elect(t, a, "")
 	_, err := a.Campaign(first.Context(), "")
 	require.ErrorIs(t, err, recipes.ErrDeadlock)
-	next, another := startCampaign(testwait.Within(t), b, ""), startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, c, name, 3)
+	next, another := startCampaign(testwait.Context(t), b, ""), startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, c, name, 3)
 	resign(t, first)
 	testwait.Eventually(t, "one of the two candidates to be elected", func() bool { return next.waiting() != another.waiting() })
 	if next.waiting() {
 		next, another = another, next
 	}
 	require.NoError(t, next.err)
-	leader, err := a.Leader(testwait.Within(t))
+	leader, err := a.Leader(testwait.Context(t))
 	require.NoError(t, err)
 	require.Equal(t, "b", leader.Owner.Label)
 	resign(t, next.lead)
@@ -384,15 +384,15 @@ func testSameProcess(t *testing.T, w *suite.World) {
 	resign(t, another.lead)
 }
 
-func testPriority(t *testing.T, w *suite.World) {
-	c := w.Client(t, recipetest.Options{})
+func testPriority(t *testing.T, env *suite.Env) {
+	c := env.Client(t, recipetest.Options{})
 	lead := elect(t, newElection(t, c, &election.Options{Priority: -1}), "leads already")
 	var waiting []*campaign
 	var events [4]recipetest.Heard
 	for i, priority := range []int{0, 0, 5, 2} {
-		e := newElection(t, w.Client(t, recipetest.Options{Trace: events[i].Trace()}), &election.Options{Priority: priority})
-		waiting = append(waiting, startCampaign(testwait.Within(t), e, ""))
-		suite.Queued(t, c, name, i+2)
+		e := newElection(t, env.Client(t, recipetest.Options{Trace: events[i].Trace()}), &election.Options{Priority: priority})
+		waiting = append(waiting, startCampaign(testwait.Context(t), e, ""))
+		suite.WaitForEntries(t, c, name, i+2)
 	}
 	require.NoError(t, lead.Context().Err(), "a higher priority should not preempt the leader")
 	last := lead
@@ -407,30 +407,30 @@ func testPriority(t *testing.T, w *suite.World) {
 	for _, i := range []int{0, 1, 0} {
 		if !waiting[i].waiting() {
 			require.NoError(t, waiting[i].err)
-			require.NoError(t, waiting[i].lead.Resign(testwait.Within(t)))
+			require.NoError(t, waiting[i].lead.Resign(testwait.Context(t)))
 			waiting[1-i].wait(t)
 		}
 	}
-	suite.Queued(t, c, name, 0)
+	suite.WaitForEntries(t, c, name, 0)
 	for i := range 2 { // acquiring the lock only to yield it is not traced as a term
 		events[i].Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1", "released: election e/1 (span of e/1)")
 	}
 }
 
-func testInvalid(t *testing.T, w *suite.World) {
-	c := w.Client(t, recipetest.Options{})
+func testInvalid(t *testing.T, env *suite.Env) {
+	c := env.Client(t, recipetest.Options{})
 	_, err := election.New(c, "", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	e := newElection(t, c, nil)
 	require.Equal(t, name, e.Name())
 	for _, value := range []string{"\xff", strings.Repeat("x", 9<<10)} {
-		_, err = e.Campaign(testwait.Within(t), value)
+		_, err = e.Campaign(testwait.Context(t), value)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
 	lead := elect(t, e, strings.Repeat("\n", 8<<10))
-	require.ErrorIs(t, lead.Proclaim(testwait.Within(t), "\xff"), recipes.ErrInvalid)
+	require.ErrorIs(t, lead.Proclaim(testwait.Context(t), "\xff"), recipes.ErrInvalid)
 	resign(t, lead)
-	require.ErrorIs(t, election.Run(testwait.Within(t), e, nil, nil), recipes.ErrInvalid)
+	require.ErrorIs(t, election.Run(testwait.Context(t), e, nil, nil), recipes.ErrInvalid)
 	work := func(context.Context, *election.Lead) error { return nil }
-	require.ErrorIs(t, election.Run(testwait.Within(t), e, work, &election.RunOptions{Pause: -1}), recipes.ErrInvalid)
+	require.ErrorIs(t, election.Run(testwait.Context(t), e, work, &election.RunOptions{Pause: -1}), recipes.ErrInvalid)
 }

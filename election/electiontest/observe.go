@@ -82,20 +82,20 @@ func (o *observer) waitFor(t testing.TB, want string) {
 	testwait.Eventually(t, "the observer to show "+want, func() bool { return describe(o.last()) == want })
 }
 
-func testObserve(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	cb, b := newCandidate(t, w, "b")
-	_, e := newCandidate(t, w, "")
+func testObserve(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	cb, b := newCandidate(t, env, "b")
+	_, e := newCandidate(t, env, "")
 	o := observe(t, e)
 	o.waitFor(t, "vacant")
 	first := elect(t, a, "1")
 	o.waitFor(t, "led by a: 1")
 	require.Equal(t, first.Term(), o.last().Leader.Term)
-	next := startCampaign(testwait.Within(t), b, "3")
-	suite.Queued(t, ca, name, 2)
-	require.NoError(t, first.Proclaim(testwait.Within(t), "2"))
+	next := startCampaign(testwait.Context(t), b, "3")
+	suite.WaitForEntries(t, ca, name, 2)
+	require.NoError(t, first.Proclaim(testwait.Context(t), "2"))
 	o.waitFor(t, "led by a: 2")
-	_, another := newCandidate(t, w, "")
+	_, another := newCandidate(t, env, "")
 	late := observe(t, another)
 	late.waitFor(t, "led by a: 2")
 	resign(t, first)
@@ -104,7 +104,7 @@ func testObserve(t *testing.T, w *suite.World) {
 	late.waitFor(t, "led by b: 3") // wait, or the observer might skip this state
 	require.Equal(t, next.lead.Term(), o.last().Leader.Term)
 	require.Equal(t, next.lead.SessionID(), o.last().Leader.Session)
-	w.Server.Expire(t, cb.SessionID())
+	env.Server.Expire(t, cb.SessionID())
 	o.waitFor(t, "vacant")
 	late.waitFor(t, "vacant")
 	require.Equal(t, "vacant, led by a: 1, led by a: 2, vacant, led by b: 3, vacant", describe(o.all()...))
@@ -113,24 +113,24 @@ func testObserve(t *testing.T, w *suite.World) {
 
 // testObserveUngranted checks that an entry at the front of the wait queue is not reported as the leader unless it is a
 // candidate that has confirmed its election.
-func testObserveUngranted(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	cb, b := newCandidate(t, w, "b")
+func testObserveUngranted(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	cb, b := newCandidate(t, env, "b")
 	o := observe(t, b)
 	o.waitFor(t, "vacant")
 	m, err := ca.Mutex(name, nil)
 	require.NoError(t, err)
-	hold, err := m.Lock(testwait.Within(t))
+	hold, err := m.Lock(testwait.Context(t))
 	require.NoError(t, err)
-	require.NoError(t, hold.Publish(testwait.Within(t), map[string]any{"lead": map[string]string{"term": "1", "value": "no"}}))
-	link := w.Server.Link(t)
-	stalled := newElection(t, w.Client(t, recipetest.Options{Link: link, Label: "stalled"}), nil)
-	campaign := startCampaign(testwait.Within(t), stalled, "stalled")
-	suite.Queued(t, cb, name, 2)
+	require.NoError(t, hold.Publish(testwait.Context(t), map[string]any{"lead": map[string]string{"term": "1", "value": "no"}}))
+	link := env.Server.Link(t)
+	stalled := newElection(t, env.Client(t, recipetest.Options{Link: link, Label: "stalled"}), nil)
+	campaign := startCampaign(testwait.Context(t), stalled, "stalled")
+	suite.WaitForEntries(t, cb, name, 2)
 	link.StallBoth() // the candidate can't learn that it has reached the front
-	require.NoError(t, hold.Unlock(testwait.Within(t)))
-	suite.Queued(t, cb, name, 1)
-	_, err = a.Leader(testwait.Within(t))
+	require.NoError(t, hold.Unlock(testwait.Context(t)))
+	suite.WaitForEntries(t, cb, name, 1)
+	_, err = a.Leader(testwait.Context(t))
 	require.ErrorIs(t, err, election.ErrNoLeader)
 	require.Equal(t, "vacant", describe(o.all()...))
 	link.Resume()
@@ -143,20 +143,20 @@ func testObserveUngranted(t *testing.T, w *suite.World) {
 
 // testObserveAfterDisconnect changes the leader while an observer is disconnected. After reconnecting, the observer
 // must report the current state.
-func testObserveAfterDisconnect(t *testing.T, w *suite.World) {
-	link := w.Server.Link(t)
-	_, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
-	o := observe(t, newElection(t, w.Client(t, recipetest.Options{Link: link}), nil))
+func testObserveAfterDisconnect(t *testing.T, env *suite.Env) {
+	link := env.Server.Link(t)
+	_, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
+	o := observe(t, newElection(t, env.Client(t, recipetest.Options{Link: link}), nil))
 	last := ""
 	for i, e := range []*election.Election{a, b, a} {
 		lead := elect(t, e, fmt.Sprint(i))
-		leader, err := e.Leader(testwait.Within(t))
+		leader, err := e.Leader(testwait.Context(t))
 		require.NoError(t, err)
 		last = describe(election.View{State: election.Led, Leader: leader})
 		o.waitFor(t, last)
 		link.StallReplies()
-		require.NoError(t, lead.Proclaim(testwait.Within(t), "unobserved"))
+		require.NoError(t, lead.Proclaim(testwait.Context(t), "unobserved"))
 		resign(t, lead)
 		between := elect(t, e, "between")
 		link.Cut()
@@ -183,15 +183,15 @@ func testObserveAfterDisconnect(t *testing.T, w *suite.World) {
 
 // testObserveManyChanges changes the leader faster than an observer can follow. Terms must never decrease, Vacant must
 // separate any two leaders, and the final state must be reported.
-func testObserveManyChanges(t *testing.T, w *suite.World) {
+func testObserveManyChanges(t *testing.T, env *suite.Env) {
 	const candidates, turns = 3, 8
-	_, e := newCandidate(t, w, "")
+	_, e := newCandidate(t, env, "")
 	o := observe(t, e)
 	granted := map[uint64]bool{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for range candidates {
-		_, e := newCandidate(t, w, "")
+		_, e := newCandidate(t, env, "")
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
@@ -230,7 +230,7 @@ func testObserveManyChanges(t *testing.T, w *suite.World) {
 	}
 	resign(t, last)
 	o.waitFor(t, "vacant")
-	lock, err := w.Client(t, recipetest.Options{}).Inspect(testwait.Within(t), name)
+	lock, err := env.Client(t, recipetest.Options{}).Inspect(testwait.Context(t), name)
 	require.NoError(t, err)
 	require.Empty(t, lock.Entries, "no entries should remain")
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func testRun(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
+func testRun(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
 	failure := errors.New("work failed")
 	for _, want := range []error{nil, failure} {
-		err := election.Run(testwait.Within(t), a, func(ctx context.Context, lead *election.Lead) error {
+		err := election.Run(testwait.Context(t), a, func(ctx context.Context, lead *election.Lead) error {
 			require.NoError(t, ctx.Err())
 			leader, err := b.Leader(ctx)
 			require.NoError(t, err)
@@ -28,14 +28,14 @@ func testRun(t *testing.T, w *suite.World) {
 			return want
 		}, &election.RunOptions{Value: "here"})
 		require.ErrorIs(t, err, want)
-		suite.Queued(t, ca, name, 0)
+		suite.WaitForEntries(t, ca, name, 0)
 	}
 	require.PanicsWithValue(t, "work", func() {
-		_ = election.Run(testwait.Within(t), a, func(context.Context, *election.Lead) error { panic("work") }, nil)
+		_ = election.Run(testwait.Context(t), a, func(context.Context, *election.Lead) error { panic("work") }, nil)
 	})
-	suite.Queued(t, ca, name, 0)
+	suite.WaitForEntries(t, ca, name, 0)
 
-	ctx, cancel := context.WithCancelCause(testwait.Within(t))
+	ctx, cancel := context.WithCancelCause(testwait.Context(t))
 	stopping := errors.New("stopping")
 	err := election.Run(ctx, a, func(ctx context.Context, _ *election.Lead) error {
 		cancel(stopping)
@@ -45,7 +45,7 @@ func testRun(t *testing.T, w *suite.World) {
 	}, nil)
 	require.NoError(t, err, "Run should return nil after a clean shutdown")
 	lead := elect(t, b, "")
-	waiting, stop := context.WithTimeout(testwait.Within(t), 20*time.Millisecond)
+	waiting, stop := context.WithTimeout(testwait.Context(t), 20*time.Millisecond)
 	defer stop()
 	err = election.Run(waiting, a, func(context.Context, *election.Lead) error { return failure }, nil)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -53,9 +53,9 @@ func testRun(t *testing.T, w *suite.World) {
 }
 
 // testRunAgain checks that Run campaigns again after losing leadership and after the work returns nil.
-func testRunAgain(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	ctx, cancel := context.WithCancel(testwait.Within(t))
+func testRunAgain(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	var terms []uint64
 	var views []election.View
 	options := &election.RunOptions{
@@ -66,13 +66,13 @@ func testRunAgain(t *testing.T, w *suite.World) {
 		terms = append(terms, lead.Term())
 		switch len(terms) {
 		case 1:
-			w.Server.Expire(t, ca.SessionID())
+			env.Server.Expire(t, ca.SessionID())
 			testwait.Await(t, ctx.Done(), "leadership to be lost")
 			return ctx.Err()
 		case 2:
 			return nil
 		case 3:
-			w.Server.Remove(t, w.Root, name)
+			env.Server.Remove(t, env.Root, name)
 			return nil // the leader has not noticed the removal
 		}
 		cancel()
@@ -85,17 +85,17 @@ func testRunAgain(t *testing.T, w *suite.World) {
 		require.True(t, v.State != election.Led || v.Leader.Value == "x", describe(views...))
 	}
 	failure := errors.New("work failed")
-	err = election.Run(testwait.Within(t), a, func(context.Context, *election.Lead) error { return failure }, options)
+	err = election.Run(testwait.Context(t), a, func(context.Context, *election.Lead) error { return failure }, options)
 	require.ErrorIs(t, err, failure)
-	suite.Queued(t, ca, name, 0)
+	suite.WaitForEntries(t, ca, name, 0)
 }
 
 // testRunDrains cancels Run's context. No other candidate may be elected until the work and the goroutines that it
 // started have returned.
-func testRunDrains(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	_, b := newCandidate(t, w, "b")
-	ctx, cancel := context.WithCancel(testwait.Within(t))
+func testRunDrains(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	_, b := newCandidate(t, env, "b")
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	leading, returned, stop := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	ended := make(chan error, 1)
 	go func() {
@@ -108,11 +108,11 @@ func testRunDrains(t *testing.T, w *suite.World) {
 		}, nil)
 	}()
 	testwait.Await(t, leading, "the election")
-	next := startCampaign(testwait.Within(t), b, "")
-	suite.Queued(t, ca, name, 2)
+	next := startCampaign(testwait.Context(t), b, "")
+	suite.WaitForEntries(t, ca, name, 2)
 	cancel()
 	testwait.Await(t, returned, "the work's context to be canceled")
-	suite.Entered(t, ca)
+	suite.FlushRequests(t, ca)
 	require.True(t, next.waiting())
 	close(stop)
 	require.NoError(t, <-ended)
@@ -120,10 +120,10 @@ func testRunDrains(t *testing.T, w *suite.World) {
 	resign(t, next.lead)
 }
 
-func testRunLost(t *testing.T, w *suite.World) {
-	ca, a := newCandidate(t, w, "a")
-	err := election.Run(testwait.Within(t), a, func(ctx context.Context, _ *election.Lead) error {
-		w.Server.Expire(t, ca.SessionID())
+func testRunLost(t *testing.T, env *suite.Env) {
+	ca, a := newCandidate(t, env, "a")
+	err := election.Run(testwait.Context(t), a, func(ctx context.Context, _ *election.Lead) error {
+		env.Server.Expire(t, ca.SessionID())
 		testwait.Await(t, ctx.Done(), "leadership to be lost")
 		require.ErrorIs(t, context.Cause(ctx), recipes.ErrLost)
 		return nil
@@ -131,10 +131,10 @@ func testRunLost(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, recipes.ErrLost, "Run should report the loss even if the work returns nil")
 	require.NoError(t, ca.Close())
 	work := func(context.Context, *election.Lead) error { return nil }
-	require.ErrorIs(t, election.Run(testwait.Within(t), a, work, &election.RunOptions{Again: true}), recipes.ErrClosed)
-	for _, err := range a.Observe(testwait.Within(t)) {
+	require.ErrorIs(t, election.Run(testwait.Context(t), a, work, &election.RunOptions{Again: true}), recipes.ErrClosed)
+	for _, err := range a.Observe(testwait.Context(t)) {
 		require.ErrorIs(t, err, recipes.ErrClosed)
 	}
-	_, err = a.Leader(testwait.Within(t))
+	_, err = a.Leader(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
 }

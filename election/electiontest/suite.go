@@ -61,22 +61,22 @@ func newElection(t testing.TB, c *recipes.Client, o *election.Options) *election
 }
 
 // newCandidate returns a new client and its handle on the election.
-func newCandidate(t testing.TB, w *suite.World, label string) (*recipes.Client, *election.Election) {
+func newCandidate(t testing.TB, env *suite.Env, label string) (*recipes.Client, *election.Election) {
 	t.Helper()
-	c := w.Client(t, recipetest.Options{Label: label})
+	c := env.Client(t, recipetest.Options{Label: label})
 	return c, newElection(t, c, nil)
 }
 
 func elect(t testing.TB, e *election.Election, value string) *election.Lead {
 	t.Helper()
-	lead, err := e.Campaign(testwait.Within(t), value)
+	lead, err := e.Campaign(testwait.Context(t), value)
 	require.NoError(t, err)
 	return lead
 }
 
 func resign(t testing.TB, lead *election.Lead) {
 	t.Helper()
-	require.NoError(t, lead.Resign(testwait.Within(t)))
+	require.NoError(t, lead.Resign(testwait.Context(t)))
 }
 
 // A campaign is a call to Campaign that runs in the background.

@@ -59,7 +59,7 @@ func testRollout(t *testing.T, old version, withBoth func(context.Context, *reci
 	}
 	var highest uint64
 	for i, pair := range [][2]version{{old, both}, {both, old}, {both, last}, {last, both}} {
-		ctx, entered, done := testwait.Within(t), make(chan struct{}), make(chan error, 1)
+		ctx, entered, done := testwait.Context(t), make(chan struct{}), make(chan error, 1)
 		require.NoError(t, pair[0](ctx, func(_ context.Context, token uint64) error {
 			go func() { done <- pair[1](ctx, func(context.Context, uint64) error { close(entered); return nil }) }()
 			if i > 0 {
@@ -91,7 +91,7 @@ func withLock(lock, unlock func(context.Context) error) version {
 func javaVersion(t *testing.T, classPath string, args ...string) version {
 	t.Helper()
 	testserver.Find(t, "javac")
-	ctx, cancel := context.WithTimeout(t.Context(), 4*testwait.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testwait.Timeout)
 	cmd := exec.CommandContext(ctx, "java", append([]string{"-cp", classPath, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"}, args...)...)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()

@@ -34,13 +34,13 @@ type URL struct {
 	PasswordFile string
 	password     string // from the URL's userinfo
 
-	TLS      bool // set by tls=true, and implied by any certificate parameter
-	CACert   string
-	Cert     string
-	Key      string
-	ServerID string // expected name in the server's certificate; "" means the host name
+	TLS        bool // set by tls=true, and implied by any certificate parameter
+	CACert     string
+	Cert       string
+	Key        string
+	ServerName string // expected name in the server's certificate; "" means the host name
 
-	More map[string]string // the driver-specific parameters that the URL sets
+	DriverParams map[string]string // the driver-specific parameters that the URL sets
 }
 
 // maxURLLen is the maximum length of a URL in bytes. It allows for hundreds of servers.
@@ -56,7 +56,7 @@ func Parse(raw, scheme, defaultPort string, driverParams ...string) (URL, error)
 	if len(raw) > maxURLLen {
 		return u, invalid("is longer than %d bytes", maxURLLen)
 	}
-	raw, user := CutUser(raw)
+	raw, user := CutUserinfo(raw)
 	rest, ok := strings.CutPrefix(raw, scheme+"://")
 	if !ok {
 		return u, invalid("must begin with %s://", scheme)
@@ -69,7 +69,7 @@ func Parse(raw, scheme, defaultPort string, driverParams ...string) (URL, error)
 	for host := range strings.SplitSeq(hosts, ",") {
 		server, err := withPort(host, defaultPort)
 		if err != nil && strings.Contains(raw, "@") {
-			return u, invalid("has an invalid server: %s", Encode)
+			return u, invalid("has an invalid server: %s", EscapeHint)
 		}
 		if err != nil {
 			return u, err
@@ -166,7 +166,7 @@ func (u *URL) parseQuery(query string, driverParams []string) error {
 	known := slices.Concat(commonParams, driverParams)
 	for name, v := range values {
 		if strings.Contains(query, "@") && !slices.Contains(known, name) { // name may be part of a password
-			return invalid("has an unknown parameter: %s", Encode)
+			return invalid("has an unknown parameter: %s", EscapeHint)
 		}
 		if !slices.Contains(known, name) {
 			return invalid("has an unknown parameter %q; valid parameters are %s", name, strings.Join(known, ", "))
@@ -179,15 +179,15 @@ func (u *URL) parseQuery(query string, driverParams []string) error {
 		if !values.Has(name) {
 			continue
 		}
-		if u.More == nil {
-			u.More = map[string]string{}
+		if u.DriverParams == nil {
+			u.DriverParams = map[string]string{}
 		}
-		u.More[name] = values.Get(name)
+		u.DriverParams[name] = values.Get(name)
 	}
 	if text := values.Get("ttl"); text != "" {
 		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
 			text = redactValue(text, query)
-			return invalid("has an invalid ttl %.60q: %s", text, DurationProblem(text))
+			return invalid("has an invalid ttl %.60q: %s", text, DurationHint(text))
 		}
 	}
 	switch text := values.Get("tls"); text {
@@ -199,11 +199,11 @@ func (u *URL) parseQuery(query string, driverParams []string) error {
 	}
 	u.User, u.PasswordFile = values.Get("user"), values.Get("password-file")
 	u.CACert, u.Cert, u.Key = values.Get("cacert"), values.Get("cert"), values.Get("key")
-	u.ServerID = values.Get("server-name")
+	u.ServerName = values.Get("server-name")
 	if (u.Cert == "") != (u.Key == "") {
 		return invalid("must specify cert and key together")
 	}
-	if u.CACert != "" || u.Cert != "" || u.ServerID != "" {
+	if u.CACert != "" || u.Cert != "" || u.ServerName != "" {
 		if values.Get("tls") == "false" {
 			return invalid("combines tls=false with certificate parameters")
 		}
@@ -246,14 +246,14 @@ func (u URL) Credentials(user, password string) (string, *reload.Password, error
 		return u.User, reload.FixedPassword(password), nil
 	}
 	source, err := u.Password()
-	if err == nil && source.Now() == "" && u.User != "" {
-		err = invalid("specifies user %q without a password: %s", u.User, GivePassword)
+	if err == nil && source.Current() == "" && u.User != "" {
+		err = invalid("specifies user %q without a password: %s", u.User, PasswordHint)
 	}
 	return u.User, source, err
 }
 
-// GivePassword is a hint for errors that explains how to supply a password.
-const GivePassword = "set LOCKCTL_PASSWORD or add password-file=PATH to the URL"
+// PasswordHint is a hint for errors that explains how to supply a password.
+const PasswordHint = "set LOCKCTL_PASSWORD or add password-file=PATH to the URL"
 
 // ReadPassword returns the password in file, or in the environment variable env if file is "".
 func ReadPassword(file, env string) (*reload.Password, error) {
@@ -264,12 +264,12 @@ func ReadPassword(file, env string) (*reload.Password, error) {
 	return p, nil
 }
 
-// Secure loads the certificates that the URL specifies. It returns nil if TLS is disabled.
-func (u URL) Secure() (*reload.TLS, error) {
+// LoadTLS loads the certificates that the URL specifies. It returns nil if TLS is disabled.
+func (u URL) LoadTLS() (*reload.TLS, error) {
 	if !u.TLS {
 		return nil, nil
 	}
-	t, err := reload.NewTLS(u.ServerID, u.CACert, u.Cert, u.Key)
+	t, err := reload.NewTLS(u.ServerName, u.CACert, u.Cert, u.Key)
 	if err != nil {
 		return nil, invalid("%v", err)
 	}

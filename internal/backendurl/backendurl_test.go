@@ -36,7 +36,7 @@ func TestParse(t *testing.T) {
 		{"etcd://a?tls=false", backendurl.URL{Servers: []string{"a:2379"}}},
 		{"etcd://a?cacert=ca", backendurl.URL{Servers: []string{"a:2379"}, TLS: true, CACert: "ca"}},
 		{"etcd://a?cert=c&key=k&server-name=s", backendurl.URL{
-			Servers: []string{"a:2379"}, TLS: true, Cert: "c", Key: "k", ServerID: "s",
+			Servers: []string{"a:2379"}, TLS: true, Cert: "c", Key: "k", ServerName: "s",
 		}},
 	}
 	for _, c := range cases {
@@ -134,7 +134,7 @@ func TestPasswordInURL(t *testing.T) {
 		require.Equal(t, "a", u.Servers[0][:1], raw)
 		user, password, err := u.Credentials("", "")
 		require.NoError(t, err, raw)
-		require.Equal(t, want, [2]string{user, password.Now()}, raw)
+		require.Equal(t, want, [2]string{user, password.Current()}, raw)
 	}
 	u, err := parse("etcd://:secret@a")
 	require.NoError(t, err)
@@ -160,7 +160,7 @@ func TestPasswordSources(t *testing.T) {
 	for _, c := range cases {
 		got, err := c.url.Password()
 		require.NoError(t, err)
-		require.Equal(t, c.want, got.Now())
+		require.Equal(t, c.want, got.Current())
 	}
 	for _, name := range []string{filepath.Join(dir, "missing"), dir} {
 		_, err := backendurl.URL{User: "u", PasswordFile: name}.Password()
@@ -186,11 +186,11 @@ func TestInvalidTLSFilesAreRejected(t *testing.T) {
 		{backendurl.URL{TLS: true, Cert: empty, Key: empty}, "cert and key that cannot be loaded"},
 	}
 	for _, c := range cases {
-		_, err := c.url.Secure()
+		_, err := c.url.LoadTLS()
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, c.wantErr)
 	}
-	config, err := backendurl.URL{}.Secure()
+	config, err := backendurl.URL{}.LoadTLS()
 	require.NoError(t, err)
 	require.Nil(t, config, "no TLS")
 }

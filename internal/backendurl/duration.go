@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// DurationProblem returns a hint on how to correct text, which is not a valid positive duration.
-func DurationProblem(text string) string {
+// DurationHint returns a hint on how to correct text, which is not a valid positive duration.
+func DurationHint(text string) string {
 	number := strings.TrimSpace(text)
 	seconds, secondsErr := time.ParseDuration(number + "s")
 	_, minutesErr := time.ParseDuration(number + "m")

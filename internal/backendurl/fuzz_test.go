@@ -54,8 +54,8 @@ func formatURL(u backendurl.URL) string {
 	set("cacert", u.CACert)
 	set("cert", u.Cert)
 	set("key", u.Key)
-	set("server-name", u.ServerID)
-	for name, value := range u.More {
+	set("server-name", u.ServerName)
+	for name, value := range u.DriverParams {
 		set(name, value)
 	}
 	root := strings.ReplaceAll(url.PathEscape(u.Root), "%2F", "/")
@@ -66,7 +66,7 @@ func formatURL(u backendurl.URL) string {
 func withoutPassword(u backendurl.URL) backendurl.URL {
 	return backendurl.URL{
 		Scheme: u.Scheme, Servers: u.Servers, Root: u.Root, TTL: u.TTL, User: u.User, PasswordFile: u.PasswordFile,
-		TLS: u.TLS, CACert: u.CACert, Cert: u.Cert, Key: u.Key, ServerID: u.ServerID, More: u.More,
+		TLS: u.TLS, CACert: u.CACert, Cert: u.Cert, Key: u.Key, ServerName: u.ServerName, DriverParams: u.DriverParams,
 	}
 }
 
@@ -93,7 +93,7 @@ func FuzzDuration(f *testing.F) {
 		if d, err := time.ParseDuration(text); err == nil && d > 0 {
 			return
 		}
-		problem := backendurl.DurationProblem(text)
+		problem := backendurl.DurationHint(text)
 		require.NotContains(t, problem, "\n")
 		if advice, found := strings.CutPrefix(problem, "add a unit, such as "); found {
 			advice, _, _ = strings.Cut(advice, " ")

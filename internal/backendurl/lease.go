@@ -10,9 +10,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// LeaseParams parses the query of a lease store URL that has no server list. It stores ttl and poll in o unless they
+// ParseLeaseParams parses the query of a lease store URL that has no server list. It stores ttl and poll in o unless they
 // are already set there. driverParams lists the other valid parameters. Errors are of type *recipes.InvalidError.
-func LeaseParams(query string, o *recipes.LeaseOptions, driverParams ...string) (url.Values, error) {
+func ParseLeaseParams(query string, o *recipes.LeaseOptions, driverParams ...string) (url.Values, error) {
 	bad := func(format string, args ...any) (url.Values, error) {
 		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf(format, args...)}
 	}
@@ -32,7 +32,7 @@ func LeaseParams(query string, o *recipes.LeaseOptions, driverParams ...string) 
 			continue
 		}
 		if *dst, err = time.ParseDuration(text); err != nil || *dst <= 0 {
-			return bad("has an invalid %s %.60q: %s", name, text, DurationProblem(text))
+			return bad("has an invalid %s %.60q: %s", name, text, DurationHint(text))
 		}
 	}
 	return values, nil

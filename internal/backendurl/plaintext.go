@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// WarnUnprotected warns that a password is sent without TLS, unless warn is nil or all servers are local. Each server
+// WarnPlaintext warns that a password is sent without TLS, unless warn is nil or all servers are local. Each server
 // is host:port. tlsParam is the URL parameter that enables TLS.
-func WarnUnprotected(warn func(problem string), servers []string, tlsParam string) {
+func WarnPlaintext(warn func(problem string), servers []string, tlsParam string) {
 	if warn != nil && slices.ContainsFunc(servers, isRemote) {
 		warn("the password can be intercepted because the connection does not use TLS: add " + tlsParam + " to the URL")
 	}

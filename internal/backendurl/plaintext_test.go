@@ -16,8 +16,8 @@ func TestPlaintextWarningOnlyForRemoteServers(t *testing.T) {
 		"10.0.0.1:1": 1, "[2001:db8::1]:1": 1, "db:1": 1, "localhost.example:1": 1, "db": 1,
 	} {
 		warnings := 0
-		backendurl.WarnUnprotected(func(string) { warnings++ }, []string{"localhost:1", server, server}, "tls=true")
+		backendurl.WarnPlaintext(func(string) { warnings++ }, []string{"localhost:1", server, server}, "tls=true")
 		require.Equal(t, want, warnings, server)
 	}
-	backendurl.WarnUnprotected(nil, []string{"db:1"}, "tls=true")
+	backendurl.WarnPlaintext(nil, []string{"db:1"}, "tls=true")
 }

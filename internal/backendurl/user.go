@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// Encode is a hint for errors that explains how to escape a password in a URL.
-const Encode = "percent-encode special characters in the password (%2F for /, %3F for ?, %23 for #, %25 for %)"
+// EscapeHint is a hint for errors that explains how to escape a password in a URL.
+const EscapeHint = "percent-encode special characters in the password (%2F for /, %3F for ?, %23 for #, %25 for %)"
 
-// CutUser removes the userinfo from a URL and returns both. user is nil if the URL has no userinfo. Unlike url.Parse,
-// CutUser accepts any unescaped character that is not a delimiter.
-func CutUser(raw string) (stripped string, user *url.Userinfo) {
+// CutUserinfo removes the userinfo from a URL and returns both. user is nil if the URL has no userinfo. Unlike url.Parse,
+// CutUserinfo accepts any unescaped character that is not a delimiter.
+func CutUserinfo(raw string) (stripped string, user *url.Userinfo) {
 	scheme, rest, found := strings.Cut(raw, "://")
 	end := strings.IndexAny(rest, "/?#")
 	if end < 0 {

@@ -126,9 +126,9 @@ func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
 			tail = "MAX"
 		}
 		table.Header = append(table.Header, "ACQUIRE", tail, "RELEASE")
-		table.Right = []bool{false, false, false, false, false, false, true, true, true}
+		table.AlignRight = []bool{false, false, false, false, false, false, true, true, true}
 	} else {
-		table.Right = make([]bool, len(table.Header))
+		table.AlignRight = make([]bool, len(table.Header))
 	}
 	for _, c := range all {
 		row := []string{c.System, c.Consistency, c.Order, c.Fencing, c.WakeUp, c.Failover}

@@ -95,7 +95,7 @@ func listNames(ctx context.Context, env *cmdutil.Env, kinds []recipes.Kind, pref
 	defer c.Close(&err)
 	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: prefix})
 	for _, o := range objects {
-		if termtext.IsShellWord(o.Name) { // shells insert the common prefix of several names unquoted
+		if termtext.IsShellSafe(o.Name) { // shells insert the common prefix of several names unquoted
 			names = append(names, o.Name)
 		}
 	}

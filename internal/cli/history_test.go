@@ -80,7 +80,7 @@ func sampleHistory() *fakeHistory {
 			h.Granted, h.Ended.At, h.Token, h.End = recipes.Moment{}, h.Since.Add(250*time.Millisecond), 0, recipes.EndSession
 		}),
 	}
-	s.AllActs = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
+	s.AuditEntries = []record.Act{{Backend: "etcd://a:2379", Act: recipes.Act{
 		Do: recipes.ActLimit, Kind: "semaphore", Name: "gpus", Before: "5", After: "8", Reason: "new machine", By: recipes.Owner{Program: "lockctl", User: "bob"}, At: sampleTime,
 	}}}
 	return s

@@ -66,7 +66,7 @@ func TestPostgres(t *testing.T) {
 	db, err := sql.Open("pgx", database)
 	require.NoError(t, err)
 	defer db.Close()
-	_, err = db.Exec("CREATE ROLE " + pgserver.WithPassword + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD '" + specialPassword + "' IN ROLE " + pgserver.WithPassword)
+	_, err = db.Exec("CREATE ROLE " + pgserver.PasswordRole + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD '" + specialPassword + "' IN ROLE " + pgserver.PasswordRole)
 	require.NoError(t, err)
 	testPasswords(t, database)
 	s := scriptBackend{addr: server.Addr(), customURL: func(_, addr string) string {

@@ -144,9 +144,9 @@ func limitSetInvocation(env *cmdutil.Env, name string, o *limitOptions, stored r
 	words := []string{"lockctl limit set"}
 	suffix := ""
 	if strings.HasPrefix(name, "-") {
-		suffix = " -- " + termtext.ShellWord(name)
+		suffix = " -- " + termtext.ShellQuote(name)
 	} else {
-		words = append(words, termtext.ShellWord(name))
+		words = append(words, termtext.ShellQuote(name))
 	}
 	for _, flag := range limitFlags {
 		if o.isSet(flag) || flag == "policy" && config.Policy != stored.Policy {
@@ -157,7 +157,7 @@ func limitSetInvocation(env *cmdutil.Env, name string, o *limitOptions, stored r
 		}
 	}
 	for _, url := range env.Backends { // URLs with a password were already rejected
-		words = append(words, "--backend", termtext.ShellWord(url))
+		words = append(words, "--backend", termtext.ShellQuote(url))
 	}
 	return strings.Join(words, " ") + suffix
 }

@@ -41,7 +41,7 @@ func mainWithoutServer() { os.Exit(Main(context.Background(), FromOS())) }
 func mainWithServer() {
 	p := FromOS()
 	p.StartServer = func(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
-		return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, History: o.History})
+		return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, Retention: o.History})
 	}
 	os.Exit(Main(context.Background(), p))
 }
@@ -50,7 +50,7 @@ func mainWithServer() {
 type leakChecker struct{ *testing.M }
 
 func (m leakChecker) Run() int {
-	testwait.HearHangups()
+	testwait.RestoreSIGHUP()
 	code := m.M.Run()
 	if code != 0 {
 		return code

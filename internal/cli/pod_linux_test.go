@@ -159,7 +159,7 @@ func awaitStatus(t *testing.T, addr, request string, status int) (body string) {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	testwait.Eventually(t, fmt.Sprint(status, " for ", request), func() bool {
-		r, err := http.NewRequestWithContext(testwait.Within(t), method, "http://"+addr+path, nil)
+		r, err := http.NewRequestWithContext(testwait.Context(t), method, "http://"+addr+path, nil)
 		require.NoError(t, err)
 		r.Close = true
 		reply, err := http.DefaultClient.Do(r)

@@ -31,11 +31,11 @@ func TestHoldAndRedsyncExcludeEachOther(t *testing.T) {
 			}
 			backend := scheme + "://" + strings.Join(addrs, ",")
 			other := redsync.New(pools...).NewMutex("jobs/daily", redsync.WithTries(1), redsync.WithExpiry(time.Minute))
-			require.NoError(t, other.LockContext(testwait.Within(t)))
+			require.NoError(t, other.LockContext(testwait.Context(t)))
 			code, stderr := runSubprocess(t, backend, "hold", "jobs/daily", "--try", "--", "true")
 			require.Equal(t, cmdutil.ExitNotAcquired, code, stderr)
 			require.Equal(t, "lockctl: lock \"jobs/daily\" is held by another program\n", stderr)
-			_, err := other.UnlockContext(testwait.Within(t))
+			_, err := other.UnlockContext(testwait.Context(t))
 			require.NoError(t, err)
 
 			// While lockctl holds the lock, the command tries to acquire it as redsync does. A minority of the servers
@@ -43,7 +43,7 @@ func TestHoldAndRedsyncExcludeEachOther(t *testing.T) {
 			script := "for a in " + strings.Join(addrs, " ") + "; do redis-cli -u redis://$a SET jobs/daily me NX PX 60000; done | grep -c OK || :"
 			code, stderr = runSubprocess(t, backend, "hold", "jobs/daily", "--", "sh", "-c", "exit $("+script+")")
 			require.LessOrEqual(t, code, n/2, stderr)
-			require.NoError(t, other.LockContext(testwait.Within(t)))
+			require.NoError(t, other.LockContext(testwait.Context(t)))
 		})
 	}
 }

@@ -24,7 +24,7 @@ func TestLsWaitsWhileBackendIsResponsive(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
 	addr := server.Addrs()[0]
-	client, err := zk.Dial(testwait.Within(t), "zk://"+addr, &zk.Options{Client: recipes.ClientOptions{ConnectTimeout: testwait.Patience}})
+	client, err := zk.Dial(testwait.Context(t), "zk://"+addr, &zk.Options{Client: recipes.ClientOptions{ConnectTimeout: testwait.Timeout}})
 	require.NoError(t, err)
 	defer client.Close()
 	const (

@@ -179,7 +179,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 			if value == "" || strings.ContainsAny(value, " \t\n") {
 				value = fmt.Sprintf("%q", value)
 			}
-			return cmdutil.UsageErrorf("%s %s: %s", flag, value, backendurl.DurationProblem(invalid.GetValue()))
+			return cmdutil.UsageErrorf("%s %s: %s", flag, value, backendurl.DurationHint(invalid.GetValue()))
 		case "bool":
 			return cmdutil.UsageErrorf("%s=%s: expected true or false", flag, value)
 		}

@@ -47,9 +47,9 @@ type Options struct {
 	TokenTTL time.Duration
 	// Quota is the database size in bytes above which etcd rejects writes. Defaults to 2 GB.
 	Quota int64
-	// History is the minimum time for which old revisions are retained, so that watches can catch up. If it is set,
+	// Retention is the minimum time for which old revisions are retained, so that watches can catch up. If it is set,
 	// revisions from earlier runs are compacted at startup. By default, all revisions are retained.
-	History time.Duration
+	Retention time.Duration
 	// NoSync disables fsync and minimizes the cost of password hashing. It is for tests that need neither
 	// durability nor security.
 	NoSync bool
@@ -87,7 +87,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	select {
 	case <-etcd.Server.ReadyNotify():
 		s := &Server{etcd: etcd, addr: o.Listen, grpc: &grpcServer}
-		if o.History == 0 {
+		if o.Retention == 0 {
 			return s, nil
 		}
 		if err = s.compactAtStartup(ctx); err == nil {
@@ -153,8 +153,8 @@ func (o Options) config() (*embed.Config, error) {
 		config.AuthTokenTTL = uint(o.TokenTTL / time.Second)
 	}
 	config.QuotaBackendBytes = o.Quota
-	if o.History > 0 {
-		config.AutoCompactionMode, config.AutoCompactionRetention = embed.CompactorModePeriodic, o.History.String()
+	if o.Retention > 0 {
+		config.AutoCompactionMode, config.AutoCompactionRetention = embed.CompactorModePeriodic, o.Retention.String()
 		config.CompactionBatchLimit = compactionBatchLimit
 	}
 	if o.NoSync {
@@ -190,9 +190,9 @@ func (o Options) blockBrowserAccess(config *embed.Config, self url.URL) {
 	config.HostWhitelist = map[string]struct{}{self.Hostname(): {}, "localhost": {}, "127.0.0.1": {}}
 }
 
-// Settled reports whether the cluster has agreed on its version. That takes a separate commit, which can
+// HasClusterVersion reports whether the cluster has agreed on its version. That takes a separate commit, which can
 // occur several seconds after the server becomes ready.
-func (s *Server) Settled() bool { return s.etcd.Server.ClusterVersion() != nil }
+func (s *Server) HasClusterVersion() bool { return s.etcd.Server.ClusterVersion() != nil }
 
 // Addr returns the client address as host:port.
 func (s *Server) Addr() string { return s.addr }
@@ -200,17 +200,17 @@ func (s *Server) Addr() string { return s.addr }
 // Err returns a channel that receives an error if the running server fails.
 func (s *Server) Err() <-chan error { return s.etcd.Err() }
 
-// Leader reports whether this member believes that it is the cluster's leader.
-func (s *Server) Leader() bool { return s.etcd.Server.Leader() == s.etcd.Server.MemberID() }
+// IsLeader reports whether this member believes that it is the cluster's leader.
+func (s *Server) IsLeader() bool { return s.etcd.Server.Leader() == s.etcd.Server.MemberID() }
 
-// Cut drops all messages between this member and other, in both directions.
-func (s *Server) Cut(other *Server) {
+// CutPeer drops all messages between this member and other, in both directions.
+func (s *Server) CutPeer(other *Server) {
 	s.etcd.Server.CutPeer(other.etcd.Server.MemberID())
 	other.etcd.Server.CutPeer(s.etcd.Server.MemberID())
 }
 
-// Mend undoes Cut.
-func (s *Server) Mend(other *Server) {
+// MendPeer undoes CutPeer.
+func (s *Server) MendPeer(other *Server) {
 	s.etcd.Server.MendPeer(other.etcd.Server.MemberID())
 	other.etcd.Server.MendPeer(s.etcd.Server.MemberID())
 }

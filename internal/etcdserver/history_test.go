@@ -23,7 +23,7 @@ func connect(t *testing.T, server *etcdserver.Server) *clientv3.Client {
 
 // TestCompactionDoesNotBreakWatch writes a key until its first revision is compacted. The watch must see every write.
 func TestCompactionDoesNotBreakWatch(t *testing.T) {
-	server, err := etcdserver.Start(t.Context(), etcdserver.Options{Dir: t.TempDir(), NoSync: true, History: time.Second})
+	server, err := etcdserver.Start(t.Context(), etcdserver.Options{Dir: t.TempDir(), NoSync: true, Retention: time.Second})
 	require.NoError(t, err)
 	defer server.Close()
 	client := connect(t, server)
@@ -61,7 +61,7 @@ func TestRestartRecoversFromFullQuota(t *testing.T) {
 	require.NoError(t, client.Close())
 	server.Close()
 
-	o.History = time.Hour
+	o.Retention = time.Hour
 	server, err = etcdserver.Start(t.Context(), o)
 	require.NoError(t, err)
 	defer server.Close()

@@ -44,9 +44,9 @@ func Load(file, context string) (config *rest.Config, namespace string, err erro
 	return config, namespace, nil
 }
 
-// Own returns the configuration and namespace of the pod that this process runs in, regardless of any
+// LoadInCluster returns the configuration and namespace of the pod that this process runs in, regardless of any
 // kubeconfig. It falls back to Load if there is no service account.
-func Own() (config *rest.Config, namespace string, err error) {
+func LoadInCluster() (config *rest.Config, namespace string, err error) {
 	if config, err = rest.InClusterConfig(); err != nil {
 		return Load("", "")
 	}
@@ -61,6 +61,6 @@ func configError(err error) error {
 	return &recipes.InvalidError{Field: "Kubernetes configuration", Problem: "cannot be used: " + oneline.Text(err.Error())}
 }
 
-// Silence disables client-go's logging to standard error for the whole process. It is for commands, which
+// DisableLogging disables client-go's logging to standard error for the whole process. It is for commands, which
 // report errors themselves.
-var Silence = sync.OnceFunc(func() { klog.SetLogger(logr.Discard()) })
+var DisableLogging = sync.OnceFunc(func() { klog.SetLogger(logr.Discard()) })

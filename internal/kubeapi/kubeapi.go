@@ -68,7 +68,7 @@ func New(config *rest.Config) (*Client, error) {
 
 // Service describes the API server for use in error messages.
 func (c *Client) Service() reach.Service {
-	return reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, Given: true}
+	return reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, CallerSupplied: true}
 }
 
 // Disconnect closes all connections. Later requests open new ones.
@@ -104,7 +104,7 @@ func (c *Client) Stream(ctx context.Context, method, path string, in any) (io.Re
 	if errors.Is(err, errForbidden) {
 		ready, readyErr := c.attempt(ctx, http.MethodGet, "/readyz", nil)
 		if readyErr != nil {
-			return nil, reach.Answered(errForbidden, "the API server is not ready: "+err.Error())
+			return nil, reach.StoreError(errForbidden, "the API server is not ready: "+err.Error())
 		}
 		_ = ready.Close() // only the status matters
 	}
@@ -191,5 +191,5 @@ func responseError(response *http.Response) error {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
 		return fmt.Errorf("%w: %s", recipes.ErrInvalid, status.Message)
 	}
-	return reach.Answered(cause, status.Message)
+	return reach.StoreError(cause, status.Message)
 }

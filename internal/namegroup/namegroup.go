@@ -21,7 +21,7 @@ const (
 // Groups maps names to labels. The first Max distinct groups permanently get their own label, and later groups share
 // the label Other. The zero value is ready to use. Groups is safe for concurrent use once its fields are set.
 type Groups struct {
-	// By returns the group of a name. Defaults to First.
+	// By returns the group of a name. Defaults to FirstElement.
 	By func(name string) string
 	// Max is the maximum number of groups, excluding Other. Defaults to 100.
 	Max int
@@ -30,19 +30,19 @@ type Groups struct {
 	mu     sync.Mutex                        // serializes updates of labels
 }
 
-// First returns name up to and including its first slash, such as "jobs/" for "jobs/daily", or Top if it has none.
-func First(name string) string {
+// FirstElement returns name up to and including its first slash, such as "jobs/" for "jobs/daily", or Top if it has none.
+func FirstElement(name string) string {
 	if i := strings.IndexByte(name, '/'); i >= 0 {
 		return name[:i+1]
 	}
 	return Top
 }
 
-// Of returns the label of name's group. The label is valid UTF-8.
-func (g *Groups) Of(name string) string {
+// Label returns the label of name's group. The label is valid UTF-8.
+func (g *Groups) Label(name string) string {
 	by := g.By
 	if by == nil {
-		by = First
+		by = FirstElement
 	}
 	group := by(name)
 	if labels := g.labels.Load(); labels != nil {

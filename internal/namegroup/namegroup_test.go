@@ -24,7 +24,7 @@ func TestGroupsByFirstPathElement(t *testing.T) {
 		"/jobs":           Top,
 		"a\xffb/c":        "a\uFFFDb/",
 	} {
-		require.Equal(t, want, g.Of(name), name)
+		require.Equal(t, want, g.Label(name), name)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestLabelCountIsBounded(t *testing.T) {
 			wg.Go(func() {
 				for i := range 300 {
 					name := fmt.Sprintf("\xff%d/x", i)
-					label := g.Of(name)
+					label := g.Label(name)
 					mu.Lock()
 					labels[name] = label
 					mu.Unlock()
@@ -48,7 +48,7 @@ func TestLabelCountIsBounded(t *testing.T) {
 		wg.Wait()
 		distinct := map[string]bool{}
 		for name, label := range labels {
-			require.Equal(t, label, g.Of(name), "a group keeps its label")
+			require.Equal(t, label, g.Label(name), "a group keeps its label")
 			require.True(t, utf8.ValidString(label))
 			distinct[label] = true
 		}
@@ -60,8 +60,8 @@ func TestLabelCountIsBounded(t *testing.T) {
 func TestKnownGroupDoesNotAllocate(t *testing.T) {
 	var g Groups
 	name := strings.Repeat("jobs/", 20)
-	g.Of(name)
-	require.Zero(t, testing.AllocsPerRun(100, func() { g.Of(name) }))
+	g.Label(name)
+	require.Zero(t, testing.AllocsPerRun(100, func() { g.Label(name) }))
 }
 
 func BenchmarkOf(b *testing.B) {
@@ -69,7 +69,7 @@ func BenchmarkOf(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			g.Of("jobs/daily")
+			g.Label("jobs/daily")
 		}
 	})
 }

@@ -135,8 +135,8 @@ func (s Service) problem(detected Protocol) (text string, permanent bool) {
 		return "%s accepts connections but does not respond", false
 	case detected == closesConn:
 		return "%s accepts connections but closes them without responding", false
-	case detected == tlsServer && s.WithTLS != "":
-		return "%s requires TLS: add " + s.WithTLS + " to the URL", true
+	case detected == tlsServer && s.TLSParam != "":
+		return "%s requires TLS: add " + s.TLSParam + " to the URL", true
 	case detected == tlsServer:
 		return "%s expects an immediate TLS handshake, so it is probably not " + string(s.Protocol), true
 	case expected:

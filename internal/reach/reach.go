@@ -27,10 +27,10 @@ type Service struct {
 	Protocol Protocol
 	Servers  []string // host:port each; empty if unknown
 	TLS      bool     // connections start with a TLS handshake
-	WithTLS  string   // the URL parameter that enables TLS, such as "tls=true"; "" if not applicable
+	TLSParam string   // the URL parameter that enables TLS, such as "tls=true"; "" if not applicable
 
-	FailFast bool // abort early if none of the servers is listening
-	Given    bool // the caller supplied the connection and its settings are unknown, so don't probe
+	FailFast       bool // abort early if none of the servers is listening
+	CallerSupplied bool // the caller supplied the connection and its settings are unknown, so don't probe
 }
 
 // Connect calls connect and diagnoses any failure. The context passed to connect is canceled after timeout (5 s by
@@ -64,7 +64,7 @@ func (s Service) Connect(ctx context.Context, timeout time.Duration, connect fun
 // monitor probes the servers periodically during a connection attempt, and once more after the attempt has failed.
 // It calls abort if the problems that it finds make further waiting pointless.
 func (s Service) monitor(ctx context.Context, connectDone <-chan struct{}, abort func()) (results diagnoses) {
-	if s.Given || s.proxied() {
+	if s.CallerSupplied || s.proxied() {
 		return nil
 	}
 	for done := false; !done && !s.shouldAbort(results); {
@@ -115,8 +115,8 @@ func isDefinitive(err error) bool {
 	return errors.Is(err, errResponded) || errors.Is(err, driver.ErrDenied) || errors.Is(err, recipes.ErrInvalid) || errors.Is(err, driver.ErrClosed)
 }
 
-// Failed wraps an error from the store as Connect would, without probing.
-func (s Service) Failed(err error) error { return s.connectError(err, nil, defaultTimeout) }
+// WrapError wraps an error from the store as Connect would, without probing.
+func (s Service) WrapError(err error) error { return s.connectError(err, nil, defaultTimeout) }
 
 // connectError builds the error that Connect returns. timeout is 0 if the caller's context was canceled first.
 func (s Service) connectError(err error, results diagnoses, timeout time.Duration) error {
@@ -170,9 +170,9 @@ func (e *Error) Unwrap() []error { return []error{e.Kind, e.Cause} }
 
 var errResponded = errors.New("the backend responded")
 
-// Answered wraps an error that the store itself returned, such as "too many clients". Connect does not probe the
+// StoreError wraps an error that the store itself returned, such as "too many clients". Connect does not probe the
 // servers after such an error.
-func Answered(err error, text string) error {
+func StoreError(err error, text string) error {
 	return &Error{Text: text, Kind: errResponded, Cause: err}
 }
 

@@ -87,10 +87,10 @@ func TestConnectDiagnosesServer(t *testing.T) {
 		"PostgreSQL":          {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{serveResponse(t, "\x00\x00\x00\x08", "N")}}, "@ is PostgreSQL, not ZooKeeper: use a URL that starts with postgres://"},
 		"MySQL":               {reach.Service{Protocol: reach.Redis, Servers: []string{serveResponse(t, "", "N\x00\x00\x00\x0a8.4.0")}}, "@ is MySQL, not Redis: use a URL that starts with mysql://"},
 		"a web server":        {reach.Service{Protocol: reach.Redis, Servers: []string{address(web)}}, "@ is a web server, not Redis"},
-		"TLS":                 {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, WithTLS: "tls=true"}, "@ requires TLS: add tls=true to the URL"},
+		"TLS":                 {reach.Service{Protocol: reach.ZooKeeper, Servers: []string{address(secure)}, TLSParam: "tls=true"}, "@ requires TLS: add tls=true to the URL"},
 		"no TLS":              {reach.Service{Protocol: reach.Redis, Servers: []string{redis}, TLS: true}, "@ does not use TLS, but the URL requires it"},
 		"expected protocol":   {reach.Service{Protocol: reach.Redis, Servers: []string{redis}}, "Redis at @: no response within 5s"},
-		"supplied connection": {reach.Service{Protocol: reach.Redis, Servers: []string{unused}, Given: true}, "Redis at @: no response within 5s"},
+		"supplied connection": {reach.Service{Protocol: reach.Redis, Servers: []string{unused}, CallerSupplied: true}, "Redis at @: no response within 5s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -153,7 +153,7 @@ func TestStoreErrorsAreNotDiagnosed(t *testing.T) {
 	require.EqualError(t, err, "Redis at nowhere: access denied: no such user")
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.ErrorIs(t, err, refusal)
-	require.EqualError(t, connect(reach.Answered(refusal, "too many clients")), "Redis at nowhere: too many clients")
+	require.EqualError(t, connect(reach.StoreError(refusal, "too many clients")), "Redis at nowhere: too many clients")
 	require.ErrorIs(t, connect(driver.ErrClosed), recipes.ErrClosed)
 	wrong := &recipes.InvalidError{Field: "URL", Problem: "is wrong"}
 	require.Equal(t, wrong, connect(wrong))

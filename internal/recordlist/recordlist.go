@@ -15,8 +15,8 @@ import (
 
 // A List is a record.Source. It must not be modified during a query.
 type List struct {
-	AllHolds []record.Hold
-	AllActs  []record.Act
+	AllHolds     []record.Hold
+	AuditEntries []record.Act
 }
 
 var _ record.Source = (*List)(nil)
@@ -25,7 +25,7 @@ var _ record.Source = (*List)(nil)
 func (l *List) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
 	found := l.findHolds(q)
 	slices.SortStableFunc(found, func(a, b record.Hold) int {
-		return cmp.Or(statejson.Begun(b.HoldRecord).Compare(statejson.Begun(a.HoldRecord)), cmp.Compare(b.Token, a.Token), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(statejson.Earliest(b.HoldRecord).Compare(statejson.Earliest(a.HoldRecord)), cmp.Compare(b.Token, a.Token), cmp.Compare(a.ID, b.ID))
 	})
 	return limitResults(ctx, found, q.Limit)
 }
@@ -33,7 +33,7 @@ func (l *List) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold,
 // Acts implements record.Source.
 func (l *List) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	var found []record.Act
-	for _, a := range l.AllActs {
+	for _, a := range l.AuditEntries {
 		if matches(q, a.Backend, a.Kind, a.Name, a.By.User) && !a.At.Before(q.Since) && (q.Until.IsZero() || !a.At.After(q.Until)) {
 			found = append(found, a)
 		}
@@ -46,7 +46,7 @@ func (l *List) findHolds(q record.Query) []record.Hold {
 	var found []record.Hold
 	for _, h := range l.AllHolds {
 		endedBefore := !h.Ended.IsZero() && h.Ended.At.Before(q.Since)
-		if matches(q, h.Backend, h.Kind, h.Name, h.Owner.User) && !endedBefore && (q.Until.IsZero() || !statejson.Begun(h.HoldRecord).After(q.Until)) {
+		if matches(q, h.Backend, h.Kind, h.Name, h.Owner.User) && !endedBefore && (q.Until.IsZero() || !statejson.Earliest(h.HoldRecord).After(q.Until)) {
 			found = append(found, h)
 		}
 	}

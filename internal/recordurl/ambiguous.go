@@ -23,7 +23,7 @@ func checkAmbiguous(parameters url.Values) error {
 			return invalid(fmt.Sprintf("has %q in the value of another parameter: write &%s=", found[0], found[1]))
 		}
 	}
-	if err := checkLimit("keep", parameters["keep"], when.Duration); err != nil {
+	if err := checkLimit("keep", parameters["keep"], when.ParseDuration); err != nil {
 		return err
 	}
 	return checkLimit("size", parameters["size"], parseSize)

@@ -22,7 +22,7 @@ func parseLimits(source *sqldb.Source, o *record.Options) error {
 		}
 	}
 	if text := source.Take("keep"); text != "" {
-		keep, ok := when.Duration(text)
+		keep, ok := when.ParseDuration(text)
 		switch {
 		case !ok:
 			return invalid(fmt.Sprintf("has an invalid keep value %.60q: use days or hours, such as 30d or 12h; six months are 180d, and a year is 365d", text))

@@ -219,7 +219,7 @@ func TestDeletionIsLogged(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 
-	ctx, cancel := context.WithCancel(testwait.Within(t))
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()

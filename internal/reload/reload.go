@@ -47,9 +47,9 @@ func (f *File) Read() ([]byte, error) {
 	return data, err
 }
 
-// Withdrawn reports whether the file is currently missing, unreadable or empty, so that Read returns its previous
+// IsStale reports whether the file is currently missing, unreadable or empty, so that Read returns its previous
 // content. A file that can be read only once is never withdrawn.
-func (f *File) Withdrawn() bool {
+func (f *File) IsStale() bool {
 	if f.readOnce {
 		return false
 	}
@@ -76,8 +76,8 @@ func NewPassword(file, fixed string) (*Password, error) {
 	return p, err
 }
 
-// Now returns the current password. It strips a byte order mark and trailing line breaks from a file's content.
-func (p *Password) Now() string {
+// Current returns the current password. It strips a byte order mark and trailing line breaks from a file's content.
+func (p *Password) Current() string {
 	if p.file == nil {
 		return p.fixed
 	}
@@ -85,8 +85,8 @@ func (p *Password) Now() string {
 	return string(bytes.TrimRight(bytes.TrimPrefix(data, []byte("\uFEFF")), "\r\n"))
 }
 
-// Withdrawn reports whether the password file is currently missing, unreadable or empty.
-func (p *Password) Withdrawn() bool { return p.file != nil && p.file.Withdrawn() }
+// IsStale reports whether the password file is currently missing, unreadable or empty.
+func (p *Password) IsStale() bool { return p.file != nil && p.file.IsStale() }
 
 // TLS provides client TLS configurations whose certificates are reloaded for each connection.
 type TLS struct {
@@ -141,8 +141,8 @@ func (t *TLS) Config() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.serverName, RootCAs: t.pool, Certificates: t.pair}
 }
 
-// Client performs a TLS handshake on conn, which is connected to address (host:port). It closes conn on failure.
-func (t *TLS) Client(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+// Handshake performs a TLS handshake on conn, which is connected to address (host:port). It closes conn on failure.
+func (t *TLS) Handshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	config := t.Config()
 	if config.ServerName == "" {
 		host, _, _ := net.SplitHostPort(address) // valid, because the dial succeeded

@@ -21,17 +21,17 @@ func TestPasswordFollowsFile(t *testing.T) {
 	write("\uFEFFone\r\n")
 	p, err := reload.NewPassword(file, "fixed")
 	require.NoError(t, err)
-	require.Equal(t, "one", p.Now())
+	require.Equal(t, "one", p.Current())
 	write("") // a rewrite truncates the file first
-	require.Equal(t, "one", p.Now())
+	require.Equal(t, "one", p.Current())
 	write("two")
-	require.Equal(t, "two", p.Now())
+	require.Equal(t, "two", p.Current())
 	require.NoError(t, os.Remove(file))
-	require.Equal(t, "two", p.Now())
+	require.Equal(t, "two", p.Current())
 
 	p, err = reload.NewPassword("", "fixed")
 	require.NoError(t, err)
-	require.Equal(t, "fixed", p.Now())
+	require.Equal(t, "fixed", p.Current())
 }
 
 // TestPasswordFromPipeIsReadOnce covers a shell's process substitution, <(command).
@@ -45,7 +45,7 @@ func TestPasswordFromPipeIsReadOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, <-written)
 	for range 2 {
-		require.Equal(t, "once", p.Now())
+		require.Equal(t, "once", p.Current())
 	}
 }
 

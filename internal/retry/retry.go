@@ -9,35 +9,35 @@ import (
 
 // The default initial and maximum delays of a Backoff.
 const (
-	First = 20 * time.Millisecond
-	Last  = time.Second
+	DefaultInitial = 20 * time.Millisecond
+	DefaultMax     = time.Second
 )
 
 // A Backoff computes the delays between retries of one operation. The delay doubles after each attempt, up to a
 // maximum. The zero value uses the defaults. A Backoff is not safe for concurrent use.
 type Backoff struct {
-	First time.Duration // initial delay; 0 selects the default
-	Last  time.Duration // maximum delay; 0 selects the default
+	Initial time.Duration // initial delay; 0 selects the default
+	Max     time.Duration // maximum delay; 0 selects the default
 
 	delay time.Duration // next delay, before jitter; 0 until the first call to Next
 }
 
 // Next returns the jittered delay before the next attempt, and advances the backoff.
 func (b *Backoff) Next() time.Duration {
-	first, last := b.First, b.Last
+	first, last := b.Initial, b.Max
 	if first == 0 {
-		first = First
+		first = DefaultInitial
 	}
 	if last == 0 {
-		last = Last
+		last = DefaultMax
 	}
 	delay := max(b.delay, first)
 	b.delay = min(2*delay, last)
 	return Jitter(delay)
 }
 
-// Pause sleeps for the next delay, or until ctx is canceled.
-func (b *Backoff) Pause(ctx context.Context) { _ = Sleep(ctx, b.Next()) }
+// Wait sleeps for the next delay, or until ctx is canceled.
+func (b *Backoff) Wait(ctx context.Context) { _ = Sleep(ctx, b.Next()) }
 
 // Reset restores the initial delay. Call it after a success.
 func (b *Backoff) Reset() { b.delay = 0 }

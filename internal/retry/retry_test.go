@@ -13,7 +13,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestBackoff(t *testing.T) {
-	b := Backoff{First: 100 * time.Millisecond, Last: 300 * time.Millisecond}
+	b := Backoff{Initial: 100 * time.Millisecond, Max: 300 * time.Millisecond}
 	for range 2 {
 		for _, longest := range []time.Duration{100, 200, 300, 300} {
 			delay := b.Next()
@@ -23,7 +23,7 @@ func TestBackoff(t *testing.T) {
 		b.Reset()
 	}
 	var zero Backoff
-	require.LessOrEqual(t, zero.Next(), First)
+	require.LessOrEqual(t, zero.Next(), DefaultInitial)
 }
 
 func TestSleep(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 )
 
 // Earliest returns the earliest known time of a hold.
-func Begun(h recipes.HoldRecord) time.Time {
+func Earliest(h recipes.HoldRecord) time.Time {
 	for _, t := range []time.Time{h.Since, h.Granted.After, h.Granted.At, h.Ended.After} {
 		if !t.IsZero() {
 			return t

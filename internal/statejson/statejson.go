@@ -96,7 +96,7 @@ func New(state recipes.State, now time.Time) State {
 // Time converts a time that another process wrote to UTC. It returns the zero time if JSON cannot represent the
 // result: for example, "9999-12-31T23:59:59-01:00" is in the year 10000.
 func Time(t time.Time) time.Time {
-	return strictjson.Time(t).UTC()
+	return strictjson.RepairTime(t).UTC()
 }
 
 // NewItem converts an item. now determines whether it is due.
@@ -148,7 +148,7 @@ func Token(token uint64) string {
 
 // Status returns "held" or "free" for a lock, "open" or "closed" for a latch, and "set" for a barrier. For other
 // objects it returns "present", or "gone" if the object does not exist.
-func Word(o recipes.Object) string {
+func Status(o recipes.Object) string {
 	switch s := o.State.(type) {
 	case recipes.LatchState:
 		if s.Left == 0 {

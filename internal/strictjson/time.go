@@ -17,8 +17,8 @@ func TimeProblem(t time.Time) string {
 	return ""
 }
 
-// Time returns t, or the zero time if t cannot be encoded. Use it before exposing a decoded time to callers.
-func Time(t time.Time) time.Time {
+// RepairTime returns t, or the zero time if t cannot be encoded. Use it before exposing a decoded time to callers.
+func RepairTime(t time.Time) time.Time {
 	if TimeProblem(t) != "" {
 		return time.Time{}
 	}

@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// Layout indents JSON like json.Indent with two spaces, but returns at most limit bytes and reads only as much
+// IndentJSON indents JSON like json.Indent with two spaces, but returns at most limit bytes and reads only as much
 // input as it needs. The limit matters because the indentation of a deeply nested value grows quadratically.
-func Layout(data json.RawMessage, limit int) []byte {
+func IndentJSON(data json.RawMessage, limit int) []byte {
 	var out []byte
 	depth := 0
 	newline := func() {
@@ -53,10 +53,10 @@ func Layout(data json.RawMessage, limit int) []byte {
 	return out[:min(len(out), limit)]
 }
 
-// Plain formats compact JSON for display. It unquotes a string, returns "" for null, and leaves other values as they
+// DisplayJSON formats compact JSON for display. It unquotes a string, returns "" for null, and leaves other values as they
 // are. It truncates a long value without reading all of it, but keeps more than limit characters, so that the caller
 // can detect the truncation.
-func Plain(data json.RawMessage, limit int) string {
+func DisplayJSON(data json.RawMessage, limit int) string {
 	switch {
 	case string(data) == "null":
 		return ""

@@ -14,7 +14,7 @@ import (
 
 const jsonSpace = " \t\r\n"
 
-// FuzzLayout checks that Layout returns a prefix of json.Indent's output.
+// FuzzLayout checks that IndentJSON returns a prefix of json.Indent's output.
 func FuzzLayout(f *testing.F) {
 	for _, seed := range []string{
 		`{"limit":20,"hosts":["a","b"],"none":[],"empty":{ }}`, ` [ 1 , "a\\\"]{,:", null ]`, `"\ud83d\ude00"`, `7`, ``, `}`, `]]]`, `"`, `"\`, `{"a":`,
@@ -25,7 +25,7 @@ func FuzzLayout(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte, limit int) {
 		limit = min(max(limit, 0), 1<<16)
-		got := termtext.Layout(data, limit)
+		got := termtext.IndentJSON(data, limit)
 		require.LessOrEqual(t, len(got), limit)
 		var all bytes.Buffer
 		if len(data) > 1<<12 || json.Indent(&all, bytes.Trim(data, jsonSpace), "", "  ") != nil {
@@ -35,7 +35,7 @@ func FuzzLayout(f *testing.F) {
 	})
 }
 
-// FuzzPlain compares Plain with the result of decoding the whole string.
+// FuzzPlain compares DisplayJSON with the result of decoding the whole string.
 func FuzzPlain(f *testing.F) {
 	for _, seed := range []string{
 		`"10.0.0.1:80"`, `{"addr":"10.0.0.1"}`, `null`, ``, `"`, `"\`, `"\u`, `"a\"b\\"`, `"\ud83d\ude00 \n"`, "\"\xff\"", `7`,
@@ -46,7 +46,7 @@ func FuzzPlain(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte, limit int) {
 		limit = min(max(limit, 0), 1000)
-		plain := termtext.Plain(data, limit)
+		plain := termtext.DisplayJSON(data, limit)
 		require.LessOrEqual(t, len(plain), 12*(limit+3))
 		var text string
 		switch {

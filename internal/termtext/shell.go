@@ -5,10 +5,10 @@ import (
 	"unicode"
 )
 
-// ShellWord quotes text as one shell word. For non-printable characters, it uses the $'…' syntax of bash and zsh.
-func ShellWord(text string) string {
+// ShellQuote quotes text as one shell word. For non-printable characters, it uses the $'…' syntax of bash and zsh.
+func ShellQuote(text string) string {
 	switch {
-	case IsShellWord(text):
+	case IsShellSafe(text):
 		return text
 	case Escape(text) != text:
 		return "$'" + Escape(strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(text)) + "'"
@@ -16,8 +16,8 @@ func ShellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// IsShellWord reports whether text is safe to use unquoted in any shell.
-func IsShellWord(text string) bool {
+// IsShellSafe reports whether text is safe to use unquoted in any shell.
+func IsShellSafe(text string) bool {
 	// zsh expands "=ls" to a path, and fish expands "%self" to a process ID.
 	return text != "" && !strings.ContainsAny(text[:1], "=%") && Escape(text) == text && !strings.ContainsFunc(text, needsQuoting)
 }

@@ -11,9 +11,9 @@ import (
 
 func TestShellWord(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, "jobs/daily", termtext.ShellWord("jobs/daily"))
+	require.Equal(t, "jobs/daily", termtext.ShellQuote("jobs/daily"))
 	for _, text := range []string{"", "a b", "it's", "=ls", "a\nb", "\x1b[31m'\\", "\u202eabc", "$HOME `id`", "é"} {
-		out, err := exec.Command("bash", "-c", "LC_ALL=C.UTF-8; printf %s "+termtext.ShellWord(text)).Output()
+		out, err := exec.Command("bash", "-c", "LC_ALL=C.UTF-8; printf %s "+termtext.ShellQuote(text)).Output()
 		require.NoError(t, err)
 		require.Equal(t, text, string(out))
 	}

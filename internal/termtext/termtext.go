@@ -51,8 +51,8 @@ func needsEscape(r rune) bool {
 	return !unicode.IsPrint(r)
 }
 
-// Cells returns the width of escaped text in terminal columns.
-func Cells(text string) int {
+// Width returns the width of escaped text in terminal columns.
+func Width(text string) int {
 	n := 0
 	for _, r := range text {
 		n += runeWidth(r)
@@ -73,7 +73,7 @@ func runeWidth(r rune) int {
 
 // Clip truncates escaped text to at most limit columns, and marks the cut with "…".
 func Clip(text string, limit int) string {
-	if Cells(text) <= limit {
+	if Width(text) <= limit {
 		return text
 	}
 	n := 0
@@ -87,9 +87,9 @@ func Clip(text string, limit int) string {
 
 // A Table is a header and rows of escaped text.
 type Table struct {
-	Header []string
-	Right  []bool // whether each column is right-aligned
-	Rows   [][]string
+	Header     []string
+	AlignRight []bool // whether each column is right-aligned
+	Rows       [][]string
 }
 
 // Lines formats the table with two spaces between columns and no trailing spaces.
@@ -98,15 +98,15 @@ func (t Table) Lines() []string {
 	all := append([][]string{t.Header}, t.Rows...)
 	for _, row := range all {
 		for i, text := range row {
-			widths[i] = max(widths[i], Cells(text))
+			widths[i] = max(widths[i], Width(text))
 		}
 	}
 	lines := make([]string, 0, len(all))
 	for _, row := range all {
 		var b strings.Builder
 		for i, text := range row {
-			pad := strings.Repeat(" ", widths[i]-Cells(text))
-			if t.Right[i] {
+			pad := strings.Repeat(" ", widths[i]-Width(text))
+			if t.AlignRight[i] {
 				b.WriteString(pad + text)
 			} else {
 				b.WriteString(text + pad)

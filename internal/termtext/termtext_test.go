@@ -32,16 +32,16 @@ func TestClip(t *testing.T) {
 	require.Equal(t, "short", termtext.Clip("short", 5))
 	require.Equal(t, "long…", termtext.Clip("longer", 5))
 	require.Equal(t, "日本…", termtext.Clip("日本語です", 6))
-	require.Equal(t, 6, termtext.Cells("日本語"))
-	require.Equal(t, 1, termtext.Cells("e\u0301"))
+	require.Equal(t, 6, termtext.Width("日本語"))
+	require.Equal(t, 1, termtext.Width("e\u0301"))
 }
 
 func TestTable(t *testing.T) {
 	t.Parallel()
 	table := termtext.Table{
-		Header: []string{"NAME", "N", "LAST"},
-		Right:  []bool{false, true, false},
-		Rows:   [][]string{{"日本", "7", "x"}, {"longer", "12", ""}},
+		Header:     []string{"NAME", "N", "LAST"},
+		AlignRight: []bool{false, true, false},
+		Rows:       [][]string{{"日本", "7", "x"}, {"longer", "12", ""}},
 	}
 	var b strings.Builder
 	require.NoError(t, table.Write(&b))

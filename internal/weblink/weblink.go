@@ -8,12 +8,12 @@ import (
 	"unicode/utf8"
 )
 
-// Max is the maximum length of a link in bytes.
-const Max = 1024
+// MaxLen is the maximum length of a link in bytes.
+const MaxLen = 1024
 
 // Problem describes why text is not safe to use as a link to a web page, or returns "".
 func Problem(text string) string {
-	if len(text) > Max {
+	if len(text) > MaxLen {
 		return "is longer than 1024 bytes"
 	}
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }) {

@@ -14,7 +14,7 @@ func TestProblem(t *testing.T) {
 	}
 	for _, bad := range []string{
 		"", "ci.example.com", "javascript:alert(1)", "JavaScript://x/%0aalert(1)", "data:text/html,x", "ftp://x/y", "https://", "//x/y", "https://ann:secret@ci/",
-		"https://github.com@evil.example/", "https://x/\n", "https://x/ y", "https://x/\u202e", "https://x/\xff", "https://x/" + strings.Repeat("y", Max),
+		"https://github.com@evil.example/", "https://x/\n", "https://x/ y", "https://x/\u202e", "https://x/\xff", "https://x/" + strings.Repeat("y", MaxLen),
 	} {
 		require.NotEmpty(t, Problem(bad), bad)
 	}

@@ -48,15 +48,15 @@ func parseAgo(text string, now time.Time) (time.Time, bool) {
 	return now.AddDate(0, 0, -days).Add(-rest), ok
 }
 
-// Duration parses a positive Go duration with optional leading weeks and days, such as 30d. A day is 24 hours.
-func Duration(text string) (d time.Duration, ok bool) {
+// ParseDuration parses a positive Go duration with optional leading weeks and days, such as 30d. A day is 24 hours.
+func ParseDuration(text string) (d time.Duration, ok bool) {
 	days, rest, ok := splitDays(text)
 	d = time.Duration(days)*24*time.Hour + rest
 	return d, ok && d > 0
 }
 
-// Text formats d without trailing zero units, such as "2h" instead of "2h0m0s". Duration accepts this format.
-func Text(d time.Duration) string {
+// FormatDuration formats d without trailing zero units, such as "2h" instead of "2h0m0s". ParseDuration accepts it.
+func FormatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")

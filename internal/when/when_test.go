@@ -35,7 +35,7 @@ func TestDuration(t *testing.T) {
 		"30d": 30 * 24 * time.Hour, "1w2d12h": 9*24*time.Hour + 12*time.Hour, "90m": 90 * time.Minute, "1.5h": 90 * time.Minute,
 		"": 0, "0d": 0, "30": 0, "-1h": 0, "2d-1h": 0, "99999999d": 0, "9999w99999d": 0,
 	} {
-		got, ok := when.Duration(text)
+		got, ok := when.ParseDuration(text)
 		require.Equal(t, want > 0, ok, "%q", text)
 		if ok {
 			require.Equal(t, want, got, "%q", text)
@@ -48,6 +48,6 @@ func TestText(t *testing.T) {
 		2 * time.Hour: "2h", 90 * time.Minute: "1h30m", time.Minute: "1m", 90 * time.Second: "1m30s", 10 * time.Second: "10s",
 		time.Hour + time.Second: "1h0m1s", 48 * time.Hour: "48h", 0: "0s",
 	} {
-		require.Equal(t, want, when.Text(d))
+		require.Equal(t, want, when.FormatDuration(d))
 	}
 }

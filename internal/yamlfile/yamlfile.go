@@ -60,8 +60,8 @@ func (r *Reader) Warnf(at *yaml.Node, format string, args ...any) {
 	}
 }
 
-// Unbracketed returns a hint if the node looks like a list without brackets, or "".
-func Unbracketed(node *yaml.Node) string {
+// MissingBracketsHint returns a hint if the node looks like a list without brackets, or "".
+func MissingBracketsHint(node *yaml.Node) string {
 	if !hasBareComma(node) {
 		return ""
 	}
@@ -79,12 +79,12 @@ func (r *Reader) Fields(node *yaml.Node, known Fields) error {
 		if read == nil {
 			return r.Errorf(key, "unknown field %q; valid fields: %s", key.Value, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		}
-		return r.About(key.Value, read(Resolved(value)))
+		return r.WrapField(key.Value, read(ResolveAlias(value)))
 	})
 }
 
-// About prefixes err's message with the field's name, unless err reports an unknown field.
-func (r *Reader) About(field string, err error) error {
+// WrapField prefixes err's message with the field's name, unless err reports an unknown field.
+func (r *Reader) WrapField(field string, err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) && !strings.HasPrefix(e.Problem, "unknown field") {
 		return &Error{e.File, e.Line, field + ": " + e.Problem}
 	}
@@ -93,7 +93,7 @@ func (r *Reader) About(field string, err error) error {
 
 // Each calls visit for each key and value of a mapping, in order. It treats null as an empty mapping.
 func (r *Reader) Each(node *yaml.Node, visit func(key, value *yaml.Node) error) error {
-	node = Resolved(node)
+	node = ResolveAlias(node)
 	if node.Tag == "!!null" {
 		return nil
 	}
@@ -114,8 +114,8 @@ func (r *Reader) Each(node *yaml.Node, visit func(key, value *yaml.Node) error) 
 	return nil
 }
 
-// Blank reports whether a field has no value, which is what remains after the last item of a list is removed.
-func Blank(node *yaml.Node) bool { return node.Tag == "!!null" && node.Value == "" }
+// IsBlank reports whether a field has no value, which is what remains after the last item of a list is removed.
+func IsBlank(node *yaml.Node) bool { return node.Tag == "!!null" && node.Value == "" }
 
 // List calls visit for each item; null is an empty list. each describes an item in errors, such as "each rule".
 func (r *Reader) List(node *yaml.Node, each string, visit func(*yaml.Node) error) error {
@@ -126,15 +126,15 @@ func (r *Reader) List(node *yaml.Node, each string, visit func(*yaml.Node) error
 		return r.Errorf(node, `expected a list; start %s with "- "`, each)
 	}
 	for _, item := range node.Content {
-		if err := visit(Resolved(item)); err != nil {
+		if err := visit(ResolveAlias(item)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Resolved returns the target of an alias, or node itself if it is not an alias.
-func Resolved(node *yaml.Node) *yaml.Node {
+// ResolveAlias returns the target of an alias, or node itself if it is not an alias.
+func ResolveAlias(node *yaml.Node) *yaml.Node {
 	if node.Kind == yaml.AliasNode {
 		return node.Alias
 	}
@@ -150,8 +150,8 @@ func (r *Reader) Choice(node *yaml.Node, dst *string, choices []string) error {
 	return nil
 }
 
-// Text parses a non-empty string.
-func (r *Reader) Text(node *yaml.Node, dst *string) error {
+// ParseString parses a non-empty string.
+func (r *Reader) ParseString(node *yaml.Node, dst *string) error {
 	if node.Kind != yaml.ScalarNode || node.Value == "" {
 		return r.Errorf(node, "expected a non-empty string")
 	}
@@ -161,7 +161,7 @@ func (r *Reader) Text(node *yaml.Node, dst *string) error {
 
 // Path parses a file path. A relative path is resolved against the directory of r.File.
 func (r *Reader) Path(node *yaml.Node, dst *string) error {
-	if err := r.Text(node, dst); err != nil || filepath.IsAbs(*dst) {
+	if err := r.ParseString(node, dst); err != nil || filepath.IsAbs(*dst) {
 		return err
 	}
 	if strings.Contains(*dst, "://") { // a URL may contain a secret, which a later error would print
@@ -171,8 +171,8 @@ func (r *Reader) Path(node *yaml.Node, dst *string) error {
 	return nil
 }
 
-// Texts parses a string or a list of strings. It warns about a comma in an unquoted string.
-func (r *Reader) Texts(node *yaml.Node, dst *[]string) error {
+// ParseStrings parses a string or a list of strings. It warns about a comma in an unquoted string.
+func (r *Reader) ParseStrings(node *yaml.Node, dst *[]string) error {
 	all := []*yaml.Node{node}
 	if node.Kind == yaml.SequenceNode {
 		all = node.Content
@@ -180,12 +180,12 @@ func (r *Reader) Texts(node *yaml.Node, dst *[]string) error {
 	*dst = nil
 	for _, n := range all {
 		text := ""
-		if err := r.Text(Resolved(n), &text); err != nil {
+		if err := r.ParseString(ResolveAlias(n), &text); err != nil {
 			return err
 		}
-		if hint := Unbracketed(node); hint != "" {
+		if hint := MissingBracketsHint(node); hint != "" {
 			r.Warnf(n, "%s, or quote it if the comma is part of the name", hint)
-		} else if hasBareComma(Resolved(n)) {
+		} else if hasBareComma(ResolveAlias(n)) {
 			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
 		}
 		*dst = append(*dst, text)

@@ -14,31 +14,31 @@ import (
 
 // testCost checks that a fleet sends only keep-alives between ticks, and that the cost of a tick does not depend on the
 // number of processes.
-func testCost(t *testing.T, w *suite.World, limits Limits) {
+func testCost(t *testing.T, env *suite.Env, limits Limits) {
 	const processes, ticks = 6, 20
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	var first *process
 	for i := range processes {
 		label := fmt.Sprint(i)
-		p := f.startWith(w.Client(t, recipetest.Options{Label: label, TTL: 3 * suite.ShortTTL}), label, 0, job.Options{}, nil)
+		p := f.startWith(env.Client(t, recipetest.Options{Label: label, TTL: 3 * suite.ShortTTL}), label, 0, job.Options{}, nil)
 		p.waitQueued(i + 1)
 		if i == 0 {
 			first = p.waitHolding(1)
 		}
 	}
-	waitForQuiet(t, w)
-	before := w.Server.Cost(t)
-	testwait.Eventually(t, "ten renewals", func() bool { return w.Server.Cost(t).Sub(before).Renewals >= 10 })
-	cost := w.Server.Cost(t).Sub(before)
+	waitForQuiet(t, env)
+	before := env.Server.Cost(t)
+	testwait.Eventually(t, "ten renewals", func() bool { return env.Server.Cost(t).Sub(before).Renewals >= 10 })
+	cost := env.Server.Cost(t).Sub(before)
 	cost.Renewals = 0
 	require.Equal(t, recipetest.Cost{}, cost, "expected only keep-alives between ticks")
 
-	before = w.Server.Cost(t)
+	before = env.Server.Cost(t)
 	for n := range ticks {
 		f.advanceMinutes(1)
 		first.waitEvents(job.Ended, n+1)
 	}
-	cost = w.Server.Cost(t).Sub(before)
+	cost = env.Server.Cost(t).Sub(before)
 	t.Logf("%d ticks of %d processes: %+v", ticks, processes, cost)
 	require.Equal(t, 2*ticks, cost.Commits, "commits")
 	require.LessOrEqual(t, cost.Reads, limits.TickReads*ticks, "reads")
@@ -47,12 +47,12 @@ func testCost(t *testing.T, w *suite.World, limits Limits) {
 }
 
 // waitForQuiet waits until the clients have finished their startup requests and send only keep-alives.
-func waitForQuiet(t *testing.T, w *suite.World) {
+func waitForQuiet(t *testing.T, env *suite.Env) {
 	t.Helper()
-	last := w.Server.Cost(t)
+	last := env.Server.Cost(t)
 	renewals := last.Renewals
 	testwait.Eventually(t, "ten renewals without other requests", func() bool {
-		now := w.Server.Cost(t)
+		now := env.Server.Cost(t)
 		other := now.Sub(last)
 		other.Renewals = 0
 		if other != (recipetest.Cost{}) {

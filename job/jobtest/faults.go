@@ -21,8 +21,8 @@ func untilCanceled(ctx context.Context, _ *job.Run) error {
 	return nil
 }
 
-func testAtMostOnceCrash(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testAtMostOnceCrash(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	a := f.start("a", job.Options{}, untilCanceled).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
 	f.advanceMinutes(1)
@@ -47,8 +47,8 @@ func testAtMostOnceCrash(t *testing.T, w *suite.World) {
 	require.Equal(t, "b", s.Last.By.Label)
 }
 
-func testAtLeastOnceCrash(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testAtLeastOnceCrash(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := job.Options{Delivery: job.AtLeastOnce, MaxAttempts: 2}
 	a := f.start("a", o, untilCanceled).waitHolding(1)
 	b := f.start("b", o, untilCanceled).waitQueued(2)
@@ -74,8 +74,8 @@ func testAtLeastOnceCrash(t *testing.T, w *suite.World) {
 
 // testPanic checks that a panic is recorded as a failure, and that the next holder takes over without waiting for a TTL
 // or for MinHold.
-func testPanic(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testPanic(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := job.Options{Delivery: job.AtLeastOnce, MinHold: time.Hour}
 	a := f.start("a", o, func(context.Context, *job.Run) error { panic("out of ideas") }).waitHolding(1)
 	b := f.start("b", o, nil).waitQueued(2)
@@ -92,15 +92,15 @@ func testPanic(t *testing.T, w *suite.World) {
 
 // testLossPrecedesTakeover stalls the holder's link during a run. The run's context must be canceled before another
 // process starts the tick.
-func testLossPrecedesTakeover(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	link := w.Server.Link(t)
+func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	link := env.Server.Link(t)
 	o := job.Options{Delivery: job.AtLeastOnce}
 	lost := make(chan time.Time, 1)
-	a := f.startWith(w.Client(t, recipetest.Options{Label: "a", TTL: suite.ShortTTL, Link: link}), "a", 0, o,
+	a := f.startWith(env.Client(t, recipetest.Options{Label: "a", TTL: suite.ShortTTL, Link: link}), "a", 0, o,
 		func(ctx context.Context, run *job.Run) error {
 			link.StallBoth()
-			lost <- testwait.Lost(ctx, run.Deadline)
+			lost <- testwait.LossTime(ctx, run.Deadline)
 			return context.Cause(ctx)
 		}).waitHolding(1)
 	started := make(chan time.Time, 1)
@@ -118,10 +118,10 @@ func testLossPrecedesTakeover(t *testing.T, w *suite.World) {
 
 // testLateRecord loses the lock after a run has completed but before its outcome is recorded. The process must record
 // the outcome later, and must not run the tick again.
-func testLateRecord(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	link := w.Server.Link(t)
-	c := w.Client(t, recipetest.Options{Label: "a", TTL: suite.ShortTTL, Link: link})
+func testLateRecord(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	link := env.Server.Link(t)
+	c := env.Client(t, recipetest.Options{Label: "a", TTL: suite.ShortTTL, Link: link})
 	a := f.startWith(c, "a", 0, job.Options{Delivery: job.AtLeastOnce}, func(context.Context, *job.Run) error {
 		link.StallBoth()
 		return nil
@@ -137,9 +137,9 @@ func testLateRecord(t *testing.T, w *suite.World) {
 }
 
 // testLostReplies drops replies and connections as ticks start and end. Each tick must still run once and be recorded.
-func testLostReplies(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	link := w.Server.Link(t)
+func testLostReplies(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	link := env.Server.Link(t)
 	round := 0
 	injectFault := func() {
 		if round%3 == 2 {
@@ -148,7 +148,7 @@ func testLostReplies(t *testing.T, w *suite.World) {
 			link.LoseReply()
 		}
 	}
-	a := f.startWith(w.Client(t, recipetest.Options{Label: "a", Link: link}), "a", 0, job.Options{},
+	a := f.startWith(env.Client(t, recipetest.Options{Label: "a", Link: link}), "a", 0, job.Options{},
 		func(context.Context, *job.Run) error {
 			injectFault()
 			return nil
@@ -167,11 +167,11 @@ func testLostReplies(t *testing.T, w *suite.World) {
 }
 
 // testWaiterExpires checks that a waiter whose session expires rejoins the wait queue, and does not act as the holder.
-func testWaiterExpires(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testWaiterExpires(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
-	suite.Entered(t, b.client)
+	suite.FlushRequests(t, b.client)
 	b.expire()
 	require.ErrorIs(t, b.lastEvent(job.Lost).Err, recipes.ErrLost)
 	a.waitQueued(2)
@@ -186,12 +186,12 @@ func testWaiterExpires(t *testing.T, w *suite.World) {
 
 // testEntryDeleted deletes the holder's entry directly in the store, which does not notify the holder. Two processes
 // then act as the holder, so runs of different ticks can overlap, but no tick may run twice.
-func testEntryDeleted(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testEntryDeleted(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	f.twoHolders = true
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
-	w.Server.Remove(t, w.Root, name)
+	env.Server.Remove(t, env.Root, name)
 	b.waitHolding(1)
 	last := func() string {
 		calls := f.calls()
@@ -226,8 +226,8 @@ func testEntryDeleted(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, a.lastEvent(job.Lost).Err, recipes.ErrLost)
 }
 
-func testBroken(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testBroken(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	cause := make(chan error, 1)
 	a := f.start("a", job.Options{}, func(ctx context.Context, _ *job.Run) error {
 		<-ctx.Done()
@@ -237,10 +237,10 @@ func testBroken(t *testing.T, w *suite.World) {
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
-	lock, err := b.client.Inspect(testwait.Within(t), name)
+	lock, err := b.client.Inspect(testwait.Context(t), name)
 	require.NoError(t, err)
 	require.Equal(t, recipes.KindJob, lock.Entries[0].Kind)
-	require.NoError(t, b.client.Break(testwait.Within(t), name, lock.Entries[0], "hangs"))
+	require.NoError(t, b.client.Break(testwait.Context(t), name, lock.Entries[0], "hangs"))
 	var lost *recipes.LostError
 	require.ErrorAs(t, <-cause, &lost)
 	require.Equal(t, recipes.LostBroken, lost.Reason)
@@ -252,8 +252,8 @@ func testBroken(t *testing.T, w *suite.World) {
 }
 
 // testReleaseRequest checks that a release request passes the lock to the next waiter after the current run ends.
-func testReleaseRequest(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testReleaseRequest(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	proceed := make(chan struct{})
 	a := f.start("a", job.Options{}, func(_ context.Context, run *job.Run) error {
 		if run.Tick.Equal(tick(1)) {
@@ -265,23 +265,23 @@ func testReleaseRequest(t *testing.T, w *suite.World) {
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
 	asked := make(chan error, 1)
-	go func() { asked <- b.client.Ask(testwait.Within(t), name, "upgrade") }()
-	suite.Entered(t, a.client)
+	go func() { asked <- b.client.Ask(testwait.Context(t), name, "upgrade") }()
+	suite.FlushRequests(t, a.client)
 	require.Equal(t, "a", b.state().Holder.Owner.Label)
 	close(proceed)
 	require.NoError(t, <-asked)
 	require.Equal(t, "upgrade", a.lastEvent(job.Asked).Request.Why)
 	b.waitHolding(1)
 	a.waitQueued(2)
-	require.NoError(t, a.client.Ask(testwait.Within(t), name, "back"))
+	require.NoError(t, a.client.Ask(testwait.Context(t), name, "back"))
 	a.waitHolding(2)
 	f.advanceMinutes(1)
 	f.expect("a 1", "a 2")
 }
 
 // testShutdown cancels Run during a run. The process must keep the lock until the work function returns.
-func testShutdown(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testShutdown(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	canceled, proceed := make(chan struct{}), make(chan struct{})
 	a := f.start("a", job.Options{Delivery: job.AtLeastOnce}, func(ctx context.Context, _ *job.Run) error {
 		<-ctx.Done()
@@ -294,7 +294,7 @@ func testShutdown(t *testing.T, w *suite.World) {
 	a.waitEvents(job.Started, 1)
 	a.cancel()
 	testwait.Await(t, canceled, "the run's context to be canceled")
-	suite.Entered(t, b.client)
+	suite.FlushRequests(t, b.client)
 	require.Equal(t, "a", b.state().Holder.Owner.Label)
 	close(proceed)
 	a.stop()
@@ -322,14 +322,14 @@ func testShutdown(t *testing.T, w *suite.World) {
 
 // testShutdownAtTheTick cancels Run while a tick's claim is being written. The claim must be withdrawn, so that the
 // next process runs the tick even with AtMostOnce.
-func testShutdownAtTheTick(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	link := w.Server.Link(t)
-	a := f.startWith(w.Client(t, recipetest.Options{Label: "a", Link: link}), "a", 0, job.Options{}, nil).waitHolding(1)
+func testShutdownAtTheTick(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	link := env.Server.Link(t)
+	a := f.startWith(env.Client(t, recipetest.Options{Label: "a", Link: link}), "a", 0, job.Options{}, nil).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
 	link.StallReplies()
 	f.advanceMinutes(1)
-	suite.Entered(t, b.client)
+	suite.FlushRequests(t, b.client)
 	a.cancel()
 	link.Resume()
 	a.stop()

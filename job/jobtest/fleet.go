@@ -35,7 +35,7 @@ type workFunc func(ctx context.Context, run *job.Run) error
 // A fleet is a set of processes that run one job in fake time.
 type fleet struct {
 	t    *testing.T
-	w    *suite.World
+	env  *suite.Env
 	time *clock.Fake
 
 	// twoHolders disables the check that runs never overlap. Set it before starting a process.
@@ -55,8 +55,8 @@ type call struct {
 	token   uint64
 }
 
-func newFleet(t *testing.T, w *suite.World) *fleet {
-	return &fleet{t: t, w: w, time: clock.NewFake(startTime), running: map[*process]context.Context{}}
+func newFleet(t *testing.T, env *suite.Env) *fleet {
+	return &fleet{t: t, env: env, time: clock.NewFake(startTime), running: map[*process]context.Context{}}
 }
 
 // A process is one member of a fleet.
@@ -78,7 +78,7 @@ type process struct {
 // start starts a process with its own client.
 func (f *fleet) start(label string, o job.Options, work workFunc) *process {
 	f.t.Helper()
-	return f.startWith(f.w.Client(f.t, recipetest.Options{Label: label}), label, 0, o, work)
+	return f.startWith(f.env.Client(f.t, recipetest.Options{Label: label}), label, 0, o, work)
 }
 
 // startWith starts a process with the given client and clock skew. The schedule defaults to every minute, and a nil
@@ -228,13 +228,13 @@ func (p *process) waitHolding(n int) *process {
 // waitQueued waits until the job's wait queue has n entries.
 func (p *process) waitQueued(n int) *process {
 	p.fleet.t.Helper()
-	suite.Queued(p.fleet.t, p.client, name, n)
+	suite.WaitForEntries(p.fleet.t, p.client, name, n)
 	return p
 }
 
 func (p *process) state() job.State {
 	p.fleet.t.Helper()
-	s, err := p.job.State(testwait.Within(p.fleet.t))
+	s, err := p.job.State(testwait.Context(p.fleet.t))
 	require.NoError(p.fleet.t, err)
 	return s
 }
@@ -244,5 +244,5 @@ func (p *process) state() job.State {
 func (p *process) expire() {
 	p.fleet.t.Helper()
 	p.fleet.leave(p)
-	p.fleet.w.Server.Expire(p.fleet.t, p.client.SessionID())
+	p.fleet.env.Server.Expire(p.fleet.t, p.client.SessionID())
 }

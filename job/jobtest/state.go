@@ -18,10 +18,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-func testState(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	observer := w.Client(t, recipetest.Options{})
-	s, err := job.Inspect(testwait.Within(t), observer, name)
+func testState(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	observer := env.Client(t, recipetest.Options{})
+	s, err := job.Inspect(testwait.Context(t), observer, name)
 	require.NoError(t, err)
 	require.Zero(t, s)
 	proceed := make(chan struct{})
@@ -41,7 +41,7 @@ func testState(t *testing.T, w *suite.World) {
 	require.True(t, s.Last == nil && s.Current == nil && s.Completed.IsZero())
 	f.advanceMinutes(2)
 	a.waitEvents(job.Started, 1)
-	s, err = job.Inspect(testwait.Within(t), observer, name)
+	s, err = job.Inspect(testwait.Context(t), observer, name)
 	require.NoError(t, err)
 	require.True(t, s.Running)
 	require.Equal(t, tick(2), s.Current.Tick)
@@ -51,7 +51,7 @@ func testState(t *testing.T, w *suite.World) {
 	require.Equal(t, startTime.Add(2*time.Minute), s.Current.Started)
 	require.Equal(t, a.lastEvent(job.Started).Attempt, *s.Current)
 	require.Equal(t, tick(3), s.Next)
-	seen, err := observer.Objects(testwait.Within(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}})
+	seen, err := observer.Objects(testwait.Context(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}})
 	require.NoError(t, err)
 	require.Len(t, seen, 1)
 	listed, err := job.StateOf(seen[0])
@@ -69,10 +69,10 @@ func testState(t *testing.T, w *suite.World) {
 }
 
 // testReset records a future tick with a clock that is a year ahead, which blocks the job until it is reset.
-func testReset(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	ctx := clock.With(testwait.Within(t), f.time.Clock(0))
-	observer := w.Client(t, recipetest.Options{})
+func testReset(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	ctx := clock.With(testwait.Context(t), f.time.Clock(0))
+	observer := env.Client(t, recipetest.Options{})
 	require.NoError(t, job.Reset(ctx, observer, name), "resetting an unused job should succeed")
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
 	a.clock.SetSkew(365 * 24 * time.Hour)
@@ -80,7 +80,7 @@ func testReset(t *testing.T, w *suite.World) {
 	a.clock.SetSkew(0)
 	f.waitRuns(1)
 	f.advanceMinutes(1)
-	suite.Entered(t, a.client)
+	suite.FlushRequests(t, a.client)
 	f.waitRuns(1)
 	require.NoError(t, job.Reset(ctx, observer, name))
 	require.Contains(t, a.lastEvent(job.Asked).Request.Why, "reset")
@@ -95,24 +95,24 @@ func testReset(t *testing.T, w *suite.World) {
 
 // testNewerToken stores a state with a larger fencing token than any holder's, as after a restore from another
 // backend's backup. The job must not run until it is reset.
-func testNewerToken(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	c := w.Client(t, recipetest.Options{})
+func testNewerToken(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	c := env.Client(t, recipetest.Options{})
 	stored, err := recipes.NewRegisterIn[json.RawMessage](c, driver.SpaceJob, name)
 	require.NoError(t, err)
 	old := json.RawMessage(`{"schedule":"@every 1m0s","settled":"2026-03-01T12:00:00Z","token":"9223372036854775807","write":0}`)
-	_, err = stored.CompareAndSwap(testwait.Within(t), 0, old)
+	_, err = stored.CompareAndSwap(testwait.Context(t), 0, old)
 	require.NoError(t, err)
 	a := f.start("a", job.Options{}, nil)
 	require.Contains(t, a.lastEvent(job.Lost).Err.Error(), "reset the job")
-	require.NoError(t, job.Reset(clock.With(testwait.Within(t), f.time.Clock(0)), c, name))
+	require.NoError(t, job.Reset(clock.With(testwait.Context(t), f.time.Clock(0)), c, name))
 	a.waitHolding(1)
 	f.advanceMinutes(1)
 	f.expect("a 1")
 }
 
-func testInvalid(t *testing.T, w *suite.World) {
-	c := w.Client(t, recipetest.Options{})
+func testInvalid(t *testing.T, env *suite.Env) {
+	c := env.Client(t, recipetest.Options{})
 	minutely := func(change func(*job.Options)) job.Options {
 		o := job.Options{Every: time.Minute}
 		change(&o)
@@ -138,7 +138,7 @@ func testInvalid(t *testing.T, w *suite.World) {
 	}
 	_, err := job.New(c, name, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	good := job.Options{Every: time.Minute}
 	require.NoError(t, good.Validate())
 	_, err = job.New(c, "", &good)
@@ -158,17 +158,17 @@ func testInvalid(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, j.Run(ctx, noop), recipes.ErrConflict)
 	_, err = j.State(ctx)
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	suite.Queued(t, c, name, 0)
+	suite.WaitForEntries(t, c, name, 0)
 }
 
-func testClosed(t *testing.T, w *suite.World) {
-	c := w.Open(t, recipetest.Options{})
+func testClosed(t *testing.T, env *suite.Env) {
+	c := env.Open(t, recipetest.Options{})
 	j, err := job.New(c, name, &job.Options{Every: time.Hour})
 	require.NoError(t, err)
 	mutex, err := c.Mutex(name, nil)
 	require.NoError(t, err)
 	noop := func(context.Context, *job.Run) error { return nil }
-	require.ErrorIs(t, mutex.Do(testwait.Within(t), func(ctx context.Context, _ *recipes.Hold) error {
+	require.ErrorIs(t, mutex.Do(testwait.Context(t), func(ctx context.Context, _ *recipes.Hold) error {
 		return j.Run(ctx, noop)
 	}), recipes.ErrDeadlock, "Run would wait for its caller's own lock")
 	ended, cancel := context.WithCancelCause(context.Background())
@@ -178,7 +178,7 @@ func testClosed(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, upgrade)
 	require.NotContains(t, err.Error(), "\n")
 	require.NoError(t, c.Close())
-	require.ErrorIs(t, j.Run(testwait.Within(t), noop), recipes.ErrClosed)
-	_, err = j.State(testwait.Within(t))
+	require.ErrorIs(t, j.Run(testwait.Context(t), noop), recipes.ErrClosed)
+	_, err = j.State(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
 }

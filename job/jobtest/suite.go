@@ -17,7 +17,7 @@ func Names() []string { return suite.Names(serialTests(Limits{}), tests) }
 
 func serialTests(limits Limits) []suite.Test {
 	return []suite.Test{
-		{Name: "Cost", Run: func(t *testing.T, w *suite.World) { testCost(t, w, limits) }},
+		{Name: "Cost", Run: func(t *testing.T, w *suite.Env) { testCost(t, w, limits) }},
 	}
 }
 

@@ -17,11 +17,11 @@ import (
 )
 
 // testOncePerTick checks that each tick runs exactly once while processes with skewed clocks start, stop and crash.
-func testOncePerTick(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOncePerTick(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	var procs []*process
 	for i, skew := range []time.Duration{0, 12 * time.Second, -7 * time.Second, 3 * time.Second} {
-		c := w.Client(t, recipetest.Options{Label: string(rune('a' + i))})
+		c := env.Client(t, recipetest.Options{Label: string(rune('a' + i))})
 		p := f.startWith(c, string(rune('a'+i)), skew, job.Options{}, nil)
 		p.waitQueued(i + 1)
 		procs = append(procs, p)
@@ -61,13 +61,13 @@ func testOncePerTick(t *testing.T, w *suite.World) {
 
 // testSkew checks that a process with a slow clock does not repeat a tick that a process with a fast clock has already
 // run, and that setting a clock back repeats no tick.
-func testSkew(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	a := f.startWith(w.Client(t, recipetest.Options{Label: "a"}), "a", 25*time.Second, job.Options{}, nil)
+func testSkew(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	a := f.startWith(env.Client(t, recipetest.Options{Label: "a"}), "a", 25*time.Second, job.Options{}, nil)
 	a.waitHolding(1)
 	f.advanceMinutes(0.2) // 12:00:42
 	f.advanceMinutes(0)
-	b := f.startWith(w.Client(t, recipetest.Options{Label: "b"}), "b", -25*time.Second, job.Options{}, nil)
+	b := f.startWith(env.Client(t, recipetest.Options{Label: "b"}), "b", -25*time.Second, job.Options{}, nil)
 	b.waitQueued(2)
 	f.expect("a 1") // at 12:01:07 on a's clock
 	a.waitEvents(job.Ended, 1)
@@ -87,8 +87,8 @@ func testSkew(t *testing.T, w *suite.World) {
 
 // testClockSetDuringWork sets the clock forward during a run. The jump must not count toward the run's duration, or the
 // next holder would skip ticks.
-func testClockSetDuringWork(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testClockSetDuringWork(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := job.Options{Rotate: true}
 	proceed := make(chan struct{})
 	a := f.start("a", o, func(context.Context, *job.Run) error {
@@ -110,8 +110,8 @@ func testClockSetDuringWork(t *testing.T, w *suite.World) {
 }
 
 // testRotate checks that processes take turns with Options.Rotate.
-func testRotate(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testRotate(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := job.Options{Rotate: true}
 	procs := []*process{f.start("a", o, nil).waitHolding(1)}
 	f.advanceMinutes(1)
@@ -134,8 +134,8 @@ func testRotate(t *testing.T, w *suite.World) {
 }
 
 // testMinHold checks that a process that shuts down right after a run keeps the lock for MinHold.
-func testMinHold(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testMinHold(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := job.Options{MinHold: 40 * time.Second}
 	a := f.start("a", o, nil).waitHolding(1)
 	b := f.start("b", o, nil).waitQueued(2)
@@ -144,7 +144,7 @@ func testMinHold(t *testing.T, w *suite.World) {
 	a.waitEvents(job.Ended, 1)
 	a.cancel()
 	f.time.Advance(39 * time.Second)
-	suite.Entered(t, b.client)
+	suite.FlushRequests(t, b.client)
 	require.Equal(t, "a", b.state().Holder.Owner.Label)
 	f.time.Advance(2 * time.Second)
 	a.stop()
@@ -153,8 +153,8 @@ func testMinHold(t *testing.T, w *suite.World) {
 }
 
 // testMissed checks each policy for ticks that pass while no process is running, and that the job's state persists.
-func testMissed(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testMissed(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
 	f.advanceMinutes(1)
 	f.expect("a 1")
@@ -164,8 +164,8 @@ func testMissed(t *testing.T, w *suite.World) {
 	before := a.state()
 	require.NoError(t, a.client.Close())
 	f.advanceMinutes(5)
-	other := w.Client(t, recipetest.Options{})
-	after, err := job.Inspect(testwait.Within(t), other, name)
+	other := env.Client(t, recipetest.Options{})
+	after, err := job.Inspect(testwait.Context(t), other, name)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
 	require.Equal(t, tick(1), after.Completed)
@@ -191,8 +191,8 @@ func testMissed(t *testing.T, w *suite.World) {
 }
 
 // testLongWork checks that ticks that come due during a run are skipped and reported as an overrun.
-func testLongWork(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testLongWork(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	proceed := make(chan struct{})
 	a := f.start("a", job.Options{}, func(_ context.Context, run *job.Run) error {
 		if run.Tick.Equal(tick(1)) {
@@ -218,8 +218,8 @@ func testLongWork(t *testing.T, w *suite.World) {
 }
 
 // testScheduleChange checks a rolling update to a new schedule.
-func testScheduleChange(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testScheduleChange(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	a := f.start("a", job.Options{Missed: job.RunEach}, nil).waitHolding(1)
 	b := f.start("b", job.Options{Cron: "CRON_TZ=Europe/Berlin */5 * * * *", Missed: job.RunEach}, nil).waitQueued(2)
 	f.advanceMinutes(1)
@@ -239,8 +239,8 @@ func testScheduleChange(t *testing.T, w *suite.World) {
 }
 
 // testAttempts checks how failed runs are recorded and retried.
-func testAttempts(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testAttempts(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	failure := errors.New("no disk\xff")
 	fails := func(context.Context, *job.Run) error { return failure }
 	a := f.start("a", job.Options{}, fails).waitHolding(1)

@@ -97,7 +97,7 @@ type receiver struct {
 
 func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 	r := &receiver{
-		hook: w, console: o.Console, warn: o.Warn, backoff: retry.Backoff{First: minBackoff, Last: maxBackoff},
+		hook: w, console: o.Console, warn: o.Warn, backoff: retry.Backoff{Initial: minBackoff, Max: maxBackoff},
 		client: &http.Client{
 			Timeout: requestTimeout,
 			// Requests are rare, so a firewall or proxy may drop an idle connection before the next one.
@@ -116,7 +116,7 @@ func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 	if r.secret, err = reload.NewPassword(w.SecretFile, o.Secret); err != nil {
 		return nil, fmt.Errorf("webhook: secret-file: %w", err)
 	}
-	if w.SecretFile != "" && r.secret.Now() == "" {
+	if w.SecretFile != "" && r.secret.Current() == "" {
 		return nil, fmt.Errorf("webhook: secret-file: %s is empty", w.SecretFile)
 	}
 	u, err := r.address()
@@ -132,7 +132,7 @@ func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
 
 // address returns the receiver's current URL. The error omits the URL, which may be a secret.
 func (r *receiver) address() (*url.URL, error) {
-	u, err := url.Parse(strings.TrimSpace(r.url.Now()))
+	u, err := url.Parse(strings.TrimSpace(r.url.Current()))
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, errors.New("webhook: the URL must start with http:// or https:// and include a host")
 	}
@@ -164,7 +164,7 @@ func (r *receiver) run(ctx context.Context) {
 		}
 		pause := r.handleFailure(ctx, err)
 		if isPayloadRejected(err) { // one notification may be the cause, so send them one at a time
-			if pause = r.backoff.First; len(batch) == 1 {
+			if pause = r.backoff.Initial; len(batch) == 1 {
 				r.queue.postpone(batch[0])
 			}
 			size = 1
@@ -227,9 +227,9 @@ func (r *receiver) name() string {
 // send delivers a batch in one request.
 func (r *receiver) send(ctx context.Context, batch []*pending) error {
 	switch { // removing a file revokes the receiver; if the file is only being rewritten, the retry succeeds
-	case r.url.Withdrawn():
+	case r.url.IsStale():
 		return errors.New("the url-file is missing or empty")
-	case r.secret.Withdrawn():
+	case r.secret.IsStale():
 		return errors.New("the secret-file is missing or empty")
 	}
 	address, err := r.address()
@@ -250,7 +250,7 @@ func (r *receiver) send(ctx context.Context, batch []*pending) error {
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("User-Agent", "lockctl")
-	if secret := r.secret.Now(); secret != "" {
+	if secret := r.secret.Current(); secret != "" {
 		sign(request.Header, body, secret)
 	}
 	response, err := r.client.Do(request)

@@ -71,7 +71,7 @@ func startSender(t *testing.T, o Options) *Sender {
 	s, err := New(o)
 	require.NoError(t, err)
 	for _, r := range s.receivers {
-		r.backoff.First, r.backoff.Last = time.Millisecond, 2*time.Millisecond
+		r.backoff.Initial, r.backoff.Max = time.Millisecond, 2*time.Millisecond
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -85,7 +85,7 @@ func nextRequest(t *testing.T, got chan request) request {
 	select {
 	case r := <-got:
 		return r
-	case <-testwait.Within(t).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatal("nothing was sent")
 		return request{}
 	}

@@ -14,10 +14,10 @@ import (
 )
 
 // testUpperBound checks the upper bound for every interval while several processes overload the limiter.
-func testUpperBound(t *testing.T, w *suite.World) {
+func testUpperBound(t *testing.T, env *suite.Env) {
 	const burst = 1500
 	rate := ratelimit.PerSecond(3000)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	var limiters []*ratelimit.Limiter
 	for range 4 {
 		limiters = append(limiters, f.join(options(rate, burst)))
@@ -38,10 +38,10 @@ func testUpperBound(t *testing.T, w *suite.World) {
 }
 
 // testHoardThenBurst checks that tokens held during a refill don't let spending exceed the burst.
-func testHoardThenBurst(t *testing.T, w *suite.World) {
+func testHoardThenBurst(t *testing.T, env *suite.Env) {
 	const burst = 400
 	rate := ratelimit.PerSecond(400)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	a, b := f.join(options(rate, burst)), f.join(options(rate, burst))
 	for range 5 {
 		f.spend(a, 1) // lease some tokens and hoard them
@@ -55,10 +55,10 @@ func testHoardThenBurst(t *testing.T, w *suite.World) {
 
 // testCrashLosesTokens checks that no other process spends a crashed process's tokens, and that those tokens don't
 // block the refill forever.
-func testCrashLosesTokens(t *testing.T, w *suite.World) {
+func testCrashLosesTokens(t *testing.T, env *suite.Env) {
 	const burst = 100
 	rate := ratelimit.PerSecond(100)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := options(rate, burst)
 	o.Timeout = 300 * time.Millisecond // keeps Close short for the partitioned process
 	a, link := f.joinWithLink(o)
@@ -73,10 +73,10 @@ func testCrashLosesTokens(t *testing.T, w *suite.World) {
 }
 
 // testPartition checks the upper bound while a partitioned process spends its lease until it expires.
-func testPartition(t *testing.T, w *suite.World) {
+func testPartition(t *testing.T, env *suite.Env) {
 	const burst = 300
 	rate := ratelimit.PerSecond(300)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := options(rate, burst)
 	o.Timeout = 100 * time.Millisecond
 	a, link := f.joinWithLink(o)
@@ -96,30 +96,30 @@ func testPartition(t *testing.T, w *suite.World) {
 	require.Greater(t, f.total(), int64(burst))
 }
 
-func testCloseReturnsTokens(t *testing.T, w *suite.World) {
+func testCloseReturnsTokens(t *testing.T, env *suite.Env) {
 	const burst = 90
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	a, b := f.join(options(noRefill, burst)), f.join(options(noRefill, burst))
 	n := f.spend(a, 7)
 	require.EqualValues(t, 7, n)
 	f.close(a)
 	f.drain(b, burst-7)
 	f.requireRefused(b)
-	s := f.inspect(w.Client(t, recipetest.Options{}))
+	s := f.inspect(env.Client(t, recipetest.Options{}))
 	require.Zero(t, s.Level)
 	require.EqualValues(t, burst, f.total())
 	f.close(b)
-	s = f.inspect(w.Client(t, recipetest.Options{}))
+	s = f.inspect(env.Client(t, recipetest.Options{}))
 	require.Empty(t, s.Processes)
 	require.EqualValues(t, burst, s.Admitted)
 }
 
-func testIdleReturnsTokens(t *testing.T, w *suite.World) {
+func testIdleReturnsTokens(t *testing.T, env *suite.Env) {
 	const burst = 90
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	a := f.join(options(noRefill, burst))
 	f.spend(a, 1)
-	client := w.Client(t, recipetest.Options{})
+	client := env.Client(t, recipetest.Options{})
 	testwait.Eventually(t, "the unspent tokens to be returned", func() bool {
 		s := f.inspect(client)
 		return len(s.Processes) == 0 && s.Level == burst-1
@@ -129,9 +129,9 @@ func testIdleReturnsTokens(t *testing.T, w *suite.World) {
 }
 
 // testAllTokensAreUsed checks that processes sharing a bucket without refill spend each token exactly once.
-func testAllTokensAreUsed(t *testing.T, w *suite.World) {
+func testAllTokensAreUsed(t *testing.T, env *suite.Env) {
 	const burst = 500
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	var limiters []*ratelimit.Limiter
 	for range 4 {
 		limiters = append(limiters, f.join(options(noRefill, burst)))
@@ -146,27 +146,27 @@ func testAllTokensAreUsed(t *testing.T, w *suite.World) {
 }
 
 // testExactCount checks that Exact mode admits exactly the burst.
-func testExactCount(t *testing.T, w *suite.World) {
+func testExactCount(t *testing.T, env *suite.Env) {
 	const burst = 60
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := options(noRefill, burst)
 	o.Config.Mode = ratelimit.Exact
 	var limiters []*ratelimit.Limiter
 	for range 4 {
-		limiters = append(limiters, f.join(o), f.joinWithClient(w.Client(t, recipetest.Options{}), o))
+		limiters = append(limiters, f.join(o), f.joinWithClient(env.Client(t, recipetest.Options{}), o))
 	}
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, burst) })
 	require.EqualValues(t, burst, f.total())
-	s := f.inspect(w.Client(t, recipetest.Options{}))
+	s := f.inspect(env.Client(t, recipetest.Options{}))
 	require.EqualValues(t, burst, s.Admitted)
 	require.Zero(t, s.Out())
 }
 
-func testWindow(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testWindow(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := &ratelimit.Options{
 		Config:  ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Hour}, Policy: ratelimit.Window},
-		Timeout: testwait.Patience,
+		Timeout: testwait.Timeout,
 	}
 	a, b := f.join(o), f.join(o)
 	concurrently([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) { f.spend(l, 30) })
@@ -176,8 +176,8 @@ func testWindow(t *testing.T, w *suite.World) {
 	require.False(t, d.OK)
 	require.EqualValues(t, 17, d.Limit)
 
-	short := f.join(&ratelimit.Options{Timeout: testwait.Patience})
-	_, err := ratelimit.Set(context.Background(), w.Client(t, recipetest.Options{}), name,
+	short := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
+	_, err := ratelimit.Set(context.Background(), env.Client(t, recipetest.Options{}), name,
 		ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Second}, Policy: ratelimit.Window})
 	require.NoError(t, err)
 	f.ledger = nil
@@ -197,8 +197,8 @@ func testWindow(t *testing.T, w *suite.World) {
 }
 
 // testQuietIsNotStarved checks that a process with low demand gets its tokens while others overload the limiter.
-func testQuietIsNotStarved(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testQuietIsNotStarved(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	rate := ratelimit.PerSecond(300)
 	ctx, stop := context.WithCancel(context.Background())
 	var greedy []*ratelimit.Limiter
@@ -222,7 +222,7 @@ func testQuietIsNotStarved(t *testing.T, w *suite.World) {
 	testwait.Eventually(t, "the bucket to be empty", func() bool { return f.total() > 300 })
 	quiet := f.join(options(rate, 300))
 	for range 5 {
-		_, err := quiet.Wait(testwait.Within(t), "")
+		_, err := quiet.Wait(testwait.Context(t), "")
 		require.NoError(t, err)
 	}
 }

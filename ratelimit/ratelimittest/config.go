@@ -20,15 +20,15 @@ import (
 
 func set(t testing.TB, client *recipes.Client, name string, config ratelimit.Config) {
 	t.Helper()
-	_, err := ratelimit.Set(testwait.Within(t), client, name, config)
+	_, err := ratelimit.Set(testwait.Context(t), client, name, config)
 	require.NoError(t, err)
 }
 
 // testRateChanges lowers and raises the limit under load. Processes must apply the new limit, and must not spend the
 // tokens that they leased under the old one.
-func testRateChanges(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
+func testRateChanges(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
 	a, b := f.join(options(ratelimit.PerSecond(100_000), 100_000)), f.join(options(ratelimit.PerSecond(100_000), 100_000))
 	both := []*ratelimit.Limiter{a, b}
 	use := func(d time.Duration) {
@@ -65,10 +65,10 @@ func testRateChanges(t *testing.T, w *suite.World) {
 }
 
 // testModeChanges switches from Leased to Exact mode and back.
-func testModeChanges(t *testing.T, w *suite.World) {
+func testModeChanges(t *testing.T, env *suite.Env) {
 	const burst = 200
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
 	a, b := f.join(options(noRefill, burst)), f.join(options(noRefill, burst))
 	f.spend(a, 10)
 	f.spend(b, 10)
@@ -92,8 +92,8 @@ func testModeChanges(t *testing.T, w *suite.World) {
 }
 
 // testStoredConfigWins checks that the stored configuration overrides Options.Config, and that OnChange reports it.
-func testStoredConfigWins(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testStoredConfigWins(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	a := f.join(options(noRefill, 5))
 	require.True(t, f.allow(a, 1).OK)
 	o := options(ratelimit.PerSecond(1000), 1000)
@@ -111,7 +111,7 @@ func testStoredConfigWins(t *testing.T, w *suite.World) {
 	d := f.allow(b, 1)
 	require.EqualValues(t, 5, d.Limit)
 	require.Equal(t, noRefill, d.Rate)
-	set(t, w.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: noRefill, Burst: 7})
+	set(t, env.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: noRefill, Burst: 7})
 	testwait.Eventually(t, "OnChange to be called", func() bool {
 		f.allow(b, 1)
 		mu.Lock()
@@ -126,18 +126,18 @@ func testStoredConfigWins(t *testing.T, w *suite.World) {
 	keysOnly := options(noRefill, 9)
 	keyChanges := make(chan string, 2)
 	keysOnly.OnChange = func(key string, config ratelimit.Config) { keyChanges <- fmt.Sprint(key, config.Burst) }
-	_, err := f.join(keysOnly).Allow(testwait.Within(t), "ann")
+	_, err := f.join(keysOnly).Allow(testwait.Context(t), "ann")
 	require.NoError(t, err)
 	require.Equal(t, "7", <-keyChanges)
 	require.Equal(t, "ann7", <-keyChanges)
 }
 
 // testKeys checks that each key has its own budget and inherits the limiter's configuration.
-func testKeys(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
+func testKeys(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
 	l := f.join(options(noRefill, 3))
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	keys := []string{"ann", "bob/x", "ünï", "\x00\x1f", strings.Repeat("long", 200), "\xff"}
 	for _, key := range keys {
 		for i := range 4 {
@@ -160,13 +160,13 @@ func testKeys(t *testing.T, w *suite.World) {
 
 // testKeysAreEvicted uses more than MaxKeys keys. Evicted keys must return their tokens, and a key whose budget is full
 // again must be deleted.
-func testKeysAreEvicted(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
+func testKeysAreEvicted(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
 	o := options(ratelimit.PerSecond(1000), 30)
 	o.MaxKeys = 4
 	l := f.join(o)
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	for i := range 12 {
 		d, err := l.Allow(ctx, fmt.Sprint(i))
 		require.NoError(t, err)
@@ -194,11 +194,11 @@ func testKeysAreEvicted(t *testing.T, w *suite.World) {
 
 // testPruneKeys checks that Prune removes a crashed process's keys once they have refilled, and leaves explicitly
 // configured keys and other limiters alone.
-func testPruneKeys(t *testing.T, w *suite.World) {
+func testPruneKeys(t *testing.T, env *suite.Env) {
 	config := ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 30}
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
-	ctx := testwait.Within(t)
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
+	ctx := testwait.Context(t)
 	prune := func(unused time.Duration) int {
 		n, err := ratelimit.Prune(ctx, client, name, unused)
 		require.NoError(t, err)
@@ -214,7 +214,7 @@ func testPruneKeys(t *testing.T, w *suite.World) {
 	}
 	require.Zero(t, prune(0), "there are no keys yet")
 
-	crashing := w.Open(t, recipetest.Options{})
+	crashing := env.Open(t, recipetest.Options{})
 	crashed := f.joinWithClient(crashing, options(config.Rate, config.Burst))
 	for i := range 40 {
 		d, err := crashed.AllowN(ctx, fmt.Sprint(i), config.Burst)
@@ -239,12 +239,12 @@ func testPruneKeys(t *testing.T, w *suite.World) {
 }
 
 // testKeysInUseStay checks that a key with a pending reservation is not evicted.
-func testKeysInUseStay(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testKeysInUseStay(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(20), 10)
 	o.MaxKeys = 2
 	l := f.join(o)
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	_, err := l.WaitN(ctx, "ann", 10)
 	require.NoError(t, err)
 	r, err := l.ReserveN(ctx, "ann", 10)
@@ -267,13 +267,13 @@ func testKeysInUseStay(t *testing.T, w *suite.World) {
 }
 
 // testKeyOverride checks that a key's own configuration overrides its limiter's until it is removed.
-func testKeyOverride(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
+func testKeyOverride(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
 	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 2})
 	set(t, client, name+"/vip", ratelimit.Config{Rate: noRefill, Burst: 40})
-	l := f.join(&ratelimit.Options{Timeout: testwait.Patience})
-	ctx := testwait.Within(t)
+	l := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
+	ctx := testwait.Context(t)
 	for key, want := range map[string]int64{"vip": 40, "ann": 2} {
 		d, err := l.Allow(ctx, key)
 		require.NoError(t, err)
@@ -287,13 +287,13 @@ func testKeyOverride(t *testing.T, w *suite.World) {
 	})
 }
 
-func testTake(t *testing.T, w *suite.World) {
-	client := w.Client(t, recipetest.Options{})
-	ctx := testwait.Within(t)
+func testTake(t *testing.T, env *suite.Env) {
+	client := env.Client(t, recipetest.Options{})
+	ctx := testwait.Context(t)
 	_, err := ratelimit.Take(ctx, client, name, "", 1, nil)
 	require.ErrorIs(t, err, ratelimit.ErrUnset)
 	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 10})
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	l := f.join(options(noRefill, 10))
 	f.spend(l, 1) // Close must return anything else that this leases
 	f.close(l)
@@ -325,14 +325,14 @@ func testTake(t *testing.T, w *suite.World) {
 	require.Zero(t, d.Remaining)
 }
 
-func testInspect(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
-	ctx := testwait.Within(t)
+func testInspect(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
+	ctx := testwait.Context(t)
 	s, err := ratelimit.Inspect(ctx, client, name)
 	require.NoError(t, err)
 	require.False(t, s.Set)
-	l := f.joinWithClient(w.Client(t, recipetest.Options{Label: "first"}), options(ratelimit.PerSecond(100), 100))
+	l := f.joinWithClient(env.Client(t, recipetest.Options{Label: "first"}), options(ratelimit.PerSecond(100), 100))
 	testwait.Eventually(t, "a process with tokens", func() bool {
 		f.spend(l, 1)
 		s = f.inspect(client)
@@ -353,11 +353,11 @@ func testInspect(t *testing.T, w *suite.World) {
 	require.NoError(t, ratelimit.Remove(ctx, client, name))
 }
 
-func testConcurrency(t *testing.T, w *suite.World) {
-	ctx := testwait.Within(t)
-	a, err := ratelimit.NewConcurrency(w.Client(t, recipetest.Options{}), name, 2)
+func testConcurrency(t *testing.T, env *suite.Env) {
+	ctx := testwait.Context(t)
+	a, err := ratelimit.NewConcurrency(env.Client(t, recipetest.Options{}), name, 2)
 	require.NoError(t, err)
-	b, err := ratelimit.NewConcurrency(w.Client(t, recipetest.Options{}), name, 2)
+	b, err := ratelimit.NewConcurrency(env.Client(t, recipetest.Options{}), name, 2)
 	require.NoError(t, err)
 	first, err := a.Acquire(ctx, "ann")
 	require.NoError(t, err)
@@ -376,15 +376,15 @@ func testConcurrency(t *testing.T, w *suite.World) {
 	for _, hold := range []*recipes.Hold{second, other, third} {
 		require.NoError(t, hold.Unlock(ctx))
 	}
-	_, err = ratelimit.NewConcurrency(w.Client(t, recipetest.Options{}), name, -1)
+	_, err = ratelimit.NewConcurrency(env.Client(t, recipetest.Options{}), name, -1)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-func testUnset(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
-	client := w.Client(t, recipetest.Options{})
-	l := f.join(&ratelimit.Options{Timeout: testwait.Patience, OnUnavailable: ratelimit.FailOpen})
-	ctx := testwait.Within(t)
+func testUnset(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	client := env.Client(t, recipetest.Options{})
+	l := f.join(&ratelimit.Options{Timeout: testwait.Timeout, OnUnavailable: ratelimit.FailOpen})
+	ctx := testwait.Context(t)
 	for _, key := range []string{"", "ann"} {
 		for range 3 {
 			_, err := l.Allow(ctx, key)
@@ -404,13 +404,13 @@ func testUnset(t *testing.T, w *suite.World) {
 
 // testForeignValue stores something other than a limiter in a limiter's register. Calls must fail for as long as the
 // value is there, rather than treat it as an outage.
-func testForeignValue(t *testing.T, w *suite.World) {
-	client := w.Client(t, recipetest.Options{})
+func testForeignValue(t *testing.T, env *suite.Env) {
+	client := env.Client(t, recipetest.Options{})
 	for i, value := range []any{"text", map[string]any{"rate": map[string]any{"tokens": 0, "per": 0}}} {
 		other := fmt.Sprint("foreign-", i)
 		r, err := recipes.NewRegisterIn[any](client, "rate", other)
 		require.NoError(t, err)
-		_, err = r.CompareAndSwap(testwait.Within(t), 0, value)
+		_, err = r.CompareAndSwap(testwait.Context(t), 0, value)
 		require.NoError(t, err)
 		o := options(noRefill, 5)
 		o.OnUnavailable = ratelimit.FailOpen
@@ -418,39 +418,39 @@ func testForeignValue(t *testing.T, w *suite.World) {
 		require.NoError(t, err)
 		for range 3 {
 			for _, key := range []string{"", "ann"} {
-				_, err = l.Allow(testwait.Within(t), key)
+				_, err = l.Allow(testwait.Context(t), key)
 				require.ErrorIs(t, err, recipes.ErrConflict)
-				_, err = l.Wait(testwait.Within(t), key)
+				_, err = l.Wait(testwait.Context(t), key)
 				require.ErrorIs(t, err, recipes.ErrConflict)
 			}
 		}
-		require.NoError(t, l.Close(testwait.Within(t)))
+		require.NoError(t, l.Close(testwait.Context(t)))
 	}
-	l := newFleet(t, w).join(options(noRefill, 5))
-	_, err := l.WaitN(testwait.Within(t), "", 5)
+	l := newFleet(t, env).join(options(noRefill, 5))
+	_, err := l.WaitN(testwait.Context(t), "", 5)
 	require.NoError(t, err)
-	waiter, err := l.Reserve(testwait.Within(t), "")
+	waiter, err := l.Reserve(testwait.Context(t), "")
 	require.NoError(t, err)
 	r, err := recipes.NewRegisterIn[any](client, "rate", name)
 	require.NoError(t, err)
-	_, err = r.Update(testwait.Within(t), func(any) (any, error) { return "text", nil })
+	_, err = r.Update(testwait.Context(t), func(any) (any, error) { return "text", nil })
 	require.NoError(t, err)
-	_, err = waiter.Wait(testwait.Within(t))
+	_, err = waiter.Wait(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	_, err = l.Allow(testwait.Within(t), "")
+	_, err = l.Allow(testwait.Context(t), "")
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	require.ErrorIs(t, ratelimit.Remove(testwait.Within(t), client, name), recipes.ErrConflict)
-	snap, err := r.Snapshot(testwait.Within(t))
+	require.ErrorIs(t, ratelimit.Remove(testwait.Context(t), client, name), recipes.ErrConflict)
+	snap, err := r.Snapshot(testwait.Context(t))
 	require.NoError(t, err)
-	require.NoError(t, snap.Delete(testwait.Within(t)))
+	require.NoError(t, snap.Delete(testwait.Context(t)))
 	testwait.Eventually(t, "the limiter to be recreated", func() bool {
-		d, err := l.Allow(testwait.Within(t), "")
+		d, err := l.Allow(testwait.Context(t), "")
 		return err == nil && d.OK
 	})
 }
 
-func testInvalid(t *testing.T, w *suite.World) {
-	client := w.Client(t, recipetest.Options{})
+func testInvalid(t *testing.T, env *suite.Env) {
+	client := env.Client(t, recipetest.Options{})
 	ctx := context.Background()
 	for field, o := range map[string]*ratelimit.Options{
 		"Config.Rate":           {Config: ratelimit.Config{Burst: 1}},
@@ -468,7 +468,7 @@ func testInvalid(t *testing.T, w *suite.World) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = ratelimit.Set(ctx, client, name, ratelimit.Config{})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	l := newFleet(t, w).join(options(noRefill, 5))
+	l := newFleet(t, env).join(options(noRefill, 5))
 	for _, n := range []int64{0, -1} {
 		_, err = l.AllowN(ctx, "", n)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -479,48 +479,48 @@ func testInvalid(t *testing.T, w *suite.World) {
 	window := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 3, Per: time.Hour}, Policy: ratelimit.Window}
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		window.Mode = mode
-		l, err := ratelimit.New(client, fmt.Sprint(name, "-", mode), &ratelimit.Options{Config: window, Timeout: testwait.Patience})
+		l, err := ratelimit.New(client, fmt.Sprint(name, "-", mode), &ratelimit.Options{Config: window, Timeout: testwait.Timeout})
 		require.NoError(t, err)
 		requireTooMany(t, l, 4)
-		require.NoError(t, l.Close(testwait.Within(t)))
+		require.NoError(t, l.Close(testwait.Context(t)))
 	}
 }
 
 // requireTooMany checks that WaitN and AllowN reject n tokens as exceeding the capacity, and that n-1 are admitted.
 func requireTooMany(t *testing.T, l *ratelimit.Limiter, n int64) {
-	_, err := l.WaitN(testwait.Within(t), "", n)
+	_, err := l.WaitN(testwait.Context(t), "", n)
 	require.ErrorIs(t, err, ratelimit.ErrTooMany)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	var invalid *recipes.InvalidError
 	require.ErrorAs(t, err, &invalid)
 	require.Equal(t, "n", invalid.Field)
-	d, err := l.AllowN(testwait.Within(t), "", n)
+	d, err := l.AllowN(testwait.Context(t), "", n)
 	require.NoError(t, err)
 	require.Equal(t, ratelimit.Never, d.RetryAfter)
 	require.ErrorIs(t, d.Err(), ratelimit.ErrTooMany)
-	d, err = l.AllowN(testwait.Within(t), "", n-1)
+	d, err = l.AllowN(testwait.Context(t), "", n-1)
 	require.NoError(t, err)
 	require.NoError(t, d.Err())
 }
 
-func testClosed(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testClosed(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	l := f.join(options(noRefill, 5))
 	f.drain(l, 5)
 	done := make(chan error, 1)
-	r, err := l.ReserveN(testwait.Within(t), "", 2)
+	r, err := l.ReserveN(testwait.Context(t), "", 2)
 	require.NoError(t, err)
 	go func() {
-		_, err := r.Wait(testwait.Within(t))
+		_, err := r.Wait(testwait.Context(t))
 		done <- err
 	}()
 	f.close(l)
 	f.close(l)
 	require.ErrorIs(t, <-done, recipes.ErrClosed)
 	for _, key := range []string{"", "ann"} {
-		_, err = l.Allow(testwait.Within(t), key)
+		_, err = l.Allow(testwait.Context(t), key)
 		require.ErrorIs(t, err, recipes.ErrClosed)
-		_, err = l.Wait(testwait.Within(t), key)
+		_, err = l.Wait(testwait.Context(t), key)
 		require.ErrorIs(t, err, recipes.ErrClosed)
 	}
 }

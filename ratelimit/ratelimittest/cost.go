@@ -14,19 +14,19 @@ import (
 
 // testCostLeased checks that the number of commits under load depends on the number of processes and periods, and not
 // on the rate.
-func testCostLeased(t *testing.T, w *suite.World) {
+func testCostLeased(t *testing.T, env *suite.Env) {
 	const processes = 4
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := &ratelimit.Options{
 		Config:  ratelimit.Config{Rate: ratelimit.PerSecond(1_000_000), Burst: 1_500_000, Slack: 1_500_000, Period: 500 * time.Millisecond},
-		Timeout: testwait.Patience,
+		Timeout: testwait.Timeout,
 	}
 	var limiters []*ratelimit.Limiter
 	for range processes {
 		limiters = append(limiters, f.join(o))
 	}
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, 10_000) }) // warm up
-	start, spent, before := time.Now(), f.total(), w.Server.Cost(t)
+	start, spent, before := time.Now(), f.total(), env.Server.Cost(t)
 	until := start.Add(3 * time.Second)
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) {
 		for time.Now().Before(until) {
@@ -34,7 +34,7 @@ func testCostLeased(t *testing.T, w *suite.World) {
 			time.Sleep(time.Millisecond) // simulate work
 		}
 	})
-	cost := w.Server.Cost(t).Sub(before)
+	cost := env.Server.Cost(t).Sub(before)
 	periods := float64(time.Since(start)) / float64(o.Config.Period)
 	t.Logf("%d tokens in %.1f periods of %d processes: %+v", f.total()-spent, periods, processes, cost)
 	require.LessOrEqual(t, float64(cost.Commits), 2*processes*(periods+1), "commits")
@@ -42,24 +42,24 @@ func testCostLeased(t *testing.T, w *suite.World) {
 }
 
 // testCostExact checks that Exact mode costs one commit per admitted request and none per refusal.
-func testCostExact(t *testing.T, w *suite.World) {
+func testCostExact(t *testing.T, env *suite.Env) {
 	const burst = 20
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := options(noRefill, burst)
 	o.Config.Mode = ratelimit.Exact
 	l := f.join(o)
-	client := w.Client(t, recipetest.Options{})
+	client := env.Client(t, recipetest.Options{})
 	f.spend(l, 5)
-	before := w.Server.Cost(t)
+	before := env.Server.Cost(t)
 	n := f.spend(l, 10)
-	cost := w.Server.Cost(t).Sub(before)
+	cost := env.Server.Cost(t).Sub(before)
 	require.EqualValues(t, 10, n)
 	require.Equal(t, 10, cost.Commits)
 	f.drain(l, burst-15)
-	before = w.Server.Cost(t)
+	before = env.Server.Cost(t)
 	for range 10 {
 		f.requireRefused(l)
 	}
-	require.Zero(t, w.Server.Cost(t).Sub(before).Commits, "a refusal writes nothing")
+	require.Zero(t, env.Server.Cost(t).Sub(before).Commits, "a refusal writes nothing")
 	require.EqualValues(t, burst, f.inspect(client).Admitted)
 }

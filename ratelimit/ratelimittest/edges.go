@@ -18,29 +18,29 @@ import (
 )
 
 // testConcurrentClose checks that all calls to Close return the same error when tokens can't be returned.
-func testConcurrentClose(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testConcurrentClose(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := options(noRefill, 5)
 	o.Timeout = 500 * time.Millisecond
 	l, link := f.joinWithLink(o)
-	r, err := l.Reserve(testwait.Within(t), "")
+	r, err := l.Reserve(testwait.Context(t), "")
 	require.NoError(t, err)
 	testwait.Await(t, r.Ready(), "the reservation to be ready")
 	link.StallBoth()
 	errs := make(chan error)
 	for range 2 {
-		go func() { errs <- l.Close(testwait.Within(t)) }()
+		go func() { errs <- l.Close(testwait.Context(t)) }()
 	}
 	first, second := <-errs, <-errs
 	require.ErrorIs(t, first, recipes.ErrUnavailable)
 	require.Equal(t, first, second)
-	require.Equal(t, first, l.Close(testwait.Within(t)))
+	require.Equal(t, first, l.Close(testwait.Context(t)))
 }
 
 // testConcurrencyChanges checks that a change to a key's stored limit overrides the limit passed to NewConcurrency.
-func testConcurrencyChanges(t *testing.T, w *suite.World) {
-	ctx := testwait.Within(t)
-	client := w.Client(t, recipetest.Options{})
+func testConcurrencyChanges(t *testing.T, env *suite.Env) {
+	ctx := testwait.Context(t)
+	client := env.Client(t, recipetest.Options{})
 	two, err := ratelimit.NewConcurrency(client, name, 2)
 	require.NoError(t, err)
 	stored, err := ratelimit.NewConcurrency(client, name, 0)
@@ -75,19 +75,19 @@ func testConcurrencyChanges(t *testing.T, w *suite.World) {
 }
 
 // testOnChangeUsesTheLimiter checks that OnChange can call the limiter without deadlocking.
-func testOnChangeUsesTheLimiter(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOnChangeUsesTheLimiter(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	f.allow(f.join(options(noRefill, 5)), 1)
 	var l *ratelimit.Limiter
 	done := make(chan struct{})
 	o := options(noRefill, 9)
 	o.OnChange = func(string, ratelimit.Config) {
 		defer close(done)
-		r, err := l.Reserve(testwait.Within(t), "")
+		r, err := l.Reserve(testwait.Context(t), "")
 		if assert.NoError(t, err) {
 			r.Cancel()
 		}
-		_, err = l.AllowN(testwait.Within(t), "", 5) // needs a round
+		_, err = l.AllowN(testwait.Context(t), "", 5) // needs a round
 		assert.NoError(t, err)
 	}
 	l = f.join(o)
@@ -96,10 +96,10 @@ func testOnChangeUsesTheLimiter(t *testing.T, w *suite.World) {
 }
 
 // testLongNames checks that the longest valid name works with keys of any length, and that a longer name is rejected.
-func testLongNames(t *testing.T, w *suite.World) {
+func testLongNames(t *testing.T, env *suite.Env) {
 	const longest = 440
-	ctx := testwait.Within(t)
-	client := w.Client(t, recipetest.Options{})
+	ctx := testwait.Context(t)
+	client := env.Client(t, recipetest.Options{})
 	long := strings.Repeat("n", longest)
 	l, err := ratelimit.New(client, long, options(noRefill, 5))
 	require.NoError(t, err)
@@ -128,9 +128,9 @@ func testLongNames(t *testing.T, w *suite.World) {
 }
 
 // testLongDurations checks that refill times beyond the range of time.Duration don't overflow.
-func testLongDurations(t *testing.T, w *suite.World) {
+func testLongDurations(t *testing.T, env *suite.Env) {
 	const century = 100 * 365 * 24 * time.Hour
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	l := f.join(options(noRefill, 1_000_000))
 	d := f.allow(l, 200_000)
 	require.True(t, d.OK)

@@ -14,14 +14,14 @@ import (
 )
 
 // testColdStart checks that a new process sees the tokens that accrued while no process was running.
-func testColdStart(t *testing.T, w *suite.World) {
-	client := w.Client(t, recipetest.Options{})
+func testColdStart(t *testing.T, env *suite.Env) {
+	client := env.Client(t, recipetest.Options{})
 	_, err := ratelimit.Set(context.Background(), client, name, ratelimit.Config{Rate: ratelimit.PerSecond(4), Burst: 1})
 	require.NoError(t, err)
 	taken := 0
 	start := time.Now()
 	testwait.Eventually(t, "tokens to accrue between calls to Take", func() bool {
-		d, err := ratelimit.Take(testwait.Within(t), client, name, "", 1, nil)
+		d, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, nil)
 		require.NoError(t, err)
 		if d.OK {
 			taken++
@@ -31,24 +31,24 @@ func testColdStart(t *testing.T, w *suite.World) {
 	require.LessOrEqual(t, float64(taken), 1+4*time.Since(start).Seconds())
 
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 50})
-	f := newFleet(t, w)
-	first := f.join(&ratelimit.Options{Timeout: testwait.Patience})
+	f := newFleet(t, env)
+	first := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
 	for until := time.Now().Add(time.Second); time.Now().Before(until); {
 		f.spend(first, 100) // drain the bucket
 	}
 	f.close(first)
 	time.Sleep(700 * time.Millisecond) // no process is running
-	second := f.join(&ratelimit.Options{Timeout: testwait.Patience})
+	second := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
 	require.True(t, f.allow(second, 20).OK, "the bucket should refill while no process is running")
 	require.LessOrEqual(t, f.overshoot(50, ratelimit.PerSecond(100)), 0.0)
 	f.close(second)
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(4), Burst: 1})
 	for range 2 {
-		if _, err := ratelimit.Take(testwait.Within(t), client, name, "", 1, nil); err != nil {
+		if _, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	d, err := ratelimit.Take(testwait.Within(t), client, name, "", 1, &ratelimit.Options{Strict: true})
+	d, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, &ratelimit.Options{Strict: true})
 	require.NoError(t, err)
 	require.False(t, d.OK, "a strict process should count only the time that it has observed")
 }
@@ -88,8 +88,8 @@ func outageOptions(policy ratelimit.Unavailable) *ratelimit.Options {
 	return o
 }
 
-func testOutageClosed(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOutageClosed(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.FailClosed))
 	startOutage(t, f, l, link)
 	for range 50 {
@@ -101,23 +101,23 @@ func testOutageClosed(t *testing.T, w *suite.World) {
 	require.LessOrEqual(t, f.overshoot(20, ratelimit.PerSecond(200)), 0.0)
 }
 
-func testOutageOpen(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOutageOpen(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.FailOpen))
 	startOutage(t, f, l, link)
 	for range 50 {
 		require.True(t, f.allow(l, 1).OK)
 	}
 	endOutage(t, f, l, link)
-	client := w.Client(t, recipetest.Options{})
+	client := env.Client(t, recipetest.Options{})
 	testwait.Eventually(t, "degraded admissions to be reported", func() bool {
 		f.allow(l, 1)
 		return f.inspect(client).Admitted >= 250
 	})
 }
 
-func testOutageDecay(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOutageDecay(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.Decay))
 	startOutage(t, f, l, link)
 	start, before := time.Now(), f.total()
@@ -144,13 +144,13 @@ func testOutageDecay(t *testing.T, w *suite.World) {
 }
 
 // testLostReplies drops the replies to writes. No token may be spent twice, and in Leased mode none may be lost.
-func testLostReplies(t *testing.T, w *suite.World) {
+func testLostReplies(t *testing.T, env *suite.Env) {
 	const burst = 300
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		t.Run(string(mode), func(t *testing.T) {
-			w := *w
-			w.Root += string(mode)
-			f := newFleet(t, &w)
+			env := *env
+			env.Root += string(mode)
+			f := newFleet(t, &env)
 			o := options(noRefill, burst)
 			o.Config.Mode = mode
 			l, link := f.joinWithLink(o)
@@ -160,7 +160,7 @@ func testLostReplies(t *testing.T, w *suite.World) {
 				if i%3 == 2 {
 					link.Cut()
 				}
-				_, err := l.WaitN(testwait.Within(t), "", 10)
+				_, err := l.WaitN(testwait.Context(t), "", 10)
 				require.NoError(t, err)
 				f.record(time.Since(f.start), 10)
 				f.spend(l, 5)
@@ -178,10 +178,10 @@ func testLostReplies(t *testing.T, w *suite.World) {
 }
 
 // testRestart checks the upper bound across a restart of the store.
-func testRestart(t *testing.T, w *suite.World) {
+func testRestart(t *testing.T, env *suite.Env) {
 	const burst = 400
 	rate := ratelimit.PerSecond(400)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	a, b := f.join(options(rate, burst)), f.join(options(rate, burst))
 	stop := make(chan struct{})
 	done := make(chan struct{})
@@ -199,7 +199,7 @@ func testRestart(t *testing.T, w *suite.World) {
 		})
 	}()
 	testwait.Eventually(t, "tokens to be spent", func() bool { return f.total() > burst })
-	w.Server.Restart(t)
+	env.Server.Restart(t)
 	before := f.total()
 	testwait.Eventually(t, "tokens to be spent after the restart", func() bool { return f.total() > before+burst })
 	close(stop)

@@ -25,8 +25,8 @@ const name = "api"
 
 // A fleet is a set of processes that share one limiter, with a ledger of the tokens that they spend.
 type fleet struct {
-	t testing.TB
-	w *suite.World
+	t   testing.TB
+	env *suite.Env
 
 	mu     sync.Mutex
 	start  time.Time
@@ -39,31 +39,31 @@ type spending struct {
 	n        int64
 }
 
-func newFleet(t testing.TB, w *suite.World) *fleet { return &fleet{t: t, w: w, start: time.Now()} }
+func newFleet(t testing.TB, env *suite.Env) *fleet { return &fleet{t: t, env: env, start: time.Now()} }
 
 func options(rate ratelimit.Rate, burst int64) *ratelimit.Options {
-	return &ratelimit.Options{Config: ratelimit.Config{Rate: rate, Burst: burst}, Timeout: testwait.Patience}
+	return &ratelimit.Options{Config: ratelimit.Config{Rate: rate, Burst: burst}, Timeout: testwait.Timeout}
 }
 
 // join returns a limiter with its own client. Both are closed when the test ends.
 func (f *fleet) join(o *ratelimit.Options) *ratelimit.Limiter {
 	f.t.Helper()
-	return f.joinWithClient(f.w.Client(f.t, recipetest.Options{}), o)
+	return f.joinWithClient(f.env.Client(f.t, recipetest.Options{}), o)
 }
 
 func (f *fleet) joinWithClient(client *recipes.Client, o *ratelimit.Options) *ratelimit.Limiter {
 	f.t.Helper()
 	l, err := ratelimit.New(client, name, o)
 	require.NoError(f.t, err)
-	f.t.Cleanup(func() { _ = l.Close(testwait.Within(f.t)) })
+	f.t.Cleanup(func() { _ = l.Close(testwait.Context(f.t)) })
 	return l
 }
 
 // joinWithLink is like join, but also returns a link for injecting faults.
 func (f *fleet) joinWithLink(o *ratelimit.Options) (*ratelimit.Limiter, recipetest.Link) {
 	f.t.Helper()
-	link := f.w.Server.Link(f.t)
-	client := f.w.Client(f.t, recipetest.Options{Link: link, TTL: suite.CalmTTL})
+	link := f.env.Server.Link(f.t)
+	client := f.env.Client(f.t, recipetest.Options{Link: link, TTL: suite.LongTTL})
 	return f.joinWithClient(client, o), link
 }
 
@@ -72,7 +72,7 @@ func (f *fleet) spend(l *ratelimit.Limiter, limit int64) (n int64) {
 	f.t.Helper()
 	from := time.Since(f.start)
 	for n < limit {
-		d, err := l.Allow(testwait.Within(f.t), "")
+		d, err := l.Allow(testwait.Context(f.t), "")
 		if !assert.NoError(f.t, err) || !d.OK {
 			break
 		}
@@ -88,7 +88,7 @@ func (f *fleet) until(d time.Duration, tokens int64) func() bool {
 	start := time.Now()
 	return func() bool {
 		elapsed := time.Since(start)
-		return elapsed < d || f.total() <= tokens && elapsed < testwait.Patience
+		return elapsed < d || f.total() <= tokens && elapsed < testwait.Timeout
 	}
 }
 
@@ -122,7 +122,7 @@ func (f *fleet) requireRefused(l *ratelimit.Limiter) {
 func (f *fleet) allow(l *ratelimit.Limiter, n int64) ratelimit.Decision {
 	f.t.Helper()
 	from := time.Since(f.start)
-	d, err := l.AllowN(testwait.Within(f.t), "", n)
+	d, err := l.AllowN(testwait.Context(f.t), "", n)
 	require.NoError(f.t, err)
 	if d.OK {
 		f.record(from, n)
@@ -173,7 +173,7 @@ func concurrently(limiters []*ratelimit.Limiter, do func(i int, l *ratelimit.Lim
 
 func (f *fleet) close(l *ratelimit.Limiter) {
 	f.t.Helper()
-	require.NoError(f.t, l.Close(testwait.Within(f.t)))
+	require.NoError(f.t, l.Close(testwait.Context(f.t)))
 }
 
 // inspect returns the limiter's stored state.

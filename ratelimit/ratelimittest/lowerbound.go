@@ -22,15 +22,15 @@ import (
 var modes = []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact}
 
 // testPageLoad sends simultaneous requests, far below the limit, to new and existing keys.
-func testPageLoad(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testPageLoad(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := options(ratelimit.Rate{Tokens: 1000, Per: time.Hour}, 1000)
 	limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o)}
 	for page := range 6 {
 		var wg sync.WaitGroup
 		for i := range 6 {
 			wg.Go(func() {
-				d, err := limiters[i%(1+page%3)].Allow(testwait.Within(t), fmt.Sprint(page/2))
+				d, err := limiters[i%(1+page%3)].Allow(testwait.Context(t), fmt.Sprint(page/2))
 				assert.NoError(t, err)
 				assert.True(t, d.OK, "page %d", page)
 			})
@@ -40,16 +40,16 @@ func testPageLoad(t *testing.T, w *suite.World) {
 }
 
 // testRoundRobinRefills spreads a slow client over several processes, for several times the burst.
-func testRoundRobinRefills(t *testing.T, w *suite.World) {
+func testRoundRobinRefills(t *testing.T, env *suite.Env) {
 	for _, mode := range modes {
-		f := newFleet(t, w)
+		f := newFleet(t, env)
 		o := options(ratelimit.PerSecond(100), 4)
 		o.Config.Mode = mode
 		limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o), f.join(o), f.join(o)}
 		key := string(mode)
-		set(t, w.Client(t, recipetest.Options{}), ratelimit.KeyName(name, key), o.Config)
+		set(t, env.Client(t, recipetest.Options{}), ratelimit.KeyName(name, key), o.Config)
 		for i := range 20 {
-			d, err := limiters[i%len(limiters)].Allow(testwait.Within(t), key)
+			d, err := limiters[i%len(limiters)].Allow(testwait.Context(t), key)
 			require.NoError(t, err)
 			require.True(t, d.OK, "%s, request %d", mode, i)
 			time.Sleep(20 * time.Millisecond) // the client's pace
@@ -58,8 +58,8 @@ func testRoundRobinRefills(t *testing.T, w *suite.World) {
 }
 
 // testRetryAfter checks that a refused client that waits for RetryAfter is admitted by another process.
-func testRetryAfter(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testRetryAfter(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(2), 2)
 	limiters := []*ratelimit.Limiter{f.join(o), f.join(o)}
 	for i := range 4 {
@@ -74,7 +74,7 @@ func testRetryAfter(t *testing.T, w *suite.World) {
 }
 
 // testGeneratedTraces compares the limiter with an ideal one.
-func testGeneratedTraces(t *testing.T, w *suite.World) {
+func testGeneratedTraces(t *testing.T, env *suite.Env) {
 	configs := []ratelimit.Config{
 		{Rate: ratelimit.PerSecond(100), Burst: 100},
 		{Rate: ratelimit.PerSecond(20), Burst: 20},
@@ -94,15 +94,15 @@ func testGeneratedTraces(t *testing.T, w *suite.World) {
 			shape := ratetrace.RandomShape(rnd, limit.Half())
 			shape.Processes = min(shape.Processes, soak.Or(4, 32))
 			results := ratetrace.Replay(shape.Generate(rnd, offered, 400, soak.Or(time.Second, 5*time.Second)), func() ratetrace.Process {
-				client := w.Open(t, recipetest.Options{})
-				l, err := ratelimit.New(client, fmt.Sprint(name, seed), &ratelimit.Options{Config: config, Timeout: testwait.Patience})
+				client := env.Open(t, recipetest.Options{})
+				l, err := ratelimit.New(client, fmt.Sprint(name, seed), &ratelimit.Options{Config: config, Timeout: testwait.Timeout})
 				require.NoError(t, err)
 				return process{t, client, l}
 			})
 			t.Logf("%+v; %v: %d requests, %d refused", config, shape, len(results), len(ratetrace.Refused(results)))
 			require.Less(t, ratetrace.Overshoot(results, limit), 0.01)
 			if config.Mode == ratelimit.Exact {
-				require.Empty(t, ratetrace.Unjustified(results, limit))
+				require.Empty(t, ratetrace.FalseRefusals(results, limit))
 			} else {
 				require.Empty(t, ratetrace.RefusedWithin(results, limit.Half()))
 			}
@@ -118,15 +118,15 @@ type process struct {
 }
 
 func (p process) Allow(n int64) bool {
-	d, err := p.limiter.AllowN(testwait.Within(p.t), "ann", n)
+	d, err := p.limiter.AllowN(testwait.Context(p.t), "ann", n)
 	assert.NoError(p.t, err)
 	return d.OK
 }
 
 func (p process) Stop(crash bool) {
 	if !crash {
-		assert.NoError(p.t, p.limiter.Close(testwait.Within(p.t)))
+		assert.NoError(p.t, p.limiter.Close(testwait.Context(p.t)))
 	}
 	assert.NoError(p.t, p.client.Close())
-	_ = p.limiter.Close(testwait.Within(p.t)) // after a crash it can't return its lease
+	_ = p.limiter.Close(testwait.Context(p.t)) // after a crash it can't return its lease
 }

@@ -19,15 +19,15 @@ import (
 
 // testLargeRequests checks that concurrent requests for the whole burst all complete, even though each process collects
 // only part of the tokens at first.
-func testLargeRequests(t *testing.T, w *suite.World) {
+func testLargeRequests(t *testing.T, env *suite.Env) {
 	const burst = 10
 	rate := ratelimit.PerSecond(100)
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	limiters := []*ratelimit.Limiter{f.join(options(rate, burst)), f.join(options(rate, burst)), f.join(options(rate, burst))}
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) {
 		for range 4 {
 			from := time.Since(f.start)
-			if _, err := l.WaitN(testwait.Within(t), "", burst); !assert.NoError(t, err) {
+			if _, err := l.WaitN(testwait.Context(t), "", burst); !assert.NoError(t, err) {
 				return
 			}
 			f.record(from, burst)
@@ -38,15 +38,15 @@ func testLargeRequests(t *testing.T, w *suite.World) {
 }
 
 // testWaitInOrder queues several reservations in one process.
-func testWaitInOrder(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testWaitInOrder(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	l := f.join(options(ratelimit.PerSecond(40), 10))
 	f.drain(l, 10)
 	var mu sync.Mutex
 	var order []int
 	var wg sync.WaitGroup
 	for i := range 8 {
-		r, err := l.ReserveN(testwait.Within(t), "", int64(1+i%3))
+		r, err := l.ReserveN(testwait.Context(t), "", int64(1+i%3))
 		require.NoError(t, err)
 		if r.Delay() == 0 {
 			select {
@@ -58,12 +58,12 @@ func testWaitInOrder(t *testing.T, w *suite.World) {
 		wg.Go(func() {
 			select {
 			case <-r.Ready():
-			case <-time.After(testwait.Patience):
+			case <-time.After(testwait.Timeout):
 				t.Error("timed out waiting for a reservation")
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			d, err := r.Wait(testwait.Within(t))
+			d, err := r.Wait(testwait.Context(t))
 			if !assert.NoError(t, err) || !d.OK {
 				t.Errorf("%+v", d)
 			}
@@ -80,15 +80,15 @@ func testWaitInOrder(t *testing.T, w *suite.World) {
 	f.drain(l, 1)
 	_, err := l.WaitN(ctx, "", 10)
 	require.ErrorIs(t, err, context.Canceled)
-	_, err = l.WaitN(testwait.Within(t), "", 2)
+	_, err = l.WaitN(testwait.Context(t), "", 2)
 	require.NoError(t, err, "a canceled waiter should not block the queue")
 }
 
 // testExactWithWaiters mixes Allow calls and waiters in Exact mode. Every call must get a decision, and new tokens must
 // go to the waiters.
-func testExactWithWaiters(t *testing.T, w *suite.World) {
+func testExactWithWaiters(t *testing.T, env *suite.Env) {
 	const burst = 5
-	f := newFleet(t, w)
+	f := newFleet(t, env)
 	o := options(noRefill, burst)
 	o.Config.Mode = ratelimit.Exact
 	l := f.join(o)
@@ -97,22 +97,22 @@ func testExactWithWaiters(t *testing.T, w *suite.World) {
 		var wg sync.WaitGroup
 		for range 8 { // some calls arrive before the waiter, and some after
 			wg.Go(func() {
-				d, err := l.Allow(testwait.Within(t), "")
+				d, err := l.Allow(testwait.Context(t), "")
 				if assert.NoError(t, err) && (d.OK || d.Degraded || d.RetryAfter <= 0) {
 					t.Errorf("%+v", d)
 				}
 			})
 		}
-		r, err := l.ReserveN(testwait.Within(t), "", 2)
+		r, err := l.ReserveN(testwait.Context(t), "", 2)
 		require.NoError(t, err)
 		wg.Wait()
 		d := f.allow(l, 1)
 		require.False(t, d.OK)
 		r.Cancel()
 	}
-	r, err := l.ReserveN(testwait.Within(t), "", burst)
+	r, err := l.ReserveN(testwait.Context(t), "", burst)
 	require.NoError(t, err)
-	set(t, w.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: ratelimit.PerSecond(50), Burst: burst, Mode: ratelimit.Exact})
+	set(t, env.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: ratelimit.PerSecond(50), Burst: burst, Mode: ratelimit.Exact})
 	for waiting := true; waiting; {
 		select {
 		case <-r.Ready():
@@ -122,50 +122,50 @@ func testExactWithWaiters(t *testing.T, w *suite.World) {
 			time.Sleep(time.Millisecond) // simulate work
 		}
 	}
-	_, err = r.Wait(testwait.Within(t))
+	_, err = r.Wait(testwait.Context(t))
 	require.NoError(t, err)
 }
 
 // testReserveAndCancel checks that canceled reservations return all of their tokens.
-func testReserveAndCancel(t *testing.T, w *suite.World) {
+func testReserveAndCancel(t *testing.T, env *suite.Env) {
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		t.Run(string(mode), func(t *testing.T) {
 			const burst = 30
-			w := *w
-			w.Root += string(mode)
-			f := newFleet(t, &w)
+			env := *env
+			env.Root += string(mode)
+			f := newFleet(t, &env)
 			o := options(noRefill, burst)
 			o.Config.Mode = mode
 			l := f.join(o)
-			kept, err := l.ReserveN(testwait.Within(t), "", 10)
+			kept, err := l.ReserveN(testwait.Context(t), "", 10)
 			require.NoError(t, err)
-			canceled, err := l.ReserveN(testwait.Within(t), "", 10)
+			canceled, err := l.ReserveN(testwait.Context(t), "", 10)
 			require.NoError(t, err)
 			for _, r := range []*ratelimit.Reservation{kept, canceled} {
 				select {
 				case <-r.Ready():
-				case <-time.After(testwait.Patience):
+				case <-time.After(testwait.Timeout):
 					t.Fatal("timed out waiting for a reservation although tokens are available")
 				}
 				require.Zero(t, r.Delay())
 			}
-			d, err := kept.Wait(testwait.Within(t))
+			d, err := kept.Wait(testwait.Context(t))
 			require.NoError(t, err)
 			require.True(t, d.OK)
 			kept.Cancel() // a no-op after Wait
 			canceled.Cancel()
 			canceled.Cancel() // Cancel is idempotent
-			_, err = canceled.Wait(testwait.Within(t))
+			_, err = canceled.Wait(testwait.Context(t))
 			require.Error(t, err, "Wait should fail after Cancel")
-			more, err := l.ReserveN(testwait.Within(t), "", 25)
+			more, err := l.ReserveN(testwait.Context(t), "", 25)
 			require.NoError(t, err)
 			more.Cancel()
-			_, err = more.Wait(testwait.Within(t))
+			_, err = more.Wait(testwait.Context(t))
 			require.Error(t, err)
-			_, err = l.ReserveN(testwait.Within(t), "", burst+1)
+			_, err = l.ReserveN(testwait.Context(t), "", burst+1)
 			require.Error(t, err)
 			f.close(l)
-			s := f.inspect(w.Client(t, recipetest.Options{}))
+			s := f.inspect(env.Client(t, recipetest.Options{}))
 			require.EqualValues(t, burst-10, s.Level, "all unspent tokens should be returned")
 			require.EqualValues(t, 10, s.Admitted)
 		})
@@ -173,8 +173,8 @@ func testReserveAndCancel(t *testing.T, w *suite.World) {
 }
 
 // testOutageWait checks that Wait blocks during an outage and succeeds once the store is reachable.
-func testOutageWait(t *testing.T, w *suite.World) {
-	f := newFleet(t, w)
+func testOutageWait(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(1000), 10)
 	o.Timeout = 100 * time.Millisecond
 	l, link := f.joinWithLink(o)
@@ -187,7 +187,7 @@ func testOutageWait(t *testing.T, w *suite.World) {
 	require.True(t, errors.Is(err, context.DeadlineExceeded), "%v", err)
 	done := make(chan error, 1)
 	go func() {
-		_, err := l.Wait(testwait.Within(t), "")
+		_, err := l.Wait(testwait.Context(t), "")
 		done <- err
 	}()
 	link.Resume()
@@ -195,17 +195,17 @@ func testOutageWait(t *testing.T, w *suite.World) {
 }
 
 // testSlowStore checks that waiters get their tokens from a store that is slower than Options.Timeout.
-func testSlowStore(t *testing.T, w *suite.World) {
-	client := w.Client(t, recipetest.Options{})
+func testSlowStore(t *testing.T, env *suite.Env) {
+	client := env.Client(t, recipetest.Options{})
 	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
 		o := options(ratelimit.PerSecond(1000), 10)
 		o.Config.Mode = mode
 		o.Timeout = time.Millisecond // shorter than a commit on any disk
 		l, err := ratelimit.New(client, fmt.Sprintf("%s-%v", name, mode), o)
 		require.NoError(t, err)
-		t.Cleanup(func() { _ = l.Close(testwait.Within(t)) })
+		t.Cleanup(func() { _ = l.Close(testwait.Context(t)) })
 		for range 3 {
-			d, err := l.WaitN(testwait.Within(t), "", 2)
+			d, err := l.WaitN(testwait.Context(t), "", 2)
 			require.NoError(t, err)
 			require.True(t, d.OK)
 			require.False(t, d.Degraded)

@@ -28,7 +28,7 @@ func testExclusion(t *testing.T, env *testEnv) {
 		for range goroutines {
 			wg.Go(func() {
 				for range each {
-					err := m.Do(testwait.Within(t), func(ctx context.Context, h Hold) error {
+					err := m.Do(testwait.Context(t), func(ctx context.Context, h Hold) error {
 						if n := inside.Add(1); n != 1 {
 							t.Errorf("%d holders at once", n)
 						}
@@ -122,7 +122,7 @@ func testWakes(t *testing.T, env *testEnv) {
 	here := env.mutex(t, c, "wakes")
 	for _, other := range []Mutex{env.mutex(t, c, "wakes"), env.mutex(t, env.client(t, Options{}), "wakes")} {
 		h := lock(t, here)
-		waiter := lockAsync(testwait.Within(t), other)
+		waiter := lockAsync(testwait.Context(t), other)
 		select {
 		case <-waiter.Done():
 			t.Fatal("two holders")
@@ -169,7 +169,7 @@ func testNames(t *testing.T, env *testEnv) {
 		require.Equal(t, env.prefix+name, h.Name())
 		holds = append(holds, h)
 	}
-	objects, err := c.Objects(testwait.Within(t), recipes.Filter{Prefix: env.prefix})
+	objects, err := c.Objects(testwait.Context(t), recipes.Filter{Prefix: env.prefix})
 	require.NoError(t, err)
 	var seen []string
 	for _, o := range objects {
@@ -193,8 +193,8 @@ func testInvalidInput(t *testing.T, env *testEnv) {
 		_, err := c.Mutex("name", &o)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%+v", o)
 	}
-	require.ErrorIs(t, c.Break(testwait.Within(t), "", recipes.Entry{ID: "x"}), recipes.ErrInvalid)
-	require.ErrorIs(t, c.Break(testwait.Within(t), "name", recipes.Entry{}), recipes.ErrInvalid)
+	require.ErrorIs(t, c.Break(testwait.Context(t), "", recipes.Entry{ID: "x"}), recipes.ErrInvalid)
+	require.ErrorIs(t, c.Break(testwait.Context(t), "name", recipes.Entry{}), recipes.ErrInvalid)
 }
 
 func testCancelWhileWaiting(t *testing.T, env *testEnv) {
@@ -235,14 +235,14 @@ func testEndedContext(t *testing.T, env *testEnv) {
 	if err != nil { // the release can win the race with the cancellation
 		require.ErrorIs(t, err, context.Canceled)
 	}
-	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, h.Unlock(testwait.Context(t)))
 	env.waitUntilFree(t, c, "ended")
 }
 
 func testDeadlock(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{})
 	m := env.mutex(t, c, "again")
-	require.NoError(t, m.Do(testwait.Within(t), func(ctx context.Context, _ Hold) error {
+	require.NoError(t, m.Do(testwait.Context(t), func(ctx context.Context, _ Hold) error {
 		_, err := m.Lock(ctx)
 		require.ErrorIs(t, err, recipes.ErrDeadlock)
 		_, err = m.TryLock(ctx)
@@ -278,12 +278,12 @@ func testHoldTimes(t *testing.T, env *testEnv) {
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(h.Context()), &lost)
 	require.Equal(t, recipes.LostMaxHold, lost.Reason)
-	require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
+	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
 	env.waitUntilFree(t, c, "most")
 }
 
 func testPublish(t *testing.T, env *testEnv) {
-	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
 		c := env.client(t, Options{TTL: ttl})
 		published := func() string {
 			entries := env.object(t, c, "shows").Entries
@@ -293,7 +293,7 @@ func testPublish(t *testing.T, env *testEnv) {
 			return string(entries[0].Published)
 		}
 		h := lock(t, env.mutex(t, c, "shows"))
-		if err := h.Publish(testwait.Within(t), "step 1"); !errors.Is(err, recipes.ErrLost) {
+		if err := h.Publish(testwait.Context(t), "step 1"); !errors.Is(err, recipes.ErrLost) {
 			require.NoError(t, err)
 		}
 		testwait.Eventually(t, "the value to be visible, even on lagging servers", func() bool {
@@ -307,7 +307,7 @@ func testPublish(t *testing.T, env *testEnv) {
 			return false
 		}
 		require.JSONEq(t, `"step 1"`, shown, "renewals preserve the value")
-		require.ErrorIs(t, h.Publish(testwait.Within(t), "step 2"), recipes.ErrLost)
+		require.ErrorIs(t, h.Publish(testwait.Context(t), "step 2"), recipes.ErrLost)
 		return true
 	})
 }
@@ -376,15 +376,15 @@ func testClose(t *testing.T, env *testEnv) {
 	other := env.client(t, Options{})
 	h := lock(t, env.mutex(t, c, "mine"))
 	foreign := lock(t, env.mutex(t, other, "theirs"))
-	waiter := lockAsync(testwait.Within(t), env.mutex(t, c, "theirs"))
+	waiter := lockAsync(testwait.Context(t), env.mutex(t, c, "theirs"))
 	require.NoError(t, c.Close())
 	require.NoError(t, c.Close())
 	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrClosed)
 	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrClosed)
-	require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
-	_, err := env.mutex(t, c, "mine").Lock(testwait.Within(t))
+	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
+	_, err := env.mutex(t, c, "mine").Lock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
-	_, err = c.Lock(testwait.Within(t), "mine")
+	_, err = c.Lock(testwait.Context(t), "mine")
 	require.ErrorIs(t, err, recipes.ErrClosed)
 	require.True(t, env.object(t, other, "mine").Gone(), "Close releases the client's locks")
 	unlock(t, foreign)

@@ -15,9 +15,9 @@ import (
 
 // testRenewalKeeps checks that renewals keep a lock held for longer than its TTL.
 func testRenewalKeeps(t *testing.T, env *testEnv) {
-	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
 		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl}), "kept"))
-		waiter := lockAsync(testwait.Within(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
+		waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
 		kept := false
 		select {
 		case <-h.Context().Done():
@@ -34,16 +34,16 @@ func testRenewalKeeps(t *testing.T, env *testEnv) {
 
 // testBroken checks that a broken lease is not renewed after another client has acquired the lock.
 func testBroken(t *testing.T, env *testEnv) {
-	testwait.Keep(t, shortTTL, func(ttl time.Duration) (refused bool) {
+	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) (refused bool) {
 		c, other := env.client(t, Options{TTL: ttl}), env.client(t, Options{})
 		h := lock(t, env.mutex(t, c, "broken"))
 		entry := env.object(t, other, "broken").Entries[0]
-		require.NoError(t, other.Break(testwait.Within(t), env.prefix+"broken", entry))
+		require.NoError(t, other.Break(testwait.Context(t), env.prefix+"broken", entry))
 		next := lock(t, env.mutex(t, other, "broken"))
 		testwait.Await(t, h.Context().Done(), "the former holder to detect the loss")
 		var lost *recipes.LostError
 		require.ErrorAs(t, context.Cause(h.Context()), &lost)
-		require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
+		require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
 		require.NoError(t, next.Context().Err())
 		require.Equal(t, next.SessionID(), env.object(t, other, "broken").Entries[0].ID)
 		unlock(t, next)
@@ -59,10 +59,10 @@ func testBreakTouchesNoOther(t *testing.T, env *testEnv) {
 	entry := env.object(t, c, "stale").Entries[0]
 	unlock(t, h)
 	testwait.Eventually(t, "the release to reach all nodes of a Redlock", func() bool {
-		return errors.Is(c.Break(testwait.Within(t), env.prefix+"stale", entry), recipes.ErrConflict)
+		return errors.Is(c.Break(testwait.Context(t), env.prefix+"stale", entry), recipes.ErrConflict)
 	})
 	h = lock(t, m)
-	require.ErrorIs(t, c.Break(testwait.Within(t), env.prefix+"stale", entry), recipes.ErrConflict)
+	require.ErrorIs(t, c.Break(testwait.Context(t), env.prefix+"stale", entry), recipes.ErrConflict)
 	require.Len(t, env.object(t, c, "stale").Entries, 1)
 	unlock(t, h)
 }
@@ -77,10 +77,10 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 			link := env.link(t)
 			h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), name))
 			other := env.client(t, Options{Poll: 20 * time.Millisecond})
-			m, ctx := env.mutex(t, other, name), testwait.Within(t)
+			m, ctx := env.mutex(t, other, name), testwait.Context(t)
 			waiter := lockAsync(ctx, m)
 			stall(link)
-			lost := testwait.Lost(h.Context(), h.Deadline)
+			lost := testwait.LossTime(h.Context(), h.Deadline)
 			require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost)
 			require.NoError(t, waiter.Wait(t).Err)
 			require.True(t, waiter.At.After(lost), "the waiter acquired the lock before the holder lost it")
@@ -107,7 +107,7 @@ func testTryLockAfterDeath(t *testing.T, env *testEnv) {
 
 // testShortStall checks that a hold survives a stall that delays a renewal but is shorter than the TTL.
 func testShortStall(t *testing.T, env *testEnv) {
-	testwait.Keep(t, 2*shortTTL, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, 2*shortTTL, func(ttl time.Duration) bool {
 		link := env.link(t)
 		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "stalled"))
 		before := h.Deadline()
@@ -227,7 +227,7 @@ func testLostReplyToUnlock(t *testing.T, env *testEnv) {
 
 // testLostReplyToRenewal checks that a hold survives a lost reply to a renewal.
 func testLostReplyToRenewal(t *testing.T, env *testEnv) {
-	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
 		link := env.link(t)
 		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "renewal"))
 		for range 2 {
@@ -251,7 +251,7 @@ func waitForRenewal(t *testing.T, h Hold, before time.Time) bool {
 // unlockUnlessLost releases a hold, and reports whether it was still valid.
 func unlockUnlessLost(t *testing.T, h Hold) bool {
 	t.Helper()
-	err := h.Unlock(testwait.Within(t))
+	err := h.Unlock(testwait.Context(t))
 	if errors.Is(err, recipes.ErrLost) {
 		return false
 	}
@@ -268,7 +268,7 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 	next := lock(t, env.mutex(t, other, "late"))
 	require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost)
 	link.Resume() // delivers the former holder's stalled requests
-	err := h.Unlock(testwait.Within(t))
+	err := h.Unlock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrLost)
 	var lost *recipes.LostError
 	require.ErrorAs(t, err, &lost)
@@ -283,11 +283,11 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 func testRestart(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{TTL: shortTTL})
 	h := lock(t, env.mutex(t, c, "restart"))
-	waiter := lockAsync(testwait.Within(t), env.mutex(t, env.client(t, Options{}), "restart"))
+	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{}), "restart"))
 	if !env.server.Restart(t) {
 		t.Log("the store has no server")
 	}
-	if err := h.Unlock(testwait.Within(t)); err != nil { // the restart outlasted the TTL
+	if err := h.Unlock(testwait.Context(t)); err != nil { // the restart outlasted the TTL
 		require.ErrorIs(t, err, recipes.ErrLost)
 	}
 	require.NoError(t, waiter.Wait(t).Err)

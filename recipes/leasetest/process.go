@@ -106,7 +106,7 @@ func (p *childServer) handle(req request) (err error) {
 	defer cancel()
 	if req.Command == "open" {
 		if req.Shift != 0 {
-			clock, err := wallclock.Take()
+			clock, err := wallclock.Patch()
 			if err != nil {
 				return err
 			}
@@ -266,7 +266,7 @@ func alternate(t *testing.T, m Mutex, other *child, name string, ttl time.Durati
 		require.Greater(t, granted.Token, last)
 	}
 
-	next := lockAsync(testwait.Within(t), m)
+	next := lockAsync(testwait.Context(t), m)
 	time.Sleep(5 * ttl / 4) // long enough to need a renewal
 	early := false
 	select {

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	longTTL     = suite.CalmTTL
+	longTTL     = suite.LongTTL
 	shortTTL    = 2 * suite.ShortTTL // leaves room for a busy machine to delay a renewal
 	expiringTTL = suite.ShortTTL     // for leases that should expire quickly
-	waitTimeout = testwait.Patience
+	waitTimeout = testwait.Timeout
 )
 
 type testCase struct {
@@ -176,7 +176,7 @@ func lock(t testing.TB, m Mutex) Hold {
 func tryLock(t testing.TB, m Mutex) (h Hold, err error) {
 	t.Helper()
 	testwait.Eventually(t, "the store to reply", func() bool {
-		h, err = m.TryLock(testwait.Within(t))
+		h, err = m.TryLock(testwait.Context(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
 	})
 	return h, err
@@ -190,12 +190,12 @@ func unlock(t testing.TB, h Hold) {
 // An attempt is a Lock call that runs in the background.
 type attempt = locktest.Attempt[Hold]
 
-func lockAsync(ctx context.Context, m Mutex) *attempt { return locktest.Aside(ctx, m.Lock) }
+func lockAsync(ctx context.Context, m Mutex) *attempt { return locktest.Async(ctx, m.Lock) }
 
 // object returns the current state of the named lock.
 func (env *testEnv) object(t testing.TB, c Client, name string) recipes.Object {
 	t.Helper()
-	o, err := c.Lock(testwait.Within(t), env.prefix+name)
+	o, err := c.Lock(testwait.Context(t), env.prefix+name)
 	require.NoError(t, err)
 	return o
 }

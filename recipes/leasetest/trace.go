@@ -17,7 +17,7 @@ func testTrace(t *testing.T, env *testEnv) {
 	if p, ok := c.(interface {
 		Ping(ctx context.Context) error
 	}); ok { // third-party implementations of Client may lack Ping
-		require.NoError(t, p.Ping(testwait.Within(t)))
+		require.NoError(t, p.Ping(testwait.Context(t)))
 	}
 	name := env.prefix + "a"
 
@@ -34,7 +34,7 @@ func testTrace(t *testing.T, env *testEnv) {
 	unlock(t, taken)
 
 	hold = lock(t, env.mutex(t, c, "a"))
-	require.NoError(t, other.Break(testwait.Within(t), name, env.object(t, other, "a").Entries[0]))
+	require.NoError(t, other.Break(testwait.Context(t), name, env.object(t, other, "a").Entries[0]))
 	events.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "lost: mutex "+name+": lost (span of "+name+")")
-	require.ErrorIs(t, hold.Unlock(testwait.Within(t)), recipes.ErrLost)
+	require.ErrorIs(t, hold.Unlock(testwait.Context(t)), recipes.ErrLost)
 }

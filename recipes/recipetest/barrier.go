@@ -21,7 +21,7 @@ func latch(t testing.TB, c *recipes.Client, name string, count int) *recipes.Lat
 
 // runAsync runs a blocking call in the background.
 func runAsync(wait func() error) *locktest.Attempt[struct{}] {
-	return locktest.Aside(context.Background(), func(context.Context) (struct{}, error) { return struct{}{}, wait() })
+	return locktest.Async(context.Background(), func(context.Context) (struct{}, error) { return struct{}{}, wait() })
 }
 
 func testLatch(t *testing.T, env *testEnv) {

@@ -24,7 +24,7 @@ func doubleBarrier(t testing.TB, c *recipes.Client, name string, count int) *rec
 type enterAttempt = locktest.Attempt[*recipes.Crossing]
 
 func enterAsync(ctx context.Context, b *recipes.DoubleBarrier) *enterAttempt {
-	return locktest.Aside(ctx, b.Enter)
+	return locktest.Async(ctx, b.Enter)
 }
 
 func leaveAsync(c *recipes.Crossing) *locktest.Attempt[struct{}] {

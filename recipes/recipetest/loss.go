@@ -95,7 +95,7 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 }
 
 func testRenewalKeeps(t *testing.T, env *testEnv) {
-	testwait.Keep(t, shortTTL, func(ttl time.Duration) bool {
+	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
 		c := env.client(t, Options{TTL: ttl})
 		hold := lock(t, mutex(t, c, "renew"))
 		start := time.Now()
@@ -161,7 +161,7 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 			env.waitForWaiterOrLoss(t, contender, name, hold)
 			wg.Go(func() {
 				s.stall(link)
-				lost := testwait.Lost(hold.Context(), hold.Deadline)
+				lost := testwait.LossTime(hold.Context(), hold.Deadline)
 				<-next.Done()
 				if next.Err != nil {
 					t.Errorf("%s: run %d: %v", s.name, i, next.Err)

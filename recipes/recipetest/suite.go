@@ -24,11 +24,11 @@ const (
 	mediumTTL = 3 * shortTTL
 	// restartTTL is for tests that restart the server, which can be slow on a busy machine.
 	restartTTL  = 60 * time.Second
-	waitTimeout = testwait.Patience
+	waitTimeout = testwait.Timeout
 )
 
 var (
-	testContext = testwait.Within
+	testContext = testwait.Context
 	await       = testwait.Await
 	eventually  = testwait.Eventually
 )
@@ -313,7 +313,7 @@ func unlock(t testing.TB, h *recipes.Hold) {
 type attempt = locktest.Attempt[*recipes.Hold]
 
 func lockAsync(ctx context.Context, l recipes.Locker[*recipes.Hold]) *attempt {
-	return locktest.Aside(ctx, l.Lock)
+	return locktest.Async(ctx, l.Lock)
 }
 
 // entries returns the wait queue of the named lock.

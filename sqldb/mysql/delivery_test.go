@@ -34,7 +34,7 @@ func TestDelivery(t *testing.T) {
 // statement starts, so the blocked renewal carries an earlier expiry, which must not shorten the lease.
 func TestOvertakenRenewal(t *testing.T) {
 	t.Parallel()
-	server, ctx := mariaserver.Start(t), testwait.Within(t)
+	server, ctx := mariaserver.Start(t), testwait.Context(t)
 	database := server.Database(t)
 	c := dial(t, "mysql://root@"+server.Addr()+"/"+database+"?ttl=1h")
 	m := newMutex(t, c, "job")
@@ -69,7 +69,7 @@ func TestPublishInEveryMode(t *testing.T) {
 		"sql_mode=%27ORACLE%27", "sql_mode=%27EMPTY_STRING_IS_NULL%27", "sql_mode=%27ANSI%27", "sql_mode=%27TRADITIONAL%27",
 		"charset=latin1", "collation=utf8mb4_bin",
 	} {
-		ctx := testwait.Within(t)
+		ctx := testwait.Context(t)
 		c := dial(t, "mysql://root@"+server.Addr()+"/"+server.Database(t)+"?ttl=1h&"+params)
 		m := newMutex(t, c, "job")
 		hold := locktest.Lock(t, m.Lock)

@@ -56,7 +56,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 		return nil, err
 	}
 	if config.Passwd != "" && config.TLS == nil {
-		backendurl.WarnUnprotected(o.Warn, []string{config.Addr}, "tls=true")
+		backendurl.WarnPlaintext(o.Warn, []string{config.Addr}, "tls=true")
 	}
 	err = config.Apply(driversql.BeforeConnect(func(_ context.Context, config *driversql.Config) error {
 		config.Passwd, _ = source.URL().User.Password() // the password may have been rotated
@@ -92,11 +92,11 @@ func explainError(err error, user string, source *sqldb.Source) error {
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
 	case number == deniedToUser && !hasPassword:
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s", user, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s", user, backendurl.PasswordHint))
 	case number == deniedToUser:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", user))
 	case number != 0:
-		return reach.Answered(err, err.Error())
+		return reach.StoreError(err, err.Error())
 	}
 	return err
 }
@@ -164,7 +164,7 @@ func parameterProblem(parameter string) string {
 	case err == nil:
 		return ""
 	case strings.HasPrefix(err.Error(), "time: "): // from time.ParseDuration
-		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationProblem(value))
+		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationHint(value))
 	}
 	return fmt.Sprintf("has an invalid %s: %v", name, err)
 }

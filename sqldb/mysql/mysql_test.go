@@ -34,7 +34,7 @@ func openAsRoot(t testing.TB, server *mariaserver.Server, database string) *sql.
 
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := mysql.Dial(testwait.Within(t), url, nil)
+	c, err := mysql.Dial(testwait.Context(t), url, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -95,11 +95,11 @@ func TestReacquireInEverySQLMode(t *testing.T) {
 			a, b := newMutex(t, dial(t, dbURL), "job"), newMutex(t, dial(t, dbURL), "job")
 			for range 2 {
 				for _, m := range []struct{ holder, other *recipes.LeaseMutex }{{a, b}, {b, a}} {
-					hold, err := m.holder.Lock(testwait.Within(t))
+					hold, err := m.holder.Lock(testwait.Context(t))
 					require.NoError(t, err)
-					_, err = m.other.TryLock(testwait.Within(t))
+					_, err = m.other.TryLock(testwait.Context(t))
 					require.ErrorIs(t, err, recipes.ErrHeld)
-					require.NoError(t, hold.Unlock(testwait.Within(t)))
+					require.NoError(t, hold.Unlock(testwait.Context(t)))
 				}
 			}
 		})
@@ -124,7 +124,7 @@ func TestRotatedPasswordIsUsed(t *testing.T) {
 	c := dial(t, "mysql://ann@"+server.Addr()+"/"+name+"?password-file="+file)
 	h := locktest.Lock(t, newMutex(t, c, "job").Lock)
 	set("another", "SET PASSWORD FOR ann = PASSWORD('another')", "KILL USER ann")
-	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, h.Unlock(testwait.Context(t)))
 }
 
 func TestClientFollowsFailover(t *testing.T) {
@@ -186,7 +186,7 @@ func (c cluster) withClients(t *testing.T, ttl string) *cluster {
 	t.Helper()
 	c.clients = nil
 	for _, url := range c.urls {
-		client, err := mysql.Dial(testwait.Within(t), url+"?ttl="+ttl, nil)
+		client, err := mysql.Dial(testwait.Context(t), url+"?ttl="+ttl, nil)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = client.Close() }) // fails for a client that is blocked
 		c.clients = append(c.clients, client)
@@ -233,15 +233,15 @@ func TestMultiPrimaryCluster(t *testing.T) {
 func testTakeoverAbortsGuardedTx(t *testing.T, c *cluster) {
 	hold := c.lock(t, 0, "job")
 	tx := c.beginWrite(t, 0, 1)
-	require.NoError(t, mysql.Guard(testwait.Within(t), tx, hold, nil))
+	require.NoError(t, mysql.Guard(testwait.Context(t), tx, hold, nil))
 	next := c.lock(t, 1, "job") // the first holder's renewals are blocked by its own transaction
 	require.Greater(t, next.Token(), hold.Token())
 	require.Error(t, tx.Commit())
 
 	tx = c.beginWrite(t, 1, 1)
-	require.NoError(t, mysql.Guard(testwait.Within(t), tx, next, nil))
+	require.NoError(t, mysql.Guard(testwait.Context(t), tx, next, nil))
 	require.NoError(t, tx.Commit())
-	require.NoError(t, next.Unlock(testwait.Within(t)))
+	require.NoError(t, next.Unlock(testwait.Context(t)))
 }
 
 // testGuardOnLaggingNode checks that a former holder cannot commit a guarded transaction on a node that has not applied
@@ -254,7 +254,7 @@ func testGuardOnLaggingNode(t *testing.T, c *cluster) {
 		hold := c.lock(t, 0, name)
 		var entry recipes.Entry
 		testwait.Eventually(t, "the other node to replicate the lock", func() bool {
-			object, err := c.clients[1].Inspect(testwait.Within(t), name)
+			object, err := c.clients[1].Inspect(testwait.Context(t), name)
 			require.NoError(t, err)
 			if object.Gone() {
 				return false
@@ -264,14 +264,14 @@ func testGuardOnLaggingNode(t *testing.T, c *cluster) {
 		})
 		_, err = c.dbs[1].Exec("REPLACE INTO large SELECT seq, REPEAT('x', 100) FROM seq_1_to_" + fmt.Sprint(rows))
 		require.NoError(t, err)
-		require.NoError(t, c.clients[1].Break(testwait.Within(t), name, entry))
+		require.NoError(t, c.clients[1].Break(testwait.Context(t), name, entry))
 		next := c.lock(t, 1, name)
 
 		tx := c.beginWrite(t, 0, value)
-		guardErr := mysql.Guard(testwait.Within(t), tx, hold, nil)
+		guardErr := mysql.Guard(testwait.Context(t), tx, hold, nil)
 		if guardErr == nil { // the node was lagging
 			require.Error(t, tx.Commit(), "another client held the lock")
-			require.NoError(t, next.Unlock(testwait.Within(t)))
+			require.NoError(t, next.Unlock(testwait.Context(t)))
 			return
 		}
 		t.Logf("%d rows were too few: %v", rows, guardErr)

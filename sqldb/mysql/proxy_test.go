@@ -39,13 +39,13 @@ func TestLockThroughSplittingProxy(t *testing.T) {
 	}
 	a, b := mutex(), mutex()
 	for range 2 { // the first round inserts the row
-		hold, err := a.TryLock(testwait.Within(t))
+		hold, err := a.TryLock(testwait.Context(t))
 		require.NoError(t, err)
-		_, err = b.TryLock(testwait.Within(t))
+		_, err = b.TryLock(testwait.Context(t))
 		var held *recipes.HeldError
 		require.ErrorAs(t, err, &held)
 		require.NotZero(t, held.Holder.PID)
-		require.NoError(t, hold.Unlock(testwait.Within(t)))
+		require.NoError(t, hold.Unlock(testwait.Context(t)))
 	}
 }
 

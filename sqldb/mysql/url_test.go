@@ -20,24 +20,24 @@ func TestURLParameters(t *testing.T) {
 	server := mariaserver.Start(t, "--character-set-server=gbk", "--collation-server=gbk_chinese_ci", "--skip-character-set-client-handshake", "--autocommit=0")
 	database := "mysql://root@" + server.Addr() + "/" + server.Database(t)
 	dialAndLock := func(t *testing.T, dbURL string) error {
-		c, err := mysql.Dial(testwait.Within(t), dbURL, nil)
+		c, err := mysql.Dial(testwait.Context(t), dbURL, nil)
 		if err != nil {
 			return err
 		}
-		other, err := mysql.Dial(testwait.Within(t), database, nil)
+		other, err := mysql.Dial(testwait.Context(t), database, nil)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, other.Close()) }()
 		defer func() { require.NoError(t, c.Close()) }()
 		name := "¿' OR ''='" + t.Name()
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
-		h, err := m.TryLock(testwait.Within(t))
+		h, err := m.TryLock(testwait.Context(t))
 		require.NoError(t, err)
 		m, err = other.Mutex(name, nil)
 		require.NoError(t, err)
-		_, err = m.TryLock(testwait.Within(t))
+		_, err = m.TryLock(testwait.Context(t))
 		require.ErrorIs(t, err, recipes.ErrHeld)
-		return h.Unlock(testwait.Within(t))
+		return h.Unlock(testwait.Context(t))
 	}
 	for _, p := range []string{
 		"", "allowAllFiles=true", "allowCleartextPasswords=true", "allowFallbackToPlaintext=true", "allowNativePasswords=true", "allowOldPasswords=true",

@@ -21,7 +21,7 @@ func openMigrated(t *testing.T) *sql.DB {
 	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, Migrate(testwait.Within(t), db, nil))
+	require.NoError(t, Migrate(testwait.Context(t), db, nil))
 	return db
 }
 
@@ -29,7 +29,7 @@ func openMigrated(t *testing.T) *sql.DB {
 // statement's snapshot still shows the caller's own lease.
 func TestReacquireDuringTakeoverFails(t *testing.T) {
 	t.Parallel()
-	db, ctx := openMigrated(t), testwait.Within(t)
+	db, ctx := openMigrated(t), testwait.Context(t)
 	store, err := sqldb.NewStore(db, dialect(), nil, false)
 	require.NoError(t, err)
 	mine := driver.Lease{Name: "a", ID: "mine", Value: []byte("{}")}
@@ -60,7 +60,7 @@ func TestReacquireDuringTakeoverFails(t *testing.T) {
 // TestOnlyGrantsAreFlushed checks synchronous_commit after each kind of attempt, with custom and generic plans.
 func TestOnlyGrantsAreFlushed(t *testing.T) {
 	t.Parallel()
-	db, ctx := openMigrated(t), testwait.Within(t)
+	db, ctx := openMigrated(t), testwait.Context(t)
 	db.SetMaxOpenConns(1)
 	const table = "distributed_locks"
 	commit := func(name, id string, ttl time.Duration) (synchronous string) {
@@ -87,7 +87,7 @@ func TestOnlyGrantsAreFlushed(t *testing.T) {
 
 func TestAcquireWithoutSetConfigPrivilege(t *testing.T) {
 	t.Parallel()
-	db, ctx := openMigrated(t), testwait.Within(t)
+	db, ctx := openMigrated(t), testwait.Context(t)
 	db.SetMaxOpenConns(1)
 	_, err := db.ExecContext(ctx, `REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC;
 		CREATE ROLE app; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO app; SET ROLE app`)
@@ -105,7 +105,7 @@ func TestAcquireWithoutSetConfigPrivilege(t *testing.T) {
 // TestLongestTableName uses a table name that is too long to be part of a NOTIFY channel's name.
 func TestLongestTableName(t *testing.T) {
 	t.Parallel()
-	db, ctx := openMigrated(t), testwait.Within(t)
+	db, ctx := openMigrated(t), testwait.Context(t)
 	schema := strings.Repeat("s", 48)
 	_, err := db.ExecContext(ctx, "CREATE SCHEMA "+schema)
 	require.NoError(t, err)

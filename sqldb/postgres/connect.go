@@ -144,7 +144,7 @@ func (c *connector) service() reach.Service {
 // warnPlaintext calls warn if a password would be sent to a remote host without TLS.
 func (c *connector) warnPlaintext(warn func(problem string)) {
 	if config := c.config(); config.Password != "" && config.TLSConfig == nil {
-		backendurl.WarnUnprotected(warn, c.service().Servers, "sslmode=verify-full")
+		backendurl.WarnPlaintext(warn, c.service().Servers, "sslmode=verify-full")
 	}
 }
 
@@ -166,13 +166,13 @@ func (c *connector) explainError(err error) error {
 	case code == "" && errors.As(err, &connectErr):
 		return &reach.Error{Text: rootCause(connectErr).Error(), Kind: recipes.ErrUnavailable, Cause: err}
 	case code == wrongPassword && config.Password == "":
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.GivePassword))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.PasswordHint))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
 	case code == "42501": // insufficient privilege; the full text names the operation
-		return reach.Answered(err, err.Error())
+		return reach.StoreError(err, err.Error())
 	case code != "":
-		return reach.Answered(err, serverMessage(err))
+		return reach.StoreError(err, serverMessage(err))
 	}
 	return err
 }

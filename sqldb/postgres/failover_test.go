@@ -46,7 +46,7 @@ func TestClientFollowsFailover(t *testing.T) {
 
 	// If the URL lists several servers, the client finds the writable one.
 	h := lock(t, dial(t, urlAt(former.Addr()+","+next.Addr())), "several")
-	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, h.Unlock(testwait.Context(t)))
 }
 
 // demote makes the server read-only without closing its connections.
@@ -76,7 +76,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
 		done := make(chan error, 1)
-		go func() { done <- m.Do(testwait.Within(t), func(context.Context, *recipes.Hold) error { return nil }) }()
+		go func() { done <- m.Do(testwait.Context(t), func(context.Context, *recipes.Hold) error { return nil }) }()
 		db := openDB(t, server)
 		testwait.Eventually(t, "the waiter to listen", func() (listening bool) {
 			require.NoError(t, db.QueryRow("SELECT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN%')").Scan(&listening))
@@ -87,7 +87,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 	other := dial(t, nextURL+"&ttl=1h")
 	lock(t, other, "early")
 	quickClose := recipes.LeaseOptions{Client: recipes.ClientOptions{CloseTimeout: 100 * time.Millisecond}}
-	early, err := postgres.Dial(testwait.Within(t), formerURL+"&ttl=1h", &postgres.Options{Options: sqldb.Options{Lease: quickClose}})
+	early, err := postgres.Dial(testwait.Context(t), formerURL+"&ttl=1h", &postgres.Options{Options: sqldb.Options{Lease: quickClose}})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = early.Close() }) // it cannot release its lock on a read-only server
 	lock(t, early, "early")
@@ -96,7 +96,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 
 	h := lock(t, other, "late")
 	late := wait("late", nextURL)
-	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, h.Unlock(testwait.Context(t)))
 	require.NoError(t, <-late)
 }
 

@@ -18,7 +18,7 @@ import (
 
 func dial(t *testing.T, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := postgres.Dial(testwait.Within(t), url, nil)
+	c, err := postgres.Dial(testwait.Context(t), url, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -48,16 +48,16 @@ func TestRotatedCredentialsAreUsed(t *testing.T) {
 			"sslrootcert": {front.CA}, "sslcert": {front.Cert}, "sslkey": {front.Key},
 		}.Encode()
 		c := dial(t, through.String())
-		front.Outlived(t, lock(t, c, "certificates"))
-		front.Lost(t, lock(t, c, "certificates"))
-		front.Renew(t) // lets the client close cleanly
+		front.RequireSurvivesRotation(t, lock(t, c, "certificates"))
+		front.RequireLostWithStaleCert(t, lock(t, c, "certificates"))
+		front.Rotate(t) // lets the client close cleanly
 	})
 	t.Run("password", func(t *testing.T) {
 		t.Parallel()
 		file := filepath.Join(t.TempDir(), "password")
 		require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
 		admin := openDB(t, direct)
-		_, err := admin.Exec("CREATE ROLE " + pgserver.WithPassword + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE " + pgserver.WithPassword)
+		_, err := admin.Exec("CREATE ROLE " + pgserver.PasswordRole + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE " + pgserver.PasswordRole)
 		require.NoError(t, err)
 		mine := *u
 		mine.User = url.User("ann")
@@ -68,6 +68,6 @@ func TestRotatedCredentialsAreUsed(t *testing.T) {
 		require.NoError(t, err)
 		_, err = admin.Exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ann'")
 		require.NoError(t, err)
-		require.NoError(t, h.Unlock(testwait.Within(t)))
+		require.NoError(t, h.Unlock(testwait.Context(t)))
 	})
 }

@@ -18,18 +18,18 @@ import (
 
 // dialAndLock acquires and releases a lock in the database. It returns the error from Dial or Unlock.
 func dialAndLock(t *testing.T, database string) error {
-	c, err := postgres.Dial(testwait.Within(t), database, nil)
+	c, err := postgres.Dial(testwait.Context(t), database, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { require.NoError(t, c.Close()) }()
 	m, err := c.Mutex("' OR ''='"+t.Name(), nil)
 	require.NoError(t, err)
-	h, err := m.TryLock(testwait.Within(t))
+	h, err := m.TryLock(testwait.Context(t))
 	require.NoError(t, err)
-	_, err = m.TryLock(testwait.Within(t))
+	_, err = m.TryLock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	return h.Unlock(testwait.Within(t))
+	return h.Unlock(testwait.Context(t))
 }
 
 // TestURLParameters checks that parameters for pgx, the server and this package either work or are rejected with an
@@ -68,11 +68,11 @@ func TestURLParameters(t *testing.T) {
 // TestPasswordFileWithEveryUserSource takes the user from the userinfo, a parameter and the environment.
 func TestPasswordFileWithEveryUserSource(t *testing.T) {
 	direct := pgserver.Start(t).Database(t)
-	admin, err := pgx.Connect(testwait.Within(t), direct)
+	admin, err := pgx.Connect(testwait.Context(t), direct)
 	require.NoError(t, err)
-	_, err = admin.Exec(testwait.Within(t), "CREATE ROLE "+pgserver.WithPassword+"; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE "+pgserver.WithPassword)
+	_, err = admin.Exec(testwait.Context(t), "CREATE ROLE "+pgserver.PasswordRole+"; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE "+pgserver.PasswordRole)
 	require.NoError(t, err)
-	require.NoError(t, admin.Close(testwait.Within(t)))
+	require.NoError(t, admin.Close(testwait.Context(t)))
 	file := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
 	u, err := url.Parse(direct)

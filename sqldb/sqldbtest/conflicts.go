@@ -21,9 +21,9 @@ func Conflicts(t *testing.T, dial func(t testing.TB) *recipes.LeaseClient) {
 		require.NoError(t, err)
 		wg.Go(func() {
 			for range attempts {
-				h, err := m.TryLock(testwait.Within(t))
+				h, err := m.TryLock(testwait.Context(t))
 				if err == nil {
-					err = h.Unlock(testwait.Within(t))
+					err = h.Unlock(testwait.Context(t))
 				}
 				if held := (*recipes.HeldError)(nil); err != nil && !errors.As(err, &held) {
 					t.Error(err)

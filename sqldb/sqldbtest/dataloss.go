@@ -22,7 +22,7 @@ func testDataLoss(t *testing.T, d Database) {
 	} {
 		t.Run(table, func(t *testing.T) {
 			t.Parallel()
-			ctx, db := testwait.Within(t), d.Open(t)
+			ctx, db := testwait.Context(t), d.Open(t)
 			o := &sqldb.Options{Table: table, Lease: recipes.LeaseOptions{TTL: 2 * suite.ShortTTL}}
 			m := mutex(t, dial(t, d, o), "job")
 			require.NoError(t, m.Do(ctx, func(context.Context, *recipes.Hold) error { return nil }))

@@ -30,32 +30,32 @@ func (f Failover) Run(t *testing.T) {
 	f.Dial(t, f.New) // creates the table
 	c := f.Dial(t, link.Addr())
 	take := func(c *recipes.LeaseClient, name string) *recipes.Hold {
-		h, err := mutex(t, c, name).Lock(testwait.Within(t))
+		h, err := mutex(t, c, name).Lock(testwait.Context(t))
 		require.NoError(t, err)
 		return h
 	}
-	require.NoError(t, take(c, "before").Unlock(testwait.Within(t)))
+	require.NoError(t, take(c, "before").Unlock(testwait.Context(t)))
 	kept := take(c, "kept")
 	clients := []*recipes.LeaseClient{c}
 	if f.Open != nil {
 		opened := f.Open(t, link.Addr())
-		require.NoError(t, take(opened, "before").Unlock(testwait.Within(t)))
+		require.NoError(t, take(opened, "before").Unlock(testwait.Context(t)))
 		clients = append(clients, opened)
 	}
 	f.Demote(t)
 	link.Retarget(f.New)
 	for i, c := range clients {
-		h, err := mutex(t, c, "after").TryLock(testwait.Within(t))
+		h, err := mutex(t, c, "after").TryLock(testwait.Context(t))
 		require.NoError(t, err, "the first request of client %d reaches the new server", i)
-		require.NoError(t, h.Unlock(testwait.Within(t)))
+		require.NoError(t, h.Unlock(testwait.Context(t)))
 	}
 
 	reader := f.Dial(t, f.Old)
-	objects, err := reader.Objects(testwait.Within(t), recipes.Filter{})
+	objects, err := reader.Objects(testwait.Context(t), recipes.Filter{})
 	require.NoError(t, err)
 	require.Len(t, objects, 1, "the old server can still list held locks")
-	_, err = mutex(t, reader, "before").TryLock(testwait.Within(t))
+	_, err = mutex(t, reader, "before").TryLock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "read")
-	_ = kept.Unlock(testwait.Within(t)) // the new server has no such lease
+	_ = kept.Unlock(testwait.Context(t)) // the new server has no such lease
 }

@@ -18,7 +18,7 @@ func testMalformedRows(t *testing.T, d Database) {
 	if d.Rubbish == nil {
 		t.Skip("the database defines no malformed rows")
 	}
-	ctx, db, o := testwait.Within(t), d.Open(t), &sqldb.Options{Table: "rubbish"}
+	ctx, db, o := testwait.Context(t), d.Open(t), &sqldb.Options{Table: "rubbish"}
 	require.NoError(t, d.Migrate(ctx, db, o))
 	conn, err := db.Conn(ctx)
 	require.NoError(t, err)

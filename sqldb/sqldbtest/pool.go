@@ -40,7 +40,7 @@ func mutex(t *testing.T, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 // longer than the TTL. If the machine is too busy for that many renewals, it retries with a longer TTL.
 func testSmallPool(t *testing.T, d Database) {
 	for ttl := 4 * suite.ShortTTL; !smallPoolKeepsLocks(t, d, ttl); ttl *= 2 {
-		require.Less(t, ttl, testwait.Patience, "locks were lost at every TTL")
+		require.Less(t, ttl, testwait.Timeout, "locks were lost at every TTL")
 	}
 }
 
@@ -51,7 +51,7 @@ func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 	db, c := openSingleConn(t, d, ttl)
 	var holds []*recipes.Hold
 	for i := range holders {
-		h, err := mutex(t, c, fmt.Sprint("pool ", i)).Lock(testwait.Within(t))
+		h, err := mutex(t, c, fmt.Sprint("pool ", i)).Lock(testwait.Context(t))
 		require.NoError(t, err)
 		holds = append(holds, h)
 	}
@@ -59,12 +59,12 @@ func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 	for range waiters {
 		m := mutex(t, c, holds[0].Name()) // separate mutexes, so that each waiter contacts the database
 		go func() {
-			done <- m.Do(testwait.Within(t), func(ctx context.Context, _ *recipes.Hold) error { return ctx.Err() })
+			done <- m.Do(testwait.Context(t), func(ctx context.Context, _ *recipes.Hold) error { return ctx.Err() })
 		}()
 	}
 	for end := time.Now().Add(5 * ttl / 4); time.Now().Before(end); {
 		var one int
-		require.NoError(t, db.QueryRowContext(testwait.Within(t), "SELECT 1").Scan(&one))
+		require.NoError(t, db.QueryRowContext(testwait.Context(t), "SELECT 1").Scan(&one))
 		time.Sleep(10 * time.Millisecond) // between queries
 	}
 	early, kept := len(done), true
@@ -75,7 +75,7 @@ func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 		}
 	}
 	for _, h := range holds {
-		checkKept(h.Unlock(testwait.Within(t)))
+		checkKept(h.Unlock(testwait.Context(t)))
 	}
 	if kept {
 		require.Zero(t, early, "two holders")
@@ -90,7 +90,7 @@ func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 // contexts. The client must recover once the connection is free.
 func testPoolExhausted(t *testing.T, d Database) {
 	db, c := openSingleConn(t, d, suite.ShortTTL)
-	h, err := mutex(t, c, "taken").Lock(testwait.Within(t))
+	h, err := mutex(t, c, "taken").Lock(testwait.Context(t))
 	require.NoError(t, err)
 	tx, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
@@ -109,10 +109,10 @@ func testPoolExhausted(t *testing.T, d Database) {
 	require.Equal(t, recipes.LostExpired, lost.Reason)
 	require.ErrorIs(t, lost, recipes.ErrUnavailable, "the error includes the cause")
 	require.NoError(t, tx.Rollback())
-	require.ErrorIs(t, h.Unlock(testwait.Within(t)), recipes.ErrLost)
+	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
 	for _, name := range []string{"taken", "other"} {
 		// A stalled machine can outlast the short TTL, so a lost hold is tried again.
-		for ctx, lost := testwait.Within(t), true; lost; {
+		for ctx, lost := testwait.Context(t), true; lost; {
 			h, err := mutex(t, c, name).Lock(ctx)
 			require.NoError(t, err)
 			err = h.Unlock(ctx)

@@ -47,7 +47,7 @@ func testDocumentedPrivileges(t *testing.T, d Database) {
 	if d.Rights.Page == "" {
 		t.Skip("the database has no privileges")
 	}
-	ctx, admin := testwait.Within(t), d.Open(t)
+	ctx, admin := testwait.Context(t), d.Open(t)
 	table, migrate := d.Rights.documented(t)
 	openAs := func(user string, grants ...string) *sql.DB {
 		t.Helper()

@@ -57,7 +57,7 @@ func withTTL(ttl time.Duration) *sqldb.Options {
 
 func dial(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), o)
+	c, err := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -69,9 +69,9 @@ func openPool(t *testing.T, file, journal string) *sql.DB {
 	db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=busy_timeout(10000)")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() }) // SQLite may fail to checkpoint a deleted log
-	_, err = db.ExecContext(testwait.Within(t), "PRAGMA journal_mode = "+journal)
+	_, err = db.ExecContext(testwait.Context(t), "PRAGMA journal_mode = "+journal)
 	require.NoError(t, err)
-	require.NoError(t, sqlite.Migrate(testwait.Within(t), db, nil))
+	require.NoError(t, sqlite.Migrate(testwait.Context(t), db, nil))
 	return db
 }
 
@@ -87,7 +87,7 @@ func tryLock(t *testing.T, c *recipes.LeaseClient, name string) (*recipes.Hold, 
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	return m.TryLock(testwait.Within(t))
+	return m.TryLock(testwait.Context(t))
 }
 
 func mustLock(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
@@ -99,10 +99,10 @@ func mustLock(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
 
 func guard(t *testing.T, db *sql.DB, hold *recipes.Hold) error {
 	t.Helper()
-	tx, err := db.BeginTx(testwait.Within(t), nil)
+	tx, err := db.BeginTx(testwait.Context(t), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tx.Rollback()) }()
-	return sqlite.Guard(testwait.Within(t), tx, hold, nil)
+	return sqlite.Guard(testwait.Context(t), tx, hold, nil)
 }
 
 // requireLost requires that a renewal ends the hold with an error that explains the loss.
@@ -150,16 +150,16 @@ func TestDialRecovers(t *testing.T) {
 	forEachFault(t, func(t *testing.T, file string, inject func()) {
 		c := dial(t, file, withTTL(time.Hour))
 		before, kept := mustLock(t, c, "job"), mustLock(t, c, "kept")
-		require.NoError(t, before.Unlock(testwait.Within(t)))
+		require.NoError(t, before.Unlock(testwait.Context(t)))
 		inject()
 		after := mustLock(t, c, "job")
 		require.Greater(t, after.Token(), before.Token())
 		_, err := tryLock(t, dial(t, file, nil), "job")
 		require.ErrorIs(t, err, recipes.ErrHeld)
-		require.NoError(t, after.Publish(testwait.Within(t), "renewed"))
-		require.Error(t, kept.Publish(testwait.Within(t), "renewed"), "reopening the file must not revive a hold")
+		require.NoError(t, after.Publish(testwait.Context(t), "renewed"))
+		require.Error(t, kept.Publish(testwait.Context(t), "renewed"), "reopening the file must not revive a hold")
 		require.NoError(t, guard(t, openPool(t, file, "WAL"), after))
-		require.NoError(t, after.Unlock(testwait.Within(t)))
+		require.NoError(t, after.Unlock(testwait.Context(t)))
 	})
 }
 
@@ -196,7 +196,7 @@ func TestOpenRefusesLostFile(t *testing.T) {
 	forEachFault(t, func(t *testing.T, file string, inject func()) {
 		db := openPool(t, file, "WAL")
 		used, unused := open(t, db, nil), open(t, db, nil)
-		require.NoError(t, mustLock(t, used, "job").Unlock(testwait.Within(t)))
+		require.NoError(t, mustLock(t, used, "job").Unlock(testwait.Context(t)))
 		inject()
 		for _, c := range []*recipes.LeaseClient{used, unused} {
 			_, err := tryLock(t, c, "job")
@@ -221,7 +221,7 @@ func TestGuardOnLostFile(t *testing.T) {
 		for _, hold := range holds {
 			require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost, hold.Name())
 		}
-		require.ErrorIs(t, holds[1].Unlock(testwait.Within(t)), recipes.ErrLost)
+		require.ErrorIs(t, holds[1].Unlock(testwait.Context(t)), recipes.ErrLost)
 		_ = db.Close() // its stale files would keep the dialed client from releasing its lock
 	})
 }
@@ -242,7 +242,7 @@ func TestSymlinkRetargeted(t *testing.T) {
 	link := filepath.Join(dir, "current")
 	require.NoError(t, os.Symlink(t.TempDir(), link))
 	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), withTTL(4*time.Second)), "job")
-	require.NoError(t, hold.Publish(testwait.Within(t), "renewed"))
+	require.NoError(t, hold.Publish(testwait.Context(t), "renewed"))
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(t.TempDir(), link))
 	requireLost(t, hold)
@@ -251,7 +251,7 @@ func TestSymlinkRetargeted(t *testing.T) {
 // TestRoutineFileChanges checks that no lock is lost when SQLite itself creates, truncates or deletes files.
 func TestRoutineFileChanges(t *testing.T) {
 	t.Parallel()
-	ctx, file, o := testwait.Within(t), filepath.Join(t.TempDir(), "locks.db"), withTTL(time.Hour)
+	ctx, file, o := testwait.Context(t), filepath.Join(t.TempDir(), "locks.db"), withTTL(time.Hour)
 	db := openPool(t, file, "DELETE")
 	holds := []*recipes.Hold{mustLock(t, open(t, db, o), "opened")}
 	renew := func() {
@@ -280,7 +280,7 @@ func TestWatchSurvivesEmptyFile(t *testing.T) {
 	file, o := filepath.Join(t.TempDir(), "locks.db"), &sqldb.Options{Existing: true}
 	require.NoError(t, dial(t, file, nil).Close())
 	emptied, lost := false, false
-	for change, err := range dial(t, file, o).Watch(testwait.Within(t), recipes.Filter{}) {
+	for change, err := range dial(t, file, o).Watch(testwait.Context(t), recipes.Filter{}) {
 		require.NoError(t, err)
 		switch {
 		case change.Kind == recipes.WatchSynced && !emptied:
@@ -290,7 +290,7 @@ func TestWatchSurvivesEmptyFile(t *testing.T) {
 		case change.Kind == recipes.WatchLost && !lost:
 			lost = true
 			require.ErrorIs(t, change.Err, recipes.ErrUnavailable)
-			_, err = sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), o)
+			_, err = sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), o)
 			require.ErrorIs(t, err, recipes.ErrInvalid, "a new client still refuses the file")
 			mustLock(t, dial(t, file, nil), "job")
 		case change.Kind == recipes.ObjectChanged:
@@ -308,7 +308,7 @@ func TestMissingDirectoryIsNamed(t *testing.T) {
 	c := dial(t, file, nil)
 	require.NoError(t, os.RemoveAll(dir))
 	_, locked := tryLock(t, c, "job")
-	_, dialed := sqlite.Dial(testwait.Within(t), "sqlite:"+escape(file), nil)
+	_, dialed := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), nil)
 	for _, err := range []error{locked, dialed} {
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.ErrorContains(t, err, "directory "+dir+" does not exist")

@@ -68,7 +68,7 @@ func TestDialRejectsBadURLs(t *testing.T) {
 // TestTryLockDuringWriteTransaction checks that TryLock reports the holder while a transaction blocks all writers.
 func TestTryLockDuringWriteTransaction(t *testing.T) {
 	t.Parallel()
-	ctx, file := testwait.Within(t), filepath.Join(t.TempDir(), "locks.db")
+	ctx, file := testwait.Context(t), filepath.Join(t.TempDir(), "locks.db")
 	holder, other := dial(t, file, nil), dial(t, file, nil)
 	hold := mustLock(t, holder, "job")
 	db, err := sql.Open("sqlite", "file:"+escape(file)+"?_txlock=immediate")
@@ -93,7 +93,7 @@ func TestInMemoryDatabaseExcludesGoroutines(t *testing.T) {
 		m, err := c.Mutex("job", nil)
 		require.NoError(t, err)
 		wg.Go(func() {
-			assert.NoError(t, m.Do(testwait.Within(t), func(context.Context, *recipes.Hold) error {
+			assert.NoError(t, m.Do(testwait.Context(t), func(context.Context, *recipes.Hold) error {
 				counter++
 				return nil
 			}))

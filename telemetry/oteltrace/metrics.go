@@ -53,7 +53,7 @@ func (m *metrics) options(l labels) attrOptions {
 }
 
 func (m *metrics) labels(h recipes.HoldInfo) labels {
-	return labels{engine: h.Engine, kind: string(namegroup.Kind(h.Kind)), group: m.groups.Of(h.Name)}
+	return labels{engine: h.Engine, kind: string(namegroup.Kind(h.Kind)), group: m.groups.Label(h.Name)}
 }
 
 func (m *metrics) waiting(ctx context.Context, h recipes.HoldInfo) {
@@ -89,7 +89,7 @@ func (m *metrics) lost(ctx context.Context, h recipes.HoldInfo) {
 }
 
 func (m *metrics) tickEnded(ctx context.Context, t recipes.TickInfo) {
-	l := labels{engine: t.Engine, group: m.groups.Of(t.Name)}
+	l := labels{engine: t.Engine, group: m.groups.Label(t.Name)}
 	if t.Err != nil {
 		l.failure = workFailed
 	}
@@ -100,7 +100,7 @@ func (m *metrics) decided(ctx context.Context, d recipes.DecisionInfo) {
 	if !m.decisions.Enabled(ctx) { // decisions are frequent and cheap, so skip the lookup
 		return
 	}
-	l := labels{engine: d.Engine, group: m.groups.Of(d.Name), outcome: "refused", degraded: d.Degraded}
+	l := labels{engine: d.Engine, group: m.groups.Label(d.Name), outcome: "refused", degraded: d.Degraded}
 	switch {
 	case d.Err != nil:
 		l.outcome = "failed"

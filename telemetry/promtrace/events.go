@@ -15,7 +15,7 @@ type tracer struct {
 }
 
 func (t *tracer) key(h recipes.HoldInfo) lockKey {
-	return lockKey{h.Engine, string(namegroup.Kind(h.Kind)), t.groups.Of(t.group(h.Name))}
+	return lockKey{h.Engine, string(namegroup.Kind(h.Kind)), t.groups.Label(t.group(h.Name))}
 }
 
 func (t *tracer) waiting(_ context.Context, h recipes.HoldInfo) {
@@ -52,11 +52,11 @@ func (t *tracer) tickEnded(_ context.Context, i recipes.TickInfo) {
 	if i.Err != nil {
 		outcome = "failed"
 	}
-	t.ticks.WithLabelValues(validUTF8(i.Engine), t.groups.Of(t.group(i.Name)), outcome).Observe(i.Took.Seconds())
+	t.ticks.WithLabelValues(validUTF8(i.Engine), t.groups.Label(t.group(i.Name)), outcome).Observe(i.Took.Seconds())
 }
 
 func (t *tracer) decided(_ context.Context, d recipes.DecisionInfo) {
-	l := t.limiter(limiterKey{d.Engine, t.groups.Of(t.group(d.Name))})
+	l := t.limiter(limiterKey{d.Engine, t.groups.Label(t.group(d.Name))})
 	switch {
 	case d.Err != nil:
 		l.failed.Inc()

@@ -62,7 +62,7 @@ func New(reg prometheus.Registerer, opts *Options) (*recipes.Trace, error) {
 		}
 		m = existing
 	}
-	t := &tracer{metrics: m, group: namegroup.First}
+	t := &tracer{metrics: m, group: namegroup.FirstElement}
 	if opts != nil && opts.Group != nil {
 		t.group = opts.Group
 	}

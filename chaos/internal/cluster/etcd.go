@@ -86,7 +86,7 @@ func newEtcd(c *Cluster, serve []string) (store, error) {
 		}
 		for from := range Size {
 			if from != i {
-				c.Network.peers[from][i] = []*faultlink.Link{faultlink.Over(peer)}
+				c.Network.peers[from][i] = []*faultlink.Link{faultlink.NewWithoutListener(peer)}
 			}
 		}
 		if err := c.Network.addClients(client); err != nil {

@@ -110,7 +110,7 @@ func (p Path) Stall(dir faultlink.Direction) {
 // Release unblocks the path's traffic in the given directions.
 func (p Path) Release(dir faultlink.Direction) {
 	for _, link := range p {
-		link.Release(dir)
+		link.ResumeDirection(dir)
 	}
 }
 
@@ -131,7 +131,7 @@ func (p Path) Reset() {
 // DropReplies drops the next reply on each link of the path, and any replies that follow it within d.
 func (p Path) DropReplies(d time.Duration) {
 	for _, link := range p {
-		link.Lose(d)
+		link.LoseRepliesFor(d)
 	}
 }
 
@@ -145,7 +145,7 @@ func (n *Network) BlockOneWay(a, b int) {
 func (n *Network) Heal() {
 	for _, link := range slices.Concat(n.AllPeers(), n.AllClients()) {
 		link.Delay(0, 0)
-		link.Lose(0)
+		link.LoseRepliesFor(0)
 		link.Resume()
 	}
 }

@@ -103,7 +103,7 @@ func Run(text string, stdin io.Reader, mutant Opener) error {
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		return err
 	}
-	clock, err := wallclock.Take()
+	clock, err := wallclock.Patch()
 	if err != nil && !errors.Is(err, wallclock.ErrUnsupported) {
 		return err
 	}

@@ -203,7 +203,7 @@ func itemsCommand(r *Request, subcommand string) string {
 		condition += " and .last_error == " + jsonString(wanted)
 	}
 	return fmt.Sprintf("%s | jq -r %s | xargs -r %s", r.command("queue ls", []string{"-o", "json"}),
-		termtext.ShellWord("select("+condition+").id"), r.command(subcommand, r.withReason()))
+		termtext.ShellQuote("select("+condition+").id"), r.command(subcommand, r.withReason()))
 }
 
 func jsonString(text string) string {

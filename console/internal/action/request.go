@@ -30,9 +30,9 @@ type Request struct {
 	Form   url.Values
 	Now    time.Time
 
-	Refusal    string // why the user can't perform the action; "" if it is allowed
-	SeesValues bool   // the user may see the object's values and errors
-	Recorded   string // the backend's name in the history database, which is usually its URL
+	Refusal     string // why the user can't perform the action; "" if it is allowed
+	SeesValues  bool   // the user may see the object's values and errors
+	HistoryName string // the backend's name in the history database, which is usually its URL
 
 	// Connect opens a client that acts on behalf of the user.
 	Connect func(ctx context.Context) (*operate.Client, error)
@@ -58,7 +58,7 @@ func (r *Request) duration(field string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
-	if d, ok := when.Duration(text); ok {
+	if d, ok := when.ParseDuration(text); ok {
 		return d, nil
 	}
 	return 0, invalid(field, "“%s” is not a valid duration. Use a value such as 15m, 2h or 1d.", human.Escape(text, human.Short))
@@ -66,8 +66,8 @@ func (r *Request) duration(field string) (time.Duration, error) {
 
 // command returns a lockctl command line for the request's object and backend. args follow the object's name.
 func (r *Request) command(subcommand string, flags []string, args ...string) string {
-	if strings.Contains(r.Recorded, ":") && !strings.Contains(r.Recorded, " ") {
-		flags = append(flags, "--backend", r.Recorded)
+	if strings.Contains(r.HistoryName, ":") && !strings.Contains(r.HistoryName, " ") {
+		flags = append(flags, "--backend", r.HistoryName)
 	}
 	words := append([]string{r.Object.Name}, args...)
 	if slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(w, "-") }) {
@@ -76,7 +76,7 @@ func (r *Request) command(subcommand string, flags []string, args ...string) str
 		words = append(words, flags...)
 	}
 	for i, word := range words {
-		words[i] = termtext.ShellWord(word)
+		words[i] = termtext.ShellQuote(word)
 	}
 	return "lockctl " + subcommand + " " + strings.Join(words, " ")
 }

@@ -47,7 +47,7 @@ func ParseCursor(text string) (c Cursor, err error) {
 // "" if this is the last page.
 func ReadHolds[J any](ctx context.Context, s record.Source, q record.Query, from Cursor, limit int, convert func(record.Hold) J) ([]J, string, error) {
 	read := func(q record.Query) iter.Seq2[record.Hold, error] { return s.Holds(ctx, q) }
-	return readPage(q, from, limit, read, func(h record.Hold) time.Time { return statejson.Begun(h.HoldRecord) }, convert)
+	return readPage(q, from, limit, read, func(h record.Hold) time.Time { return statejson.Earliest(h.HoldRecord) }, convert)
 }
 
 // ReadActs is like [ReadHolds] for audit entries.

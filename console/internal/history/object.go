@@ -69,7 +69,7 @@ func periodOf(holds []recipes.HoldRecord, now time.Time) Period {
 	}
 	first := now
 	for _, h := range holds {
-		if begun := statejson.Begun(h); begun.Before(first) {
+		if begun := statejson.Earliest(h); begun.Before(first) {
 			first = begun
 		}
 	}
@@ -110,7 +110,7 @@ func readInstant(ctx context.Context, s record.Source, q record.Query, at time.T
 func (in *Instant) add(h recipes.HoldRecord) {
 	unsure := func(m recipes.Moment) bool { return !m.Exact() && m.After.Before(in.At) && m.At.After(in.At) }
 	switch {
-	case statejson.Begun(h).After(in.At), !h.Ended.IsZero() && !h.Ended.At.After(in.At):
+	case statejson.Earliest(h).After(in.At), !h.Ended.IsZero() && !h.Ended.At.After(in.At):
 	case !h.Granted.IsZero() && (unsure(h.Granted) || unsure(h.Ended)):
 		in.Maybe = append(in.Maybe, h)
 	case h.Granted.IsZero(), h.Granted.At.After(in.At):

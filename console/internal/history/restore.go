@@ -45,7 +45,7 @@ func (w *Writer) Restore(ctx context.Context, rules []problems.Rule, timeout tim
 
 // retryRead retries a read until it succeeds or ctx is done, and warns once.
 func (w *Writer) retryRead(ctx context.Context, what string, read func() error) {
-	backoff := retry.Backoff{First: time.Second, Last: time.Minute}
+	backoff := retry.Backoff{Initial: time.Second, Max: time.Minute}
 	for warned := false; ctx.Err() == nil; warned = true {
 		err := read()
 		if err == nil || ctx.Err() != nil {
@@ -54,13 +54,13 @@ func (w *Writer) retryRead(ctx context.Context, what string, read func() error) 
 		if !warned {
 			w.Warn(fmt.Sprintf("cannot restore the %s of %s from the history, retrying: %v", what, w.Backend, err))
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 
 func (w *Writer) restoreActs(ctx context.Context, since time.Time) error {
 	var acts []recipes.Act
-	for a, err := range w.Database.Acts(ctx, record.Query{Backend: w.Recorded, Since: since, Limit: maxRestored}) {
+	for a, err := range w.Database.Acts(ctx, record.Query{Backend: w.HistoryName, Since: since, Limit: maxRestored}) {
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (w *Writer) restoreActs(ctx context.Context, since time.Time) error {
 
 // restoreLosses reads all holds since the given time, because the database can't be queried by how a hold ended.
 func (w *Writer) restoreLosses(ctx context.Context, since time.Time) error {
-	q := record.Query{Backend: w.Recorded, Kinds: []recipes.Kind{recipes.KindLock}, Since: since, Limit: -1}
+	q := record.Query{Backend: w.HistoryName, Kinds: []recipes.Kind{recipes.KindLock}, Since: since, Limit: -1}
 	for h, err := range w.Database.Holds(ctx, q) {
 		if err != nil {
 			return err
@@ -85,7 +85,7 @@ func (w *Writer) restoreLosses(ctx context.Context, since time.Time) error {
 // restoreTerms merges the stored terms with the missed ones, which may not have been written yet.
 func (w *Writer) restoreTerms(ctx context.Context, missed latestTerms) error {
 	latest := latestTerms{}
-	q := record.Query{Backend: w.Recorded, Kinds: []recipes.Kind{recipes.KindElection}, Since: w.Now().Add(-termLookback), Limit: maxRestored}
+	q := record.Query{Backend: w.HistoryName, Kinds: []recipes.Kind{recipes.KindElection}, Since: w.Now().Add(-termLookback), Limit: maxRestored}
 	for h, err := range w.Database.Holds(ctx, q) {
 		if err != nil {
 			return err

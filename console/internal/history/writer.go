@@ -30,13 +30,13 @@ type Database interface {
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
-	Backend  string          // the backend's name in the console
-	Recorded string          // the backend's name in the database
-	Client   record.Follower // nil if the backend can't be recorded; the writer then only restores
-	Database Database
-	Alerts   *alerts.Evaluator
-	Now      func() time.Time
-	Warn     func(string)
+	Backend     string          // the backend's name in the console
+	HistoryName string          // the backend's name in the database
+	Client      record.Follower // nil if the backend can't be recorded; the writer then only restores
+	Database    Database
+	Alerts      *alerts.Evaluator
+	Now         func() time.Time
+	Warn        func(string)
 }
 
 // A Writer records the events of one backend. It has its own subscription, separate from those of live.Watcher, because
@@ -65,7 +65,7 @@ func (w *Writer) Run(ctx context.Context) {
 	for w.Client != nil && ctx.Err() == nil {
 		w.running.Store(true)
 		start := time.Now()
-		err := w.Database.Follow(ctx, w.Recorded, w)
+		err := w.Database.Follow(ctx, w.HistoryName, w)
 		if ctx.Err() != nil || errors.Is(err, recipes.ErrClosed) {
 			return
 		}

@@ -26,7 +26,7 @@ type Client interface {
 // A Source configures one backend of a model.
 type Source struct {
 	Name   string
-	Former string // an alias that URLs may use; optional
+	Alias  string // an alias that URLs may use; optional
 	Leases bool   // the backend is a lease store
 	Client Client
 	// Connected, if set, waits for the client that Client stands in for. The audit log is read from that client.
@@ -114,7 +114,7 @@ func (m *Model) BackendNames() (names []string) {
 
 // Canonical resolves a backend's former name to its current name. It returns any other name unchanged.
 func (m *Model) Canonical(name string) string {
-	i := slices.IndexFunc(m.backends, func(b *backend) bool { return b.Former == name })
+	i := slices.IndexFunc(m.backends, func(b *backend) bool { return b.Alias == name })
 	if name == "" || i < 0 || m.backend(name) != nil {
 		return name
 	}
@@ -145,8 +145,8 @@ func shortName(sources []Source, i int) string {
 	return sources[i].Name
 }
 
-// BackendNameProblem returns why name is not a valid backend name, or "" if it is valid.
-func BackendNameProblem(name string) string {
+// InvalidBackendNameReason returns why name is not a valid backend name, or "" if it is valid.
+func InvalidBackendNameReason(name string) string {
 	switch {
 	case name == "":
 		return "is empty"

@@ -49,7 +49,7 @@ func NewCounters() *Counters {
 
 // key returns the group of an object.
 func (c *Counters) key(backend string, o *recipes.Object) groupKey {
-	return groupKey{backend, namegroup.Kind(o.Kind), c.groups.Of(o.Name)}
+	return groupKey{backend, namegroup.Kind(o.Kind), c.groups.Label(o.Name)}
 }
 
 func (k groupKey) labels(more ...string) []string {

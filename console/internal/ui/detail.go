@@ -150,7 +150,7 @@ func newEntryView(o recipes.Object, i int, e recipes.Entry) entryView {
 		v.Since = o.HoldingSince[i]
 	}
 	if o.Kind == recipes.KindGroup {
-		v.Metadata = newText(termtext.Plain(e.Published, human.Long))
+		v.Metadata = newText(termtext.DisplayJSON(e.Published, human.Long))
 	}
 	return v
 }

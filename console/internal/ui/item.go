@@ -39,7 +39,7 @@ func (r Renderer) Item(backend, queue, id string, item recipes.QueuedItem[json.R
 	m := itemModel{
 		pageModel: r.page("Item " + newText(id).Shown), Queue: newText(queue), Backend: backend, ID: newText(id), Refusal: refusal,
 		Object:  r.Site.Object(backend, recipes.Object{Kind: recipes.KindQueue, Name: queue}),
-		Command: "lockctl queue show " + termtext.ShellWord(queue) + " " + termtext.ShellWord(id),
+		Command: "lockctl queue show " + termtext.ShellQuote(queue) + " " + termtext.ShellQuote(id),
 	}
 	if refusal == "" {
 		m.Item, m.Value = newItemView(&item.ItemInfo, r.Now), formatValue(item.Raw)
@@ -52,7 +52,7 @@ func (r Renderer) Item(backend, queue, id string, item recipes.QueuedItem[json.R
 
 // formatValue indents a JSON value and truncates it to maxValue characters.
 func formatValue(value json.RawMessage) string {
-	return human.Clip(escapeLines(string(termtext.Layout(value, utf8.UTFMax*(maxValue+1)))), maxValue)
+	return human.Clip(escapeLines(string(termtext.IndentJSON(value, utf8.UTFMax*(maxValue+1)))), maxValue)
 }
 
 // escapeLines escapes untrusted text, but keeps its line breaks and expands its tabs.

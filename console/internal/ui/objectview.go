@@ -62,7 +62,7 @@ func newObjectView(o recipes.Object, now time.Time) objectView {
 func (v objectView) family() recipes.Kind { return v.Kind.Family() }
 
 // backendStateLabel returns the state as one word, which is also used in CSS classes.
-func (v objectView) stateWord() string { return statejson.Word(v.Object) }
+func (v objectView) stateWord() string { return statejson.Status(v.Object) }
 
 // stateLabel returns the state for display.
 func (v objectView) stateLabel() string {
@@ -164,7 +164,7 @@ func (v objectView) value() safeText {
 // document returns a register's value, indented and truncated to maxValue characters.
 func (v objectView) document() string {
 	s, _ := v.State.(recipes.RegisterState)
-	lines := strings.Split(string(termtext.Layout(s.Value, utf8.UTFMax*(maxValue+1))), "\n")
+	lines := strings.Split(string(termtext.IndentJSON(s.Value, utf8.UTFMax*(maxValue+1))), "\n")
 	for i, line := range lines {
 		lines[i] = termtext.Escape(line)
 	}

@@ -126,7 +126,7 @@ func (t *timeline) position(at time.Time) float64 {
 
 // draw adds a hold and the wait before it to the first lane that has room.
 func (t *timeline) draw(h *recipes.HoldRecord) {
-	start, end := statejson.Begun(*h), t.now
+	start, end := statejson.Earliest(*h), t.now
 	if !h.Ended.IsZero() {
 		end = h.Ended.At
 	}

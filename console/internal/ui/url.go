@@ -98,7 +98,7 @@ func ParseListQuery(values url.Values) ListQuery {
 	if kind := values.Get("kind"); len(kind) <= live.MaxKind && termtext.Escape(kind) == kind {
 		l.Kind = recipes.Kind(kind)
 	}
-	if backend := values.Get("cluster"); live.BackendNameProblem(backend) == "" {
+	if backend := values.Get("cluster"); live.InvalidBackendNameReason(backend) == "" {
 		l.Backend = backend
 	}
 	id, reverse := strings.CutPrefix(values.Get("sort"), "-")

@@ -56,7 +56,7 @@ func run(t *testing.T, database func(t *testing.T) *sql.DB) {
 }
 
 func testWrite(t *testing.T, db *sql.DB) {
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	for _, token := range []uint64{9, 9, 10, maxToken, maxToken} {
 		require.NoError(t, row.Write(ctx, db, "daily", "current holder", token))
 	}
@@ -72,7 +72,7 @@ func testWrite(t *testing.T, db *sql.DB) {
 }
 
 func testRead(t *testing.T, db *sql.DB) {
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	value, err := row.Read(ctx, db, "daily", 5)
 	require.NoError(t, err)
 	require.Empty(t, value, "the row does not exist yet")
@@ -86,7 +86,7 @@ func testRead(t *testing.T, db *sql.DB) {
 }
 
 func testDo(t *testing.T, db *sql.DB) {
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	lines := func() (n int) {
 		require.NoError(t, db.QueryRow(`SELECT count(*) FROM journal`).Scan(&n))
 		return n
@@ -112,7 +112,7 @@ func testDo(t *testing.T, db *sql.DB) {
 // testConcurrentDo starts the next holder's transaction while the former holder's is still open. The next holder must
 // wait, and then see the former holder's write.
 func testConcurrentDo(t *testing.T, db *sql.DB) {
-	ctx := testwait.Within(t)
+	ctx := testwait.Context(t)
 	require.NoError(t, row.Do(ctx, db, "report", 1, func(*sql.Tx) error { return nil }))
 	var inside atomic.Bool
 	next := make(chan error, 1)

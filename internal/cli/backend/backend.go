@@ -40,7 +40,7 @@ type Backend struct {
 // Name returns the backend's URL in a form that is safe to show: without the user, the password, and all parameters
 // except the one that identifies a Kubernetes cluster.
 func (b Backend) Name() string {
-	name, _ := backendurl.CutUser(b.url)
+	name, _ := backendurl.CutUserinfo(b.url)
 	name, _, _ = strings.Cut(name, "?")
 	if _, err := url.Parse(name); err == nil {
 		return name + b.cluster()

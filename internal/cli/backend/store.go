@@ -62,7 +62,7 @@ var stores = []Store{
 		Name: "Kubernetes", Schemes: []string{"k8s"}, features: fencedFeatures,
 		Guarantees: Guarantees{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			kubeapi.Silence()
+			kubeapi.DisableLogging()
 			return asClient(k8s.Dial(ctx, url, &k8s.Options{Lease: o.lease()}))
 		},
 	},

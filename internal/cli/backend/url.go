@@ -31,7 +31,7 @@ func Scheme(backendURL string) string {
 
 // HasPassword reports whether a URL has a password in its user information.
 func HasPassword(rawURL string) bool {
-	_, user := backendurl.CutUser(rawURL)
+	_, user := backendurl.CutUserinfo(rawURL)
 	_, has := user.Password()
 	return has
 }

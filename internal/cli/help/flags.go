@@ -44,7 +44,7 @@ func describeFlag(flag *pflag.Flag) {
 	if !slices.Contains([]string{"", "0", "0s", "[]"}, flag.DefValue) && !strings.Contains(text, "(default: ") {
 		value := flag.DefValue
 		if d, err := time.ParseDuration(value); err == nil {
-			value = when.Text(d)
+			value = when.FormatDuration(d)
 		}
 		text += " (default: " + value + ")"
 	}

@@ -46,7 +46,7 @@ func (s backendSource) Acts(ctx context.Context, q record.Query) iter.Seq2[recor
 	}
 	list := &recordlist.List{}
 	for _, act := range acts {
-		list.AllActs = append(list.AllActs, record.Act{Backend: s.Backend.Name(), Act: act})
+		list.AuditEntries = append(list.AuditEntries, record.Act{Backend: s.Backend.Name(), Act: act})
 	}
 	return list.Acts(ctx, q)
 }

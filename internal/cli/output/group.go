@@ -25,7 +25,7 @@ func WriteMembers(env *cmdutil.Env, header Header, members []recipes.Member) err
 		}
 		return nil
 	}
-	table := termtext.Table{Header: []string{"MEMBER", "USER", "SINCE", "METADATA"}, Right: make([]bool, 4)}
+	table := termtext.Table{Header: []string{"MEMBER", "USER", "SINCE", "METADATA"}, AlignRight: make([]bool, 4)}
 	for _, m := range members {
 		table.Rows = append(table.Rows, []string{
 			termtext.Escape(m.Owner.String()), termtext.Escape(m.Owner.User), Time(m.Since), clipCell(CompactValue(m.Meta)),

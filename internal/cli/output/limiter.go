@@ -110,7 +110,7 @@ func WriteLimiter(w io.Writer, name string, s ratelimit.State) error {
 
 // rejectedKeysTable lists the keys with the most rejections.
 func rejectedKeysTable(s ratelimit.State, now time.Time) termtext.Table {
-	table := termtext.Table{Header: []string{"REJECTED KEY", "RECENT", "TOTAL"}, Right: []bool{false, true, true}}
+	table := termtext.Table{Header: []string{"REJECTED KEY", "RECENT", "TOTAL"}, AlignRight: []bool{false, true, true}}
 	for _, r := range s.Refused {
 		key := clipCell(r.Key)
 		if r.Key == "" {
@@ -123,7 +123,7 @@ func rejectedKeysTable(s ratelimit.State, now time.Time) termtext.Table {
 
 // processesTable lists the processes that use a limiter, with their leased tokens.
 func processesTable(s ratelimit.State) termtext.Table {
-	table := termtext.Table{Header: []string{"PROCESS", "LEASED", "DEMAND/S", ""}, Right: []bool{false, true, true, false}}
+	table := termtext.Table{Header: []string{"PROCESS", "LEASED", "DEMAND/S", ""}, AlignRight: []bool{false, true, true, false}}
 	for _, p := range s.Processes {
 		status := ""
 		if p.Degraded {
@@ -137,8 +137,8 @@ func processesTable(s ratelimit.State) termtext.Table {
 // WriteLimiters lists limiters in the selected format. It logs and skips a limiter whose state is malformed.
 func WriteLimiters(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
 	table := termtext.Table{
-		Header: []string{"NAME", "RATE", "BURST", "MODE", "AVAILABLE", "LEASED", "PROCESSES", "ADMITTED", "REJECTED"},
-		Right:  []bool{false, true, true, false, true, true, true, true, true},
+		Header:     []string{"NAME", "RATE", "BURST", "MODE", "AVAILABLE", "LEASED", "PROCESSES", "ADMITTED", "REJECTED"},
+		AlignRight: []bool{false, true, true, false, true, true, true, true, true},
 	}
 	for _, o := range objects {
 		s, err := ratelimit.StateOf(o)

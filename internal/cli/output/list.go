@@ -33,7 +33,7 @@ type objectJSON struct {
 func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 	now, o := time.Now(), election.InOrder(o)
 	out := objectJSON{
-		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Word(o), Since: statejson.Time(o.HeldSince),
+		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Status(o), Since: statejson.Time(o.HeldSince),
 		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: human.Summary(o, now),
 		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
 	}
@@ -59,8 +59,8 @@ func ListObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) er
 
 func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) termtext.Table {
 	table := termtext.Table{
-		Header: []string{"NAME", "KIND", "HELD FOR", "WAITING", "TOKEN", "STATE"},
-		Right:  []bool{false, false, true, true, true, false},
+		Header:     []string{"NAME", "KIND", "HELD FOR", "WAITING", "TOKEN", "STATE"},
+		AlignRight: []bool{false, false, true, true, true, false},
 	}
 	for _, o := range objects {
 		held, waiting, token := "", "", ""

@@ -87,7 +87,7 @@ func TestScreenFitsTheTerminal(t *testing.T) {
 		lines := s.lines(now, 30, height)
 		require.LessOrEqual(t, len(lines), height)
 		for _, line := range lines {
-			require.LessOrEqual(t, termtext.Cells(line), 30)
+			require.LessOrEqual(t, termtext.Width(line), 30)
 		}
 	}
 	lines := s.lines(now, 80, 10)

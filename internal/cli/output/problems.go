@@ -21,8 +21,8 @@ func WriteProblems(env *cmdutil.Env, found []problems.Problem) error {
 	}
 	several := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Backend != found[0].Backend })
 	table := termtext.Table{
-		Header: []string{"SEVERITY", "RULE", "NAME", "AGE", "PROBLEM"},
-		Right:  []bool{false, false, false, true, false},
+		Header:     []string{"SEVERITY", "RULE", "NAME", "AGE", "PROBLEM"},
+		AlignRight: []bool{false, false, false, true, false},
 	}
 	now := time.Now()
 	for _, p := range found {

@@ -35,7 +35,7 @@ func WriteItems(env *cmdutil.Env, header Header, items []QueuedItem, now time.Ti
 		state.Items = append(state.Items, &items[i].ItemInfo)
 	}
 	table := itemsTable(state, now)
-	table.Header, table.Right = append(table.Header, "VALUE"), append(table.Right, false)
+	table.Header, table.AlignRight = append(table.Header, "VALUE"), append(table.AlignRight, false)
 	for i, item := range items {
 		table.Rows[i] = append(table.Rows[i], clipCell(CompactValue(item.Raw)))
 	}
@@ -52,8 +52,8 @@ type itemJSON struct {
 
 func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 	table := termtext.Table{
-		Header: []string{"ITEM", "STATE", "PRIORITY", "ATTEMPTS", "ADDED", "ADDED BY", "DETAILS"},
-		Right:  []bool{false, false, true, true, false, false, false},
+		Header:     []string{"ITEM", "STATE", "PRIORITY", "ATTEMPTS", "ADDED", "ADDED BY", "DETAILS"},
+		AlignRight: []bool{false, false, true, true, false, false, false},
 	}
 	for _, item := range s.Items {
 		state, details := item.State(now), ""

@@ -227,7 +227,7 @@ func electionRole(o recipes.Object, i int) string {
 
 // keysTable lists the keys whose results are recorded.
 func keysTable(s recipes.OnceState) termtext.Table {
-	table := termtext.Table{Header: []string{"RECORDED KEY"}, Right: []bool{false}}
+	table := termtext.Table{Header: []string{"RECORDED KEY"}, AlignRight: []bool{false}}
 	for _, key := range s.Keys {
 		table.Rows = append(table.Rows, []string{clipCell(key)})
 	}

@@ -39,7 +39,7 @@ func statsSummary(s record.Stats, unknown string) string {
 // WriteStats writes statistics as text. unknown describes the holds whose outcome is unknown, or is empty.
 func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
 	fmt.Fprintln(env.Stdout, statsSummary(s, unknown))
-	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, Right: []bool{false, true, true, true, true, true}}
+	times := termtext.Table{Header: []string{"", "SAMPLES", "MEAN", "P50", "P99", "MAX"}, AlignRight: []bool{false, true, true, true, true, true}}
 	for _, row := range []struct {
 		header string
 		record.Times
@@ -51,7 +51,7 @@ func WriteStats(env *cmdutil.Env, s record.Stats, unknown string) error {
 			})
 		}
 	}
-	hours := termtext.Table{Header: []string{"BUSIEST HOUR", "HOLDS"}, Right: []bool{false, true}}
+	hours := termtext.Table{Header: []string{"BUSIEST HOUR", "HOLDS"}, AlignRight: []bool{false, true}}
 	busy := slices.SortedStableFunc(slices.Values(s.Hours), func(a, b record.Hour) int { return cmp.Compare(b.Holds, a.Holds) })
 	for _, h := range busy[:min(busiestHours, len(busy))] {
 		hours.Rows = append(hours.Rows, []string{Time(h.Start), strconv.FormatInt(h.Holds, 10)})

@@ -49,7 +49,7 @@ func (t table[T]) render() termtext.Table {
 		if uniform && (c.hideIfUniform || c.hideIfEmpty && cells[0] == "") {
 			continue
 		}
-		out.Header, out.Right = append(out.Header, c.header), append(out.Right, c.right)
+		out.Header, out.AlignRight = append(out.Header, c.header), append(out.AlignRight, c.right)
 		for i, cell := range cells {
 			out.Rows[i] = append(out.Rows[i], cell)
 		}

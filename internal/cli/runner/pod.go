@@ -16,7 +16,7 @@ const unlabelTimeout = 500 * time.Millisecond
 
 // OpenPodLabel parses the value of --pod-label, and checks that this process may label its pod.
 func (r *Runner) OpenPodLabel(ctx context.Context, text string) (*podlabel.Label, error) {
-	kubeapi.Silence()
+	kubeapi.DisableLogging()
 	ctx, cancel := interrupt.Context(ctx)
 	defer cancel()
 	label, err := podlabel.Open(ctx, text, r.Name, cmp.Or(r.Env.Getenv("POD_NAME"), r.Conn.Client.Owner().Host))

@@ -71,7 +71,7 @@ func (g *gatedTransport) RoundTrip(r *http.Request) (reply *http.Response, err e
 		return g.next.RoundTrip(request)
 	}
 	discard := func() {
-		ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 		defer cancel()
 		reply, err := send(ctx)
 		if err != nil {

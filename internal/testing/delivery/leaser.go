@@ -56,7 +56,7 @@ func (l *gatedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Le
 func passCall[T any](ctx context.Context, gate *Gate, r Request, call func(context.Context) (T, error)) (result T, err error) {
 	r.Send = func(Fault) { result, err = call(ctx) }
 	r.Replay = func() {
-		ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 		defer cancel()
 		_, _ = call(ctx) // the store may reject the copy
 	}

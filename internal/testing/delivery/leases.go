@@ -93,7 +93,7 @@ func RunLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client
 		all[i].writesPerStep = soak.Or(2, 6)
 	}
 	runAll(t, all, target{
-		ttl:  testwait.Patience,
+		ttl:  testwait.Timeout,
 		runs: leaseRuns,
 		open: func(t testing.TB, name string, o Options) client {
 			c := open(t, o)

@@ -89,7 +89,7 @@ func newRun(t *testing.T, sc scenario, target target, p plan) *run {
 func (r *run) open(label string, trace *recipes.Trace) client {
 	o := Options{Namespace: r.namespace, TTL: r.ttl(label), Client: recipes.ClientOptions{
 		Owner: recipes.Owner{Label: label}, Trace: trace,
-		BreakGrace: breakGrace, ConnectTimeout: testwait.Patience, CloseTimeout: testwait.Patience,
+		BreakGrace: breakGrace, ConnectTimeout: testwait.Timeout, CloseTimeout: testwait.Timeout,
 	}}
 	switch label {
 	case subject:
@@ -111,7 +111,7 @@ func (r *run) ttl(actor string) time.Duration {
 
 // mayLose reports whether the actor can lose its hold without a bug.
 func (r *run) mayLose(actor string) bool {
-	return r.ttl(actor) < testwait.Patience || strings.Contains(r.scenario.script, "break "+actor)
+	return r.ttl(actor) < testwait.Timeout || strings.Contains(r.scenario.script, "break "+actor)
 }
 
 // play runs the steps, lets all calls finish, and checks for leftovers.
@@ -213,7 +213,7 @@ func (r *run) checkLeftovers() {
 		object, err = r.witness.inspect(r.ctx)
 		return err == nil && len(object.Entries) == 0
 	})
-	ctx := testwait.Within(r.t)
+	ctx := testwait.Context(r.t)
 	if state, ok := object.State.(recipes.QueueState); ok {
 		for range state.Items {
 			r.acquireAndRelease(ctx, r.witness.(*queueClient).take)

@@ -111,7 +111,7 @@ func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) 
 		again = false
 		passed := try("no fault", plan{}, func(t *testing.T, r *run) {
 			grants := strings.Join(r.oracle.grants(), " ")
-			if grants != sc.grants && sc.ttl != 0 && 4*sc.ttl < testwait.Patience {
+			if grants != sc.grants && sc.ttl != 0 && 4*sc.ttl < testwait.Timeout {
 				sc.ttl, again = 2*sc.ttl, true
 				t.Skipf("grants were %q; repeating with a TTL of %v, in case the machine is busy", grants, sc.ttl)
 			}

@@ -141,7 +141,7 @@ func (p *tcpProxy) replay(traffic []byte) {
 		return
 	}
 	defer conn.Close()
-	if err = conn.SetDeadline(time.Now().Add(testwait.Patience)); err == nil {
+	if err = conn.SetDeadline(time.Now().Add(testwait.Timeout)); err == nil {
 		_, err = conn.Write(traffic)
 	}
 	if err == nil {

@@ -28,7 +28,7 @@ func testProxy(t *testing.T, increment func(ctx context.Context, gate *Gate) err
 	} {
 		start, gate := count(), newGate(fault, requestID{write: true})
 		gate.startStep(0)
-		ctx, done := testwait.Within(t), make(chan error, 1)
+		ctx, done := testwait.Context(t), make(chan error, 1)
 		go func() { done <- increment(ctx, gate) }()
 		testwait.Eventually(t, "the first half", func() bool { return gate.blocked() || len(done) > 0 && gate.idle(0) })
 		require.Equal(t, want.before, count()-start, fault)
@@ -46,7 +46,7 @@ func TestRedisProxyAppliesFaults(t *testing.T) {
 		defer func() { _ = client.Close() }() // its connection may be cut
 		return client.Eval(ctx, "return redis.call('INCR', 'n')", nil).Err()
 	}, func() int {
-		n, err := server.Client(t).IncrBy(testwait.Within(t), "n", 0).Result()
+		n, err := server.Client(t).IncrBy(testwait.Context(t), "n", 0).Result()
 		require.NoError(t, err)
 		return int(n)
 	})

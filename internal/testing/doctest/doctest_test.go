@@ -25,7 +25,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	testwait.HearHangups()
+	testwait.RestoreSIGHUP()
 	goleak.VerifyTestMain(m)
 }
 

@@ -84,7 +84,7 @@ func (c *Cluster) Leader(t testing.TB) *Server {
 	for time.Now().Before(deadline) {
 		var leaders []*Server
 		for _, m := range c.Members {
-			if m.server != nil && m.server.Leader() {
+			if m.server != nil && m.server.IsLeader() {
 				leaders = append(leaders, m)
 			}
 		}
@@ -97,20 +97,20 @@ func (c *Cluster) Leader(t testing.TB) *Server {
 	return nil
 }
 
-// CutOff partitions the member from its peers in both directions. Clients can still reach it.
-func (c *Cluster) CutOff(member *Server) {
+// Isolate partitions the member from its peers in both directions. Clients can still reach it.
+func (c *Cluster) Isolate(member *Server) {
 	for _, m := range c.Members {
 		if m != member {
-			member.server.Cut(m.server)
+			member.server.CutPeer(m.server)
 		}
 	}
 }
 
-// Mend undoes CutOff.
-func (c *Cluster) Mend(member *Server) {
+// Rejoin undoes Isolate.
+func (c *Cluster) Rejoin(member *Server) {
 	for _, m := range c.Members {
 		if m != member {
-			member.server.Mend(m.server)
+			member.server.MendPeer(m.server)
 		}
 	}
 }

@@ -158,7 +158,7 @@ func (s *Server) Calls() map[string]int { return s.counter.counts().Calls }
 // Counts returns the number of operations that the server has performed so far.
 func (s *Server) Counts(t testing.TB) Counts {
 	t.Helper()
-	testwait.Eventually(t, "the server's own commits", s.server.Settled)
+	testwait.Eventually(t, "the server's own commits", s.server.HasClusterVersion)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Addr()}, Logger: zap.NewNop()})
 	require.NoError(t, err)
 	defer client.Close()

@@ -75,15 +75,15 @@ func New(target string) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := Over(target)
+	l := NewWithoutListener(target)
 	l.listener = listener
 	l.wg.Go(l.accept)
 	return l, nil
 }
 
-// Over returns a link to the target address that does not listen. The caller accepts connections and passes them to
+// NewWithoutListener returns a link to the target address that does not listen. The caller accepts connections and passes them to
 // Serve.
-func Over(target string) *Link {
+func NewWithoutListener(target string) *Link {
 	l := &Link{target: target, pairs: map[*pair]struct{}{}}
 	l.changed = sync.NewCond(&l.mu)
 	return l
@@ -133,24 +133,24 @@ func (l *Link) Resume() {
 	l.set(func() { l.stalled = 0 })
 }
 
-// Release ends stalls in the given directions only.
-func (l *Link) Release(dir Direction) {
+// ResumeDirection ends stalls in the given directions only.
+func (l *Link) ResumeDirection(dir Direction) {
 	l.set(func() { l.stalled &^= dir })
 }
 
-// Mark records which data is currently buffered; see Deliver.
+// Mark records which data is currently buffered; see DeliverMarked.
 func (l *Link) Mark() {
 	l.set(func() { l.eachFlow(func(f *flow) { f.marked = len(f.chunks) }) })
 }
 
-// Deliver forwards the data that was buffered at the last Mark, without ending the stall. Use it to deliver a request
+// DeliverMarked forwards the data that was buffered at the last Mark, without ending the stall. Use it to deliver a request
 // but not the cancellation or disconnect that followed it.
-func (l *Link) Deliver() {
+func (l *Link) DeliverMarked() {
 	l.set(func() { l.eachFlow(func(f *flow) { f.allowed, f.marked = f.marked, 0 }) })
 }
 
-// Waiting returns the number of buffered bytes.
-func (l *Link) Waiting() int {
+// Buffered returns the number of buffered bytes.
+func (l *Link) Buffered() int {
 	n := 0
 	l.set(func() {
 		l.eachFlow(func(f *flow) {
@@ -171,10 +171,10 @@ func (l *Link) eachFlow(do func(*flow)) {
 
 // LoseReply drops the server's next reply, keeps delivering requests for a moment, and then cuts that connection. The
 // request therefore takes effect, but the client cannot know that. Later connections are unaffected.
-func (l *Link) LoseReply() { l.Lose(defaultLossWindow) }
+func (l *Link) LoseReply() { l.LoseRepliesFor(defaultLossWindow) }
 
-// Lose is like LoseReply, but waits for d before it cuts the connection.
-func (l *Link) Lose(d time.Duration) {
+// LoseRepliesFor is like LoseReply, but waits for d before it cuts the connection.
+func (l *Link) LoseRepliesFor(d time.Duration) {
 	l.set(func() { l.lossWindow = d })
 }
 

@@ -81,7 +81,7 @@ func TestDeliverForwardsOnlyMarkedData(t *testing.T) {
 		t.Helper()
 		_, err := io.WriteString(client, text)
 		require.NoError(t, err)
-		eventually(t, func() bool { return link.Waiting() == waiting })
+		eventually(t, func() bool { return link.Buffered() == waiting })
 	}
 	send("1", 0)
 	server.waitFor(t, "1")
@@ -92,9 +92,9 @@ func TestDeliverForwardsOnlyMarkedData(t *testing.T) {
 	send("4", 3)
 	require.NoError(t, client.Close())
 	require.Equal(t, "1", server.received.Load())
-	link.Deliver()
+	link.DeliverMarked()
 	server.waitFor(t, "123")
-	require.Equal(t, 1, link.Waiting())
+	require.Equal(t, 1, link.Buffered())
 	link.Resume()
 	server.waitFor(t, "1234")
 	<-server.done
@@ -106,7 +106,7 @@ func TestCloseDiscardsStalledData(t *testing.T) {
 	link.Stall(faultlink.Both)
 	_, err := io.WriteString(client, "never")
 	require.NoError(t, err)
-	eventually(t, func() bool { return link.Waiting() > 0 })
+	eventually(t, func() bool { return link.Buffered() > 0 })
 	link.Close()
 	<-server.done
 	require.Empty(t, server.received.Load())
@@ -120,7 +120,7 @@ func TestDelayKeepsOrder(t *testing.T) {
 	start := time.Now()
 	_, err := io.WriteString(client, "1")
 	require.NoError(t, err)
-	eventually(t, func() bool { return link.Waiting() == 1 })
+	eventually(t, func() bool { return link.Buffered() == 1 })
 	link.Delay(0, 0)
 	_, err = io.WriteString(client, "2") // has no delay, but must not overtake "1"
 	require.NoError(t, err)
@@ -147,7 +147,7 @@ func TestServeAndRewrite(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = listener.Close() }()
-	link := faultlink.Over(addr)
+	link := faultlink.NewWithoutListener(addr)
 	defer link.Close()
 	require.Empty(t, link.Addr())
 	link.Rewrite(func(first []byte) []byte { return append([]byte("rewritten "), first...) })

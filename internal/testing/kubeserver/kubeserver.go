@@ -24,14 +24,14 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// Admin is the bearer token of a user with full permissions.
-const Admin = "admin"
+// AdminToken is the bearer token of a user with full permissions.
+const AdminToken = "admin"
 
 // A Server is a running API server.
 type Server struct {
 	Addr string          // host:port
 	CA   string          // the path of the CA certificate
-	API  *kubeapi.Client // authenticated as Admin
+	API  *kubeapi.Client // authenticated as the admin user
 
 	process *testserver.Server
 	names   atomic.Int64 // a counter for unique object names
@@ -50,10 +50,10 @@ func Start(t testing.TB) *Server {
 	check(t, err)
 	authority := testcert.NewAuthority(t, "kubernetes")
 	cert, key := authority.Server(t)
-	users := writeTempFile(t, Admin+`,admin,1,"system:masters"`)
+	users := writeTempFile(t, AdminToken+`,admin,1,"system:masters"`)
 
 	s := &Server{Addr: addr, CA: authority.File}
-	s.API, err = kubeapi.New(s.Config(addr, Admin))
+	s.API, err = kubeapi.New(s.Config(addr, AdminToken))
 	check(t, err)
 	t.Cleanup(s.API.Disconnect)
 	s.process = testserver.Start(t, testserver.Spec{
@@ -65,7 +65,7 @@ func Start(t testing.TB) *Server {
 				"--tls-cert-file="+cert, "--tls-private-key-file="+key, "--token-auth-file="+users, "--authorization-mode=RBAC",
 				"--service-account-issuer=https://"+addr, "--service-account-signing-key-file="+key, "--service-account-key-file="+cert)
 		},
-		Ready: func() error { return s.API.Do(testwait.Within(t), http.MethodGet, "/readyz", nil, nil) },
+		Ready: func() error { return s.API.Do(testwait.Context(t), http.MethodGet, "/readyz", nil, nil) },
 	})
 	return s
 }
@@ -104,10 +104,10 @@ users: [{name: test, user: {token: %s}}]
 `, addr, s.CA, token))
 }
 
-// URL returns the backend URL of a namespace, with Admin's credentials.
+// URL returns the backend URL of a namespace, with the admin user's credentials.
 func (s *Server) URL(t testing.TB, addr, namespace string) string {
 	t.Helper()
-	return "k8s://" + namespace + "?kubeconfig=" + s.Kubeconfig(t, addr, Admin)
+	return "k8s://" + namespace + "?kubeconfig=" + s.Kubeconfig(t, addr, AdminToken)
 }
 
 func writeTempFile(t testing.TB, text string) string {

@@ -16,10 +16,10 @@ import (
 // An Object is a Kubernetes object, or a part of one.
 type Object = map[string]any
 
-// Do sends a request as Admin, and fails the test on an error.
+// Do sends a request as the admin user, and fails the test on an error.
 func (s *Server) Do(t testing.TB, method, path string, in, out any) {
 	t.Helper()
-	check(t, s.API.Do(testwait.Within(t), method, path, in, out))
+	check(t, s.API.Do(testwait.Context(t), method, path, in, out))
 }
 
 // Namespace creates a namespace that enforces the restricted Pod Security Standard, and returns its name.

@@ -14,7 +14,7 @@ import (
 // Lock calls lock and returns the hold. It fails the test on an error.
 func Lock[H any](t testing.TB, lock func(context.Context) (H, error)) H {
 	t.Helper()
-	h, err := lock(testwait.Within(t))
+	h, err := lock(testwait.Context(t))
 	require.NoError(t, err)
 	return h
 }
@@ -22,7 +22,7 @@ func Lock[H any](t testing.TB, lock func(context.Context) (H, error)) H {
 // Unlock releases the hold. It fails the test on an error.
 func Unlock(t testing.TB, hold interface{ Unlock(context.Context) error }) {
 	t.Helper()
-	require.NoError(t, hold.Unlock(testwait.Within(t)))
+	require.NoError(t, hold.Unlock(testwait.Context(t)))
 }
 
 // An Attempt is a lock call that runs in the background. Its fields are valid after the call has returned.
@@ -33,8 +33,8 @@ type Attempt[H any] struct {
 	done chan struct{}
 }
 
-// Aside calls lock in a new goroutine.
-func Aside[H any](ctx context.Context, lock func(context.Context) (H, error)) *Attempt[H] {
+// Async calls lock in a new goroutine.
+func Async[H any](ctx context.Context, lock func(context.Context) (H, error)) *Attempt[H] {
 	a := &Attempt[H]{done: make(chan struct{})}
 	go func() {
 		defer close(a.done)

@@ -53,7 +53,7 @@ func StartDurable(t testing.TB) *Server {
 // StartCluster starts a Galera cluster in which every server accepts writes. The servers stop when the test ends.
 func StartCluster(t testing.TB, n int) []*Server {
 	t.Helper()
-	provider := testserver.File(t, "/usr/lib/galera/libgalera_smm.so")
+	provider := testserver.RequireFile(t, "/usr/lib/galera/libgalera_smm.so")
 	var servers []*Server
 	var group []string // the members' replication addresses
 	for range n {

@@ -79,8 +79,8 @@ func start(t testing.TB, args []string) *Server {
 	return s
 }
 
-// WithPassword is the name of a role whose members must log in with a password. Other users need none.
-const WithPassword = "with_password"
+// PasswordRole is the name of a role whose members must log in with a password. Other users need none.
+const PasswordRole = "with_password"
 
 func (s *Server) requirePasswords(t testing.TB) {
 	t.Helper()
@@ -89,7 +89,7 @@ func (s *Server) requirePasswords(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := "host all +" + WithPassword + " 127.0.0.1/32 scram-sha-256\n"
+	first := "host all +" + PasswordRole + " 127.0.0.1/32 scram-sha-256\n"
 	if err := os.WriteFile(rules, append([]byte(first), others...), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -109,10 +109,10 @@ func Overshoot(results []Result, l Limit) float64 {
 	return worst
 }
 
-// Unjustified returns the refusals for which an ideal limiter had more than one token to spare, wherever within their
+// FalseRefusals returns the refusals for which an ideal limiter had more than one token to spare, wherever within their
 // calls the decisions fell. The ideal limiter is charged for every admitted request that began before the refusal was
 // answered, at the latest possible time.
-func Unjustified(results []Result, l Limit) []Result {
+func FalseRefusals(results []Result, l Limit) []Result {
 	admitted := slices.DeleteFunc(slices.Clone(results), func(r Result) bool { return !r.OK })
 	slices.SortFunc(admitted, func(a, b Result) int { return cmp.Compare(a.Answered, b.Answered) })
 	return slices.DeleteFunc(Refused(results), func(refusal Result) bool {

@@ -21,10 +21,10 @@ func TestOvershootFindsExcess(t *testing.T) {
 	}
 }
 
-func TestUnjustifiedFindsFalseRefusals(t *testing.T) {
+func TestFalseRefusalsIgnoresJustifiedOnes(t *testing.T) {
 	for _, l := range limits {
 		late := instant(2*time.Second, 1, false)
-		require.Equal(t, []Result{late}, Unjustified([]Result{instant(0, 10, true), instant(time.Millisecond, 1, false), late}, l))
+		require.Equal(t, []Result{late}, FalseRefusals([]Result{instant(0, 10, true), instant(time.Millisecond, 1, false), late}, l))
 	}
 }
 

@@ -38,8 +38,8 @@ func Start(t testing.TB, args ...string) *Server {
 	return start(t, append([]string{"--appendonly", "yes", "--appendfsync", "no"}, args...)...)
 }
 
-// StartEmpty starts a server that loses all data when it restarts.
-func StartEmpty(t testing.TB) *Server {
+// StartEphemeral starts a server that loses all data when it restarts.
+func StartEphemeral(t testing.TB) *Server {
 	t.Helper()
 	return start(t, "--save", "")
 }
@@ -140,9 +140,9 @@ func StartFailover(t testing.TB) *Failover {
 	return f
 }
 
-// Protect sets one password on the master and the replica, and another on the Sentinels. Both belong to the user
+// SetPasswords sets one password on the master and the replica, and another on the Sentinels. Both belong to the user
 // "default".
-func (f *Failover) Protect(t testing.TB, servers, sentinels string) {
+func (f *Failover) SetPasswords(t testing.TB, servers, sentinels string) {
 	t.Helper()
 	must := func(s *Server, args ...any) {
 		t.Helper()

@@ -39,9 +39,9 @@ func Locks(t *testing.T, store Store) {
 	operator := f.operator()
 	var breaks, workers sync.WaitGroup
 	stop := f.disturb(func(random *rand.Rand) {
-		if seen, err := operator.Inspect(testwait.Within(t), crowded.name); err == nil && len(seen.Entries) > 0 {
+		if seen, err := operator.Inspect(testwait.Context(t), crowded.name); err == nil && len(seen.Entries) > 0 {
 			entry := seen.Entries[random.IntN(len(seen.Entries))]
-			breaks.Go(func() { _ = operator.Break(testwait.Within(t), crowded.name, entry, "stress") }) // may be gone
+			breaks.Go(func() { _ = operator.Break(testwait.Context(t), crowded.name, entry, "stress") }) // may be gone
 		}
 	})
 	for _, w := range all {
@@ -58,7 +58,7 @@ func Locks(t *testing.T, store Store) {
 	for _, l := range []*checkedLock{crowded, pair} {
 		t.Log(l.name, l.grants)
 		testwait.Eventually(t, "all entries to be removed while their sessions live", func() bool {
-			o, err := operator.Inspect(testwait.Within(t), l.name)
+			o, err := operator.Inspect(testwait.Context(t), l.name)
 			return err == nil && len(o.Entries) == 0
 		})
 	}
@@ -158,14 +158,14 @@ func (l *checkedLock) worker(c *recipes.Client, random *rand.Rand) *lockWorker {
 // call runs a request, and occasionally gives it a random timeout of less than short. Other requests may still time
 // out on a busy machine, but only if other clients keep acquiring the lock.
 func (w *lockWorker) call(short time.Duration, request func(context.Context) error) error {
-	timeout := testwait.Patience
+	timeout := testwait.Timeout
 	if w.random.IntN(6) == 0 {
 		timeout = upTo(w.random, short)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := request(ctx)
-	if timeout == testwait.Patience && ctx.Err() != nil {
+	if timeout == testwait.Timeout && ctx.Err() != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		assert.Less(w.t, time.Since(w.lastGrant), timeout/2, "no progress: %v", err)
@@ -198,7 +198,7 @@ func (w *lockWorker) cycle() {
 		}
 		work()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	if err := hold.Unlock(ctx); err != nil {
 		assert.ErrorIs(w.t, err, recipes.ErrLost)

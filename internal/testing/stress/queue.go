@@ -42,7 +42,7 @@ func Queue(t *testing.T, store Store) {
 	operator := open(f.operator())
 	stop := f.disturb(func(random *rand.Rand) {
 		if random.IntN(4) == 0 {
-			assert.NoError(t, operator.Pause(testwait.Within(t), &recipes.PauseOptions{For: 300 * time.Millisecond}))
+			assert.NoError(t, operator.Pause(testwait.Context(t), &recipes.PauseOptions{For: 300 * time.Millisecond}))
 		}
 	})
 	for i, q := range sources {
@@ -52,7 +52,7 @@ func Queue(t *testing.T, store Store) {
 	producers.Wait()
 	stop()
 	testwait.Eventually(t, "the queue to be empty", func() bool {
-		n, err := operator.Len(testwait.Within(t))
+		n, err := operator.Len(testwait.Context(t))
 		return err == nil && n == 0
 	})
 	stopWorkers()
@@ -94,7 +94,7 @@ func (l *ledger) produce(f *fleet, q *recipes.Queue[int], producer int, random *
 		if n%4 != 0 {
 			opts = &recipes.PutOptions{ID: fmt.Sprintf("replaced-%d-%d", producer, random.IntN(2)), Replace: true}
 		}
-		result, err := q.Add(testwait.Within(l.t), n, opts)
+		result, err := q.Add(testwait.Context(l.t), n, opts)
 		if err == nil {
 			assert.True(l.t, result.Added)
 			l.update(result.ID, func(r *itemRecord) { r.put, r.unique = n, opts == nil })
@@ -121,8 +121,8 @@ func (l *ledger) work(ctx context.Context, q *recipes.Queue[int], random *rand.R
 		time.Sleep(upTo(random, 20*time.Millisecond)) // simulates work
 		l.update(item.ID(), func(r *itemRecord) { r.busy = false })
 		if random.IntN(4) == 0 {
-			assert.NoError(l.t, item.Return(testwait.Within(l.t), 0))
-		} else if assert.NoError(l.t, item.Ack(testwait.Within(l.t))) {
+			assert.NoError(l.t, item.Return(testwait.Context(l.t), 0))
+		} else if assert.NoError(l.t, item.Ack(testwait.Context(l.t))) {
 			l.update(item.ID(), func(r *itemRecord) { r.acked, r.acks = max(r.acked, item.Value), r.acks+1 })
 		}
 	}

@@ -17,14 +17,14 @@ import (
 
 // Session TTLs for tests.
 const (
-	CalmTTL  = 20 * time.Second // for tests in which no session should expire
+	LongTTL  = 20 * time.Second // for tests in which no session should expire
 	ShortTTL = 2 * time.Second  // for tests that wait for a session to expire
 )
 
 // A Test is one test of a suite.
 type Test struct {
 	Name string
-	Run  func(t *testing.T, w *World)
+	Run  func(t *testing.T, w *Env)
 }
 
 // Names returns the names of the tests.
@@ -41,30 +41,30 @@ func Names(tests ...[]Test) []string {
 func Run(t *testing.T, start func(t testing.TB) recipetest.Server, exclusive, shared []Test) {
 	server := start(t)
 	for _, tc := range exclusive {
-		t.Run(tc.Name, func(t *testing.T) { tc.Run(t, newWorld(server, tc.Name)) })
+		t.Run(tc.Name, func(t *testing.T) { tc.Run(t, newEnv(server, tc.Name)) })
 	}
 	t.Run("shared", func(t *testing.T) {
 		for _, tc := range shared {
 			t.Run(tc.Name, func(t *testing.T) {
 				t.Parallel()
-				tc.Run(t, newWorld(server, tc.Name))
+				tc.Run(t, newEnv(server, tc.Name))
 			})
 		}
 	})
 }
 
-// A World is the environment of one test: a server and a root that no other test uses.
-type World struct {
+// A Env is the environment of one test: a server and a root that no other test uses.
+type Env struct {
 	Server recipetest.Server
 	Root   string
 }
 
-func newWorld(server recipetest.Server, name string) *World {
-	return &World{server, fmt.Sprintf("/suite-%s-%x", strings.ToLower(name), time.Now().UnixNano())}
+func newEnv(server recipetest.Server, name string) *Env {
+	return &Env{server, fmt.Sprintf("/suite-%s-%x", strings.ToLower(name), time.Now().UnixNano())}
 }
 
 // Client opens a client. A cleanup closes it, and fails the test if Close returns an error.
-func (w *World) Client(t testing.TB, o recipetest.Options) *recipes.Client {
+func (w *Env) Client(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
 	c := w.Open(t, o)
 	t.Cleanup(func() {
@@ -77,34 +77,34 @@ func (w *World) Client(t testing.TB, o recipetest.Options) *recipes.Client {
 }
 
 // Open opens a client that the caller must close.
-func (w *World) Open(t testing.TB, o recipetest.Options) *recipes.Client {
+func (w *Env) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
 	o.Root = w.Root
 	if o.TTL == 0 {
-		o.TTL = CalmTTL
+		o.TTL = LongTTL
 	}
 	return w.Server.Open(t, o)
 }
 
-// Queued waits until the named lock has n entries.
-func Queued(t testing.TB, c *recipes.Client, name string, n int) {
+// WaitForEntries waits until the named lock has n entries.
+func WaitForEntries(t testing.TB, c *recipes.Client, name string, n int) {
 	t.Helper()
 	testwait.Eventually(t, fmt.Sprintf("%d entries in the wait queue", n), func() bool {
-		lock, err := c.Inspect(testwait.Within(t), name)
+		lock, err := c.Inspect(testwait.Context(t), name)
 		require.NoError(t, err)
 		return len(lock.Entries) == n
 	})
 }
 
-// Entered makes a few round trips on c, so that a concurrent call on c whose entry is already visible has started
+// FlushRequests makes a few round trips on c, so that a concurrent call on c whose entry is already visible has started
 // waiting. This works because a client receives replies in order.
-func Entered(t testing.TB, c *recipes.Client) {
+func FlushRequests(t testing.TB, c *recipes.Client) {
 	t.Helper()
 	m, err := c.Mutex("entered", nil)
 	require.NoError(t, err)
 	for range 3 {
-		hold, err := m.Lock(testwait.Within(t))
+		hold, err := m.Lock(testwait.Context(t))
 		require.NoError(t, err)
-		require.NoError(t, hold.Unlock(testwait.Within(t)))
+		require.NoError(t, hold.Unlock(testwait.Context(t)))
 	}
 }

@@ -48,7 +48,7 @@ func Start(t testing.TB, spec Spec) *Server {
 	t.Cleanup(func() {
 		s.stop(t)
 		if t.Failed() {
-			t.Logf("last output of %s:\n%s", spec.Name, End(s.output()))
+			t.Logf("last output of %s:\n%s", spec.Name, Tail(s.output()))
 		}
 	})
 	return s
@@ -64,8 +64,8 @@ func (s *Server) Restart(t testing.TB) {
 // Process returns the server's process.
 func (s *Server) Process() *os.Process { return s.cmd.Process }
 
-// End returns the last lines of a server's log, so that the log does not bury the test's own failure message.
-func End(log []byte) []byte {
+// Tail returns the last lines of a server's log, so that the log does not bury the test's own failure message.
+func Tail(log []byte) []byte {
 	const lines = 12
 	all := bytes.SplitAfter(bytes.TrimRight(log, "\n"), []byte("\n"))
 	return bytes.Join(all[max(0, len(all)-lines):], nil)
@@ -141,8 +141,8 @@ func Find(t testing.TB, programs ...string) string {
 	return ""
 }
 
-// File returns path if the file exists. Otherwise it skips the test, or fails it in CI.
-func File(t testing.TB, path string) string {
+// RequireFile returns path if the file exists. Otherwise it skips the test, or fails it in CI.
+func RequireFile(t testing.TB, path string) string {
 	t.Helper()
 	if _, err := os.Stat(path); err != nil {
 		skipOrFail(t, err)

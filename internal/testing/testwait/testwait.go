@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// Patience is the timeout of every wait.
-const Patience = 60 * time.Second
+// Timeout is the timeout of every wait.
+const Timeout = 60 * time.Second
 
 // pollInterval is the time between two checks of a condition. No test depends on its value.
 const pollInterval = 5 * time.Millisecond
 
-// Within returns a context that is canceled after the timeout, or when the test ends.
-func Within(t testing.TB) context.Context {
+// Context returns a context that is canceled after the timeout, or when the test ends.
+func Context(t testing.TB) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -30,36 +30,36 @@ func Await(t testing.TB, done <-chan struct{}, what string) {
 	t.Helper()
 	select {
 	case <-done:
-	case <-time.After(Patience):
-		t.Fatalf("waited %v for %s", Patience, what)
+	case <-time.After(Timeout):
+		t.Fatalf("waited %v for %s", Timeout, what)
 	}
 }
 
 // Eventually polls until condition returns true, and fails the test on a timeout. what describes the condition.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); !condition(); time.Sleep(pollInterval) {
+	for deadline := time.Now().Add(Timeout); !condition(); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s", Patience, what)
+			t.Fatalf("waited %v for %s", Timeout, what)
 		}
 	}
 }
 
-// Keep calls do until it reports that its locks outlived their TTL, and doubles the TTL after each failure. A busy
+// RetryWithLongerTTL calls do until it reports that its locks outlived their TTL, and doubles the TTL after each failure. A busy
 // machine can miss a renewal occasionally, whereas a bug loses the lock every time and fails the test.
-func Keep(t testing.TB, ttl time.Duration, do func(ttl time.Duration) (kept bool)) {
+func RetryWithLongerTTL(t testing.TB, ttl time.Duration, do func(ttl time.Duration) (kept bool)) {
 	t.Helper()
 	for !do(ttl) {
-		if ttl *= 2; ttl >= Patience {
+		if ttl *= 2; ttl >= Timeout {
 			t.Fatal("a lock was lost in every attempt")
 		}
 		t.Logf("a lock was lost; retrying with a TTL of %v", ttl)
 	}
 }
 
-// Lost waits for a hold's context to be canceled, and returns the time at which the holder could detect the loss.
+// LossTime waits for a hold's context to be canceled, and returns the time at which the holder could detect the loss.
 // That is at most the hold's deadline, even if a busy machine wakes this goroutine later.
-func Lost(ctx context.Context, deadline func() time.Time) time.Time {
+func LossTime(ctx context.Context, deadline func() time.Time) time.Time {
 	<-ctx.Done()
 	now := time.Now()
 	if d := deadline(); d.Before(now) {
@@ -68,8 +68,8 @@ func Lost(ctx context.Context, deadline func() time.Time) time.Time {
 	return now
 }
 
-// HearHangups undoes the effect of nohup on the test process, so that its child processes exit on SIGHUP as usual.
-func HearHangups() {
+// RestoreSIGHUP undoes the effect of nohup on the test process, so that its child processes exit on SIGHUP as usual.
+func RestoreSIGHUP() {
 	if signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}

@@ -57,8 +57,8 @@ func Start(t testing.TB, target string) *Front {
 // Addr returns the proxy's address.
 func (f *Front) Addr() string { return f.listener.Addr().String() }
 
-// Renew rotates all certificates and closes all connections. The old certificates are rejected afterward.
-func (f *Front) Renew(t testing.TB) {
+// Rotate rotates all certificates and closes all connections. The old certificates are rejected afterward.
+func (f *Front) Rotate(t testing.TB) {
 	t.Helper()
 	f.issue(t, true)
 	f.cut()
@@ -71,21 +71,21 @@ type Hold interface {
 	Unlock(ctx context.Context) error
 }
 
-// Outlived rotates the certificates, requires the hold to survive, and releases it.
-func (f *Front) Outlived(t testing.TB, h Hold) {
+// RequireSurvivesRotation rotates the certificates, requires the hold to survive, and releases it.
+func (f *Front) RequireSurvivesRotation(t testing.TB, h Hold) {
 	t.Helper()
-	f.Renew(t)
+	f.Rotate(t)
 	for range 2 { // the first renewal may have started before the rotation
 		before := h.Deadline()
 		testwait.Eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
 		require.NoError(t, context.Cause(h.Context()))
 	}
-	require.NoError(t, h.Unlock(testwait.Within(t)))
+	require.NoError(t, h.Unlock(testwait.Context(t)))
 }
 
-// Lost rotates the certificates without updating the client's files, and requires the hold to be lost with a
+// RequireLostWithStaleCert rotates the certificates without updating the client's files, and requires the hold to be lost with a
 // certificate error.
-func (f *Front) Lost(t testing.TB, h Hold) {
+func (f *Front) RequireLostWithStaleCert(t testing.TB, h Hold) {
 	t.Helper()
 	f.issue(t, false)
 	f.cut()

@@ -7,5 +7,5 @@ package wallclock
 
 import "errors"
 
-// ErrUnsupported indicates that this machine has no vDSO that Take can patch.
+// ErrUnsupported indicates that this machine has no vDSO that Patch can patch.
 var ErrUnsupported = errors.New("the wall clock of a process can't be set here")

@@ -34,9 +34,9 @@ var stub = []byte{
 
 const secondsOffset = 32
 
-// Take patches the vDSO so that the wall clock can be shifted. It returns ErrUnsupported if the vDSO has an
+// Patch patches the vDSO so that the wall clock can be shifted. It returns ErrUnsupported if the vDSO has an
 // unexpected layout. Call it once, early in the process.
-func Take() (*Clock, error) {
+func Patch() (*Clock, error) {
 	v, err := openVDSO()
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func Take() (*Clock, error) {
 	return &Clock{memory: v.memory, offset: v.start + v.free + secondsOffset}, nil
 }
 
-// Supported reports whether Take can succeed. It must be called before Take.
+// Supported reports whether Patch can succeed. It must be called before Patch.
 func Supported() bool {
 	v, err := openVDSO()
 	if err != nil {

@@ -7,8 +7,8 @@ import "time"
 // A Clock is this process's wall clock.
 type Clock struct{}
 
-// Take returns ErrUnsupported on this platform.
-func Take() (*Clock, error) { return nil, ErrUnsupported }
+// Patch returns ErrUnsupported on this platform.
+func Patch() (*Clock, error) { return nil, ErrUnsupported }
 
 // Shift does nothing on this platform.
 func (*Clock) Shift(time.Duration) {}

@@ -12,7 +12,7 @@ import (
 
 func TestShiftMovesOnlyWallClock(t *testing.T) {
 	supported := wallclock.Supported()
-	clock, err := wallclock.Take()
+	clock, err := wallclock.Patch()
 	require.Equal(t, supported, err == nil)
 	if errors.Is(err, wallclock.ErrUnsupported) {
 		t.Skip(err)

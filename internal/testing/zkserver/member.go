@@ -162,7 +162,7 @@ func (m *member) logTail() []byte {
 	if err != nil {
 		return []byte(err.Error())
 	}
-	return testserver.End(data)
+	return testserver.Tail(data)
 }
 
 // fourLetterWord sends one of ZooKeeper's four-letter admin commands and returns the reply.

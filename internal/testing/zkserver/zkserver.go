@@ -43,8 +43,8 @@ func Start(t testing.TB, n int, extra ...string) *Server {
 	return start(t, n, []string{"-XX:TieredStopAtLevel=1"}, extra)
 }
 
-// StartFast is like Start, but enables the optimizing JIT compiler, for benchmarks.
-func StartFast(t testing.TB, n int) *Server {
+// StartForBenchmark is like Start, but enables the optimizing JIT compiler, for benchmarks.
+func StartForBenchmark(t testing.TB, n int) *Server {
 	t.Helper()
 	return start(t, n, nil, nil)
 }
@@ -146,9 +146,9 @@ func (s *Server) Run(t testing.TB) {
 	s.run(t)
 }
 
-// Forget simulates lost transactions. It deletes the data of stopped member i, but leaves an empty snapshot with the
+// LoseData simulates lost transactions. It deletes the data of stopped member i, but leaves an empty snapshot with the
 // leader's current zxid, so that the member believes it is up to date.
-func (s *Server) Forget(t testing.TB, i, leader int) {
+func (s *Server) LoseData(t testing.TB, i, leader int) {
 	t.Helper()
 	dir := filepath.Join(s.members[i].dir, "version-2")
 	files, err := filepath.Glob(filepath.Join(dir, "*.*"))
@@ -236,7 +236,7 @@ func (s *Server) srvr(t testing.TB, i int) map[string]string {
 func (s *Server) table(t testing.TB, i int, command, separator string) map[string]string {
 	t.Helper()
 	table := map[string]string{}
-	for line := range strings.Lines(s.Word(t, i, command)) {
+	for line := range strings.Lines(s.FourLetterWord(t, i, command)) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), separator); ok {
 			table[key] = value
 		}
@@ -244,8 +244,8 @@ func (s *Server) table(t testing.TB, i int, command, separator string) map[strin
 	return table
 }
 
-// Word returns one member's reply to a four-letter admin command.
-func (s *Server) Word(t testing.TB, i int, command string) string {
+// FourLetterWord returns one member's reply to a four-letter admin command.
+func (s *Server) FourLetterWord(t testing.TB, i int, command string) string {
 	t.Helper()
 	answer, err := fourLetterWord(s.members[i].addr, command)
 	if err != nil {

@@ -162,7 +162,7 @@ func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error
 func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err == nil && d.tls != nil {
-		conn, err = d.tls.Client(ctx, conn, address)
+		conn, err = d.tls.Handshake(ctx, conn, address)
 	}
 	if errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) { // accepted, and then closed
 		return nil, handshakeError(address, err)
@@ -202,7 +202,7 @@ func (d *dialer) pace() error {
 	case ended:
 		<-d.ctx.Done()
 	case round > 0:
-		retry.Sleep(d.ctx, retry.Jitter(min(retry.First<<min(round, 10), maxBackoff)))
+		retry.Sleep(d.ctx, retry.Jitter(min(retry.DefaultInitial<<min(round, 10), maxBackoff)))
 	}
 	if d.ctx.Err() == nil {
 		return nil
@@ -310,7 +310,7 @@ func (d *dialer) Reattach(ctx context.Context, start time.Time) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		retry.Sleep(ctx, retry.First/4)
+		retry.Sleep(ctx, retry.DefaultInitial/4)
 	}
 }
 
@@ -357,7 +357,7 @@ func (d *dialer) shutdown() {
 
 func (d *dialer) EndSession(ctx context.Context) error {
 	var last error
-	backoff := retry.Backoff{Last: maxBackoff}
+	backoff := retry.Backoff{Max: maxBackoff}
 	for {
 		for _, server := range d.servers {
 			if d.sessionEnded() {
@@ -370,7 +370,7 @@ func (d *dialer) EndSession(ctx context.Context) error {
 				return fmt.Errorf("end session: %w: %w", ctx.Err(), last)
 			}
 		}
-		backoff.Pause(ctx)
+		backoff.Wait(ctx)
 	}
 }
 

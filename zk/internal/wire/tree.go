@@ -109,7 +109,7 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 	d.Connected()
 	if cfg.User != "" {
 		auth := appendString(make([]byte, 4), "digest")
-		if _, err = c.roundTrip(xidAuth, opSetAuth, appendString(auth, cfg.User+":"+cfg.Password.Now())); err != nil {
+		if _, err = c.roundTrip(xidAuth, opSetAuth, appendString(auth, cfg.User+":"+cfg.Password.Current())); err != nil {
 			c.Close()
 			return nil, err
 		}

@@ -118,7 +118,7 @@ func LateRequest(t *testing.T, r Resource, link *faultlink.Link, write func(ctx 
 	link.Stall(faultlink.Requests)
 	late := make(chan error, 1)
 	go func() { late <- write(within(t), former, "former holder, delayed") }()
-	eventually(t, "the link to stall the request", func() bool { return link.Waiting() > 0 })
+	eventually(t, "the link to stall the request", func() bool { return link.Buffered() > 0 })
 	require.NoError(t, former.Unlock(within(t)))
 
 	next := r.lock(t, client)

@@ -19,10 +19,10 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-const timeout = testwait.Patience
+const timeout = testwait.Timeout
 
 var (
-	within     = testwait.Within
+	within     = testwait.Context
 	eventually = testwait.Eventually
 )
 

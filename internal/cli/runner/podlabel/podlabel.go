@@ -42,7 +42,7 @@ func Open(ctx context.Context, label, election, pod string) (*Label, error) {
 	if !ok || len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
 		return nil, invalid("%.80q is not a valid Kubernetes label: expected KEY=VALUE, such as leader=billing", label)
 	}
-	config, namespace, err := kubeapi.Own()
+	config, namespace, err := kubeapi.LoadInCluster()
 	if err != nil {
 		return nil, err
 	}

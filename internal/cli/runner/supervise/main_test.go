@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if script := os.Getenv(runnerEnv); script != "" {
 		os.Exit(runnerMain(script))
 	}
-	testwait.HearHangups()
+	testwait.RestoreSIGHUP()
 	goleak.VerifyTestMain(m)
 }
 
@@ -137,7 +137,7 @@ func shell(script string, grace time.Duration) supervise.Command {
 // waitFor polls until the condition is true.
 func waitFor(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	require.Eventually(t, condition, testwait.Patience, 5*time.Millisecond, what)
+	require.Eventually(t, condition, testwait.Timeout, 5*time.Millisecond, what)
 }
 
 // readFile returns the trimmed contents of a file, or "" if it does not exist.

@@ -157,7 +157,7 @@ func TestBlockedLogDoesNotDelayTermination(t *testing.T) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	defer w.Close()
-	timeout := time.AfterFunc(testwait.Patience, func() { _ = r.Close() }) // unblocks Log so that the test fails instead of hanging
+	timeout := time.AfterFunc(testwait.Timeout, func() { _ = r.Close() }) // unblocks Log so that the test fails instead of hanging
 	l := newLease(5 * time.Second)
 	c := shell("trap '' TERM; yes >&2 & while :; do echo x >>beats; sleep 0.02; done", 4*time.Second)
 	c.Stderr = w
