@@ -113,5 +113,5 @@ func TestBreakOnLeasesNamesTheUser(t *testing.T) {
 // historyCaughtUp reports whether the history writer has caught up with a backend.
 func historyCaughtUp(c *Console, backend string) bool {
 	now := time.Now()
-	return c.writers[backend].Coverage().Includes(now)
+	return c.writers[backend].Coverage(now).Includes(now)
 }

@@ -27,9 +27,12 @@ type eventSource struct {
 	Watcher
 	events chan *recipes.Event
 	clock  atomic.Pointer[time.Time] // set during handle; nil means minute 60
+	drift  atomic.Int64              // how far minute 60 has advanced; it advances with each reading, like a real clock
 }
 
-func (s *eventSource) now() time.Time { return *cmp.Or(s.clock.Load(), new(minute(60))) }
+func (s *eventSource) now() time.Time {
+	return *cmp.Or(s.clock.Load(), new(minute(60).Add(time.Duration(s.drift.Add(1)))))
+}
 
 func (s *eventSource) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
@@ -114,6 +117,7 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	require.Contains(t, at(40), `<rect class="gap" x="0%" y="18" width="50%"`)
 	require.NotContains(t, at(50), `class="gap"`)
 	require.Contains(t, at(50), "This console was observing the backend")
+	require.NotContains(t, at(60), `class="gap"`, "the coverage must reach the time of the page")
 
 	o.handle(reachedEvent(59, 0), minute(59))
 	require.Contains(t, summaryOf(at(50)), "On this store, the console can miss short holds.", "a store without revisions can skip holds")

@@ -48,8 +48,8 @@ func (c *Console) historyPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	page := ui.HistoryPage{Continued: from.Read > 0, Coverage: c.writers[v.Backend].Coverage()}
 	r := c.renderer(ec)
+	page := ui.HistoryPage{Continued: from.Read > 0, Coverage: c.writers[v.Backend].Coverage(r.Now)}
 	if page.Requested, err = parsePeriod(ec.QueryParam, r.Now); err != nil {
 		return err
 	}

@@ -88,13 +88,13 @@ func (w *Writer) Healthy() bool {
 	return w.running.Load() && (!ok || db.Problem() == nil)
 }
 
-// Coverage returns when the writer has observed the backend. It is empty while writes fail, because observed holds may
-// then be missing from the database.
-func (w *Writer) Coverage() Coverage {
+// Coverage returns when the writer has observed the backend, up to now. It is empty while writes fail, because observed
+// holds may then be missing from the database.
+func (w *Writer) Coverage(now time.Time) Coverage {
 	if !w.Healthy() {
 		return Coverage{}
 	}
-	return w.observer.coverage(w.Now())
+	return w.observer.coverage(now)
 }
 
 // Engine implements [record.Follower].

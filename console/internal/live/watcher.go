@@ -70,7 +70,7 @@ func NewWatcher(m *Model, backend string, hooks Hooks) *Watcher {
 // Run subscribes to the backend until ctx is done or the client is closed.
 func (w *Watcher) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { resubscribe(ctx, w.watchActs) })
+	wg.Go(func() { w.watchActs(ctx) })
 	wg.Go(func() { resubscribe(ctx, w.followHolds) })
 	resubscribe(ctx, w.watchObjects)
 	if ctx.Err() != nil {
@@ -114,8 +114,8 @@ func (w *Watcher) watchObjects(ctx context.Context) (err error) {
 }
 
 // watchActs applies the backend's audit log to the model, if the backend has one.
-func (w *Watcher) watchActs(ctx context.Context) (err error) {
-	client := w.backend.Client
+func (w *Watcher) watchActs(ctx context.Context) {
+	client, err := w.backend.Client, error(nil)
 	if w.backend.Connected != nil {
 		client, err = w.backend.Connected(ctx)
 	}
@@ -123,14 +123,17 @@ func (w *Watcher) watchActs(ctx context.Context) (err error) {
 		WatchActs(context.Context) iter.Seq2[[]recipes.Act, error]
 	})
 	if err != nil || !ok {
-		return errFinished
+		return
 	}
-	for acts, watchErr := range log.WatchActs(ctx) {
-		if err = watchErr; err == nil {
+	resubscribe(ctx, func(ctx context.Context) error {
+		for acts, err := range log.WatchActs(ctx) {
+			if err != nil {
+				return err
+			}
 			w.applyActs(acts)
 		}
-	}
-	return err
+		return nil
+	})
 }
 
 // followHolds passes the backend's hold records to the OnHold hook.

@@ -18,7 +18,6 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
-	"github.com/lockctl/lockctl/internal/retry"
 )
 
 const (
@@ -275,7 +274,16 @@ func (c *conn) read() {
 
 // ping sends pings, even during a long message, until the user loses access. A failed ping shows up as a missing pong.
 func (c *conn) ping(ctx context.Context) {
-	for retry.Sleep(ctx, c.timing.Heartbeat) == nil && c.allowed() {
+	ticker := time.NewTicker(c.timing.Heartbeat) // so that a slow ping does not delay the next access check further
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil || !c.allowed() {
+			return
+		}
 		_ = c.ws.WriteControl(websocket.PingMessage, nil, time.Now().Add(c.timing.Write))
 	}
 }
