@@ -186,7 +186,7 @@ func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes boo
 	}()
 	select {
 	case line := <-typed:
-		if line != lock.Name {
+		if !termtext.Confirms(line, lock.Name) {
 			return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q was not broken: the name you typed does not match", lock.Name)
 		}
 		return nil

@@ -71,6 +71,9 @@ func runeWidth(r rune) int {
 	return 1
 }
 
+// Confirms reports whether a user typed name, either literally or as Escape displays it.
+func Confirms(typed, name string) bool { return typed == name || typed == Escape(name) }
+
 // Clip truncates escaped text to at most limit columns, and marks the cut with "…".
 func Clip(text string, limit int) string {
 	if Width(text) <= limit {

@@ -47,3 +47,9 @@ func TestTable(t *testing.T) {
 	require.NoError(t, table.Write(&b))
 	require.Equal(t, "NAME     N  LAST\n日本     7  x\nlonger  12\n", b.String())
 }
+
+func TestConfirmsAcceptsTheNameAsDisplayed(t *testing.T) {
+	require.True(t, termtext.Confirms("a\u202eb", "a\u202eb"))
+	require.True(t, termtext.Confirms(`a\u202eb`, "a\u202eb"))
+	require.False(t, termtext.Confirms("ab", "a\u202eb"))
+}

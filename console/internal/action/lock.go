@@ -147,7 +147,7 @@ func describeBreak(r *Request) string {
 
 // breakLock removes exactly the entry that the user selected. It retries once if the lock changes during the attempt.
 func breakLock(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	if typed := r.Form.Get("typed"); typed != r.Object.Name && typed != termtext.Escape(r.Object.Name) {
+	if !termtext.Confirms(r.Form.Get("typed"), r.Object.Name) {
 		return Outcome{}, invalid("typed", "The name you typed does not match the lock's name. The lock was not broken.")
 	}
 	id, token := r.Entry()
