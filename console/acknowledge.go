@@ -30,7 +30,7 @@ const defaultAck = 4 * time.Hour
 // selectProblems returns the open problems with the given IDs that the user may see.
 func (c *Console) selectProblems(user principal, ids []string) []problems.Problem {
 	return slices.DeleteFunc(c.alerts.Assess().Problems, func(p problems.Problem) bool {
-		return !slices.Contains(ids, p.ID) || !user.pages.Shows(p)
+		return !slices.Contains(ids, p.ID) || !user.pages.MaySee(p)
 	})
 }
 
@@ -109,7 +109,7 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 		if err := c.storeAct(ctx, c.backends[p.Backend], act); err != nil {
 			return err
 		}
-		c.alerts.ApplyActs(p.Backend, []recipes.Act{act})
+		c.alerts.ApplyAuditLog(p.Backend, []recipes.Act{act})
 	}
 	return nil
 }

@@ -43,12 +43,12 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 	}
 	r := &action.Request{
 		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), HistoryName: backend.recordedName(),
-		Refusal: user.check(a.Permission, v.Backend, o.Name), SeesValues: user.may(access.SeeValues, v.Backend, o.Name),
+		DeniedReason: user.check(a.Permission, v.Backend, o.Name), SeesValues: user.may(access.SeeValues, v.Backend, o.Name),
 		Connect:      func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) },
 		StillAllowed: func() bool { return user.reauthenticated().may(a.Permission, v.Backend, o.Name) },
 	}
-	if r.Refusal == "" && backend.Act == nil {
-		r.Refusal = "The console has read-only access to this backend."
+	if r.DeniedReason == "" && backend.Act == nil {
+		r.DeniedReason = "The console has read-only access to this backend."
 	}
 	return r, nil
 }
@@ -89,7 +89,7 @@ func (c *Console) apiAction(ec echo.Context) error {
 	if failure != nil {
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
-	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Left, outcome.Skipped})
+	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped})
 }
 
 // actionResult is the response of /api/act. See action.Outcome.

@@ -256,7 +256,7 @@ type Problems struct {
 
 func (c *Console) apiProblems(ec echo.Context) error {
 	pages, prefix, assessment := principalOf(ec).pages, ec.QueryParam("prefix"), c.alerts.Assess()
-	include := func(p problems.Problem) bool { return strings.HasPrefix(p.Name, prefix) && pages.Shows(p) }
+	include := func(p problems.Problem) bool { return strings.HasPrefix(p.Name, prefix) && pages.MaySee(p) }
 	response := Problems{
 		Now: c.opts.Now().UTC(), Backends: backendStatuses(pages.Model.Backends()), Problems: []problems.Problem{},
 		Unknown: assessment.Unknown(pages.Model.BackendNames(), include),

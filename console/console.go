@@ -249,7 +249,7 @@ func (c *Console) build(backends []Backend) {
 		Rules: o.Rules, OnProblem: o.OnProblem, Redact: o.Access != nil, Restores: o.Record != nil,
 	})
 
-	hooks := live.Hooks{OnChange: c.counters.OnChange, OnActs: c.alerts.ApplyActs}
+	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog}
 	if c.alerts.NeedsHolds() {
 		hooks.OnHold = c.alerts.ApplyHold
 	}

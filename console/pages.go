@@ -182,7 +182,7 @@ func (c *Console) socket(ec echo.Context) error {
 		if err != nil {
 			return err
 		}
-		client.Feed, client.Slow = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
+		client.Feed, client.LargeUpdate = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
 	default:
 		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems"}, revision)
 	}

@@ -59,7 +59,7 @@ func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
 	if sc == nil {
 		config := s.config
 		config.MayAcknowledge = func(p problems.Problem) bool { return mayAcknowledge(r, p) }
-		config.Shows = func(p problems.Problem) bool {
+		config.MaySee = func(p problems.Problem) bool {
 			return p.Name == "" && r.MayIn(access.See, p.Backend) || p.Name != "" && r.May(access.See, p.Backend, p.Name)
 		}
 		mirror := live.NewMirror(model, backends, redact.For(model, r))

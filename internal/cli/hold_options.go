@@ -41,11 +41,11 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
 	args, dash = normalizeDash(args, dash)
 	o.Names = slices.Sorted(slices.Values(args[:max(dash, 1)]))
-	limit := "at-most"
+	limitFlag := "at-most"
 	if isSet("limit") {
-		limit = "limit"
+		limitFlag = "limit"
 	}
-	o.Semaphore = isSet("permits") || isSet(limit)
+	o.Semaphore = isSet("permits") || isSet(limitFlag)
 	several := len(o.Names) > 1
 	if several {
 		args, dash = args[dash-1:], 1
@@ -73,8 +73,8 @@ func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) boo
 		return cmdutil.UsageErrorf("--path requires a single lock name and cannot be combined with --shared, --at-most, --permits or --release-when-asked")
 	case isSet("permits") && o.Permits < 1:
 		return cmdutil.UsageErrorf("--permits must be at least 1, not %d", o.Permits)
-	case isSet(limit) && o.Limit < o.Permits:
-		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limit, o.Limit, human.Count(o.Permits, "permit"))
+	case isSet(limitFlag) && o.Limit < o.Permits:
+		return cmdutil.UsageErrorf("--%s %d is less than the %s requested", limitFlag, o.Limit, human.Count(o.Permits, "permit"))
 	case isSet("min-hold") && o.MinHold <= 0:
 		return cmdutil.UsageErrorf("--min-hold must be positive, not %v", o.MinHold)
 	case isSet("max-hold") && o.MaxHold < backend.MinTTL:

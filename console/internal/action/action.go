@@ -93,10 +93,10 @@ func AuditPhrase(do recipes.Action) string {
 
 // An Outcome describes what an action has done.
 type Outcome struct {
-	Count   int  // items that were changed
-	Left    int  // items that remained when the action timed out
-	Skipped int  // items that had been changed by others
-	Waiter  bool // a waiter was removed instead of a holder
+	Count     int  // items that were changed
+	Remaining int  // items that remained when the action timed out
+	Skipped   int  // items that had been changed by others
+	Waiter    bool // a waiter was removed instead of a holder
 
 	task *task // the part of the action that continues in the background, or nil
 }
@@ -107,7 +107,7 @@ func (o Outcome) Query(a *Action) string {
 	if o.Waiter {
 		q.Set("waiter", "1")
 	}
-	for name, n := range map[string]int{"count": o.Count, "left": o.Left, "passed": o.Skipped} {
+	for name, n := range map[string]int{"count": o.Count, "left": o.Remaining, "passed": o.Skipped} {
 		if n > 0 {
 			q.Set(name, strconv.Itoa(n))
 		}
@@ -127,7 +127,7 @@ func DoneMessage(q url.Values, kind recipes.Kind) string {
 		n, _ := strconv.Atoi(q.Get(name))
 		return max(n, 0)
 	}
-	return a.Done(Outcome{Count: number("count"), Left: number("left"), Skipped: number("passed"), Waiter: q.Get("waiter") != ""})
+	return a.Done(Outcome{Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Waiter: q.Get("waiter") != ""})
 }
 
 // fixed returns a function for [Action.Describe] or [Action.Done] that always returns text.

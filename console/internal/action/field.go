@@ -31,10 +31,10 @@ type SelectedItems struct{ IDs []string }
 
 // DeadLetters lets the user choose a group of dead letters. It submits the group's error as the field "error", and the
 // size and error of every group as the field "seen".
-type DeadLetters struct{ Groups []LetterGroup }
+type DeadLetters struct{ Groups []DeadLetterGroup }
 
-// A LetterGroup is the dead letters that have the same [ErrorClass].
-type LetterGroup struct {
+// A DeadLetterGroup is the dead letters that have the same [ErrorClass].
+type DeadLetterGroup struct {
 	Error string // "" for all dead letters
 	Count int
 }

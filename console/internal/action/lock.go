@@ -31,7 +31,7 @@ var lockActions = []*Action{
 		Describe: fixed[*Request]("The lock's holders receive your release request and decide whether to honor it. " +
 			"The request stays active until they release the lock or the timeout expires."),
 		Fields: func(r *Request) []Field {
-			if r.Refusal != "" {
+			if r.DeniedReason != "" {
 				return []Field{Participants{}}
 			}
 			return []Field{Participants{}, Input{
@@ -81,7 +81,7 @@ var lockActions = []*Action{
 		OnLeases: true, Destructive: true, NotifiesHolder: true,
 		Describe: describeBreak,
 		Fields: func(r *Request) []Field {
-			if r.Refusal != "" {
+			if r.DeniedReason != "" {
 				return []Field{Participants{}}
 			}
 			return []Field{Participants{Selectable: true}, Input{
@@ -123,7 +123,7 @@ func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome
 	}
 	reason := r.reason()
 	ask := func(ctx context.Context) error { return c.Ask(ctx, lock, reason, nil) }
-	return Outcome{task: &task{plural: "release requests", timeout: timeout, run: ask}}, nil
+	return Outcome{task: &task{pluralNoun: "release requests", timeout: timeout, run: ask}}, nil
 }
 
 func setPermits(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {

@@ -100,7 +100,7 @@ func itemFields(r *Request) []Field {
 	if ids := r.Form["item"]; len(ids) > 0 {
 		return []Field{SelectedItems{ids}}
 	}
-	groups, counts := []LetterGroup{{}}, map[string]int{}
+	groups, counts := []DeadLetterGroup{{}}, map[string]int{}
 	s, _ := r.Object.State.(recipes.QueueState)
 	for _, item := range s.Items {
 		if item.Dead != "" {
@@ -119,7 +119,7 @@ func itemFields(r *Request) []Field {
 		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
 	})
 	for _, class := range largest[:min(len(largest), maxGroups)] {
-		groups = append(groups, LetterGroup{class, counts[class]})
+		groups = append(groups, DeadLetterGroup{class, counts[class]})
 	}
 	return []Field{DeadLetters{groups}}
 }
@@ -172,7 +172,7 @@ func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action
 	done, skipped, err := c.Sweep(ctx, r.Object.Name, do, ids, r.reason())
 	switch {
 	case done > 0: // the user can repeat the action for the rest
-		return Outcome{Count: done, Skipped: skipped, Left: len(ids) - done - skipped}, nil
+		return Outcome{Count: done, Skipped: skipped, Remaining: len(ids) - done - skipped}, nil
 	case err == nil:
 		return Outcome{}, errorf(Conflict, "Nothing was changed, because the items have been modified or are claimed by workers.")
 	}
@@ -184,8 +184,8 @@ func sweepMessage(verb string, o Outcome) string {
 	if o.Skipped > 0 {
 		text += " Skipped " + human.Plural(o.Skipped, "item", "items") + " that had changed in the meantime."
 	}
-	if o.Left > 0 {
-		text += " The action timed out with " + human.Plural(o.Left, "item", "items") + " remaining. Repeat it to continue."
+	if o.Remaining > 0 {
+		text += " The action timed out with " + human.Plural(o.Remaining, "item", "items") + " remaining. Repeat it to continue."
 	}
 	return text
 }

@@ -30,9 +30,9 @@ type Request struct {
 	Form   url.Values
 	Now    time.Time
 
-	Refusal     string // why the user can't perform the action; "" if it is allowed
-	SeesValues  bool   // the user may see the object's values and errors
-	HistoryName string // the backend's name in the history database, which is usually its URL
+	DeniedReason string // why the user can't perform the action; "" if it is allowed
+	SeesValues   bool   // the user may see the object's values and errors
+	HistoryName  string // the backend's name in the history database, which is usually its URL
 
 	// Connect opens a client that acts on behalf of the user.
 	Connect func(ctx context.Context) (*operate.Client, error)
@@ -93,7 +93,7 @@ type Code string
 const (
 	Invalid     Code = "invalid"
 	Denied      Code = "denied"
-	Conflict    Code = "held"
+	Conflict    Code = "held" // any conflict with the current state, including an outdated version
 	Gone        Code = "gone"
 	Unreachable Code = "unreachable"
 	Failed      Code = "failed"

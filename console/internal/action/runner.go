@@ -26,9 +26,9 @@ var ErrClosed = errorf(Unreachable, "The console is shutting down. Nothing was c
 // A task is the part of an action that continues after the user has received the response. It is canceled when its
 // timeout expires, the user loses the permission, or the runner is closed.
 type task struct {
-	plural  string // what such tasks are called in messages
-	timeout time.Duration
-	run     func(ctx context.Context) error
+	pluralNoun string // what such tasks are called in messages
+	timeout    time.Duration
+	run        func(ctx context.Context) error
 }
 
 // A Runner performs actions. They don't depend on the HTTP request, so they complete even if the user disconnects.
@@ -78,8 +78,8 @@ func (rn *Runner) Do(write func(ctx context.Context) error) error {
 
 // Perform checks a request and performs its action.
 func (rn *Runner) Perform(r *Request) (outcome Outcome, _ *Error) {
-	if r.Refusal != "" {
-		return outcome, &Error{Code: Denied, Message: r.Refusal}
+	if r.DeniedReason != "" {
+		return outcome, &Error{Code: Denied, Message: r.DeniedReason}
 	}
 	if r.reason() == "" {
 		return outcome, &Error{Code: Invalid, Message: "Enter a reason for this action.", Field: "reason"}
@@ -118,7 +118,7 @@ func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err
 	}
 	if rn.tasks.Add(1) > maxTasks {
 		rn.tasks.Add(-1)
-		return outcome, errorf(Unreachable, "The console already has %d pending %s. Try again later.", maxTasks, outcome.task.plural)
+		return outcome, errorf(Unreachable, "The console already has %d pending %s. Try again later.", maxTasks, outcome.task.pluralNoun)
 	}
 	detached = true
 	return outcome, rn.start(outcome.task, client, r.StillAllowed)

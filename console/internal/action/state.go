@@ -165,11 +165,11 @@ func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	if err != nil {
 		return Outcome{}, err
 	}
-	now, err := c.SetValue(ctx, r.Object.Name, value, &version, r.reason())
+	current, err := c.SetValue(ctx, r.Object.Name, value, &version, r.reason())
 	if errors.Is(err, recipes.ErrConflict) {
-		written := recipes.Written{Version: now.Version, By: now.By, At: now.At}
-		r.update(recipes.Object{Kind: recipes.KindRegister, Name: r.Object.Name, State: recipes.RegisterState{Written: written, Value: now.Value}})
-		r.Form.Set("version", strconv.FormatUint(now.Version, 10))
+		written := recipes.Written{Version: current.Version, By: current.By, At: current.At}
+		r.update(recipes.Object{Kind: recipes.KindRegister, Name: r.Object.Name, State: recipes.RegisterState{Written: written, Value: current.Value}})
+		r.Form.Set("version", strconv.FormatUint(current.Version, 10))
 		return Outcome{}, errorf(Conflict, "The value has changed since you loaded the page, so nothing was written. Submit again to overwrite the current value.")
 	}
 	return Outcome{}, err

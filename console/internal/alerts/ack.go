@@ -48,9 +48,9 @@ type ackState struct {
 	resolutions []Resolution          // not yet taken
 }
 
-// ApplyActs applies the acknowledgements among a backend's audit entries. The entries may be in any order, and may have
+// ApplyAuditLog applies the acknowledgements among a backend's audit entries. The entries may be in any order, and may have
 // been applied before.
-func (e *Evaluator) ApplyActs(backend string, acts []recipes.Act) {
+func (e *Evaluator) ApplyAuditLog(backend string, acts []recipes.Act) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now, changed := e.model.Now(), false
@@ -97,7 +97,7 @@ func (e *Evaluator) markAcknowledged(found []problems.Problem, now time.Time) (n
 }
 
 // trackOccurrences records when problems open, ends the acknowledgements of resolved problems, and drops those that are
-// too old for ApplyActs to accept again.
+// too old for ApplyAuditLog to accept again.
 func (e *Evaluator) trackOccurrences(changes []problems.Change, now time.Time) {
 	for _, c := range changes {
 		s := subjectOf(c.Problem)

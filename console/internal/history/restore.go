@@ -66,7 +66,7 @@ func (w *Writer) restoreActs(ctx context.Context, since time.Time) error {
 		}
 		acts = append(acts, a.Act)
 	}
-	w.Alerts.ApplyActs(w.Backend, acts)
+	w.Alerts.ApplyAuditLog(w.Backend, acts)
 	return nil
 }
 

@@ -191,8 +191,8 @@ func (l *changeLog) get(key string) *Snapshot {
 	return nil
 }
 
-// of returns the snapshots of a backend in no particular order.
-func (l *changeLog) of(b *backend) (all []*Snapshot) {
+// forBackend returns the snapshots of a backend in no particular order.
+func (l *changeLog) forBackend(b *backend) (all []*Snapshot) {
 	for _, s := range l.slots {
 		if s.snapshot.Backend.Name == b.Name {
 			all = append(all, s.snapshot)

@@ -19,7 +19,7 @@ const (
 	// resubscribeDelay is the pause after a subscription fails. Clients retry transient errors themselves, so the cause
 	// is usually a denied permission, which an operator may fix in the store.
 	resubscribeDelay = 15 * time.Second
-	maxActs          = 10 // audit entries retained per object
+	maxAuditEntries  = 10 // audit entries retained per object
 )
 
 var (
@@ -34,8 +34,8 @@ type Hooks struct {
 	// OnChange receives each change to an object. It runs with the model locked, so it must be fast and must not call
 	// the model.
 	OnChange func(Change)
-	// OnActs receives the backend's audit log, newest first, whenever it changes.
-	OnActs func(backend string, acts []recipes.Act)
+	// OnAuditLog receives the backend's audit log, newest first, whenever it changes.
+	OnAuditLog func(backend string, acts []recipes.Act)
 	// OnHold receives hold records if the store reports how holds end. Setting it costs another subscription.
 	OnHold func(backend string, hold recipes.HoldRecord)
 }
@@ -70,7 +70,7 @@ func NewWatcher(m *Model, backend string, hooks Hooks) *Watcher {
 // Run subscribes to the backend until ctx is done or the client is closed.
 func (w *Watcher) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { w.watchActs(ctx) })
+	wg.Go(func() { w.watchAuditLog(ctx) })
 	wg.Go(func() { resubscribe(ctx, w.followHolds) })
 	resubscribe(ctx, w.watchObjects)
 	if ctx.Err() != nil {
@@ -113,8 +113,8 @@ func (w *Watcher) watchObjects(ctx context.Context) (err error) {
 	return nil
 }
 
-// watchActs applies the backend's audit log to the model, if the backend has one.
-func (w *Watcher) watchActs(ctx context.Context) {
+// watchAuditLog applies the backend's audit log to the model, if the backend has one.
+func (w *Watcher) watchAuditLog(ctx context.Context) {
 	client, err := w.backend.Client, error(nil)
 	if w.backend.Connected != nil {
 		client, err = w.backend.Connected(ctx)
@@ -130,7 +130,7 @@ func (w *Watcher) watchActs(ctx context.Context) {
 			if err != nil {
 				return err
 			}
-			w.applyActs(acts)
+			w.applyAuditLog(acts)
 		}
 		return nil
 	})
@@ -203,7 +203,7 @@ func (w *Watcher) Synced() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.bulk(func() {
-		for _, s := range m.log.of(b) {
+		for _, s := range m.log.forBackend(b) {
 			switch {
 			case w.listed != nil && !w.listed[s.Key] && !s.Object.Gone():
 				w.hooks.OnChange(Change{Key: s.Key, Backend: b.Name, At: m.Now(), Before: s.Object, After: absent(s.Object)})
@@ -236,7 +236,7 @@ func (w *Watcher) Lost(err error) {
 	}
 	b.status.Error = reason
 	m.bulk(func() {
-		for _, s := range m.log.of(b) {
+		for _, s := range m.log.forBackend(b) {
 			if !s.Stale && !s.Object.Gone() {
 				m.put(b, &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity, Stale: true})
 			}
@@ -245,15 +245,15 @@ func (w *Watcher) Lost(err error) {
 	m.statusChanged()
 }
 
-// applyActs attaches the entries of the audit log, which is sorted newest first, to their objects.
-func (w *Watcher) applyActs(acts []recipes.Act) {
+// applyAuditLog attaches the entries of the audit log, which is sorted newest first, to their objects.
+func (w *Watcher) applyAuditLog(acts []recipes.Act) {
 	m, b := w.model, w.backend
-	if w.hooks.OnActs != nil {
-		w.hooks.OnActs(b.Name, acts)
+	if w.hooks.OnAuditLog != nil {
+		w.hooks.OnAuditLog(b.Name, acts)
 	}
 	byKey := map[string][]recipes.Act{}
 	for _, a := range acts {
-		if key := Key(b.Name, recipes.Object{Kind: a.Kind, Name: a.Name}); len(byKey[key]) < maxActs {
+		if key := Key(b.Name, recipes.Object{Kind: a.Kind, Name: a.Name}); len(byKey[key]) < maxAuditEntries {
 			byKey[key] = append(byKey[key], a)
 		}
 	}
@@ -278,9 +278,9 @@ func sameObject(a, b recipes.Object) bool {
 
 // sameState compares queue items by address, because the watch allocates a new item for each change.
 func sameState(a, b recipes.State) bool {
-	before, ok := a.(recipes.QueueState)
-	after, also := b.(recipes.QueueState)
-	if ok && also {
+	before, aIsQueue := a.(recipes.QueueState)
+	after, bIsQueue := b.(recipes.QueueState)
+	if aIsQueue && bIsQueue {
 		return slices.Equal(before.Items, after.Items) && reflect.DeepEqual(before.Pause, after.Pause)
 	}
 	return reflect.DeepEqual(a, b)

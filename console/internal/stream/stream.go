@@ -46,8 +46,8 @@ type Timing struct {
 
 // A Client describes a connection that [Server.Serve] is to accept.
 type Client struct {
-	Feed Feed
-	Slow bool // the updates may be very large, so they are sent a tenth as often
+	Feed        Feed
+	LargeUpdate bool // the updates may be very large, so they are sent a tenth as often
 	// Allowed reports whether the user may still see what the feed contains. It is nil if authentication is disabled.
 	Allowed func() bool
 }
@@ -56,9 +56,9 @@ type Client struct {
 type Server struct {
 	Timing Timing // must not be changed while clients are connecting
 
-	maxClients int
-	assets     string
-	buffers    sync.Pool // write buffers, so that idle connections hold none
+	maxClients    int
+	assetsVersion string
+	buffers       sync.Pool // write buffers, so that idle connections hold none
 
 	mu      sync.Mutex
 	closed  bool
@@ -68,7 +68,7 @@ type Server struct {
 
 // NewServer returns a server that announces the given version of the static files to its clients.
 func NewServer(maxClients int, assets string) *Server {
-	return &Server{maxClients: maxClients, assets: assets, Timing: Timing{
+	return &Server{maxClients: maxClients, assetsVersion: assets, Timing: Timing{
 		Frame: 100 * time.Millisecond, Heartbeat: 5 * time.Second, Pong: 15 * time.Second, Write: 10 * time.Second,
 		Reauthenticate: 5 * time.Minute,
 	}}
@@ -117,7 +117,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, client Client) er
 	}
 	defer s.release()
 	c := &conn{Client: client, model: client.Feed.model(), timing: s.Timing}
-	if client.Slow {
+	if client.LargeUpdate {
 		c.timing.Frame *= 10
 	}
 	upgrader := websocket.Upgrader{
@@ -131,7 +131,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, client Client) er
 	if tcp, ok := c.ws.NetConn().(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(socketBuffer) // otherwise, pings would queue behind megabytes of data
 	}
-	c.serve(s.assets)
+	c.serve(s.assetsVersion)
 	return nil
 }
 

@@ -94,7 +94,7 @@ func (m actionModel) participants() (all []participant) {
 	return all
 }
 
-func letterGroupLabel(g action.LetterGroup) string {
+func letterGroupLabel(g action.DeadLetterGroup) string {
 	return fmt.Sprintf("%s (%d)", cmp.Or(newText(g.Error).Shown, "All dead letters"), g.Count)
 }
 

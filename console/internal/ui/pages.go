@@ -32,9 +32,9 @@ const maxSummaries = 256
 type Config struct {
 	Site   Site
 	Alerts *alerts.Evaluator
-	// Shows reports whether users may see a problem, and MayAcknowledge whether they may acknowledge it. A nil function
+	// MaySee reports whether users may see a problem, and MayAcknowledge whether they may acknowledge it. A nil function
 	// accepts all problems.
-	Shows, MayAcknowledge func(problems.Problem) bool
+	MaySee, MayAcknowledge func(problems.Problem) bool
 }
 
 // Pages provides the changing content of all pages for the users of one model. It is safe for concurrent use.
@@ -57,8 +57,8 @@ type Pages struct {
 // NewPages returns the pages of a model.
 func NewPages(model *live.Model, config Config) *Pages {
 	all := func(problems.Problem) bool { return true }
-	if config.Shows == nil {
-		config.Shows = all
+	if config.MaySee == nil {
+		config.MaySee = all
 	}
 	if config.MayAcknowledge == nil {
 		config.MayAcknowledge = all
@@ -66,8 +66,8 @@ func NewPages(model *live.Model, config Config) *Pages {
 	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, config: config}
 }
 
-// Shows reports whether the users of p may see a problem.
-func (p *Pages) Shows(problem problems.Problem) bool { return p.config.Shows(problem) }
+// MaySee reports whether the users of p may see a problem.
+func (p *Pages) MaySee(problem problems.Problem) bool { return p.config.MaySee(problem) }
 
 // A View selects the content of a page: one object, all problems, or (if it is zero) all objects.
 type View struct {

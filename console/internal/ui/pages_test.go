@@ -203,7 +203,7 @@ func TestProblemsAreFilteredPerScope(t *testing.T) {
 	h.Hold("deploy", "1")
 	h.evaluateAfter(5 * time.Hour)
 	scoped := fixture{Fixture: livetest.New(t)}
-	scoped.pages = NewPages(scoped.Model, Config{Alerts: h.alerts, Shows: func(p problems.Problem) bool { return p.Name == "billing/a" }})
+	scoped.pages = NewPages(scoped.Model, Config{Alerts: h.alerts, MaySee: func(p problems.Problem) bool { return p.Name == "billing/a" }})
 	scoped.Hold("billing/a", "1")
 	require.Contains(t, scoped.problems(), "billing/a held")
 	require.NotContains(t, scoped.problems(), "deploy")
@@ -216,7 +216,7 @@ func TestAcknowledgementEndsWithItsHold(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	acknowledge := func() {
-		h.alerts.ApplyActs("etcd", []recipes.Act{{
+		h.alerts.ApplyAuditLog("etcd", []recipes.Act{{
 			Do: recipes.ActAcknowledge, Kind: recipes.KindLock, Name: "deploy", Part: "lock-held", Reason: "why", By: recipes.Owner{Program: "app", Host: "a"},
 			At: h.Clock, After: h.Clock.Add(100 * time.Hour).Format(time.RFC3339),
 		}})
@@ -238,7 +238,7 @@ func TestAcknowledgementEndsWithItsHold(t *testing.T) {
 		restarted.Clock = livetest.Noon.Add(held)
 		acknowledged := livetest.Noon.Add(5 * time.Hour)
 		restarted.Hold("deploy", "1")
-		restarted.alerts.ApplyActs("etcd", []recipes.Act{{
+		restarted.alerts.ApplyAuditLog("etcd", []recipes.Act{{
 			Do: recipes.ActAcknowledge, Kind: recipes.KindMutex, Name: "deploy", Part: "lock-held", At: acknowledged, After: acknowledged.Add(100 * time.Hour).Format(time.RFC3339),
 		}})
 		require.Contains(t, restarted.evaluateAfter(5*time.Hour), want)

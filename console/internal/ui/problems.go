@@ -51,7 +51,7 @@ func (p *Pages) syncProblems() {
 	}
 	for _, g := range result.Groups {
 		switch {
-		case !p.Shows(g.Problems[0]):
+		case !p.MaySee(g.Problems[0]):
 		case g.Acknowledged():
 			p.problems.acknowledged = append(p.problems.acknowledged, g)
 		default:

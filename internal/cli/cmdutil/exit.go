@@ -48,7 +48,7 @@ func ExitCode(err error) int {
 		return ExitUsage
 	case errors.Is(err, recipes.ErrDenied):
 		return ExitDenied
-	case errors.Is(err, recipes.ErrHeld), errors.Is(err, recipes.ErrLost):
+	case errors.Is(err, recipes.ErrHeld), errors.Is(err, recipes.ErrLost): // a lost wait; a lost hold has ExitLost attached
 		return ExitNotAcquired
 	case errors.Is(err, recipes.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		return ExitUnavailable

@@ -46,7 +46,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 		Path: r.path, Args: r.Command, Env: r.commandEnv(l),
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
 		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
-		Log:          func(message string) { r.Env.Logf("%s", r.reword(l.explain(message))) },
+		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
 		OnUnkillable: r.warnUnkillable,
 	}
 	if r.Verbose {
@@ -84,16 +84,16 @@ func (r *Runner) WaitForSignal(ctx context.Context, l Lease) (lost error) {
 	}
 }
 
-// LostError returns the ExitLost error for the loss of l. Its message names l exactly once, and ends with then.
-func (l Lease) LostError(why error, then string) error {
+// LostError returns the ExitLost error for the loss of l. Its message names l exactly once, and ends with suffix.
+func (l Lease) LostError(cause error, suffix string) error {
 	var lost *recipes.LostError
 	switch _, locks := l.Lease.(backend.Locks); {
-	case !errors.As(why, &lost):
-		why = fmt.Errorf("%s: %w", l.What, why)
+	case !errors.As(cause, &lost):
+		cause = fmt.Errorf("%s: %w", l.What, cause)
 	case !locks: // the error for a lock already names it
-		why = &cmdutil.LostError{What: l.What, LostError: lost}
+		cause = &cmdutil.LostError{What: l.What, LostError: lost}
 	}
-	return cmdutil.Errorf(cmdutil.ExitLost, "%w%s", why, then)
+	return cmdutil.Errorf(cmdutil.ExitLost, "%w%s", cause, suffix)
 }
 
 // IsLost reports whether an error from Run means that the command was terminated because of its lease.

@@ -124,7 +124,7 @@ func (r *Runner) Release(result error, timeout time.Duration, release func(conte
 	switch err := release(ctx); {
 	case err == nil:
 		r.Verbosef("%s", done)
-	case cmdutil.ExitCode(result) == cmdutil.ExitLost:
+	case cmdutil.ExitCode(result) == cmdutil.ExitLost: // the loss is already being reported
 	case errors.Is(err, recipes.ErrLost):
 		return cmdutil.WithCode(cmdutil.ExitLost, err)
 	default:
@@ -158,8 +158,8 @@ func (r *Runner) ReportsWaits() bool {
 	return r.Verbose || !r.Quiet && cmdutil.IsTerminal(r.Env.Stderr)
 }
 
-// reword describes a loss in terms of the lease if the store has no queue entries.
-func (r *Runner) reword(text string) string {
+// explainLeaseLoss describes a loss in terms of the lease if the store has no queue entries.
+func (r *Runner) explainLeaseLoss(text string) string {
 	if r.Conn.Backend.Supports(backend.WaitQueue) {
 		return text
 	}
@@ -168,8 +168,8 @@ func (r *Runner) reword(text string) string {
 
 // rewordError applies reword to the message of err, which may be nil.
 func (r *Runner) rewordError(err error) error {
-	if err == nil || r.reword(err.Error()) == err.Error() {
+	if err == nil || r.explainLeaseLoss(err.Error()) == err.Error() {
 		return err
 	}
-	return cmdutil.WithMessage(err, r.reword(err.Error()))
+	return cmdutil.WithMessage(err, r.explainLeaseLoss(err.Error()))
 }

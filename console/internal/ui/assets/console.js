@@ -160,9 +160,9 @@
   function updatePinned() {
     if (pinned === inUse()) return;
     pinned = !pinned;
-    const needs = byID('needs');
-    needs.style.height = pinned ? `${needs.offsetHeight}px` : '';
-    needs.classList.toggle('still', pinned);
+    const problemsPanel = byID('needs');
+    problemsPanel.style.height = pinned ? `${problemsPanel.offsetHeight}px` : '';
+    problemsPanel.classList.toggle('still', pinned);
     sendQuery();
   }
 
