@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
@@ -46,13 +45,7 @@ func TestRotatedCredentialsAreReloaded(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
 	renew("MONDAY")
-	c, err := dynamodb.Dial(testwait.Context(t), "dynamodb://eu-west-1/locks?endpoint="+neturl.QueryEscape(proxyServer.URL), nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
-	h, err := m.Lock(testwait.Context(t))
-	require.NoError(t, err)
+	h := lock(t, dial(t, "dynamodb://eu-west-1/locks?endpoint="+neturl.QueryEscape(proxyServer.URL)), "job")
 	renew("TUESDAY")
 	require.NoError(t, h.Unlock(testwait.Context(t)))
 }

@@ -2,14 +2,17 @@ package dynamodb_test
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/dynamodb"
+	"github.com/lockctl/lockctl/internal/testing/delivery"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
@@ -101,12 +104,14 @@ func open(ctx context.Context, url string, o leasetest.Options) (leasetest.Clien
 
 func url(addr string) string { return "dynamodb://us-east-1/locks?endpoint=http://" + addr }
 
-func (s *server) Link(t testing.TB) leasetest.Link {
+func (s *server) Link(t testing.TB) leasetest.Link { return &link{newLink(t, s.Addr())} }
+
+func newLink(t testing.TB, addr string) *faultlink.Link {
 	t.Helper()
-	l, err := faultlink.New(s.Addr())
+	l, err := faultlink.New(addr)
 	require.NoError(t, err)
 	t.Cleanup(l.Close)
-	return &link{l}
+	return l
 }
 
 func (s *server) Restart(t testing.TB) bool {
@@ -123,3 +128,30 @@ func (l *link) StallBoth()     { l.Stall(faultlink.Both) }
 const waitTimeout = testwait.Timeout
 
 var testContext = testwait.Context
+
+func TestDelivery(t *testing.T) {
+	soak.Heavy(t)
+	server, transport := dynaserver.Start(t), &http.Transport{}
+	t.Cleanup(transport.CloseIdleConnections)
+	dial(t, url(server.Addr())) // creates the table
+	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
+		addr := server.Addr()
+		if o.Gate != nil {
+			addr = delivery.HTTPProxy(t, o.Gate, delivery.DynamoDB, "http://"+addr, transport)
+		}
+		c, err := dynamodb.Dial(t.Context(), url(addr), &dynamodb.Options{Lease: o.Lease()})
+		require.NoError(t, err)
+		return leasetest.Fenced(c)
+	})
+}
+
+// BenchmarkLockUnlock measures an uncontended lock and unlock on dynalite, which is not representative of DynamoDB.
+func BenchmarkLockUnlock(b *testing.B) {
+	c := dial(b, url(dynaserver.Start(b).Addr()))
+	m := mutex(b, c, "bench")
+	for b.Loop() {
+		h, err := m.Lock(b.Context())
+		require.NoError(b, err)
+		require.NoError(b, h.Unlock(b.Context()))
+	}
+}

@@ -48,9 +48,7 @@ func fencedWriters(t *testing.T, client *awsdb.Client) map[string]func(h *recipe
 // be rejected.
 func testFenceRejectsFormerHolder(t *testing.T, server *dynaserver.Server) {
 	client := awsClient(t, server.Addr())
-	link, err := faultlink.New(server.Addr())
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
+	link := newLink(t, server.Addr())
 	c, other := dial(t, url(link.Addr())+"&ttl=4s"), dial(t, url(server.Addr())+"&poll=20ms")
 	t.Cleanup(link.Resume) // before the client is closed
 	for name, write := range fencedWriters(t, client) {
@@ -72,10 +70,7 @@ func testFenceRejectsFormerHolder(t *testing.T, server *dynaserver.Server) {
 			require.NoError(t, second.Unlock(testContext(t)))
 			link.Resume()
 
-			_, err = client.PutItem(testContext(t), &awsdb.PutItemInput{
-				TableName: aws.String("locks"), Item: attributes{"key": text("report"), "value": text("old")},
-			})
-			require.NoError(t, err)
+			put(t, client, attributes{"key": text("report"), "value": text("old")})
 			require.NoError(t, write(second, "new"), "the item has no token yet")
 			require.ErrorAs(t, write(first, "late"), &refused)
 			require.Equal(t, "new", stored())

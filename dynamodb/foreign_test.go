@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	awsdb "github.com/aws/aws-sdk-go-v2/service/dynamodb"
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 	"github.com/stretchr/testify/require"
 
@@ -36,8 +34,7 @@ func testForeignItemIsNeverModified(t *testing.T, server *dynaserver.Server) {
 	}
 	for name, item := range items {
 		item["key"] = text("foreign " + name)
-		_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
-		require.NoError(t, err)
+		put(t, client, item)
 	}
 	h := lock(t, c, "foreign good")
 	objects, err := c.Objects(testContext(t), recipes.Filter{Prefix: "foreign "})
@@ -71,8 +68,7 @@ func testMalformedTokenIsReplaced(t *testing.T, server *dynaserver.Server) {
 	for _, token := range []types.AttributeValue{text("x"), number("-5"), number("1.5"), number("1e100"), number("9223372036854775807"), &types.AttributeValueMemberNULL{Value: true}} {
 		item := get(t, client, "tokens")
 		item["fencingToken"] = token
-		_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
-		require.NoError(t, err)
+		put(t, client, item)
 		next, err := mutex(t, c, "tokens").TryLock(testContext(t))
 		require.NoError(t, err)
 		require.Greater(t, next.Token(), h.Token())

@@ -22,7 +22,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/dynamodb"
+	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -58,9 +60,7 @@ func mutex(t testing.TB, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 
 func lock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold {
 	t.Helper()
-	h, err := mutex(t, c, name).Lock(testContext(t))
-	require.NoError(t, err)
-	return h
+	return locktest.Lock(t, mutex(t, c, name).Lock)
 }
 
 func get(t testing.TB, client *awsdb.Client, name string) attributes {
@@ -72,13 +72,19 @@ func get(t testing.TB, client *awsdb.Client, name string) attributes {
 	return out.Item
 }
 
+func put(t testing.TB, client *awsdb.Client, item attributes) {
+	t.Helper()
+	_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item})
+	require.NoError(t, err)
+}
+
 func text(s string) types.AttributeValue { return &types.AttributeValueMemberS{Value: s} }
 
-// foreignLock returns a request to write an item as the AWS lock client does.
-func foreignLock(name, version string, more attributes) *awsdb.PutItemInput {
+// foreignLock returns an item as the AWS lock client writes it.
+func foreignLock(name, version string, more attributes) attributes {
 	item := attributes{"key": text(name), "ownerName": text("java"), "leaseDuration": text("1000"), "recordVersionNumber": text(version)}
 	maps.Copy(item, more)
-	return &awsdb.PutItemInput{TableName: aws.String("locks"), Item: item}
+	return item
 }
 
 // testStoredAttributes checks the item of a held lock and of a released one.
@@ -106,10 +112,9 @@ func testForeignHolderKeepsLockByRenewing(t *testing.T, server *dynaserver.Serve
 	c, client := dial(t, url(server.Addr())+"&poll=20ms"), awsClient(t, server.Addr())
 	const lease = 3 * time.Second
 	length := attributes{"leaseDuration": text(fmt.Sprint(lease.Milliseconds()))}
-	_, err := client.PutItem(testContext(t), foreignLock("foreign", "1", length))
-	require.NoError(t, err)
+	put(t, client, foreignLock("foreign", "1", length))
 	m := mutex(t, c, "foreign")
-	_, err = m.TryLock(testContext(t))
+	_, err := m.TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	got := make(chan time.Time, 1)
 	go func() {
@@ -121,8 +126,7 @@ func testForeignHolderKeepsLockByRenewing(t *testing.T, server *dynaserver.Serve
 	var last time.Time
 	for version := range 12 { // for longer than the lease
 		last = time.Now()
-		_, err := client.PutItem(testContext(t), foreignLock("foreign", strings.Repeat("v", version+1), length))
-		require.NoError(t, err)
+		put(t, client, foreignLock("foreign", strings.Repeat("v", version+1), length))
 		select {
 		case <-got:
 			t.Fatal("the lock was taken over while its holder was renewing it")
@@ -138,12 +142,11 @@ func testTokensIncreaseAfterForeignWrite(t *testing.T, server *dynaserver.Server
 	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	first := lock(t, c, "released")
 	require.NoError(t, first.Unlock(testContext(t)))
-	_, err := client.PutItem(testContext(t), foreignLock("released", "1", attributes{"isReleased": text("1")}))
-	require.NoError(t, err)
+	put(t, client, foreignLock("released", "1", attributes{"isReleased": text("1")}))
 	second := lock(t, c, "released")
 	require.Greater(t, second.Token(), first.Token())
 	require.NoError(t, second.Unlock(testContext(t)))
-	_, err = client.DeleteItem(testContext(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("released")}})
+	_, err := client.DeleteItem(testContext(t), &awsdb.DeleteItemInput{TableName: aws.String("locks"), Key: attributes{"key": text("released")}})
 	require.NoError(t, err)
 	third := lock(t, c, "released")
 	require.Greater(t, third.Token(), second.Token())
@@ -156,10 +159,10 @@ func testForeignTakeoverLosesHold(t *testing.T, server *dynaserver.Server) {
 	c, client := dial(t, url(server.Addr())+"&ttl=4s"), awsClient(t, server.Addr())
 	h := lock(t, c, "takeover")
 	takeOver := func(version types.AttributeValue) error {
-		in := foreignLock("takeover", "mine", nil)
-		in.ConditionExpression = aws.String("recordVersionNumber = :seen")
-		in.ExpressionAttributeValues = attributes{":seen": version}
-		_, err := client.PutItem(testContext(t), in)
+		_, err := client.PutItem(testContext(t), &awsdb.PutItemInput{
+			TableName: aws.String("locks"), Item: foreignLock("takeover", "mine", nil),
+			ConditionExpression: aws.String("recordVersionNumber = :seen"), ExpressionAttributeValues: attributes{":seen": version},
+		})
 		return err
 	}
 	seen := get(t, client, "takeover")["recordVersionNumber"]
@@ -169,8 +172,7 @@ func testForeignTakeoverLosesHold(t *testing.T, server *dynaserver.Server) {
 	require.ErrorAs(t, takeOver(seen), &refused)
 	require.NoError(t, h.Context().Err())
 
-	_, err := client.PutItem(testContext(t), foreignLock("takeover", "mine", nil))
-	require.NoError(t, err)
+	put(t, client, foreignLock("takeover", "mine", nil))
 	testwait.Await(t, h.Context().Done(), "the holder to lose the lock")
 	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
 	require.Equal(t, text("mine"), get(t, client, "takeover")["recordVersionNumber"])
@@ -184,15 +186,13 @@ func TestLeaseDurationWithUnitExpires(t *testing.T) {
 	c, client := dial(t, url(server.Addr())+"&poll=20ms"), awsClient(t, server.Addr())
 	for name, lease := range map[string]string{"seconds": "1.5s", "milliseconds": "1500"} {
 		start := time.Now()
-		_, err := client.PutItem(testContext(t), foreignLock(name, "1", attributes{"leaseDuration": text(lease)}))
-		require.NoError(t, err)
+		put(t, client, foreignLock(name, "1", attributes{"leaseDuration": text(lease)}))
 		require.NoError(t, lock(t, c, name).Unlock(testContext(t)))
 		require.GreaterOrEqual(t, time.Since(start), 1500*time.Millisecond, lease)
 	}
 	for _, lease := range []string{"", "0", "-1s", "soon"} {
-		_, err := client.PutItem(testContext(t), foreignLock("unknown", "1", attributes{"leaseDuration": text(lease)}))
-		require.NoError(t, err)
-		_, err = mutex(t, c, "unknown").TryLock(testContext(t))
+		put(t, client, foreignLock("unknown", "1", attributes{"leaseDuration": text(lease)}))
+		_, err := mutex(t, c, "unknown").TryLock(testContext(t))
 		require.ErrorIs(t, err, recipes.ErrHeld, lease)
 	}
 }
@@ -201,8 +201,7 @@ func TestLeaseDurationWithUnitExpires(t *testing.T) {
 func testTryLockTakesOverExpiredLock(t *testing.T, server *dynaserver.Server) {
 	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	start := time.Now()
-	_, err := client.PutItem(testContext(t), foreignLock("dead", "1", nil))
-	require.NoError(t, err)
+	put(t, client, foreignLock("dead", "1", nil))
 	m := mutex(t, c, "dead")
 	require.Eventually(t, func() bool {
 		h, err := m.TryLock(testContext(t))
@@ -315,7 +314,8 @@ func testThrottlingIsNotReportedAsHeld(t *testing.T, server *dynaserver.Server) 
 	require.NoError(t, <-got)
 }
 
-func testInvalidInputIsRejected(t *testing.T, server *dynaserver.Server) {
+func TestDialRejectsInvalidURL(t *testing.T) {
+	t.Parallel()
 	for _, bad := range []string{
 		"", "dynamodb:", "dynamodb:///locks", "redis://us-east-1/locks", "dynamodb://u:p@us-east-1/locks", "dynamodb://us-east-1/a",
 		"dynamodb://us-east-1/lo cks", "dynamodb://us-east-1/locks?ttl=0s", "dynamodb://us-east-1/locks?x=1", "dynamodb://us-east-1/locks?ttl=1ms",
@@ -324,10 +324,15 @@ func testInvalidInputIsRejected(t *testing.T, server *dynaserver.Server) {
 		_, err := dynamodb.Dial(t.Context(), bad, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, bad)
 	}
+}
+
+func testInvalidInputIsRejected(t *testing.T, server *dynaserver.Server) {
 	_, err := dynamodb.Open(nil, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+	unusedAddr, err := freeport.Addr()
+	require.NoError(t, err)
 	short := &dynamodb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{ConnectTimeout: time.Second}}}
-	_, err = dynamodb.Dial(t.Context(), url("127.0.0.1:1"), short)
+	_, err = dynamodb.Dial(t.Context(), url(unusedAddr), short)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 
 	client := awsClient(t, server.Addr())

@@ -111,8 +111,7 @@ func testLateWritesHaveNoEffect(t *testing.T, server *dynaserver.Server) {
 				rec := newRecorder(t, server, faults)
 				c, other := dial(t, url(rec.addr)+noRenewals), dial(t, url(server.Addr())+noRenewals)
 				if item != nil {
-					_, err := awsClient(t, server.Addr()).PutItem(testContext(t), foreignLock(name, "1", item))
-					require.NoError(t, err)
+					put(t, awsClient(t, server.Addr()), foreignLock(name, "1", item))
 				}
 				h := lock(t, c, name)
 				require.NotZero(t, h.Token())
@@ -138,8 +137,7 @@ func testFutureVersionIsTolerated(t *testing.T, server *dynaserver.Server) {
 	for _, version := range []string{future, "v7fffffffffffffff", "vffffffffffffffff", "zzz"} {
 		name := "ahead " + version
 		c, operator := dial(t, url(server.Addr())+noRenewals), dial(t, url(server.Addr()))
-		_, err := client.PutItem(testContext(t), foreignLock(name, version, attributes{"isReleased": text("1")}))
-		require.NoError(t, err)
+		put(t, client, foreignLock(name, version, attributes{"isReleased": text("1")}))
 		h, err := mutex(t, c, name).TryLock(testContext(t))
 		require.NoError(t, err, version)
 		if version == future {
@@ -148,8 +146,7 @@ func testFutureVersionIsTolerated(t *testing.T, server *dynaserver.Server) {
 		require.NoError(t, h.Publish(testContext(t), "renewed"))
 		require.NoError(t, h.Unlock(testContext(t)))
 
-		_, err = client.PutItem(testContext(t), foreignLock(name, version, nil))
-		require.NoError(t, err)
+		put(t, client, foreignLock(name, version, nil))
 		require.NoError(t, operator.Break(testContext(t), name, recipes.Entry{ID: "java"}))
 		require.Equal(t, text("1"), get(t, client, name)["isReleased"])
 	}
@@ -162,8 +159,7 @@ func testLateAcquireDoesNotReviveHold(t *testing.T, server *dynaserver.Server) {
 	rec, client := newRecorder(t, server, nil), awsClient(t, server.Addr())
 	require.NoError(t, lock(t, dial(t, url(server.Addr())), name).Unlock(testContext(t)))
 	h := lock(t, dial(t, url(rec.addr)+noRenewals), name)
-	_, err := client.PutItem(testContext(t), foreignLock(name, "1", attributes{"isReleased": text("1")}))
-	require.NoError(t, err)
+	put(t, client, foreignLock(name, "1", attributes{"isReleased": text("1")}))
 	rec.recorded()[0](httptest.NewRecorder())
 	require.Equal(t, text(h.SessionID()), get(t, client, name)["ownerName"])
 	require.ErrorIs(t, h.Publish(testContext(t), "renewed"), recipes.ErrLost)

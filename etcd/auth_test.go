@@ -3,7 +3,9 @@ package etcd_test
 import (
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +19,9 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -88,9 +93,7 @@ func TestAuthWithPermissionOnOneRoot(t *testing.T) {
 		}
 		watched <- nil
 	}()
-	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAsync(ctx, mutex(t, b, "job"))
-	awaitQueueLen(t, a, 2)
+	hold, waiter := contend(t, a, b)
 	_, err := mutex(t, b, "job").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	locks, err := b.Objects(ctx, recipes.Filter{})
@@ -215,17 +218,13 @@ func testTokensExpire(t *testing.T, addr string) {
 	opts := teamOptions()
 	opts.TTL = waitTimeout // long enough that no renewal refreshes the token
 	a, b := dial(t, url, opts), dial(t, url, opts)
-	held := lock(t, mutex(t, a, "job"))
-	waiting := lockAsync(context.Background(), mutex(t, b, "job"))
-	awaitQueueLen(t, a, 2)
+	held, waiting := contend(t, a, b)
 	start := time.Now()
 	eventually(t, "tokens to expire", func() bool { return time.Since(start) > 4*time.Second })
 	unlock(t, held)
 	unlock(t, waiting.Granted(t))
 	for range 3 {
-		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-		awaitQueueLen(t, a, 2)
+		hold, waiter := contend(t, a, b)
 		unlock(t, hold)
 		unlock(t, waiter.Granted(t))
 	}
@@ -237,7 +236,7 @@ func TestRenewalsDoNotReauthenticate(t *testing.T) {
 	server := startAuthServer(t, 0)
 	opts := teamOptions()
 	opts.TTL = 2 * time.Second
-	hold := lock(t, mutex(t, dial(t, "etcd://"+server.Addr(), opts), "job"))
+	hold := lock(t, dial(t, "etcd://"+server.Addr(), opts), "job")
 	eventually(t, "the session's streams to be open", func() bool {
 		calls := server.Calls()
 		return calls["LeaseKeepAlive"] > 0 && calls["Watch"] > 0
@@ -259,7 +258,7 @@ func TestRevokedPermissionLosesHold(t *testing.T) {
 	a, err := etcd.Dial(context.Background(), url, opts)
 	require.NoError(t, err)
 	defer a.Close()
-	hold := lock(t, mutex(t, a, "job"))
+	hold := lock(t, a, "job")
 	root := rootClient(t, server)
 	_, err = root.UserRevokeRole(context.Background(), "team", "team")
 	require.NoError(t, err)
@@ -267,10 +266,65 @@ func TestRevokedPermissionLosesHold(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	_, err = mutex(t, a, "other").Lock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	select {
-	case <-hold.Context().Done():
-	case <-time.After(waitTimeout):
-		t.Fatal("the hold was not lost although its session cannot be renewed")
-	}
+	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
+}
+
+// TestDocumentedPermissionsSuffice creates a user with the commands from the docs. The user must have full access below
+// the root, and none elsewhere.
+func TestDocumentedPermissionsSuffice(t *testing.T) {
+	t.Parallel()
+	testserver.Find(t, "etcdctl")
+	text, err := os.ReadFile("../docs/reference/stores/etcd.md")
+	require.NoError(t, err)
+	commands := regexp.MustCompile(`(?m)^    (etcdctl .*)$`).FindAllSubmatch(text, -1)
+	require.Len(t, commands, 7)
+	dir := t.TempDir()
+	for _, name := range []string{"password", "root-password"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("secret\n"), 0o600))
+	}
+	server := etcdtest.Start(t)
+	for _, command := range commands {
+		cmd := exec.Command("sh", "-c", string(command[1]))
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "ETCDCTL_API=3", "ETCDCTL_ENDPOINTS="+server.Addr())
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s: %s", command[1], out)
+	}
+
+	url := "etcd://ann@" + server.Addr()
+	secret := &etcd.Options{Password: "secret"}
+	a, b := dial(t, url+"/locks", secret), dial(t, url+"/locks", secret)
+	hold, waiter := contend(t, a, b)
+	unlock(t, hold)
+	unlock(t, waiter.Granted(t))
+	r, err := recipes.NewRegister[int](a, "n")
+	require.NoError(t, err)
+	_, err = r.CompareAndSwap(context.Background(), 0, 1)
+	require.NoError(t, err)
+	_, err = etcd.Dial(context.Background(), url+"/lock", secret)
+	require.ErrorIs(t, err, recipes.ErrDenied)
+}
+
+// TestRotatedCertificatesAreReloaded replaces all certificate files while a lock is held.
+func TestRotatedCertificatesAreReloaded(t *testing.T) {
+	t.Parallel()
+	front := tlsfront.Start(t, etcdtest.Start(t).Addr())
+	c := dial(t, "etcd://"+front.Addr()+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
+	front.RequireSurvivesRotation(t, lock(t, c, "job"))
+	front.RequireLostWithStaleCert(t, lock(t, c, "job"))
+	front.Rotate(t) // so that Close can revoke the session
+}
+
+func TestRotatedPasswordIsReloaded(t *testing.T) {
+	t.Parallel()
+	server := startAuthServer(t, time.Hour)
+	file := filepath.Join(t.TempDir(), "password")
+	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
+	c := dial(t, "etcd://"+server.Addr()+"/team?ttl=8s&user=team&password-file="+file, nil)
+	hold := lock(t, c, "job")
+	require.NoError(t, os.WriteFile(file, []byte("another\n"), 0o600))
+	_, err := rootClient(t, server).UserChangePassword(context.Background(), "team", "another")
+	require.NoError(t, err)
+	unlock(t, hold)
+	unlock(t, lock(t, c, "job"))
 }

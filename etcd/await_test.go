@@ -21,10 +21,15 @@ import (
 // connect opens a driver session that is closed when the test ends.
 func connect(t testing.TB, client *clientv3.Client) driver.Session {
 	t.Helper()
-	ctx := context.Background()
-	sess, err := etcd.NewStore(client, "/test", waitTimeout, time.Second).Connect(ctx)
+	return connectStore(t, etcd.NewStore(client, "/test", waitTimeout, time.Second))
+}
+
+// connectStore is like connect, for a store with other settings.
+func connectStore(t testing.TB, store driver.Store) driver.Session {
+	t.Helper()
+	sess, err := store.Connect(context.Background())
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, sess.Close(ctx)) })
+	t.Cleanup(func() { require.NoError(t, sess.Close(context.Background())) })
 	return sess
 }
 
@@ -40,8 +45,7 @@ func TestAwaitReturnsIfEntryIsAlreadyGone(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testwait.Context(t)
 	a, b := connect(t, client), connect(t, client)
 	first, _ := enter(t, a)
 	_, ahead := enter(t, b)
@@ -49,8 +53,7 @@ func TestAwaitReturnsIfEntryIsAlreadyGone(t *testing.T) {
 	require.NoError(t, a.Leave(ctx, first))
 	require.NoError(t, b.Await(ctx, *ahead))
 
-	_, err := client.Put(ctx, "/test/lock/job/"+first.ID, "someone else's")
-	require.NoError(t, err)
+	put(t, client, "/test/lock/job/"+first.ID, "foreign")
 	require.NoError(t, b.Await(ctx, *ahead), "a recreated key is a different entry")
 }
 
@@ -167,9 +170,49 @@ func TestErrorsDistinguishRemovedEntryFromEndedSession(t *testing.T) {
 	require.ErrorIs(t, sess.Renew(ctx), driver.ErrSessionOver)
 	_, _, err = sess.Enter(ctx, own.Queue, nil)
 	require.ErrorIs(t, err, driver.ErrSessionOver)
-	select {
-	case <-sess.Done():
-	case <-time.After(waitTimeout):
-		t.Fatal("the session did not detect that its lease was revoked")
+	testwait.Await(t, sess.Done(), "the session to detect that its lease was revoked")
+}
+
+// TestEnterReturnsImmediatePredecessor lets two sessions enter a queue repeatedly, and leave from the front, the back
+// and the middle. Enter must find the predecessor regardless of which session owns it.
+func TestEnterReturnsImmediatePredecessor(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	client := etcdtest.Start(t).Client(t)
+	sessions := []driver.Session{connect(t, client), connect(t, client)}
+	type position struct {
+		by    driver.Session
+		entry driver.Entry
+	}
+	var queue []position
+	for i := range 60 {
+		session := sessions[i/7%2]
+		own, ahead := enter(t, session)
+		if len(queue) == 0 {
+			require.Nil(t, ahead)
+		} else {
+			require.NotNil(t, ahead, "entry %d", i)
+			require.Equal(t, queue[len(queue)-1].entry.ID, ahead.ID)
+		}
+		queue = append(queue, position{session, own})
+		if i%20 == 19 { // empty the queue
+			for _, p := range queue {
+				require.NoError(t, p.by.Leave(ctx, p.entry))
+			}
+			queue = nil
+			continue
+		}
+		for range i % 3 {
+			at := i * 5 % len(queue)
+			p := queue[at]
+			require.NoError(t, p.by.Leave(ctx, p.entry))
+			if err := p.by.Leave(ctx, p.entry); err != nil { // leave twice
+				require.ErrorIs(t, err, driver.ErrGone)
+			}
+			queue = append(queue[:at], queue[at+1:]...)
+			if len(queue) == 0 {
+				break
+			}
+		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/suite"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -40,9 +42,7 @@ func TestClusterHandoffSurvivesMemberStop(t *testing.T) {
 		}
 	}
 	for _, m := range members {
-		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-		awaitQueueLen(t, a, 2)
+		hold, waiter := contend(t, a, b)
 		m.Stop()
 		require.NoError(t, hold.Context().Err())
 		unlock(t, hold)
@@ -61,7 +61,7 @@ func TestClusterHandoffSurvivesPartition(t *testing.T) {
 	cluster := etcdtest.StartCluster(t, 3)
 	opts := &etcd.Options{TTL: time.Minute}
 	a := dial(t, clusterURL(cluster), opts)
-	hold := lock(t, mutex(t, a, "job"))
+	hold := lock(t, a, "job")
 	var before []int
 	eventually(t, "the holder's watches on its session and its inbox", func() bool {
 		before = watchCounts(cluster)
@@ -69,7 +69,7 @@ func TestClusterHandoffSurvivesPartition(t *testing.T) {
 	})
 	b := dial(t, clusterURL(cluster), opts)
 	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-	awaitQueueLen(t, a, 2)
+	suite.WaitForEntries(t, a, "job", 2)
 	var serving *etcdtest.Server
 	eventually(t, "the waiter's watches, including the one on its predecessor", func() bool {
 		now := watchCounts(cluster)
@@ -85,10 +85,10 @@ func TestClusterHandoffSurvivesPartition(t *testing.T) {
 	cut := time.Now()
 	unlock(t, hold)
 	next := waiter.Granted(t)
-	t.Logf("granted %v after the member was cut off", time.Since(cut).Round(time.Millisecond))
+	t.Logf("granted %v after the member was partitioned", time.Since(cut).Round(time.Millisecond))
 	unlock(t, next)
 	cluster.Rejoin(serving)
-	unlock(t, lock(t, mutex(t, b, "job")))
+	unlock(t, lock(t, b, "job"))
 }
 
 // A laggingReads fixture is a client that sends serializable reads to a follower, which a test can partition, and all
@@ -105,54 +105,51 @@ type laggingReads struct {
 }
 
 func newLaggingReads(t *testing.T) *laggingReads {
-	w := &laggingReads{cluster: etcdtest.StartCluster(t, 3)}
-	leader := w.cluster.Leader(t)
-	w.follower = w.cluster.Members[0]
-	if w.follower == leader {
-		w.follower = w.cluster.Members[1]
+	f := &laggingReads{cluster: etcdtest.StartCluster(t, 3)}
+	leader := f.cluster.Leader(t)
+	f.follower = f.cluster.Members[0]
+	if f.follower == leader {
+		f.follower = f.cluster.Members[1]
 	}
-	local := w.follower.Client(t)
-	w.client = newEtcdClient(t, leader.Addr(), func(
+	local := f.follower.Client(t)
+	f.client = newEtcdClient(t, leader.Addr(), func(
 		ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 	) error {
 		if read, ok := req.(*pb.RangeRequest); ok && read.Serializable {
-			w.readFollower.Store(true)
+			f.readFollower.Store(true)
 			return local.ActiveConnection().Invoke(ctx, method, req, reply, opts...)
 		}
 		err := invoke(ctx, method, req, reply, conn, opts...)
-		if _, ok := req.(*pb.TxnRequest); ok && err == nil && w.dropReply.CompareAndSwap(true, false) {
+		if _, ok := req.(*pb.TxnRequest); ok && err == nil && f.dropReply.CompareAndSwap(true, false) {
 			return status.Error(codes.Unavailable, "reply lost")
 		}
 		return err
 	})
-	var err error
-	w.store = etcd.NewStore(w.client, "/test", time.Minute, time.Minute)
-	w.session, err = w.store.Connect(context.Background())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, w.session.Close(context.Background())) })
-	return w
+	f.store = etcd.NewStore(f.client, "/test", time.Minute, time.Minute)
+	f.session = connectStore(t, f.store)
+	return f
 }
 
 // TestClusterAheadIgnoresLaggingMember checks that once List has shown that an entry is gone, a lagging member cannot
 // make it reappear.
 func TestClusterAheadIgnoresLaggingMember(t *testing.T) {
 	t.Parallel()
-	w := newLaggingReads(t)
+	f := newLaggingReads(t)
 	ctx := context.Background()
 	queue := driver.Queue{Space: driver.SpaceLock, Name: "job"}
-	own, _, err := w.session.Enter(ctx, queue, nil)
+	own, _, err := f.session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
 	eventually(t, "the member to have the entry", func() bool {
-		_, err := w.session.Ahead(ctx, own)
-		return err == nil && w.readFollower.Load()
+		_, err := f.session.Ahead(ctx, own)
+		return err == nil && f.readFollower.Load()
 	})
-	partitionMember(t, w.cluster, w.follower)
-	_, err = w.client.Delete(ctx, "/test/lock/job/"+own.ID)
+	partitionMember(t, f.cluster, f.follower)
+	_, err = f.client.Delete(ctx, "/test/lock/job/"+own.ID)
 	require.NoError(t, err)
-	entries, err := w.store.List(ctx, driver.Scope{Space: queue.Space, Name: queue.Name})
+	entries, err := f.store.List(ctx, driver.Scope{Space: queue.Space, Name: queue.Name})
 	require.NoError(t, err)
 	require.Empty(t, entries)
-	_, err = w.session.Ahead(ctx, own)
+	_, err = f.session.Ahead(ctx, own)
 	require.ErrorIs(t, err, driver.ErrGone)
 }
 
@@ -160,18 +157,18 @@ func TestClusterAheadIgnoresLaggingMember(t *testing.T) {
 // member. The entry's absence there must not be mistaken for its removal.
 func TestClusterEnterIgnoresLaggingMember(t *testing.T) {
 	t.Parallel()
-	w := newLaggingReads(t)
-	session, ctx := w.session, context.Background()
+	f := newLaggingReads(t)
+	session, ctx := f.session, context.Background()
 	queue := driver.Queue{Space: driver.SpaceLock, Name: "job"}
 	first, _, err := session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
-	partitionMember(t, w.cluster, w.follower)
+	partitionMember(t, f.cluster, f.follower)
 
-	w.dropReply.Store(true)
+	f.dropReply.Store(true)
 	own, ahead, err := session.Enter(ctx, queue, nil)
 	require.NoError(t, err)
-	require.False(t, w.dropReply.Load())
-	require.True(t, w.readFollower.Load(), "the lagging member was read")
+	require.False(t, f.dropReply.Load())
+	require.True(t, f.readFollower.Load(), "the lagging member was read")
 	require.NotNil(t, ahead)
 	require.Equal(t, first.ID, ahead.ID)
 	require.NoError(t, session.Leave(ctx, own))
@@ -192,13 +189,13 @@ func partitionMember(t testing.TB, cluster *etcdtest.Cluster, member *etcdtest.S
 	ahead := member.ClientAt(t, others...)
 	cluster.Isolate(member)
 	eventually(t, "the other members to commit", func() bool {
-		put, err := ahead.Put(ctx, "/elsewhere", "")
+		written, err := ahead.Put(ctx, "/elsewhere", "")
 		if err != nil {
 			return false
 		}
 		seen, err := behind.Get(ctx, "/elsewhere", clientv3.WithSerializable())
 		require.NoError(t, err)
-		return seen.Header.Revision < put.Header.Revision
+		return seen.Header.Revision < written.Header.Revision
 	})
 }
 
@@ -229,20 +226,15 @@ func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
 	opts := &etcd.Options{TTL: 3 * time.Second}
 	a, b := dial(t, "etcd://"+member.Addr(), opts), dial(t, "etcd://"+member.Addr(), opts)
 	other := dial(t, "etcd://"+cluster.Members[1].Addr(), nil)
-	hold := lock(t, mutex(t, a, "job"))
+	hold := lock(t, a, "job")
 	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-	awaitQueueLen(t, other, 2)
+	suite.WaitForEntries(t, other, "job", 2)
 	next := lockAsync(context.Background(), mutex(t, other, "job"))
 
 	partitionMember(t, cluster, member)
 	before := member.Calls()
-	for _, done := range []<-chan struct{}{hold.Context().Done(), waiter.Done()} {
-		select {
-		case <-done:
-		case <-time.After(waitTimeout):
-			t.Fatal("the hold or the wait did not end")
-		}
-	}
+	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
+	waiter.Wait(t)
 	require.ErrorIs(t, waiter.Err, recipes.ErrLost)
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
 	total := 0
@@ -254,8 +246,8 @@ func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
 	require.Less(t, total, 200, "requests to the member: %v, before %v", member.Calls(), before)
 	unlock(t, next.Granted(t))
 	cluster.Rejoin(member)
-	unlock(t, lock(t, mutex(t, a, "job")))
-	unlock(t, lock(t, mutex(t, b, "job")))
+	unlock(t, lock(t, a, "job"))
+	unlock(t, lock(t, b, "job"))
 }
 
 // TestClusterFailsOverFromUnresponsiveMember stalls the connection to each member in turn.
@@ -266,7 +258,7 @@ func TestClusterFailsOverFromUnresponsiveMember(t *testing.T) {
 		var links []*faultlink.Link
 		var addrs []string
 		for _, m := range cluster.Members {
-			links = append(links, newLink(t, m))
+			links = append(links, newLink(t, m.Addr()))
 			addrs = append(addrs, links[len(links)-1].Addr())
 		}
 		c, err := etcd.Dial(context.Background(), "etcd://"+strings.Join(addrs, ","), &etcd.Options{TTL: time.Minute})
@@ -276,10 +268,37 @@ func TestClusterFailsOverFromUnresponsiveMember(t *testing.T) {
 			require.NoError(t, err)
 		}
 		links[i].Stall(faultlink.Both)
-		hold := lock(t, mutex(t, c, "job"))
+		hold := lock(t, c, "job")
 		unlock(t, hold)
 		require.NoError(t, c.Close())
 		require.Empty(t, keys(t, cluster.Members[i], "/lockctl/"))
 		links[i].Resume()
+	}
+}
+
+// TestFailoverBehindLoadBalancer gives the client one address for a whole cluster. The load balancer routes new
+// connections to a second member, and then the first member fails.
+func TestFailoverBehindLoadBalancer(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*etcdtest.Cluster, *faultlink.Link){
+		"partitioned member":  func(c *etcdtest.Cluster, _ *faultlink.Link) { partitionMember(t, c, c.Members[0]) },
+		"unresponsive member": func(_ *etcdtest.Cluster, l *faultlink.Link) { l.Stall(faultlink.Both) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := etcdtest.StartCluster(t, 3)
+			cluster.Leader(t)
+			first := newLink(t, cluster.Members[0].Addr())
+			balancer := newLink(t, first.Addr())
+
+			c := dial(t, "etcd://"+balancer.Addr(), nil)
+			hold := lock(t, c, "job")
+			balancer.Retarget(cluster.Members[1].Addr())
+			fail(cluster, first)
+			_, err := c.Objects(t.Context(), recipes.Filter{})
+			require.NoError(t, err)
+			unlock(t, lock(t, c, "next"))
+			unlock(t, hold)
+		})
 	}
 }

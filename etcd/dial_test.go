@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/etcdserver"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -21,11 +21,7 @@ import (
 // text expected in the error.
 func unreachableServers(t *testing.T) map[string]func() (addr, wantErr string) {
 	return map[string]func() (string, string){
-		"nothing listens": func() (string, string) {
-			addr, err := etcdserver.FreeAddr()
-			require.NoError(t, err)
-			return addr, "connection refused"
-		},
+		"nothing listens": func() (string, string) { return unusedAddr(t), "connection refused" },
 		"accepts and never answers": func() (string, string) {
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
 			require.NoError(t, err)
@@ -33,9 +29,7 @@ func unreachableServers(t *testing.T) map[string]func() (addr, wantErr string) {
 			return listener.Addr().String(), ""
 		},
 		"stalled": func() (string, string) {
-			link, err := faultlink.New(etcdtest.Start(t).Addr())
-			require.NoError(t, err)
-			t.Cleanup(link.Close)
+			link := newLink(t, etcdtest.Start(t).Addr())
 			link.Stall(faultlink.Both)
 			return link.Addr(), ""
 		},
@@ -104,7 +98,7 @@ func TestDialSkipsUnreachableEndpoints(t *testing.T) {
 		urls += addr + ","
 	}
 	c := dial(t, urls+etcdtest.Start(t).Addr(), nil)
-	unlock(t, lock(t, mutex(t, c, "job")))
+	unlock(t, lock(t, c, "job"))
 }
 
 func TestClientOutlivesDialContext(t *testing.T) {
@@ -114,18 +108,16 @@ func TestClientOutlivesDialContext(t *testing.T) {
 	require.NoError(t, err)
 	defer c.Close()
 	cancel()
-	unlock(t, lock(t, mutex(t, c, "job")))
+	unlock(t, lock(t, c, "job"))
 }
 
 func TestCloseTimesOutWhileServerIsUnreachable(t *testing.T) {
-	link, err := faultlink.New(etcdtest.Start(t).Addr())
-	require.NoError(t, err)
-	defer link.Close()
+	link := newLink(t, etcdtest.Start(t).Addr())
 	opts := &etcd.Options{TTL: 2 * time.Second}
 	opts.Client.CloseTimeout = 500 * time.Millisecond
 	c, err := etcd.Dial(context.Background(), "etcd://"+link.Addr(), opts)
 	require.NoError(t, err)
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 	link.Stall(faultlink.Both)
 	start := time.Now()
 	require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
@@ -150,10 +142,10 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 	ctx := context.Background()
 	for range 2 {
 		c := openWithClient(t, user, 20*time.Second)
-		lock(t, mutex(t, c, "job"))
+		lock(t, c, "job")
 		waiting, cancel := context.WithCancel(ctx)
 		waiter := lockAsync(waiting, mutex(t, c, "job"))
-		awaitQueueLen(t, c, 2)
+		suite.WaitForEntries(t, c, "job", 2)
 		cancel()
 		waiter.Wait(t)
 		require.NoError(t, c.Close())
@@ -162,8 +154,7 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 		leases, err := user.Leases(ctx)
 		require.NoError(t, err)
 		require.Empty(t, leases.Leases)
-		_, err = user.Put(ctx, "mine", "still works")
-		require.NoError(t, err)
+		put(t, user, "mine", "still works")
 		_, err = user.Delete(ctx, "mine")
 		require.NoError(t, err)
 	}
@@ -171,8 +162,7 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 
 func TestOpenFailsForUnreachableOrClosedClient(t *testing.T) {
 	t.Parallel()
-	addr, err := etcdserver.FreeAddr()
-	require.NoError(t, err)
+	addr := unusedAddr(t)
 	user, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
 	require.NoError(t, err)
 	opts := &etcd.Options{}
@@ -193,9 +183,7 @@ func TestClosingUserClientEndsAllOperations(t *testing.T) {
 	require.NoError(t, err)
 	ctx := context.Background()
 	c := openWithClient(t, user, 4*time.Second)
-	hold := lock(t, mutex(t, c, "job"))
-	waiter := lockAsync(ctx, mutex(t, c, "job"))
-	awaitQueueLen(t, c, 2)
+	hold, waiter := contend(t, c, c)
 	watched, live := make(chan error, 1), make(chan struct{}, 100)
 	go func() {
 		for change, err := range c.Watch(ctx, recipes.Filter{}) {
@@ -223,4 +211,63 @@ func TestClosingUserClientEndsAllOperations(t *testing.T) {
 	require.NotErrorIs(t, waiter.Err, recipes.ErrHeld)
 	require.ErrorIs(t, c.Close(), recipes.ErrClosed)
 	require.Less(t, time.Since(start), 10*time.Second)
+}
+
+// TestCloseRemovesSession checks that a held lock is free by the time Close returns, and that a session without locks
+// is removed soon afterward.
+func TestCloseRemovesSession(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	ctx := context.Background()
+	open := func() (end func() error, unlock func(context.Context) error) {
+		c, err := etcd.Dial(ctx, "etcd://"+server.Addr(), &etcd.Options{TTL: time.Hour})
+		require.NoError(t, err)
+		hold := lock(t, c, "job")
+		return c.Close, hold.Unlock
+	}
+	closeHolding, _ := open()
+	require.NoError(t, closeHolding())
+	require.Empty(t, keys(t, server, "/"))
+
+	closeReleased, unlock := open()
+	require.NoError(t, unlock(ctx))
+	require.NoError(t, closeReleased())
+	require.Eventually(t, func() bool { return len(keys(t, server, "/")) == 0 }, time.Minute, time.Millisecond)
+}
+
+// TestReadsFailWhileServerIsDown uses a context without a deadline.
+func TestReadsFailWhileServerIsDown(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	server, c := startAndDial(t)
+	stored, err := recipes.NewRegister[int](c, "stored")
+	require.NoError(t, err)
+	m := mutex(t, c, "job")
+	server.Stop()
+	results := make(chan error, 3)
+	go func() { _, err := m.TryLock(ctx); results <- err }()
+	go func() { _, err := stored.Get(ctx); results <- err }()
+	go func() { _, err := c.Objects(ctx, recipes.Filter{}); results <- err }()
+	for range cap(results) {
+		require.ErrorIs(t, <-results, recipes.ErrUnavailable)
+	}
+}
+
+// TestCloseCancelsPendingReads uses a user-supplied etcd client, which stays open.
+func TestCloseCancelsPendingReads(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	c, err := etcd.Open(context.Background(), server.Client(t), nil)
+	require.NoError(t, err)
+	server.Stop()
+	requests := make(chan error, 1)
+	started := make(chan struct{})
+	go func() {
+		close(started)
+		_, err := c.Objects(context.Background(), recipes.Filter{})
+		requests <- err
+	}()
+	<-started
+	require.NoError(t, c.Close())
+	require.ErrorIs(t, <-requests, recipes.ErrClosed)
 }

@@ -8,7 +8,10 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/election/electiontest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/job/jobtest"
+	"github.com/lockctl/lockctl/ratelimit/ratelimittest"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
@@ -31,7 +34,7 @@ func TestConformance(t *testing.T) {
 	recipetest.Run(t, limits, startHarness)
 }
 
-// clusterTests are the conformance tests that a lagging member could affect. The soak runs all of them.
+// clusterTests are the conformance tests that a lagging member could affect. A soak run includes all.
 var clusterTests = []string{
 	"Exclusion", "ExpireWhileWaiting", "LossComesFirst", "LostReplyToLock", "CutWhileWaiting", "RemovedByHand",
 	"Watch", "Local", "RWExclusion", "SemaphoreLimitHolds", "Register", "RegisterWatchWhileReplaced", "Guard",
@@ -45,4 +48,19 @@ func TestConformanceCluster(t *testing.T) {
 	t.Parallel()
 	limits := recipetest.Limits{CycleCommits: 2, CycleReads: 0, WakeReads: 2, TurnReads: 1, ViewWatches: 1}
 	recipetest.RunSome(t, limits, startClusterHarness, soak.Or(clusterTests, nil)...)
+}
+
+func TestElection(t *testing.T) {
+	t.Parallel()
+	electiontest.Run(t, startHarness)
+}
+
+func TestJob(t *testing.T) {
+	t.Parallel()
+	jobtest.Run(t, jobtest.Limits{TickReads: 2}, startHarness)
+}
+
+func TestRateLimit(t *testing.T) {
+	t.Parallel()
+	ratelimittest.Run(t, startHarness)
 }

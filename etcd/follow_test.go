@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -19,7 +20,7 @@ func lockCycles(t testing.TB, c *recipes.Client, n int) (tokens []uint64) {
 	t.Helper()
 	m := mutex(t, c, "cycles")
 	for range n {
-		hold := lock(t, m)
+		hold := locktest.Lock(t, m.Lock)
 		tokens = append(tokens, hold.Token())
 		unlock(t, hold)
 	}
@@ -37,10 +38,9 @@ func tokensOf(holds []recipes.HoldRecord) (tokens []uint64) {
 // with inexact times.
 func TestFollowResumesFromPosition(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), nil)
+	_, c := startAndDial(t)
 	history, stop := recipetest.Follow(t, c, recipes.Position{})
-	open := lock(t, mutex(t, c, "open"))
+	open := lock(t, c, "open")
 	seen := lockCycles(t, c, 3)
 	eventually(t, "all holds to be reported", func() bool {
 		holds := history.Holds("cycles")
@@ -74,8 +74,7 @@ func TestFollowResumesFromPosition(t *testing.T) {
 // TestFollowFromUnavailablePosition starts at a compacted revision, and at a position in another cluster.
 func TestFollowFromUnavailablePosition(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), nil)
+	server, c := startAndDial(t)
 	lost := lockCycles(t, c, 5)
 	compact(t, server)
 	kept := lockCycles(t, c, 5)
@@ -93,8 +92,7 @@ func TestFollowFromUnavailablePosition(t *testing.T) {
 
 func TestFollowSurvivesRestart(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), nil)
+	server, c := startAndDial(t)
 	history, _ := recipetest.Follow(t, c, recipes.Position{})
 	before := lockCycles(t, c, 2)
 	server.Restart(t)
@@ -106,11 +104,10 @@ func TestFollowSurvivesRestart(t *testing.T) {
 // have inexact times.
 func TestFollowWithSlowConsumer(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), nil)
+	_, c := startAndDial(t)
 	var held []uint64
 	holds := map[uint64]recipes.HoldRecord{}
-	reported := map[uint64]int{} // by token: how many times the stream had begun when the hold was reported
+	reported := map[uint64]int{} // by token: the value of resyncs when the hold was reported
 	var open *recipes.Hold
 	resyncs := 0
 	for ev, err := range c.Follow(t.Context(), recipes.Position{}) {
@@ -122,7 +119,7 @@ func TestFollowWithSlowConsumer(t *testing.T) {
 			if resyncs > 1 {
 				require.Equal(t, resyncs, reported[open.Token()], "an open hold is reported again before EventSynced")
 			} else {
-				open = lock(t, mutex(t, c, "open"))
+				open = lock(t, c, "open")
 				held = lockCycles(t, c, 1200)
 				time.Sleep(2 * time.Second) // the stall under test
 				held = append(held, lockCycles(t, c, 1)...)
@@ -151,8 +148,7 @@ func TestFollowWithSlowConsumer(t *testing.T) {
 // TestFollowDetectsReplacedCluster starts a new cluster, with unrelated revisions, at the same address.
 func TestFollowDetectsReplacedCluster(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), nil)
+	server, c := startAndDial(t)
 	history, stop := recipetest.Follow(t, c, recipes.Position{})
 	before := lockCycles(t, c, 5)
 	eventually(t, "all holds to be reported", func() bool { return slices.Equal(before, tokensOf(history.Holds("cycles"))) })
@@ -162,8 +158,7 @@ func TestFollowDetectsReplacedCluster(t *testing.T) {
 	o.Listen = server.Addr()
 	etcdtest.StartWith(t, o)
 	eventually(t, "the new cluster to be followed", func() bool { return history.Position().Service != was })
-	m := mutex(t, c, "other")
-	unlock(t, lock(t, m))
+	unlock(t, lock(t, c, "other"))
 	history.Shows(t, "other", "mutex  holds, released")
 	stop()
 	require.NoError(t, c.Close()) // before the second server stops
@@ -174,9 +169,7 @@ func TestFollowLimitsReplay(t *testing.T) {
 	server := etcdtest.Start(t)
 	store := etcd.NewStore(server.Client(t), "/lockctl", time.Minute, waitTimeout)
 	etcd.SetMaxReplay(store, 20) // each hold takes two revisions
-	c, err := recipes.NewClient(store, nil)
-	require.NoError(t, err)
-	defer c.Close()
+	c := newClient(t, store, nil)
 	held := lockCycles(t, c, 40)
 	history, stop := recipetest.Follow(t, c, recipes.Position{Position: driver.Position{Revision: 2}})
 	reported := tokensOf(history.Holds("cycles"))

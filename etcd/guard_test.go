@@ -1,7 +1,6 @@
 package etcd_test
 
 import (
-	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -29,8 +29,7 @@ func guardedPut(t testing.TB, kv clientv3.KV, value string, holds ...*recipes.Ho
 		require.NoError(t, err)
 		guards = append(guards, guard)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testwait.Context(t)
 	resp, err := kv.Txn(ctx).If(guards...).Then(clientv3.OpPut("/guarded", value)).Commit()
 	require.NoError(t, err)
 	return resp.Succeeded
@@ -41,7 +40,7 @@ func TestGuardRejectsInvalidHold(t *testing.T) {
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
 	defer client.Close()
-	hold := lock(t, mutex(t, client, "job"))
+	hold := lock(t, client, "job")
 	for name, hold := range map[string]*recipes.Hold{"nil": nil, "from another driver": hold} {
 		_, err := etcd.Guard(hold)
 		var invalid *recipes.InvalidError
@@ -55,7 +54,7 @@ func TestGuardFailsOnOtherClusterOrNamespace(t *testing.T) {
 	t.Parallel()
 	server, other := etcdtest.Start(t), etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 	require.True(t, guardedPut(t, server.Client(t), "here", hold))
 	require.False(t, guardedPut(t, other.Client(t), "another etcd", hold))
 	require.False(t, guardedPut(t, namespace.NewKV(server.Client(t), "/app"), "another namespace", hold))
@@ -68,13 +67,12 @@ func TestGuardHoldsUntilLeaderResigns(t *testing.T) {
 	kv := server.Client(t)
 	e, err := election.New(dial(t, "etcd://"+server.Addr(), nil), "scheduler", nil)
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testwait.Context(t)
 	lead, err := e.Campaign(ctx, "a")
 	require.NoError(t, err)
 	require.Equal(t, lead.Term(), lead.Hold().Token())
 	require.NoError(t, lead.Proclaim(ctx, "b"))
-	require.True(t, guardedPut(t, kv, "leads", lead.Hold()))
+	require.True(t, guardedPut(t, kv, "leading", lead.Hold()))
 	require.NoError(t, lead.Resign(ctx))
 	require.False(t, guardedPut(t, kv, "resigned", lead.Hold()))
 }

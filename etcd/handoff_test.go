@@ -15,7 +15,9 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -57,24 +59,19 @@ func newRing(t *testing.T, server *etcdtest.Server, sessions int) *ring {
 	return r
 }
 
-func (r *ring) join(store driver.Store) {
-	sess, err := store.Connect(r.ctx)
-	require.NoError(r.t, err)
-	r.t.Cleanup(func() { require.NoError(r.t, sess.Close(context.Background())) })
-	r.enqueue(sess)
-}
+func (r *ring) join(store driver.Store) { r.enqueue(connectStore(r.t, store)) }
 
 func (r *ring) enqueue(session driver.Session) {
 	own, ahead := enter(r.t, session)
 	ctx, cancel := context.WithCancel(r.ctx)
-	u := &contender{session: session, own: own, cancel: cancel, done: make(chan struct{})}
+	c := &contender{session: session, own: own, cancel: cancel, done: make(chan struct{})}
 	go func() { // exits when the entry is first or ctx is done
-		defer close(u.done)
-		for ahead != nil && u.err == nil {
-			ahead, u.err = session.(driver.Advancer).Advance(ctx, own, *ahead)
+		defer close(c.done)
+		for ahead != nil && c.err == nil {
+			ahead, c.err = session.(driver.Advancer).Advance(ctx, own, *ahead)
 		}
 	}()
-	r.queue = append(r.queue, u)
+	r.queue = append(r.queue, c)
 }
 
 // rotate moves the first entry to the back of the queue n times, and waits until the next one is first.
@@ -90,10 +87,10 @@ func (r *ring) leave() *contender {
 	first := r.queue[0]
 	require.NoError(r.t, first.wait())
 	r.queue = r.queue[1:]
-	for _, u := range r.queue {
+	for _, c := range r.queue {
 		select {
-		case <-u.done:
-			require.Error(r.t, u.err, "%s and %s are both first", u.own.ID, first.own.ID)
+		case <-c.done:
+			require.Error(r.t, c.err, "%s and %s are both first", c.own.ID, first.own.ID)
 		default:
 		}
 	}
@@ -174,8 +171,7 @@ func TestLateNotificationDoesNotGrantRemovedEntry(t *testing.T) {
 	_, err := client.Txn(r.ctx).Then(clientv3.OpDelete(ahead.key()), clientv3.OpDelete(late.key())).Commit()
 	require.NoError(t, err)
 	eventually(t, "the waiter to be notified", func() bool {
-		_, err := client.Put(r.ctx, "/test/session/"+late.own.Session, late.key()+" "+r.queue[2].own.ID, clientv3.WithIgnoreLease())
-		require.NoError(t, err)
+		put(t, client, "/test/session/"+late.own.Session, late.key()+" "+r.queue[2].own.ID, clientv3.WithIgnoreLease())
 		select {
 		case <-late.done:
 			return true
@@ -203,10 +199,7 @@ func TestCrowdedQueueDrainsWithoutSpace(t *testing.T) {
 func newClientWithWindow(t *testing.T, etcdClient *clientv3.Client, window time.Duration) *recipes.Client {
 	store := etcd.NewStore(etcdClient, "/test", waitTimeout, waitTimeout)
 	etcd.SetContentionWindow(store, window)
-	client, err := recipes.NewClient(store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	return client
+	return newClient(t, store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout})
 }
 
 // TestTryLockIgnoresStaleTail leaves a tail key that names a removed entry.
@@ -217,21 +210,19 @@ func TestTryLockIgnoresStaleTail(t *testing.T) {
 	client := newClientWithWindow(t, server.Client(t), time.Minute)
 	m := mutex(t, client, "job")
 	waiter := lockAsync(r.ctx, m)
-	awaitQueueLen(t, client, 2)
+	suite.WaitForEntries(t, client, "job", 2)
 	for range 20 {
 		r.enqueue(r.queue[0].session)
 	}
 	r.leave()
 	unlock(t, waiter.Granted(t))
-	for _, u := range r.queue {
-		u.cancel()
-		<-u.done
-		require.NoError(t, u.session.Leave(r.ctx, u.own))
+	for _, c := range r.queue {
+		c.cancel()
+		<-c.done
+		require.NoError(t, c.session.Leave(r.ctx, c.own))
 	}
 	require.Len(t, keys(t, server, "/test/tail/"), 1)
-	hold, err := m.TryLock(r.ctx)
-	require.NoError(t, err)
-	unlock(t, hold)
+	unlock(t, locktest.Lock(t, m.TryLock))
 }
 
 // TestCrowdedQueueStaysExclusiveUnderFaults lets contenders time out or lose their connections at random. Some never
@@ -251,7 +242,7 @@ func TestCrowdedQueueStaysExclusiveUnderFaults(t *testing.T) {
 		if i%8 == 0 {
 			window = 0
 		}
-		link := newLink(t, server)
+		link := newLink(t, server.Addr())
 		client := newClientWithWindow(t, newEtcdClient(t, link.Addr()), window)
 		m, random := mutex(t, client, "job"), rand.New(rand.NewPCG(seed, uint64(i)))
 		work := func(ctx context.Context, hold *recipes.Hold) error {

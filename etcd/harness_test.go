@@ -67,10 +67,7 @@ func (l link) StallBoth()     { l.Stall(faultlink.Both) }
 func (h *harness) Link(t testing.TB) recipetest.Link {
 	t.Helper()
 	member := h.members[h.links.Add(1)%int64(len(h.members))]
-	l, err := faultlink.New(member.Addr())
-	require.NoError(t, err)
-	t.Cleanup(l.Close)
-	return link{l}
+	return link{newLink(t, member.Addr())}
 }
 
 func (h *harness) Expire(t testing.TB, sessionID string) {
@@ -123,14 +120,10 @@ func (h *harness) Foreign(t testing.TB, root, name string) {
 	t.Helper()
 	lease, err := h.client.Grant(context.Background(), 600)
 	require.NoError(t, err)
-	for _, key := range []string{"further/down", "not an entry", fmt.Sprintf("%x", int64(lease.ID))} {
-		var opts []clientv3.OpOption
-		if key == "not an entry" {
-			opts = append(opts, clientv3.WithLease(lease.ID))
-		}
-		_, err = h.client.Put(context.Background(), queueKey(root, name)+key, "foreign", opts...)
-		require.NoError(t, err)
-	}
+	queue := queueKey(root, name)
+	put(t, h.client, queue+"further/down", "foreign")
+	put(t, h.client, queue+"not an entry", "foreign", clientv3.WithLease(lease.ID))
+	put(t, h.client, queue+fmt.Sprintf("%x", int64(lease.ID)), "foreign")
 }
 
 // Reap does nothing: etcd keeps nothing for an empty queue.

@@ -2,7 +2,6 @@ package etcd_test
 
 import (
 	"context"
-	"fmt"
 	"runtime"
 	"strings"
 	"testing"
@@ -14,10 +13,14 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 const waitTimeout = testwait.Timeout
@@ -41,6 +44,45 @@ func dial(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
+}
+
+// startAndDial starts a server and returns it with a client that has the default options.
+func startAndDial(t testing.TB) (*etcdtest.Server, *recipes.Client) {
+	t.Helper()
+	server := etcdtest.Start(t)
+	return server, dial(t, "etcd://"+server.Addr(), nil)
+}
+
+// newClient returns a client of the store that is closed when the test ends.
+func newClient(t testing.TB, store driver.Store, opts *recipes.ClientOptions) *recipes.Client {
+	t.Helper()
+	c, err := recipes.NewClient(store, opts)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+// newLink returns a link to addr that is closed when the test ends.
+func newLink(t testing.TB, addr string) *faultlink.Link {
+	t.Helper()
+	link, err := faultlink.New(addr)
+	require.NoError(t, err)
+	t.Cleanup(link.Close)
+	return link
+}
+
+// unusedAddr returns an address on which nothing listens.
+func unusedAddr(t testing.TB) string {
+	t.Helper()
+	addr, err := freeport.Addr()
+	require.NoError(t, err)
+	return addr
+}
+
+func put(t testing.TB, kv clientv3.KV, key, value string, opts ...clientv3.OpOption) {
+	t.Helper()
+	_, err := kv.Put(testwait.Context(t), key, value, opts...)
+	require.NoError(t, err)
 }
 
 // newEtcdClient returns an etcd client that is closed when the test ends.
@@ -69,9 +111,9 @@ func mutexAt(t testing.TB, c *recipes.Client, path string) *recipes.Mutex {
 	return m
 }
 
-func lock(t testing.TB, m *recipes.Mutex) *recipes.Hold {
+func lock(t testing.TB, c *recipes.Client, name string) *recipes.Hold {
 	t.Helper()
-	return locktest.Lock(t, m.Lock)
+	return locktest.Lock(t, mutex(t, c, name).Lock)
 }
 
 func unlock(t testing.TB, h *recipes.Hold) {
@@ -84,16 +126,13 @@ type attempt = locktest.Attempt[*recipes.Hold]
 
 func lockAsync(ctx context.Context, m *recipes.Mutex) *attempt { return locktest.Async(ctx, m.Lock) }
 
-// awaitQueueLen waits until the lock "job" has n entries.
-func awaitQueueLen(t testing.TB, c *recipes.Client, n int) {
+// contend acquires the lock "job" through a, and returns once b is waiting for it.
+func contend(t testing.TB, a, b *recipes.Client) (hold *recipes.Hold, waiter *attempt) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%d entries in the queue of the lock job", n), func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-		defer cancel()
-		l, err := c.Inspect(ctx, "job")
-		require.NoError(t, err)
-		return len(l.Entries) == n
-	})
+	hold = lock(t, a, "job")
+	waiter = lockAsync(context.Background(), mutex(t, b, "job"))
+	suite.WaitForEntries(t, a, "job", 2)
+	return hold, waiter
 }
 
 // keys returns the server's keys that have the prefix.

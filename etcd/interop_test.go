@@ -16,16 +16,16 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestPathLockIgnoresKeyNamedLikeRegister(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	_, err := server.Client(t).Put(context.Background(), "/shared/path/value", "foreign")
-	require.NoError(t, err)
-	c := dial(t, "etcd://"+server.Addr(), nil)
-	unlock(t, lock(t, mutexAt(t, c, "/shared/path")))
+	server, c := startAndDial(t)
+	put(t, server.Client(t), "/shared/path/value", "foreign")
+	unlock(t, locktest.Lock(t, mutexAt(t, c, "/shared/path").Lock))
 	require.Equal(t, []string{"/shared/path/value"}, keys(t, server, "/shared/"))
 }
 
@@ -112,13 +112,9 @@ func TestInteropNestedPathsAreIndependent(t *testing.T) {
 	ctx := context.Background()
 	lease, err := client.Grant(ctx, 60)
 	require.NoError(t, err)
-	for _, key := range []string{"/shared/path/1/2", "/shared/path/abc", "/shared/path", "/shared/pathology/1"} {
-		var opts []clientv3.OpOption
-		if strings.HasSuffix(key, "2") {
-			opts = append(opts, clientv3.WithLease(lease.ID))
-		}
-		_, err = client.Put(ctx, key, "", opts...)
-		require.NoError(t, err)
+	put(t, client, "/shared/path/1/2", "", clientv3.WithLease(lease.ID))
+	for _, key := range []string{"/shared/path/abc", "/shared/path", "/shared/pathology/1"} {
+		put(t, client, key, "")
 	}
 	session, err := concurrency.NewSession(client)
 	require.NoError(t, err)
@@ -127,7 +123,7 @@ func TestInteropNestedPathsAreIndependent(t *testing.T) {
 	require.NoError(t, below.Lock(ctx))
 
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	upper, lower := lock(t, mutexAt(t, c, "/shared/path")), lock(t, mutexAt(t, c, "/shared/path/1b"))
+	upper, lower := locktest.Lock(t, mutexAt(t, c, "/shared/path").Lock), locktest.Lock(t, mutexAt(t, c, "/shared/path/1b").Lock)
 	_, err = mutexAt(t, c, "/shared/path").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	waiter := lockAsync(ctx, mutexAt(t, c, "/shared/path"))
@@ -143,20 +139,9 @@ type etcdctlLock struct {
 	done chan struct{} // closed when it exits
 }
 
-// requireEtcdctl skips the test if etcdctl is not installed, or fails it in CI.
-func requireEtcdctl(t testing.TB) {
-	t.Helper()
-	if _, err := exec.LookPath("etcdctl"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("etcdctl is not installed")
-		}
-		t.Skip("etcdctl is not installed")
-	}
-}
-
 func startEtcdctlLock(t testing.TB, addr, prefix string) *etcdctlLock {
 	t.Helper()
-	requireEtcdctl(t)
+	testserver.Find(t, "etcdctl")
 	c := &etcdctlLock{cmd: exec.Command("etcdctl", "--endpoints="+addr, "lock", prefix), held: make(chan struct{}), done: make(chan struct{})}
 	c.cmd.Env = append(os.Environ(), "ETCDCTL_API=3")
 	out, err := c.cmd.StdoutPipe()

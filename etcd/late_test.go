@@ -31,61 +31,61 @@ const delayTimeout = 2 * time.Second
 
 func newDelayFixture(t *testing.T) *delayFixture {
 	server := startSmallServer(t)
-	w := &delayFixture{
-		server: server, slow: newLink(t, server), fast: newLink(t, server),
+	f := &delayFixture{
+		server: server, slow: newLink(t, server.Addr()), fast: newLink(t, server.Addr()),
 		queue: driver.Queue{Space: driver.SpaceLock, Name: "job"},
 	}
-	w.client = newEtcdClient(t, w.slow.Addr())
+	f.client = newEtcdClient(t, f.slow.Addr())
 	var err error
-	w.session, err = etcd.NewStore(w.client, "/test", 5*time.Minute, delayTimeout).Connect(context.Background())
+	f.session, err = etcd.NewStore(f.client, "/test", 5*time.Minute, delayTimeout).Connect(context.Background())
 	require.NoError(t, err)
-	return w
+	return f
 }
 
-func (w *delayFixture) enter(t *testing.T) driver.Entry {
+func (f *delayFixture) enter(t *testing.T) driver.Entry {
 	t.Helper()
-	own, _, err := w.session.Enter(context.Background(), w.queue, []byte("{}"))
+	own, _, err := f.session.Enter(context.Background(), f.queue, []byte("{}"))
 	require.NoError(t, err)
 	return own
 }
 
 // leave retries Leave until the outcome is known, as package recipes does.
-func (w *delayFixture) leave(t *testing.T, own driver.Entry) {
+func (f *delayFixture) leave(t *testing.T, own driver.Entry) {
 	t.Helper()
 	unsettled := false
 	eventually(t, "the removal to be confirmed", func() bool {
-		err := w.session.Leave(context.Background(), own)
+		err := f.session.Leave(context.Background(), own)
 		unsettled = unsettled || err != nil && !errors.Is(err, driver.ErrGone)
 		return err == nil || unsettled && errors.Is(err, driver.ErrGone)
 	})
 }
 
-// holdBack stalls the slow link while f sends a request, and moves the client to the fast link once the request is
+// delayRequest stalls the slow link while send makes a request, and moves the client to the fast link once the request is
 // buffered. Later traffic, in particular the request's cancellation, is excluded from what deliver sends.
-func (w *delayFixture) holdBack(t *testing.T, f func()) {
+func (f *delayFixture) delayRequest(t *testing.T, send func()) {
 	t.Helper()
-	w.slow.Stall(faultlink.Requests)
-	w.awaitQuiet(t, false) // let acknowledgments of earlier replies drain
-	w.slow.Mark()
-	w.slow.DeliverMarked()
+	f.slow.Stall(faultlink.Requests)
+	f.awaitQuiet(t, false) // let acknowledgments of earlier replies drain
+	f.slow.Mark()
+	f.slow.DeliverMarked()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		f()
+		send()
 	}()
-	w.awaitQuiet(t, true)
-	w.slow.Mark()
-	w.client.SetEndpoints(w.fast.Addr())
+	f.awaitQuiet(t, true)
+	f.slow.Mark()
+	f.client.SetEndpoints(f.fast.Addr())
 	<-done
 }
 
 // awaitQuiet waits until the slow link has buffered nothing new for a period well below the request timeout. If
 // wantData is set, it also waits for the buffer to be non-empty.
-func (w *delayFixture) awaitQuiet(t *testing.T, wantData bool) {
+func (f *delayFixture) awaitQuiet(t *testing.T, wantData bool) {
 	t.Helper()
-	last, since := w.slow.Buffered(), time.Now()
+	last, since := f.slow.Buffered(), time.Now()
 	eventually(t, "the link to be quiet", func() bool {
-		if now := w.slow.Buffered(); now != last {
+		if now := f.slow.Buffered(); now != last {
 			last, since = now, time.Now()
 		}
 		return time.Since(since) > delayTimeout/10 && (!wantData || last > 0)
@@ -93,149 +93,149 @@ func (w *delayFixture) awaitQuiet(t *testing.T, wantData bool) {
 }
 
 // deliver sends the delayed request, and waits until the server has processed it.
-func (w *delayFixture) deliver(t *testing.T) {
+func (f *delayFixture) deliver(t *testing.T) {
 	t.Helper()
-	requests := func() int { return w.server.Calls()["Txn"] + w.server.Calls()["DeleteRange"] }
-	before, applied := requests(), w.server.Counts(t).Proposals
-	w.slow.DeliverMarked()
+	requests := func() int { return f.server.Calls()["Txn"] + f.server.Calls()["DeleteRange"] }
+	before, applied := requests(), f.server.Counts(t).Proposals
+	f.slow.DeliverMarked()
 	eventually(t, "the late request to arrive", func() bool { return requests() > before })
-	eventually(t, "the late request to be processed", func() bool { return w.server.Counts(t).Proposals > applied })
-	w.slow.Resume()
+	eventually(t, "the late request to be processed", func() bool { return f.server.Counts(t).Proposals > applied })
+	f.slow.Resume()
 }
 
 // TestLateEnterDoesNotRecreateReleasedEntry delivers an Enter after a retry has created the entry and the session has
 // removed it.
 func TestLateEnterDoesNotRecreateReleasedEntry(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
+	f := newDelayFixture(t)
 	var own driver.Entry
-	w.holdBack(t, func() { own = w.enter(t) })
-	require.Len(t, keys(t, w.server, "/test/lock/"), 1)
-	w.leave(t, own)
-	require.Empty(t, keys(t, w.server, "/test/lock/"))
-	w.deliver(t)
-	require.Empty(t, keys(t, w.server, "/test/lock/"), "the late request recreated the entry")
+	f.delayRequest(t, func() { own = f.enter(t) })
+	require.Len(t, keys(t, f.server, "/test/lock/"), 1)
+	f.leave(t, own)
+	require.Empty(t, keys(t, f.server, "/test/lock/"))
+	f.deliver(t)
+	require.Empty(t, keys(t, f.server, "/test/lock/"), "the late request recreated the entry")
 
-	next, ahead, err := w.session.Enter(context.Background(), w.queue, nil)
+	next, ahead, err := f.session.Enter(context.Background(), f.queue, nil)
 	require.NoError(t, err)
 	require.Nil(t, ahead)
-	w.leave(t, next)
-	require.Len(t, keys(t, w.server, "/test/dedup/"), 1, "the session reuses its key")
-	require.NoError(t, w.session.Close(context.Background()))
-	require.Empty(t, keys(t, w.server, "/test/"), "the deduplication key is deleted with the session")
+	f.leave(t, next)
+	require.Len(t, keys(t, f.server, "/test/dedup/"), 1, "the session reuses its key")
+	require.NoError(t, f.session.Close(context.Background()))
+	require.Empty(t, keys(t, f.server, "/test/"), "the deduplication key is deleted with the session")
 }
 
 // TestLateEnterDoesNotRecreateBrokenEntry delivers an Enter after another client has removed the entry without the
 // owner's knowledge.
 func TestLateEnterDoesNotRecreateBrokenEntry(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
+	f := newDelayFixture(t)
 	var own driver.Entry
-	w.holdBack(t, func() { own = w.enter(t) })
-	_, err := w.server.Client(t).Delete(context.Background(), "/test/lock/job/"+own.ID)
+	f.delayRequest(t, func() { own = f.enter(t) })
+	_, err := f.server.Client(t).Delete(context.Background(), "/test/lock/job/"+own.ID)
 	require.NoError(t, err)
-	w.deliver(t)
-	require.Empty(t, keys(t, w.server, "/test/lock/"), "the late request recreated the entry")
-	require.ErrorIs(t, w.session.Leave(context.Background(), own), driver.ErrGone)
-	require.NoError(t, w.session.Close(context.Background()))
+	f.deliver(t)
+	require.Empty(t, keys(t, f.server, "/test/lock/"), "the late request recreated the entry")
+	require.ErrorIs(t, f.session.Leave(context.Background(), own), driver.ErrGone)
+	require.NoError(t, f.session.Close(context.Background()))
 }
 
 // TestLateEnterIsRejectedWithoutSpace also checks that Leave works while etcd is out of space.
 func TestLateEnterIsRejectedWithoutSpace(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
+	f := newDelayFixture(t)
 	var own driver.Entry
-	w.holdBack(t, func() { own = w.enter(t) })
-	fillQuota(t, w.server.Client(t))
-	require.NoError(t, w.session.Leave(context.Background(), own))
-	require.Empty(t, keys(t, w.server, "/test/lock/"))
-	require.ErrorIs(t, w.session.Leave(context.Background(), own), driver.ErrGone)
-	w.deliver(t)
-	require.Empty(t, keys(t, w.server, "/test/lock/"), "the late request recreated the entry")
-	require.NoError(t, w.session.Close(context.Background()))
+	f.delayRequest(t, func() { own = f.enter(t) })
+	fillQuota(t, f.server.Client(t))
+	require.NoError(t, f.session.Leave(context.Background(), own))
+	require.Empty(t, keys(t, f.server, "/test/lock/"))
+	require.ErrorIs(t, f.session.Leave(context.Background(), own), driver.ErrGone)
+	f.deliver(t)
+	require.Empty(t, keys(t, f.server, "/test/lock/"), "the late request recreated the entry")
+	require.NoError(t, f.session.Close(context.Background()))
 }
 
 func TestLateEnterIsRejectedAfterSessionEnds(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
-	w.holdBack(t, func() { w.enter(t) })
-	require.NoError(t, w.session.Close(context.Background()))
-	require.Empty(t, keys(t, w.server, "/test/"))
-	w.deliver(t)
-	require.Empty(t, keys(t, w.server, "/test/"), "the late request recreated the entry")
+	f := newDelayFixture(t)
+	f.delayRequest(t, func() { f.enter(t) })
+	require.NoError(t, f.session.Close(context.Background()))
+	require.Empty(t, keys(t, f.server, "/test/"))
+	f.deliver(t)
+	require.Empty(t, keys(t, f.server, "/test/"), "the late request recreated the entry")
 }
 
 func TestEnterRetryAfterLateReplyCreatesOneEntry(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
-	first := w.enter(t)
-	w.slow.Stall(faultlink.Replies)
-	calls := w.server.Calls()["Txn"]
+	f := newDelayFixture(t)
+	first := f.enter(t)
+	f.slow.Stall(faultlink.Replies)
+	calls := f.server.Calls()["Txn"]
 	moved := make(chan struct{})
 	go func() {
 		defer close(moved)
-		for w.server.Calls()["Txn"] == calls {
+		for f.server.Calls()["Txn"] == calls {
 			time.Sleep(time.Millisecond) // polling interval
 		}
-		w.client.SetEndpoints(w.fast.Addr())
+		f.client.SetEndpoints(f.fast.Addr())
 	}()
-	own, ahead, err := w.session.Enter(context.Background(), w.queue, []byte("{}"))
+	own, ahead, err := f.session.Enter(context.Background(), f.queue, []byte("{}"))
 	<-moved
 	require.NoError(t, err)
 	require.NotNil(t, ahead)
 	require.Equal(t, first.ID, ahead.ID)
 	require.Greater(t, own.Revision, first.Revision)
-	require.Len(t, keys(t, w.server, "/test/lock/"), 2)
-	w.slow.Resume()
-	w.leave(t, own)
-	w.leave(t, first)
-	require.NoError(t, w.session.Close(context.Background()))
-	require.Empty(t, keys(t, w.server, "/test/"))
+	require.Len(t, keys(t, f.server, "/test/lock/"), 2)
+	f.slow.Resume()
+	f.leave(t, own)
+	f.leave(t, first)
+	require.NoError(t, f.session.Close(context.Background()))
+	require.Empty(t, keys(t, f.server, "/test/"))
 }
 
 // TestLateLeaveDoesNotRemoveNewEntry delivers a Leave after the same session has entered the queue again.
 func TestLateLeaveDoesNotRemoveNewEntry(t *testing.T) {
 	t.Parallel()
-	w := newDelayFixture(t)
-	own := w.enter(t)
-	w.holdBack(t, func() { w.leave(t, own) })
-	again := w.enter(t)
-	w.deliver(t)
-	_, err := w.session.Ahead(context.Background(), again)
+	f := newDelayFixture(t)
+	own := f.enter(t)
+	f.delayRequest(t, func() { f.leave(t, own) })
+	again := f.enter(t)
+	f.deliver(t)
+	_, err := f.session.Ahead(context.Background(), again)
 	require.NoError(t, err, "the new entry stays")
-	require.Len(t, keys(t, w.server, "/test/lock/"), 1)
-	require.NoError(t, w.session.Close(context.Background()))
+	require.Len(t, keys(t, f.server, "/test/lock/"), 1)
+	require.NoError(t, f.session.Close(context.Background()))
 }
 
 func TestLateUpdateDoesNotOverwriteNewerValue(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
-	w := newDelayFixture(t)
-	own := w.enter(t)
-	w.holdBack(t, func() {
-		_, err := w.session.Update(ctx, own, []byte(`"older"`))
+	f := newDelayFixture(t)
+	own := f.enter(t)
+	f.delayRequest(t, func() {
+		_, err := f.session.Update(ctx, own, []byte(`"older"`))
 		require.Error(t, err)
 	})
-	updated, err := w.session.Update(ctx, own, []byte(`"newer"`))
+	updated, err := f.session.Update(ctx, own, []byte(`"newer"`))
 	require.NoError(t, err)
 	require.Greater(t, updated.Version, own.Version)
 	value := func() string {
-		resp, err := w.client.Get(ctx, "/test/lock/job/"+own.ID)
+		resp, err := f.client.Get(ctx, "/test/lock/job/"+own.ID)
 		require.NoError(t, err)
 		require.Len(t, resp.Kvs, 1)
 		return string(resp.Kvs[0].Value)
 	}
-	w.deliver(t)
+	f.deliver(t)
 	require.Equal(t, `"newer"`, value())
 
-	again, err := w.session.Update(ctx, own, []byte(`"newest"`)) // own has an outdated version
+	again, err := f.session.Update(ctx, own, []byte(`"newest"`)) // own has an outdated version
 	require.NoError(t, err)
 	require.Greater(t, again.Version, updated.Version)
 	require.Equal(t, `"newest"`, value())
-	w.leave(t, own)
-	_, err = w.session.Update(ctx, own, []byte(`"late"`))
+	f.leave(t, own)
+	_, err = f.session.Update(ctx, own, []byte(`"late"`))
 	require.ErrorIs(t, err, driver.ErrGone)
-	require.NoError(t, w.session.Close(ctx))
+	require.NoError(t, f.session.Close(ctx))
 }
 
 // TestUpdateRewritesEqualValueToFenceLateRequest lets Update find its value already stored by a request whose reply was

@@ -29,18 +29,14 @@ func TestNoSpaceRejectsNewEntriesButAllowsHandoff(t *testing.T) {
 	client, ctx := server.Client(t), context.Background()
 	url := "etcd://" + server.Addr()
 	a, b := dial(t, url, nil), dial(t, url, nil)
-	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAsync(ctx, mutex(t, b, "job"))
-	awaitQueueLen(t, a, 2)
+	hold, waiter := contend(t, a, b)
 	fillQuota(t, client)
 
 	start := time.Now()
 	_, err := mutex(t, a, "other").Lock(ctx)
-	require.ErrorIs(t, err, recipes.ErrUnavailable)
-	require.ErrorContains(t, err, "database space exceeded")
-	_, err = mutex(t, dial(t, url, nil), "other").Lock(ctx)
-	require.ErrorIs(t, err, recipes.ErrUnavailable, "opening a session fails too")
-	require.ErrorContains(t, err, "database space exceeded")
+	requireNoSpace(t, err)
+	_, err = mutex(t, dial(t, url, nil), "other").Lock(ctx) // opening a session fails too
+	requireNoSpace(t, err)
 	require.Less(t, time.Since(start), 10*time.Second)
 
 	unlock(t, hold)
@@ -71,8 +67,7 @@ func TestNoSpaceEnterResultMatchesStore(t *testing.T) {
 	t.Parallel()
 	server := startSmallServer(t)
 	ctx := context.Background()
-	session, err := etcd.NewStore(server.Client(t), "/test", time.Minute, 20*time.Second).Connect(ctx)
-	require.NoError(t, err)
+	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", time.Minute, 20*time.Second))
 	var mu sync.Mutex
 	entered := map[string]bool{} // by key
 	var wg sync.WaitGroup
@@ -100,7 +95,6 @@ func TestNoSpaceEnterResultMatchesStore(t *testing.T) {
 	for key, was := range entered {
 		require.False(t, was, "%s is missing although Enter succeeded", key)
 	}
-	require.NoError(t, session.Close(ctx))
 }
 
 // newMisreportingClient returns a client and a slot for an error. Once the slot is set, the next transaction is applied
@@ -128,8 +122,7 @@ func TestEnterSucceedsIfAppliedDespiteNoSpace(t *testing.T) {
 	server := etcdtest.Start(t)
 	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
-	session, err := etcd.NewStore(client, "/test", time.Minute, time.Minute).Connect(ctx)
-	require.NoError(t, err)
+	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
 	full := rpctypes.ErrGRPCNoSpace
 	injected.Store(&full)
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
@@ -138,7 +131,6 @@ func TestEnterSucceedsIfAppliedDespiteNoSpace(t *testing.T) {
 	require.Equal(t, []string{"/test/lock/job/" + own.ID}, keys(t, server, "/test/lock/"))
 	require.NoError(t, session.Leave(ctx, own))
 	require.Empty(t, keys(t, server, "/test/lock/"))
-	require.NoError(t, session.Close(ctx))
 }
 
 // TestNoSpaceUpdateResultMatchesStore updates an entry as space runs out, and again afterward.
@@ -147,8 +139,7 @@ func TestNoSpaceUpdateResultMatchesStore(t *testing.T) {
 	server := startSmallServer(t)
 	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
-	session, err := etcd.NewStore(client, "/test", time.Minute, time.Minute).Connect(ctx)
-	require.NoError(t, err)
+	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
 	require.NoError(t, err)
 	value := func() string {
@@ -176,7 +167,6 @@ func TestNoSpaceUpdateResultMatchesStore(t *testing.T) {
 	require.NoError(t, session.Leave(ctx, own))
 	_, err = session.Update(ctx, own, nil)
 	require.ErrorIs(t, err, driver.ErrGone)
-	require.NoError(t, session.Close(ctx))
 }
 
 // TestNoSpaceWriteResultMatchesStore writes values as space runs out, and again afterward. An applied write must
@@ -193,7 +183,7 @@ func TestNoSpaceWriteResultMatchesStore(t *testing.T) {
 	require.NoError(t, err)
 	queue, err := recipes.NewQueue[string](c, "work", nil)
 	require.NoError(t, err)
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 
 	full := rpctypes.ErrGRPCNoSpace
 	injected.Store(&full)

@@ -3,7 +3,6 @@ package etcd_test
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"path/filepath"
 	"testing"
 	"time"
@@ -18,7 +17,8 @@ import (
 // TestDialRejectsInvalidOptions checks that validation precedes any request. Nothing listens at the address.
 func TestDialRejectsInvalidOptions(t *testing.T) {
 	t.Setenv("LOCKCTL_PASSWORD", "")
-	const url = "etcd://127.0.0.1:1"
+	addr := unusedAddr(t)
+	url := "etcd://" + addr
 	missing := filepath.Join(t.TempDir(), "missing")
 	cases := []struct {
 		url     string
@@ -27,8 +27,8 @@ func TestDialRejectsInvalidOptions(t *testing.T) {
 		wantErr string
 	}{
 		{url: "", field: "backend URL", wantErr: "must begin with etcd://"},
-		{url: "zk://127.0.0.1:1", field: "backend URL", wantErr: "must begin with etcd://"},
-		{url: "etcd://user@127.0.0.1:1", field: "backend URL", wantErr: "without a password"},
+		{url: "zk://" + addr, field: "backend URL", wantErr: "must begin with etcd://"},
+		{url: "etcd://user@" + addr, field: "backend URL", wantErr: "without a password"},
 		{url: url + "/a//b", field: "backend URL", wantErr: "root"},
 		{url: url + "?ttl=15", field: "backend URL", wantErr: "ttl"},
 		{url: url + "?ttl=25h", field: "Options.TTL", wantErr: "24h"},
@@ -76,7 +76,7 @@ func TestOptionsOverrideURL(t *testing.T) {
 	server := etcdtest.Start(t)
 	url := "etcd://" + server.Addr() + "/from-url?ttl=30s"
 	c := dial(t, url, &etcd.Options{Root: "/from-options", TTL: 3500 * time.Millisecond})
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 	require.NotEmpty(t, keys(t, server, "/from-options/lock/job/"))
 	require.Empty(t, keys(t, server, "/from-url/"))
 	require.LessOrEqual(t, time.Until(hold.Deadline()), 4*time.Second, "the TTL is rounded up to a second")
@@ -84,7 +84,7 @@ func TestOptionsOverrideURL(t *testing.T) {
 	unlock(t, hold)
 
 	byURL := dial(t, url, nil)
-	hold = lock(t, mutex(t, byURL, "job"))
+	hold = lock(t, byURL, "job")
 	require.NotEmpty(t, keys(t, server, "/from-url/lock/job/"))
 	require.Greater(t, time.Until(hold.Deadline()), 20*time.Second)
 	unlock(t, hold)
@@ -93,6 +93,6 @@ func TestOptionsOverrideURL(t *testing.T) {
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12}, Client: recipes.ClientOptions{ConnectTimeout: time.Second},
 	})
 	require.ErrorIs(t, err, recipes.ErrUnavailable, "TLS against a plaintext server")
-	require.True(t, errors.Is(err, context.DeadlineExceeded))
+	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "does not use TLS")
 }

@@ -20,15 +20,15 @@ func TestLockAfterRestoreUsesNewSession(t *testing.T) {
 	server := etcdtest.Start(t)
 	url := "etcd://" + server.Addr()
 	client := dial(t, url, &etcd.Options{TTL: time.Hour})
-	hold := lock(t, mutex(t, client, "job"))
+	hold := lock(t, client, "job")
 	restore := server.Backup(t)
 	unlock(t, hold)
 	restore()
 
-	again := lock(t, mutex(t, client, "job"))
+	again := lock(t, client, "job")
 	require.NotEqual(t, hold.SessionID(), again.SessionID())
 	unlock(t, again)
-	unlock(t, lock(t, mutex(t, dial(t, url, nil), "job")))
+	unlock(t, lock(t, dial(t, url, nil), "job"))
 }
 
 // TestRestoreEndsIdleSession checks that a session ends if its writes were lost, even when other writes have raised the
@@ -55,7 +55,7 @@ func TestRestoreEndsIdleSession(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			server := etcdtest.Start(t)
-			link := newLink(t, server)
+			link := newLink(t, server.Addr())
 			session := connect(t, server.ClientAt(t, link.Addr()))
 			own, _ := enter(t, session)
 			restore := server.Backup(t)
@@ -64,8 +64,7 @@ func TestRestoreEndsIdleSession(t *testing.T) {
 			restore()
 			other := server.Client(t)
 			for range c.writes {
-				_, err := other.Put(t.Context(), "/other", "")
-				require.NoError(t, err)
+				put(t, other, "/other", "")
 			}
 			link.Resume()
 			testwait.Await(t, session.Done(), "the session to end")
@@ -78,7 +77,7 @@ func TestRestoreEndsIdleSession(t *testing.T) {
 func TestReconnectKeepsSession(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	link := newLink(t, server)
+	link := newLink(t, server.Addr())
 	session := connect(t, server.ClientAt(t, link.Addr()))
 	ctx := testwait.Context(t)
 	for range 10 {
@@ -107,8 +106,7 @@ func TestRestoreReplacesAuthToken(t *testing.T) {
 	restore := server.Backup(t)
 	admin := rootClient(t, server)
 	for range 200 {
-		_, err := admin.Put(t.Context(), "/other", "")
-		require.NoError(t, err)
+		put(t, admin, "/other", "")
 	}
 	client := dial(t, "etcd://"+server.Addr(), teamOptions())
 	restore()

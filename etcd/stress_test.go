@@ -34,7 +34,7 @@ func TestStressQueue(t *testing.T) {
 	stress.Queue(t, store)
 }
 
-// startStressStore starts etcd, as a cluster in the soak. It audits every change, and compacts periodically.
+// startStressStore starts etcd, as a cluster in a soak run. It audits every change, and compacts periodically.
 func startStressStore(t *testing.T) (stress.Store, *successorAudit) {
 	cluster := etcdtest.StartCluster(t, soak.Or(1, 3))
 	admin, audit := cluster.Client(t), &successorAudit{}
@@ -47,15 +47,12 @@ func startStressStore(t *testing.T) (stress.Store, *successorAudit) {
 			store := etcd.NewStore(cluster.Members[0].ClientAt(t, addr), "/test", waitTimeout, 3*time.Second)
 			switch {
 			case i%16 == 0:
-				etcd.SetContentionWindow(store, 0) // never notifies a successor, like the first release
+				etcd.SetContentionWindow(store, 0) // never notifies a successor, like older lockctl versions
 			case i%4 != 0:
 				etcd.SetContentionWindow(store, waitTimeout) // always notifies, even on a slow machine
 				etcd.SetNotifyDelay(store, 20*time.Millisecond)
 			}
-			c, err := recipes.NewClient(store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout, BreakGrace: waitTimeout})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, c.Close()) })
-			return c
+			return newClient(t, store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout, BreakGrace: waitTimeout})
 		},
 		Disturb: func() { _, _ = admin.Compact(context.Background(), audit.revision.Load()) }, // fails if already compacted
 	}, audit

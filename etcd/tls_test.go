@@ -31,13 +31,11 @@ func TestLocksWorkOverMutualTLS(t *testing.T) {
 	cert, key := ca.Client(t)
 	url := "etcd://" + server.Addr() + "?cacert=" + ca.File + "&cert=" + cert + "&key=" + key
 	a, b := dial(t, url, nil), dial(t, url, nil)
-	hold := lock(t, mutex(t, a, "job"))
-	waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-	awaitQueueLen(t, a, 2)
+	hold, waiter := contend(t, a, b)
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 	v := startViewer(t, a)
-	hold = lock(t, mutex(t, b, "job"))
+	hold = lock(t, b, "job")
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	unlock(t, hold)
 
@@ -46,7 +44,7 @@ func TestLocksWorkOverMutualTLS(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.Cert)
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool, Certificates: []tls.Certificate{pair}}
-	unlock(t, lock(t, mutex(t, dial(t, "etcd://"+server.Addr(), &etcd.Options{TLS: config}), "job")))
+	unlock(t, lock(t, dial(t, "etcd://"+server.Addr(), &etcd.Options{TLS: config}), "job"))
 }
 
 func TestDialReportsTLSFailures(t *testing.T) {
@@ -85,7 +83,7 @@ func TestTLSServerNameOverridesAddress(t *testing.T) {
 	server := startTLSServer(t, ca, "etcd.example")
 	cert, key := ca.Client(t)
 	url := "etcd://" + server.Addr() + "?cacert=" + ca.File + "&cert=" + cert + "&key=" + key
-	unlock(t, lock(t, mutex(t, dial(t, url+"&server-name=etcd.example", nil), "job")))
+	unlock(t, lock(t, dial(t, url+"&server-name=etcd.example", nil), "job"))
 	opts := &etcd.Options{}
 	opts.Client.ConnectTimeout = time.Second
 	_, err := etcd.Dial(context.Background(), url, opts)

@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -79,7 +80,7 @@ func TestWatchReportsOutage(t *testing.T) {
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), &etcd.Options{TTL: time.Minute})
 	v := startViewer(t, c)
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	server.Stop()
 	stopped := time.Now()
@@ -95,24 +96,16 @@ func TestWatchReportsOutage(t *testing.T) {
 func TestWatchReportsStalledConnection(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	link := newLink(t, server)
+	link := newLink(t, server.Addr())
 	a := dial(t, "etcd://"+server.Addr(), nil)
 	v := startViewer(t, dial(t, "etcd://"+link.Addr(), nil))
 	link.Stall(faultlink.Replies)
-	hold := lock(t, mutex(t, a, "job"))
+	hold := lock(t, a, "job")
 	v.until(t, "the watch to report the stall", func() bool { return v.lost > 0 })
 	link.Resume()
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	unlock(t, hold)
 	v.until(t, "the lock to be free", func() bool { return v.locks["job"] == 0 })
-}
-
-func newLink(t testing.TB, server *etcdtest.Server) *faultlink.Link {
-	t.Helper()
-	link, err := faultlink.New(server.Addr())
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
-	return link
 }
 
 // compact discards the server's history and defragments it.
@@ -132,16 +125,14 @@ func compact(t testing.TB, server *etcdtest.Server) {
 func TestCompactionDoesNotDisturbWaitersOrWatches(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	link := newLink(t, server)
+	link := newLink(t, server.Addr())
 	a, b := dial(t, "etcd://"+server.Addr(), nil), dial(t, "etcd://"+link.Addr(), nil)
 	v := startViewer(t, b)
 	for _, cut := range []bool{false, true} {
-		hold := lock(t, mutex(t, a, "job"))
-		waiter := lockAsync(context.Background(), mutex(t, b, "job"))
-		awaitQueueLen(t, a, 2)
+		hold, waiter := contend(t, a, b)
 		v.until(t, "both entries", func() bool { return v.locks["job"] == 2 })
 		for i := range 20 {
-			unlock(t, lock(t, mutex(t, a, fmt.Sprint("other/", i))))
+			unlock(t, lock(t, a, fmt.Sprint("other/", i)))
 		}
 		compact(t, server)
 		if cut {
@@ -158,17 +149,17 @@ func TestCompactionDoesNotDisturbWaitersOrWatches(t *testing.T) {
 func TestWatchResyncsAfterCompaction(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	link := newLink(t, server)
+	link := newLink(t, server.Addr())
 	a := dial(t, "etcd://"+server.Addr(), nil)
 	v := startViewer(t, dial(t, "etcd://"+link.Addr(), nil))
 	for round := range 3 {
-		gone, stays := lock(t, mutex(t, a, "gone")), lock(t, mutex(t, a, "stays"))
+		gone, stays := lock(t, a, "gone"), lock(t, a, "stays")
 		v.until(t, "both locks", func() bool { return v.locks["gone"] == 1 && v.locks["stays"] == 1 })
 		synced := v.synced
 		link.Stall(faultlink.Both)
 		unlock(t, gone)
-		added := lock(t, mutex(t, a, "new"))
-		unlock(t, lock(t, mutex(t, a, "unseen")))
+		added := lock(t, a, "new")
+		unlock(t, lock(t, a, "unseen"))
 		compact(t, server)
 		link.Cut() // the watch reconnects after its revision was compacted
 		link.Resume()
@@ -185,10 +176,7 @@ func TestWatchResyncsAfterCompaction(t *testing.T) {
 // TestIdleWatchDoesNotTimeOut watches for longer than watchTimeout while nothing is written.
 func TestIdleWatchDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
-	server := etcdtest.Start(t)
-	client, err := etcd.Dial(context.Background(), "etcd://"+server.Addr(), nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	server, client := startAndDial(t)
 	v := startViewer(t, client)
 	before := server.Calls()["Range"]
 	start := time.Now()
@@ -211,8 +199,7 @@ func TestListRetriesUnansweredRequest(t *testing.T) {
 	})}
 	server := etcdtest.StartWith(t, o)
 	store := etcd.NewStore(server.Client(t), "/test", time.Minute, time.Second)
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testwait.Context(t)
 	_, err := store.List(ctx, driver.Scope{Space: driver.SpaceLock, Name: "job"})
 	require.NoError(t, err)
 	require.Greater(t, requests.Load(), int32(1))
@@ -236,7 +223,7 @@ func TestWatchExtendsTimeoutForSlowListing(t *testing.T) {
 	})}
 	server := etcdtest.StartWith(t, o)
 	c := dial(t, "etcd://"+server.Addr(), nil)
-	hold := lock(t, mutex(t, c, "job"))
+	hold := lock(t, c, "job")
 	v := startViewer(t, c)
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 && v.lost > 0 })
 	unlock(t, hold)

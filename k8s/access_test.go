@@ -35,7 +35,7 @@ func testMinimalRolesSuffice(t *testing.T, c *cluster) {
 		"as-client-go": "verbs: [get, create, update]", "one-lease": "verbs: [get, update], resourceNames: [one-lease]",
 	} {
 		config := c.account(t, name, rule)
-		hold := locktest.Lock(t, mutex(t, c.client(t, config, polling), name).Lock)
+		hold := lock(t, c.client(t, config, polling), name)
 		waiter := locktest.Async(testContext(t), mutex(t, c.client(t, config, polling), name).Lock)
 		locktest.Unlock(t, hold)
 		require.NoError(t, waiter.Wait(t).Err, name)
@@ -52,7 +52,7 @@ func testMinimalRolesSuffice(t *testing.T, c *cluster) {
 
 // testWaiterSurvivesServerRestart lets a waiter poll a restarted server that has not loaded its Roles yet.
 func testWaiterSurvivesServerRestart(t *testing.T, c *cluster) {
-	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
+	hold := lock(t, c.client(t, c.admin(), noTimers), "x")
 	client := c.client(t, c.account(t, "app", `verbs: ["*"]`), leasetest.Options{TTL: time.Hour, Poll: 5 * time.Millisecond})
 	waiter := locktest.Async(t.Context(), mutex(t, client, "x").Lock)
 	c.Restart(t)
@@ -79,7 +79,7 @@ func testCredentialPluginRecovers(t *testing.T, c *cluster) {
 	_, err := client.Inspect(short, "x")
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "go"), nil, 0o600))
-	locktest.Lock(t, mutex(t, client, "x").Lock)
+	lock(t, client, "x")
 }
 
 func testDialErrors(t *testing.T, c *cluster) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path"
 	"strconv"
 	"strings"
 	"sync"
@@ -47,6 +48,11 @@ func mutex(t *testing.T, client *recipes.LeaseClient, name string) *recipes.Leas
 	m, err := client.Mutex(name, nil)
 	require.NoError(t, err)
 	return m
+}
+
+func lock(t *testing.T, client *recipes.LeaseClient, name string) *recipes.Hold {
+	t.Helper()
+	return locktest.Lock(t, mutex(t, client, name).Lock)
 }
 
 func (c *cluster) path(name string) string {
@@ -108,7 +114,7 @@ func FuzzLeaseName(f *testing.F) {
 
 func testStoredFields(t *testing.T, c *cluster) {
 	client := c.client(t, c.admin(), noTimers)
-	hold := locktest.Lock(t, mutex(t, client, "jobs/daily").Lock)
+	hold := lock(t, client, "jobs/daily")
 	token := strconv.FormatUint(hold.Token(), 10)
 	l := c.lease(t, "jobs/daily")
 	require.Equal(t, token, l.ResourceVersion)
@@ -140,7 +146,7 @@ func testDeletedLeaseLosesHold(t *testing.T, c *cluster) {
 func testForeignFieldsArePreserved(t *testing.T, c *cluster) {
 	c.createLease(t, "name: x, labels: {team: a}, annotations: {note: b}", "leaseTransitions: 4")
 	client := c.client(t, c.admin(), noTimers)
-	hold := locktest.Lock(t, mutex(t, client, "x").Lock)
+	hold := lock(t, client, "x")
 	c.Do(t, http.MethodPatch, c.path("x"), kubeserver.Object{"metadata": kubeserver.Object{"labels": kubeserver.Object{"more": "c"}}}, nil)
 	require.NoError(t, hold.Publish(testContext(t), 1))
 	seen, err := client.Inspect(testContext(t), "x")
@@ -176,7 +182,7 @@ func testForeignLeaderIsReported(t *testing.T, c *cluster) {
 
 func testRequestCounts(t *testing.T, c *cluster) {
 	config, sent := logRequests(c.admin())
-	hold := locktest.Lock(t, mutex(t, c.client(t, config, noTimers), "x").Lock)
+	hold := lock(t, c.client(t, config, noTimers), "x")
 	require.NoError(t, hold.Publish(testContext(t), 1))
 	locktest.Unlock(t, hold)
 	require.Equal(t, "POST PUT DELETE", sent.String())
@@ -184,7 +190,7 @@ func testRequestCounts(t *testing.T, c *cluster) {
 
 // testWatchWakesWaiter uses a waiter that does not poll, and cuts its first watch.
 func testWatchWakesWaiter(t *testing.T, c *cluster) {
-	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
+	hold := lock(t, c.client(t, c.admin(), noTimers), "x")
 	link := newLink(t, c.Addr)
 	config, sent := logRequests(c.Config(link.Addr(), kubeserver.AdminToken))
 	waiter := locktest.Async(testContext(t), mutex(t, c.client(t, config, noTimers), "x").Lock)
@@ -202,7 +208,7 @@ func testWatchWakesWaiter(t *testing.T, c *cluster) {
 func testExpiryIgnoresHolderClock(t *testing.T, c *cluster) {
 	client := c.client(t, c.admin(), noTimers)
 	c.createLease(t, "name: ahead", `holderIdentity: a, leaseDurationSeconds: 1, renewTime: "2100-01-01T00:00:00.000000Z"`)
-	locktest.Lock(t, mutex(t, client, "ahead").Lock)
+	lock(t, client, "ahead")
 
 	c.createLease(t, "name: dead", `holderIdentity: a, leaseDurationSeconds: 1, renewTime: "2000-01-01T00:00:00.000000Z"`)
 	start := time.Now()
@@ -219,7 +225,7 @@ func testExpiryIgnoresHolderClock(t *testing.T, c *cluster) {
 
 // testClientGoSeesRenewals measures expiry as a client-go candidate does: from the last change of its record.
 func testClientGoSeesRenewals(t *testing.T, c *cluster) {
-	hold := locktest.Lock(t, mutex(t, c.client(t, c.admin(), noTimers), "x").Lock)
+	hold := lock(t, c.client(t, c.admin(), noTimers), "x")
 	link := newLink(t, c.Addr) // closing the link closes the connection
 	theirs, err := leaseLock(c.Config(link.Addr(), kubeserver.AdminToken), metav1.ObjectMeta{Namespace: c.namespace, Name: "x"}, "")
 	require.NoError(t, err)
@@ -243,7 +249,7 @@ func testDeadConnectionIsReplaced(t *testing.T, c *cluster) {
 		machine := newLink(t, c.Addr)
 		balancer := newLink(t, machine.Addr())
 		client := c.client(t, c.Config(balancer.Addr(), kubeserver.AdminToken), leasetest.Options{TTL: ttl})
-		hold := locktest.Lock(t, mutex(t, client, ttl.String()).Lock)
+		hold := lock(t, client, ttl.String())
 		balancer.Retarget(c.Addr)
 		machine.Stall(faultlink.Both)
 		defer machine.Resume()
@@ -261,4 +267,23 @@ func testListReadsAllPages(t *testing.T, c *cluster) {
 	all, err := c.client(t, c.admin(), noTimers).Objects(testContext(t), recipes.Filter{})
 	require.NoError(t, err)
 	require.Len(t, all, leases)
+}
+
+// testLateCreationDoesNotReviveHold repeats the creation of a Lease after an operator has deleted it. The hold stays
+// broken, whereas an edit of the Lease, which also changes its resourceVersion, does not break it.
+func testLateCreationDoesNotReviveHold(t *testing.T, c *cluster) {
+	client := c.client(t, c.admin(), noTimers)
+	broken := lock(t, client, "broken")
+	created := c.lease(t, "broken")
+	created.UID, created.ResourceVersion, created.ManagedFields = "", "", nil
+	c.Do(t, http.MethodDelete, c.path("broken"), nil, nil)
+	c.Do(t, http.MethodPost, path.Dir(c.path("broken")), created, nil)
+	require.ErrorIs(t, broken.Publish(testContext(t), "renewed"), recipes.ErrLost)
+
+	edited := lock(t, client, "edited")
+	l := c.lease(t, "edited")
+	l.Labels["team"] = "payments"
+	c.Do(t, http.MethodPut, c.path("edited"), l, nil)
+	require.NoError(t, edited.Publish(testContext(t), "renewed"))
+	locktest.Unlock(t, edited)
 }

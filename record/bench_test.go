@@ -69,24 +69,17 @@ func traffic(n int) script {
 // BenchmarkRecord measures the time to record a hold and the size of a million holds. For meaningful figures, run it
 // with -benchtime 1000000x.
 func BenchmarkRecord(b *testing.B) {
-	b.Run("SQLite", func(b *testing.B) {
-		db := openSQLite(b)
-		r := database{dialect: record.SQLite}.record(b, db, &record.Options{Keep: 100 * 365 * 24 * time.Hour})
+	forEachDialect(b, func(b *testing.B, d database) {
+		db := d.open(b)
+		r := d.record(b, db, &record.Options{Keep: 100 * 365 * day})
 		b.ResetTimer()
 		require.NoError(b, r.Follow(b.Context(), "prod", traffic(b.N)))
 		b.StopTimer()
-		var size int64
-		require.NoError(b, db.QueryRow("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size").Scan(&size))
-		b.ReportMetric(float64(size)/float64(b.N), "MB/million")
+		b.ReportMetric(float64(d.diskSize(b, db))/float64(b.N), "MB/million")
 	})
-	b.Run("PostgreSQL", func(b *testing.B) {
-		db := openDB(b, "pgx", pgserver.Start(b).Database(b))
-		r := database{dialect: record.PostgreSQL}.record(b, db, &record.Options{Keep: 100 * 365 * 24 * time.Hour})
-		b.ResetTimer()
-		require.NoError(b, r.Follow(b.Context(), "prod", traffic(b.N)))
-		b.StopTimer()
-		var size int64
-		require.NoError(b, db.QueryRow("SELECT sum(pg_total_relation_size(oid)) FROM pg_class WHERE relname LIKE 'lockctl_%' AND relkind = 'r'").Scan(&size))
-		b.ReportMetric(float64(size)/float64(b.N), "MB/million")
-	})
+}
+
+func forEachDialect(b *testing.B, benchmark func(b *testing.B, d database)) {
+	b.Run("SQLite", func(b *testing.B) { benchmark(b, database{record.SQLite, openSQLite}) })
+	b.Run("PostgreSQL", func(b *testing.B) { benchmark(b, postgresOn(pgserver.Start(b))) })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -25,9 +26,7 @@ func TestReplayFromEtcdIsIdempotent(t *testing.T) {
 	lock := func(name string) *recipes.Hold {
 		m, err := c.Mutex(name, nil)
 		require.NoError(t, err)
-		hold, err := m.Lock(t.Context())
-		require.NoError(t, err)
-		return hold
+		return locktest.Lock(t, m.Lock)
 	}
 	follow := func(until func() bool) {
 		ctx, cancel := context.WithCancel(t.Context())

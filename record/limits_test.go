@@ -95,14 +95,14 @@ func (h *history) remaining(t *testing.T, last int) int {
 	return len(all)
 }
 
-// bytes returns the size on disk.
-func (h *history) bytes(t *testing.T) (size int64) {
+// diskSize returns the size of the history on disk, in bytes.
+func (d database) diskSize(t testing.TB, db *sql.DB) (size int64) {
 	t.Helper()
 	statement := "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-	if h.dialect == record.PostgreSQL {
+	if d.dialect == record.PostgreSQL {
 		statement = "SELECT sum(pg_total_relation_size(oid)) FROM pg_class WHERE relname LIKE 'lockctl_%' AND relkind = 'r'"
 	}
-	require.NoError(t, h.db.QueryRow(statement).Scan(&size))
+	require.NoError(t, db.QueryRow(statement).Scan(&size))
 	return size
 }
 
@@ -112,9 +112,9 @@ func (h *history) age(t *testing.T) {
 	exec(t, h.db, "UPDATE lockctl_objects SET used = used - 3", "UPDATE lockctl_owners SET used = used - 3")
 }
 
-// testSmallerSize halves the size limit. About half of the holds must remain, whichever table takes the space, and
+// testHalvedSizeKeepsHalf halves the size limit. About half of the holds must remain, whichever table takes the space, and
 // further passes must not mistake the space of the deleted holds for live data.
-func testSmallerSize(t *testing.T, d database) {
+func testHalvedSizeKeepsHalf(t *testing.T, d database) {
 	for name, c := range map[string]struct {
 		shape shape
 		holds int
@@ -130,7 +130,7 @@ func testSmallerSize(t *testing.T, d database) {
 			t.Parallel()
 			h := d.history(t)
 			h.add(t, 1, c.holds, time.Second, c.shape)
-			size := h.bytes(t) / 2
+			size := h.diskSize(t, h.db) / 2
 			if c.aged {
 				h.age(t)
 			}
@@ -160,15 +160,15 @@ func testSmallerSize(t *testing.T, d database) {
 
 			if d.dialect == record.SQLite { // PostgreSQL keeps dead rows while other tests have transactions open
 				exec(t, h.db, "VACUUM")
-				require.InEpsilon(t, size, h.bytes(t), 0.25, "the size without dead space")
+				require.InEpsilon(t, size, h.diskSize(t, h.db), 0.25, "the size without dead space")
 			}
 		})
 	}
 }
 
-// testSizeByEnd halves the size limit of histories whose holds do not end in the order in which they start. The holds
+// testSizeKeepsLastEnded halves the size limit of histories whose holds do not end in the order in which they start. The holds
 // that ended last must remain, and they must count toward the limit.
-func testSizeByEnd(t *testing.T, d database) {
+func testSizeKeepsLastEnded(t *testing.T, d database) {
 	const total = 6000 // more than one page of a measurement
 	for name, end := range map[string]func(n int) float64{
 		"OneLongHold": func(n int) float64 {
@@ -185,7 +185,7 @@ func testSizeByEnd(t *testing.T, d database) {
 			t.Parallel()
 			h := d.history(t)
 			h.add(t, 1, total, time.Second, func(h *recipes.HoldRecord, n int) { h.Ended = exactly(end(n)) })
-			h.restart(t, record.Options{Size: h.bytes(t) / 2})
+			h.restart(t, record.Options{Size: h.diskSize(t, h.db) / 2})
 			require.NoError(t, h.Trim(t.Context(), noon))
 			kept, earliest := map[int]bool{}, math.Inf(1)
 			for _, hold := range holds(t, h, record.Query{Limit: -1}) {
@@ -199,11 +199,11 @@ func testSizeByEnd(t *testing.T, d database) {
 	}
 }
 
-// testLogFirst checks that a deletion is logged while all rows still exist, so that a killed process leaves a trace.
-func testLogFirst(t *testing.T, d database) {
+// testTrimLogsBeforeDeleting checks that a deletion is logged while all rows still exist, so that a killed process leaves a trace.
+func testTrimLogsBeforeDeleting(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 1200, time.Second, sameOwner)
-	recordEvents(t, h.Record, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: noon}})
+	recordEvents(t, h.Record, actEvent(recipes.Act{Do: recipes.ActBreak, At: noon}))
 	var log []string
 	r := d.record(t, h.db, &record.Options{Keep: day, Log: func(message string) {
 		log = append(log, fmt.Sprint(message, ": ", len(holds(t, h, record.Query{Limit: -1})), " ", len(acts(t, h, record.Query{}))))
@@ -214,9 +214,9 @@ func testLogFirst(t *testing.T, d database) {
 	require.Equal(t, []string{"deleting holds older than keep=1d: 1200 1", "deleting audit entries older than keep=1d: 0 1"}, log[:2])
 }
 
-// testAcknowledgements checks that Keep spares an acknowledgement until it expires, together with the entries that
+// testTrimKeepsActiveAcknowledgements checks that Keep spares an acknowledgement until it expires, together with the entries that
 // override it.
-func testAcknowledgements(t *testing.T, d database) {
+func testTrimKeepsActiveAcknowledgements(t *testing.T, d database) {
 	h := d.history(t)
 	h.restart(t, record.Options{Keep: day})
 	for i, a := range []struct {
@@ -256,7 +256,7 @@ func testAcknowledgements(t *testing.T, d database) {
 func testMeasurementSchedule(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 3000, time.Second, uniqueOwner)
-	h.restart(t, record.Options{Size: h.bytes(t) / 2})
+	h.restart(t, record.Options{Size: h.diskSize(t, h.db) / 2})
 	last := 3000
 	pass := func(added int, uptime time.Duration) int {
 		h.add(t, last+1, last+added, time.Second, uniqueOwner)
@@ -270,11 +270,11 @@ func testMeasurementSchedule(t *testing.T, d database) {
 	require.Equal(t, full, pass(5, 2*time.Hour))
 }
 
-// testDeadSpace checks that the size limit ignores the space that lowering Keep has freed.
-func testDeadSpace(t *testing.T, d database) {
+// testSizeIgnoresDeadSpace checks that the size limit ignores the space that lowering Keep has freed.
+func testSizeIgnoresDeadSpace(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 4000, time.Minute, uniqueOwner)
-	h.restart(t, record.Options{Size: h.bytes(t) / 2, Keep: 1000 * time.Minute})
+	h.restart(t, record.Options{Size: h.diskSize(t, h.db) / 2, Keep: 1000 * time.Minute})
 	require.NoError(t, h.Trim(t.Context(), noon.Add(4001*time.Minute)))
 	require.Equal(t, 1000, h.remaining(t, 4000))
 	require.Equal(t, []string{
@@ -283,8 +283,8 @@ func testDeadSpace(t *testing.T, d database) {
 	}, h.log)
 }
 
-// testTinySize sets limits that the history cannot meet.
-func testTinySize(t *testing.T, d database) {
+// testUnattainableSize sets limits that the history cannot meet.
+func testUnattainableSize(t *testing.T, d database) {
 	t.Run("Invalid", func(t *testing.T) {
 		t.Parallel()
 		h := d.history(t)
@@ -298,7 +298,7 @@ func testTinySize(t *testing.T, d database) {
 		h := d.history(t)
 		var events []recipes.Event
 		for n := range 1500 {
-			events = append(events, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, Reason: noise(n, 400), At: at(float64(n))}})
+			events = append(events, actEvent(recipes.Act{Do: recipes.ActBreak, Reason: noise(n, 400), At: at(float64(n))}))
 		}
 		recordEvents(t, h.Record, events...)
 		h.add(t, 1, 8000, time.Second, sameOwner)
@@ -324,7 +324,7 @@ func testTinySize(t *testing.T, d database) {
 func testConcurrentTrim(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 4000, time.Second, uniqueOwner)
-	o := &record.Options{Size: h.bytes(t) / 2}
+	o := &record.Options{Size: h.diskSize(t, h.db) / 2}
 	var trimming sync.WaitGroup
 	for range 3 {
 		r := d.record(t, h.db, o)
@@ -338,19 +338,19 @@ func testConcurrentTrim(t *testing.T, d database) {
 	require.InDelta(t, 0.5, float64(h.remaining(t, 4000))/4000, 0.15)
 }
 
-// testCachedOwner checks that a cached owner ID stays valid after the size limit has deleted the owner's holds.
-func testCachedOwner(t *testing.T, d database) {
+// testCachedOwnerSurvivesTrim checks that a cached owner ID stays valid after the size limit has deleted the owner's holds.
+func testCachedOwnerSurvivesTrim(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 2000, time.Second, uniqueOwner)
-	require.NoError(t, d.record(t, h.db, &record.Options{Size: h.bytes(t) / 2}).Trim(t.Context(), noon))
+	require.NoError(t, d.record(t, h.db, &record.Options{Size: h.diskSize(t, h.db) / 2}).Trim(t.Context(), noon))
 	require.Less(t, h.remaining(t, 2000), 2000)
 	h.add(t, 2001, 2001, time.Second, func(h *recipes.HoldRecord, _ int) { uniqueOwner(h, 1) })
 	h.remaining(t, 2001)
 }
 
-// testClockJump checks that a clock jump deletes nothing. It uses 40 days of hourly holds and the default Keep of 30
+// testClockJumpDeletesNothing checks that a clock jump deletes nothing. It uses 40 days of hourly holds and the default Keep of 30
 // days.
-func testClockJump(t *testing.T, d database) {
+func testClockJumpDeletesNothing(t *testing.T, d database) {
 	const last = 40 * 24
 	now := noon.Add(last*time.Hour + time.Minute)
 	h := d.history(t)
@@ -385,8 +385,8 @@ func testClockJump(t *testing.T, d database) {
 	require.Contains(t, h.logged(), "deleted 670 holds older than keep=30d")
 }
 
-// testLogRate deletes something in every pass. The log must account for each hold, in few lines.
-func testLogRate(t *testing.T, d database) {
+// testTrimLogIsRateLimited deletes something in every pass. The log must account for each hold, in few lines.
+func testTrimLogIsRateLimited(t *testing.T, d database) {
 	h := d.history(t)
 	h.add(t, 1, 300, time.Minute, sameOwner)
 	h.restart(t, record.Options{Keep: 200 * time.Minute})

@@ -9,15 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/record"
 )
 
 // BenchmarkPace records 500 complete holds per second. One operation is one second, and %core is the process's CPU
 // usage.
 func BenchmarkPace(b *testing.B) {
-	pace := func(b *testing.B, r *record.Record) {
+	forEachDialect(b, func(b *testing.B, d database) {
+		r := d.record(b, d.open(b), nil)
 		const perSecond = 500
 		paced := func(yield func(recipes.Event) bool) {
 			start, n := time.Now(), 0
@@ -34,10 +33,6 @@ func BenchmarkPace(b *testing.B) {
 		start := time.Now()
 		require.NoError(b, r.Follow(b.Context(), "prod", script(paced)))
 		b.ReportMetric(100*(cpuTime(b)-before).Seconds()/time.Since(start).Seconds(), "%core")
-	}
-	b.Run("SQLite", func(b *testing.B) { pace(b, database{dialect: record.SQLite}.record(b, openSQLite(b), nil)) })
-	b.Run("PostgreSQL", func(b *testing.B) {
-		pace(b, database{dialect: record.PostgreSQL}.record(b, openDB(b, "pgx", pgserver.Start(b).Database(b)), nil))
 	})
 }
 

@@ -32,30 +32,30 @@ type database struct {
 
 // suite lists the tests that run with every dialect.
 var suite = map[string]func(t *testing.T, d database){
-	"Acknowledgements":       testAcknowledgements,
-	"Aliases":                testAliases,
-	"CachedOwner":            testCachedOwner,
-	"ClockJump":              testClockJump,
-	"ConcurrentTrim":         testConcurrentTrim,
-	"ConcurrentWriters":      testConcurrentWriters,
-	"DeadSpace":              testDeadSpace,
-	"Failover":               testFailover,
-	"FlushesWhileFollowing":  testFlushesWhileFollowing,
-	"HoldLifecycle":          testHoldLifecycle,
-	"Limits":                 testLimits,
-	"LogFirst":               testLogFirst,
-	"LogRate":                testLogRate,
-	"MalformedData":          testMalformedData,
-	"MeasurementSchedule":    testMeasurementSchedule,
-	"NewerFormatIsRejected":  testNewerFormatIsRejected,
-	"RandomQueries":          testRandomQueries,
-	"ResumesFromPosition":    testResumesFromPosition,
-	"SizeByEnd":              testSizeByEnd,
-	"SmallerSize":            testSmallerSize,
-	"Stats":                  testStats,
-	"SurvivesWriteErrors":    testSurvivesWriteErrors,
-	"TinySize":               testTinySize,
-	"TwoServicesWithOneName": testTwoServicesWithOneName,
+	"AliasesShareHistory":             testAliasesShareHistory,
+	"CachedOwnerSurvivesTrim":         testCachedOwnerSurvivesTrim,
+	"ClockJumpDeletesNothing":         testClockJumpDeletesNothing,
+	"ConcurrentTrim":                  testConcurrentTrim,
+	"ConcurrentWriters":               testConcurrentWriters,
+	"FlushesWhileFollowing":           testFlushesWhileFollowing,
+	"HalvedSizeKeepsHalf":             testHalvedSizeKeepsHalf,
+	"HoldLifecycle":                   testHoldLifecycle,
+	"MalformedData":                   testMalformedData,
+	"MeasurementSchedule":             testMeasurementSchedule,
+	"NewerFormatIsRejected":           testNewerFormatIsRejected,
+	"RandomQueries":                   testRandomQueries,
+	"ResumesFromPosition":             testResumesFromPosition,
+	"SizeIgnoresDeadSpace":            testSizeIgnoresDeadSpace,
+	"SizeKeepsLastEnded":              testSizeKeepsLastEnded,
+	"Stats":                           testStats,
+	"SurvivesWriteErrors":             testSurvivesWriteErrors,
+	"TrimEnforcesKeepAndSize":         testTrimEnforcesKeepAndSize,
+	"TrimKeepsActiveAcknowledgements": testTrimKeepsActiveAcknowledgements,
+	"TrimLogIsRateLimited":            testTrimLogIsRateLimited,
+	"TrimLogsBeforeDeleting":          testTrimLogsBeforeDeleting,
+	"TwoServicesWithOneName":          testTwoServicesWithOneName,
+	"UnattainableSize":                testUnattainableSize,
+	"WriteRecoversAfterFailover":      testWriteRecoversAfterFailover,
 }
 
 func (d database) run(t *testing.T) {
@@ -72,7 +72,7 @@ func TestSQLite(t *testing.T) { database{record.SQLite, openSQLite}.run(t) }
 
 func TestPostgreSQL(t *testing.T) {
 	server := pgserver.Start(t)
-	database{record.PostgreSQL, func(t testing.TB) *sql.DB { return openDB(t, "pgx", server.Database(t)) }}.run(t)
+	postgresOn(server).run(t)
 	t.Run("Privileges", func(t *testing.T) {
 		t.Parallel()
 		testPrivileges(t, server.Database(t))
@@ -88,10 +88,10 @@ func testPrivileges(t *testing.T, url string) {
 	owner := openDB(t, "pgx", url)
 	d := database{dialect: record.PostgreSQL}
 	d.record(t, owner, nil)
-	openAs := func(user, rights string) *record.Record {
+	openAs := func(user, privileges string) *record.Record {
 		exec(t, owner,
 			"CREATE ROLE "+user+" LOGIN",
-			"GRANT "+rights+" ON lockctl_record, lockctl_backends, lockctl_objects, lockctl_owners, lockctl_holds, lockctl_acts TO "+user)
+			"GRANT "+privileges+" ON lockctl_record, lockctl_backends, lockctl_objects, lockctl_owners, lockctl_holds, lockctl_acts TO "+user)
 		return d.record(t, openDB(t, "pgx", strings.Replace(url, "://postgres@", "://"+user+"@", 1)), nil)
 	}
 	writer, reader := openAs("record_writer", "SELECT, INSERT, UPDATE, DELETE"), openAs("record_reader", "SELECT")
@@ -101,6 +101,10 @@ func testPrivileges(t *testing.T, url string) {
 	require.NoError(t, writer.Trim(t.Context(), time.Now().AddDate(1, 0, 0)))
 	require.Empty(t, holds(t, reader, record.Query{Name: "a"}))
 	require.Error(t, reader.Trim(t.Context(), time.Now()))
+}
+
+func postgresOn(server *pgserver.Server) database {
+	return database{record.PostgreSQL, func(t testing.TB) *sql.DB { return openDB(t, "pgx", server.Database(t)) }}
 }
 
 func openSQLite(t testing.TB) *sql.DB {
@@ -176,6 +180,8 @@ func holdEvent(h recipes.HoldRecord) recipes.Event {
 	return recipes.Event{Type: recipes.EventHold, Hold: h}
 }
 
+func actEvent(a recipes.Act) recipes.Event { return recipes.Event{Type: recipes.EventAct, Act: a} }
+
 func reachedEvent(p recipes.Position) recipes.Event {
 	return recipes.Event{Type: recipes.EventReached, Position: p}
 }
@@ -230,7 +236,7 @@ func testHoldLifecycle(t *testing.T, d database) {
 		Do: recipes.ActLimit, Kind: recipes.KindSemaphore, Name: "pool", Part: "x", Before: "5", After: "8", Reason: "more", By: ann, At: at(5),
 	}
 	for _, step := range []struct{ reported, want recipes.HoldRecord }{{waiting, waiting}, {holding, holding}, {waiting, holding}, {h, h}, {waiting, h}} {
-		recordEvents(t, r, begun, holdEvent(step.reported), recipes.Event{Type: recipes.EventAct, Act: act}, synced)
+		recordEvents(t, r, begun, holdEvent(step.reported), actEvent(act), synced)
 		require.Equal(t, []record.Hold{{Backend: "prod", HoldRecord: step.want}}, holds(t, r, record.Query{}))
 		require.Equal(t, []record.Act{{Backend: "prod", Act: act}}, acts(t, r, record.Query{}))
 	}

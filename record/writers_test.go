@@ -30,27 +30,27 @@ func randomReports(random *rand.Rand, n int) []recipes.Event {
 			Kind: recipes.KindMutex, Name: fmt.Sprint("lock", random.IntN(5)), ID: fmt.Sprint("s", i%7, "-", i), Session: fmt.Sprint("s", i%7),
 			Owner: recipes.Owner{User: "app", PID: i % 7}, Token: uint64(i), Since: at(float64(i / 3)),
 		}
-		whole := h
-		whole.Granted, whole.Ended, whole.End = exactly(float64(i)+1), exactly(float64(i)+10), recipes.EndReleased
+		complete := h
+		complete.Granted, complete.Ended, complete.End = exactly(float64(i)+1), exactly(float64(i)+10), recipes.EndReleased
 		if i%5 == 0 {
-			whole.End, whole.By, whole.Reason = recipes.EndBroken, ann, "stuck"
+			complete.End, complete.By, complete.Reason = recipes.EndBroken, ann, "stuck"
 		}
-		all = append(all, holdEvent(h), holdEvent(whole))
+		all = append(all, holdEvent(h), holdEvent(complete))
 		for range random.IntN(4) {
-			part := whole
-			part.Granted, part.Ended = gap(part.Granted), gap(part.Ended)
+			partial := complete
+			partial.Granted, partial.Ended = gap(partial.Granted), gap(partial.Ended)
 			switch random.IntN(4) {
 			case 0:
-				part.Kind, part.Owner = recipes.KindLock, recipes.Owner{}
+				partial.Kind, partial.Owner = recipes.KindLock, recipes.Owner{}
 			case 1:
-				part.Ended, part.End, part.By, part.Reason = recipes.Moment{}, "", recipes.Owner{}, ""
+				partial.Ended, partial.End, partial.By, partial.Reason = recipes.Moment{}, "", recipes.Owner{}, ""
 			case 2:
-				part.End, part.By, part.Reason = recipes.EndUnknown, recipes.Owner{}, ""
+				partial.End, partial.By, partial.Reason = recipes.EndUnknown, recipes.Owner{}, ""
 			}
-			all = append(all, holdEvent(part))
+			all = append(all, holdEvent(partial))
 		}
 		if i%10 == 0 {
-			all = append(all, recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, Name: h.Name, By: ann, At: at(float64(i))}})
+			all = append(all, actEvent(recipes.Act{Do: recipes.ActBreak, Name: h.Name, By: ann, At: at(float64(i))}))
 		}
 	}
 	return all
@@ -108,7 +108,7 @@ func testMalformedData(t *testing.T, d database) {
 		}
 		want[text] = h
 		a := recipes.Act{Do: recipes.Action(text), Kind: recipes.Kind(text), Name: text, Part: text, Before: text, After: text, Reason: text, By: o}
-		events = append(events, holdEvent(h), recipes.Event{Type: recipes.EventAct, Act: a})
+		events = append(events, holdEvent(h), actEvent(a))
 	}
 	recordEvents(t, r, events...)
 	require.Len(t, holds(t, r, record.Query{}), len(texts))
@@ -132,8 +132,8 @@ func testMalformedData(t *testing.T, d database) {
 	}
 }
 
-// testLimits checks that Trim enforces both Keep and Size.
-func testLimits(t *testing.T, d database) {
+// testTrimEnforcesKeepAndSize checks that Trim enforces both Keep and Size.
+func testTrimEnforcesKeepAndSize(t *testing.T, d database) {
 	db := d.open(t)
 	const size = 1 << 20
 	r := d.record(t, db, &record.Options{Size: size, Keep: 24 * time.Hour})
@@ -143,8 +143,8 @@ func testLimits(t *testing.T, d database) {
 	old.Name, old.Ended = "old", exactly(-86400)
 	ahead.Name, ahead.Since, ahead.Ended = "ahead", noon.AddDate(50, 0, 0), exactly(-86400)
 	long.Name, long.Ended = "long", exactly(-10)
-	before := recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: at(-86400)}}
-	after := recipes.Event{Type: recipes.EventAct, Act: recipes.Act{Do: recipes.ActBreak, At: at(-86400 / 3)}}
+	before := actEvent(recipes.Act{Do: recipes.ActBreak, At: at(-86400)})
+	after := actEvent(recipes.Act{Do: recipes.ActBreak, At: at(-86400 / 3)})
 	recordEvents(t, r, holdEvent(open), holdEvent(old), holdEvent(ahead), holdEvent(long), before, after)
 	require.NoError(t, r.Trim(t.Context(), now))
 	var names []string
@@ -171,9 +171,7 @@ func testLimits(t *testing.T, d database) {
 	require.Equal(t, left[0], latest[0])
 	require.True(t, left[0].Since.After(at(23)), "the newest holds remain")
 	if d.dialect == record.SQLite {
-		var bytes int64
-		require.NoError(t, db.QueryRow("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size").Scan(&bytes))
-		require.LessOrEqual(t, bytes, int64(size)*6/5, "the limit, and partly empty pages")
+		require.LessOrEqual(t, d.diskSize(t, db), int64(size)*6/5, "the limit, and partly empty pages")
 	}
 }
 
@@ -186,19 +184,19 @@ func testSurvivesWriteErrors(t *testing.T, d database) {
 	f, done := newFeed(), make(chan error, 1)
 	go func() { done <- r.Follow(ctx, "prod", f) }()
 	f.events <- begun
-	exec(t, db, "ALTER TABLE lockctl_owners RENAME TO away")
+	exec(t, db, "ALTER TABLE lockctl_owners RENAME TO renamed")
 	f.events <- holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a"})
 	require.Error(t, <-trouble)
 	f.events <- holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "b"})
-	exec(t, db, "ALTER TABLE away RENAME TO lockctl_owners")
+	exec(t, db, "ALTER TABLE renamed RENAME TO lockctl_owners")
 	require.NoError(t, <-trouble)
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)
 	require.Len(t, holds(t, r, record.Query{}), 2)
 }
 
-// testAliases checks that different names for one service share a history.
-func testAliases(t *testing.T, d database) {
+// testAliasesShareHistory checks that different names for one service share a history.
+func testAliasesShareHistory(t *testing.T, d database) {
 	r := d.record(t, d.open(t), nil)
 	hold := func(name string) recipes.Event {
 		return holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: name, Since: time.Now().Add(time.Minute).UTC().Truncate(time.Microsecond)})
@@ -267,18 +265,18 @@ func testNewerFormatIsRejected(t *testing.T, d database) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
-// testFailover simulates a failover to a server that lacks the latest rows.
-func testFailover(t *testing.T, d database) {
+// testWriteRecoversAfterFailover simulates a failover to a server that lacks the latest rows.
+func testWriteRecoversAfterFailover(t *testing.T, d database) {
 	db := d.open(t)
 	r := d.record(t, db, nil)
-	note := func() error {
+	write := func() error {
 		return r.Note(t.Context(), "prod", recipes.Act{At: at(1)}, recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a", Owner: ann, Since: at(0)})
 	}
-	require.NoError(t, note())
+	require.NoError(t, write())
 	exec(t, db,
-		"DELETE FROM lockctl_holds", "DELETE FROM lockctl_objects", "DELETE FROM lockctl_owners", "ALTER TABLE lockctl_holds RENAME TO away")
-	require.Error(t, note())
-	exec(t, db, "ALTER TABLE away RENAME TO lockctl_holds")
-	require.NoError(t, note())
+		"DELETE FROM lockctl_holds", "DELETE FROM lockctl_objects", "DELETE FROM lockctl_owners", "ALTER TABLE lockctl_holds RENAME TO renamed")
+	require.Error(t, write())
+	exec(t, db, "ALTER TABLE renamed RENAME TO lockctl_holds")
+	require.NoError(t, write())
 	require.Len(t, holds(t, r, record.Query{}), 1)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -34,17 +35,7 @@ func TestLockWaitsForSlotMigration(t *testing.T) {
 	require.NoError(t, to.Do(ctx, "cluster", "setslot", slot, "importing", ids[from]).Err())
 	require.NoError(t, from.Do(ctx, "cluster", "setslot", slot, "migrating", ids[to]).Err())
 
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
-	type outcome struct {
-		hold *recipes.Hold
-		err  error
-	}
-	done := make(chan outcome, 1)
-	go func() {
-		h, err := m.TryLock(ctx)
-		done <- outcome{h, err}
-	}()
+	attempt := locktest.Async(ctx, mutex(t, c, "job").TryLock)
 	require.Contains(t, <-warnings, "migrating")
 	host, port, _ := strings.Cut(servers[1].Addr(), ":")
 	keys := from.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()
@@ -53,10 +44,9 @@ func TestLockWaitsForSlotMigration(t *testing.T) {
 	for _, server := range []*goredis.Client{to, from} {
 		require.NoError(t, server.Do(ctx, "cluster", "setslot", slot, "node", ids[to]).Err())
 	}
-	got := <-done
-	require.NoError(t, got.err)
-	require.Greater(t, got.hold.Token(), first.Token())
-	require.NoError(t, got.hold.Unlock(ctx))
+	hold := attempt.Granted(t)
+	require.Greater(t, hold.Token(), first.Token())
+	require.NoError(t, hold.Unlock(ctx))
 	require.Empty(t, warnings, "only one warning")
 }
 
@@ -79,9 +69,7 @@ func TestMovedSlotIsTransient(t *testing.T) {
 	}
 	require.NoError(t, first.Del(ctx, first.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()...).Err())
 	assignSlot(second)
-	m, err := c.Mutex("job", nil)
-	require.NoError(t, err)
-	_, err = m.TryLock(ctx)
+	_, err := mutex(t, c, "job").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	assignSlot(first)
 	require.NoError(t, fencedLock(t, c, "job").Unlock(ctx))
@@ -101,9 +89,7 @@ func TestWrongServerKindIsInvalid(t *testing.T) {
 			}
 			found := 0
 			for _, name := range []string{"a", "b", "c", "d", "e", "f"} { // spread across the servers
-				m, err := c.Mutex(name, nil)
-				require.NoError(t, err)
-				h, err := m.Lock(testContext(t))
+				h, err := mutex(t, c, name).Lock(testContext(t))
 				if err == nil {
 					require.NoError(t, h.Unlock(testContext(t)))
 					continue
@@ -133,9 +119,7 @@ func TestAuthWithoutHello(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t, "--rename-command", "HELLO", "")
 	require.NoError(t, server.Client(t).ConfigSet(testContext(t), "requirepass", "secret").Err())
-	link, err := faultlink.New(server.Addr())
-	require.NoError(t, err)
-	t.Cleanup(link.Close)
+	link := linkTo(t, server.Addr())
 	var mu sync.Mutex
 	var sent bytes.Buffer
 	link.Observe(func(_ int, dir faultlink.Direction, data []byte) {

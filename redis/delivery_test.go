@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/delivery"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -56,8 +57,7 @@ func TestDeliveryRedlock(t *testing.T) {
 func loadScripts(t *testing.T, c leasetest.Client) {
 	m, err := c.Mutex("warm-up", nil)
 	require.NoError(t, err)
-	hold, err := m.Lock(testwait.Context(t))
-	require.NoError(t, err)
+	hold := locktest.Lock(t, m.Lock)
 	require.NoError(t, hold.Publish(testwait.Context(t), 1))
 	require.NoError(t, hold.Unlock(testwait.Context(t)))
 	require.NoError(t, c.Close())

@@ -29,10 +29,7 @@ type movingAddress struct {
 func newMovingAddress(t *testing.T) *movingAddress {
 	t.Helper()
 	a := &movingAddress{old: redisserver.StartEphemeral(t), next: redisserver.StartEphemeral(t)}
-	var err error
-	a.Link, err = faultlink.New(a.old.Addr())
-	require.NoError(t, err)
-	t.Cleanup(a.Close)
+	a.Link = linkTo(t, a.old.Addr())
 	return a
 }
 
@@ -46,9 +43,7 @@ func (a *movingAddress) failOver(t *testing.T) {
 // demote makes the old master a replica that never synchronizes, so it keeps its stale data and relays no messages.
 func (a *movingAddress) demote(t *testing.T) {
 	t.Helper()
-	unreachable, err := faultlink.New(a.next.Addr())
-	require.NoError(t, err)
-	t.Cleanup(unreachable.Close)
+	unreachable := linkTo(t, a.next.Addr())
 	unreachable.Stall(faultlink.Both)
 	host, port, err := net.SplitHostPort(unreachable.Addr())
 	require.NoError(t, err)
@@ -99,11 +94,11 @@ func TestFirstRequestAfterFailoverReachesNewMaster(t *testing.T) {
 			return func() error { return tryFenced(t, c, "job") }
 		},
 		"renewal": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
-			h := a.heldOnNext(t, c)
+			h := a.holdOnNewMaster(t, c)
 			return func() error { return h.Publish(testContext(t), "renewed") }
 		},
 		"release": func(t *testing.T, a *movingAddress, c *recipes.LeaseClient) func() error {
-			h := a.heldOnNext(t, c)
+			h := a.holdOnNewMaster(t, c)
 			return func() error { return h.Unlock(testContext(t)) }
 		},
 	}
@@ -192,8 +187,8 @@ func TestListingOnReplicaWarnsAndFollowsAddress(t *testing.T) {
 	}
 }
 
-// heldOnNext returns a hold that exists only on the new master.
-func (a *movingAddress) heldOnNext(t *testing.T, c *recipes.LeaseClient) *recipes.Hold {
+// holdOnNewMaster returns a hold that exists only on the new master.
+func (a *movingAddress) holdOnNewMaster(t *testing.T, c *recipes.LeaseClient) *recipes.Hold {
 	t.Helper()
 	h := fencedLock(t, c, "job")
 	require.NoError(t, a.next.Client(t).Set(testContext(t), "job", h.SessionID(), time.Hour).Err())
@@ -203,9 +198,7 @@ func (a *movingAddress) heldOnNext(t *testing.T, c *recipes.LeaseClient) *recipe
 
 func tryFenced(t *testing.T, c *recipes.LeaseClient, name string) error {
 	t.Helper()
-	m, err := c.Mutex(name, nil)
-	require.NoError(t, err)
-	h, err := m.TryLock(testContext(t))
+	h, err := mutex(t, c, name).TryLock(testContext(t))
 	if err != nil {
 		return err
 	}
@@ -230,11 +223,7 @@ func TestRedlockFollowsFailoverOfMajority(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	for _, name := range []string{"before", "after"} {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
-		h, err := m.TryLock(testContext(t))
-		require.NoError(t, err)
-		require.NoError(t, h.Unlock(testContext(t)))
+		require.NoError(t, tryUnfenced(t, c, name))
 		for _, node := range []*movingAddress{a, b} {
 			if name == "before" {
 				require.NoError(t, node.old.Client(t).Set(testContext(t), "after", "stale", time.Hour).Err())
@@ -251,8 +240,7 @@ func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
 	a := newMovingAddress(t)
 	c := dial(t, "redis://"+a.Addr()+"?poll=1h&ttl=1h", nil)
 	wait := func(name string, server *redisserver.Server) <-chan error {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
+		m := mutex(t, c, name)
 		done := make(chan error, 1)
 		go func() { done <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil }) }()
 		admin, channel := server.Client(t), "lockctl:released:"+name

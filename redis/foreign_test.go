@@ -37,9 +37,7 @@ func TestBreakRefusesApplicationData(t *testing.T) {
 	require.NoError(t, admin.HSet(testContext(t), "hash", "secret", "1").Err())
 	require.NoError(t, admin.Expire(testContext(t), "hash", time.Hour).Err())
 	for name, wantErr := range map[string]string{"cart:17": "a key without an expiry", "hash": "a non-string key"} {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
-		_, err = m.TryLock(testContext(t))
+		_, err := mutex(t, c, name).TryLock(testContext(t))
 		require.ErrorIs(t, err, recipes.ErrHeld)
 		require.ErrorContains(t, err, "another program: "+wantErr)
 		holder := soleHolder(t, c, name)

@@ -12,6 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -61,20 +62,16 @@ func TestInteropWithOtherLibraries(t *testing.T) {
 	c := dial(t, "redis://"+server.Addr()+"?prefix=locks:&poll=20ms", nil)
 	for name, p := range peers(t, server.Client(t)) {
 		t.Run(name, func(t *testing.T) {
-			m, err := c.Mutex(name, nil)
-			require.NoError(t, err)
-			h, err := m.Lock(testContext(t))
-			require.NoError(t, err)
+			m := mutex(t, c, name)
+			h := locktest.Lock(t, m.Lock)
 			require.Error(t, p.lock("locks:"+name))
 			require.NoError(t, h.Context().Err())
 			require.NoError(t, h.Unlock(testContext(t)))
 
 			require.NoError(t, p.lock("locks:"+name))
-			_, err = m.TryLock(testContext(t))
+			_, err := m.TryLock(testContext(t))
 			require.ErrorIs(t, err, recipes.ErrHeld)
-			o, err := c.Inspect(testContext(t), name)
-			require.NoError(t, err)
-			require.Len(t, o.Entries, 1)
+			require.NotEmpty(t, soleHolder(t, c, name).ID)
 			got := make(chan error, 1)
 			go func() {
 				got <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil })

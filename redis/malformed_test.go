@@ -27,25 +27,19 @@ func TestMalformedMetadataIsTolerated(t *testing.T) {
 	server := redisserver.Start(t)
 	admin, c := server.Client(t), dial(t, "redis://"+server.Addr()+"?prefix=locks:", nil)
 	long := strings.Repeat("x", 300_000)
+	ctx := testContext(t)
+	setFields := func(fields ...any) func(string) error {
+		return func(key string) error { return admin.HSet(ctx, key, fields...).Err() }
+	}
 	malformed := map[string]func(metadataKey string) error{
-		"type": func(metadataKey string) error {
-			return admin.Set(testContext(t), metadataKey, "text", time.Hour).Err()
-		},
-		"token": func(metadataKey string) error { return admin.HSet(testContext(t), metadataKey, "token", "1e300").Err() },
-		"negative": func(metadataKey string) error {
-			return admin.HSet(testContext(t), metadataKey, "token", "-1", "since", "-1").Err()
-		},
-		"time": func(metadataKey string) error {
-			return admin.HSet(testContext(t), metadataKey, "since", "9000000000000000000").Err()
-		},
-		"id": func(metadataKey string) error { return admin.HSet(testContext(t), metadataKey, "id", long).Err() },
-		"long": func(metadataKey string) error {
-			return admin.HSet(testContext(t), metadataKey, "token", long, "since", long, "value", long).Err()
-		},
-		"bytes": func(metadataKey string) error {
-			return admin.HSet(testContext(t), metadataKey, "value", "\xff\x00").Err()
-		},
-		"gone": func(metadataKey string) error { return admin.Del(testContext(t), metadataKey).Err() },
+		"type":     func(key string) error { return admin.Set(ctx, key, "text", time.Hour).Err() },
+		"gone":     func(key string) error { return admin.Del(ctx, key).Err() },
+		"token":    setFields("token", "1e300"),
+		"negative": setFields("token", "-1", "since", "-1"),
+		"time":     setFields("since", "9000000000000000000"),
+		"id":       setFields("id", long),
+		"long":     setFields("token", long, "since", long, "value", long),
+		"bytes":    setFields("value", "\xff\x00"),
 	}
 	holds, metadataKeys := map[string]*recipes.Hold{}, map[string]string{}
 	for name, corrupt := range malformed {
@@ -64,9 +58,7 @@ func TestMalformedMetadataIsTolerated(t *testing.T) {
 		_, err := e.Since.MarshalJSON()
 		require.NoError(t, err)
 	}
-	m, err := c.Mutex("type", nil)
-	require.NoError(t, err)
-	_, err = m.TryLock(testContext(t))
+	_, err = mutex(t, c, "type").TryLock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	for name, h := range holds {
 		require.NoError(t, h.Publish(testContext(t), "renewed"), name)
@@ -80,34 +72,32 @@ func TestMalformedCounterKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	admin, c := server.Client(t), dial(t, "redis://"+server.Addr(), nil)
-	take := func() uint64 {
+	lockOnce := func() uint64 {
 		h := fencedLock(t, c, "a")
 		require.NoError(t, h.Unlock(testContext(t)))
 		return h.Token()
 	}
-	last := take()
+	last := lockOnce()
 	counter := soleKey(t, admin, "*")
 	for _, malformed := range []string{"text", "", "1e300", "inf", "nan", "-5", "0x7fffffffffffffff", "9223372036854775807", "99999999999999999999", "1.5", strings.Repeat("9", 300_000)} {
 		require.NoError(t, admin.Set(testContext(t), counter, malformed, 0).Err())
-		now := take()
+		now := lockOnce()
 		require.Greater(t, now, last, malformed)
 		require.Less(t, now, uint64(1)<<52, "the counter restarts from the clock")
 		last = now
 	}
 	require.NoError(t, admin.Del(testContext(t), counter).Err())
 	require.NoError(t, admin.LPush(testContext(t), counter, "a list").Err())
-	require.Greater(t, take(), last)
+	require.Greater(t, lockOnce(), last)
 
 	// Lua's numbers are exact up to 2^53.
 	for _, ahead := range []uint64{1<<53 - 2, 1<<60 - 1, 10_000_000_999_999_998, 1_234_567_890_999_999_998, 1<<63 - 5} {
 		require.NoError(t, admin.Set(testContext(t), counter, ahead, 0).Err())
 		for i := range uint64(3) {
-			require.Equal(t, ahead+1+i, take())
+			require.Equal(t, ahead+1+i, lockOnce())
 		}
 	}
-	m, err := c.Mutex("a", nil)
-	require.NoError(t, err)
-	_, err = m.Lock(testContext(t))
+	_, err := mutex(t, c, "a").Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, counter)
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,23 +22,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
 )
-
-func dial(t testing.TB, url string, o *redis.Options) *recipes.LeaseClient {
-	t.Helper()
-	c, err := redis.Dial(t.Context(), url, o)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
-
-func fencedLock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold {
-	t.Helper()
-	m, err := c.Mutex(name, nil)
-	require.NoError(t, err)
-	h, err := m.Lock(testContext(t))
-	require.NoError(t, err)
-	return h
-}
 
 // TestConformanceCluster runs the suite on three masters. The short run has only the tests that depend on which server
 // stores a lock and publishes its releases.
@@ -108,8 +93,8 @@ func testFailover(t *testing.T, f *redisserver.Failover, url, password string) {
 	})
 	require.NoError(t, f.Master.Process().Signal(syscall.SIGKILL))
 	require.NoError(t, first.Publish(testContext(t), "kept"), "Publish retries until the new master confirms")
-	m, err := other.Mutex("failover", nil)
-	require.NoError(t, err)
+	m := mutex(t, other, "failover")
+	var err error
 	eventually(t, "the other client to find the new master", func() bool {
 		_, err = m.TryLock(testContext(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
@@ -182,11 +167,9 @@ func TestTokensIncreaseAfterClockIsSetBack(t *testing.T) {
 	first := fencedLock(t, c, "ahead")
 	require.NoError(t, first.Unlock(testContext(t)))
 	admin := server.Client(t)
-	counters, err := admin.Keys(testContext(t), "{*}lockctl:token").Result()
-	require.NoError(t, err)
-	require.Len(t, counters, 1)
+	counter := soleKey(t, admin, "{*}lockctl:token")
 	ahead := first.Token() + uint64(time.Hour.Microseconds())
-	require.NoError(t, admin.Set(testContext(t), counters[0], ahead, 0).Err())
+	require.NoError(t, admin.Set(testContext(t), counter, ahead, 0).Err())
 	for i := range uint64(3) {
 		h := fencedLock(t, c, "ahead")
 		require.Equal(t, ahead+1+i, h.Token())
@@ -209,9 +192,7 @@ func TestUnlockLeavesOnlyTheCounter(t *testing.T) {
 		require.Equal(t, strings.HasSuffix(key, "lockctl:token"), left < 0, "%s expires after %v", key, left)
 	}
 	require.NoError(t, h.Unlock(testContext(t)))
-	keys, err = admin.Keys(testContext(t), "*").Result()
-	require.NoError(t, err)
-	require.Len(t, keys, 1)
+	soleKey(t, admin, "*")
 }
 
 func TestListingSkipsOtherKeys(t *testing.T) {
@@ -234,8 +215,8 @@ func TestListingSkipsOtherKeys(t *testing.T) {
 	h := fencedLock(t, prefixed, "a")
 	require.ElementsMatch(t, []string{"locks:a"}, names(all))
 	require.ElementsMatch(t, []string{"a", "other"}, names(prefixed))
-	m, err := prefixed.Mutex("hash", nil) // such as another library's lock
-	require.NoError(t, err)
+	m := mutex(t, prefixed, "hash") // such as another library's lock
+	var err error
 	eventually(t, "TryLock to get a reply", func() bool {
 		_, err = m.TryLock(testContext(t))
 		return !errors.Is(err, recipes.ErrUnavailable)
@@ -254,7 +235,7 @@ func TestPasswordWithoutUserMatchesRequirepass(t *testing.T) {
 	require.NoError(t, h.Unlock(testContext(t)))
 }
 
-func TestInvalidInputIsRejected(t *testing.T) {
+func TestDialRejectsInvalidURL(t *testing.T) {
 	t.Parallel()
 	for _, url := range []string{
 		"", "redis://", "etcd://a", "redis://a:b", "redis://a/x", "redis://a?ttl=0s", "redis://a?poll=x", "redis://a?unknown=1",
@@ -265,17 +246,67 @@ func TestInvalidInputIsRejected(t *testing.T) {
 		_, err := redis.Dial(t.Context(), url, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, url)
 	}
-	_, err := redis.Dial(t.Context(), "redis://127.0.0.1:1", nil)
+}
+
+func TestInvalidInputIsRejected(t *testing.T) {
+	t.Parallel()
+	_, err := redis.Dial(t.Context(), "redis://"+unusedAddr(t), nil)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
-	ring := goredis.NewRing(&goredis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1"}})
+	ring := goredis.NewRing(&goredis.RingOptions{Addrs: map[string]string{"a": unusedAddr(t)}})
 	t.Cleanup(func() { require.NoError(t, ring.Close()) })
 	for _, c := range []goredis.UniversalClient{nil, (*goredis.Client)(nil), (*goredis.ClusterClient)(nil), ring} {
 		_, err := redis.Open(c, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
-	server := redisserver.Start(t)
-	m, err := dial(t, "redis://"+server.Addr(), nil).Mutex("{1}lockctl:token", nil)
-	require.NoError(t, err)
-	_, err = m.Lock(testContext(t))
+	c := dial(t, "redis://"+redisserver.Start(t).Addr(), nil)
+	_, err = mutex(t, c, "{1}lockctl:token").Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+}
+
+func TestUncontendedLockCommandCounts(t *testing.T) {
+	t.Parallel()
+	server := redisserver.Start(t)
+	admin, c := server.Client(t), dial(t, "redis://"+server.Addr(), nil)
+	require.NoError(t, fencedLock(t, c, "a").Unlock(testContext(t))) // load the scripts
+	calls := func(do func()) map[string]int {
+		require.NoError(t, admin.ConfigResetStat(testContext(t)).Err())
+		do()
+		stats, err := admin.Info(testContext(t), "commandstats").Result()
+		require.NoError(t, err)
+		found := map[string]int{}
+		for _, m := range regexp.MustCompile(`cmdstat_(\w+):calls=(\d+)`).FindAllStringSubmatch(stats, -1) {
+			found[m[1]], err = strconv.Atoi(m[2])
+			require.NoError(t, err)
+		}
+		delete(found, "config")
+		return found
+	}
+	h := fencedLock(t, c, "b")
+	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "del": 1, "publish": 1}, calls(func() {
+		require.NoError(t, h.Unlock(testContext(t)))
+	}))
+	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, calls(func() {
+		h = fencedLock(t, c, "b")
+	}))
+	require.NoError(t, h.Unlock(testContext(t)))
+}
+
+func TestEvictionPolicyWarning(t *testing.T) {
+	t.Parallel()
+	warningsFor := func(policy string) (warnings []string) {
+		server := redisserver.Start(t, "--maxmemory-policy", policy)
+		client, err := redis.Dial(testContext(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
+		require.NoError(t, err)
+		for _, name := range []string{"a", "b"} {
+			require.NoError(t, fencedLock(t, client, name).Unlock(testContext(t)))
+		}
+		require.NoError(t, client.Close())
+		return warnings
+	}
+	for _, policy := range []string{"allkeys-lru", "volatile-ttl"} {
+		warnings := warningsFor(policy)
+		require.Len(t, warnings, 1, "only one warning")
+		require.Contains(t, warnings[0], policy)
+	}
+	require.Empty(t, warningsFor("noeviction"))
 }

@@ -45,8 +45,7 @@ func oneConnKeepsLocks(t *testing.T, ttl time.Duration) bool {
 	}
 	done := make(chan error, waiters)
 	for range waiters {
-		m, err := c.Mutex(holds[0].Name(), nil) // separate mutexes, so that each contacts the server
-		require.NoError(t, err)
+		m := mutex(t, c, holds[0].Name()) // separate mutexes, so that each contacts the server
 		go func() {
 			done <- m.Do(testContext(t), func(ctx context.Context, _ *recipes.Hold) error { return ctx.Err() })
 		}()
@@ -83,8 +82,7 @@ func TestExhaustedPoolExpiresHolds(t *testing.T) {
 	conn := own.Conn()
 	defer func() { _ = conn.Close() }() // may already be closed
 	require.NoError(t, conn.Ping(testContext(t)).Err())
-	m, err := c.Mutex("other", nil)
-	require.NoError(t, err)
+	m := mutex(t, c, "other")
 	for _, call := range []func(context.Context) (*recipes.Hold, error){m.Lock, m.TryLock} {
 		ctx, cancel := context.WithTimeout(t.Context(), shortTTL/20)
 		_, err := call(ctx)

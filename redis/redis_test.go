@@ -8,7 +8,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -32,11 +34,11 @@ func TestMain(m *testing.M) {
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	t.Run("dialled", func(t *testing.T) {
+	t.Run("dialed", func(t *testing.T) {
 		t.Parallel()
 		leasetest.Run(t, func(t testing.TB) leasetest.Server {
-			return &singleServer{server: redisserver.Start(t), prefix: "dialled:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
-				return redis.Dial(t.Context(), "redis://"+addr+"?prefix=dialled:", o)
+			return &singleServer{server: redisserver.Start(t), prefix: "dialed:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
+				return redis.Dial(t.Context(), "redis://"+addr+"?prefix=dialed:", o)
 			}}
 		})
 	})
@@ -94,10 +96,7 @@ func newLink(t testing.TB, servers ...*redisserver.Server) *link {
 	t.Helper()
 	l := &link{}
 	for _, s := range servers {
-		fl, err := faultlink.New(s.Addr())
-		require.NoError(t, err)
-		t.Cleanup(fl.Close)
-		l.links = append(l.links, fl)
+		l.links = append(l.links, linkTo(t, s.Addr()))
 	}
 	return l
 }
@@ -123,3 +122,41 @@ var (
 	testContext = testwait.Context
 	eventually  = testwait.Eventually
 )
+
+// dial returns a client that is closed when the test ends.
+func dial(t testing.TB, url string, o *redis.Options) *recipes.LeaseClient {
+	t.Helper()
+	c, err := redis.Dial(t.Context(), url, o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+func mutex(t testing.TB, c *recipes.LeaseClient, name string) *recipes.LeaseMutex {
+	t.Helper()
+	m, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	return m
+}
+
+func fencedLock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold {
+	t.Helper()
+	return locktest.Lock(t, mutex(t, c, name).Lock)
+}
+
+// linkTo returns a link to addr that is closed when the test ends.
+func linkTo(t testing.TB, addr string) *faultlink.Link {
+	t.Helper()
+	l, err := faultlink.New(addr)
+	require.NoError(t, err)
+	t.Cleanup(l.Close)
+	return l
+}
+
+// unusedAddr returns an address on which nothing listens.
+func unusedAddr(t testing.TB) string {
+	t.Helper()
+	addr, err := freeport.Addr()
+	require.NoError(t, err)
+	return addr
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -129,9 +130,7 @@ func unfencedLock(t testing.TB, c *recipes.UnfencedClient, name string) *recipes
 	t.Helper()
 	m, err := c.Mutex(name, nil)
 	require.NoError(t, err)
-	h, err := m.Lock(testContext(t))
-	require.NoError(t, err)
-	return h
+	return locktest.Lock(t, m.Lock)
 }
 
 func tryUnfenced(t testing.TB, c *recipes.UnfencedClient, name string) error {
@@ -211,12 +210,7 @@ func TestRedlockNodeDataLoss(t *testing.T) {
 	c, other := n.dial(t, nil, shortTTL), n.dial(t, nil, longTTL)
 	h := unfencedLock(t, c, "empty")
 	eventually(t, "all nodes to have the key", func() bool {
-		for _, holder := range n.holders(t, "empty") {
-			if holder != h.SessionID() {
-				return false
-			}
-		}
-		return true
+		return slices.Equal(n.holders(t, "empty"), slices.Repeat([]string{h.SessionID()}, len(n.servers)))
 	})
 	n.servers[0].Restart(t)
 	require.ErrorIs(t, tryUnfenced(t, other, "empty"), recipes.ErrHeld)
@@ -243,9 +237,7 @@ func TestRedlockRollsBackMinority(t *testing.T) {
 	eventually(t, "the minority's keys to be removed", func() bool {
 		return strings.Join(n.holders(t, "partial"), ",") == "another,another,another,,"
 	})
-	o, err := c.Inspect(testContext(t), "partial")
-	require.NoError(t, err)
-	require.Equal(t, "another", o.Entries[0].ID)
+	require.Equal(t, "another", soleHolder(t, c, "partial").ID)
 	for _, s := range n.servers[:3] {
 		require.NoError(t, s.Client(t).Del(testContext(t), "partial").Err())
 	}
@@ -308,7 +300,7 @@ func TestRedlockInvalidInputIsRejected(t *testing.T) {
 	t.Parallel()
 	valid := []*goredis.Client{}
 	for range 3 {
-		c := goredis.NewClient(&goredis.Options{Addr: "127.0.0.1:1"})
+		c := goredis.NewClient(&goredis.Options{Addr: unusedAddr(t)})
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
 		valid = append(valid, c)
 	}
@@ -327,10 +319,14 @@ func TestRedlockInvalidInputIsRejected(t *testing.T) {
 		_, err := redis.OpenRedlock(valid, &o)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%+v", o)
 	}
+	_, err := redis.DialRedlock(t.Context(), "redlock://"+unusedAddr(t)+","+unusedAddr(t)+","+unusedAddr(t), nil)
+	require.ErrorIs(t, err, recipes.ErrUnavailable)
+}
+
+func TestDialRedlockRejectsInvalidURL(t *testing.T) {
+	t.Parallel()
 	for _, url := range []string{"redis://a,b,c", "redlock://a,b", "redlock://a,b,a", "redlock://a,b,c?master=m", "redlock://a,b,c/x", "redlock://a,b,c?poll=0s"} {
 		_, err := redis.DialRedlock(t.Context(), url, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, url)
 	}
-	_, err := redis.DialRedlock(t.Context(), "redlock://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3", nil)
-	require.ErrorIs(t, err, recipes.ErrUnavailable)
 }

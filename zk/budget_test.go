@@ -192,9 +192,8 @@ func testBudgetStaysExact(t *testing.T, s *zkserver.Server) {
 			requireRoom(t, c, 2)
 		}
 
-		_, err := admin.Create(queueDir(root, "ban"), nil, 0, gozk.WorldACL(gozk.PermRead)) // a create is refused
-		require.NoError(t, err)
-		_, err = lockNamed(t, c, "ban")
+		create(t, admin, queueDir(root, "ban"), nil, gozk.FlagPersistent, gozk.WorldACL(gozk.PermRead)) // so that creating an entry is denied
+		_, err := lockNamed(t, c, "ban")
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		requireRoom(t, c, 2)
 	})
@@ -252,7 +251,7 @@ func testTreeLimitsRequestSize(t *testing.T, s *zkserver.Server) {
 func TestSessionBytesOption(t *testing.T) {
 	t.Parallel()
 	for _, value := range []string{"0", "-1", "1MB", "99999999999999999999"} {
-		_, err := Dial(context.Background(), "zk://127.0.0.1:1?max-session-bytes="+value, nil)
+		_, err := Dial(context.Background(), "zk://"+unusedAddr(t)+"?max-session-bytes="+value, nil)
 		requireInvalid(t, err, "backend URL")
 	}
 	_, err := Open(context.Background(), new(gozk.Conn), &Options{MaxSessionBytes: -1})
@@ -264,7 +263,7 @@ func TestSessionBytesOption(t *testing.T) {
 	cancel()
 	for value, want := range map[int]int{DefaultMaxSessionBytes: 0, DefaultMaxSessionBytes + 1: 1} {
 		warnings := 0
-		_, err = Dial(canceled, fmt.Sprint("zk://127.0.0.1:1?max-session-bytes=", value), &Options{Warn: func(string) { warnings++ }})
+		_, err = Dial(canceled, fmt.Sprint("zk://", unusedAddr(t), "?max-session-bytes=", value), &Options{Warn: func(string) { warnings++ }})
 		require.Error(t, err)
 		require.Equal(t, want, warnings, "warnings for %d", value)
 	}

@@ -1,14 +1,19 @@
 package zk
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/election/electiontest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/stress"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/job/jobtest"
 	"github.com/lockctl/lockctl/ratelimit/ratelimittest"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
@@ -69,4 +74,37 @@ func TestJob(t *testing.T) {
 func TestRateLimit(t *testing.T) {
 	t.Parallel()
 	ratelimittest.Run(t, startSingleServer)
+}
+
+func TestStressLocks(t *testing.T) {
+	soak.Heavy(t)
+	stress.Locks(t, startStressStore(t))
+}
+
+func TestStressQueue(t *testing.T) {
+	soak.Heavy(t)
+	stress.Queue(t, startStressStore(t))
+}
+
+// startStressStore starts one server, or an ensemble in a soak run.
+func startStressStore(t *testing.T) stress.Store {
+	root := rootFor(t)
+	return stress.Store{
+		Addrs: zkserver.Start(t, soak.Or(1, 3)).Addrs(),
+		Open: func(t *testing.T, _ int, addr string) *recipes.Client {
+			return dial(t, "zk://"+addr+root, &Options{TTL: 40 * time.Second, Client: recipes.ClientOptions{BreakGrace: waitTimeout}})
+		},
+	}
+}
+
+func BenchmarkMutex(b *testing.B) { recipetest.Benchmark(b, startBenchServer(b)) }
+
+func BenchmarkRecipes(b *testing.B) { recipetest.BenchmarkRecipes(b, startBenchServer(b)) }
+
+func BenchmarkElection(b *testing.B) { electiontest.Benchmark(b, startBenchServer(b)) }
+
+// startBenchServer starts a server, and returns a function that dials it.
+func startBenchServer(b *testing.B) func() (*recipes.Client, error) {
+	url := "zk://" + zkserver.Start(b, 1).Addrs()[0]
+	return func() (*recipes.Client, error) { return Dial(context.Background(), url, nil) }
 }

@@ -48,8 +48,7 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 		{limits, "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=3"}, // the root, the space and the queue
 		{"/zookeeper/quota" + root + "/zookeeper_stats", "count=0,bytes=0"},
 	} {
-		_, err := admin.Create(n.path, []byte(n.data), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
-		require.NoError(t, err)
+		create(t, admin, n.path, []byte(n.data), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 	}
 	server, dials := sess.zk.conn.lib.Server(), sess.zk.conn.transport.Dials()
 	queues := []driver.Queue{existing, {Space: driver.SpaceLock, Name: "new"}}

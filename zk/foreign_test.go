@@ -13,6 +13,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// create creates a node and returns its path.
+func create(t testing.TB, conn *gozk.Conn, path string, data []byte, flags int32, acl []gozk.ACL) string {
+	t.Helper()
+	created, err := conn.Create(path, data, flags, acl)
+	require.NoError(t, err)
+	return created
+}
+
 // createAll creates persistent, world-writable nodes and their ancestors.
 func createAll(t testing.TB, conn *gozk.Conn, data []byte, paths ...string) {
 	t.Helper()
@@ -52,8 +60,7 @@ func testForeignNodesAreIgnored(t *testing.T, s *zkserver.Server) {
 		root+"/lock/job/a-lock-12345678901", root+"/lock/job/ü-lock-", root+"/register/n/a-lock-0000000000")
 	createAll(t, admin, []byte("\xff{malformed"), root+"/lock/%zz/a-lock-0000000000", root+"/lock/%41/a", root+"/lock/a b/ü",
 		root+"/a b/c/d-lock-0000000000", root+"/strange", root+"/session/1", root+"/register/strange/x-value-0000000001")
-	_, err := admin.Create(root+"/closed", nil, gozk.FlagPersistent, gozk.DigestACL(gozk.PermAll, "other", "secret"))
-	require.NoError(t, err)
+	create(t, admin, root+"/closed", nil, gozk.FlagPersistent, gozk.DigestACL(gozk.PermAll, "other", "secret"))
 
 	a, b := dial(t, urlFor(s, root), nil), dial(t, urlFor(s, root), nil)
 	hold := lock(t, a, "job")
@@ -66,9 +73,7 @@ func testForeignNodesAreIgnored(t *testing.T, s *zkserver.Server) {
 	require.Len(t, objects[0].Entries, 2)
 	require.NoError(t, hold.Unlock(testCtx(t)))
 	require.NoError(t, waiter.Granted(t).Unlock(testCtx(t)))
-	hold, err = m.TryLock(testCtx(t))
-	require.NoError(t, err)
-	require.NoError(t, hold.Unlock(testCtx(t)))
+	locktest.Unlock(t, locktest.Lock(t, m.TryLock))
 
 	r, err := recipes.NewRegister[int](a, "n")
 	require.NoError(t, err)
@@ -87,8 +92,7 @@ func testUnreadableEntryHoldsLock(t *testing.T, s *zkserver.Server) {
 	createAll(t, admin, nil, root+"/lock/job")
 	const name = "closed-lock-0000000000"
 	path := root + "/lock/job/" + name
-	_, err := admin.Create(path, []byte("secret"), gozk.FlagEphemeral, gozk.DigestACL(gozk.PermAll, "other", "secret"))
-	require.NoError(t, err)
+	create(t, admin, path, []byte("secret"), gozk.FlagEphemeral, gozk.DigestACL(gozk.PermAll, "other", "secret"))
 	strict := startStrictACLProxy(t, s.Addrs()[0], path)
 	for _, server := range []string{s.Addrs()[0], strict} {
 		c := dial(t, "zk://"+server+root, nil)
@@ -103,8 +107,7 @@ func testUnreadableEntryHoldsLock(t *testing.T, s *zkserver.Server) {
 	}
 
 	exclusive := mutexOf(t, dial(t, "zk://"+strict+root, nil), "job")
-	shared, err := dial(t, "zk://"+strict+root, nil).RWMutex("job", nil)
-	require.NoError(t, err)
+	shared := rwMutexOf(t, dial(t, "zk://"+strict+root, nil))
 	first := locktest.Async(testCtx(t), exclusive.Lock)
 	awaitWatchedEntries(t, dial(t, "zk://"+strict+root, nil), 2)
 	second := locktest.Async(testCtx(t), shared.RLock)

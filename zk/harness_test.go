@@ -169,8 +169,7 @@ func queueDir(root, name string) string {
 func (h *harness) Foreign(t testing.TB, root, name string) {
 	t.Helper()
 	path := fmt.Sprintf("%s/not-an-entry-%d", queueDir(root, name), h.next.Add(1))
-	_, err := h.admin.Create(path, []byte("something else"), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
-	require.NoError(t, err)
+	create(t, h.admin, path, []byte("something else"), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 }
 
 func (h *harness) Reap(t testing.TB, root, name string) {

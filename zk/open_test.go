@@ -33,8 +33,7 @@ func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 	conn := connectTo(t, s)
 	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
 	require.NoError(t, err)
-	mine, err := conn.Create(root+"-mine", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
-	require.NoError(t, err)
+	mine := create(t, conn, root+"-mine", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
 
 	held := lock(t, c, "held")
 	require.Equal(t, formatSessionID(conn.SessionID()), held.SessionID())
@@ -157,13 +156,10 @@ func testOpenCloseRemovesPendingEntry(t *testing.T, s *zkserver.Server) {
 	m := mutexOf(t, c, "client")
 	link.Stall(faultlink.Replies)
 	locked, closed := make(chan error, 1), make(chan error, 1)
-	go func() {
-		_, err := m.Lock(testCtx(t))
-		locked <- err
-	}()
+	attempt := locktest.Async(testCtx(t), m.Lock)
 	awaitChildren(t, admin, dir, 1)
 	go func() { closed <- c.Close() }()
-	require.ErrorIs(t, <-locked, recipes.ErrClosed)
+	require.ErrorIs(t, attempt.Wait(t).Err, recipes.ErrClosed)
 	link.Resume()
 	require.NoError(t, <-closed)
 	awaitChildren(t, admin, dir, 0)

@@ -72,17 +72,17 @@ func awaitQueued(t *testing.T, c *recipes.Client, n int) {
 // possible, by separating the two readers, leaves before the second listing.
 func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	near := dial(t, urlFor(s, root), nil)
-	holder := rwMutexOf(t, near)
+	direct := dial(t, urlFor(s, root), nil)
+	holder := rwMutexOf(t, direct)
 	hold := locktest.Lock(t, holder.RLock)
 	writing, cancelWriter := context.WithCancel(testCtx(t))
 	defer cancelWriter()
 	locktest.Async(writing, rwMutexOf(t, dial(t, urlFor(s, root), nil)).Lock)
-	awaitQueued(t, near, 2)
+	awaitQueued(t, direct, 2)
 	reading, cancelReader := context.WithCancel(testCtx(t))
 	defer cancelReader()
 	locktest.Async(reading, rwMutexOf(t, dial(t, urlFor(s, root), nil)).RLock)
-	awaitQueued(t, near, 3)
+	awaitQueued(t, direct, 3)
 
 	listings, stops := 0, 0
 	stopped, resume := make(chan struct{}, 3), make(chan struct{})
@@ -97,28 +97,28 @@ func testReaderSeesUpgrade(t *testing.T, s *zkserver.Server) {
 			<-resume
 		}
 	})
-	far := locktest.Async(testCtx(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
+	proxied := locktest.Async(testCtx(t), rwMutexOf(t, dial(t, "zk://"+proxy+root, nil)).RLock)
 	defer close(resume)
 
 	testwait.Await(t, stopped, "the reader to read the entries")
 	cancelReader()
-	awaitQueued(t, near, 3)
+	awaitQueued(t, direct, 3)
 	resume <- struct{}{}
 
 	testwait.Await(t, stopped, "the reader to list again")
 	require.NoError(t, holder.Upgrade(testCtx(t), hold))
 	cancelWriter()
-	awaitQueued(t, near, 2)
+	awaitQueued(t, direct, 2)
 	resume <- struct{}{}
 
 	select {
 	case <-stopped: // the reader is setting a watch
 		resume <- struct{}{}
-	case <-far.Done():
-		t.Fatalf("RLock returned while a writer holds the lock: %v", far.Err)
+	case <-proxied.Done():
+		t.Fatalf("RLock returned while a writer holds the lock: %v", proxied.Err)
 	}
 	require.NoError(t, holder.Downgrade(testCtx(t), hold))
-	locktest.Unlock(t, far.Granted(t))
+	locktest.Unlock(t, proxied.Granted(t))
 }
 
 // testListBusyQueue lists a queue in which every entry but the first disappears just before it is read, and the first
@@ -284,4 +284,45 @@ func testRevisionIsCzxid(t *testing.T, s *zkserver.Server) {
 		})
 	}
 	require.NoError(t, all.Wait())
+}
+
+// testFastHandoffChecksOwnNode advances a waiter on a contended lock, where it skips the listing. The waiter must reach
+// the front only if its node still exists, even if a reconnect has ended the watch on that node.
+func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
+	root, q := rootFor(t), lockQueue("job")
+	holder, waiter := newSession(t, s, root, 20*time.Second), newSession(t, s, root, 20*time.Second)
+	dir, err := waiter.store.dir(q)
+	require.NoError(t, err)
+	waiter.zk.handoffs.acquired = map[string]time.Time{}
+	for _, c := range []struct{ removed, reconnected bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		ctx := testCtx(t)
+		waiter.zk.handoffs.acquired[dir] = time.Now().Add(time.Hour)
+		held := enter(t, holder, q, nil)
+		own, ahead, err := waiter.Enter(ctx, q, nil)
+		require.NoError(t, err)
+		require.NotNil(t, own.Handle.(*ownNode).watch)
+		if c.reconnected {
+			waiter.switchServer()
+			testwait.Eventually(t, "a new connection", func() bool { return waiter.zk.conn.pipeline() != nil })
+		}
+		held, err = holder.Update(ctx, held, []byte("leads"))
+		require.NoError(t, err)
+		ahead, err = waiter.Advance(ctx, own, *ahead)
+		require.NoError(t, err)
+		require.NotNil(t, ahead, "an updated holder is still the predecessor: %+v", c)
+
+		if c.removed {
+			require.NoError(t, holder.Leave(ctx, own))
+		}
+		require.NoError(t, holder.Leave(ctx, held))
+		for ahead != nil && err == nil {
+			ahead, err = waiter.Advance(ctx, own, *ahead)
+		}
+		if c.removed {
+			require.ErrorIs(t, err, driver.ErrGone, "%+v", c)
+			continue
+		}
+		require.NoError(t, err, "%+v", c)
+		require.NoError(t, waiter.Leave(ctx, own))
+	}
 }

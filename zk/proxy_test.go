@@ -116,23 +116,23 @@ func startRewriteProxy(t *testing.T, server string, change func(request []byte))
 	})
 	forward := func(client net.Conn) {
 		defer client.Close()
-		behind, err := net.Dial("tcp", server)
+		upstream, err := net.Dial("tcp", server)
 		if err != nil {
 			t.Error(err)
 			return
 		}
 		conns.Go(func() {
 			defer client.Close()
-			_, _ = io.Copy(client, behind) // ends with the connection
+			_, _ = io.Copy(client, upstream) // ends with the connection
 		})
-		defer behind.Close()
+		defer upstream.Close()
 		for {
 			request, err := readPacketBody(client)
 			if err != nil {
 				return
 			}
 			change(request)
-			if _, err := behind.Write(packet(request)); err != nil {
+			if _, err := upstream.Write(packet(request)); err != nil {
 				return
 			}
 		}

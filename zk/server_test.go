@@ -98,6 +98,9 @@ func urlFor(s *zkserver.Server, root string) string {
 	return "zk://" + strings.Join(s.Addrs(), ",") + root
 }
 
+// unusedAddr returns an address on which nothing listens.
+func unusedAddr(t testing.TB) string { return fmt.Sprint("127.0.0.1:", zkserver.FreePort(t)) }
+
 // withLongTimeouts returns a copy of opts with timeouts that tolerate a busy machine.
 func withLongTimeouts(opts *Options) *Options {
 	var o Options
@@ -129,9 +132,7 @@ func mutexOf(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {
 
 func lock(t testing.TB, c *recipes.Client, name string) *recipes.Hold {
 	t.Helper()
-	h, err := mutexOf(t, c, name).Lock(testCtx(t))
-	require.NoError(t, err)
-	return h
+	return locktest.Lock(t, mutexOf(t, c, name).Lock)
 }
 
 func lockQueue(name string) driver.Queue { return driver.Queue{Space: driver.SpaceLock, Name: name} }
@@ -192,8 +193,7 @@ func testEqualSequencesOrderedByCzxid(t *testing.T, s *zkserver.Server) {
 	admin := connectTo(t, s)
 	var queue []string
 	for _, prefix := range []string{"_c_9", "_c_1", "_c_5"} { // creation order differs from name order
-		path, err := admin.Create(dir+"/"+prefix+"-lock-2147483647", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
-		require.NoError(t, err)
+		path := create(t, admin, dir+"/"+prefix+"-lock-2147483647", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
 		queue = append(queue, strings.TrimPrefix(path, dir+"/"))
 	}
 	entries, err := sess.store.List(testCtx(t), driver.Scope{Space: q.Space, Name: q.Name})
@@ -252,7 +252,7 @@ func watchedPaths(t *testing.T, s *zkserver.Server, session string) (paths []str
 }
 
 func testDialReportsUnusableServer(t *testing.T, s *zkserver.Server) {
-	closedAddr := fmt.Sprintf("127.0.0.1:%d", zkserver.FreePort(t))
+	closedAddr := unusedAddr(t)
 	start := time.Now()
 	_, err := Dial(testCtx(t), "zk://"+closedAddr, withLongTimeouts(nil))
 	require.ErrorIs(t, err, recipes.ErrUnavailable)

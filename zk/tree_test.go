@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -205,15 +206,14 @@ func TestTreeResumesAfterExpiry(t *testing.T) {
 func testTreeSyncsOverSlowLink(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	link := linkTo(t, s.Addrs()[0])
-	far := newSessionAt(t, []string{link.Addr()}, root, waitTimeout)
+	slow := newSessionAt(t, []string{link.Addr()}, root, waitTimeout)
 	ctx, cancel := context.WithCancel(testCtx(t))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	sess := newSession(t, s, root, waitTimeout)
 	q := lockQueue("job")
-	own, _, err := sess.Enter(ctx, q, nil)
-	require.NoError(t, err)
+	own := enter(t, sess, q, nil)
 	wg.Go(func() { // the queue is never empty
 		for ctx.Err() == nil {
 			next, _, err := sess.Enter(ctx, q, nil)
@@ -227,17 +227,13 @@ func testTreeSyncsOverSlowLink(t *testing.T, s *zkserver.Server) {
 	link.Delay(50*time.Millisecond, 0)
 	synced := make(chan struct{})
 	wg.Go(func() {
-		_ = far.store.Watch(ctx, allQueues, func(ev driver.Event) {
+		_ = slow.store.Watch(ctx, allQueues, func(ev driver.Event) {
 			if ev.Type == driver.Synced {
 				close(synced)
 			}
 		})
 	})
-	select {
-	case <-synced:
-	case <-ctx.Done():
-		t.Fatal("the watch never synced")
-	}
+	testwait.Await(t, synced, "the watch to sync")
 }
 
 // testTreeLimitsReplySize reads nodes that are too large to be read a few hundred at a time.
@@ -257,4 +253,56 @@ func testTreeLimitsReplySize(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, tree.relist())
 	require.NoError(t, tree.flush())
 	require.True(t, mirror.matchesList(t, sess.store))
+}
+
+// TestWatchesDontPileUp watches one queue repeatedly. All calls must share the same server watches, and the watch on an
+// entry must disappear with the entry.
+func TestWatchesDontPileUp(t *testing.T) {
+	t.Parallel()
+	s := zkserver.Start(t, 1)
+	sess := newSession(t, s, rootFor(t), waitTimeout)
+	q := lockQueue("held")
+	own := enter(t, sess, q, []byte("0"))
+	scope := driver.Scope{Space: q.Space, Name: q.Name}
+	watch := func(until func(driver.Event) bool) {
+		ctx, cancel := context.WithCancel(testCtx(t))
+		defer cancel()
+		err := sess.store.Watch(ctx, scope, func(ev driver.Event) {
+			if until(ev) {
+				cancel()
+			}
+		})
+		require.ErrorIs(t, err, context.Canceled)
+	}
+	active := func() int {
+		sess.zk.watches.mu.Lock()
+		defer sess.zk.watches.mu.Unlock()
+		return len(sess.zk.watches.active)
+	}
+	for range 20 {
+		watch(func(ev driver.Event) bool { return ev.Type == driver.Synced })
+	}
+	require.Equal(t, 2, active(), "one watch on the children, and one on the entry")
+
+	values := []string{}
+	watch(func(ev driver.Event) bool {
+		switch ev.Type {
+		case driver.Synced:
+			var err error
+			own, err = sess.Update(testCtx(t), own, []byte("1"))
+			require.NoError(t, err)
+		case driver.Put:
+			values = append(values, string(ev.Entry.Value))
+			return string(ev.Entry.Value) == "1"
+		}
+		return false
+	})
+	require.Equal(t, []string{"0", "1"}, values)
+	watch(func(ev driver.Event) bool {
+		if ev.Type == driver.Synced {
+			require.NoError(t, sess.Leave(testCtx(t), own))
+		}
+		return ev.Type == driver.Delete
+	})
+	eventually(t, "the watch on the entry to be gone", func() bool { return active() <= 1 })
 }

@@ -46,7 +46,7 @@ func TestInvalidOptions(t *testing.T) {
 		{"ClientOptions.ConnectTimeout", Options{Client: recipes.ClientOptions{ConnectTimeout: -1}}},
 		{"ClientOptions.CloseTimeout", Options{Client: recipes.ClientOptions{CloseTimeout: -1}}},
 	} {
-		_, err := Dial(context.Background(), "zk://127.0.0.1:1", &tc.opts)
+		_, err := Dial(context.Background(), "zk://"+unusedAddr(t), &tc.opts)
 		requireInvalid(t, err, tc.field)
 	}
 	_, err := Open(context.Background(), nil, nil)

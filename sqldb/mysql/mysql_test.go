@@ -32,6 +32,14 @@ func openAsRoot(t testing.TB, server *mariaserver.Server, database string) *sql.
 	return db
 }
 
+func exec(t testing.TB, db *sql.DB, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		_, err := db.Exec(statement)
+		require.NoError(t, err)
+	}
+}
+
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
 	c, err := mysql.Dial(testwait.Context(t), url, nil)
@@ -95,9 +103,8 @@ func TestReacquireInEverySQLMode(t *testing.T) {
 			a, b := newMutex(t, dial(t, dbURL), "job"), newMutex(t, dial(t, dbURL), "job")
 			for range 2 {
 				for _, m := range []struct{ holder, other *recipes.LeaseMutex }{{a, b}, {b, a}} {
-					hold, err := m.holder.Lock(testwait.Context(t))
-					require.NoError(t, err)
-					_, err = m.other.TryLock(testwait.Context(t))
+					hold := locktest.Lock(t, m.holder.Lock)
+					_, err := m.other.TryLock(testwait.Context(t))
 					require.ErrorIs(t, err, recipes.ErrHeld)
 					require.NoError(t, hold.Unlock(testwait.Context(t)))
 				}
@@ -115,10 +122,7 @@ func TestRotatedPasswordIsUsed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	set := func(password string, statements ...string) {
 		require.NoError(t, os.WriteFile(file, []byte(password+"\n"), 0o600))
-		for _, statement := range statements {
-			_, err := admin.Exec(statement)
-			require.NoError(t, err)
-		}
+		exec(t, admin, statements...)
 	}
 	set("secret", "CREATE USER ann IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO ann")
 	c := dial(t, "mysql://ann@"+server.Addr()+"/"+name+"?password-file="+file)
@@ -132,15 +136,8 @@ func TestClientFollowsFailover(t *testing.T) {
 	former, next := mariaserver.Start(t), mariaserver.Start(t)
 	name := former.Database(t)
 	require.Equal(t, name, next.Database(t))
-	exec := func(t testing.TB, server *mariaserver.Server, statements ...string) {
-		admin := openAsRoot(t, server, name)
-		for _, statement := range statements {
-			_, err := admin.Exec(statement)
-			require.NoError(t, err)
-		}
-	}
 	for _, server := range []*mariaserver.Server{former, next} {
-		exec(t, server, "CREATE USER ann", "GRANT ALL ON "+name+".* TO ann") // root is exempt from read_only
+		exec(t, openAsRoot(t, server, name), "CREATE USER ann", "GRANT ALL ON "+name+".* TO ann") // root is exempt from read_only
 	}
 	sqldbtest.Failover{
 		Old: former.Addr(), New: next.Addr(),
@@ -155,7 +152,7 @@ func TestClientFollowsFailover(t *testing.T) {
 			t.Cleanup(func() { require.NoError(t, errors.Join(c.Close(), db.Close())) })
 			return c
 		},
-		Demote: func(t testing.TB) { exec(t, former, "SET GLOBAL read_only = ON") },
+		Demote: func(t testing.TB) { exec(t, openAsRoot(t, former, name), "SET GLOBAL read_only = ON") },
 	}.Run(t)
 }
 
@@ -176,8 +173,7 @@ func startCluster(t *testing.T) *cluster {
 		testwait.Eventually(t, "the database on each node", func() bool { return db.Ping() == nil })
 		c.urls, c.dbs = append(c.urls, "mysql://root@"+node.Addr()+"/"+name), append(c.dbs, db)
 	}
-	_, err := c.dbs[0].Exec("CREATE TABLE work (value INTEGER PRIMARY KEY)")
-	require.NoError(t, err)
+	exec(t, c.dbs[0], "CREATE TABLE work (value INTEGER PRIMARY KEY)")
 	return c
 }
 
@@ -247,8 +243,7 @@ func testTakeoverAbortsGuardedTx(t *testing.T, c *cluster) {
 // testGuardOnLaggingNode checks that a former holder cannot commit a guarded transaction on a node that has not applied
 // the takeover yet. An earlier, large transaction makes the node lag.
 func testGuardOnLaggingNode(t *testing.T, c *cluster) {
-	_, err := c.dbs[1].Exec("CREATE TABLE large (n INTEGER PRIMARY KEY, text TEXT)")
-	require.NoError(t, err)
+	exec(t, c.dbs[1], "CREATE TABLE large (n INTEGER PRIMARY KEY, text TEXT)")
 	for value, rows := 10, 100_000; ; value, rows = value+1, 2*rows {
 		name := fmt.Sprint("job ", value)
 		hold := c.lock(t, 0, name)
@@ -262,8 +257,7 @@ func testGuardOnLaggingNode(t *testing.T, c *cluster) {
 			entry = object.Entries[0]
 			return true
 		})
-		_, err = c.dbs[1].Exec("REPLACE INTO large SELECT seq, REPEAT('x', 100) FROM seq_1_to_" + fmt.Sprint(rows))
-		require.NoError(t, err)
+		exec(t, c.dbs[1], "REPLACE INTO large SELECT seq, REPEAT('x', 100) FROM seq_1_to_"+fmt.Sprint(rows))
 		require.NoError(t, c.clients[1].Break(testwait.Context(t), name, entry))
 		next := c.lock(t, 1, name)
 

@@ -10,6 +10,7 @@ import (
 	driversql "github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -39,9 +40,8 @@ func TestLockThroughSplittingProxy(t *testing.T) {
 	}
 	a, b := mutex(), mutex()
 	for range 2 { // the first round inserts the row
-		hold, err := a.TryLock(testwait.Context(t))
-		require.NoError(t, err)
-		_, err = b.TryLock(testwait.Context(t))
+		hold := locktest.Lock(t, a.TryLock)
+		_, err := b.TryLock(testwait.Context(t))
 		var held *recipes.HeldError
 		require.ErrorAs(t, err, &held)
 		require.NotZero(t, held.Holder.PID)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -24,18 +25,10 @@ func TestURLParameters(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		other, err := mysql.Dial(testwait.Context(t), database, nil)
-		require.NoError(t, err)
-		defer func() { require.NoError(t, other.Close()) }()
 		defer func() { require.NoError(t, c.Close()) }()
 		name := "¿' OR ''='" + t.Name()
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
-		h, err := m.TryLock(testwait.Context(t))
-		require.NoError(t, err)
-		m, err = other.Mutex(name, nil)
-		require.NoError(t, err)
-		_, err = m.TryLock(testwait.Context(t))
+		h := locktest.Lock(t, newMutex(t, c, name).TryLock)
+		_, err = newMutex(t, dial(t, database), name).TryLock(testwait.Context(t))
 		require.ErrorIs(t, err, recipes.ErrHeld)
 		return h.Unlock(testwait.Context(t))
 	}

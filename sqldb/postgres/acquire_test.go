@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"context"
 	"database/sql"
 	"strings"
 	"testing"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -115,8 +115,6 @@ func TestLongestTableName(t *testing.T) {
 	require.NoError(t, err)
 	m, err := client.Mutex("a", nil)
 	require.NoError(t, err)
-	hold, err := m.Lock(ctx)
-	require.NoError(t, err)
-	require.NoError(t, hold.Unlock(context.Background()))
+	locktest.Unlock(t, locktest.Lock(t, m.Lock))
 	require.NoError(t, client.Close())
 }

@@ -53,10 +53,7 @@ func TestClientFollowsFailover(t *testing.T) {
 func demote(t testing.TB, url string) {
 	t.Helper()
 	db := openDB(t, url)
-	for _, statement := range []string{"ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()"} {
-		_, err := db.Exec(statement)
-		require.NoError(t, err)
-	}
+	exec(t, db, "ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
 	db.SetMaxIdleConns(0) // a new session inherits the setting only after the server has signaled the others
 	testwait.Eventually(t, "the server to become read-only", func() bool {
 		var readOnly string
@@ -73,8 +70,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 	formerURL, nextURL := former.Database(t), next.Database(t)
 	c := dial(t, strings.Replace(formerURL, former.Addr(), former.Addr()+","+next.Addr(), 1)+"&poll=1h")
 	wait := func(name, server string) <-chan error {
-		m, err := c.Mutex(name, nil)
-		require.NoError(t, err)
+		m := mutex(t, c, name)
 		done := make(chan error, 1)
 		go func() { done <- m.Do(testwait.Context(t), func(context.Context, *recipes.Hold) error { return nil }) }()
 		db := openDB(t, server)

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb/postgres"
@@ -22,20 +23,12 @@ func testGuardPgx(t *testing.T, url string) {
 	_, err = pool.Exec(t.Context(), "CREATE TABLE report (value text)")
 	require.NoError(t, err)
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
-		t.Run(string(level), func(t *testing.T) {
-			mutex, err := client.Mutex(string(level), nil)
-			require.NoError(t, err)
-			testGuardPgxAtLevel(t, pool, level, mutex)
-		})
+		t.Run(string(level), func(t *testing.T) { testGuardPgxAtLevel(t, pool, level, mutex(t, client, string(level))) })
 	}
 }
 
-func testGuardPgxAtLevel(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, mutex *recipes.LeaseMutex) {
-	lock := func() *recipes.Hold {
-		hold, err := mutex.Lock(t.Context())
-		require.NoError(t, err)
-		return hold
-	}
+func testGuardPgxAtLevel(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel, m *recipes.LeaseMutex) {
+	lock := func() *recipes.Hold { return locktest.Lock(t, m.Lock) }
 	begin := func() pgx.Tx {
 		tx, err := pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: level})
 		require.NoError(t, err)
@@ -73,7 +66,7 @@ func testGuardPgxAtLevel(t *testing.T, pool *pgxpool.Pool, level pgx.TxIsoLevel,
 			next <- err
 			return
 		}
-		hold, err := mutex.Lock(t.Context())
+		hold, err := m.Lock(t.Context())
 		if err == nil {
 			err = hold.Unlock(t.Context())
 		}

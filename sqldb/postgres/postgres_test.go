@@ -8,9 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/delivery"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/postgres"
 	"github.com/lockctl/lockctl/sqldb/sqldbtest"
@@ -100,6 +104,34 @@ func openDB(t testing.TB, url string) *sql.DB {
 	return db
 }
 
+func exec(t testing.TB, db *sql.DB, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		_, err := db.ExecContext(testwait.Context(t), statement)
+		require.NoError(t, err)
+	}
+}
+
+func dial(t *testing.T, url string) *recipes.LeaseClient {
+	t.Helper()
+	c, err := postgres.Dial(testwait.Context(t), url, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+func mutex(t testing.TB, c *recipes.LeaseClient, name string) *recipes.LeaseMutex {
+	t.Helper()
+	m, err := c.Mutex(name, nil)
+	require.NoError(t, err)
+	return m
+}
+
+func lock(t testing.TB, c *recipes.LeaseClient, name string) *recipes.Hold {
+	t.Helper()
+	return locktest.Lock(t, mutex(t, c, name).Lock)
+}
+
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	t.Run("listening", func(t *testing.T) {
@@ -116,4 +148,19 @@ func TestConformance(t *testing.T) {
 func TestDocsShowDDL(t *testing.T) {
 	t.Parallel()
 	sqldbtest.Page(t, "postgresql.md", postgres.DDL)
+}
+
+func TestDelivery(t *testing.T) {
+	soak.Heavy(t)
+	server := pgserver.Start(t)
+	direct := server.Database(t)
+	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
+		url := direct
+		if o.Gate != nil {
+			url = strings.Replace(url, server.Addr(), delivery.TCPProxy(t, o.Gate, delivery.PostgreSQL, server.Addr()), 1)
+		}
+		c, err := postgres.Dial(t.Context(), url, &postgres.Options{Options: sqldb.Options{Lease: o.Lease()}})
+		require.NoError(t, err)
+		return leasetest.Fenced(c)
+	})
 }

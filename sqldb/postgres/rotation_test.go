@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"database/sql"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -8,27 +9,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
-	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
-func dial(t *testing.T, url string) *recipes.LeaseClient {
+// createPasswordUser creates the user "ann", who must log in with a password. It returns the password file's path.
+func createPasswordUser(t *testing.T, admin *sql.DB) string {
 	t.Helper()
-	c, err := postgres.Dial(testwait.Context(t), url, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
-
-func lock(t *testing.T, c *recipes.LeaseClient, name string) *recipes.Hold {
-	t.Helper()
-	m, err := c.Mutex(name, nil)
-	require.NoError(t, err)
-	return locktest.Lock(t, m.Lock)
+	exec(t, admin, "CREATE ROLE "+pgserver.PasswordRole, "CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE "+pgserver.PasswordRole)
+	file := filepath.Join(t.TempDir(), "password")
+	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
+	return file
 }
 
 // TestRotatedCredentialsAreUsed replaces certificates and passwords on disk while a lock is held.
@@ -54,20 +46,14 @@ func TestRotatedCredentialsAreUsed(t *testing.T) {
 	})
 	t.Run("password", func(t *testing.T) {
 		t.Parallel()
-		file := filepath.Join(t.TempDir(), "password")
-		require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
 		admin := openDB(t, direct)
-		_, err := admin.Exec("CREATE ROLE " + pgserver.PasswordRole + "; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE " + pgserver.PasswordRole)
-		require.NoError(t, err)
+		file := createPasswordUser(t, admin)
 		mine := *u
 		mine.User = url.User("ann")
 		mine.RawQuery = url.Values{"password-file": {file}}.Encode()
 		h := lock(t, dial(t, mine.String()), "password")
 		require.NoError(t, os.WriteFile(file, []byte("another\n"), 0o600))
-		_, err = admin.Exec("ALTER ROLE ann PASSWORD 'another'")
-		require.NoError(t, err)
-		_, err = admin.Exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ann'")
-		require.NoError(t, err)
+		exec(t, admin, "ALTER ROLE ann PASSWORD 'another'", "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ann'")
 		require.NoError(t, h.Unlock(testwait.Context(t)))
 	})
 }

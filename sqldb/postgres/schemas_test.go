@@ -30,8 +30,7 @@ func (s twoSchemas) open(user string) *sql.DB { return openDB(s, s.urlFor(user))
 
 func (s twoSchemas) exec(user, statement string) {
 	s.Helper()
-	_, err := s.open(user).ExecContext(testwait.Context(s), statement)
-	require.NoError(s, err)
+	exec(s, s.open(user), statement)
 }
 
 // dial returns the client and its warnings.
@@ -95,9 +94,7 @@ func testSecondTableIsRefused(s twoSchemas) {
 	_, _, err = s.dial("batch", "&table=web.distributed_locks", false)
 	require.ErrorIs(s, err, recipes.ErrDenied)
 	s.exec("web", "GRANT USAGE ON SCHEMA web TO batch; GRANT SELECT, INSERT, UPDATE ON distributed_locks TO batch")
-	m, err := s.mustDial("batch", "&table=web.distributed_locks").Mutex("deploy", nil)
-	require.NoError(s, err)
-	_, err = m.TryLock(testwait.Context(s))
+	_, err = mutex(s, s.mustDial("batch", "&table=web.distributed_locks"), "deploy").TryLock(testwait.Context(s))
 	require.ErrorIs(s, err, recipes.ErrHeld)
 }
 

@@ -2,14 +2,12 @@ package postgres_test
 
 import (
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -23,10 +21,8 @@ func dialAndLock(t *testing.T, database string) error {
 		return err
 	}
 	defer func() { require.NoError(t, c.Close()) }()
-	m, err := c.Mutex("' OR ''='"+t.Name(), nil)
-	require.NoError(t, err)
-	h, err := m.TryLock(testwait.Context(t))
-	require.NoError(t, err)
+	m := mutex(t, c, "' OR ''='"+t.Name())
+	h := locktest.Lock(t, m.TryLock)
 	_, err = m.TryLock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	return h.Unlock(testwait.Context(t))
@@ -68,13 +64,7 @@ func TestURLParameters(t *testing.T) {
 // TestPasswordFileWithEveryUserSource takes the user from the userinfo, a parameter and the environment.
 func TestPasswordFileWithEveryUserSource(t *testing.T) {
 	direct := pgserver.Start(t).Database(t)
-	admin, err := pgx.Connect(testwait.Context(t), direct)
-	require.NoError(t, err)
-	_, err = admin.Exec(testwait.Context(t), "CREATE ROLE "+pgserver.PasswordRole+"; CREATE ROLE ann SUPERUSER LOGIN PASSWORD 'secret' IN ROLE "+pgserver.PasswordRole)
-	require.NoError(t, err)
-	require.NoError(t, admin.Close(testwait.Context(t)))
-	file := filepath.Join(t.TempDir(), "password")
-	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
+	file := createPasswordUser(t, openDB(t, direct))
 	u, err := url.Parse(direct)
 	require.NoError(t, err)
 	target := u.Host + u.Path + "?password-file=" + file

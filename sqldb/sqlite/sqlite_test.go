@@ -116,9 +116,7 @@ func TestExistingCreatesNothing(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid) // there is no table
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	for _, o := range []*sqldb.Options{nil, existing} {
-		client, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), o)
-		require.NoError(t, err)
-		require.NoError(t, client.Close())
+		require.NoError(t, dial(t, file, o).Close())
 	}
 }
 

@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"errors"
+	"net/url"
 	"testing"
 
 	driversql "github.com/go-sql-driver/mysql"
@@ -10,6 +11,23 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
+
+func TestTLSServerNameComesFromURL(t *testing.T) {
+	t.Parallel()
+	for raw, want := range map[string]struct{ addr, name string }{
+		"mysql://u@db.example/a?tls=true":      {"db.example:3306", "db.example"},
+		"mysql://u@db.example:3307/a?tls=true": {"db.example:3307", "db.example"},
+		"mysql://u@[::1]/a?tls=true":           {"[::1]:3306", "::1"},
+	} {
+		u, err := url.Parse(raw)
+		require.NoError(t, err)
+		config, err := parseConfig(u)
+		require.NoError(t, err)
+		require.Equal(t, want.addr, config.Addr)
+		require.Equal(t, want.name, config.TLS.ServerName)
+		require.Equal(t, "a", config.DBName)
+	}
+}
 
 func TestClassifyMapsPermanentErrors(t *testing.T) {
 	t.Parallel()
