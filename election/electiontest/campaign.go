@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
@@ -28,8 +29,7 @@ func testOneLeader(t *testing.T, env *suite.Env) {
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				if n := leading.Add(1); n != 1 {
@@ -43,9 +43,7 @@ func testOneLeader(t *testing.T, env *suite.Env) {
 					t.Errorf("during term %d, Leader returned %+v, %v", lead.Term(), leader, err)
 				}
 				leading.Add(-1)
-				if err := lead.Resign(context.Background()); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, lead.Resign(context.Background()))
 			}
 		})
 	}
@@ -75,13 +73,11 @@ func testResign(t *testing.T, env *suite.Env) {
 	ctx := testwait.Context(t)
 	ca, a := newCandidate(t, env, "a")
 	_, b := newCandidate(t, env, "b")
-	_, err := a.Leader(ctx)
-	require.ErrorIs(t, err, election.ErrNoLeader)
+	requireNoLeader(t, a)
 	first := elect(t, a, "at a")
 	require.Equal(t, name, first.Name())
 	require.NotEmpty(t, first.SessionID())
-	leader, err := b.Leader(ctx)
-	require.NoError(t, err)
+	leader := currentLeader(t, b)
 	require.Equal(t, "at a", leader.Value)
 	require.Equal(t, "a", leader.Owner.Label)
 	require.Equal(t, first.Owner(), leader.Owner)
@@ -93,8 +89,7 @@ func testResign(t *testing.T, env *suite.Env) {
 	next := startCampaign(ctx, b, "at b")
 	suite.WaitForEntries(t, ca, name, 2)
 	require.NoError(t, first.Proclaim(ctx, "still a"))
-	leader, err = b.Leader(ctx)
-	require.NoError(t, err)
+	leader = currentLeader(t, b)
 	require.Equal(t, "still a", leader.Value)
 	locks, err := ca.Objects(ctx, recipes.Filter{})
 	require.NoError(t, err)
@@ -109,7 +104,7 @@ func testResign(t *testing.T, env *suite.Env) {
 	require.True(t, candidates[0].Leads)
 	require.False(t, candidates[1].Leads)
 
-	require.True(t, next.waiting())
+	require.True(t, next.Waiting())
 	asked := make(chan error, 1)
 	go func() { asked <- ca.Ask(ctx, name, "a new version") }()
 	select {
@@ -125,14 +120,11 @@ func testResign(t *testing.T, env *suite.Env) {
 	require.ErrorIs(t, context.Cause(first.Context()), election.ErrResigned)
 	require.ErrorIs(t, first.Proclaim(ctx, "late"), election.ErrResigned)
 	require.False(t, first.Go(func(context.Context) { t.Error("Go ran a function after Resign") }))
-	require.NoError(t, next.wait(t).err)
-	require.Greater(t, next.lead.Term(), first.Term())
-	leader, err = a.Leader(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "at b", leader.Value)
-	resign(t, next.lead)
-	_, err = a.Leader(ctx)
-	require.ErrorIs(t, err, election.ErrNoLeader)
+	second := next.Granted(t)
+	require.Greater(t, second.Term(), first.Term())
+	require.Equal(t, "at b", currentLeader(t, a).Value)
+	resign(t, second)
+	requireNoLeader(t, a)
 }
 
 func testExpiredLeader(t *testing.T, env *suite.Env) {
@@ -147,20 +139,18 @@ func testExpiredLeader(t *testing.T, env *suite.Env) {
 	env.Server.Expire(t, ca.SessionID())
 	testwait.Await(t, first.Context().Done(), "the leader to detect that its session expired")
 	require.ErrorIs(t, context.Cause(first.Context()), recipes.ErrLost)
-	require.NoError(t, next.wait(t).err)
+	second := next.Granted(t)
 	require.ErrorIs(t, first.Proclaim(testwait.Context(t), "late"), recipes.ErrLost)
 	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
 	events.Expect(t, "lost: election e/1: lost (span of e/1)", "session ended: lost")
-	require.NoError(t, next.lead.Context().Err())
-	leader, err := a.Leader(testwait.Context(t))
-	require.NoError(t, err)
-	require.Equal(t, next.lead.Term(), leader.Term)
+	require.NoError(t, second.Context().Err())
+	require.Equal(t, second.Term(), currentLeader(t, a).Term)
 	again := startCampaign(testwait.Context(t), a, "") // the client opens a new session
 	suite.WaitForEntries(t, cb, name, 2)
-	resign(t, next.lead)
-	require.NoError(t, again.wait(t).err)
-	require.Greater(t, again.lead.Term(), next.lead.Term())
-	resign(t, again.lead)
+	resign(t, second)
+	third := again.Granted(t)
+	require.Greater(t, third.Term(), second.Term())
+	resign(t, third)
 }
 
 // testLossPrecedesTakeover stalls the leader's link. The leader must detect the loss before the next one is elected.
@@ -173,11 +163,11 @@ func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
 	suite.WaitForEntries(t, cb, name, 2)
 	link.StallBoth()
 	lost := testwait.LossTime(first.Context(), first.Deadline)
-	require.NoError(t, next.wait(t).err)
-	require.True(t, next.returnedAt.After(lost), "the next leader was elected before the first detected its loss")
+	second := next.Granted(t)
+	require.True(t, next.At.After(lost), "the next leader was elected before the first detected its loss")
 	link.Resume()
 	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
-	resign(t, next.lead)
+	resign(t, second)
 }
 
 func testExpiredCandidate(t *testing.T, env *suite.Env) {
@@ -188,8 +178,8 @@ func testExpiredCandidate(t *testing.T, env *suite.Env) {
 	suite.WaitForEntries(t, ca, name, 2)
 	suite.FlushRequests(t, cb)
 	env.Server.Expire(t, cb.SessionID())
-	require.ErrorIs(t, waiter.wait(t).err, recipes.ErrLost)
-	require.Nil(t, waiter.lead)
+	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrLost)
+	require.Nil(t, waiter.Hold)
 	suite.WaitForEntries(t, ca, name, 1)
 	resign(t, lead)
 }
@@ -211,10 +201,9 @@ func testExpiredBeforeElection(t *testing.T, env *suite.Env) {
 	suite.WaitForEntries(t, ca, name, 1)
 	resign(t, lead)
 	link.Resume()
-	require.ErrorIs(t, waiter.wait(t).err, recipes.ErrLost)
-	require.Nil(t, waiter.lead)
-	_, err := a.Leader(testwait.Context(t))
-	require.ErrorIs(t, err, election.ErrNoLeader)
+	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrLost)
+	require.Nil(t, waiter.Hold)
+	requireNoLeader(t, a)
 	resign(t, elect(t, b, ""))
 }
 
@@ -226,13 +215,11 @@ func testEntryDeleted(t *testing.T, env *suite.Env) {
 	next := startCampaign(testwait.Context(t), b, "b")
 	suite.WaitForEntries(t, ca, name, 2)
 	env.Server.Remove(t, env.Root, name)
-	require.NoError(t, next.wait(t).err)
+	second := next.Granted(t)
 	require.ErrorIs(t, first.Proclaim(testwait.Context(t), "late"), recipes.ErrLost)
 	require.ErrorIs(t, first.Resign(testwait.Context(t)), recipes.ErrLost)
-	leader, err := a.Leader(testwait.Context(t))
-	require.NoError(t, err)
-	require.Equal(t, "b", leader.Value)
-	resign(t, next.lead)
+	require.Equal(t, "b", currentLeader(t, a).Value)
+	resign(t, second)
 }
 
 func testCanceledCampaign(t *testing.T, env *suite.Env) {
@@ -244,8 +231,8 @@ func testCanceledCampaign(t *testing.T, env *suite.Env) {
 	suite.WaitForEntries(t, ca, name, 2)
 	suite.FlushRequests(t, cb)
 	cancel()
-	require.ErrorIs(t, waiter.wait(t).err, context.Canceled)
-	require.Nil(t, waiter.lead)
+	require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
+	require.Nil(t, waiter.Hold)
 	suite.WaitForEntries(t, ca, name, 1)
 	if err := lead.Resign(ctx); err != nil { // the resignation continues in the background
 		require.ErrorIs(t, err, context.Canceled)
@@ -277,13 +264,10 @@ func testLostReplies(t *testing.T, env *suite.Env) {
 		last = lead.Term()
 		link.LoseReply()
 		require.NoError(t, lead.Proclaim(testwait.Context(t), value+"'"))
-		leader, err := observer.Leader(testwait.Context(t))
-		require.NoError(t, err)
-		require.Equal(t, value+"'", leader.Value)
+		require.Equal(t, value+"'", currentLeader(t, observer).Value)
 		link.LoseReply()
 		resign(t, lead)
-		_, err = observer.Leader(testwait.Context(t))
-		require.ErrorIs(t, err, election.ErrNoLeader)
+		requireNoLeader(t, observer)
 	}
 }
 
@@ -302,9 +286,9 @@ func testFailuresWhileWaiting(t *testing.T, env *suite.Env) {
 			link.LoseReply()
 		}
 		resign(t, lead)
-		require.NoError(t, next.wait(t).err)
-		require.Greater(t, next.lead.Term(), lead.Term())
-		resign(t, next.lead)
+		successor := next.Granted(t)
+		require.Greater(t, successor.Term(), lead.Term())
+		resign(t, successor)
 		suite.WaitForEntries(t, ca, name, 0)
 	}
 }
@@ -329,16 +313,15 @@ func testDrain(t *testing.T, env *suite.Env) {
 	resigned := make(chan error, 1)
 	go func() { resigned <- lead.Resign(testwait.Context(t)) }()
 	testwait.Await(t, lead.Context().Done(), "the leader's context to be canceled")
-	leader, err := b.Leader(testwait.Context(t))
-	require.NoError(t, err)
+	leader := currentLeader(t, b)
 	require.Equal(t, lead.Term(), leader.Term, "the leader should remain elected while it drains")
 	suite.FlushRequests(t, ca)
-	require.True(t, next.waiting())
+	require.True(t, next.Waiting())
 	close(stop)
-	require.NoError(t, next.wait(t).err)
+	successor := next.Granted(t)
 	require.Zero(t, working.Load(), "the work should have returned before the next election")
 	require.NoError(t, <-resigned)
-	resign(t, next.lead)
+	resign(t, successor)
 }
 
 // testDrainInTheBackground checks that a resignation completes even if Resign returns before the work does.
@@ -353,11 +336,11 @@ func testDrainInTheBackground(t *testing.T, env *suite.Env) {
 	require.ErrorIs(t, lead.Resign(ctx), context.Canceled)
 	next := startCampaign(testwait.Context(t), b, "")
 	suite.WaitForEntries(t, ca, name, 2)
-	require.True(t, next.waiting())
+	require.True(t, next.Waiting())
 	close(stop)
-	require.NoError(t, next.wait(t).err)
+	successor := next.Granted(t)
 	resign(t, lead)
-	resign(t, next.lead)
+	resign(t, successor)
 }
 
 // testSameProcess checks candidates that share a client.
@@ -370,18 +353,16 @@ func testSameProcess(t *testing.T, env *suite.Env) {
 	next, another := startCampaign(testwait.Context(t), b, ""), startCampaign(testwait.Context(t), b, "")
 	suite.WaitForEntries(t, c, name, 3)
 	resign(t, first)
-	testwait.Eventually(t, "one of the two candidates to be elected", func() bool { return next.waiting() != another.waiting() })
-	if next.waiting() {
+	testwait.Eventually(t, "one of the two candidates to be elected", func() bool { return next.Waiting() != another.Waiting() })
+	if next.Waiting() {
 		next, another = another, next
 	}
-	require.NoError(t, next.err)
-	leader, err := a.Leader(testwait.Context(t))
-	require.NoError(t, err)
-	require.Equal(t, "b", leader.Owner.Label)
-	resign(t, next.lead)
-	require.NoError(t, another.wait(t).err)
-	require.Greater(t, another.lead.Term(), next.lead.Term())
-	resign(t, another.lead)
+	require.NoError(t, next.Err)
+	require.Equal(t, "b", currentLeader(t, a).Owner.Label)
+	resign(t, next.Hold)
+	require.NoError(t, another.Wait(t).Err)
+	require.Greater(t, another.Hold.Term(), next.Hold.Term())
+	resign(t, another.Hold)
 }
 
 func testPriority(t *testing.T, env *suite.Env) {
@@ -398,17 +379,17 @@ func testPriority(t *testing.T, env *suite.Env) {
 	last := lead
 	for _, i := range []int{2, 3} {
 		resign(t, last)
-		require.NoError(t, waiting[i].wait(t).err)
-		last = waiting[i].lead
+		require.NoError(t, waiting[i].Wait(t).Err)
+		last = waiting[i].Hold
 	}
-	require.True(t, waiting[0].waiting() && waiting[1].waiting())
+	require.True(t, waiting[0].Waiting() && waiting[1].Waiting())
 	resign(t, last)
-	testwait.Eventually(t, "one of the two remaining candidates to be elected", func() bool { return waiting[0].waiting() != waiting[1].waiting() })
+	testwait.Eventually(t, "one of the two remaining candidates to be elected", func() bool { return waiting[0].Waiting() != waiting[1].Waiting() })
 	for _, i := range []int{0, 1, 0} {
-		if !waiting[i].waiting() {
-			require.NoError(t, waiting[i].err)
-			require.NoError(t, waiting[i].lead.Resign(testwait.Context(t)))
-			waiting[1-i].wait(t)
+		if !waiting[i].Waiting() {
+			require.NoError(t, waiting[i].Err)
+			require.NoError(t, waiting[i].Hold.Resign(testwait.Context(t)))
+			waiting[1-i].Wait(t)
 		}
 	}
 	suite.WaitForEntries(t, c, name, 0)

@@ -3,9 +3,11 @@ package electiontest
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
@@ -63,17 +65,15 @@ func (o *observer) last() election.View {
 
 // describe formats views as in "vacant, led by a: x".
 func describe(views ...election.View) string {
-	text := ""
+	var all []string
 	for _, v := range views {
-		if text != "" {
-			text += ", "
-		}
-		text += v.State.String()
+		text := v.State.String()
 		if v.State == election.Led {
 			text += " by " + v.Leader.Owner.Label + ": " + v.Leader.Value
 		}
+		all = append(all, text)
 	}
-	return text
+	return strings.Join(all, ", ")
 }
 
 // waitFor waits until the description of the most recent view is want.
@@ -99,11 +99,11 @@ func testObserve(t *testing.T, env *suite.Env) {
 	late := observe(t, another)
 	late.waitFor(t, "led by a: 2")
 	resign(t, first)
-	require.NoError(t, next.wait(t).err)
+	second := next.Granted(t)
 	o.waitFor(t, "led by b: 3")
 	late.waitFor(t, "led by b: 3") // wait, or the observer might skip this state
-	require.Equal(t, next.lead.Term(), o.last().Leader.Term)
-	require.Equal(t, next.lead.SessionID(), o.last().Leader.Session)
+	require.Equal(t, second.Term(), o.last().Leader.Term)
+	require.Equal(t, second.SessionID(), o.last().Leader.Session)
 	env.Server.Expire(t, cb.SessionID())
 	o.waitFor(t, "vacant")
 	late.waitFor(t, "vacant")
@@ -130,14 +130,13 @@ func testObserveUngranted(t *testing.T, env *suite.Env) {
 	link.StallBoth() // the candidate can't learn that it has reached the front
 	require.NoError(t, hold.Unlock(testwait.Context(t)))
 	suite.WaitForEntries(t, cb, name, 1)
-	_, err = a.Leader(testwait.Context(t))
-	require.ErrorIs(t, err, election.ErrNoLeader)
+	requireNoLeader(t, a)
 	require.Equal(t, "vacant", describe(o.all()...))
 	link.Resume()
-	require.NoError(t, campaign.wait(t).err)
+	lead := campaign.Granted(t)
 	o.waitFor(t, "led by stalled: stalled")
 	require.Equal(t, "vacant, led by stalled: stalled", describe(o.all()...))
-	resign(t, campaign.lead)
+	resign(t, lead)
 	o.waitFor(t, "vacant")
 }
 
@@ -148,13 +147,9 @@ func testObserveAfterDisconnect(t *testing.T, env *suite.Env) {
 	_, a := newCandidate(t, env, "a")
 	_, b := newCandidate(t, env, "b")
 	o := observe(t, newElection(t, env.Client(t, recipetest.Options{Link: link}), nil))
-	last := ""
 	for i, e := range []*election.Election{a, b, a} {
 		lead := elect(t, e, fmt.Sprint(i))
-		leader, err := e.Leader(testwait.Context(t))
-		require.NoError(t, err)
-		last = describe(election.View{State: election.Led, Leader: leader})
-		o.waitFor(t, last)
+		o.waitFor(t, describe(election.View{State: election.Led, Leader: currentLeader(t, e)}))
 		link.StallReplies()
 		require.NoError(t, lead.Proclaim(testwait.Context(t), "unobserved"))
 		resign(t, lead)
@@ -162,12 +157,8 @@ func testObserveAfterDisconnect(t *testing.T, env *suite.Env) {
 		link.Cut()
 		resign(t, between)
 		link.Resume()
-		if i == 2 {
-			break
-		}
 		o.waitFor(t, "vacant")
 	}
-	o.waitFor(t, "vacant")
 	var term uint64
 	for i, view := range o.all() {
 		if view.State != election.Led {
@@ -195,19 +186,14 @@ func testObserveManyChanges(t *testing.T, env *suite.Env) {
 		wg.Go(func() {
 			for range turns {
 				lead, err := e.Campaign(context.Background(), "")
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				mu.Lock()
 				granted[lead.Term()] = true
 				mu.Unlock()
-				if err := lead.Proclaim(context.Background(), "again"); err != nil {
-					t.Error(err)
-				}
-				if err := lead.Resign(context.Background()); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, lead.Proclaim(context.Background(), "again"))
+				assert.NoError(t, lead.Resign(context.Background()))
 			}
 		})
 	}

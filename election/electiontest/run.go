@@ -21,8 +21,7 @@ func testRun(t *testing.T, env *suite.Env) {
 	for _, want := range []error{nil, failure} {
 		err := election.Run(testwait.Context(t), a, func(ctx context.Context, lead *election.Lead) error {
 			require.NoError(t, ctx.Err())
-			leader, err := b.Leader(ctx)
-			require.NoError(t, err)
+			leader := currentLeader(t, b)
 			require.Equal(t, "here", leader.Value)
 			require.Equal(t, lead.Term(), leader.Term)
 			return want
@@ -113,11 +112,10 @@ func testRunDrains(t *testing.T, env *suite.Env) {
 	cancel()
 	testwait.Await(t, returned, "the work's context to be canceled")
 	suite.FlushRequests(t, ca)
-	require.True(t, next.waiting())
+	require.True(t, next.Waiting())
 	close(stop)
 	require.NoError(t, <-ended)
-	require.NoError(t, next.wait(t).err)
-	resign(t, next.lead)
+	resign(t, next.Granted(t))
 }
 
 func testRunLost(t *testing.T, env *suite.Env) {

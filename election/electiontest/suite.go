@@ -3,11 +3,11 @@ package electiontest
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -80,34 +80,21 @@ func resign(t testing.TB, lead *election.Lead) {
 }
 
 // A campaign is a call to Campaign that runs in the background.
-type campaign struct {
-	lead       *election.Lead
-	err        error
-	returnedAt time.Time // when Campaign returned
-	done       chan struct{}
-}
+type campaign = locktest.Attempt[*election.Lead]
 
 func startCampaign(ctx context.Context, e *election.Election, value string) *campaign {
-	c := &campaign{done: make(chan struct{})}
-	go func() {
-		defer close(c.done)
-		c.lead, c.err = e.Campaign(ctx, value)
-		c.returnedAt = time.Now()
-	}()
-	return c
+	return locktest.Async(ctx, func(ctx context.Context) (*election.Lead, error) { return e.Campaign(ctx, value) })
 }
 
-func (c *campaign) wait(t testing.TB) *campaign {
+func currentLeader(t testing.TB, e *election.Election) election.Leader {
 	t.Helper()
-	testwait.Await(t, c.done, "Campaign to return")
-	return c
+	leader, err := e.Leader(testwait.Context(t))
+	require.NoError(t, err)
+	return leader
 }
 
-func (c *campaign) waiting() bool {
-	select {
-	case <-c.done:
-		return false
-	default:
-		return true
-	}
+func requireNoLeader(t testing.TB, e *election.Election) {
+	t.Helper()
+	_, err := e.Leader(testwait.Context(t))
+	require.ErrorIs(t, err, election.ErrNoLeader)
 }

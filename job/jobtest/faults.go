@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"
@@ -19,6 +20,23 @@ import (
 func untilCanceled(ctx context.Context, _ *job.Run) error {
 	<-ctx.Done()
 	return nil
+}
+
+// untilClosed returns a work function that blocks until proceed is closed, and then reports success.
+func untilClosed(proceed <-chan struct{}) workFunc {
+	return func(context.Context, *job.Run) error {
+		<-proceed
+		return nil
+	}
+}
+
+// sendCause returns a work function that blocks until its context is done, and then sends and returns the cause.
+func sendCause(cause chan<- error) workFunc {
+	return func(ctx context.Context, _ *job.Run) error {
+		<-ctx.Done()
+		cause <- context.Cause(ctx)
+		return context.Cause(ctx)
+	}
 }
 
 func testAtMostOnceCrash(t *testing.T, env *suite.Env) {
@@ -229,11 +247,7 @@ func testEntryDeleted(t *testing.T, env *suite.Env) {
 func testBroken(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	cause := make(chan error, 1)
-	a := f.start("a", job.Options{}, func(ctx context.Context, _ *job.Run) error {
-		<-ctx.Done()
-		cause <- context.Cause(ctx)
-		return context.Cause(ctx)
-	}).waitHolding(1)
+	a := f.start("a", job.Options{}, sendCause(cause)).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
@@ -241,9 +255,7 @@ func testBroken(t *testing.T, env *suite.Env) {
 	require.NoError(t, err)
 	require.Equal(t, recipes.KindJob, lock.Entries[0].Kind)
 	require.NoError(t, b.client.Break(testwait.Context(t), name, lock.Entries[0], "hangs"))
-	var lost *recipes.LostError
-	require.ErrorAs(t, <-cause, &lost)
-	require.Equal(t, recipes.LostBroken, lost.Reason)
+	lost := locktest.RequireLost(t, <-cause, recipes.LostBroken)
 	require.Equal(t, "hangs", lost.Why)
 	b.waitHolding(1)
 	a.waitQueued(2)
@@ -255,12 +267,7 @@ func testBroken(t *testing.T, env *suite.Env) {
 func testReleaseRequest(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	proceed := make(chan struct{})
-	a := f.start("a", job.Options{}, func(_ context.Context, run *job.Run) error {
-		if run.Tick.Equal(tick(1)) {
-			<-proceed
-		}
-		return nil
-	}).waitHolding(1)
+	a := f.start("a", job.Options{}, untilClosed(proceed)).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
@@ -308,11 +315,7 @@ func testShutdown(t *testing.T, env *suite.Env) {
 	b.stop()
 
 	cause := make(chan error, 1)
-	c := f.start("c", job.Options{Finish: time.Hour}, func(ctx context.Context, _ *job.Run) error {
-		<-ctx.Done()
-		cause <- context.Cause(ctx)
-		return context.Cause(ctx)
-	}).waitHolding(1)
+	c := f.start("c", job.Options{Finish: time.Hour}, sendCause(cause)).waitHolding(1)
 	f.advanceMinutes(1)
 	c.waitEvents(job.Started, 1)
 	c.cancel()

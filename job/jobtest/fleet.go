@@ -213,8 +213,8 @@ func (p *process) waitEvents(kind job.EventKind, n int) []job.Event {
 // lastEvent waits for an event of a kind, and returns the latest one.
 func (p *process) lastEvent(kind job.EventKind) job.Event {
 	p.fleet.t.Helper()
-	procs := p.waitEvents(kind, 1)
-	return procs[len(procs)-1]
+	events := p.waitEvents(kind, 1)
+	return events[len(events)-1]
 }
 
 // waitHolding waits until the process has acquired the lock for the nth time and the job's schedule is stored.

@@ -25,10 +25,7 @@ func testState(t *testing.T, env *suite.Env) {
 	require.NoError(t, err)
 	require.Zero(t, s)
 	proceed := make(chan struct{})
-	a := f.start("a", job.Options{Missed: job.RunOnce}, func(context.Context, *job.Run) error {
-		<-proceed
-		return nil
-	}).waitHolding(1)
+	a := f.start("a", job.Options{Missed: job.RunOnce}, untilClosed(proceed)).waitHolding(1)
 	require.Equal(t, name, a.job.Name())
 	require.Equal(t, tick(1), a.lastEvent(job.Holding).Next)
 	f.start("b", job.Options{Missed: job.RunOnce}, nil).waitQueued(2)
@@ -113,22 +110,17 @@ func testNewerToken(t *testing.T, env *suite.Env) {
 
 func testInvalid(t *testing.T, env *suite.Env) {
 	c := env.Client(t, recipetest.Options{})
-	minutely := func(change func(*job.Options)) job.Options {
-		o := job.Options{Every: time.Minute}
-		change(&o)
-		return o
-	}
 	for field, o := range map[string]job.Options{
 		"Options.Every":       {},
 		"Options.Cron":        {Cron: "* * *"},
-		"Options.Location":    minutely(func(o *job.Options) { o.Location = time.UTC }),
-		"Options.Delivery":    minutely(func(o *job.Options) { o.Delivery = 3 }),
-		"Options.MaxAttempts": minutely(func(o *job.Options) { o.MaxAttempts = -1 }),
-		"Options.RetryPause":  minutely(func(o *job.Options) { o.RetryPause = -1 }),
-		"Options.Missed":      minutely(func(o *job.Options) { o.Missed = -1 }),
-		"Options.MaxMissed":   minutely(func(o *job.Options) { o.MaxMissed = 1001 }),
-		"Options.Grace":       minutely(func(o *job.Options) { o.Grace = -1 }),
-		"Options.MinHold":     minutely(func(o *job.Options) { o.MinHold = -1 }),
+		"Options.Location":    {Every: time.Minute, Location: time.UTC},
+		"Options.Delivery":    {Every: time.Minute, Delivery: 3},
+		"Options.MaxAttempts": {Every: time.Minute, MaxAttempts: -1},
+		"Options.RetryPause":  {Every: time.Minute, RetryPause: -1},
+		"Options.Missed":      {Every: time.Minute, Missed: -1},
+		"Options.MaxMissed":   {Every: time.Minute, MaxMissed: 1001},
+		"Options.Grace":       {Every: time.Minute, Grace: -1},
+		"Options.MinHold":     {Every: time.Minute, MinHold: -1},
 	} {
 		_, err := job.New(c, name, &o)
 		var invalid *recipes.InvalidError

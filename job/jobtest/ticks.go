@@ -91,10 +91,7 @@ func testClockSetDuringWork(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	o := job.Options{Rotate: true}
 	proceed := make(chan struct{})
-	a := f.start("a", o, func(context.Context, *job.Run) error {
-		<-proceed
-		return nil
-	}).waitHolding(1)
+	a := f.start("a", o, untilClosed(proceed)).waitHolding(1)
 	b := f.start("b", o, nil).waitQueued(2)
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
@@ -123,7 +120,7 @@ func testRotate(t *testing.T, env *suite.Env) {
 	want := []string{"a 1", "a 2"}
 	for i := range 7 {
 		p := procs[i%3]
-		testwait.Eventually(t, p.label+"  to hold the lock", func() bool {
+		testwait.Eventually(t, p.label+" to hold the lock", func() bool {
 			s := p.state()
 			return s.Holder != nil && s.Holder.Owner.Label == p.label && s.Waiting == 2
 		})
@@ -194,12 +191,7 @@ func testMissed(t *testing.T, env *suite.Env) {
 func testLongWork(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	proceed := make(chan struct{})
-	a := f.start("a", job.Options{}, func(_ context.Context, run *job.Run) error {
-		if run.Tick.Equal(tick(1)) {
-			<-proceed
-		}
-		return nil
-	}).waitHolding(1)
+	a := f.start("a", job.Options{}, untilClosed(proceed)).waitHolding(1)
 	f.advanceMinutes(1)
 	a.waitEvents(job.Started, 1)
 	f.advanceMinutes(1)

@@ -18,10 +18,7 @@ func testUpperBound(t *testing.T, env *suite.Env) {
 	const burst = 1500
 	rate := ratelimit.PerSecond(3000)
 	f := newFleet(t, env)
-	var limiters []*ratelimit.Limiter
-	for range 4 {
-		limiters = append(limiters, f.join(options(rate, burst)))
-	}
+	limiters := f.joinN(4, options(rate, burst))
 	running := f.until(3*time.Second, 2*burst)
 	concurrently(limiters, func(i int, l *ratelimit.Limiter) {
 		for round := 0; running(); round++ {
@@ -65,10 +62,7 @@ func testCrashLosesTokens(t *testing.T, env *suite.Env) {
 	f.drain(a, 10)
 	link.StallBoth()
 	b := f.join(options(rate, burst))
-	testwait.Eventually(t, "the bucket to be full again", func() bool {
-		d := f.allow(b, burst)
-		return d.OK
-	})
+	testwait.Eventually(t, "the bucket to be full again", func() bool { return f.allow(b, burst).OK })
 	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
 }
 
@@ -100,8 +94,7 @@ func testCloseReturnsTokens(t *testing.T, env *suite.Env) {
 	const burst = 90
 	f := newFleet(t, env)
 	a, b := f.join(options(noRefill, burst)), f.join(options(noRefill, burst))
-	n := f.spend(a, 7)
-	require.EqualValues(t, 7, n)
+	require.EqualValues(t, 7, f.spend(a, 7))
 	f.close(a)
 	f.drain(b, burst-7)
 	f.requireRefused(b)
@@ -124,18 +117,14 @@ func testIdleReturnsTokens(t *testing.T, env *suite.Env) {
 		s := f.inspect(client)
 		return len(s.Processes) == 0 && s.Level == burst-1
 	})
-	n := f.spend(a, 1)
-	require.EqualValues(t, 1, n, "returned tokens should be available")
+	require.EqualValues(t, 1, f.spend(a, 1), "returned tokens should be available")
 }
 
 // testAllTokensAreUsed checks that processes sharing a bucket without refill spend each token exactly once.
 func testAllTokensAreUsed(t *testing.T, env *suite.Env) {
 	const burst = 500
 	f := newFleet(t, env)
-	var limiters []*ratelimit.Limiter
-	for range 4 {
-		limiters = append(limiters, f.join(options(noRefill, burst)))
-	}
+	limiters := f.joinN(4, options(noRefill, burst))
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, burst) })
 	for _, l := range limiters[1:] {
 		f.close(l)
@@ -177,9 +166,8 @@ func testWindow(t *testing.T, env *suite.Env) {
 	require.EqualValues(t, 17, d.Limit)
 
 	short := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
-	_, err := ratelimit.Set(context.Background(), env.Client(t, recipetest.Options{}), name,
+	set(t, env.Client(t, recipetest.Options{}), name,
 		ratelimit.Config{Rate: ratelimit.Rate{Tokens: 17, Per: time.Second}, Policy: ratelimit.Window})
-	require.NoError(t, err)
 	f.ledger = nil
 	for running := f.until(4*time.Second, 17); running(); time.Sleep(5 * time.Millisecond) {
 		f.spend(short, 20)
@@ -196,29 +184,31 @@ func testWindow(t *testing.T, env *suite.Env) {
 	require.Greater(t, f.total(), int64(17), "tokens that leave the window should become available")
 }
 
-// testQuietIsNotStarved checks that a process with low demand gets its tokens while others overload the limiter.
-func testQuietIsNotStarved(t *testing.T, env *suite.Env) {
-	f := newFleet(t, env)
-	rate := ratelimit.PerSecond(300)
-	ctx, stop := context.WithCancel(context.Background())
-	var greedy []*ratelimit.Limiter
-	for range 3 {
-		greedy = append(greedy, f.join(options(rate, 300)))
-	}
+// spendInBackground makes each limiter spend up to n tokens per millisecond until stop is called.
+func (f *fleet) spendInBackground(limiters []*ratelimit.Limiter, n int64) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		concurrently(greedy, func(_ int, l *ratelimit.Limiter) {
+		concurrently(limiters, func(_ int, l *ratelimit.Limiter) {
 			for ctx.Err() == nil {
-				f.spend(l, 1000)
+				f.spend(l, n)
 				time.Sleep(time.Millisecond) // simulate work
 			}
 		})
 	}()
-	defer func() {
-		stop()
-		testwait.Await(t, done, "the greedy processes to stop")
-	}()
+	return func() {
+		cancel()
+		testwait.Await(f.t, done, "the processes to stop")
+	}
+}
+
+// testQuietIsNotStarved checks that a process with low demand gets its tokens while others overload the limiter.
+func testQuietIsNotStarved(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	rate := ratelimit.PerSecond(300)
+	stop := f.spendInBackground(f.joinN(3, options(rate, 300)), 1000)
+	defer stop()
 	testwait.Eventually(t, "the bucket to be empty", func() bool { return f.total() > 300 })
 	quiet := f.join(options(rate, 300))
 	for range 5 {

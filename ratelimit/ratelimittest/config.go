@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -22,6 +23,13 @@ func set(t testing.TB, client *recipes.Client, name string, config ratelimit.Con
 	t.Helper()
 	_, err := ratelimit.Set(testwait.Context(t), client, name, config)
 	require.NoError(t, err)
+}
+
+func take(t testing.TB, client *recipes.Client, key string, n int64) ratelimit.Decision {
+	t.Helper()
+	d, err := ratelimit.Take(testwait.Context(t), client, name, key, n, nil)
+	require.NoError(t, err)
+	return d
 }
 
 // testRateChanges lowers and raises the limit under load. Processes must apply the new limit, and must not spend the
@@ -126,8 +134,7 @@ func testStoredConfigWins(t *testing.T, env *suite.Env) {
 	keysOnly := options(noRefill, 9)
 	keyChanges := make(chan string, 2)
 	keysOnly.OnChange = func(key string, config ratelimit.Config) { keyChanges <- fmt.Sprint(key, config.Burst) }
-	_, err := f.join(keysOnly).Allow(testwait.Context(t), "ann")
-	require.NoError(t, err)
+	allow(t, f.join(keysOnly), "ann")
 	require.Equal(t, "7", <-keyChanges)
 	require.Equal(t, "ann7", <-keyChanges)
 }
@@ -141,9 +148,7 @@ func testKeys(t *testing.T, env *suite.Env) {
 	keys := []string{"ann", "bob/x", "ünï", "\x00\x1f", strings.Repeat("long", 200), "\xff"}
 	for _, key := range keys {
 		for i := range 4 {
-			d, err := l.Allow(ctx, key)
-			require.NoError(t, err)
-			require.Equal(t, i < 3, d.OK, "%q %d", key, i)
+			require.Equal(t, i < 3, allow(t, l, key).OK, "%q %d", key, i)
 		}
 	}
 	s, err := ratelimit.Inspect(ctx, client, ratelimit.KeyName(name, "ann"))
@@ -152,8 +157,7 @@ func testKeys(t *testing.T, env *suite.Env) {
 	require.Equal(t, "api/ann", ratelimit.KeyName(name, "ann"))
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(1000), Burst: 50})
 	testwait.Eventually(t, "a key to inherit the new configuration", func() bool {
-		d, err := l.AllowN(ctx, "ann", 5)
-		require.NoError(t, err)
+		d := allowN(t, l, "ann", 5)
 		return d.OK && d.Limit == 50
 	})
 }
@@ -168,9 +172,7 @@ func testKeysAreEvicted(t *testing.T, env *suite.Env) {
 	l := f.join(o)
 	ctx := testwait.Context(t)
 	for i := range 12 {
-		d, err := l.Allow(ctx, fmt.Sprint(i))
-		require.NoError(t, err)
-		require.True(t, d.OK)
+		require.True(t, allow(t, l, fmt.Sprint(i)).OK)
 	}
 	testwait.Eventually(t, "evicted keys to return their tokens", func() bool {
 		for i := range 8 {
@@ -187,9 +189,7 @@ func testKeysAreEvicted(t *testing.T, env *suite.Env) {
 		require.NoError(t, err)
 		return !s.Set
 	})
-	d, err := l.Allow(ctx, "11")
-	require.NoError(t, err)
-	require.True(t, d.OK, "a removed key should be usable again")
+	require.True(t, allow(t, l, "11").OK, "a removed key should be usable again")
 }
 
 // testPruneKeys checks that Prune removes a crashed process's keys once they have refilled, and leaves explicitly
@@ -217,12 +217,9 @@ func testPruneKeys(t *testing.T, env *suite.Env) {
 	crashing := env.Open(t, recipetest.Options{})
 	crashed := f.joinWithClient(crashing, options(config.Rate, config.Burst))
 	for i := range 40 {
-		d, err := crashed.AllowN(ctx, fmt.Sprint(i), config.Burst)
-		require.NoError(t, err)
-		require.True(t, d.OK)
+		require.True(t, allowN(t, crashed, fmt.Sprint(i), config.Burst).OK)
 	}
-	_, err := crashed.Allow(ctx, "explicit")
-	require.NoError(t, err)
+	allow(t, crashed, "explicit")
 	require.NoError(t, crashing.Close()) // before the limiter, so that it can't return its leases
 	set(t, client, name+"/explicit", config)
 	set(t, client, name+"/unused", config)
@@ -247,20 +244,16 @@ func testKeysInUseStay(t *testing.T, env *suite.Env) {
 	ctx := testwait.Context(t)
 	_, err := l.WaitN(ctx, "ann", 10)
 	require.NoError(t, err)
-	r, err := l.ReserveN(ctx, "ann", 10)
-	require.NoError(t, err)
+	r := reserveN(t, l, "ann", 10)
 	for i, waiting := 0, true; waiting; i++ {
-		d, err := l.Allow(ctx, fmt.Sprint(i))
-		require.NoError(t, err)
-		require.True(t, d.OK)
+		require.True(t, allow(t, l, fmt.Sprint(i)).OK)
 		select {
 		case <-r.Ready():
 			waiting = false
 		default:
 		}
 	}
-	_, err = l.Allow(ctx, "bob")
-	require.NoError(t, err)
+	allow(t, l, "bob")
 	d, err := r.Wait(ctx)
 	require.NoError(t, err)
 	require.True(t, d.OK)
@@ -275,15 +268,11 @@ func testKeyOverride(t *testing.T, env *suite.Env) {
 	l := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
 	ctx := testwait.Context(t)
 	for key, want := range map[string]int64{"vip": 40, "ann": 2} {
-		d, err := l.Allow(ctx, key)
-		require.NoError(t, err)
-		require.Equal(t, want, d.Limit)
+		require.Equal(t, want, allow(t, l, key).Limit)
 	}
 	require.NoError(t, ratelimit.Remove(ctx, client, name+"/vip"))
 	testwait.Eventually(t, "the key to inherit the limiter's configuration again", func() bool {
-		d, err := l.Allow(ctx, "vip")
-		require.NoError(t, err)
-		return d.Limit == 2
+		return allow(t, l, "vip").Limit == 2
 	})
 }
 
@@ -299,27 +288,23 @@ func testTake(t *testing.T, env *suite.Env) {
 	f.close(l)
 	taken := int64(1)
 	for _, n := range []int64{4, 3, 2} {
-		d, err := ratelimit.Take(ctx, client, name, "", n, nil)
-		require.NoError(t, err)
+		d := take(t, client, "", n)
 		require.True(t, d.OK)
 		taken += n
 		require.EqualValues(t, 10-taken, d.Remaining)
 	}
-	d, err := ratelimit.Take(ctx, client, name, "", 1, nil)
-	require.NoError(t, err)
+	d := take(t, client, "", 1)
 	require.False(t, d.OK)
 	require.Positive(t, d.RetryAfter)
 	require.ErrorIs(t, d.Err(), ratelimit.ErrRefused)
-	d, err = ratelimit.Take(ctx, client, name, "", 11, nil)
-	require.NoError(t, err)
+	d = take(t, client, "", 11)
 	require.Equal(t, ratelimit.Never, d.RetryAfter)
 	require.ErrorIs(t, d.Err(), ratelimit.ErrTooMany)
 	_, err = ratelimit.Take(ctx, client, name, "", 0, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 
 	for _, ok := range []bool{true, true, false} {
-		d, err = ratelimit.Take(ctx, client, name, "ann", 5, nil)
-		require.NoError(t, err)
+		d = take(t, client, "ann", 5)
 		require.Equal(t, ok, d.OK, "each key should have its own budget")
 	}
 	require.Zero(t, d.Remaining)
@@ -387,10 +372,7 @@ func testUnset(t *testing.T, env *suite.Env) {
 	ctx := testwait.Context(t)
 	for _, key := range []string{"", "ann"} {
 		for range 3 {
-			_, err := l.Allow(ctx, key)
-			require.ErrorIs(t, err, ratelimit.ErrUnset)
-			_, err = l.Wait(ctx, key)
-			require.ErrorIs(t, err, ratelimit.ErrUnset)
+			requireCallsFail(t, l, key, ratelimit.ErrUnset)
 		}
 	}
 	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 2})
@@ -418,10 +400,7 @@ func testForeignValue(t *testing.T, env *suite.Env) {
 		require.NoError(t, err)
 		for range 3 {
 			for _, key := range []string{"", "ann"} {
-				_, err = l.Allow(testwait.Context(t), key)
-				require.ErrorIs(t, err, recipes.ErrConflict)
-				_, err = l.Wait(testwait.Context(t), key)
-				require.ErrorIs(t, err, recipes.ErrConflict)
+				requireCallsFail(t, l, key, recipes.ErrConflict)
 			}
 		}
 		require.NoError(t, l.Close(testwait.Context(t)))
@@ -477,7 +456,7 @@ func testInvalid(t *testing.T, env *suite.Env) {
 	}
 	requireTooMany(t, l, 6)
 	window := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 3, Per: time.Hour}, Policy: ratelimit.Window}
-	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
+	for _, mode := range modes {
 		window.Mode = mode
 		l, err := ratelimit.New(client, fmt.Sprint(name, "-", mode), &ratelimit.Options{Config: window, Timeout: testwait.Timeout})
 		require.NoError(t, err)
@@ -488,39 +467,28 @@ func testInvalid(t *testing.T, env *suite.Env) {
 
 // requireTooMany checks that WaitN and AllowN reject n tokens as exceeding the capacity, and that n-1 are admitted.
 func requireTooMany(t *testing.T, l *ratelimit.Limiter, n int64) {
+	t.Helper()
 	_, err := l.WaitN(testwait.Context(t), "", n)
 	require.ErrorIs(t, err, ratelimit.ErrTooMany)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	var invalid *recipes.InvalidError
 	require.ErrorAs(t, err, &invalid)
 	require.Equal(t, "n", invalid.Field)
-	d, err := l.AllowN(testwait.Context(t), "", n)
-	require.NoError(t, err)
+	d := allowN(t, l, "", n)
 	require.Equal(t, ratelimit.Never, d.RetryAfter)
 	require.ErrorIs(t, d.Err(), ratelimit.ErrTooMany)
-	d, err = l.AllowN(testwait.Context(t), "", n-1)
-	require.NoError(t, err)
-	require.NoError(t, d.Err())
+	require.NoError(t, allowN(t, l, "", n-1).Err())
 }
 
 func testClosed(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	l := f.join(options(noRefill, 5))
 	f.drain(l, 5)
-	done := make(chan error, 1)
-	r, err := l.ReserveN(testwait.Context(t), "", 2)
-	require.NoError(t, err)
-	go func() {
-		_, err := r.Wait(testwait.Context(t))
-		done <- err
-	}()
+	waiter := locktest.Async(testwait.Context(t), reserveN(t, l, "", 2).Wait)
 	f.close(l)
 	f.close(l)
-	require.ErrorIs(t, <-done, recipes.ErrClosed)
+	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrClosed)
 	for _, key := range []string{"", "ann"} {
-		_, err = l.Allow(testwait.Context(t), key)
-		require.ErrorIs(t, err, recipes.ErrClosed)
-		_, err = l.Wait(testwait.Context(t), key)
-		require.ErrorIs(t, err, recipes.ErrClosed)
+		requireCallsFail(t, l, key, recipes.ErrClosed)
 	}
 }

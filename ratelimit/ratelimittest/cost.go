@@ -21,10 +21,7 @@ func testCostLeased(t *testing.T, env *suite.Env) {
 		Config:  ratelimit.Config{Rate: ratelimit.PerSecond(1_000_000), Burst: 1_500_000, Slack: 1_500_000, Period: 500 * time.Millisecond},
 		Timeout: testwait.Timeout,
 	}
-	var limiters []*ratelimit.Limiter
-	for range processes {
-		limiters = append(limiters, f.join(o))
-	}
+	limiters := f.joinN(processes, o)
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) { f.spend(l, 10_000) }) // warm up
 	start, spent, before := time.Now(), f.total(), env.Server.Cost(t)
 	until := start.Add(3 * time.Second)

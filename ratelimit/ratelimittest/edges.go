@@ -1,7 +1,6 @@
 package ratelimittest
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -136,8 +135,7 @@ func testLongDurations(t *testing.T, env *suite.Env) {
 	require.True(t, d.OK)
 	require.Greater(t, d.ResetAfter, century)
 	require.True(t, f.allow(l, 700_000).OK)
-	r, err := l.ReserveN(context.Background(), "", 500_000)
-	require.NoError(t, err)
+	r := reserveN(t, l, "", 500_000)
 	require.Greater(t, r.Delay(), century)
 	r.Cancel()
 }

@@ -1,7 +1,6 @@
 package ratelimittest
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -16,13 +15,11 @@ import (
 // testColdStart checks that a new process sees the tokens that accrued while no process was running.
 func testColdStart(t *testing.T, env *suite.Env) {
 	client := env.Client(t, recipetest.Options{})
-	_, err := ratelimit.Set(context.Background(), client, name, ratelimit.Config{Rate: ratelimit.PerSecond(4), Burst: 1})
-	require.NoError(t, err)
+	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(4), Burst: 1})
 	taken := 0
 	start := time.Now()
 	testwait.Eventually(t, "tokens to accrue between calls to Take", func() bool {
-		d, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, nil)
-		require.NoError(t, err)
+		d := take(t, client, "", 1)
 		if d.OK {
 			taken++
 		}
@@ -44,9 +41,7 @@ func testColdStart(t *testing.T, env *suite.Env) {
 	f.close(second)
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(4), Burst: 1})
 	for range 2 {
-		if _, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, nil); err != nil {
-			t.Fatal(err)
-		}
+		take(t, client, "", 1)
 	}
 	d, err := ratelimit.Take(testwait.Context(t), client, name, "", 1, &ratelimit.Options{Strict: true})
 	require.NoError(t, err)
@@ -146,7 +141,7 @@ func testOutageDecay(t *testing.T, env *suite.Env) {
 // testLostReplies drops the replies to writes. No token may be spent twice, and in Leased mode none may be lost.
 func testLostReplies(t *testing.T, env *suite.Env) {
 	const burst = 300
-	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
+	for _, mode := range modes {
 		t.Run(string(mode), func(t *testing.T) {
 			env := *env
 			env.Root += string(mode)
@@ -182,27 +177,11 @@ func testRestart(t *testing.T, env *suite.Env) {
 	const burst = 400
 	rate := ratelimit.PerSecond(400)
 	f := newFleet(t, env)
-	a, b := f.join(options(rate, burst)), f.join(options(rate, burst))
-	stop := make(chan struct{})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		concurrently([]*ratelimit.Limiter{a, b}, func(_ int, l *ratelimit.Limiter) {
-			for {
-				select {
-				case <-stop:
-					return
-				case <-time.After(time.Millisecond):
-					f.spend(l, 10)
-				}
-			}
-		})
-	}()
+	stop := f.spendInBackground(f.joinN(2, options(rate, burst)), 10)
 	testwait.Eventually(t, "tokens to be spent", func() bool { return f.total() > burst })
 	env.Server.Restart(t)
 	before := f.total()
 	testwait.Eventually(t, "tokens to be spent after the restart", func() bool { return f.total() > before+burst })
-	close(stop)
-	testwait.Await(t, done, "the processes to stop")
+	stop()
 	require.LessOrEqual(t, f.overshoot(burst, rate), 0.0)
 }

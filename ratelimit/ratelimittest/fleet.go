@@ -51,6 +51,15 @@ func (f *fleet) join(o *ratelimit.Options) *ratelimit.Limiter {
 	return f.joinWithClient(f.env.Client(f.t, recipetest.Options{}), o)
 }
 
+// joinN calls join n times.
+func (f *fleet) joinN(n int, o *ratelimit.Options) (limiters []*ratelimit.Limiter) {
+	f.t.Helper()
+	for range n {
+		limiters = append(limiters, f.join(o))
+	}
+	return limiters
+}
+
 func (f *fleet) joinWithClient(client *recipes.Client, o *ratelimit.Options) *ratelimit.Limiter {
 	f.t.Helper()
 	l, err := ratelimit.New(client, name, o)
@@ -122,12 +131,43 @@ func (f *fleet) requireRefused(l *ratelimit.Limiter) {
 func (f *fleet) allow(l *ratelimit.Limiter, n int64) ratelimit.Decision {
 	f.t.Helper()
 	from := time.Since(f.start)
-	d, err := l.AllowN(testwait.Context(f.t), "", n)
-	require.NoError(f.t, err)
+	d := allowN(f.t, l, "", n)
 	if d.OK {
 		f.record(from, n)
 	}
 	return d
+}
+
+// allow requests one token for key without recording it in a ledger.
+func allow(t testing.TB, l *ratelimit.Limiter, key string) ratelimit.Decision {
+	t.Helper()
+	d, err := l.Allow(testwait.Context(t), key)
+	require.NoError(t, err)
+	return d
+}
+
+// allowN is like allow, but requests n tokens.
+func allowN(t testing.TB, l *ratelimit.Limiter, key string, n int64) ratelimit.Decision {
+	t.Helper()
+	d, err := l.AllowN(testwait.Context(t), key, n)
+	require.NoError(t, err)
+	return d
+}
+
+func reserveN(t testing.TB, l *ratelimit.Limiter, key string, n int64) *ratelimit.Reservation {
+	t.Helper()
+	r, err := l.ReserveN(testwait.Context(t), key, n)
+	require.NoError(t, err)
+	return r
+}
+
+// requireCallsFail checks that both Allow and Wait return want for key.
+func requireCallsFail(t testing.TB, l *ratelimit.Limiter, key string, want error) {
+	t.Helper()
+	_, err := l.Allow(testwait.Context(t), key)
+	require.ErrorIs(t, err, want)
+	_, err = l.Wait(testwait.Context(t), key)
+	require.ErrorIs(t, err, want)
 }
 
 // total returns the number of tokens spent.

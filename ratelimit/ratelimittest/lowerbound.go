@@ -25,7 +25,7 @@ var modes = []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact}
 func testPageLoad(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	o := options(ratelimit.Rate{Tokens: 1000, Per: time.Hour}, 1000)
-	limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o)}
+	limiters := f.joinN(3, o)
 	for page := range 6 {
 		var wg sync.WaitGroup
 		for i := range 6 {
@@ -45,13 +45,11 @@ func testRoundRobinRefills(t *testing.T, env *suite.Env) {
 		f := newFleet(t, env)
 		o := options(ratelimit.PerSecond(100), 4)
 		o.Config.Mode = mode
-		limiters := []*ratelimit.Limiter{f.join(o), f.join(o), f.join(o), f.join(o), f.join(o)}
+		limiters := f.joinN(5, o)
 		key := string(mode)
 		set(t, env.Client(t, recipetest.Options{}), ratelimit.KeyName(name, key), o.Config)
 		for i := range 20 {
-			d, err := limiters[i%len(limiters)].Allow(testwait.Context(t), key)
-			require.NoError(t, err)
-			require.True(t, d.OK, "%s, request %d", mode, i)
+			require.True(t, allow(t, limiters[i%len(limiters)], key).OK, "%s, request %d", mode, i)
 			time.Sleep(20 * time.Millisecond) // the client's pace
 		}
 	}
@@ -61,7 +59,7 @@ func testRoundRobinRefills(t *testing.T, env *suite.Env) {
 func testRetryAfter(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(2), 2)
-	limiters := []*ratelimit.Limiter{f.join(o), f.join(o)}
+	limiters := f.joinN(2, o)
 	for i := range 4 {
 		var d ratelimit.Decision
 		testwait.Eventually(t, "a refusal", func() bool {

@@ -2,7 +2,6 @@ package ratelimittest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -23,7 +22,7 @@ func testLargeRequests(t *testing.T, env *suite.Env) {
 	const burst = 10
 	rate := ratelimit.PerSecond(100)
 	f := newFleet(t, env)
-	limiters := []*ratelimit.Limiter{f.join(options(rate, burst)), f.join(options(rate, burst)), f.join(options(rate, burst))}
+	limiters := f.joinN(3, options(rate, burst))
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) {
 		for range 4 {
 			from := time.Since(f.start)
@@ -46,8 +45,7 @@ func testWaitInOrder(t *testing.T, env *suite.Env) {
 	var order []int
 	var wg sync.WaitGroup
 	for i := range 8 {
-		r, err := l.ReserveN(testwait.Context(t), "", int64(1+i%3))
-		require.NoError(t, err)
+		r := reserveN(t, l, "", int64(1+i%3))
 		if r.Delay() == 0 {
 			select {
 			case <-r.Ready(): // on a slow machine, the tokens may have accrued already
@@ -103,15 +101,13 @@ func testExactWithWaiters(t *testing.T, env *suite.Env) {
 				}
 			})
 		}
-		r, err := l.ReserveN(testwait.Context(t), "", 2)
-		require.NoError(t, err)
+		r := reserveN(t, l, "", 2)
 		wg.Wait()
 		d := f.allow(l, 1)
 		require.False(t, d.OK)
 		r.Cancel()
 	}
-	r, err := l.ReserveN(testwait.Context(t), "", burst)
-	require.NoError(t, err)
+	r := reserveN(t, l, "", burst)
 	set(t, env.Client(t, recipetest.Options{}), name, ratelimit.Config{Rate: ratelimit.PerSecond(50), Burst: burst, Mode: ratelimit.Exact})
 	for waiting := true; waiting; {
 		select {
@@ -122,13 +118,13 @@ func testExactWithWaiters(t *testing.T, env *suite.Env) {
 			time.Sleep(time.Millisecond) // simulate work
 		}
 	}
-	_, err = r.Wait(testwait.Context(t))
+	_, err := r.Wait(testwait.Context(t))
 	require.NoError(t, err)
 }
 
 // testReserveAndCancel checks that canceled reservations return all of their tokens.
 func testReserveAndCancel(t *testing.T, env *suite.Env) {
-	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
+	for _, mode := range modes {
 		t.Run(string(mode), func(t *testing.T) {
 			const burst = 30
 			env := *env
@@ -137,16 +133,10 @@ func testReserveAndCancel(t *testing.T, env *suite.Env) {
 			o := options(noRefill, burst)
 			o.Config.Mode = mode
 			l := f.join(o)
-			kept, err := l.ReserveN(testwait.Context(t), "", 10)
-			require.NoError(t, err)
-			canceled, err := l.ReserveN(testwait.Context(t), "", 10)
-			require.NoError(t, err)
+			kept := reserveN(t, l, "", 10)
+			canceled := reserveN(t, l, "", 10)
 			for _, r := range []*ratelimit.Reservation{kept, canceled} {
-				select {
-				case <-r.Ready():
-				case <-time.After(testwait.Timeout):
-					t.Fatal("timed out waiting for a reservation although tokens are available")
-				}
+				testwait.Await(t, r.Ready(), "a reservation of available tokens to be ready")
 				require.Zero(t, r.Delay())
 			}
 			d, err := kept.Wait(testwait.Context(t))
@@ -157,8 +147,7 @@ func testReserveAndCancel(t *testing.T, env *suite.Env) {
 			canceled.Cancel() // Cancel is idempotent
 			_, err = canceled.Wait(testwait.Context(t))
 			require.Error(t, err, "Wait should fail after Cancel")
-			more, err := l.ReserveN(testwait.Context(t), "", 25)
-			require.NoError(t, err)
+			more := reserveN(t, l, "", 25)
 			more.Cancel()
 			_, err = more.Wait(testwait.Context(t))
 			require.Error(t, err)
@@ -184,7 +173,7 @@ func testOutageWait(t *testing.T, env *suite.Env) {
 	short, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, err := l.Wait(short, "")
-	require.True(t, errors.Is(err, context.DeadlineExceeded), "%v", err)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
 	done := make(chan error, 1)
 	go func() {
 		_, err := l.Wait(testwait.Context(t), "")
@@ -197,7 +186,7 @@ func testOutageWait(t *testing.T, env *suite.Env) {
 // testSlowStore checks that waiters get their tokens from a store that is slower than Options.Timeout.
 func testSlowStore(t *testing.T, env *suite.Env) {
 	client := env.Client(t, recipetest.Options{})
-	for _, mode := range []ratelimit.Mode{ratelimit.Leased, ratelimit.Exact} {
+	for _, mode := range modes {
 		o := options(ratelimit.PerSecond(1000), 10)
 		o.Config.Mode = mode
 		o.Timeout = time.Millisecond // shorter than a commit on any disk

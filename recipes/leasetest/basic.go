@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -40,8 +42,7 @@ func testExclusion(t *testing.T, env *testEnv) {
 						inside.Add(-1)
 						return ctx.Err()
 					})
-					if err != nil {
-						t.Error(err)
+					if !assert.NoError(t, err) {
 						return
 					}
 				}
@@ -88,8 +89,7 @@ func testContenders(t *testing.T, env *testEnv) {
 					write(n + 1)
 					return nil
 				})
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 			}
@@ -106,9 +106,7 @@ func testTryLock(t *testing.T, env *testEnv) {
 	require.NoError(t, err)
 	_, err = tryLock(t, b)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	var held *recipes.HeldError
-	require.ErrorAs(t, err, &held)
-	require.Equal(t, "first", held.Holder.Label)
+	held := locktest.RequireHeldBy(t, err, "first")
 	require.WithinDuration(t, time.Now(), held.Since, waitTimeout)
 	unlock(t, h)
 	h, err = tryLock(t, b)
@@ -129,8 +127,7 @@ func testWakes(t *testing.T, env *testEnv) {
 		case <-time.After(100 * time.Millisecond): // long enough for an incorrect grant to return
 		}
 		unlock(t, h)
-		require.NoError(t, waiter.Wait(t).Err)
-		unlock(t, waiter.Hold)
+		unlock(t, waiter.Granted(t))
 	}
 }
 
@@ -275,9 +272,7 @@ func testHoldTimes(t *testing.T, env *testEnv) {
 	require.NoError(t, err)
 	h := lock(t, withMax)
 	testwait.Await(t, h.Context().Done(), "MaxHold to pass")
-	var lost *recipes.LostError
-	require.ErrorAs(t, context.Cause(h.Context()), &lost)
-	require.Equal(t, recipes.LostMaxHold, lost.Reason)
+	locktest.RequireLost(t, context.Cause(h.Context()), recipes.LostMaxHold)
 	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
 	env.waitUntilFree(t, c, "most")
 }
@@ -335,9 +330,7 @@ func testObjects(t *testing.T, env *testEnv) {
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for change, err := range c.Watch(watching, recipes.Filter{Prefix: env.prefix}) {
-			if err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, err)
 			changes <- change
 		}
 	})

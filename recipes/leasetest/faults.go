@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -26,8 +27,7 @@ func testRenewalKeeps(t *testing.T, env *testEnv) {
 		case <-time.After(5 * ttl / 4):
 			kept = unlockUnlessLost(t, h)
 		}
-		require.NoError(t, waiter.Wait(t).Err)
-		unlock(t, waiter.Hold)
+		unlock(t, waiter.Granted(t))
 		return kept
 	})
 }
@@ -270,9 +270,7 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 	link.Resume() // delivers the former holder's stalled requests
 	err := h.Unlock(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrLost)
-	var lost *recipes.LostError
-	require.ErrorAs(t, err, &lost)
-	require.Equal(t, recipes.LostExpired, lost.Reason)
+	locktest.RequireLost(t, err, recipes.LostExpired)
 	require.NoError(t, next.Context().Err())
 	require.Equal(t, next.SessionID(), env.object(t, other, "late").Entries[0].ID)
 	unlock(t, next)
@@ -290,6 +288,5 @@ func testRestart(t *testing.T, env *testEnv) {
 	if err := h.Unlock(testwait.Context(t)); err != nil { // the restart outlasted the TTL
 		require.ErrorIs(t, err, recipes.ErrLost)
 	}
-	require.NoError(t, waiter.Wait(t).Err)
-	unlock(t, waiter.Hold)
+	unlock(t, waiter.Granted(t))
 }

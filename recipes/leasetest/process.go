@@ -268,12 +268,7 @@ func alternate(t *testing.T, m Mutex, other *child, name string, ttl time.Durati
 
 	next := lockAsync(testwait.Context(t), m)
 	time.Sleep(5 * ttl / 4) // long enough to need a renewal
-	early := false
-	select {
-	case <-next.Done():
-		early = true
-	default:
-	}
+	early := !next.Waiting()
 	end := other.call(t, request{Command: "unlock", Name: name})
 	if early {
 		require.True(t, end.Lost, "two holders")

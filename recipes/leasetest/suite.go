@@ -187,10 +187,9 @@ func unlock(t testing.TB, h Hold) {
 	locktest.Unlock(t, h)
 }
 
-// An attempt is a Lock call that runs in the background.
-type attempt = locktest.Attempt[Hold]
-
-func lockAsync(ctx context.Context, m Mutex) *attempt { return locktest.Async(ctx, m.Lock) }
+func lockAsync(ctx context.Context, m Mutex) *locktest.Attempt[Hold] {
+	return locktest.Async(ctx, m.Lock)
+}
 
 // object returns the current state of the named lock.
 func (env *testEnv) object(t testing.TB, c Client, name string) recipes.Object {

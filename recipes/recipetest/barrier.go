@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -17,6 +18,20 @@ func latch(t testing.TB, c *recipes.Client, name string, count int) *recipes.Lat
 	l, err := c.Latch(name, count)
 	require.NoError(t, err)
 	return l
+}
+
+func countDown(t testing.TB, l *recipes.Latch) (left int) {
+	t.Helper()
+	left, err := l.CountDown(testContext(t))
+	require.NoError(t, err)
+	return left
+}
+
+func barrier(t testing.TB, c *recipes.Client, name string) *recipes.Barrier {
+	t.Helper()
+	b, err := c.Barrier(name)
+	require.NoError(t, err)
+	return b
 }
 
 // runAsync runs a blocking call in the background.
@@ -32,22 +47,16 @@ func testLatch(t *testing.T, env *testEnv) {
 	require.NoError(t, err)
 	require.Equal(t, 2, left)
 	require.NoError(t, a.Remove(ctx), "removing a missing latch succeeds")
-	left, err = a.CountDown(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 1, left)
+	require.Equal(t, 1, countDown(t, a))
 	require.ErrorIs(t, a.Remove(ctx), recipes.ErrConflict)
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, a.Wait(short), context.DeadlineExceeded)
 	require.True(t, early.Waiting())
-	left, err = b.CountDown(ctx)
-	require.NoError(t, err)
-	require.Zero(t, left)
+	require.Zero(t, countDown(t, b))
 	require.NoError(t, early.Wait(t).Err)
 	require.NoError(t, a.Wait(ctx), "the latch stays open")
-	left, err = a.CountDown(ctx)
-	require.NoError(t, err)
-	require.Zero(t, left, "the count stays at zero")
+	require.Zero(t, countDown(t, a), "the count stays at zero")
 
 	other := latch(t, env.client(t, Options{}), "latch", 3)
 	_, err = other.CountDown(ctx)
@@ -57,9 +66,7 @@ func testLatch(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, other.Wait(ctx), recipes.ErrConflict)
 
 	require.NoError(t, b.Remove(ctx))
-	left, err = other.CountDown(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 2, left, "a removed latch can be recreated with another count")
+	require.Equal(t, 2, countDown(t, other), "a removed latch can be recreated with another count")
 	_, err = env.client(t, Options{}).Latch("", 1)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = env.client(t, Options{}).Latch("latch", 0)
@@ -74,16 +81,14 @@ func testLatchCount(t *testing.T, env *testEnv) {
 	lossy := latch(t, env.client(t, Options{Link: link}), "count", counters*each+1)
 	waiter := runAsync(func() error { return lossy.Wait(ctx) })
 	link.LoseReply()
-	_, err := lossy.CountDown(ctx)
-	require.NoError(t, err)
+	countDown(t, lossy)
 	var wg sync.WaitGroup
 	for range counters {
 		l := latch(t, env.client(t, Options{}), "count", counters*each+1)
 		wg.Go(func() {
 			for range each {
-				if _, err := l.CountDown(ctx); err != nil {
-					t.Error(err)
-				}
+				_, err := l.CountDown(ctx)
+				assert.NoError(t, err)
 			}
 		})
 	}
@@ -96,10 +101,8 @@ func testLatchCount(t *testing.T, env *testEnv) {
 
 func testBarrier(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	a, err := env.client(t, Options{}).Barrier("barrier")
-	require.NoError(t, err)
-	b, err := env.client(t, Options{}).Barrier("barrier")
-	require.NoError(t, err)
+	a := barrier(t, env.client(t, Options{}), "barrier")
+	b := barrier(t, env.client(t, Options{}), "barrier")
 	require.NoError(t, b.Wait(ctx), "Wait returns at once if the barrier is not set")
 	require.NoError(t, a.Lift(ctx))
 	require.NoError(t, a.Set(ctx))

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -35,9 +36,7 @@ func testExclusion(t *testing.T, env *testEnv) {
 					inside.Add(-1)
 					return nil
 				})
-				if err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, err)
 			}
 		})
 	}
@@ -62,9 +61,7 @@ func testFIFO(t *testing.T, env *testEnv) {
 				order = append(order, i)
 				return nil
 			})
-			if err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, err)
 		})
 		env.waitForEntries(t, first, "line", i+2)
 	}
@@ -93,9 +90,7 @@ func testTwoHundredWaiters(t *testing.T, env *testEnv) {
 					inside.Add(-1)
 					return nil
 				})
-				if err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, err)
 			})
 		}
 	}
@@ -115,9 +110,7 @@ func testTryLock(t *testing.T, env *testEnv) {
 	before := time.Now()
 	_, err = mutex(t, b, "try").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	var held *recipes.HeldError
-	require.ErrorAs(t, err, &held)
-	require.Equal(t, "first", held.Holder.Label)
+	held := locktest.RequireHeldBy(t, err, "first")
 	require.Equal(t, a.Owner().PID, held.Holder.PID)
 	require.WithinDuration(t, before, held.Since, waitTimeout)
 	require.Len(t, env.entries(t, a, "try"), 1, "a failed TryLock leaves no entry")
@@ -136,12 +129,9 @@ func testCancelWhileWaiting(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "cancel", 2)
 	env.flushRequests(t, b)
 	cancel()
-	waiter.Wait(t)
-	require.ErrorIs(t, waiter.Err, context.Canceled)
+	require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 	require.ErrorIs(t, waiter.Err, recipes.ErrHeld)
-	var held *recipes.HeldError
-	require.ErrorAs(t, waiter.Err, &held)
-	require.Equal(t, "holder", held.Holder.Label)
+	locktest.RequireHeldBy(t, waiter.Err, "holder")
 	env.waitForEntries(t, a, "cancel", 1)
 	require.NoError(t, hold.Context().Err(), "the holder is unaffected")
 	unlock(t, hold)
@@ -160,8 +150,7 @@ func testWaitTimeout(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	env.waitForEntries(t, a, "timeout", 2)
 	unlock(t, hold)
-	last.Wait(t)
-	require.NoError(t, last.Err)
+	require.NoError(t, last.Wait(t).Err)
 	unlock(t, last.Hold)
 }
 
@@ -189,9 +178,7 @@ func testTryLockAfterGivingUp(t *testing.T, env *testEnv) {
 
 func testEndedContext(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{})
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	hold, err := mutex(t, c, "ended").Lock(ctx)
+	hold, err := mutex(t, c, "ended").Lock(canceledContext())
 	if err == nil { // the grant won the race with the cancellation
 		unlock(t, hold)
 	} else {
@@ -221,9 +208,7 @@ func testUnlock(t *testing.T, env *testEnv) {
 func testUnlockWithEndedContext(t *testing.T, env *testEnv) {
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "late"))
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	if err := hold.Unlock(ctx); err != nil {
+	if err := hold.Unlock(canceledContext()); err != nil {
 		require.ErrorIs(t, err, context.Canceled)
 	}
 	unlock(t, lock(t, mutex(t, b, "late"))) // the release completed in the background
@@ -283,7 +268,7 @@ func testDo(t *testing.T, env *testEnv) {
 func testTokens(t *testing.T, env *testEnv) {
 	var last uint64
 	for i := range 6 {
-		c := env.server.Open(t, Options{Root: env.root, TTL: longTTL}) // a new session in each iteration
+		c := env.open(t) // a new session in each iteration
 		for range 3 {
 			hold := lock(t, mutex(t, c, "token"))
 			require.Greater(t, hold.Token(), last)
@@ -309,8 +294,7 @@ func testNames(t *testing.T, env *testEnv) {
 	for _, name := range names {
 		holds[name] = lock(t, mutex(t, c, name)) // distinct names must not collide
 	}
-	locks, err := other.Objects(context.Background(), recipes.Filter{})
-	require.NoError(t, err)
+	locks := listObjects(t, other, recipes.Filter{})
 	var seen []string
 	for _, l := range locks {
 		seen = append(seen, l.Name)
@@ -356,13 +340,12 @@ func testClose(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 	_, err := mutex(t, b, "close").Lock(canceledContext())
 	require.Error(t, err)
-	for _, call := range []func() error{
-		func() error { _, err := mutex(t, a, "close").Lock(context.Background()); return err },
-		func() error { _, err := mutex(t, a, "close").TryLock(context.Background()); return err },
-		func() error { _, err := a.Objects(context.Background(), recipes.Filter{}); return err },
-	} {
-		require.ErrorIs(t, call(), recipes.ErrClosed)
-	}
+	_, err = mutex(t, a, "close").Lock(context.Background())
+	require.ErrorIs(t, err, recipes.ErrClosed)
+	_, err = mutex(t, a, "close").TryLock(context.Background())
+	require.ErrorIs(t, err, recipes.ErrClosed)
+	_, err = a.Objects(context.Background(), recipes.Filter{})
+	require.ErrorIs(t, err, recipes.ErrClosed)
 	require.NoError(t, a.Close(), "Close is idempotent")
 	unlock(t, next.Hold)
 }
@@ -388,9 +371,7 @@ func testSeveralHolds(t *testing.T, env *testEnv) {
 			require.NoError(t, h.Context().Err(), "the other holds are unaffected")
 		}
 	}
-	locks, err := c.Objects(context.Background(), recipes.Filter{Prefix: "several/"})
-	require.NoError(t, err)
-	require.Len(t, locks, 19)
+	require.Len(t, listObjects(t, c, recipes.Filter{Prefix: "several/"}), 19)
 	for _, h := range holds {
 		unlock(t, h)
 	}
@@ -399,13 +380,11 @@ func testSeveralHolds(t *testing.T, env *testEnv) {
 func testRawPath(t *testing.T, env *testEnv) {
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	options := &recipes.MutexOptions{Path: env.root + "/elsewhere/lock"}
-	ma, err := a.Mutex("raw", options)
-	require.NoError(t, err)
-	mb, err := b.Mutex("another name", options)
-	require.NoError(t, err)
+	ma := mutexWith(t, a, "raw", options)
+	mb := mutexWith(t, b, "another name", options)
 	hold := lock(t, ma)
 	waiter := lockAsync(context.Background(), mb)
-	_, err = mb.TryLock(context.Background())
+	_, err := mb.TryLock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.True(t, waiter.Waiting())
 	unlock(t, hold)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -21,9 +22,7 @@ func (env *testEnv) entry(t testing.TB, c *recipes.Client, name string, i int) r
 // requireBrokenBy checks that err reports a break of the named lock, with the given owner label and reason.
 func requireBrokenBy(t testing.TB, err error, name, label, why string) {
 	t.Helper()
-	var lost *recipes.LostError
-	require.ErrorAs(t, err, &lost)
-	require.Equal(t, recipes.LostBroken, lost.Reason)
+	lost := locktest.RequireLost(t, err, recipes.LostBroken)
 	require.Equal(t, name, lost.Name)
 	require.Equal(t, label, lost.By.Label)
 	require.Equal(t, why, lost.Why)
@@ -109,8 +108,7 @@ func testBreakWaiter(t *testing.T, env *testEnv) {
 }
 
 func testAsk(t *testing.T, env *testEnv) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testContext(t)
 	a, b := env.client(t, Options{}), env.client(t, Options{Label: "please"})
 	require.NoError(t, b.Ask(ctx, "ask", "the lock is free"))
 
@@ -135,26 +133,18 @@ func testAsk(t *testing.T, env *testEnv) {
 // testAskTwice sends two release requests to two readers. A reader that missed the first receives only the second.
 func testAskTwice(t *testing.T, env *testEnv) {
 	a, b := env.client(t, Options{Label: "alpha"}), env.client(t, Options{})
-	m, err := a.RWMutex("ask", nil)
-	require.NoError(t, err)
-	var holds []*recipes.Hold
-	for range 2 {
-		hold, err := m.RLock(context.Background())
-		require.NoError(t, err)
-		holds = append(holds, hold)
-	}
+	m := rwmutex(t, a, "ask")
+	holds := []*recipes.Hold{rlock(t, m), rlock(t, m)}
 	early, cancel := context.WithCancel(context.Background())
 	first := make(chan error, 1)
 	go func() { first <- b.Ask(early, "ask", "first") }()
 	require.Equal(t, "first", (<-holds[1].Asked()).Why)
 	env.flushRequests(t, b)
 	cancel()
-	err = <-first
+	err := <-first
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-	var held *recipes.HeldError
-	require.ErrorAs(t, err, &held)
-	require.Equal(t, "alpha", held.Holder.Label)
+	locktest.RequireHeldBy(t, err, "alpha")
 
 	second := make(chan error, 1)
 	go func() { second <- b.Ask(context.Background(), "ask", "second") }()

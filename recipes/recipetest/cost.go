@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,15 +64,14 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 	hold := lock(t, mutex(t, first, "wake"))
 	ctx, cancel := context.WithCancel(context.Background())
 	granted := make(chan *recipes.Hold, waiters)
-	ended := make(chan struct{}, waiters)
+	var wg sync.WaitGroup
 	for i := range waiters {
 		m := mutex(t, clients[i%len(clients)], "wake")
-		go func() {
-			defer func() { ended <- struct{}{} }()
+		wg.Go(func() {
 			if h, err := m.Lock(ctx); err == nil {
 				granted <- h
 			}
-		}()
+		})
 	}
 	env.waitForEntries(t, first, "wake", waiters+1)
 	env.waitForIdle(t)
@@ -94,19 +94,13 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 	require.LessOrEqual(t, reads[len(reads)/2], env.limits.WakeReads, "median reads")
 	require.LessOrEqual(t, reads[len(reads)-1], env.limits.WakeReads+1, "reads")
 	cancel()
-	for range waiters {
-		<-ended
-	}
+	wg.Wait()
 	unlock(t, hold)
-	for {
-		select {
-		case h := <-granted: // granted concurrently with the cancellation
-			unlock(t, h)
-		default:
-			env.waitForEntries(t, first, "wake", 0)
-			return
-		}
+	close(granted)
+	for h := range granted { // granted concurrently with the cancellation
+		unlock(t, h)
 	}
+	env.waitForEntries(t, first, "wake", 0)
 }
 
 func testCostOfIdling(t *testing.T, env *testEnv) {
@@ -121,6 +115,5 @@ func testCostOfIdling(t *testing.T, env *testEnv) {
 	cost.Renewals = 0
 	require.Equal(t, Cost{}, cost, "holding and waiting send keep-alives only")
 	unlock(t, hold)
-	require.NoError(t, waiter.Wait(t).Err)
-	unlock(t, waiter.Hold)
+	unlock(t, waiter.Granted(t))
 }

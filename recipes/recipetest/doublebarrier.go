@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -96,17 +97,14 @@ func testDoubleBarrierRounds(t *testing.T, env *testEnv) {
 			for round := range int32(rounds) {
 				arrived.Add(1)
 				c, err := b.Enter(context.Background())
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				if n := arrived.Load(); n != members*(round+1) {
 					t.Errorf("round %d started after only %d arrivals", round, n)
 				}
 				left.Add(1)
-				if err := c.Leave(context.Background()); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, c.Leave(context.Background()))
 				if n := left.Load(); n < members*(round+1) {
 					t.Errorf("round %d ended after only %d departures", round, n)
 				}

@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -97,8 +99,7 @@ func testCutWhileWaiting(t *testing.T, env *testEnv) {
 		env.waitForEntries(t, a, "cut", 2)
 		link.Cut()
 		unlock(t, hold)
-		require.NoError(t, waiter.Wait(t).Err)
-		unlock(t, waiter.Hold)
+		unlock(t, waiter.Granted(t))
 	}
 }
 
@@ -119,16 +120,11 @@ func testRestartWhileWaiting(t *testing.T, env *testEnv) {
 // testParentReaped keeps removing the store's node for an empty wait queue while clients use the lock.
 func testParentReaped(t *testing.T, env *testEnv) {
 	a, b := env.client(t, Options{}), env.client(t, Options{})
-	stop := make(chan struct{})
+	ctx, stop := context.WithCancel(context.Background())
 	var reaping sync.WaitGroup
 	reaping.Go(func() {
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-				env.server.Reap(t, env.root, "reaped")
-			}
+		for ctx.Err() == nil {
+			env.server.Reap(t, env.root, "reaped")
 		}
 	})
 	var working sync.WaitGroup
@@ -137,18 +133,15 @@ func testParentReaped(t *testing.T, env *testEnv) {
 		working.Go(func() {
 			for range 25 {
 				hold, err := m.Lock(context.Background())
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
-				if err := hold.Unlock(context.Background()); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, hold.Unlock(context.Background()))
 			}
 		})
 	}
 	working.Wait()
-	close(stop)
+	stop()
 	reaping.Wait()
 }
 
@@ -161,8 +154,7 @@ func testForeignSiblings(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "foreign", 2)
 	env.server.Foreign(t, env.root, "foreign")
 	unlock(t, hold)
-	require.NoError(t, waiter.Wait(t).Err)
-	unlock(t, waiter.Hold)
+	unlock(t, waiter.Granted(t))
 	hold, err := mutex(t, a, "foreign").TryLock(context.Background())
 	require.NoError(t, err)
 	unlock(t, hold)
@@ -178,9 +170,7 @@ func testRemovedByHand(t *testing.T, env *testEnv) {
 	require.NoError(t, next.Wait(t).Err)
 	err := hold.Unlock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrLost)
-	var lost *recipes.LostError
-	require.ErrorAs(t, err, &lost)
-	require.Equal(t, recipes.LostBroken, lost.Reason)
+	locktest.RequireLost(t, err, recipes.LostBroken)
 	require.Len(t, env.entries(t, b, "removed"), 1)
 
 	waiter := lockAsync(context.Background(), mutex(t, a, "removed"))

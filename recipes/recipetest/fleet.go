@@ -49,6 +49,17 @@ func partition(t testing.TB, c *recipes.Client, opts *recipes.PartitionOptions) 
 	return p
 }
 
+// runPartition calls p.Run in the background. stop cancels the call and requires it to return context.Canceled.
+func runPartition(t testing.TB, p *recipes.Partition, work func(context.Context, *recipes.Shard) error) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	run := runAsync(func() error { return p.Run(ctx, work) })
+	return func() {
+		t.Helper()
+		cancel()
+		require.ErrorIs(t, run.Wait(t).Err, context.Canceled)
+	}
+}
+
 // A fleet runs the members of a partition and tracks their work. It fails the test if two members work on a shard
 // concurrently, or if a shard's fencing token does not increase.
 type fleet struct {
@@ -238,9 +249,7 @@ func (f *fleet) waitForCancels(name string, times int) {
 // readOwners returns owners strings for the current and next owners that Partition.Owners reports.
 func readOwners(t testing.TB, p *recipes.Partition) (owners, next string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	list, err := p.Owners(ctx)
+	list, err := p.Owners(testContext(t))
 	require.NoError(t, err)
 	require.Len(t, list, shardCount)
 	for i, o := range list {

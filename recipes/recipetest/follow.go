@@ -189,19 +189,16 @@ func testFollowItems(t *testing.T, env *testEnv) {
 	ctx := testContext(t)
 	a := env.client(t, Options{Label: "a"})
 	p, _ := Follow(t, a, recipes.Position{})
-	q, err := recipes.NewQueue[string](a, "work", &recipes.QueueOptions{MaxAttempts: 2})
-	require.NoError(t, err)
+	q := workQueue[string](t, a, &recipes.QueueOptions{MaxAttempts: 2})
 	for _, settle := range []func(*recipes.Item[string]) error{
 		func(i *recipes.Item[string]) error { return i.Return(ctx, 0) },
 		func(i *recipes.Item[string]) error { return i.Return(ctx, 0) }, // uses the last attempt
 		func(i *recipes.Item[string]) error { return i.Ack(ctx) },
 	} {
 		if len(p.Holds("work")) != 1 {
-			_, err = q.Put(ctx, "x", &recipes.PutOptions{ID: fmt.Sprint("item-", len(p.Holds("work")))})
-			require.NoError(t, err)
+			put(t, q, "x", &recipes.PutOptions{ID: fmt.Sprint("item-", len(p.Holds("work")))})
 		}
-		item, err := q.Take(ctx)
-		require.NoError(t, err)
+		item := take(t, q)
 		before := len(p.Holds("work"))
 		eventually(t, "the claim to be reported", func() bool {
 			holds := p.Holds("work")
@@ -234,7 +231,5 @@ func testActs(t *testing.T, env *testEnv) {
 	require.Len(t, acts, 100)
 	require.Equal(t, "r119", acts[0].Name, "the latest entry comes first")
 	require.ErrorIs(t, a.NoteAct(ctx, recipes.Act{}), recipes.ErrInvalid)
-	objects, err := a.Objects(ctx, recipes.Filter{})
-	require.NoError(t, err)
-	require.Empty(t, objects, "the audit log is not listed as an object")
+	require.Empty(t, listObjects(t, a, recipes.Filter{}), "the audit log is not listed as an object")
 }

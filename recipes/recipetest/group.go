@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -22,11 +23,16 @@ func group(t testing.TB, c *recipes.Client, name string) *recipes.Group {
 
 func join(t testing.TB, g *recipes.Group, meta string) *recipes.Membership {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	m, err := g.Join(ctx, meta)
+	m, err := g.Join(testContext(t), meta)
 	require.NoError(t, err)
 	return m
+}
+
+func listMembers(t testing.TB, g *recipes.Group) []recipes.Member {
+	t.Helper()
+	members, err := g.Members(testContext(t))
+	require.NoError(t, err)
+	return members
 }
 
 // describeMembers returns the members' metadata, separated by spaces.
@@ -42,14 +48,11 @@ func testGroup(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	ga, gb := group(t, a, "workers"), group(t, b, "workers")
-	members, err := gb.Members(ctx)
-	require.NoError(t, err)
-	require.Empty(t, members)
+	require.Empty(t, listMembers(t, gb))
 	ma, mb := join(t, ga, "one"), join(t, gb, "two")
 	twice := join(t, ga, "three")
 	other := join(t, group(t, a, "others"), "else")
-	members, err = gb.Members(ctx)
-	require.NoError(t, err)
+	members := listMembers(t, gb)
 	require.Equal(t, "one two three", describeMembers(members))
 	require.Equal(t, ma.ID(), members[0].ID)
 	require.Equal(t, "b", members[1].Owner.Label)
@@ -59,22 +62,18 @@ func testGroup(t *testing.T, env *testEnv) {
 
 	require.NoError(t, ma.Update(ctx, "first"))
 	require.NoError(t, mb.Update(ctx, nil))
-	members, err = ga.Members(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "first  three", describeMembers(members), "updates preserve the order")
+	require.Equal(t, "first  three", describeMembers(listMembers(t, ga)), "updates preserve the order")
 
 	require.NoError(t, ma.Leave(ctx))
 	require.NoError(t, ma.Leave(ctx), "Leave is idempotent")
 	require.NotErrorIs(t, context.Cause(ma.Context()), recipes.ErrLost)
 	require.ErrorIs(t, ma.Update(ctx, nil), recipes.ErrLost)
 	require.NoError(t, twice.Leave(ctx))
-	members, err = ga.Members(ctx)
-	require.NoError(t, err)
-	require.Len(t, members, 1)
+	require.Len(t, listMembers(t, ga), 1)
 	require.NoError(t, mb.Leave(ctx))
 	require.NoError(t, other.Leave(ctx))
 
-	_, err = a.Group("")
+	_, err := a.Group("")
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	_, err = ga.Join(ctx, strings.Repeat("x", 65<<10))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
@@ -89,24 +88,16 @@ type groupWatcher struct {
 
 func (env *testEnv) watchGroup(t testing.TB, g *recipes.Group) *groupWatcher {
 	w := &groupWatcher{}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	t.Cleanup(func() {
-		cancel()
-		await(t, done, "the watch to end")
-	})
-	go func() {
-		defer close(done)
+	runUntilCleanup(t, "Group.Watch", func(ctx context.Context) {
 		for members, err := range g.Watch(ctx) {
-			if err != nil {
-				t.Error(err)
+			if !assert.NoError(t, err) {
 				return
 			}
 			w.mu.Lock()
 			w.latest, w.updates = describeMembers(members), w.updates+1
 			w.mu.Unlock()
 		}
-	}()
+	})
 	eventually(t, "the watch to be live", func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()

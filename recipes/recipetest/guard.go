@@ -25,8 +25,7 @@ func testGuard(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	g := env.guarder(t)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
-	m, err := a.RWMutex("guard", nil)
-	require.NoError(t, err)
+	m := rwmutex(t, a, "guard")
 	hold := wlock(t, m)
 	require.True(t, g.GuardedWrite(t, "held", hold))
 	require.NoError(t, hold.Publish(ctx, "shown"))
@@ -76,11 +75,10 @@ func testGuardSeveral(t *testing.T, env *testEnv) {
 // guard must not pass its entry on, and a hold that has passed its entry on cannot become a guard.
 func testGuardRetained(t *testing.T, env *testEnv) {
 	g := env.guarder(t)
-	m, err := env.client(t, Options{}).Mutex("guard", &recipes.MutexOptions{Retain: time.Minute})
-	require.NoError(t, err)
+	m := mutexWith(t, env.client(t, Options{}), "guard", &recipes.MutexOptions{Retain: time.Minute})
 	first := lock(t, m)
 	unlock(t, first) // the Mutex retains the entry
-	_, err = first.Pin()
+	_, err := first.Pin()
 	require.ErrorIs(t, err, recipes.ErrLost)
 
 	second := lock(t, m)
@@ -89,8 +87,7 @@ func testGuardRetained(t *testing.T, env *testEnv) {
 	waiter := lockAsync(context.Background(), m)
 	unlock(t, second)
 	require.False(t, g.GuardedWrite(t, "released, not retained", second))
-	require.NoError(t, waiter.Wait(t).Err)
-	third := waiter.Hold
+	third := waiter.Granted(t)
 	require.Greater(t, third.Token(), second.Token())
 	require.False(t, g.GuardedWrite(t, "by the second holder, during the third hold", second))
 	require.True(t, g.GuardedWrite(t, "by the third holder", third))

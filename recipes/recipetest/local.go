@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -39,8 +41,7 @@ func testLocal(t *testing.T, env *testEnv) {
 					inside.Add(-1)
 					return nil
 				})
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 			}
@@ -65,16 +66,13 @@ func testLocalOrder(t *testing.T, env *testEnv) {
 	_, err := m.Lock(short)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	var held *recipes.HeldError
-	require.ErrorAs(t, err, &held)
-	require.Equal(t, "inside", held.Holder.Label)
+	locktest.RequireHeldBy(t, err, "inside")
 	waiter := lockAsync(context.Background(), m)
 	cancel()
 	require.ErrorIs(t, canceled.Wait(t).Err, context.Canceled)
 	require.Len(t, env.entries(t, c, "line"), 1, "local waiters have no entries in the store")
 	unlock(t, hold)
-	require.NoError(t, waiter.Wait(t).Err)
-	next := waiter.Hold
+	next := waiter.Granted(t)
 	require.Greater(t, next.Token(), hold.Token())
 	require.NoError(t, next.Context().Err())
 	require.ErrorIs(t, hold.Context().Err(), context.Canceled)
@@ -105,14 +103,11 @@ func testLocalHeir(t *testing.T, env *testEnv) {
 	wait := func(ctx context.Context, name string, m *recipes.Mutex) {
 		wg.Go(func() {
 			h, err := m.Lock(ctx)
-			if err != nil {
-				t.Error(err)
+			if !assert.NoError(t, err) {
 				return
 			}
 			order <- name
-			if err := h.Unlock(testContext(t)); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, h.Unlock(testContext(t)))
 		})
 	}
 	wait(heir, "heir", m)
@@ -167,8 +162,7 @@ func testLocalBrokenHeir(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, heirs[0].Err, recipes.ErrLost)
 	env.waitForEntries(t, a, "broken", 2)
 	unlock(t, first)
-	require.NoError(t, heirs[1].Wait(t).Err)
-	unlock(t, heirs[1].Hold)
+	unlock(t, heirs[1].Granted(t))
 }
 
 // testLocalLoss expires the holder's session. A local waiter must then acquire the lock with a new entry.
@@ -178,8 +172,7 @@ func testLocalLoss(t *testing.T, env *testEnv) {
 	hold := lock(t, m)
 	waiter := lockAsync(context.Background(), m)
 	env.server.Expire(t, hold.SessionID())
-	require.NoError(t, waiter.Wait(t).Err)
-	next := waiter.Hold
+	next := waiter.Granted(t)
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
 	require.Greater(t, next.Token(), hold.Token())
 	require.NotEqual(t, hold.SessionID(), next.SessionID())
@@ -207,9 +200,7 @@ func testLocalOutsider(t *testing.T, env *testEnv) {
 					return
 				}
 				grants.Add(1)
-				if err := h.Unlock(testContext(t)); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, h.Unlock(testContext(t)))
 			}
 		})
 	}
@@ -236,9 +227,7 @@ func testLocalOutsider(t *testing.T, env *testEnv) {
 
 func retainingMutex(t *testing.T, c *recipes.Client, name string, d time.Duration) *recipes.Mutex {
 	t.Helper()
-	m, err := c.Mutex(name, &recipes.MutexOptions{Retain: d})
-	require.NoError(t, err)
-	return m
+	return mutexWith(t, c, name, &recipes.MutexOptions{Retain: d})
 }
 
 // testCostOfRetain checks that reacquiring a retained lock costs no requests, and that another client can still
@@ -358,13 +347,11 @@ func testCostOfTurns(t *testing.T, env *testEnv) {
 			wg.Go(func() {
 				for grants.Load() < n {
 					h, err := m.Lock(testContext(t))
-					if err != nil {
-						t.Error(err)
+					if !assert.NoError(t, err) {
 						return
 					}
 					grants.Add(1)
-					if err := h.Unlock(testContext(t)); err != nil {
-						t.Error(err)
+					if !assert.NoError(t, h.Unlock(testContext(t))) {
 						return
 					}
 				}
@@ -373,7 +360,7 @@ func testCostOfTurns(t *testing.T, env *testEnv) {
 		wg.Wait()
 	}
 	for _, c := range clients { // opens both sessions, even if one client wins every turn below
-		require.NoError(t, lock(t, mutex(t, c, "turns")).Unlock(testContext(t)))
+		unlock(t, lock(t, mutex(t, c, "turns")))
 	}
 	take(20)
 	env.waitForIdle(t)

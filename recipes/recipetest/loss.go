@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -24,9 +25,7 @@ func testExpireWhileHolding(t *testing.T, env *testEnv) {
 	env.server.Expire(t, old)
 
 	await(t, hold.Context().Done(), "the holder to detect the session expiry")
-	var lost *recipes.LostError
-	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
-	require.Equal(t, recipes.LostSession, lost.Reason)
+	lost := locktest.RequireLost(t, context.Cause(hold.Context()), recipes.LostSession)
 	require.Equal(t, "expire", lost.Name)
 	require.NoError(t, next.Wait(t).Err)
 	require.Greater(t, next.Hold.Token(), hold.Token())
@@ -67,8 +66,7 @@ func testExpireBeforeGrant(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "expire", 1)
 	unlock(t, hold)
 	link.Resume()
-	waiter.Wait(t)
-	require.ErrorIs(t, waiter.Err, recipes.ErrLost)
+	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrLost)
 	require.Nil(t, waiter.Hold)
 	unlock(t, lock(t, mutex(t, b, "expire")))
 }
@@ -132,8 +130,7 @@ func testSlowConnect(t *testing.T, env *testEnv) {
 	start := time.Now()
 	eventually(t, "more than a TTL to pass", func() bool { return time.Since(start) > shortTTL+shortTTL/4 })
 	link.Resume()
-	require.NoError(t, first.Wait(t).Err)
-	unlock(t, first.Hold)
+	unlock(t, first.Granted(t))
 }
 
 // testLossComesFirst checks that a stalled holder's context is canceled before the next waiter acquires the lock. It

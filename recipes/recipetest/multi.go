@@ -7,8 +7,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -74,17 +76,13 @@ func testMultiAllOrNothing(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "first", 0)
 
 	waiting, cancel := context.WithCancel(ctx)
-	done := make(chan error, 1)
-	go func() {
-		_, err := m.Lock(waiting)
-		done <- err
-	}()
+	attempt := locktest.Async(waiting, m.Lock)
 	env.waitForEntries(t, a, "second", 2)
 	env.waitForEntries(t, a, "first", 1)
 	env.waitForEntries(t, a, "third", 0)
 	env.flushRequests(t, b)
 	cancel()
-	err = <-done
+	err = attempt.Wait(t).Err
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	env.waitForEntries(t, a, "first", 0)
@@ -119,14 +117,10 @@ func testMultiLost(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, c, "first", 0)
 
 	other := lock(t, mutex(t, c, "second"))
-	done := make(chan error, 1)
-	go func() {
-		_, err := m.Lock(ctx)
-		done <- err
-	}()
+	attempt := locktest.Async(ctx, m.Lock)
 	env.waitForEntries(t, c, "second", 2)
 	env.server.Expire(t, a.SessionID())
-	err = <-done
+	err = attempt.Wait(t).Err
 	require.ErrorIs(t, err, recipes.ErrLost, "the first lock was lost during the wait for the second")
 	require.NotErrorIs(t, err, recipes.ErrHeld)
 	require.NotErrorIs(t, err, context.Canceled)
@@ -150,8 +144,7 @@ func testMultiOrder(t *testing.T, env *testEnv) {
 			wg.Go(func() {
 				for range 4 {
 					hold, err := m.Lock(context.Background())
-					if err != nil {
-						t.Error(err)
+					if !assert.NoError(t, err) {
 						return
 					}
 					for j := range 2 {
@@ -162,9 +155,7 @@ func testMultiOrder(t *testing.T, env *testEnv) {
 					for j := range 2 {
 						inside[(i+j)%3].Add(-1)
 					}
-					if err := hold.Unlock(context.Background()); err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, hold.Unlock(context.Background()))
 				}
 			})
 		}

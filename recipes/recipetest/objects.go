@@ -81,30 +81,20 @@ func testObjectsLocks(t *testing.T, env *testEnv) {
 	obs.expect("mutex job: held by a | holder a")
 	waiter := lockAsync(ctx, mutex(t, b, "job"))
 	obs.expect("mutex job: held by a | holder a, waiter b")
-	m, err := b.RWMutex("index", nil)
-	require.NoError(t, err)
-	r1, err := m.RLock(ctx)
-	require.NoError(t, err)
-	r2, err := m.RLock(ctx)
-	require.NoError(t, err)
+	m := rwmutex(t, b, "index")
+	r1, r2 := rlock(t, m), rlock(t, m)
 	obs.expect("rwmutex index: shared by b and 1 more | holder b, holder b")
 
 	unlock(t, hold)
 	require.NoError(t, waiter.Wait(t).Err)
-	leader, err := a.Mutex("lead", &recipes.MutexOptions{Kind: "boss"})
-	require.NoError(t, err)
-	disguised, err := a.Mutex("odd", &recipes.MutexOptions{Kind: recipes.KindGroup})
-	require.NoError(t, err)
+	leader := mutexWith(t, a, "lead", &recipes.MutexOptions{Kind: "boss"})
+	disguised := mutexWith(t, a, "odd", &recipes.MutexOptions{Kind: recipes.KindGroup})
 	boss, odd := lock(t, leader), lock(t, disguised)
 	obs.expect("mutex job: held by b | holder b", "boss lead: held by a | holder a", "lock odd: held by a | holder a")
 	for _, h := range []*recipes.Hold{waiter.Hold, r1, r2, boss, odd} {
 		unlock(t, h)
 	}
-	eventually(t, "all locks to be free", func() bool {
-		obs.mu.Lock()
-		defer obs.mu.Unlock()
-		return len(obs.objects) == 0
-	})
+	eventually(t, "all locks to be free", func() bool { return obs.size() == 0 })
 }
 
 func testObjectsSemaphore(t *testing.T, env *testEnv) {
@@ -186,14 +176,11 @@ func testObjectsValues(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	obs := env.observe(t)
-	r, err := recipes.NewRegister[any](a, "config")
-	require.NoError(t, err)
+	r := register[any](t, a, "config")
 	v, err := r.CompareAndSwap(ctx, 0, map[string]int{"limit": 20})
 	require.NoError(t, err)
-	counter, err := b.Counter("config") // each kind has its own namespace
-	require.NoError(t, err)
-	_, err = counter.Add(ctx, 41)
-	require.NoError(t, err)
+	count := counter(t, b, "config") // each kind has its own namespace
+	increment(t, count, 41)
 	obs.expect(`register config: {"limit":20}`, "counter config: 41")
 	seen := obs.object("register/config").State.(recipes.RegisterState)
 	require.Equal(t, v.Version, seen.Version)
@@ -201,26 +188,18 @@ func testObjectsValues(t *testing.T, env *testEnv) {
 	require.True(t, v.At.Equal(seen.At))
 	_, err = r.CompareAndSwap(ctx, v.Version, strings.Repeat("long ", 50))
 	require.NoError(t, err)
-	_, err = counter.Add(ctx, 1)
-	require.NoError(t, err)
+	increment(t, count, 1)
 	obs.expect(`register config: "long long long long long long long long long long long lon…`, "counter config: 42")
 
-	latch, err := a.Latch("ready", 2)
-	require.NoError(t, err)
-	barrier, err := b.Barrier("frozen")
-	require.NoError(t, err)
-	_, err = latch.CountDown(ctx)
-	require.NoError(t, err)
-	require.NoError(t, barrier.Set(ctx))
+	ready, frozen := latch(t, a, "ready", 2), barrier(t, b, "frozen")
+	countDown(t, ready)
+	require.NoError(t, frozen.Set(ctx))
 	obs.expect("latch ready: 1 of 2 remaining", "barrier frozen: set by b")
-	_, err = latch.CountDown(ctx)
-	require.NoError(t, err)
+	countDown(t, ready)
 	obs.expect("latch ready: open, counted down from 2")
-	require.NoError(t, latch.Remove(ctx))
-	require.NoError(t, barrier.Lift(ctx))
-	present, err := r.Get(ctx)
-	require.NoError(t, err)
-	require.NoError(t, r.Delete(ctx, present.Version))
+	require.NoError(t, ready.Remove(ctx))
+	require.NoError(t, frozen.Lift(ctx))
+	require.NoError(t, r.Delete(ctx, readRegister(t, r).Version))
 	for _, key := range []string{"latch/ready", "barrier/frozen", "register/config"} {
 		eventually(t, key+" to be gone", func() bool { return obs.object(key).Gone() })
 	}
@@ -318,18 +297,13 @@ func testObjectsFilter(t *testing.T, env *testEnv) {
 		{recipes.Filter{Kinds: []recipes.Kind{"rwmutex", "boss"}}, ""},
 		{recipes.Filter{Name: "nothing"}, ""},
 	} {
-		objects, err := c.Objects(ctx, tc.filter)
-		require.NoError(t, err)
+		objects := listObjects(t, c, tc.filter)
 		require.Equal(t, tc.want, kindsAndNames(objects), "%+v", tc.filter)
 		w := env.watch(t, c, tc.filter)
-		var watched []string
 		for _, o := range objects {
-			watched = append(watched, describe(w.object(o.Key())))
 			require.Equal(t, describe(o), describe(w.object(o.Key())))
 		}
-		w.mu.Lock()
-		require.Len(t, w.objects, len(watched))
-		w.mu.Unlock()
+		require.Equal(t, len(objects), w.size())
 	}
 	for _, bad := range []recipes.Filter{{Name: "a\n"}, {Prefix: "\x00"}, {Name: "a", Prefix: "a"}} {
 		_, err := c.Objects(ctx, bad)
@@ -352,8 +326,7 @@ func testObjectsChangeKind(t *testing.T, env *testEnv) {
 	}
 	hold := lock(t, mutex(t, c, "job"))
 	waitForKind(mutexes, recipes.KindMutex)
-	reader, err := c.RWMutex("job", nil)
-	require.NoError(t, err)
+	reader := rwmutex(t, c, "job")
 	next := lockAsync(ctx, reader.RLocker())
 	env.waitForEntries(t, c, "job", 2)
 	waitForKind(readers, "")
@@ -370,13 +343,8 @@ func testObjectsInternal(t *testing.T, env *testEnv) {
 	hold := lock(t, mutex(t, a, "held"))
 	asked := runAsync(func() error { return b.Ask(context.Background(), "held", "please") })
 	<-hold.Asked()
-	objects, err := a.Objects(context.Background(), recipes.Filter{})
-	require.NoError(t, err)
-	require.Equal(t, "mutex held", kindsAndNames(objects))
-	w := env.watchPrefix(t, a, "")
-	w.mu.Lock()
-	require.Len(t, w.objects, 1)
-	w.mu.Unlock()
+	require.Equal(t, "mutex held", kindsAndNames(listObjects(t, a, recipes.Filter{})))
+	require.Equal(t, 1, env.watchPrefix(t, a, "").size())
 	unlock(t, hold)
 	require.NoError(t, asked.Wait(t).Err)
 }
@@ -390,17 +358,13 @@ func testObjectsThroughRestart(t *testing.T, env *testEnv) {
 	q := workQueue[int](t, c, nil)
 	put(t, q, 1, &recipes.PutOptions{ID: "1"})
 	member := join(t, group(t, c, "web"), "")
-	barrier, err := c.Barrier("frozen")
-	require.NoError(t, err)
-	require.NoError(t, barrier.Set(ctx))
+	frozen := barrier(t, c, "frozen")
+	require.NoError(t, frozen.Set(ctx))
 	obs.expect("queue work: 1 ready", "group web: 1 member | member a", "barrier frozen: set by a")
 	env.server.Restart(t)
-	eventually(t, "the barrier to be lifted", func() bool { return barrier.Lift(ctx) == nil })
+	eventually(t, "the barrier to be lifted", func() bool { return frozen.Lift(ctx) == nil })
 	put(t, q, 2, &recipes.PutOptions{ID: "2"})
-	counter, err := c.Counter("new")
-	require.NoError(t, err)
-	_, err = counter.Add(ctx, 1)
-	require.NoError(t, err)
+	increment(t, counter(t, c, "new"), 1)
 	obs.expect("queue work: 2 ready", "group web: 1 member | member a", "counter new: 1")
 	eventually(t, "the barrier to be gone", func() bool { return obs.object("barrier/frozen").Gone() })
 	require.NoError(t, member.Leave(ctx))
@@ -409,17 +373,13 @@ func testObjectsThroughRestart(t *testing.T, env *testEnv) {
 // testCostOfView checks that one watch covers all kinds of objects, and that it sends no requests while nothing
 // changes.
 func testCostOfView(t *testing.T, env *testEnv) {
-	ctx := context.Background()
 	c, observer := env.client(t, Options{Label: "a", TTL: costTTL}), env.client(t, Options{})
 	hold := lock(t, mutex(t, c, "held"))
 	q := workQueue[int](t, c, nil)
 	for i := range 20 {
 		put(t, q, i, nil)
 	}
-	counter, err := c.Counter("counted")
-	require.NoError(t, err)
-	_, err = counter.Add(ctx, 1)
-	require.NoError(t, err)
+	increment(t, counter(t, c, "counted"), 1)
 	env.waitForIdle(t)
 	before := env.server.Cost(t)
 	w := env.watchPrefix(t, observer, "")

@@ -144,8 +144,7 @@ func testPartitionDrain(t *testing.T, env *testEnv) {
 
 // testPartitionMismatch checks that members with different shard counts cannot run at the same time.
 func testPartitionMismatch(t *testing.T, env *testEnv) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
+	ctx := testContext(t)
 	f := newFleet(t)
 	a := f.join(env.client(t, Options{}), "a")
 	f.waitForBalance("a")
@@ -177,21 +176,16 @@ func testPartitionMismatch(t *testing.T, env *testEnv) {
 	await(t, a.done, "the member to exit")
 
 	working := make(chan int, 2*shardCount)
-	running, stop := context.WithCancel(ctx)
-	done := make(chan error, 1)
-	go func() {
-		done <- other.Run(running, func(_ context.Context, shard *recipes.Shard) error {
-			working <- shard.Index()
-			return nil
-		})
-	}()
+	stop := runPartition(t, other, func(_ context.Context, shard *recipes.Shard) error {
+		working <- shard.Index()
+		return nil
+	})
 	eventually(t, "work to start on all shards", func() bool { return len(working) == 2*shardCount })
 	owners, err := other.Owners(ctx)
 	require.NoError(t, err)
 	require.Len(t, owners, 2*shardCount)
 	require.ErrorIs(t, partition(t, c, nil).Run(ctx, idle), recipes.ErrConflict)
 	stop()
-	require.ErrorIs(t, <-done, context.Canceled)
 }
 
 // testPartitionLoss stalls a member until its session expires. Its work must be canceled before another member takes
@@ -270,8 +264,7 @@ func testPartitionStandBy(t *testing.T, env *testEnv) {
 	starts := f.startCount()
 	observer := partition(t, env.client(t, Options{}), nil)
 	eventually(t, "the standby to join", func() bool {
-		objects, err := second.Objects(testContext(t), recipes.Filter{})
-		require.NoError(t, err)
+		objects := listObjects(t, second, recipes.Filter{})
 		return slices.ContainsFunc(objects, func(o recipes.Object) bool {
 			return slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Session == second.SessionID() })
 		})
@@ -356,6 +349,10 @@ func testPartitionWork(t *testing.T, env *testEnv) {
 	}
 	require.ErrorContains(t, reported[2], "shard 5")
 	for i, n := range calls {
-		require.Equal(t, map[bool]int{true: 3, false: 1}[i == 3], n, "calls for shard %d", i)
+		want := 1
+		if i == 3 {
+			want = 3
+		}
+		require.Equal(t, want, n, "calls for shard %d", i)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -21,13 +22,9 @@ func testPartitionWatch(t *testing.T, env *testEnv) {
 	owners := []byte(noOwners)
 	next := []byte(noOwners)
 	yields := 0
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	runUntilCleanup(t, "Partition.Watch", func(ctx context.Context) {
 		for o, err := range p.Watch(ctx) {
-			if err != nil {
-				t.Error(err)
+			if !assert.NoError(t, err) {
 				return
 			}
 			mu.Lock()
@@ -38,7 +35,7 @@ func testPartitionWatch(t *testing.T, env *testEnv) {
 			owners[o.Shard], next[o.Shard] = initial(o.Member)[0], initial(o.Next)[0]
 			mu.Unlock()
 		}
-	}()
+	})
 	waitForBalance := func(members string) {
 		t.Helper()
 		eventually(t, "the watch to show the owners of "+members, func() bool {
@@ -63,8 +60,6 @@ func testPartitionWatch(t *testing.T, env *testEnv) {
 	waitForBalance("b")
 	b.stop(t)
 	waitForBalance("")
-	cancel()
-	await(t, done, "the watch to end")
 }
 
 // testPartitionCut checks that a member with a faulty connection still notices new members, and never has two entries
@@ -91,7 +86,7 @@ func testPartitionCut(t *testing.T, env *testEnv) {
 // testPartitionClose checks that Run returns ErrClosed, whether the client is closed during the call or before it.
 func testPartitionClose(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	c := env.server.Open(t, Options{Root: env.root, TTL: longTTL})
+	c := env.open(t)
 	a := f.join(c, "a")
 	f.waitForBalance("a")
 	f.join(env.client(t, Options{}), "b")
@@ -215,20 +210,12 @@ func testPartitionMany(t *testing.T, env *testEnv) {
 	join := func(c *recipes.Client, name string) (stop func()) {
 		p, err := c.Partition(partitionName, shards, &recipes.PartitionOptions{Member: name})
 		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(context.Background())
-		done := make(chan error, 1)
-		go func() {
-			done <- p.Run(ctx, func(ctx context.Context, shard *recipes.Shard) error {
-				own(shard.Index(), "", name)
-				<-ctx.Done()
-				own(shard.Index(), name, "")
-				return nil
-			})
-		}()
-		return func() {
-			cancel()
-			require.ErrorIs(t, <-done, context.Canceled)
-		}
+		return runPartition(t, p, func(ctx context.Context, shard *recipes.Shard) error {
+			own(shard.Index(), "", name)
+			<-ctx.Done()
+			own(shard.Index(), name, "")
+			return nil
+		})
 	}
 	owned := func(name string, n int) {
 		t.Helper()

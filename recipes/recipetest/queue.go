@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -22,9 +24,7 @@ func workQueue[T any](t testing.TB, c *recipes.Client, opts *recipes.QueueOption
 
 func put[T any](t testing.TB, q *recipes.Queue[T], value T, opts *recipes.PutOptions) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	id, err := q.Put(ctx, value, opts)
+	id, err := q.Put(testContext(t), value, opts)
 	require.NoError(t, err)
 	return id
 }
@@ -32,24 +32,18 @@ func put[T any](t testing.TB, q *recipes.Queue[T], value T, opts *recipes.PutOpt
 // take returns the next item, and fails the test on a timeout.
 func take[T any](t testing.TB, q *recipes.Queue[T]) *recipes.Item[T] {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	item, err := q.Take(ctx)
-	require.NoError(t, err)
-	return item
+	return locktest.Lock(t, q.Take)
 }
 
-// takeAsync calls Take in the background. On an error, it fails the test and sends nil.
-func takeAsync[T any](t testing.TB, q *recipes.Queue[T]) <-chan *recipes.Item[T] {
-	taken := make(chan *recipes.Item[T], 1)
-	go func() {
-		item, err := q.Take(context.Background())
-		if err != nil {
-			t.Error(err)
-		}
-		taken <- item
-	}()
-	return taken
+func takeAsync[T any](q *recipes.Queue[T]) *locktest.Attempt[*recipes.Item[T]] {
+	return locktest.Async(context.Background(), q.Take)
+}
+
+func listItems[T any](t testing.TB, q *recipes.Queue[T]) []recipes.QueuedItem[T] {
+	t.Helper()
+	items, err := q.List(testContext(t))
+	require.NoError(t, err)
+	return items
 }
 
 func ack[T any](t testing.TB, item *recipes.Item[T]) {
@@ -104,9 +98,7 @@ func testQueueWorkers(t *testing.T, env *testEnv) {
 					} else {
 						err = item.Ack(context.Background())
 					}
-					if err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, err)
 				}
 			})
 		}
@@ -150,8 +142,7 @@ func testQueueOrder(t *testing.T, env *testEnv) {
 	first := take(t, b)
 	require.Equal(t, "first", first.Value)
 
-	list, err := q.List(ctx)
-	require.NoError(t, err)
+	list := listItems(t, q)
 	var values []string
 	for _, i := range list {
 		values = append(values, i.Value)
@@ -163,9 +154,7 @@ func testQueueOrder(t *testing.T, env *testEnv) {
 	require.Nil(t, list[2].Worker)
 
 	require.NoError(t, first.Return(ctx, 0))
-	list, err = q.List(ctx)
-	require.NoError(t, err)
-	require.Zero(t, list[1].Due, "an item that is returned without a delay has no due time")
+	require.Zero(t, listItems(t, q)[1].Due, "an item that is returned without a delay has no due time")
 	require.NoError(t, first.Ack(ctx), "Ack does nothing after Return")
 	require.Error(t, first.Context().Err())
 	again := take(t, workQueue[string](t, a, nil)) // a new Queue reads the current state
@@ -211,14 +200,11 @@ func testQueueWorkerDies(t *testing.T, env *testEnv) {
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
 	id := put(t, qa, "hard", nil)
 	item := take(t, qa)
-	next := takeAsync(t, qb)
+	next := takeAsync(qb)
 	env.server.Expire(t, a.SessionID())
 	await(t, item.Context().Done(), "the worker to detect the session expiry")
-	var lost *recipes.LostError
-	require.ErrorAs(t, context.Cause(item.Context()), &lost)
-	require.Equal(t, recipes.LostSession, lost.Reason)
-	again := <-next
-	require.NotNil(t, again)
+	locktest.RequireLost(t, context.Cause(item.Context()), recipes.LostSession)
+	again := next.Granted(t)
 	require.Equal(t, id, again.ID())
 	require.Equal(t, 2, again.Attempt())
 	require.Greater(t, again.Token(), item.Token())
@@ -238,8 +224,7 @@ func testQueueDeadLetters(t *testing.T, env *testEnv) {
 	take := func() *recipes.Item[int] { return take(t, workQueue[int](t, c, opts)) }
 	q, observed := workQueue[int](t, c, opts), workQueue[int](t, observer, opts)
 	returned, died := put(t, q, 1, nil), put(t, q, 2, nil)
-	_, err := workQueue[string](t, c, nil).Put(ctx, "not a number", &recipes.PutOptions{ID: "text"})
-	require.NoError(t, err)
+	put(t, workQueue[string](t, c, nil), "not a number", &recipes.PutOptions{ID: "text"})
 	fine := put(t, q, 3, nil)
 	for range 2 {
 		item := take()
@@ -317,8 +302,7 @@ func testQueueRelease(t *testing.T, env *testEnv) {
 	item := take(t, q)
 	require.ErrorIs(t, q.Remove(ctx, id), recipes.ErrConflict, "a claimed item cannot be removed")
 	require.NoError(t, item.Release(ctx))
-	items, err := q.List(ctx)
-	require.NoError(t, err)
+	items := listItems(t, q)
 	require.Len(t, items, 1)
 	require.Equal(t, `"<a> & b"`, string(items[0].Raw))
 	require.NoError(t, q.Remove(ctx, id), "an unclaimed item can be removed")
@@ -328,16 +312,12 @@ func testQueueRelease(t *testing.T, env *testEnv) {
 func testQueueCancel(t *testing.T, env *testEnv) {
 	q := workQueue[int](t, env.client(t, Options{}), nil)
 	ctx, cancel := context.WithCancel(context.Background())
-	results := make(chan error, 3)
-	for range 3 {
-		go func() {
-			_, err := q.Take(ctx)
-			results <- err
-		}()
+	takes := []*locktest.Attempt[*recipes.Item[int]]{
+		locktest.Async(ctx, q.Take), locktest.Async(ctx, q.Take), locktest.Async(ctx, q.Take),
 	}
 	time.AfterFunc(50*time.Millisecond, cancel)
-	for range 3 {
-		err := <-results
+	for _, attempt := range takes {
+		err := attempt.Wait(t).Err
 		require.ErrorIs(t, err, context.Canceled)
 		require.NotErrorIs(t, err, recipes.ErrHeld)
 	}
@@ -349,32 +329,24 @@ func testQueueCancel(t *testing.T, env *testEnv) {
 func testQueueTakeOutlivesSession(t *testing.T, env *testEnv) {
 	c, other := env.client(t, Options{}), env.client(t, Options{})
 	q := workQueue[int](t, c, nil)
-	done := takeAsync(t, q)
+	next := takeAsync(q)
 	eventually(t, "a session", func() bool { return c.SessionID() != "" })
 	env.server.Expire(t, c.SessionID())
 	put(t, workQueue[int](t, other, nil), 7, nil)
-	select {
-	case item := <-done:
-		require.Equal(t, 7, item.Value)
-		ack(t, item)
-	case <-time.After(waitTimeout):
-		t.Fatal("Take did not continue with a new session")
-	}
+	item := next.Granted(t)
+	require.Equal(t, 7, item.Value)
+	ack(t, item)
 }
 
 // testQueueClose closes a client that has claimed one item and is waiting for another.
 func testQueueClose(t *testing.T, env *testEnv) {
-	c := env.server.Open(t, Options{Root: env.root, TTL: longTTL})
+	c := env.open(t)
 	q, other := workQueue[int](t, c, nil), workQueue[int](t, env.client(t, Options{}), nil)
 	id := put(t, q, 1, nil)
 	item := take(t, q)
-	waiting := make(chan error, 1)
-	go func() {
-		_, err := q.Take(context.Background())
-		waiting <- err
-	}()
+	waiting := takeAsync(q)
 	require.NoError(t, c.Close())
-	require.ErrorIs(t, <-waiting, recipes.ErrClosed)
+	require.ErrorIs(t, waiting.Wait(t).Err, recipes.ErrClosed)
 	require.ErrorIs(t, context.Cause(item.Context()), recipes.ErrClosed)
 	require.ErrorIs(t, item.Ack(context.Background()), recipes.ErrLost)
 	_, err := q.Put(context.Background(), 2, nil)

@@ -37,7 +37,7 @@ func testQueuePause(t *testing.T, env *testEnv) {
 	require.NoError(t, qa.Pause(ctx, &recipes.PauseOptions{Reason: "new mail server"}))
 	obs.expect("queue work: paused by " + a.Owner().String() + " (new mail server); no items")
 
-	taken := takeAsync(t, qb)
+	taken := takeAsync(qb)
 	put(t, qa, "first", nil)
 	waitUntilPaused(t, qa)
 	obs.expect("queue work: paused by " + a.Owner().String() + " (new mail server); 1 ready | waiter b")
@@ -48,8 +48,7 @@ func testQueuePause(t *testing.T, env *testEnv) {
 	require.Empty(t, obs.object("queue/work").State.(recipes.QueueState).Pause.IgnoredBy)
 
 	require.NoError(t, qb.Resume(ctx))
-	first := <-taken
-	require.NotNil(t, first)
+	first := taken.Granted(t)
 	require.NoError(t, qa.Pause(ctx, nil))
 	put(t, qb, "second", nil)
 	waitUntilPaused(t, qb)

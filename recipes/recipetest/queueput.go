@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -16,9 +17,7 @@ import (
 // as in "not added: taken".
 func add[T any](t testing.TB, q *recipes.Queue[T], value T, opts recipes.PutOptions) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	result, err := q.Add(ctx, value, &opts)
+	result, err := q.Add(testContext(t), value, &opts)
 	require.NoError(t, err)
 	require.Equal(t, opts.ID, result.ID)
 	text := "added"
@@ -48,8 +47,7 @@ func testQueueSameID(t *testing.T, env *testEnv) {
 
 	require.Equal(t, "added: taken", add(t, producer, "5", replace))
 	require.Equal(t, "added: taken", add(t, producer, "6", replace))
-	items, err := producer.List(ctx)
-	require.NoError(t, err)
+	items := listItems(t, producer)
 	require.Len(t, items, 2)
 	require.Equal(t, "behind", items[0].Value)
 	require.Equal(t, "6", items[1].Value)
@@ -74,7 +72,7 @@ func testQueueSameID(t *testing.T, env *testEnv) {
 	require.Zero(t, queueLen(t, q))
 	require.Equal(t, "added", add(t, producer, "10", replace))
 	ack(t, take(t, q))
-	_, err = q.Add(ctx, "", &recipes.PutOptions{Replace: true})
+	_, err := q.Add(ctx, "", &recipes.PutOptions{Replace: true})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
@@ -105,9 +103,7 @@ func testQueueLatest(t *testing.T, env *testEnv) {
 				} else {
 					err = item.Ack(context.Background())
 				}
-				if err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, err)
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -16,9 +17,30 @@ import (
 
 func register[T any](t testing.TB, c *recipes.Client, name string) *recipes.Register[T] {
 	t.Helper()
-	r, err := recipes.NewRegister[T](c, name)
-	require.NoError(t, err)
+	r := register[T](t, c, name)
 	return r
+}
+
+func readRegister[T any](t testing.TB, r *recipes.Register[T]) recipes.Versioned[T] {
+	t.Helper()
+	v, err := r.Get(testContext(t))
+	require.NoError(t, err)
+	return v
+}
+
+func counter(t testing.TB, c *recipes.Client, name string) *recipes.Counter {
+	t.Helper()
+	count, err := c.Counter(name)
+	require.NoError(t, err)
+	return count
+}
+
+// increment adds delta to the counter and returns the new value.
+func increment(t testing.TB, c *recipes.Counter, delta int64) int64 {
+	t.Helper()
+	n, err := c.Add(testContext(t), delta)
+	require.NoError(t, err)
+	return n
 }
 
 func testRegister(t *testing.T, env *testEnv) {
@@ -29,16 +51,13 @@ func testRegister(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	a, b := register[config](t, env.client(t, Options{Label: "a"}), "config"), register[config](t, env.client(t, Options{}), "config")
 
-	none, err := a.Get(ctx)
-	require.NoError(t, err)
-	require.Zero(t, none)
+	require.Zero(t, readRegister(t, a))
 	first, err := a.CompareAndSwap(ctx, 0, config{Rate: 1})
 	require.NoError(t, err)
 	require.NotZero(t, first.Version)
 	_, err = b.CompareAndSwap(ctx, 0, config{Rate: 2})
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	seen, err := b.Get(ctx)
-	require.NoError(t, err)
+	seen := readRegister(t, b)
 	require.Equal(t, first, seen)
 	require.Equal(t, "a", seen.By.Label)
 
@@ -51,9 +70,7 @@ func testRegister(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, a.Delete(ctx, first.Version), recipes.ErrConflict)
 	require.NoError(t, a.Delete(ctx, second.Version))
 	require.NoError(t, a.Delete(ctx, 0))
-	none, err = b.Get(ctx)
-	require.NoError(t, err)
-	require.Zero(t, none)
+	require.Zero(t, readRegister(t, b))
 	again, err := b.CompareAndSwap(ctx, 0, config{Rate: 2})
 	require.NoError(t, err)
 	require.Greater(t, again.Version, second.Version, "versions keep increasing after a delete")
@@ -107,27 +124,23 @@ func testRegisterUpdate(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	for range writers {
-		c, err := env.client(t, Options{}).Counter("hits")
-		require.NoError(t, err)
+		c := counter(t, env.client(t, Options{}), "hits")
 		wg.Go(func() {
 			for range each {
-				if _, err := c.Add(ctx, 2); err != nil {
-					t.Error(err)
-				}
+				_, err := c.Add(ctx, 2)
+				assert.NoError(t, err)
 			}
 		})
 	}
 	wg.Wait()
-	c, err := env.client(t, Options{}).Counter("hits")
-	require.NoError(t, err)
+	c := counter(t, env.client(t, Options{}), "hits")
 	n, err := c.Get(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 2*writers*each, n, "no update is lost")
 
 	_, err = c.Add(ctx, math.MaxInt64)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	_, err = c.Add(ctx, math.MinInt64)
-	require.NoError(t, err)
+	increment(t, c, math.MinInt64)
 	_, err = c.Add(ctx, -3*writers*each)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 
@@ -135,9 +148,7 @@ func testRegisterUpdate(t *testing.T, env *testEnv) {
 	r := register[int](t, env.client(t, Options{}), "hits") // registers and counters have separate namespaces
 	_, err = r.Update(ctx, func(int) (int, error) { return 7, failure })
 	require.ErrorIs(t, err, failure)
-	none, err := r.Get(ctx)
-	require.NoError(t, err)
-	require.Zero(t, none.Version)
+	require.Zero(t, readRegister(t, r).Version)
 }
 
 func testRegisterInvalid(t *testing.T, env *testEnv) {
@@ -169,15 +180,11 @@ func testRegisterInvalid(t *testing.T, env *testEnv) {
 
 // testRegisterLostReply checks that a write is applied exactly once if its reply is lost.
 func testRegisterLostReply(t *testing.T, env *testEnv) {
-	ctx := context.Background()
 	link := env.server.Link(t)
-	c, err := env.client(t, Options{Link: link}).Counter("lost-reply")
-	require.NoError(t, err)
+	c := counter(t, env.client(t, Options{Link: link}), "lost-reply")
 	for i := range faultRounds {
 		link.LoseReply()
-		n, err := c.Add(ctx, 1)
-		require.NoError(t, err)
-		require.EqualValues(t, i+1, n)
+		require.EqualValues(t, i+1, increment(t, c, 1))
 	}
 }
 
@@ -231,29 +238,22 @@ func testRegisterWatch(t *testing.T, env *testEnv) {
 
 func watchRegister(t *testing.T, a, b *recipes.Register[int]) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx := context.Background()
 	seen := make(chan recipes.Versioned[int], 100)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	runUntilCleanup(t, "Register.Watch", func(ctx context.Context) {
 		for v, err := range b.Watch(ctx) {
-			if err != nil {
-				t.Error(err)
+			if !assert.NoError(t, err) {
 				return
 			}
 			seen <- v
 		}
-	}()
+	})
 	require.Zero(t, (<-seen).Version, "there is no value yet")
 	for i := range 5 {
 		v, err := a.Update(ctx, func(int) (int, error) { return i, nil })
 		require.NoError(t, err)
 		require.Equal(t, v, <-seen)
 	}
-	now, err := a.Get(ctx)
-	require.NoError(t, err)
-	require.NoError(t, a.Delete(ctx, now.Version))
+	require.NoError(t, a.Delete(ctx, readRegister(t, a).Version))
 	require.Zero(t, (<-seen).Version)
-	cancel()
-	await(t, done, "the watch to end")
 }

@@ -18,11 +18,7 @@ func testObjectsRemove(t *testing.T, env *testEnv) {
 		storeAllKinds(t, c, name)
 	}
 	kinds := []recipes.Kind{"register", "counter", "latch", "barrier", "double-barrier", "once", "queue", "semaphore"}
-	list := func(name string) []recipes.Object {
-		objects, err := c.Objects(ctx, recipes.Filter{Name: name})
-		require.NoError(t, err)
-		return objects
-	}
+	list := func(name string) []recipes.Object { return listObjects(t, c, recipes.Filter{Name: name}) }
 	require.Len(t, list("a"), len(kinds))
 	for i, kind := range kinds {
 		require.NoError(t, c.Remove(ctx, kind, "a"))
@@ -39,22 +35,11 @@ func testObjectsRemove(t *testing.T, env *testEnv) {
 func storeAllKinds(t *testing.T, c *recipes.Client, name string) {
 	t.Helper()
 	ctx := context.Background()
-	r, err := recipes.NewRegister[int](c, name)
+	_, err := register[int](t, c, name).CompareAndSwap(ctx, 0, 1)
 	require.NoError(t, err)
-	_, err = r.CompareAndSwap(ctx, 0, 1)
-	require.NoError(t, err)
-	counter, err := c.Counter(name)
-	require.NoError(t, err)
-	n, err := counter.Add(ctx, 1)
-	require.NoError(t, err)
-	require.EqualValues(t, 1, n)
-	latch, err := c.Latch(name, 2)
-	require.NoError(t, err)
-	_, err = latch.CountDown(ctx)
-	require.NoError(t, err)
-	barrier, err := c.Barrier(name)
-	require.NoError(t, err)
-	require.NoError(t, barrier.Set(ctx))
+	require.EqualValues(t, 1, increment(t, counter(t, c, name), 1))
+	countDown(t, latch(t, c, name, 2))
+	require.NoError(t, barrier(t, c, name).Set(ctx))
 	crossing, err := doubleBarrier(t, c, name, 1).Enter(ctx)
 	require.NoError(t, err)
 	require.NoError(t, crossing.Leave(ctx))
@@ -94,15 +79,12 @@ func testObjectsRemoveInUse(t *testing.T, env *testEnv) {
 	refused(recipes.KindDoubleBarrier, "phase")
 	require.NoError(t, crossing.Leave(ctx))
 
-	objects, err := b.Objects(ctx, recipes.Filter{})
-	require.NoError(t, err)
+	objects := listObjects(t, b, recipes.Filter{})
 	require.Equal(t, "double-barrier phase, semaphore pool, queue work", kindsAndNames(objects))
 	for _, o := range objects {
 		eventually(t, o.Name+" to be removed", func() bool { // workers leave the wait queue in the background
 			return b.Remove(ctx, o.Kind, o.Name) == nil
 		})
 	}
-	objects, err = b.Objects(ctx, recipes.Filter{})
-	require.NoError(t, err)
-	require.Empty(t, objects)
+	require.Empty(t, listObjects(t, b, recipes.Filter{}))
 }

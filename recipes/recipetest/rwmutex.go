@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -40,8 +41,7 @@ func testRWExclusion(t *testing.T, env *testEnv) {
 		wg.Go(func() {
 			for range cycles {
 				hold, err := m.RLock(context.Background())
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				readers.Add(1)
@@ -55,8 +55,7 @@ func testRWExclusion(t *testing.T, env *testEnv) {
 		wg.Go(func() {
 			for range cycles {
 				hold, err := m.Lock(context.Background())
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				if n, r := writers.Add(1), readers.Load(); n != 1 || r != 0 {
@@ -91,8 +90,7 @@ func testRWOrder(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "order", 5)
 	_, err = mb.TryRLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld, "a waiting writer blocks later readers")
-	view, err := a.Inspect(ctx, "order")
-	require.NoError(t, err)
+	view := inspect(t, a, "order")
 	require.Len(t, view.Holders(), 2)
 	require.Len(t, view.Waiters(), 3)
 	require.True(t, view.Holders()[0].Shared)
@@ -124,8 +122,7 @@ func testRWReaderAheadOfWriter(t *testing.T, env *testEnv) {
 	require.NoError(t, reader.Wait(t).Err)
 	require.True(t, writer.Waiting())
 	unlock(t, reader.Hold)
-	require.NoError(t, writer.Wait(t).Err)
-	unlock(t, writer.Hold)
+	unlock(t, writer.Granted(t))
 }
 
 func testRWDowngrade(t *testing.T, env *testEnv) {
@@ -146,8 +143,7 @@ func testRWDowngrade(t *testing.T, env *testEnv) {
 	unlock(t, reader.Hold)
 	require.True(t, writer.Waiting())
 	unlock(t, hold)
-	require.NoError(t, writer.Wait(t).Err)
-	unlock(t, writer.Hold)
+	unlock(t, writer.Granted(t))
 	require.ErrorIs(t, ma.Downgrade(ctx, hold), recipes.ErrLost)
 	require.ErrorIs(t, ma.Downgrade(ctx, nil), recipes.ErrInvalid)
 	other := wlock(t, rwmutex(t, a, "other"))
@@ -203,9 +199,7 @@ func testRWUpgrade(t *testing.T, env *testEnv) {
 	ma, mb := rwmutex(t, a, "up"), rwmutex(t, b, "up")
 	mine, other := rlock(t, ma), rlock(t, mb)
 
-	var held *recipes.HeldError
-	require.ErrorAs(t, ma.Upgrade(ctx, mine), &held)
-	require.Equal(t, "b", held.Holder.Label)
+	locktest.RequireHeldBy(t, ma.Upgrade(ctx, mine), "b")
 	require.ErrorIs(t, mb.Upgrade(ctx, other), recipes.ErrHeld)
 	third, err := mb.TryRLock(ctx)
 	require.NoError(t, err, "a failed Upgrade leaves the hold shared")
@@ -228,8 +222,7 @@ func testRWUpgrade(t *testing.T, env *testEnv) {
 	require.False(t, env.entries(t, a, "up")[0].Shared)
 	unlock(t, waiter.Hold)
 	require.ErrorIs(t, mb.Upgrade(ctx, waiter.Hold), recipes.ErrLost)
-	require.NoError(t, late.Wait(t).Err)
-	unlock(t, late.Hold)
+	unlock(t, late.Granted(t))
 }
 
 // testRWUpgradeRace checks that concurrent upgrades never leave a writer overlapping with another holder.
@@ -241,8 +234,7 @@ func testRWUpgradeRace(t *testing.T, env *testEnv) {
 		wg.Go(func() {
 			for range 8 {
 				hold, err := m.RLock(context.Background())
-				if err != nil {
-					t.Error(err)
+				if !assert.NoError(t, err) {
 					return
 				}
 				readers.Add(1)
@@ -287,8 +279,7 @@ func testReentry(t *testing.T, env *testEnv) {
 func testMinHold(t *testing.T, env *testEnv) {
 	const minHold = 400 * time.Millisecond
 	a, b := env.client(t, Options{}), env.client(t, Options{})
-	m, err := a.Mutex("min", &recipes.MutexOptions{MinHold: minHold})
-	require.NoError(t, err)
+	m := mutexWith(t, a, "min", &recipes.MutexOptions{MinHold: minHold})
 	start := time.Now()
 	hold := lock(t, m)
 	require.ErrorIs(t, hold.Unlock(canceledContext()), context.Canceled, "the release continues in the background")
@@ -302,16 +293,13 @@ func testMinHold(t *testing.T, env *testEnv) {
 func testMaxHold(t *testing.T, env *testEnv) {
 	const maxHold = 300 * time.Millisecond
 	a, b := env.client(t, Options{TTL: shortTTL}), env.client(t, Options{})
-	m, err := a.Mutex("max", &recipes.MutexOptions{MaxHold: maxHold})
-	require.NoError(t, err)
+	m := mutexWith(t, a, "max", &recipes.MutexOptions{MaxHold: maxHold})
 	hold := lock(t, m)
 	require.WithinDuration(t, time.Now(), hold.Deadline(), maxHold)
 	next := lockAsync(context.Background(), mutex(t, b, "max"))
 	await(t, hold.Context().Done(), "MaxHold to pass")
 	require.True(t, next.Waiting(), "the holder has the margin to stop its work")
-	var lost *recipes.LostError
-	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
-	require.Equal(t, recipes.LostMaxHold, lost.Reason)
+	locktest.RequireLost(t, context.Cause(hold.Context()), recipes.LostMaxHold)
 	require.NoError(t, next.Wait(t).Err)
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 	require.NoError(t, next.Hold.Context().Err())
@@ -321,7 +309,7 @@ func testMaxHold(t *testing.T, env *testEnv) {
 	short := lock(t, m)
 	unlock(t, short)
 	for _, o := range []recipes.MutexOptions{{MinHold: -1}, {MaxHold: -1}, {MinHold: 2, MaxHold: 1}} {
-		_, err = a.Mutex("max", &o)
+		_, err := a.Mutex("max", &o)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
 }

@@ -8,8 +8,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -36,8 +38,7 @@ func testSemaphoreLimitHolds(t *testing.T, env *testEnv) {
 			wg.Go(func() {
 				for range each {
 					hold, err := s.Acquire(context.Background(), permits)
-					if err != nil {
-						t.Error(err)
+					if !assert.NoError(t, err) {
 						return
 					}
 					n := held.Add(int32(permits))
@@ -48,9 +49,7 @@ func testSemaphoreLimitHolds(t *testing.T, env *testEnv) {
 						peak.Store(n)
 					}
 					held.Add(-int32(permits))
-					if err := hold.Unlock(context.Background()); err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, hold.Unlock(context.Background()))
 				}
 			})
 		}
@@ -74,12 +73,9 @@ func testSemaphoreOrder(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "order", 4)
 	_, err := sa.TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld, "TryLock must not overtake waiters for the free permit")
-	var by *recipes.HeldError
-	require.ErrorAs(t, err, &by)
-	require.Equal(t, "b", by.Holder.Label)
+	locktest.RequireHeldBy(t, err, "b")
 
-	view, err := a.Inspect(ctx, "order")
-	require.NoError(t, err)
+	view := inspect(t, a, "order")
 	require.Len(t, view.Holders(), 1)
 	require.Len(t, view.Waiters(), 3)
 	require.Equal(t, recipes.KindSemaphore, view.Entries[1].Kind)
@@ -92,8 +88,7 @@ func testSemaphoreOrder(t *testing.T, env *testEnv) {
 	unlock(t, hold)
 	h1, h2 := small1.Granted(t), small2.Granted(t) // both fit at once
 	require.Greater(t, h2.Token(), h1.Token())
-	view, err = a.Inspect(ctx, "order")
-	require.NoError(t, err)
+	view = inspect(t, a, "order")
 	require.Len(t, view.Holders(), 2)
 	require.Empty(t, view.Waiters())
 	w := env.watchPrefix(t, env.client(t, Options{}), "order")
@@ -178,8 +173,7 @@ func testSemaphoreSetLimit(t *testing.T, env *testEnv) {
 	require.NoError(t, sa.SetLimit(ctx, 4))
 	h0, h1 := waiters[0].Granted(t), waiters[1].Granted(t)
 	eventually(t, "three holders to be shown", func() bool {
-		view, err := a.Inspect(ctx, "set")
-		require.NoError(t, err)
+		view := inspect(t, a, "set")
 		return len(view.Holders()) == 3 && len(view.Waiters()) == 2
 	})
 

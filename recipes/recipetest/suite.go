@@ -292,9 +292,20 @@ func (env *testEnv) client(t testing.TB, o Options) *recipes.Client {
 	return c
 }
 
+// open opens a client that the caller must close.
+func (env *testEnv) open(t testing.TB) *recipes.Client {
+	t.Helper()
+	return env.server.Open(t, Options{Root: env.root, TTL: longTTL})
+}
+
 func mutex(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {
 	t.Helper()
-	m, err := c.Mutex(name, nil)
+	return mutexWith(t, c, name, nil)
+}
+
+func mutexWith(t testing.TB, c *recipes.Client, name string, opts *recipes.MutexOptions) *recipes.Mutex {
+	t.Helper()
+	m, err := c.Mutex(name, opts)
 	require.NoError(t, err)
 	return m
 }
@@ -316,14 +327,35 @@ func lockAsync(ctx context.Context, l recipes.Locker[*recipes.Hold]) *attempt {
 	return locktest.Async(ctx, l.Lock)
 }
 
+// runUntilCleanup calls run in a new goroutine. A cleanup cancels run's context and waits for it to return.
+func runUntilCleanup(t testing.TB, what string, run func(ctx context.Context)) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		run(t.Context())
+	}()
+	t.Cleanup(func() { await(t, done, what+" to return after its context was canceled") })
+}
+
+func listObjects(t testing.TB, c *recipes.Client, filter recipes.Filter) []recipes.Object {
+	t.Helper()
+	objects, err := c.Objects(testContext(t), filter)
+	require.NoError(t, err)
+	return objects
+}
+
+// inspect returns the current state of the named lock.
+func inspect(t testing.TB, c *recipes.Client, name string) recipes.Object {
+	t.Helper()
+	l, err := c.Inspect(testContext(t), name)
+	require.NoError(t, err)
+	return l
+}
+
 // entries returns the wait queue of the named lock.
 func (env *testEnv) entries(t testing.TB, c *recipes.Client, name string) []recipes.Entry {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	l, err := c.Inspect(ctx, name)
-	require.NoError(t, err)
-	return l.Entries
+	return inspect(t, c, name).Entries
 }
 
 // waitForEntries waits until the named lock has n entries.

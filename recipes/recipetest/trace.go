@@ -158,25 +158,17 @@ func testTrace(t *testing.T, env *testEnv) {
 	events.Expect(t, "waiting: mutex a", "granted: mutex a", "lost: mutex a: lost (span of a)")
 	require.ErrorIs(t, hold.Unlock(testContext(t)), recipes.ErrLost)
 
-	q, err := recipes.NewQueue[int](c, "work", nil)
-	require.NoError(t, err)
-	_, err = q.Put(testContext(t), 1, &recipes.PutOptions{ID: "one"})
-	require.NoError(t, err)
-	item, err := q.Take(testContext(t))
-	require.NoError(t, err)
+	q := workQueue[int](t, c, nil)
+	put(t, q, 1, &recipes.PutOptions{ID: "one"})
+	item := take(t, q)
 	require.NoError(t, item.Return(testContext(t), 0))
 	events.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one, returned (span of work)")
-	item, err = q.Take(testContext(t))
-	require.NoError(t, err)
-	require.NoError(t, item.Ack(testContext(t)))
+	ack(t, take(t, q))
 	events.Expect(t, "waiting: queue work", "granted: queue work one", "released: queue work one (span of work)")
 
 	eventually(t, "a renewal", func() bool { return events.Renewals() > 0 })
 	require.Subset(t, events.Requests(), []string{"connect", "enter", "leave", "list", "renew", "swap"})
-	s, err := c.Semaphore("s", 2, nil)
-	require.NoError(t, err)
-	_, err = s.Acquire(testContext(t), 2)
-	require.NoError(t, err)
+	acquire(t, semaphore(t, c, "s", 2), 2)
 	events.Expect(t, "waiting: semaphore s", "granted: semaphore s")
 	env.server.Expire(t, c.SessionID())
 	eventually(t, "the loss", func() bool { return c.SessionID() == "" })
@@ -189,21 +181,19 @@ func testTrace(t *testing.T, env *testEnv) {
 
 // testTraceTimes checks the Lost event of a hold that ends before the Granted hook has returned.
 func testTraceTimes(t *testing.T, env *testEnv) {
-	const minHold = 20 * time.Millisecond
+	const maxHold = 20 * time.Millisecond
 	reported := make(chan recipes.HoldInfo, 1)
 	c := env.client(t, Options{Trace: &recipes.Trace{
 		Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
-			time.Sleep(2 * minHold)
+			time.Sleep(2 * maxHold)
 			return ctx
 		},
 		Lost: func(_ context.Context, i recipes.HoldInfo) { reported <- i },
 	}})
 	skipWithoutTrace(t, c)
-	m, err := c.Mutex("short", &recipes.MutexOptions{MaxHold: minHold})
-	require.NoError(t, err)
-	hold := lock(t, m)
+	hold := lock(t, mutexWith(t, c, "short", &recipes.MutexOptions{MaxHold: maxHold}))
 	info := <-reported
-	require.GreaterOrEqual(t, info.Held, minHold)
+	require.GreaterOrEqual(t, info.Held, maxHold)
 	require.Equal(t, hold.Token(), info.Token)
 	require.Equal(t, c.Owner(), info.Owner)
 	require.Equal(t, c.Engine(), info.Engine)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -20,8 +22,7 @@ func testLocks(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "view/one", 2)
 	other := lock(t, mutex(t, b, "view/two"))
 
-	locks, err := a.Objects(ctx, recipes.Filter{Prefix: "view/"})
-	require.NoError(t, err)
+	locks := listObjects(t, a, recipes.Filter{Prefix: "view/"})
 	require.Len(t, locks, 2)
 	one := locks[0]
 	require.Equal(t, "view/one", one.Name)
@@ -38,11 +39,8 @@ func testLocks(t *testing.T, env *testEnv) {
 	require.Greater(t, waiting.Token, holder.Token)
 	require.Equal(t, holder.Since, one.HeldSince, "a listing did not see the grant, so it uses the entry's time")
 
-	none, err := a.Objects(ctx, recipes.Filter{Prefix: "view/three"})
-	require.NoError(t, err)
-	require.Empty(t, none)
-	free, err := a.Inspect(ctx, "view/three")
-	require.NoError(t, err)
+	require.Empty(t, listObjects(t, a, recipes.Filter{Prefix: "view/three"}))
+	free := inspect(t, a, "view/three")
 	require.True(t, free.Gone())
 	require.Equal(t, recipes.KindLock, free.Kind)
 
@@ -57,10 +55,7 @@ func testLocks(t *testing.T, env *testEnv) {
 type watcher struct {
 	mu      sync.Mutex
 	objects map[string]recipes.Object // by key
-	synced  int
-	lost    int
-	err     error
-	done    chan struct{}
+	synced  atomic.Bool
 }
 
 func (env *testEnv) watchPrefix(t testing.TB, c *recipes.Client, prefix string) *watcher {
@@ -70,27 +65,20 @@ func (env *testEnv) watchPrefix(t testing.TB, c *recipes.Client, prefix string) 
 
 func (env *testEnv) watch(t testing.TB, c *recipes.Client, filter recipes.Filter) *watcher {
 	t.Helper()
-	w := &watcher{objects: map[string]recipes.Object{}, done: make(chan struct{})}
-	ctx, cancel := context.WithCancel(context.Background())
-	t.Cleanup(func() {
-		cancel()
-		await(t, w.done, "Watch to return after its context was canceled")
-		require.NoError(t, w.err)
-	})
-	go func() {
-		defer close(w.done)
+	w := &watcher{objects: map[string]recipes.Object{}}
+	runUntilCleanup(t, "Client.Watch", func(ctx context.Context) {
 		for change, err := range c.Watch(ctx, filter) {
-			w.apply(change, err)
+			assert.NoError(t, err)
+			w.apply(change)
 		}
-	}()
-	eventually(t, "the watch to be live", func() bool { return w.count(&w.synced) > 0 })
+	})
+	eventually(t, "the watch to be live", w.synced.Load)
 	return w
 }
 
-func (w *watcher) apply(change recipes.Change, err error) {
+func (w *watcher) apply(change recipes.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.err = err
 	switch change.Kind {
 	case recipes.ObjectChanged:
 		w.objects[change.Object.Key()] = change.Object
@@ -98,16 +86,15 @@ func (w *watcher) apply(change recipes.Change, err error) {
 			delete(w.objects, change.Object.Key())
 		}
 	case recipes.WatchSynced:
-		w.synced++
-	case recipes.WatchLost:
-		w.lost++
+		w.synced.Store(true)
 	}
 }
 
-func (w *watcher) count(n *int) int {
+// size returns the number of objects that exist according to the watch.
+func (w *watcher) size() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return *n
+	return len(w.objects)
 }
 
 // object returns the latest state that the watch has reported for key.
@@ -157,8 +144,7 @@ func testWatch(t *testing.T, env *testEnv) {
 	require.False(t, l.HeldSince.Before(start), "HeldSince is the time of the handoff")
 	require.Equal(t, first.Hold.Token(), l.Holders()[0].Token)
 	unlock(t, first.Hold)
-	require.NoError(t, second.Wait(t).Err)
-	unlock(t, second.Hold)
+	unlock(t, second.Granted(t))
 	w.waitFor(t, "watched", "")
 	unlock(t, early)
 	w.waitFor(t, "there-before", "")

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // Lock calls lock and returns the hold. It fails the test on an error.
@@ -23,6 +24,24 @@ func Lock[H any](t testing.TB, lock func(context.Context) (H, error)) H {
 func Unlock(t testing.TB, hold interface{ Unlock(context.Context) error }) {
 	t.Helper()
 	require.NoError(t, hold.Unlock(testwait.Context(t)))
+}
+
+// RequireLost requires err to be a LostError with the given reason, and returns it.
+func RequireLost(t testing.TB, err error, reason recipes.Reason) *recipes.LostError {
+	t.Helper()
+	var lost *recipes.LostError
+	require.ErrorAs(t, err, &lost)
+	require.Equal(t, reason, lost.Reason)
+	return lost
+}
+
+// RequireHeldBy requires err to be a HeldError whose holder has the given label, and returns it.
+func RequireHeldBy(t testing.TB, err error, label string) *recipes.HeldError {
+	t.Helper()
+	var held *recipes.HeldError
+	require.ErrorAs(t, err, &held)
+	require.Equal(t, label, held.Holder.Label)
+	return held
 }
 
 // An Attempt is a lock call that runs in the background. Its fields are valid after the call has returned.
