@@ -38,15 +38,11 @@ func TestQuietKeyUsesTheStoreAgainAfterAnOutage(t *testing.T) {
 	withCountingStore(t, &Options{Config: Config{Rate: PerSecond(10)}}, func(t *testing.T, _ *recipes.Client, l *Limiter, store *countingStore) {
 		store.down.Store(true)
 		for range 2 {
-			d, err := l.Allow(t.Context(), "ann")
-			require.NoError(t, err)
-			require.True(t, d.Degraded)
+			require.True(t, mustAllow(t, l, "ann").Degraded)
 			time.Sleep(5 * time.Second)
 		}
 		store.down.Store(false)
-		d, err := l.Allow(t.Context(), "ann")
-		require.NoError(t, err)
-		require.True(t, d.OK)
+		require.True(t, mustAllow(t, l, "ann").OK)
 	})
 }
 
@@ -123,8 +119,7 @@ func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
 			for range 300 {
 				l, key := limiters[rnd.IntN(3)], fmt.Sprint(rnd.IntN(50))
 				for range 1 + rnd.IntN(8) {
-					_, err := l.Allow(t.Context(), key)
-					require.NoError(t, err)
+					mustAllow(t, l, key)
 				}
 				time.Sleep(time.Duration(rnd.Int64N(int64(100 * time.Millisecond))))
 			}
@@ -193,8 +188,7 @@ func TestCloseReportsRefusedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFleet(t, memory.NewServer(), 1, 1, 0, Config{Rate: Rate{1, time.Hour}})[0]
 		for range 4 {
-			_, err := l.Allow(t.Context(), "ann")
-			require.NoError(t, err)
+			mustAllow(t, l, "ann")
 		}
 		require.NoError(t, l.Close(t.Context()))
 		refused, err := TopRefused(t.Context(), l.client, "api")

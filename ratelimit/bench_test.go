@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -11,20 +13,10 @@ import (
 func BenchmarkAllow(b *testing.B) {
 	for _, key := range []string{"", "tenant"} {
 		b.Run("key="+key, func(b *testing.B) {
-			c, err := memory.Open(memory.NewServer(), nil)
-			if err != nil {
-				b.Fatal(err)
-			}
+			c := clientOf(b, newStore(b, memory.NewServer(), nil))
 			defer c.Close()
-			l, err := New(c, "api", &Options{Config: Config{Rate: PerSecond(1_000_000_000), Burst: 1_000_000_000}})
-			if err != nil {
-				b.Fatal(err)
-			}
-			defer func() {
-				if err := l.Close(context.Background()); err != nil {
-					b.Error(err)
-				}
-			}()
+			l := mustNew(b, c, &Options{Config: Config{Rate: PerSecond(1_000_000_000), Burst: 1_000_000_000}})
+			defer func() { require.NoError(b, l.Close(context.Background())) }()
 			ctx := context.Background()
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {

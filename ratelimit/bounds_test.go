@@ -15,7 +15,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/ratetrace"
 	"github.com/lockctl/lockctl/internal/testing/soak"
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -89,15 +88,12 @@ type simulatedProcess struct {
 func (s *simulation) start() ratetrace.Process { return s.process() }
 
 func (s *simulation) process() simulatedProcess {
-	store, err := memory.NewStore(s.server, nil)
-	require.NoError(s.t, err)
+	store := newStore(s.t, s.server, nil)
 	if !s.timestamps {
 		store = noTimestampStore{store}
 	}
-	client, err := recipes.NewClient(newSlowStore(store, s.rnd.Uint64(), s.latency), nil)
-	require.NoError(s.t, err)
-	l, err := New(client, "api", &Options{Config: s.config, Strict: s.strict})
-	require.NoError(s.t, err)
+	client := clientOf(s.t, newSlowStore(store, s.rnd.Uint64(), s.latency))
+	l := mustNew(s.t, client, &Options{Config: s.config, Strict: s.strict})
 	p := simulatedProcess{l, s}
 	s.t.Cleanup(func() { p.Stop(true) })
 	return p

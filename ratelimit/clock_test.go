@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -41,23 +40,18 @@ func TestWrongWallClockAtStartup(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			server := memory.NewServer()
 			spend := func(o Options, shift time.Duration) (spent int) {
-				store, err := memory.NewStore(server, nil)
-				require.NoError(t, err)
+				store := newStore(t, server, nil)
 				if !timestamps {
 					store = noTimestampStore{store}
 				}
-				client, err := recipes.NewClient(store, nil)
-				require.NoError(t, err)
+				client := clientOf(t, store)
 				o.Config = Config{Rate: Rate{1, 24 * time.Hour}, Burst: burst}
-				l, err := New(client, "api", &o)
-				require.NoError(t, err)
+				l := mustNew(t, client, &o)
 				if shift != 0 {
 					l.wall = func() time.Time { return time.Now().Add(shift) }
 				}
 				for range 5 * burst {
-					d, err := l.Allow(t.Context(), "")
-					require.NoError(t, err)
-					if d.OK {
+					if mustAllow(t, l, "").OK {
 						spent++
 					} else {
 						time.Sleep(10 * time.Millisecond)
@@ -118,16 +112,11 @@ func TestStoreClockJumpAddsNoTokens(t *testing.T) {
 				server, next, last := memory.NewServer(), new(atomic.Uint64), new(atomic.Uint64)
 				next.Store(math.MaxUint64)
 				take := func(n int64) (taken int) { // each call uses a new process
-					store, err := memory.NewStore(server, nil)
-					require.NoError(t, err)
-					client, err := recipes.NewClient(leaderClockStore{store, next, last}, nil)
-					require.NoError(t, err)
-					l, err := New(client, "api", &Options{Config: Config{Rate: Rate{5, 5 * time.Hour}, Burst: 5, Mode: mode}})
-					require.NoError(t, err)
+					store := newStore(t, server, nil)
+					client := clientOf(t, leaderClockStore{store, next, last})
+					l := mustNew(t, client, &Options{Config: Config{Rate: Rate{5, 5 * time.Hour}, Burst: 5, Mode: mode}})
 					for range n {
-						d, err := l.Allow(t.Context(), "")
-						require.NoError(t, err)
-						if d.OK {
+						if mustAllow(t, l, "").OK {
 							taken++
 						}
 					}
@@ -180,9 +169,7 @@ func TestSuspendAddsNoTokens(t *testing.T) {
 				for _, l := range limiters {
 					for range 200 {
 						called := time.Now()
-						d, err := l.Allow(t.Context(), "")
-						require.NoError(t, err)
-						if d.OK {
+						if mustAllow(t, l, "").OK {
 							w.recordSpendSince(called, 1)
 						} else {
 							time.Sleep(20 * time.Millisecond)

@@ -47,13 +47,9 @@ func (c *countingStore) Swap(ctx context.Context, old driver.Entry, value []byte
 
 func withCountingStore(t *testing.T, o *Options, test func(t *testing.T, c *recipes.Client, l *Limiter, store *countingStore)) {
 	synctest.Test(t, func(t *testing.T) {
-		inner, err := memory.NewStore(memory.NewServer(), nil)
-		require.NoError(t, err)
-		store := &countingStore{Store: inner}
-		client, err := recipes.NewClient(store, nil)
-		require.NoError(t, err)
-		l, err := New(client, "api", o)
-		require.NoError(t, err)
+		store := &countingStore{Store: newStore(t, memory.NewServer(), nil)}
+		client := clientOf(t, store)
+		l := mustNew(t, client, o)
 		test(t, client, l, store)
 		require.NoError(t, l.Close(t.Context()))
 		require.NoError(t, client.Close())
@@ -83,10 +79,9 @@ func TestWaiterBacksOffDuringOutage(t *testing.T) {
 func TestCostAfterChangeToExact(t *testing.T) {
 	config := Config{Rate: PerSecond(100), Burst: 100}
 	withCountingStore(t, &Options{Config: config}, func(t *testing.T, c *recipes.Client, l *Limiter, store *countingStore) {
-		_, err := l.Allow(t.Context(), "")
-		require.NoError(t, err)
+		mustAllow(t, l, "")
 		config.Mode = Exact
-		_, err = Set(t.Context(), c, "api", config)
+		_, err := Set(t.Context(), c, "api", config)
 		require.NoError(t, err)
 		time.Sleep(time.Second)
 		before := store.requests.Load()

@@ -57,23 +57,16 @@ func (s *slowStore) Swap(ctx context.Context, old driver.Entry, value []byte) (d
 // newClient returns a client of server. link may be nil.
 func newClient(t *testing.T, server *memory.Server, link *memory.Link) *recipes.Client {
 	t.Helper()
-	store, err := memory.NewStore(server, &memory.Options{Link: link})
-	require.NoError(t, err)
-	client, err := recipes.NewClient(store, nil)
-	require.NoError(t, err)
-	return client
+	return clientOf(t, newStore(t, server, &memory.Options{Link: link}))
 }
 
 // newFleet returns n limiters, each with its own client and slowStore. They are closed when the test ends.
 func newFleet(t *testing.T, server *memory.Server, seed uint64, n int, delay time.Duration, c Config) []*Limiter {
 	var fleet []*Limiter
 	for i := range n {
-		store, err := memory.NewStore(server, nil)
-		require.NoError(t, err)
-		client, err := recipes.NewClient(newSlowStore(store, seed+uint64(i), delay), nil)
-		require.NoError(t, err)
-		l, err := New(client, "api", &Options{Config: c})
-		require.NoError(t, err)
+		store := newStore(t, server, nil)
+		client := clientOf(t, newSlowStore(store, seed+uint64(i), delay))
+		l := mustNew(t, client, &Options{Config: c})
 		fleet = append(fleet, l)
 		t.Cleanup(func() {
 			require.NoError(t, l.Close(context.Background()))
@@ -191,11 +184,9 @@ func TestExactCountWithLostReplies(t *testing.T) {
 			var wg sync.WaitGroup
 			var spent, lost atomic.Int64
 			for i := range 4 {
-				store, err := memory.NewStore(server, nil)
-				require.NoError(t, err)
+				store := newStore(t, server, nil)
 				link := &lossyStore{slowStore: newSlowStore(store, seed+uint64(i), 8*time.Millisecond)}
-				client, err := recipes.NewClient(link, nil)
-				require.NoError(t, err)
+				client := clientOf(t, link)
 				l, err := New(client, "api", &Options{
 					Config: Config{Rate: Rate{1, time.Hour}, Burst: burst, Mode: Exact}, Timeout: time.Minute,
 				})

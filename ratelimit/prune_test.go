@@ -37,11 +37,8 @@ func TestPruneWaitsUntilKeyHasRefilled(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server := memory.NewServer()
 				client, crashing := newClient(t, server, nil), newClient(t, server, nil)
-				l, err := New(crashing, "api", &Options{Config: tc.config})
-				require.NoError(t, err)
-				d, err := l.AllowN(t.Context(), "ann", 30)
-				require.NoError(t, err)
-				require.True(t, d.OK)
+				l := mustNew(t, crashing, &Options{Config: tc.config})
+				require.True(t, mustAllowN(t, l, "ann", 30).OK)
 				spent := time.Now()
 				require.NoError(t, crashing.Close())
 				_ = l.Close(context.Background()) // fails to return its lease
@@ -54,8 +51,9 @@ func TestPruneWaitsUntilKeyHasRefilled(t *testing.T) {
 				for removed == 0 {
 					require.LessOrEqual(t, time.Since(spent), unused+tc.after+tc.within)
 					time.Sleep(time.Second / 4)
-					removed, err = Prune(t.Context(), client, "api", unused)
+					n, err := Prune(t.Context(), client, "api", unused)
 					require.NoError(t, err)
+					removed = n
 				}
 				require.Equal(t, 1, removed)
 				require.GreaterOrEqual(t, time.Since(spent), unused+tc.after)
@@ -70,13 +68,8 @@ func TestPrunedKeyIsRecreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, link := memory.NewServer(), &memory.Link{}
 		client, using := newClient(t, server, nil), newClient(t, server, link)
-		l, err := New(using, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 30}})
-		require.NoError(t, err)
-		take := func(n int64) bool {
-			d, err := l.AllowN(t.Context(), "ann", n)
-			require.NoError(t, err)
-			return d.OK
-		}
+		l := mustNew(t, using, &Options{Config: Config{Rate: PerSecond(10), Burst: 30}})
+		take := func(n int64) bool { return mustAllowN(t, l, "ann", n).OK }
 		require.True(t, take(30))
 		link.StallBoth()
 		time.Sleep(10 * time.Second)
@@ -139,11 +132,8 @@ func TestLimiterRemovesItsIdleKeys(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			client := newClient(t, memory.NewServer(), nil)
-			l, err := New(client, "api", &Options{Config: config})
-			require.NoError(t, err)
-			d, err := l.AllowN(t.Context(), "ann", 30)
-			require.NoError(t, err)
-			require.True(t, d.OK)
+			l := mustNew(t, client, &Options{Config: config})
+			require.True(t, mustAllowN(t, l, "ann", 30).OK)
 			time.Sleep(70 * time.Second)
 			s, err := Inspect(t.Context(), client, KeyName("api", "ann"))
 			require.NoError(t, err)
@@ -164,12 +154,9 @@ func TestConfiguredKeyWorksWithoutLimiterConfig(t *testing.T) {
 		require.True(t, d.OK)
 		_, err = Take(t.Context(), client, "api", "bob", 1, nil)
 		require.ErrorIs(t, err, ErrUnset)
-		l, err := New(client, "api", nil)
-		require.NoError(t, err)
+		l := mustNew(t, client, nil)
 		time.Sleep(time.Second)
-		d, err = l.Allow(t.Context(), "ann")
-		require.NoError(t, err)
-		require.True(t, d.OK)
+		require.True(t, mustAllow(t, l, "ann").OK)
 		_, err = l.Allow(t.Context(), "bob")
 		require.ErrorIs(t, err, ErrUnset)
 		require.NoError(t, l.Close(t.Context()))

@@ -19,14 +19,11 @@ func TestTopRefusedRanksKeys(t *testing.T) {
 		require.NoError(t, err)
 		for i := range 30 {
 			for range i + 2 {
-				_, err := l.Allow(t.Context(), fmt.Sprintf("user-%02d", i))
-				require.NoError(t, err)
+				mustAllow(t, l, fmt.Sprintf("user-%02d", i))
 			}
 		}
-		_, err = l.Allow(t.Context(), "bad\nkey")
-		require.NoError(t, err)
-		_, err = l.AllowN(t.Context(), "bad\nkey", 1000)
-		require.NoError(t, err)
+		mustAllow(t, l, "bad\nkey")
+		mustAllowN(t, l, "bad\nkey", 1000)
 		time.Sleep(3 * time.Second) // an idle limiter flushes its counts
 		list := func() (keys []string, all []Refused) {
 			objects, err := client.Objects(t.Context(), recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Name: "logins"})

@@ -36,8 +36,7 @@ func TestTraceReportsEachDecisionOnce(t *testing.T) {
 			require.Equal(t, want, got)
 		}
 		o := &Options{Config: Config{Rate: PerSecond(1), Burst: 10}}
-		l, err := New(client, "api", o)
-		require.NoError(t, err)
+		l := mustNew(t, client, o)
 
 		_, err = l.AllowN(ctx, "", 10)
 		require.NoError(t, err)

@@ -17,17 +17,15 @@ func TestDecayAdmitsLargeCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &memory.Link{}
 		client := newClient(t, memory.NewServer(), link)
-		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(2), Burst: 10}, OnUnavailable: Decay})
-		require.NoError(t, err)
-		_, err = l.WaitN(t.Context(), "", 10)
+		l := mustNew(t, client, &Options{Config: Config{Rate: PerSecond(2), Burst: 10}, OnUnavailable: Decay})
+		_, err := l.WaitN(t.Context(), "", 10)
 		require.NoError(t, err)
 		link.StallBoth()
 		start, spent := time.Now(), int64(0)
 		pollUntilAdmitted := func(n int64) {
 			for ok := false; !ok; time.Sleep(10 * time.Millisecond) {
 				require.Less(t, time.Since(start), time.Minute)
-				d, err := l.AllowN(t.Context(), "", n)
-				require.NoError(t, err)
+				d := mustAllowN(t, l, "", n)
 				ok = d.OK
 			}
 			spent += n

@@ -13,7 +13,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/ratetrace"
 	"github.com/lockctl/lockctl/internal/testing/soak"
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -58,12 +57,9 @@ func (w *workload) done() bool { return time.Since(w.start) >= w.duration }
 func (w *workload) runProcess(rnd *rand.Rand) {
 	for !w.done() {
 		link := &memory.Link{}
-		store, err := memory.NewStore(w.server, &memory.Options{Link: link})
-		require.NoError(w.t, err)
-		client, err := recipes.NewClient(newSlowStore(store, rnd.Uint64(), 8*time.Millisecond), nil)
-		require.NoError(w.t, err)
-		l, err := New(client, "api", &Options{Config: w.config})
-		require.NoError(w.t, err)
+		store := newStore(w.t, w.server, &memory.Options{Link: link})
+		client := clientOf(w.t, newSlowStore(store, rnd.Uint64(), 8*time.Millisecond))
+		l := mustNew(w.t, client, &Options{Config: w.config})
 		for range 100 + rnd.IntN(300) {
 			if w.done() {
 				break
@@ -225,22 +221,18 @@ func TestUpperBoundHoldsUnderFaults(t *testing.T) {
 func TestReservationSurvivesEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := newClient(t, memory.NewServer(), nil)
-		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 10}, MaxKeys: 1})
-		require.NoError(t, err)
+		l := mustNew(t, client, &Options{Config: Config{Rate: PerSecond(10), Burst: 10}, MaxKeys: 1})
 		r, err := l.ReserveN(t.Context(), "ann", 10)
 		require.NoError(t, err)
 		<-r.Ready()
 		time.Sleep(10 * time.Second)
-		_, err = l.Allow(t.Context(), "bob")
-		require.NoError(t, err)
+		mustAllow(t, l, "bob")
 		for range 2 { // the second Wait takes no more tokens
 			d, err := r.Wait(t.Context())
 			require.NoError(t, err)
 			require.True(t, d.OK)
 		}
-		d, err := l.Allow(t.Context(), "ann")
-		require.NoError(t, err)
-		require.False(t, d.OK, "the reservation should have spent all tokens")
+		require.False(t, mustAllow(t, l, "ann").OK, "the reservation should have spent all tokens")
 		require.NoError(t, l.Close(t.Context()))
 		require.NoError(t, client.Close())
 	})
@@ -249,8 +241,7 @@ func TestReservationSurvivesEviction(t *testing.T) {
 func TestExpiredReservationIsRequeuedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := newClient(t, memory.NewServer(), nil)
-		l, err := New(client, "api", &Options{Config: Config{Rate: PerSecond(10), Burst: 10}})
-		require.NoError(t, err)
+		l := mustNew(t, client, &Options{Config: Config{Rate: PerSecond(10), Burst: 10}})
 		r, err := l.ReserveN(t.Context(), "", 10)
 		require.NoError(t, err)
 		<-r.Ready()

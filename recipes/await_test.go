@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -22,7 +21,7 @@ type brokenAwaitStore struct {
 	gone bool
 }
 
-func (s *brokenAwaitStore) Engine() string { return "blind" }
+func (s *brokenAwaitStore) Engine() string { return "broken-await" }
 
 func (s *brokenAwaitStore) Connect(context.Context) (driver.Session, error) {
 	return brokenAwaitSession{s}, nil
@@ -64,8 +63,7 @@ func (brokenAwaitSession) Await(context.Context, driver.Entry) error {
 func TestLockPollsWhenAwaitFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &brokenAwaitStore{}
-		c, err := recipes.NewClient(store, nil)
-		require.NoError(t, err)
+		c := newClient(t, store)
 		defer c.Close()
 		time.AfterFunc(10*time.Second, func() {
 			store.mu.Lock()

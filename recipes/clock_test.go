@@ -108,8 +108,7 @@ func testForwardJumpDiscardsRetainedLock(t *testing.T, clock *wallclock.Clock, s
 	c := open(t, server, &memory.Options{TTL: testTimeout, Link: link})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	t.Cleanup(link.Resume)
-	m, err := c.Mutex("retained", &recipes.MutexOptions{Retain: time.Hour})
-	require.NoError(t, err)
+	m := newMutex(t, c, "retained", &recipes.MutexOptions{Retain: time.Hour})
 	for i, relock := range []func(context.Context) (*recipes.Hold, error){m.Lock, m.TryLock} {
 		locktest.Unlock(t, locktest.Lock(t, m.Lock))
 		link.StallBoth()

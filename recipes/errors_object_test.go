@@ -14,8 +14,7 @@ import (
 // TestLossNamesObject checks that recipes that are built on locks name their own objects.
 func TestLossNamesObject(t *testing.T) {
 	ctx := t.Context()
-	client, err := memory.Open(memory.NewServer(), nil)
-	require.NoError(t, err)
+	client := open(t, memory.NewServer(), nil)
 	defer client.Close()
 
 	group, err := client.Group("web")
@@ -60,8 +59,7 @@ func TestLossNamesObject(t *testing.T) {
 // TestMalformedValueNamesObject checks that recipes that are built on registers name their own objects, once.
 func TestMalformedValueNamesObject(t *testing.T) {
 	ctx := t.Context()
-	client, err := memory.Open(memory.NewServer(), nil)
-	require.NoError(t, err)
+	client := open(t, memory.NewServer(), nil)
 	defer client.Close()
 	for _, space := range []string{driver.SpaceCounter, driver.SpaceLatch, driver.SpaceBarrier} {
 		stored, err := recipes.NewRegisterIn[string](client, space, "x")

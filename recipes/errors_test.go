@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -82,10 +83,8 @@ func TestDisplayTextIsSanitized(t *testing.T) {
 		owner := c.Owner()
 		require.Equal(t, recipes.Owner{Program: want, Host: want, PID: owner.PID, User: want, Label: want}, owner)
 
-		mutex, err := client(recipes.Owner{}).Mutex("text", &recipes.MutexOptions{Label: text})
-		require.NoError(t, err)
-		hold, err := mutex.Lock(t.Context())
-		require.NoError(t, err)
+		mutex := newMutex(t, client(recipes.Owner{}), "text", &recipes.MutexOptions{Label: text})
+		hold := locktest.Lock(t, mutex.Lock)
 		seen, err := operator.Inspect(t.Context(), "text")
 		require.NoError(t, err)
 		require.Equal(t, want, seen.Holders()[0].Owner.Label)

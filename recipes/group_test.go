@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -33,8 +32,7 @@ func TestGroupWatchYieldsCopies(t *testing.T) {
 		store, err := memory.NewStore(memory.NewServer(), nil)
 		require.NoError(t, err)
 		capturing := &sinkCapturingStore{Store: store}
-		c, err := recipes.NewClient(capturing, nil)
-		require.NoError(t, err)
+		c := newClient(t, capturing)
 		defer c.Close()
 		members, err := c.Group("web")
 		require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -90,8 +91,7 @@ func TestLateAcquireIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &slowLeaser{acquireDelay: 3 * time.Second}
 		m := leaseMutex(t, store)
-		hold, err := m.Lock(context.Background())
-		require.NoError(t, err)
+		hold := locktest.Lock(t, m.Lock)
 		require.NoError(t, hold.Unlock(context.Background()))
 		time.Sleep(5 * time.Second)
 		require.Empty(t, store.current().ID, "the lease should be free")
@@ -101,8 +101,7 @@ func TestLateAcquireIsReleased(t *testing.T) {
 func TestSlowRenewalKeepsPublishedValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &slowLeaser{renewDelay: time.Second}
-		hold, err := leaseMutex(t, store).Lock(context.Background())
-		require.NoError(t, err)
+		hold := locktest.Lock(t, leaseMutex(t, store).Lock)
 		time.Sleep(ttl/4 + time.Millisecond)
 		require.NoError(t, hold.Publish(context.Background(), "shown"))
 		time.Sleep(time.Second)
@@ -153,15 +152,13 @@ func TestBusyLeasePollsInsteadOfSubscribing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := &contendedLeaser{}
 				m := leaseMutex(t, store)
-				hold, err := m.Lock(t.Context())
-				require.NoError(t, err)
+				hold := locktest.Lock(t, m.Lock)
 				time.Sleep(c.held)
 				require.NoError(t, hold.Unlock(t.Context()))
 
 				store.holders = c.holders
 				start := time.Now()
-				_, err = m.Lock(t.Context())
-				require.NoError(t, err)
+				locktest.Lock(t, m.Lock)
 				require.LessOrEqual(t, time.Since(start), c.atMost)
 				require.Equal(t, c.watchedAt, store.watchedAt)
 			})
@@ -175,11 +172,10 @@ func TestWaiterBehindOwnHoldSubscribes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &contendedLeaser{}
 		m := leaseMutex(t, store)
-		_, err := m.Lock(t.Context())
-		require.NoError(t, err)
+		locktest.Lock(t, m.Lock)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
-		_, err = m.Lock(ctx)
+		_, err := m.Lock(ctx)
 		require.ErrorIs(t, err, recipes.ErrHeld)
 		synctest.Wait()
 		require.Len(t, store.watchedAt, 1)

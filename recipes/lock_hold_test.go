@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -21,11 +22,9 @@ func TestUnlockAfterMaxHoldSkipsMargin(t *testing.T) {
 		link := &memory.Link{}
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
 		defer c.Close()
-		m, err := c.Mutex("a", &recipes.MutexOptions{MaxHold: time.Second})
-		require.NoError(t, err)
+		m := newMutex(t, c, "a", &recipes.MutexOptions{MaxHold: time.Second})
 		for _, stalled := range []bool{false, true} {
-			hold, err := m.Lock(context.Background())
-			require.NoError(t, err)
+			hold := locktest.Lock(t, m.Lock)
 			<-hold.Context().Done()
 			ended := time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -391,12 +391,10 @@ func FuzzEntries(f *testing.F) {
 // realEntries returns values that the recipes actually store, to seed the fuzzer.
 func realEntries(f *testing.F) (values [][]byte) {
 	server := memory.NewServer()
-	c, err := memory.Open(server, nil)
-	require.NoError(f, err)
+	c := open(f, server, nil)
 	defer c.Close()
 	must := func(_ any, err error) { require.NoError(f, err) }
-	m, err := c.Mutex("a", nil)
-	require.NoError(f, err)
+	m := newMutex(f, c, "a", nil)
 	must(m.Lock(f.Context()))
 	s, err := c.Semaphore("s", 3, nil)
 	require.NoError(f, err)

@@ -30,8 +30,7 @@ func openWithSwapStore(t *testing.T, link *memory.Link) (*recipes.Client, *swapS
 	store, err := memory.NewStore(memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
 	require.NoError(t, err)
 	swapping := &swapStore{Store: store, swap: store.Swap}
-	c, err := recipes.NewClient(swapping, nil)
-	require.NoError(t, err)
+	c := newClient(t, swapping)
 	return c, swapping
 }
 

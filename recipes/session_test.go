@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -83,11 +84,10 @@ func TestLockTimesOutWhenUnreachable(t *testing.T) {
 		c := open(t, memory.NewServer(), &memory.Options{TTL: ttl, Link: link})
 		defer c.Close()
 		link.StallBoth()
-		m, err := c.Mutex("a", nil)
-		require.NoError(t, err)
+		m := newMutex(t, c, "a", nil)
 
 		start := time.Now()
-		_, err = m.Lock(context.Background())
+		_, err := m.Lock(context.Background())
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.Equal(t, 5*time.Second, time.Since(start), "ConnectTimeout")
 
@@ -113,13 +113,11 @@ func TestSessionLostWhileEntering(t *testing.T) {
 		defer c.Close()
 		require.NoError(t, lock(t, c, "other").Unlock(context.Background()))
 		link.StallReplies()
-		m, err := c.Mutex("a", nil)
-		require.NoError(t, err)
-		_, err = m.Lock(context.Background())
+		m := newMutex(t, c, "a", nil)
+		_, err := m.Lock(context.Background())
 		require.ErrorIs(t, err, recipes.ErrLost)
 		link.Resume()
-		hold, err := m.Lock(context.Background())
-		require.NoError(t, err)
+		hold := locktest.Lock(t, m.Lock)
 		require.Len(t, server.Left("/lockctl"), 1, "the first entry is gone")
 		require.NoError(t, hold.Unlock(context.Background()))
 	})

@@ -51,11 +51,9 @@ func BenchmarkTrace(b *testing.B) {
 	}
 	for name, trace := range map[string]*recipes.Trace{"none": nil, "some": noop} {
 		b.Run(name, func(b *testing.B) {
-			c, err := memory.Open(memory.NewServer(), &memory.Options{Client: recipes.ClientOptions{Trace: trace}})
-			require.NoError(b, err)
+			c := open(b, memory.NewServer(), &memory.Options{Client: recipes.ClientOptions{Trace: trace}})
 			defer c.Close()
-			m, err := c.Mutex("a", nil)
-			require.NoError(b, err)
+			m := newMutex(b, c, "a", nil)
 			b.ReportAllocs()
 			for b.Loop() {
 				hold, err := m.Lock(b.Context())

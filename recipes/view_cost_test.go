@@ -61,8 +61,7 @@ func (s *largeStore) entry(lock, n int) driver.Event {
 
 // watch starts Client.Watch and consumes the initial state. next blocks until the next object changes.
 func (s *largeStore) watch(t testing.TB) (next func()) {
-	client, err := recipes.NewClient(s, nil)
-	require.NoError(t, err)
+	client := newClient(t, s)
 	changes, stop := iter.Pull2(client.Watch(context.Background(), recipes.Filter{}))
 	t.Cleanup(func() { stop(); client.Close() })
 	next = func() {
@@ -80,8 +79,7 @@ func (s *largeStore) watch(t testing.TB) (next func()) {
 
 // follow is like watch, but uses Client.Follow.
 func (s *largeStore) follow(t testing.TB) (next func()) {
-	client, err := recipes.NewClient(s, nil)
-	require.NoError(t, err)
+	client := newClient(t, s)
 	events, stop := iter.Pull2(client.Follow(context.Background(), recipes.Position{}))
 	t.Cleanup(func() { stop(); client.Close() })
 	next = func() {
@@ -116,7 +114,7 @@ func TestWatchMemoryPerLock(t *testing.T) { // not parallel, because it measures
 			before := heapAlloc()
 			c := &largeStore{locks: locks, live: make(chan driver.Event)}
 			next := test.watch(c, t)
-			c.live <- c.entry(0, 1) // lets go of the batch that held the initial state
+			c.live <- c.entry(0, 1) // frees the batch that held the initial state
 			next()
 			each := (heapAlloc() - before) / locks
 			runtime.KeepAlive(next)

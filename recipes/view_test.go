@@ -36,8 +36,7 @@ func (s *scriptedStore) Watch(ctx context.Context, _ driver.Scope, sink func(dri
 func watchResult(t *testing.T, events []driver.Event) string {
 	t.Helper()
 	end := putEvent(driver.SpaceCounter, "~end", "v", 1<<20, "{}")
-	c, err := recipes.NewClient(&scriptedStore{events: append(events, end)}, nil)
-	require.NoError(t, err)
+	c := newClient(t, &scriptedStore{events: append(events, end)})
 	defer c.Close()
 	objects := map[string]string{}
 	for change, err := range c.Watch(context.Background(), recipes.Filter{}) {

@@ -379,16 +379,14 @@ func testPriority(t *testing.T, env *suite.Env) {
 	last := lead
 	for _, i := range []int{2, 3} {
 		resign(t, last)
-		require.NoError(t, waiting[i].Wait(t).Err)
-		last = waiting[i].Hold
+		last = waiting[i].Granted(t)
 	}
 	require.True(t, waiting[0].Waiting() && waiting[1].Waiting())
 	resign(t, last)
 	testwait.Eventually(t, "one of the two remaining candidates to be elected", func() bool { return waiting[0].Waiting() != waiting[1].Waiting() })
 	for _, i := range []int{0, 1, 0} {
 		if !waiting[i].Waiting() {
-			require.NoError(t, waiting[i].Err)
-			require.NoError(t, waiting[i].Hold.Resign(testwait.Context(t)))
+			resign(t, waiting[i].Granted(t))
 			waiting[1-i].Wait(t)
 		}
 	}

@@ -20,31 +20,22 @@ import (
 type observer struct {
 	mu    sync.Mutex
 	views []election.View
-	err   error
-	done  chan struct{}
 }
 
+// observe records e's views until the test ends.
 func observe(t testing.TB, e *election.Election) *observer {
-	o := &observer{done: make(chan struct{})}
-	ctx, cancel := context.WithCancel(context.Background())
-	t.Cleanup(func() {
-		cancel()
-		testwait.Await(t, o.done, "the observer to stop")
-		require.NoError(t, o.err)
-	})
+	o, done := &observer{}, make(chan struct{})
+	t.Cleanup(func() { testwait.Await(t, done, "the observer to stop") })
 	go func() {
-		defer close(o.done)
-		for view, err := range e.Observe(ctx) {
-			o.add(view, err)
+		defer close(done)
+		for view, err := range e.Observe(t.Context()) {
+			assert.NoError(t, err)
+			o.mu.Lock()
+			o.views = append(o.views, view)
+			o.mu.Unlock()
 		}
 	}()
 	return o
-}
-
-func (o *observer) add(view election.View, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.views, o.err = append(o.views, view), err
 }
 
 // all returns the views observed so far.

@@ -21,15 +21,25 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestMiddleware(t *testing.T) {
-	client, err := memory.Open(memory.NewServer(), nil)
+// newLimiter returns a limiter that is closed when the test ends, and the link to its store.
+func newLimiter(t *testing.T) (*ratelimit.Limiter, *memory.Link) {
+	t.Helper()
+	link := &memory.Link{}
+	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
 	require.NoError(t, err)
-	defer client.Close()
 	l, err := ratelimit.New(client, "api", &ratelimit.Options{
-		Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 2},
+		Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 2}, Timeout: time.Minute,
 	})
 	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	t.Cleanup(func() {
+		require.NoError(t, l.Close(context.Background()))
+		require.NoError(t, client.Close())
+	})
+	return l, link
+}
+
+func TestMiddleware(t *testing.T) {
+	l, _ := newLimiter(t)
 	limit, err := echolimit.New(l, &httplimit.Options{Key: httplimit.Together})
 	require.NoError(t, err)
 	e := echo.New()
@@ -49,15 +59,7 @@ func TestMiddleware(t *testing.T) {
 // are spent, and after the limiter is closed. One probe matches Skipper and the other Exempt.
 func TestExempt(t *testing.T) {
 	t.Parallel()
-	link := &memory.Link{}
-	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
-	require.NoError(t, err)
-	defer client.Close()
-	l, err := ratelimit.New(client, "api", &ratelimit.Options{
-		Config: ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 2}, Timeout: time.Minute,
-	})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	l, link := newLimiter(t)
 	limit, err := echolimit.NewWithConfig(l, echolimit.Config{
 		// Only the echo.Context knows the route pattern.
 		Skipper: middleware.Skipper(func(c echo.Context) bool { return c.Path() == "/health/:check" }),

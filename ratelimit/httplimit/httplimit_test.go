@@ -37,6 +37,21 @@ func newLimiter(t testing.TB, c ratelimit.Config) *ratelimit.Limiter {
 
 var hourly = ratelimit.Config{Rate: ratelimit.Rate{Tokens: 60, Per: time.Hour}, Burst: 2}
 
+// newLinkedLimiter returns a limiter that is closed when the test ends, and the link to its store.
+func newLinkedLimiter(t *testing.T) (*ratelimit.Limiter, *memory.Link) {
+	t.Helper()
+	link := &memory.Link{}
+	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
+	require.NoError(t, err)
+	l, err := ratelimit.New(client, "api", &ratelimit.Options{Config: hourly, Timeout: time.Minute})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, l.Close(context.Background()))
+		require.NoError(t, client.Close())
+	})
+	return l, link
+}
+
 func serve(t testing.TB, h http.Handler, from, path string) *httptest.ResponseRecorder {
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
 	r.RemoteAddr = from
@@ -153,13 +168,7 @@ func TestOptions(t *testing.T) {
 // The request's context expires while the limiter waits for the store.
 func TestExpiredContextReturns503(t *testing.T) {
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler was called") })
-	link := &memory.Link{}
-	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
-	require.NoError(t, err)
-	defer client.Close()
-	l, err := ratelimit.New(client, "api", &ratelimit.Options{Config: hourly, Timeout: time.Minute})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	l, link := newLinkedLimiter(t)
 	h, err := httplimit.New(next, l, nil)
 	require.NoError(t, err)
 	link.StallBoth()
@@ -176,13 +185,7 @@ func TestExpiredContextReturns503(t *testing.T) {
 // are spent, and after the limiter is closed.
 func TestExempt(t *testing.T) {
 	t.Parallel()
-	link := &memory.Link{}
-	client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
-	require.NoError(t, err)
-	defer client.Close()
-	l, err := ratelimit.New(client, "api", &ratelimit.Options{Config: hourly, Timeout: time.Minute})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close(context.Background())) }()
+	l, link := newLinkedLimiter(t)
 	isProbe := func(r *http.Request) bool { return r.URL.Path == "/healthz" }
 	h, err := httplimit.New(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), l, &httplimit.Options{
 		Exempt: isProbe,

@@ -86,7 +86,7 @@ func testOnChangeUsesTheLimiter(t *testing.T, env *suite.Env) {
 		if assert.NoError(t, err) {
 			r.Cancel()
 		}
-		_, err = l.AllowN(testwait.Context(t), "", 5) // needs a round
+		_, err = l.AllowN(testwait.Context(t), "", 5) // needs a request to the store
 		assert.NoError(t, err)
 	}
 	l = f.join(o)

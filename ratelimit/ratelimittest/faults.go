@@ -58,8 +58,7 @@ func startOutage(t *testing.T, f *fleet, l *ratelimit.Limiter, link recipetest.L
 	waited := 0
 	for range 200 {
 		start := time.Now()
-		d := f.allow(l, 1)
-		require.True(t, d.Degraded)
+		require.True(t, f.allow(l, 1).Degraded)
 		if time.Since(start) > 50*time.Millisecond {
 			waited++
 		}

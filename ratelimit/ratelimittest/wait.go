@@ -68,8 +68,7 @@ func testWaitInOrder(t *testing.T, env *suite.Env) {
 			order = append(order, i)
 		})
 	}
-	d := f.allow(l, 1)
-	require.False(t, d.OK, "waiters should take priority")
+	require.False(t, f.allow(l, 1).OK, "waiters should take priority")
 	wg.Wait()
 	require.Len(t, order, 8)
 
@@ -103,8 +102,7 @@ func testExactWithWaiters(t *testing.T, env *suite.Env) {
 		}
 		r := reserveN(t, l, "", 2)
 		wg.Wait()
-		d := f.allow(l, 1)
-		require.False(t, d.OK)
+		require.False(t, f.allow(l, 1).OK)
 		r.Cancel()
 	}
 	r := reserveN(t, l, "", burst)

@@ -232,7 +232,7 @@ func testEndedContext(t *testing.T, env *testEnv) {
 	if err != nil { // the release can win the race with the cancellation
 		require.ErrorIs(t, err, context.Canceled)
 	}
-	require.NoError(t, h.Unlock(testwait.Context(t)))
+	unlock(t, h)
 	env.waitUntilFree(t, c, "ended")
 }
 
@@ -263,31 +263,31 @@ func testUnlockTwice(t *testing.T, env *testEnv) {
 
 func testHoldTimes(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{})
-	withMin, err := c.Mutex(env.prefix+"least", &recipes.LeaseMutexOptions{MinHold: 300 * time.Millisecond})
+	withMin, err := c.Mutex(env.prefix+"min-hold", &recipes.LeaseMutexOptions{MinHold: 300 * time.Millisecond})
 	require.NoError(t, err)
 	start := time.Now()
 	unlock(t, lock(t, withMin))
 	require.GreaterOrEqual(t, time.Since(start), 300*time.Millisecond)
-	withMax, err := c.Mutex(env.prefix+"most", &recipes.LeaseMutexOptions{MaxHold: 200 * time.Millisecond})
+	withMax, err := c.Mutex(env.prefix+"max-hold", &recipes.LeaseMutexOptions{MaxHold: 200 * time.Millisecond})
 	require.NoError(t, err)
 	h := lock(t, withMax)
 	testwait.Await(t, h.Context().Done(), "MaxHold to pass")
 	locktest.RequireLost(t, context.Cause(h.Context()), recipes.LostMaxHold)
 	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
-	env.waitUntilFree(t, c, "most")
+	env.waitUntilFree(t, c, "max-hold")
 }
 
 func testPublish(t *testing.T, env *testEnv) {
 	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
 		c := env.client(t, Options{TTL: ttl})
 		published := func() string {
-			entries := env.object(t, c, "shows").Entries
+			entries := env.object(t, c, "published").Entries
 			if len(entries) == 0 {
 				return ""
 			}
 			return string(entries[0].Published)
 		}
-		h := lock(t, env.mutex(t, c, "shows"))
+		h := lock(t, env.mutex(t, c, "published"))
 		if err := h.Publish(testwait.Context(t), "step 1"); !errors.Is(err, recipes.ErrLost) {
 			require.NoError(t, err)
 		}
@@ -313,11 +313,11 @@ func testFollow(t *testing.T, env *testEnv) {
 	follower, ok := c.(recipetest.Follower)
 	require.True(t, ok)
 	history, _ := recipetest.Follow(t, follower, recipes.Position{})
-	h := lock(t, env.mutex(t, c, "past"))
-	history.Shows(t, env.prefix+"past", "mutex a holds since some time")
+	h := lock(t, env.mutex(t, c, "history"))
+	history.Shows(t, env.prefix+"history", "mutex a holds since some time")
 	unlock(t, h)
-	history.Shows(t, env.prefix+"past", "mutex a holds since some time, unknown some time")
-	hold := history.Holds(env.prefix + "past")[0]
+	history.Shows(t, env.prefix+"history", "mutex a holds since some time, unknown some time")
+	hold := history.Holds(env.prefix + "history")[0]
 	require.True(t, hold.Granted.After.Before(hold.Granted.At))
 	require.False(t, hold.Ended.After.Before(hold.Granted.After))
 	require.Equal(t, h.SessionID(), hold.ID)

@@ -138,17 +138,17 @@ func testLostReplyToLock(t *testing.T, env *testEnv) {
 // release the lease.
 func testLostReplyThenCancel(t *testing.T, env *testEnv) {
 	link := env.link(t)
-	m := env.mutex(t, env.client(t, Options{Link: link}), "ghost")
+	m := env.mutex(t, env.client(t, Options{Link: link}), "abandoned")
 	unlock(t, lock(t, m))
 	link.StallReplies()
 	ctx, cancel := context.WithCancel(context.Background())
 	waiter := lockAsync(ctx, m)
 	other := env.client(t, Options{})
-	testwait.Eventually(t, "the store to apply the request", func() bool { return !env.object(t, other, "ghost").Gone() })
+	testwait.Eventually(t, "the store to apply the request", func() bool { return !env.object(t, other, "abandoned").Gone() })
 	cancel()
 	require.ErrorIs(t, waiter.Wait(t).Err, context.Canceled)
 	link.Resume()
-	env.waitUntilFree(t, other, "ghost")
+	env.waitUntilFree(t, other, "abandoned")
 }
 
 // testLostReplyThenClose closes the client while the reply to a successful acquire request is stalled. The client

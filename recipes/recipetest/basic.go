@@ -150,8 +150,7 @@ func testWaitTimeout(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	env.waitForEntries(t, a, "timeout", 2)
 	unlock(t, hold)
-	require.NoError(t, last.Wait(t).Err)
-	unlock(t, last.Hold)
+	unlock(t, last.Granted(t))
 }
 
 // testTryLockAfterGivingUp checks that a canceled wait leaves no entry that blocks the client's next TryLock.

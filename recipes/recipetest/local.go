@@ -279,29 +279,25 @@ func testRetainTokens(t *testing.T, env *testEnv) {
 // entry, session expiry and Close.
 func testRetainEnds(t *testing.T, env *testEnv) {
 	c, operator := env.client(t, Options{TTL: shortTTL}), env.client(t, Options{})
-	gone := func(name string) {
-		t.Helper()
-		env.waitForEntries(t, operator, name, 0)
-	}
 	unlock(t, lock(t, retainingMutex(t, c, "time", 50*time.Millisecond)))
-	gone("time")
+	env.waitForEntries(t, operator, "time", 0)
 
 	m := retainingMutex(t, c, "asked", time.Hour)
 	unlock(t, lock(t, m))
 	require.NoError(t, operator.Ask(testContext(t), "asked", "test"))
-	gone("asked")
+	env.waitForEntries(t, operator, "asked", 0)
 	h := lock(t, m)
 	asked := make(chan error, 1)
 	go func() { asked <- operator.Ask(testContext(t), "asked", "test") }()
 	<-h.Asked()
 	unlock(t, h)
 	require.NoError(t, <-asked)
-	gone("asked")
+	env.waitForEntries(t, operator, "asked", 0)
 
 	m = retainingMutex(t, c, "broken", time.Hour)
 	unlock(t, lock(t, m))
 	require.NoError(t, operator.Break(testContext(t), "broken", env.entries(t, operator, "broken")[0], "test"))
-	gone("broken")
+	env.waitForEntries(t, operator, "broken", 0)
 	unlock(t, lock(t, m))
 
 	m = retainingMutex(t, c, "removed", time.Hour)
@@ -327,7 +323,7 @@ func testRetainEnds(t *testing.T, env *testEnv) {
 	require.Greater(t, again.Token(), h.Token())
 	unlock(t, again)
 	require.NoError(t, c.Close())
-	gone("broken")
+	env.waitForEntries(t, operator, "broken", 0)
 	_, err := m.Lock(testContext(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
 
@@ -340,7 +336,7 @@ func testCostOfTurns(t *testing.T, env *testEnv) {
 	const turns = 100
 	clients := []*recipes.Client{env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
 	var grants atomic.Int64
-	take := func(n int64) {
+	alternate := func(n int64) {
 		var wg sync.WaitGroup
 		for _, c := range clients {
 			m := mutex(t, c, "turns")
@@ -362,11 +358,11 @@ func testCostOfTurns(t *testing.T, env *testEnv) {
 	for _, c := range clients { // opens both sessions, even if one client wins every turn below
 		unlock(t, lock(t, mutex(t, c, "turns")))
 	}
-	take(20)
+	alternate(20)
 	env.waitForIdle(t)
 	before := env.server.Cost(t)
 	grants.Store(0)
-	take(turns)
+	alternate(turns)
 	cost := env.server.Cost(t).Sub(before)
 	n := int(grants.Load())
 	t.Logf("%d turns of two clients: %+v", n, cost)

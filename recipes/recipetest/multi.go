@@ -76,13 +76,13 @@ func testMultiAllOrNothing(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, a, "first", 0)
 
 	waiting, cancel := context.WithCancel(ctx)
-	attempt := locktest.Async(waiting, m.Lock)
+	waiter := locktest.Async(waiting, m.Lock)
 	env.waitForEntries(t, a, "second", 2)
 	env.waitForEntries(t, a, "first", 1)
 	env.waitForEntries(t, a, "third", 0)
 	env.flushRequests(t, b)
 	cancel()
-	err = attempt.Wait(t).Err
+	err = waiter.Wait(t).Err
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, recipes.ErrHeld)
 	env.waitForEntries(t, a, "first", 0)
@@ -117,10 +117,10 @@ func testMultiLost(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, c, "first", 0)
 
 	other := lock(t, mutex(t, c, "second"))
-	attempt := locktest.Async(ctx, m.Lock)
+	waiter := locktest.Async(ctx, m.Lock)
 	env.waitForEntries(t, c, "second", 2)
 	env.server.Expire(t, a.SessionID())
-	err = attempt.Wait(t).Err
+	err = waiter.Wait(t).Err
 	require.ErrorIs(t, err, recipes.ErrLost, "the first lock was lost during the wait for the second")
 	require.NotErrorIs(t, err, recipes.ErrHeld)
 	require.NotErrorIs(t, err, context.Canceled)

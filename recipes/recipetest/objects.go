@@ -87,11 +87,10 @@ func testObjectsLocks(t *testing.T, env *testEnv) {
 
 	unlock(t, hold)
 	require.NoError(t, waiter.Wait(t).Err)
-	leader := mutexWith(t, a, "lead", &recipes.MutexOptions{Kind: "boss"})
-	disguised := mutexWith(t, a, "odd", &recipes.MutexOptions{Kind: recipes.KindGroup})
-	boss, odd := lock(t, leader), lock(t, disguised)
-	obs.expect("mutex job: held by b | holder b", "boss lead: held by a | holder a", "lock odd: held by a | holder a")
-	for _, h := range []*recipes.Hold{waiter.Hold, r1, r2, boss, odd} {
+	custom := lock(t, mutexWith(t, a, "lead", &recipes.MutexOptions{Kind: "custom"}))
+	odd := lock(t, mutexWith(t, a, "odd", &recipes.MutexOptions{Kind: recipes.KindGroup})) // a kind that is not a lock
+	obs.expect("mutex job: held by b | holder b", "custom lead: held by a | holder a", "lock odd: held by a | holder a")
+	for _, h := range []*recipes.Hold{waiter.Hold, r1, r2, custom, odd} {
 		unlock(t, h)
 	}
 	eventually(t, "all locks to be free", func() bool { return obs.size() == 0 })
@@ -294,7 +293,7 @@ func testObjectsFilter(t *testing.T, env *testEnv) {
 		{recipes.Filter{Kinds: []recipes.Kind{"mutex"}, Prefix: "a"}, "mutex a, mutex a/b, mutex ab"},
 		{recipes.Filter{Kinds: []recipes.Kind{"queue", "once"}, Name: "a"}, "once a, queue a"},
 		{recipes.Filter{Kinds: []recipes.Kind{"queue"}, Prefix: "b"}, "queue b"},
-		{recipes.Filter{Kinds: []recipes.Kind{"rwmutex", "boss"}}, ""},
+		{recipes.Filter{Kinds: []recipes.Kind{"rwmutex", "custom"}}, ""},
 		{recipes.Filter{Name: "nothing"}, ""},
 	} {
 		objects := listObjects(t, c, tc.filter)
@@ -326,8 +325,7 @@ func testObjectsChangeKind(t *testing.T, env *testEnv) {
 	}
 	hold := lock(t, mutex(t, c, "job"))
 	waitForKind(mutexes, recipes.KindMutex)
-	reader := rwmutex(t, c, "job")
-	next := lockAsync(ctx, reader.RLocker())
+	next := lockAsync(ctx, rwmutex(t, c, "job").RLocker())
 	env.waitForEntries(t, c, "job", 2)
 	waitForKind(readers, "")
 	unlock(t, hold)

@@ -103,7 +103,7 @@ func testPartitionDrain(t *testing.T, env *testEnv) {
 	f.blockStops()
 	f.join(env.client(t, Options{}), "b")
 	f.waitForCancels("a", shardCount/2)
-	waiting := func(shards int) (next string) {
+	waitForPending := func(shards int) (next string) {
 		t.Helper()
 		eventually(t, "b to wait for its shards", func() bool {
 			_, next = readOwners(t, observer)
@@ -111,7 +111,7 @@ func testPartitionDrain(t *testing.T, env *testEnv) {
 		})
 		return next
 	}
-	one := strings.IndexByte(waiting(shardCount/2), 'b')
+	one := strings.IndexByte(waitForPending(shardCount/2), 'b')
 	owners, _ := readOwners(t, observer)
 	require.Equal(t, all, owners)
 	require.Equal(t, all, f.owners())
@@ -127,7 +127,7 @@ func testPartitionDrain(t *testing.T, env *testEnv) {
 	// A member that is shutting down keeps the shards with running work, while b waits for all of them.
 	a.cancel(errStopping)
 	f.waitForCancels("a", shardCount)
-	require.Equal(t, byte('.'), waiting(shardCount - 1)[one])
+	require.Equal(t, byte('.'), waitForPending(shardCount - 1)[one])
 	handOff((one + 1) % shardCount)
 	select {
 	case <-a.done:
@@ -153,13 +153,13 @@ func testPartitionMismatch(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{})
 	other, err := c.Partition(partitionName, 2*shardCount, &recipes.PartitionOptions{Settle: 1})
 	require.NoError(t, err)
-	refused := func() {
+	requireConflict := func() {
 		t.Helper()
 		err := other.Run(ctx, idle)
 		require.ErrorIs(t, err, recipes.ErrConflict)
 		require.ErrorContains(t, err, "16 shards, not 32")
 	}
-	refused()
+	requireConflict()
 	_, err = other.Owners(ctx)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 	err = nil
@@ -170,7 +170,7 @@ func testPartitionMismatch(t *testing.T, env *testEnv) {
 
 	a.cancel(errStopping)
 	f.waitForCancels("a", shardCount)
-	refused() // work with the old shard count is still running
+	requireConflict() // work with the old shard count is still running
 	require.Equal(t, shardCount, f.startCount())
 	f.unblockStops()
 	await(t, a.done, "the member to exit")

@@ -217,7 +217,7 @@ func testPartitionMany(t *testing.T, env *testEnv) {
 			return nil
 		})
 	}
-	owned := func(name string, n int) {
+	waitForShards := func(name string, n int) {
 		t.Helper()
 		eventually(t, name+" to own its shards", func() bool {
 			mu.Lock()
@@ -233,14 +233,14 @@ func testPartitionMany(t *testing.T, env *testEnv) {
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
 	unlock(t, lock(t, mutex(t, b, "first")))
 	stopA := join(a, "a")
-	owned("a", shards)
+	waitForShards("a", shards)
 	before := env.server.Cost(t)
 	stopB := join(b, "b")
-	owned("b", moved)
+	waitForShards("b", moved)
 	cost := env.server.Cost(t).Sub(before)
 	t.Logf("%d of %d shards move: %+v", moved, shards, cost) // retries can add commits
 	stopB()
-	owned("a", shards)
+	waitForShards("a", shards)
 	stopA()
 	require.Equal(t, shards+2*moved, starts)
 }

@@ -316,8 +316,8 @@ func testQueueCancel(t *testing.T, env *testEnv) {
 		locktest.Async(ctx, q.Take), locktest.Async(ctx, q.Take), locktest.Async(ctx, q.Take),
 	}
 	time.AfterFunc(50*time.Millisecond, cancel)
-	for _, attempt := range takes {
-		err := attempt.Wait(t).Err
+	for _, call := range takes {
+		err := call.Wait(t).Err
 		require.ErrorIs(t, err, context.Canceled)
 		require.NotErrorIs(t, err, recipes.ErrHeld)
 	}

@@ -17,7 +17,8 @@ import (
 
 func register[T any](t testing.TB, c *recipes.Client, name string) *recipes.Register[T] {
 	t.Helper()
-	r := register[T](t, c, name)
+	r, err := recipes.NewRegister[T](c, name)
+	require.NoError(t, err)
 	return r
 }
 
@@ -226,13 +227,13 @@ func testRegisterWatchWhileReplaced(t *testing.T, env *testEnv) {
 
 // testRegisterWatch watches a register in its default space, and one in a space that holds parts of other objects.
 func testRegisterWatch(t *testing.T, env *testEnv) {
-	in := func(space string) *recipes.Register[int] {
+	newRegister := func(space string) *recipes.Register[int] {
 		r, err := recipes.NewRegisterIn[int](env.client(t, Options{}), space, "watched")
 		require.NoError(t, err)
 		return r
 	}
 	for _, space := range []string{driver.SpaceRegister, driver.SpaceJob} {
-		watchRegister(t, in(space), in(space))
+		watchRegister(t, newRegister(space), newRegister(space))
 	}
 }
 

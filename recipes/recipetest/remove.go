@@ -58,25 +58,25 @@ func storeAllKinds(t *testing.T, c *recipes.Client, name string) {
 func testObjectsRemoveInUse(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{})
-	refused := func(kind recipes.Kind, name string) {
+	requireInUse := func(kind recipes.Kind, name string) {
 		t.Helper()
 		err := b.Remove(ctx, kind, name)
 		require.ErrorIs(t, err, recipes.ErrConflict)
 		require.ErrorContains(t, err, "in use by "+a.Owner().String())
 	}
 	permit := acquire(t, semaphore(t, a, "pool", 3), 1)
-	refused(recipes.KindSemaphore, "pool")
+	requireInUse(recipes.KindSemaphore, "pool")
 	unlock(t, permit)
 
 	q := workQueue[int](t, a, nil)
 	put(t, q, 1, nil)
 	item := take(t, q)
-	refused(recipes.KindQueue, "work")
+	requireInUse(recipes.KindQueue, "work")
 	require.NoError(t, item.Return(ctx, 0))
 
 	crossing, err := doubleBarrier(t, a, "phase", 1).Enter(ctx)
 	require.NoError(t, err)
-	refused(recipes.KindDoubleBarrier, "phase")
+	requireInUse(recipes.KindDoubleBarrier, "phase")
 	require.NoError(t, crossing.Leave(ctx))
 
 	objects := listObjects(t, b, recipes.Filter{})

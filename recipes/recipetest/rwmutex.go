@@ -159,18 +159,18 @@ func testRWWatch(t *testing.T, env *testEnv) {
 	m := rwmutex(t, env.client(t, Options{}), "seen")
 	early := env.watchPrefix(t, observer, "")
 	hold := wlock(t, m)
-	shared := func(v *watcher, want bool) {
+	waitForShared := func(v *watcher, want bool) {
 		t.Helper()
 		eventually(t, "the watch to show the mode", func() bool {
 			q := v.object("lock/seen").Entries
 			return len(q) == 1 && q[0].Shared == want && q[0].Token == hold.Token()
 		})
 	}
-	shared(early, false)
+	waitForShared(early, false)
 	late := env.watchPrefix(t, env.client(t, Options{}), "seen")
 	require.NoError(t, m.Downgrade(ctx, hold))
-	shared(early, true)
-	shared(late, true)
+	waitForShared(early, true)
+	waitForShared(late, true)
 	shortLived, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for _, err := range observer.Watch(shortLived, recipes.Filter{}) {
@@ -185,7 +185,7 @@ func testRWWatch(t *testing.T, env *testEnv) {
 		}
 		require.NoError(t, change(ctx, hold))
 		for _, v := range []*watcher{early, late, again} {
-			shared(v, !write)
+			waitForShared(v, !write)
 		}
 	}
 	unlock(t, hold)
@@ -306,8 +306,7 @@ func testMaxHold(t *testing.T, env *testEnv) {
 	unlock(t, next.Hold)
 	require.NotEmpty(t, a.SessionID(), "the session stays open")
 
-	short := lock(t, m)
-	unlock(t, short)
+	unlock(t, lock(t, m))
 	for _, o := range []recipes.MutexOptions{{MinHold: -1}, {MaxHold: -1}, {MinHold: 2, MaxHold: 1}} {
 		_, err := a.Mutex("max", &o)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
