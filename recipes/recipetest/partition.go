@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -308,9 +309,7 @@ func testPartitionWork(t *testing.T, env *testEnv) {
 				t.Error("failed work must be retried with the same fencing token")
 			}
 			tokens[i] = shard.Token()
-			if shard.Deadline().Before(time.Now()) {
-				t.Error("the deadline has passed")
-			}
+			assert.False(t, shard.Deadline().Before(time.Now()), "the deadline has passed")
 			switch {
 			case i == 3 && calls[i] <= 2:
 				return failure
@@ -320,9 +319,7 @@ func testPartitionWork(t *testing.T, env *testEnv) {
 			mu.Unlock()
 			<-ctx.Done()
 			mu.Lock()
-			if !errors.Is(context.Cause(ctx), errStopping) {
-				t.Error(context.Cause(ctx))
-			}
+			assert.ErrorIs(t, context.Cause(ctx), errStopping)
 			if i == 5 {
 				return failure
 			}
@@ -348,11 +345,9 @@ func testPartitionWork(t *testing.T, env *testEnv) {
 		require.ErrorIs(t, err, failure)
 	}
 	require.ErrorContains(t, reported[2], "shard 5")
+	require.Equal(t, 3, calls[3], "calls for the failing shard")
+	delete(calls, 3)
 	for i, n := range calls {
-		want := 1
-		if i == 3 {
-			want = 3
-		}
-		require.Equal(t, want, n, "calls for shard %d", i)
+		require.Equal(t, 1, n, "calls for shard %d", i)
 	}
 }
