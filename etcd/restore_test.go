@@ -79,8 +79,8 @@ func TestReconnectKeepsSession(t *testing.T) {
 	server := etcdtest.Start(t)
 	link := newLink(t, server.Addr())
 	session := connect(t, server.ClientAt(t, link.Addr()))
-	ctx := testwait.Context(t)
 	for range 10 {
+		ctx := testwait.Context(t)
 		verified := server.Calls()["LeaseTimeToLive"]
 		enter(t, session) // never removed
 		link.Cut()
