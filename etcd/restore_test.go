@@ -79,8 +79,11 @@ func TestReconnectKeepsSession(t *testing.T) {
 	server := etcdtest.Start(t)
 	link := newLink(t, server.Addr())
 	session := connect(t, server.ClientAt(t, link.Addr()))
+	ctx := testwait.Context(t)
+	// Open the renewal stream. Otherwise, a reconnect goes unnoticed if it completes before the goroutine that watches the
+	// connection has started.
+	require.NoError(t, session.Renew(ctx))
 	for range 10 {
-		ctx := testwait.Context(t)
 		verified := server.Calls()["LeaseTimeToLive"]
 		enter(t, session) // never removed
 		link.Cut()
