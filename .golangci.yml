@@ -36,6 +36,9 @@ linters:
         - (*go.etcd.io/etcd/client/v3/concurrency.Session).Close
         # Sleep returns only the context's error. A caller that ignores it checks the context itself.
         - github.com/lockctl/lockctl/internal/retry.Sleep
+        # These fail the test themselves, and return the matched error for further assertions.
+        - github.com/lockctl/lockctl/internal/testing/locktest.RequireHeldBy
+        - github.com/lockctl/lockctl/internal/testing/locktest.RequireLost
         # Writes to standard output and standard error.
         - fmt.Fprint
         - fmt.Fprintf
