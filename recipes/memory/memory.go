@@ -222,7 +222,7 @@ func (s *session) Await(ctx context.Context, other driver.Entry) error {
 
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	var result error
-	if err := s.store.link.call(ctx, func() { result = s.store.server.leave(own) }); err != nil {
+	if err := s.store.link.call(ctx, func() { result = s.store.server.leave(s.record, own) }); err != nil {
 		return err
 	}
 	return result

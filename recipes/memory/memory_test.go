@@ -7,6 +7,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -17,6 +18,24 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	limits := recipetest.Limits{CycleCommits: 2, CycleReads: 0, WakeReads: 1, TurnReads: 1, ViewWatches: 1}
 	recipetest.Run(t, limits, func(testing.TB) recipetest.Server { return harness{memory.NewServer()} })
+}
+
+func TestWritesAfterExpiryReportTheSessionEnd(t *testing.T) {
+	t.Parallel()
+	server := memory.NewServer()
+	store, err := memory.NewStore(server, nil)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, store.Close()) }()
+	session, err := store.Connect(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = session.Close(t.Context()) }()
+	own, _, err := session.Enter(t.Context(), driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
+	require.NoError(t, err)
+
+	server.Expire(session.ID())
+	_, err = session.Update(t.Context(), own, nil)
+	require.ErrorIs(t, err, driver.ErrSessionOver)
+	require.ErrorIs(t, session.Leave(t.Context(), own), driver.ErrSessionOver)
 }
 
 func TestInvalidOptions(t *testing.T) {

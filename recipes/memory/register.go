@@ -10,9 +10,12 @@ import (
 )
 
 // update replaces an entry's value without changing its position.
-func (s *Server) update(own driver.Entry, value []byte) (driver.Entry, error) {
+func (s *Server) update(r *sessionRecord, own driver.Entry, value []byte) (driver.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.sessions[r.id] == nil {
+		return own, driver.ErrSessionOver
+	}
 	e, ok := own.Handle.(*entry)
 	if q := s.queues[e.key]; !ok || q == nil || !slices.Contains(q.entries, e) {
 		return own, driver.ErrGone
@@ -65,7 +68,7 @@ func (s *Server) swap(key queueKey, old driver.Entry, value []byte) (driver.Entr
 // Update implements driver.Line.
 func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (updated driver.Entry, err error) {
 	var result error
-	err = s.store.link.call(ctx, func() { updated, result = s.store.server.update(own, value) })
+	err = s.store.link.call(ctx, func() { updated, result = s.store.server.update(s.record, own, value) })
 	if err != nil {
 		return own, err
 	}

@@ -237,14 +237,17 @@ func (s *Server) ahead(r *sessionRecord, own driver.Entry) (*driver.Entry, error
 }
 
 // leave removes an entry.
-func (s *Server) leave(own driver.Entry) error {
+func (s *Server) leave(r *sessionRecord, own driver.Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := own.Handle.(*entry)
-	if !ok || !s.remove(e) {
-		return driver.ErrGone
+	switch {
+	case ok && s.remove(e):
+		return nil
+	case s.sessions[r.id] == nil: // ErrGone would make the expiry look like a break
+		return driver.ErrSessionOver
 	}
-	return nil
+	return driver.ErrGone
 }
 
 // remove deletes an entry in its own commit, and reports whether it existed. The caller must hold s.mu.
