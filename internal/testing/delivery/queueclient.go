@@ -51,9 +51,11 @@ func (c *queueClient) inspect(ctx context.Context) (recipes.Object, error) {
 }
 
 func (c *queueClient) blocked(o recipes.Object, label string) bool {
-	i := slices.IndexFunc(o.Waiters(), func(e recipes.Entry) bool { return e.Owner.Label == label })
-	if state, ok := o.State.(recipes.QueueState); ok && i == 0 && state.Count(time.Now())[recipes.ItemReady] > 0 {
-		return false // the first waiting worker is about to take that item
+	own := func(e recipes.Entry) bool { return e.Owner.Label == label }
+	i := slices.IndexFunc(o.Waiters(), own)
+	if state, ok := o.State.(recipes.QueueState); ok && i == 0 {
+		// The first waiting worker is about to take a ready item, and is still listed briefly after it has claimed one.
+		return state.Count(time.Now())[recipes.ItemReady] == 0 && !slices.ContainsFunc(o.Holders(), own)
 	}
 	return i >= 0
 }
