@@ -1,9 +1,9 @@
 #!/bin/sh
 # Installs the test dependencies that are missing:
 #
-#   - Debian packages: ZooKeeper's jars, a JDK, Chromium, PostgreSQL, MariaDB, Redis, Prometheus, Node.js,
-#     mmdebstrap, and the other lock clients that the tests compare with. This step requires root. For other
-#     users, the script only lists the missing packages.
+#   - Debian packages: ZooKeeper's jars, a JDK, Chromium, PostgreSQL, PgBouncer, MariaDB, Redis, nginx,
+#     Prometheus, Alertmanager, Node.js, mmdebstrap, and the other lock clients that the tests compare with. This
+#     step requires root. For other users, the script only lists the missing packages.
 #   - dynalite, a DynamoDB emulator, from npm into the user's cache directory.
 #   - The Kubernetes API server. See kubernetes.sh.
 set -eu
@@ -25,7 +25,10 @@ need chromium command -v chromium
 need postgresql has_postgres
 need mariadb-server test -x /usr/sbin/mariadbd
 need redis-server command -v redis-server
+need pgbouncer test -x /usr/sbin/pgbouncer
+need nginx-light test -x /usr/sbin/nginx
 need prometheus command -v promtool
+need prometheus-alertmanager command -v prometheus-alertmanager
 need mmdebstrap command -v mmdebstrap
 need jq command -v jq
 need nodejs command -v node
