@@ -8,10 +8,7 @@ package mariaserver
 import (
 	"database/sql"
 	"fmt"
-	"os"
 	"os/exec"
-	"os/user"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,12 +22,10 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// serverUser is Debian's account for MariaDB, which refuses to run as root.
-const serverUser = "mysql"
-
 // A Server is a running MariaDB server.
 type Server struct {
 	process   *testserver.Server
+	home      *testserver.Home
 	port      int
 	databases atomic.Int64 // a counter for unique database names
 }
@@ -41,13 +36,25 @@ var noSyncArgs = []string{"--innodb-flush-log-at-trx-commit=0", "--innodb-flush-
 // Start starts a server with additional arguments and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, slices.Concat(noSyncArgs, args))
+	return start(t, newHome(t), slices.Concat(noSyncArgs, args))
 }
 
 // StartDurable is like Start, but the server flushes to disk, as it does by default.
 func StartDurable(t testing.TB) *Server {
 	t.Helper()
-	return start(t, nil)
+	return start(t, newHome(t), nil)
+}
+
+// StartTLS is like Start, but the server also accepts TLS. If files.ClientCA is set, users that were created with
+// REQUIRE X509 must present a certificate from that CA.
+func StartTLS(t testing.TB, files testserver.TLS, args ...string) *Server {
+	t.Helper()
+	home := newHome(t)
+	tls := []string{"--ssl-cert=" + home.Copy(t, "server.pem", files.Cert), "--ssl-key=" + home.Copy(t, "server.key", files.Key)}
+	if files.ClientCA != "" {
+		tls = append(tls, "--ssl-ca="+home.Copy(t, "ca.pem", files.ClientCA))
+	}
+	return start(t, home, slices.Concat(noSyncArgs, tls, args))
 }
 
 // StartCluster starts a Galera cluster in which every server accepts writes. The servers stop when the test ends.
@@ -66,7 +73,7 @@ func StartCluster(t testing.TB, n int) []*Server {
 			t.Fatal(err)
 		}
 		group = append(group, listen)
-		servers = append(servers, start(t, slices.Concat(noSyncArgs, []string{
+		servers = append(servers, start(t, newHome(t), slices.Concat(noSyncArgs, []string{
 			"--wsrep-on=ON", "--wsrep-provider=" + provider, "--binlog-format=ROW", "--innodb-autoinc-lock-mode=2",
 			"--wsrep-cluster-address=gcomm://" + strings.Join(group[:len(group)-1], ","), // empty for the first, which bootstraps
 			"--wsrep-node-address=" + listen, "--wsrep-sst-method=rsync", "--wsrep-sst-receive-address=" + transfers,
@@ -76,7 +83,12 @@ func StartCluster(t testing.TB, n int) []*Server {
 	return servers
 }
 
-func start(t testing.TB, args []string) *Server {
+func newHome(t testing.TB) *testserver.Home {
+	t.Helper()
+	return testserver.NewHome(t, "mysql")
+}
+
+func start(t testing.TB, home *testserver.Home, args []string) *Server {
 	t.Helper()
 	server := testserver.Find(t, "mariadbd", "/usr/sbin/mariadbd")
 	install := testserver.Find(t, "mariadb-install-db")
@@ -84,15 +96,9 @@ func start(t testing.TB, args []string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{port: port}
-	dir := makeDir(t)
-	data := filepath.Join(dir, "data")
-	var userArgs []string
-	if os.Getuid() == 0 {
-		userArgs = []string{"--user=" + serverUser}
-	}
-	out, err := exec.Command(install, append(userArgs, "--no-defaults", "--datadir="+data, "--tmpdir="+dir, // concurrent servers would collide in /tmp
-		"--auth-root-authentication-method=normal", "--skip-test-db")...).CombinedOutput()
+	s := &Server{home: home, port: port}
+	common := []string{"--no-defaults", "--datadir=" + home.Path("data"), "--tmpdir=" + home.Dir} // concurrent servers would collide in /tmp
+	out, err := home.Command(install, append(common, "--auth-root-authentication-method=normal", "--skip-test-db")...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
 	}
@@ -100,9 +106,8 @@ func start(t testing.TB, args []string) *Server {
 		Name: "MariaDB",
 		Stop: syscall.SIGTERM,
 		Command: func() *exec.Cmd {
-			return exec.Command(server, slices.Concat([]string{"--no-defaults"}, userArgs, []string{"--datadir=" + data,
-				"--tmpdir=" + dir, "--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port), "--socket=" + filepath.Join(dir, "s"),
-				"--pid-file=" + filepath.Join(dir, "pid"), "--skip-log-bin",
+			return home.Command(server, slices.Concat(common, []string{"--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port),
+				"--socket=" + s.Socket(), "--pid-file=" + home.Path("pid"), "--skip-log-bin",
 				"--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args)...)
 		},
 		Ready: func() error { return s.exec("DO 1") },
@@ -110,29 +115,17 @@ func start(t testing.TB, args []string) *Server {
 	return s
 }
 
-// makeDir creates a temporary directory that the server's user can write to.
-func makeDir(t testing.TB) string {
+// Socket returns the path of the server's Unix socket.
+func (s *Server) Socket() string { return s.home.Path("mysql.sock") }
+
+// Exec runs statements as root. It uses the Unix socket, so it also works with --require-secure-transport.
+func (s *Server) Exec(t testing.TB, statements ...string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "maria") // other users cannot access t.TempDir
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	if os.Getuid() == 0 {
-		u, err := user.Lookup(serverUser)
-		if err != nil {
-			t.Fatal(err)
-		}
-		uid, _ := strconv.Atoi(u.Uid) // always numeric on Unix
-		if err := os.Chown(dir, uid, -1); err != nil {
-			t.Fatal(err)
+	for _, statement := range statements {
+		if err := s.exec(statement); err != nil {
+			t.Fatalf("%s: %v", statement, err)
 		}
 	}
-	return dir
 }
 
 // Addr returns the server's address as host:port.
@@ -142,7 +135,7 @@ func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
 func (s *Server) exec(statement string) error {
-	db, err := sql.Open("mysql", "root@tcp("+s.Addr()+")/")
+	db, err := sql.Open("mysql", "root@unix("+s.Socket()+")/")
 	if err != nil {
 		return err
 	}
@@ -155,8 +148,6 @@ func (s *Server) exec(statement string) error {
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test%d", s.databases.Add(1))
-	if err := s.exec("CREATE DATABASE " + name); err != nil {
-		t.Fatalf("create database: %v", err)
-	}
+	s.Exec(t, "CREATE DATABASE "+name)
 	return name
 }

@@ -1,13 +1,10 @@
 package pgserver
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 )
 
@@ -41,28 +38,4 @@ func findBinDir(t testing.TB) string {
 		missing("no PostgreSQL: %v", err)
 	}
 	return filepath.Dir(initdb)
-}
-
-// serverCredential returns the user to run the server as, or nil for the current user. PostgreSQL refuses to run as
-// root, so root uses the account "postgres" or "nobody".
-func serverCredential() (*syscall.Credential, error) {
-	if os.Getuid() != 0 {
-		return nil, nil
-	}
-	u, err := user.Lookup("postgres")
-	if err != nil {
-		u, err = user.Lookup("nobody")
-	}
-	if err != nil {
-		return nil, fmt.Errorf("find a non-root user for PostgreSQL: %w", err)
-	}
-	uid, err := strconv.ParseUint(u.Uid, 10, 32)
-	if err != nil {
-		return nil, fmt.Errorf("id of user %s: %w", u.Username, err)
-	}
-	gid, err := strconv.ParseUint(u.Gid, 10, 32)
-	if err != nil {
-		return nil, fmt.Errorf("group of user %s: %w", u.Username, err)
-	}
-	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }

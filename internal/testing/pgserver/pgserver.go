@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -27,8 +28,7 @@ const (
 // A Server is a running PostgreSQL server.
 type Server struct {
 	binDir string
-	user   *syscall.Credential
-	dir    string
+	home   *testserver.Home
 	port   int
 
 	process   *testserver.Server
@@ -38,61 +38,93 @@ type Server struct {
 // noSyncArgs trade durability for speed.
 var noSyncArgs = []string{"-c", "fsync=off", "-c", "full_page_writes=off", "-c", "synchronous_commit=off"}
 
-// Start starts a server and waits until it is ready. The server stops when the test ends.
-func Start(t testing.TB) *Server {
+// Start starts a server with additional arguments, such as "-c", "default_transaction_read_only=on", and waits until
+// it is ready. The server stops when the test ends.
+func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, noSyncArgs)
+	s := initialize(t)
+	s.start(t, slices.Concat(noSyncArgs, args))
+	return s
 }
 
 // StartDurable is like Start, but the server flushes to disk, as it does by default.
 func StartDurable(t testing.TB) *Server {
 	t.Helper()
-	return start(t, nil)
+	s := initialize(t)
+	s.start(t, nil)
+	return s
 }
 
-func start(t testing.TB, args []string) *Server {
+// StartTLS is like Start, but the server also accepts TLS. If files.ClientCA is set, a TLS client must present a
+// certificate from that CA.
+func StartTLS(t testing.TB, files testserver.TLS, args ...string) *Server {
 	t.Helper()
-	s := &Server{binDir: findBinDir(t)}
-	var err error
-	if s.user, err = serverCredential(); err != nil {
-		t.Fatal(err)
+	s := initialize(t)
+	tls := []string{"-c", "ssl=on", "-c", "ssl_cert_file=" + s.home.Copy(t, "server.pem", files.Cert),
+		"-c", "ssl_key_file=" + s.home.Copy(t, "server.key", files.Key)}
+	if files.ClientCA != "" {
+		tls = append(tls, "-c", "ssl_ca_file="+s.home.Copy(t, "ca.pem", files.ClientCA))
+		s.prependRule(t, "hostssl all all 127.0.0.1/32 trust clientcert=verify-ca")
 	}
-	if s.port, err = freeport.Port(); err != nil {
-		t.Fatal(err)
-	}
-	s.makeDir(t)
-	if out, err := s.command("initdb", "-D", s.data(), "-U", admin, "-A", "trust", "-E", "UTF8",
-		"--locale=C", "--no-sync").CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	s.requirePasswords(t)
-	s.process = testserver.Start(t, testserver.Spec{
-		Name: "PostgreSQL",
-		Stop: syscall.SIGINT,
-		Command: func() *exec.Cmd {
-			return s.command("postgres", append([]string{"-D", s.data(), "-p", strconv.Itoa(s.port),
-				"-c", "max_connections=300", // a suite keeps the pools of all its tests open until it ends
-				"-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="}, args...)...)
-		},
-		Ready: func() error { return s.exec(admin, "SELECT 1") },
-	})
+	s.start(t, slices.Concat(noSyncArgs, tls, args))
 	return s
+}
+
+// StartReplica starts a read-only standby that streams from s. It stops when the test ends. Its databases are those
+// of s: to connect, replace the address in a URL from s.Database.
+func (s *Server) StartReplica(t testing.TB) *Server {
+	t.Helper()
+	replica := newServer(t)
+	replica.run(t, "pg_basebackup", "-D", replica.data(), "-d", s.url(admin), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	replica.start(t, noSyncArgs)
+	return replica
+}
+
+func newServer(t testing.TB) *Server {
+	t.Helper()
+	port, err := freeport.Port()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Server{binDir: findBinDir(t), home: testserver.NewHome(t, "postgres"), port: port}
 }
 
 // PasswordRole is the name of a role whose members must log in with a password. Other users need none.
 const PasswordRole = "with_password"
 
-func (s *Server) requirePasswords(t testing.TB) {
+// initialize creates a server's data directory.
+func initialize(t testing.TB) *Server {
 	t.Helper()
-	rules := filepath.Join(s.data(), "pg_hba.conf")
-	others, err := os.ReadFile(rules)
+	s := newServer(t)
+	s.run(t, "initdb", "-D", s.data(), "-U", admin, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
+	s.prependRule(t, "host all +"+PasswordRole+" 127.0.0.1/32 scram-sha-256")
+	return s
+}
+
+// prependRule adds an authentication rule that takes precedence over the existing ones.
+func (s *Server) prependRule(t testing.TB, rule string) {
+	t.Helper()
+	const file = "data/pg_hba.conf"
+	others, err := os.ReadFile(s.home.Path(file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := "host all +" + PasswordRole + " 127.0.0.1/32 scram-sha-256\n"
-	if err := os.WriteFile(rules, append([]byte(first), others...), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	s.home.Write(t, file, rule+"\n"+string(others))
+}
+
+func (s *Server) start(t testing.TB, args []string) {
+	t.Helper()
+	s.process = testserver.Start(t, testserver.Spec{
+		Name: "PostgreSQL",
+		Stop: syscall.SIGINT,
+		Command: func() *exec.Cmd {
+			return s.home.Command(s.Program(), append([]string{"-D", s.data(), "-p", strconv.Itoa(s.port),
+				"-c", "max_connections=300", // a suite keeps the pools of all its tests open until it ends
+				"-c", "password_encryption=scram-sha-256", // the default is md5 before version 14
+				"-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=" + s.SocketDir()}, args...)...)
+		},
+		Ready: func() error { return s.exec(admin, "SELECT 1") },
+	})
 }
 
 // Program returns the path of the postgres binary.
@@ -101,34 +133,17 @@ func (s *Server) Program() string { return filepath.Join(s.binDir, "postgres") }
 // Restart stops the server and starts it again with the same data.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
-// makeDir creates a temporary directory that the server's user owns. Other users cannot access t.TempDir.
-func (s *Server) makeDir(t testing.TB) {
+// SocketDir returns the directory of the server's Unix socket. The socket's name contains the port of Addr.
+func (s *Server) SocketDir() string { return s.home.Dir }
+
+func (s *Server) data() string { return s.home.Path("data") }
+
+// run runs one of PostgreSQL's programs as the server's user.
+func (s *Server) run(t testing.TB, program string, args ...string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "pgserver")
-	if err != nil {
-		t.Fatal(err)
+	if out, err := s.home.Command(filepath.Join(s.binDir, program), args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", program, err, out)
 	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	if s.user != nil {
-		if err := os.Chown(dir, int(s.user.Uid), int(s.user.Gid)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	s.dir = dir
-}
-
-func (s *Server) data() string { return filepath.Join(s.dir, "data") }
-
-// command returns a command that runs a PostgreSQL program as the server's user.
-func (s *Server) command(program string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(s.binDir, program), args...)
-	cmd.Dir = s.dir // that user may not have access to the current directory
-	cmd.SysProcAttr = procAttr(s.user)
-	return cmd
 }
 
 // exec runs one statement in a database, on a new connection.
