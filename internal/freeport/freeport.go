@@ -37,27 +37,37 @@ func Addr() (string, error) {
 }
 
 // Port is like Addr, but returns only the port.
-func Port() (int, error) {
+func Port() (int, error) { return find(0) }
+
+// Pair is like Port, but also reserves the port that is offset higher.
+func Pair(offset int) (int, error) { return find(offset) }
+
+func find(offset int) (int, error) {
 	for range maxAttempts {
-		port := minPort + rand.IntN(maxPort-minPort)
-		ok, err := reserve(port)
-		if err != nil {
-			return 0, err
+		port := minPort + rand.IntN(maxPort-minPort-offset)
+		ok, err := reserveUnused(port)
+		if ok && offset > 0 {
+			ok, err = reserveUnused(port + offset)
 		}
-		if !ok {
-			continue
-		}
-		// Dial instead of listening. A child process that is forked concurrently would inherit the
-		// listener, and keep the port busy until it calls exec.
-		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if errors.Is(err, syscall.ECONNREFUSED) {
-			return port, nil
-		}
-		if err == nil {
-			_ = conn.Close() // another server is using the port
+		if ok || err != nil {
+			return port, err
 		}
 	}
 	return 0, errors.New("no free port")
+}
+
+// reserveUnused is like reserve, but also checks that no server listens on the port.
+func reserveUnused(port int) (bool, error) {
+	if ok, err := reserve(port); !ok || err != nil {
+		return false, err
+	}
+	// Dial instead of listening. A child process that is forked concurrently would inherit the
+	// listener, and keep the port busy until it calls exec.
+	conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err == nil {
+		_ = conn.Close() // another server is using the port
+	}
+	return errors.Is(err, syscall.ECONNREFUSED), nil
 }
 
 // reserve tries to reserve a port and reports whether it succeeded.

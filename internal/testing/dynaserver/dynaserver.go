@@ -46,6 +46,7 @@ func Start(t testing.TB) *Server {
 	if err := os.WriteFile(preload, []byte(preloadScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	testserver.ReportVersion(t, func() (string, error) { return "dynalite (an emulator)", nil }) // its API has no version
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	return &Server{addr: addr, process: testserver.Start(t, testserver.Spec{
 		Name: "dynalite",

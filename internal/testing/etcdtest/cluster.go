@@ -16,6 +16,8 @@ import (
 // A Cluster is a multi-member etcd cluster for one test.
 type Cluster struct {
 	Members []*Server
+
+	t testing.TB
 }
 
 // StartCluster runs a cluster of n members until the test ends.
@@ -23,11 +25,9 @@ func StartCluster(t testing.TB, n int) *Cluster {
 	t.Helper()
 	addrs := map[string]string{}
 	for i := range n {
-		addr, err := etcdserver.FreeAddr()
-		require.NoError(t, err)
-		addrs[memberName(i)] = addr
+		addrs[memberName(i)] = freeAddr(t)
 	}
-	c := &Cluster{}
+	c := &Cluster{t: t}
 	for i := range n {
 		o := Options()
 		o.Name, o.Members = memberName(i), addrs
@@ -97,20 +97,29 @@ func (c *Cluster) Leader(t testing.TB) *Server {
 	return nil
 }
 
-// Isolate partitions the member from its peers in both directions. Clients can still reach it.
+// Isolate partitions the member from its peers in both directions. Clients can still reach it. If the
+// members are not embedded, Isolate skips the test.
 func (c *Cluster) Isolate(member *Server) {
 	for _, m := range c.Members {
 		if m != member {
-			member.server.CutPeer(m.server)
+			c.embedded(member).CutPeer(c.embedded(m))
 		}
 	}
+}
+
+func (c *Cluster) embedded(member *Server) *etcdserver.Server {
+	server, ok := member.server.(*etcdserver.Server)
+	if !ok {
+		c.t.Skip("only an embedded server can drop its peers' messages")
+	}
+	return server
 }
 
 // Rejoin undoes Isolate.
 func (c *Cluster) Rejoin(member *Server) {
 	for _, m := range c.Members {
 		if m != member {
-			member.server.MendPeer(m.server)
+			c.embedded(member).MendPeer(c.embedded(m))
 		}
 	}
 }

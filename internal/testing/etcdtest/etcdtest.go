@@ -1,4 +1,5 @@
-// Package etcdtest runs etcd servers for tests and benchmarks, and counts their requests.
+// Package etcdtest runs etcd servers for tests and benchmarks, and counts their requests. The servers are embedded in
+// the test process, unless ProgramEnv selects a binary.
 package etcdtest
 
 import (
@@ -20,18 +21,27 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // startTimeout is long enough for a server to start on a busy machine.
 const startTimeout = time.Minute
 
-// A Server is an embedded etcd server for one test.
+// A Server is an etcd server for one test.
 type Server struct {
-	options etcdserver.Options
-	server  *etcdserver.Server
-	counter counter
-	clients []*clientv3.Client
+	options  etcdserver.Options
+	external *external // nil for an embedded server
+	server   member    // nil while the server is stopped
+	counter  counter
+	clients  []*clientv3.Client
+}
+
+// A member is a running server: an *etcdserver.Server or an *external.
+type member interface {
+	Kill()
+	IsLeader() bool
+	HasClusterVersion() bool
 }
 
 // Start runs a server with Options until the test ends.
@@ -52,6 +62,7 @@ func StartWith(t testing.TB, o etcdserver.Options) *Server {
 	for attempt := 1; ; attempt++ {
 		err := s.start()
 		if err == nil {
+			testserver.ReportVersion(t, s.version)
 			return s
 		}
 		if attempt == attempts || o.Listen != "" || !strings.Contains(err.Error(), "address already in use") {
@@ -67,6 +78,9 @@ func newServer(t testing.TB, o etcdserver.Options) *Server {
 	s := &Server{options: o}
 	s.options.Dir = t.TempDir()
 	s.options.GRPC = append(slices.Clone(o.GRPC), grpc.StatsHandler(&s.counter))
+	if program := testserver.Selected(t, ProgramEnv); program != "" {
+		s.external = newExternal(t, program, &s.options)
+	}
 	t.Cleanup(func() {
 		for _, c := range s.clients {
 			_ = c.Close() // the test may have closed it
@@ -80,6 +94,13 @@ func newServer(t testing.TB, o etcdserver.Options) *Server {
 func (s *Server) start() error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
+	if s.external != nil {
+		if err := s.external.start(ctx); err != nil {
+			return err
+		}
+		s.server = s.external
+		return nil
+	}
 	server, err := etcdserver.Start(ctx, s.options)
 	if err != nil {
 		return err
@@ -87,6 +108,20 @@ func (s *Server) start() error {
 	s.server = server
 	s.options.Listen = server.Addr() // reuse the address after a restart
 	return nil
+}
+
+// version returns the version that the server reports, or "" if it is reachable only through TLS.
+func (s *Server) version() (string, error) {
+	addr := s.Addr()
+	switch {
+	case s.external != nil:
+		addr = s.external.direct
+	case s.options.CertFile != "":
+		return "", nil
+	}
+	var v versions
+	err := get(addr, "/version", &v)
+	return "etcd " + v.Server, err
 }
 
 // Start starts a server that was stopped, with the same data and address.

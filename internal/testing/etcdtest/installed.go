@@ -1,6 +1,8 @@
 package etcdtest
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os/exec"
@@ -13,17 +15,16 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// StartInstalled runs the system's etcd binary with additional flags until the test ends, and returns its client
-// address. That binary is usually older than the embedded server. If it is missing, the test is skipped, or fails in
-// CI.
+// StartInstalled runs the system's etcd binary, or the one that ProgramEnv selects, with additional flags until the
+// test ends, and returns its client address. Clients connect to it directly. That binary is usually older than the
+// embedded server. If it is missing, the test is skipped, or fails in CI.
 func StartInstalled(t testing.TB, flags ...string) string {
 	t.Helper()
-	program, dir := testserver.Find(t, "/usr/bin/etcd", "etcd"), t.TempDir()
-	addr, err := etcdserver.FreeAddr()
-	require.NoError(t, err)
-	peers, err := etcdserver.FreeAddr()
-	require.NoError(t, err)
-	health := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: startTimeout}
+	program, dir := testserver.Selected(t, ProgramEnv), t.TempDir()
+	if program == "" {
+		program = testserver.Find(t, "/usr/bin/etcd", "etcd")
+	}
+	addr, peers := freeAddr(t), freeAddr(t)
 	testserver.Start(t, testserver.Spec{
 		Name: "etcd", Stop: syscall.SIGKILL,
 		Command: func() *exec.Cmd {
@@ -33,17 +34,39 @@ func StartInstalled(t testing.TB, flags ...string) string {
 				"--initial-cluster", "default=http://" + peers,
 			}, flags...)...)
 		},
-		Ready: func() error {
-			resp, err := health.Get("http://" + addr + "/health")
-			if err != nil {
-				return err
-			}
-			defer resp.Body.Close()
-			if resp.StatusCode != http.StatusOK {
-				return fmt.Errorf("health check: %s", resp.Status)
-			}
-			return nil
-		},
+		Ready: func() error { return get(addr, "/health", new(any)) },
 	})
 	return addr
+}
+
+func freeAddr(t testing.TB) string {
+	t.Helper()
+	addr, err := etcdserver.FreeAddr()
+	require.NoError(t, err)
+	return addr
+}
+
+// versions is the response of etcd's /version endpoint.
+type versions struct {
+	Server  string `json:"etcdserver"`
+	Cluster string `json:"etcdcluster"`
+}
+
+// get decodes the response of one of etcd's HTTP endpoints.
+func get(addr, path string, response any) error {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", path, resp.Status)
+	}
+	return json.NewDecoder(resp.Body).Decode(response)
 }

@@ -1,6 +1,6 @@
-// Package mariaserver runs MariaDB servers for tests, using Debian's mariadb-server package. Each server listens on a
-// free loopback port and stores its data in a temporary directory. It requires no password and, except with
-// StartDurable, does not flush to disk.
+// Package mariaserver runs MariaDB or MySQL servers for tests, using Debian's mariadb-server package or the program that
+// ProgramEnv selects. Each server listens on a free loopback port and stores its data in a temporary directory. It
+// requires no password and, except with StartDurable, does not flush to disk.
 //
 // If MariaDB is not installed, the test is skipped, or fails if the CI environment variable is set.
 package mariaserver
@@ -22,7 +22,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// A Server is a running MariaDB server.
+// A Server is a running MariaDB or MySQL server.
 type Server struct {
 	process   *testserver.Server
 	home      *testserver.Home
@@ -58,8 +58,12 @@ func StartTLS(t testing.TB, files testserver.TLS, args ...string) *Server {
 }
 
 // StartCluster starts a Galera cluster in which every server accepts writes. The servers stop when the test ends.
+// On MySQL, which has no Galera, it skips the test.
 func StartCluster(t testing.TB, n int) []*Server {
 	t.Helper()
+	if !IsMariaDB(t) {
+		t.Skip("Galera requires MariaDB")
+	}
 	provider := testserver.RequireFile(t, "/usr/lib/galera/libgalera_smm.so")
 	var servers []*Server
 	var group []string // the members' replication addresses
@@ -90,29 +94,39 @@ func newHome(t testing.TB) *testserver.Home {
 
 func start(t testing.TB, home *testserver.Home, args []string) *Server {
 	t.Helper()
-	server := testserver.Find(t, "mariadbd", "/usr/sbin/mariadbd")
-	install := testserver.Find(t, "mariadb-install-db")
+	server := findProgram(t)
 	port, err := freeport.Port()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &Server{home: home, port: port}
-	common := []string{"--no-defaults", "--datadir=" + home.Path("data"), "--tmpdir=" + home.Dir} // concurrent servers would collide in /tmp
-	out, err := home.Command(install, append(common, "--auth-root-authentication-method=normal", "--skip-test-db")...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
+	if out, err := server.initialize(t, home).CombinedOutput(); err != nil {
+		t.Fatalf("initialize %s: %v\n%s", server.name(), err, out)
 	}
 	s.process = testserver.Start(t, testserver.Spec{
-		Name: "MariaDB",
+		Name: server.name(),
 		Stop: syscall.SIGTERM,
 		Command: func() *exec.Cmd {
-			return home.Command(server, slices.Concat(common, []string{"--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port),
+			return server.command(home, append([]string{"--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port),
 				"--socket=" + s.Socket(), "--pid-file=" + home.Path("pid"), "--skip-log-bin",
-				"--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args)...)
+				"--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args...)...)
 		},
 		Ready: func() error { return s.exec("DO 1") },
 	})
+	testserver.ReportVersion(t, s.version)
 	return s
+}
+
+func (s *Server) version() (string, error) {
+	db, err := s.open()
+	if err != nil {
+		return "", err
+	}
+	defer db.Close()
+	var version string
+	err = db.QueryRow("SELECT VERSION()").Scan(&version)
+	number, suffix, _ := strings.Cut(version, "-")
+	return program{mariaDB: strings.Contains(suffix, "MariaDB")}.name() + " " + number, err
 }
 
 // Socket returns the path of the server's Unix socket.
@@ -134,8 +148,10 @@ func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 // Restart stops the server and starts it again with the same data.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
 
+func (s *Server) open() (*sql.DB, error) { return sql.Open("mysql", "root@unix("+s.Socket()+")/") }
+
 func (s *Server) exec(statement string) error {
-	db, err := sql.Open("mysql", "root@unix("+s.Socket()+")/")
+	db, err := s.open()
 	if err != nil {
 		return err
 	}

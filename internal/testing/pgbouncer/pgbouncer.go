@@ -74,6 +74,7 @@ func Start(t testing.TB, upstream *pgserver.Server, settings ...string) *Server 
 			return err
 		},
 	})
+	testserver.ReportVersion(t, func() (string, error) { return s.admin("SHOW VERSION") })
 	return s
 }
 

@@ -1,20 +1,27 @@
 package pgserver
 
 import (
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
+
+// ProgramEnv is the environment variable for the path of a postgres binary to run instead of Debian's. If the tests run
+// as root, other users must be able to read that installation.
+const ProgramEnv = "TEST_POSTGRES"
 
 // debianInitdbGlob matches the initdb of each major version that Debian has installed.
 const debianInitdbGlob = "/usr/lib/postgresql/*/bin/initdb"
 
-// findBinDir returns the directory that contains initdb and postgres. It prefers the newest Debian installation, and
-// falls back to PATH. If there is none, it skips the test, or fails it in CI.
+// findBinDir returns the directory that contains initdb and postgres. Unless ProgramEnv is set, it prefers the newest
+// Debian installation, and falls back to PATH. If there is none, it skips the test, or fails it in CI.
 func findBinDir(t testing.TB) string {
 	t.Helper()
+	if program := testserver.Selected(t, ProgramEnv); program != "" {
+		return filepath.Dir(program)
+	}
 	found, err := filepath.Glob(debianInitdbGlob)
 	if err != nil { // only for a malformed pattern
 		t.Fatal(err)
@@ -29,13 +36,5 @@ func findBinDir(t testing.TB) string {
 	if dir != "" {
 		return dir
 	}
-	initdb, err := exec.LookPath("initdb")
-	if err != nil {
-		missing := t.Skipf
-		if os.Getenv("CI") != "" {
-			missing = t.Fatalf
-		}
-		missing("no PostgreSQL: %v", err)
-	}
-	return filepath.Dir(initdb)
+	return filepath.Dir(testserver.Find(t, "initdb"))
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -125,6 +126,18 @@ func (s *Server) start(t testing.TB, args []string) {
 		},
 		Ready: func() error { return s.exec(admin, "SELECT 1") },
 	})
+	testserver.ReportVersion(t, s.version)
+}
+
+func (s *Server) version() (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), execTimeout)
+	defer cancel()
+	conn, err := pgx.Connect(ctx, s.url(admin))
+	if err != nil {
+		return "", err
+	}
+	version, _, _ := strings.Cut(conn.PgConn().ParameterStatus("server_version"), " ") // the packager's name follows
+	return "PostgreSQL " + version, conn.Close(ctx)
 }
 
 // Program returns the path of the postgres binary.

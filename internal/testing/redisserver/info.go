@@ -3,7 +3,6 @@ package redisserver
 import (
 	"context"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -27,15 +26,13 @@ func (s *Server) info(field string) string {
 	return ""
 }
 
-// busPort returns the server's cluster bus port.
-func (s *Server) busPort(t testing.TB) string {
-	t.Helper()
-	c := s.Client(t)
-	nodes, err := c.ClusterNodes(context.Background()).Result()
-	if err != nil {
-		t.Fatal(err)
+// version returns the product's name and version. Valkey also reports a Redis version, for compatibility.
+func (s *Server) version() (string, error) {
+	if version := s.info("valkey_version"); version != "" {
+		return "Valkey " + version, nil
 	}
-	_, rest, _ := strings.Cut(nodes, "@") // id host:port@bus,…
-	end := strings.IndexFunc(rest, func(r rune) bool { return r < '0' || r > '9' })
-	return rest[:end]
+	if version := s.info("redis_version"); version != "" {
+		return "Redis " + version, nil
+	}
+	return "", nil // the server requires a password
 }

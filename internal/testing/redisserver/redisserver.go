@@ -1,6 +1,6 @@
-// Package redisserver runs Redis for tests, using Debian's redis-server package: standalone servers, a master with a
-// replica and Sentinels, or a cluster. Each server listens on a free loopback port and stores its data in a temporary
-// directory.
+// Package redisserver runs Redis for tests, using Debian's redis-server package or the program that ProgramEnv selects:
+// standalone servers, a master with a replica and Sentinels, or a cluster. Each server listens on a free loopback port
+// and stores its data in a temporary directory.
 //
 // If Redis is not installed, the test is skipped, or fails if the CI environment variable is set.
 package redisserver
@@ -24,6 +24,17 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
+// ProgramEnv is the environment variable for the path of a redis-server or valkey-server to run instead of Debian's.
+const ProgramEnv = "TEST_REDIS"
+
+func findProgram(t testing.TB) string {
+	t.Helper()
+	if program := testserver.Selected(t, ProgramEnv); program != "" {
+		return program
+	}
+	return testserver.Find(t, "redis-server")
+}
+
 // A Server is a running Redis server.
 type Server struct {
 	process *testserver.Server
@@ -46,9 +57,14 @@ func StartEphemeral(t testing.TB) *Server {
 
 func start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	program := testserver.Find(t, "redis-server")
-	addr, port := freeAddr(t)
-	s := &Server{addr: addr, dir: t.TempDir()}
+	_, port := freeAddr(t)
+	return startOnPort(t, port, args...)
+}
+
+func startOnPort(t testing.TB, port string, args ...string) *Server {
+	t.Helper()
+	program := findProgram(t)
+	s := &Server{addr: "127.0.0.1:" + port, dir: t.TempDir()}
 	s.process = testserver.Start(t, testserver.Spec{
 		Name: "Redis",
 		Stop: syscall.SIGTERM,
@@ -57,6 +73,7 @@ func start(t testing.TB, args ...string) *Server {
 		},
 		Ready: func() error { return s.do("ping") },
 	})
+	testserver.ReportVersion(t, s.version)
 	return s
 }
 
@@ -120,7 +137,7 @@ func StartFailover(t testing.TB) *Failover {
 			t.Fatal(err)
 		}
 		s := &Server{addr: addr}
-		program := testserver.Find(t, "redis-server")
+		program := findProgram(t)
 		s.process = testserver.Start(t, testserver.Spec{
 			Name:    "Sentinel",
 			Stop:    syscall.SIGTERM,
@@ -151,7 +168,8 @@ func (f *Failover) SetPasswords(t testing.TB, servers, sentinels string) {
 		}
 	}
 	for _, s := range []*Server{f.Replica, f.Master} {
-		must(s, "config", "set", "masterauth", servers, "requirepass", servers)
+		must(s, "config", "set", "masterauth", servers) // one setting per command before Redis 7
+		must(s, "config", "set", "requirepass", servers)
 	}
 	for _, addr := range f.Sentinels {
 		s := &Server{addr: addr}
@@ -161,26 +179,25 @@ func (f *Failover) SetPasswords(t testing.TB, servers, sentinels string) {
 	}
 }
 
+// busOffset is the distance from a cluster node's client port to its bus port. It is fixed before Redis 7.
+const busOffset = 10000
+
 // StartCluster starts a cluster of three masters and waits until it is ready. The servers stop when the test ends.
 func StartCluster(t testing.TB) []*Server {
 	t.Helper()
 	servers := make([]*Server, 3)
 	for i := range servers {
-		addr, port := freeAddr(t)
-		_, bus := freeAddr(t)
-		s := &Server{addr: addr, dir: t.TempDir()}
-		program := testserver.Find(t, "redis-server")
-		s.process = testserver.Start(t, testserver.Spec{
-			Name: "Redis",
-			Stop: syscall.SIGTERM,
-			Command: func() *exec.Cmd {
-				return exec.Command(program, "--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", "", "--appendonly", "yes",
-					"--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-node-timeout", "2000")
-			},
-			Ready: func() error { return s.do("ping") },
-		})
+		port, err := freeport.Pair(busOffset)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := startOnPort(t, strconv.Itoa(port), "--appendonly", "yes", "--cluster-enabled", "yes", "--cluster-node-timeout", "2000")
 		servers[i] = s
-		if err := s.do("cluster", "addslotsrange", i*16384/3, (i+1)*16384/3-1); err != nil {
+		addSlots := []any{"cluster", "addslots"} // addslotsrange requires Redis 7
+		for slot := i * 16384 / 3; slot < (i+1)*16384/3; slot++ {
+			addSlots = append(addSlots, slot)
+		}
+		if err := s.do(addSlots...); err != nil {
 			t.Fatalf("assign slots: %v", err)
 		}
 		if err := s.do("cluster", "set-config-epoch", i+1); err != nil {
@@ -188,7 +205,7 @@ func StartCluster(t testing.TB) []*Server {
 		}
 		if i > 0 {
 			host, first, _ := net.SplitHostPort(servers[0].addr)
-			if err := servers[i].do("cluster", "meet", host, first, servers[0].busPort(t)); err != nil {
+			if err := servers[i].do("cluster", "meet", host, first); err != nil {
 				t.Fatalf("join the cluster: %v", err)
 			}
 		}

@@ -4,6 +4,7 @@ package testserver
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -43,10 +44,18 @@ type Server struct {
 // Start starts a server and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB, spec Spec) *Server {
 	t.Helper()
-	s := &Server{spec: spec, log: filepath.Join(t.TempDir(), "log")}
+	s := New(t, spec)
 	s.start(t)
+	return s
+}
+
+// New is like Start, but leaves the server stopped. Use it with Launch and Await for servers that must start
+// concurrently.
+func New(t testing.TB, spec Spec) *Server {
+	t.Helper()
+	s := &Server{spec: spec, log: filepath.Join(t.TempDir(), "log")}
 	t.Cleanup(func() {
-		s.stop(t)
+		s.Stop(t)
 		if t.Failed() {
 			t.Logf("last output of %s:\n%s", spec.Name, Tail(s.output()))
 		}
@@ -57,7 +66,7 @@ func Start(t testing.TB, spec Spec) *Server {
 // Restart stops the server and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
-	s.stop(t)
+	s.Stop(t)
 	s.start(t)
 }
 
@@ -81,40 +90,58 @@ func (s *Server) output() []byte {
 
 func (s *Server) start(t testing.TB) {
 	t.Helper()
+	if err := s.Launch(); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	if err := s.Await(ctx, s.spec.Ready); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Launch starts the process of a stopped server, without waiting until it is ready.
+func (s *Server) Launch() error {
 	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	defer log.Close() // the child has its own copy
 	cmd, exited := s.spec.Command(), make(chan struct{})
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
-		t.Fatalf("start %s: %v", s.spec.Name, err)
+		return fmt.Errorf("start %s: %w", s.spec.Name, err)
 	}
 	s.cmd, s.exited = cmd, exited
 	go func() {
 		_ = cmd.Wait() // a server that is stopped by a signal reports an error
 		close(exited)
 	}()
-	deadline := time.Now().Add(startTimeout)
+	return nil
+}
+
+// Await polls until ready returns nil. It fails if the process exits or ctx is canceled first.
+func (s *Server) Await(ctx context.Context, ready func() error) error {
 	for {
-		err := s.spec.Ready()
+		err := ready()
 		if err == nil {
-			return
+			return nil
 		}
 		select {
-		case <-exited:
-			t.Fatalf("%s exited unexpectedly:\n%s", s.spec.Name, s.output())
+		case <-s.exited:
+			return fmt.Errorf("%s exited unexpectedly:\n%s", s.spec.Name, s.output())
+		case <-ctx.Done():
+			return fmt.Errorf("%s did not become ready: %w\n%s", s.spec.Name, err, s.output())
 		case <-time.After(20 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s is not ready after %v: %v\n%s", s.spec.Name, startTimeout, err, s.output())
 		}
 	}
 }
 
-// stop signals the process and waits for it to exit.
-func (s *Server) stop(t testing.TB) {
+// Stop signals the process, if it is running, and waits for it to exit.
+func (s *Server) Stop(t testing.TB) {
+	if s.cmd == nil {
+		return
+	}
 	_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has already exited
 	select {
 	case <-s.exited:

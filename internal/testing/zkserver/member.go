@@ -81,8 +81,8 @@ func FindClassPath(more ...string) (string, error) {
 func findJar(name string) (string, error) {
 	if dir := os.Getenv(JarsEnv); dir != "" {
 		path := filepath.Join(dir, name+".jar")
-		if _, err := os.Stat(path); err == nil {
-			return path, nil
+		if _, err := os.Stat(path); err == nil || name == "zookeeper" { // a fallback would test the wrong version
+			return path, err
 		}
 	}
 	path := filepath.Join(jarDir, name+".jar")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
@@ -78,6 +79,10 @@ func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
 		}
 	})
 	s.run(t)
+	testserver.ReportVersion(t, func() (string, error) {
+		version, _, _ := strings.Cut(s.srvr(t, 0)["Zookeeper version"], "-") // the commit and build date follow
+		return "ZooKeeper " + version, nil
+	})
 	return s
 }
 
