@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -59,6 +60,10 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	name := server.Database(t)
+	session := ""
+	if mariaserver.IsMariaDB(t) {
+		session = "?innodb_snapshot_isolation=1" // the default since MariaDB 11.6
+	}
 	sqldbtest.Run(t, sqldbtest.Database{
 		Addr: server.Addr(),
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
@@ -66,11 +71,7 @@ func TestConformance(t *testing.T) {
 		},
 		URL:     "mysql://root@" + server.Addr() + "/" + name,
 		Restart: server.Restart,
-		Open: func(t testing.TB) *sql.DB {
-			t.Helper()
-			// Snapshot isolation is the default since MariaDB 11.6.
-			return openAsRoot(t, server, name+"?innodb_snapshot_isolation=1")
-		},
+		Open:    func(t testing.TB) *sql.DB { return openAsRoot(t, server, name+session) },
 		Client:  mysql.Open,
 		Migrate: mysql.Migrate,
 		Guard:   mysql.Guard,
@@ -96,7 +97,11 @@ func TestConformance(t *testing.T) {
 func TestReacquireInEverySQLMode(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
-	for _, mode := range []string{"ORACLE", "SIMULTANEOUS_ASSIGNMENT", "EMPTY_STRING_IS_NULL", "ANSI", "TRADITIONAL", ""} {
+	modes := []string{"ANSI", "TRADITIONAL", "NO_BACKSLASH_ESCAPES", "PAD_CHAR_TO_FULL_LENGTH", ""}
+	if mariaserver.IsMariaDB(t) {
+		modes = append(modes, "ORACLE", "SIMULTANEOUS_ASSIGNMENT", "EMPTY_STRING_IS_NULL")
+	}
+	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			dbURL := "mysql://root@" + server.Addr() + "/" + server.Database(t) + "?sql_mode=" + url.QueryEscape("'"+mode+"'")
@@ -127,7 +132,12 @@ func TestRotatedPasswordIsUsed(t *testing.T) {
 	set("secret", "CREATE USER ann IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO ann")
 	c := dial(t, "mysql://ann@"+server.Addr()+"/"+name+"?password-file="+file)
 	h := locktest.Lock(t, newMutex(t, c, "job").Lock)
-	set("another", "SET PASSWORD FOR ann = PASSWORD('another')", "KILL USER ann")
+	set("another", "ALTER USER ann IDENTIFIED BY 'another'")
+	var connections string
+	require.NoError(t, admin.QueryRow("SELECT GROUP_CONCAT(id) FROM information_schema.processlist WHERE user = 'ann'").Scan(&connections))
+	for id := range strings.SplitSeq(connections, ",") {
+		exec(t, admin, "KILL "+id)
+	}
 	require.NoError(t, h.Unlock(testwait.Context(t)))
 }
 

@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"strings"
@@ -31,14 +32,24 @@ func startDatabase(t *testing.T, listen bool) sqldbtest.Database {
 	t.Helper()
 	server := pgserver.Start(t)
 	url := server.Database(t)
+	d := describeDatabase(t, server.Addr(), url, "", "")
+	if listen {
+		d = describeDatabase(t, server.Addr(), url, url, url)
+	}
+	d.Restart = server.Restart
+	return d
+}
+
+// describeDatabase describes the database at url, whose host is serverAddr. Clients come from Dial with dialURL, or from
+// Open with a small pool if dialURL is empty. listenURL is the Options.ListenURL for the suite's own calls of Open.
+func describeDatabase(t *testing.T, serverAddr, url, dialURL, listenURL string) sqldbtest.Database {
 	return sqldbtest.Database{
-		Addr: server.Addr(),
+		Addr: serverAddr,
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-			through := strings.Replace(url, server.Addr(), addr, 1)
-			if listen {
-				return postgres.Dial(ctx, through, wrapOptions(o))
+			if dialURL != "" {
+				return postgres.Dial(ctx, strings.Replace(dialURL, serverAddr, addr, 1), wrapOptions(o))
 			}
-			db, err := sql.Open("pgx", through)
+			db, err := sql.Open("pgx", strings.Replace(url, serverAddr, addr, 1))
 			if err != nil {
 				return nil, err
 			}
@@ -50,14 +61,11 @@ func startDatabase(t *testing.T, listen bool) sqldbtest.Database {
 			}
 			return postgres.Open(db, options)
 		},
-		URL:     url,
-		Restart: server.Restart,
-		Open:    func(t testing.TB) *sql.DB { return openDB(t, url) },
+		URL:  cmp.Or(dialURL, url),
+		Open: func(t testing.TB) *sql.DB { return openDB(t, url) },
 		Client: func(db *sql.DB, o *sqldb.Options) (*recipes.LeaseClient, error) {
 			options := wrapOptions(o)
-			if listen {
-				options.ListenURL = url
-			}
+			options.ListenURL = listenURL
 			return postgres.Open(db, options)
 		},
 		Migrate: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
