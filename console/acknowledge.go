@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/problems"
@@ -120,12 +121,8 @@ func parseExpiry(form url.Values, now time.Time) (until time.Time, invalid strin
 	if text == "hours" {
 		text = form.Get("hours") + "h"
 	}
-	if d, ok := when.ParseDuration(text); ok {
-		until = now.Add(min(d, 2*alerts.MaxAck))
-	} else if t, err := time.Parse(time.RFC3339, text); err == nil {
-		until = t
-	}
-	if !until.After(now) || until.After(now.Add(alerts.MaxAck)) {
+	until, err := parse.Deadline(text, now.UTC())
+	if err != nil || !until.After(now) || until.After(now.Add(alerts.MaxAck)) {
 		return until, "Enter a duration of up to 30 days."
 	}
 	return until, ""

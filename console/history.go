@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,8 +18,8 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -77,12 +76,8 @@ func parseCursor(ec echo.Context) (history.Cursor, error) {
 
 // parsePeriod reads a period from the parameters since and until, or at and span. Times without a zone are in UTC.
 func parsePeriod(get func(string) string, now time.Time) (p history.Period, err error) {
-	for name, t := range map[string]*time.Time{"since": &p.From, "until": &p.Until, "at": &p.At} {
-		if text := get(name); text != "" {
-			if *t, err = when.Parse(text, now.UTC()); err != nil {
-				return p, badParameter(name, text, "expected a time, such as 2026-12-01T03:00Z (UTC unless it includes a time zone)")
-			}
-		}
+	if err := parseTimes(get, now, map[string]*time.Time{"since": &p.From, "until": &p.Until, "at": &p.At}); err != nil {
+		return p, err
 	}
 	switch {
 	case !p.From.IsZero() && p.Until.IsZero():
@@ -91,8 +86,8 @@ func parsePeriod(get func(string) string, now time.Time) (p history.Period, err 
 		p.From = p.Until.Add(-24 * time.Hour)
 	case p.From.IsZero() && !p.At.IsZero():
 		text := cmp.Or(get("span"), ui.DefaultSpan)
-		span, ok := when.ParseDuration(text)
-		if !ok || span > history.MaxPeriod {
+		span, err := parse.PositiveDuration(text)
+		if err != nil || span > history.MaxPeriod {
 			return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
 		}
 		p = history.Around(p.At, span, p.At)
@@ -101,6 +96,22 @@ func parsePeriod(get func(string) string, now time.Time) (p history.Period, err 
 		return p, badParameter("until", p.Until.Format(time.RFC3339), "it must be later than “since”")
 	}
 	return p, nil
+}
+
+// parseTimes reads the named parameters that are set. Times without a zone are in UTC.
+func parseTimes(get func(string) string, now time.Time, into map[string]*time.Time) (err error) {
+	for name, t := range into {
+		read := parse.Time
+		if name == "until" {
+			read = parse.End
+		}
+		if text := get(name); text != "" {
+			if *t, err = read(text, now.UTC()); err != nil {
+				return badParameter(name, text, err.Error())
+			}
+		}
+	}
+	return nil
 }
 
 // apiHistory responds with a statejson.History.
@@ -115,13 +126,13 @@ func (c *Console) apiHistory(ec echo.Context) error {
 	}
 	limit, acts := maxPageSize, false
 	if text := values.Get("limit"); text != "" {
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > maxPageSize {
-			return badParameter("limit", text, fmt.Sprintf("expected a number from 1 to %d", maxPageSize))
+		if limit, err = parse.IntBetween(text, 1, maxPageSize); err != nil {
+			return badParameter("limit", text, err.Error())
 		}
 	}
 	if text := values.Get("acts"); text != "" {
-		if acts, err = strconv.ParseBool(text); err != nil {
-			return badParameter("acts", text, "expected true or false")
+		if acts, err = parse.Bool(text); err != nil {
+			return badParameter("acts", text, err.Error())
 		}
 	}
 	from, err := parseCursor(ec)
@@ -184,19 +195,16 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 	}
 	q = record.Query{Name: values.Get("name"), Prefix: values.Get("prefix"), User: values.Get("user"), Backend: c.names.recorded(values.Get("backend"))}
 	for _, list := range values["kind"] {
-		for kind := range strings.SplitSeq(list, ",") {
-			if kind == "" || len(kind) > live.MaxKind {
-				return q, badParameter("kind", list, "expected a kind, such as lock, or a comma-separated list of kinds")
-			}
+		kinds, err := parse.List(list)
+		if err != nil || slices.ContainsFunc(kinds, func(kind string) bool { return len(kind) > live.MaxKind }) {
+			return q, badParameter("kind", list, "expected a kind, such as lock, or a comma-separated list of kinds")
+		}
+		for _, kind := range kinds {
 			q.Kinds = append(q.Kinds, recipes.Kind(kind))
 		}
 	}
-	for name, at := range map[string]*time.Time{"since": &q.Since, "until": &q.Until} {
-		if text := values.Get(name); text != "" {
-			if *at, err = when.Parse(text, c.opts.Now().UTC()); err != nil {
-				return q, badParameter(name, text, "expected a time, such as 24h or 2026-12-01T03:00:00Z")
-			}
-		}
+	if err := parseTimes(values.Get, c.opts.Now(), map[string]*time.Time{"since": &q.Since, "until": &q.Until}); err != nil {
+		return q, err
 	}
 	if !q.Until.IsZero() && !q.Since.Before(q.Until) {
 		return q, badParameter("until", values.Get("until"), "it must be later than “since”")

@@ -119,10 +119,10 @@ func TestHistoryAPIErrors(t *testing.T) {
 	s := historyWithHolds(1)
 	api := serveHistory(t, s) + "/api/"
 	for query, want := range map[string]string{
-		"history?limit=0":           "Invalid limit “0”: expected a number from 1 to 1000.\n",
-		"history?limit=x%0a":        "Invalid limit “x\\n”: expected a number from 1 to 1000.\n",
+		"history?limit=0":           "Invalid limit “0”: expected an integer between 1 and 1000.\n",
+		"history?limit=x%0a":        "Invalid limit “x\\n”: expected an integer between 1 and 1000.\n",
 		"history?acts=maybe":        "Invalid acts “maybe”: expected true or false.\n",
-		"history?since=soon":        "Invalid since “soon”: expected a time, such as 24h or 2026-12-01T03:00:00Z.\n",
+		"history?since=soon":        "Invalid since “soon”: use a value such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\".\n",
 		"history?since=1h&until=2h": "Invalid until “2h”: it must be later than “since”.\n",
 		"history?kind=":             "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
 		"history?cursor=x":          "Invalid cursor “x”: expected a cursor from a previous response.\n",

@@ -10,8 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/yamlfile"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -159,22 +158,22 @@ func (c Condition) thresholdProblem(longer time.Duration, least int) string {
 func (r *reader) commonFields(longer *time.Duration, least *int, severity *Severity, off *bool, names *[]string) yamlfile.Fields {
 	return yamlfile.Fields{
 		"longer-than": func(n *yaml.Node) error { return r.duration(n, longer) },
-		"at-least": func(n *yaml.Node) error {
-			if n.Decode(least) != nil || *least < 1 {
+		"at-least": func(n *yaml.Node) (err error) {
+			if *least, err = parse.Int(n.Value); err != nil || *least < 1 {
 				return r.Errorf(n, "expected a positive integer")
 			}
 			return nil
 		},
 		"severity": func(n *yaml.Node) error { return r.severity(n, severity) },
 		"enabled": func(n *yaml.Node) error {
-			on := false
-			if n.Decode(&on) != nil || n.Tag == "!!null" {
-				return r.Errorf(n, "expected true or false")
+			on, err := parse.Bool(n.Value)
+			if err != nil {
+				return r.Errorf(n, "%v", err)
 			}
 			*off = !on
 			return nil
 		},
-		"names": func(n *yaml.Node) error { return r.ParseStrings(n, names) },
+		"names": func(n *yaml.Node) error { return r.ParseList(n, names) },
 	}
 }
 
@@ -205,7 +204,7 @@ func (r *reader) webhooks(node *yaml.Node) error {
 			"secret-file": func(n *yaml.Node) error { return r.Path(n, &w.SecretFile) },
 			"form":        func(n *yaml.Node) error { return r.Choice(n, &w.Form, []string{"json", "slack", "alertmanager"}) },
 			"severity":    func(n *yaml.Node) error { return r.severity(n, &w.Severity) },
-			"names":       func(n *yaml.Node) error { return r.ParseStrings(n, &w.Names) },
+			"names":       func(n *yaml.Node) error { return r.ParseList(n, &w.Names) },
 		})
 		switch {
 		case err != nil:
@@ -233,7 +232,7 @@ func (r *reader) severity(node *yaml.Node, to *Severity) error {
 
 func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 	var names []string
-	if err := r.ParseStrings(node, &names); err != nil {
+	if err := r.ParseList(node, &names); err != nil {
 		return err
 	}
 	*to = nil
@@ -254,9 +253,9 @@ func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 
 // duration reads a duration such as 30m, 4h or 2d.
 func (r *reader) duration(node *yaml.Node, to *time.Duration) error {
-	d, ok := when.ParseDuration(node.Value)
-	if !ok {
-		return r.Errorf(node, "%s", backendurl.DurationHint(node.Value))
+	d, err := parse.PositiveDuration(node.Value)
+	if err != nil {
+		return r.Errorf(node, "%v", err)
 	}
 	*to = d
 	return nil

@@ -1,14 +1,16 @@
 package ratelimit
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"math/bits"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -33,17 +35,11 @@ type Rate struct {
 // PerSecond returns a rate of n tokens per second.
 func PerSecond(n int64) Rate { return Rate{n, time.Second} }
 
-// unitAliases maps the additional unit names that ParseRate accepts to those of time.ParseDuration.
-var unitAliases = map[string]string{
-	"sec": "s", "second": "s", "min": "m", "minute": "m", "hour": "h", "d": "24h", "day": "24h",
-}
-
 // maxRateLen is the maximum length of ParseRate's input, in bytes.
 const maxRateLen = 100
 
-// ParseRate parses a rate such as "100/s", "5/10m" or "1000/1h30m". It also accepts unit names, as in
-// "5/min", "5/hour" and "5/day", and spaces around the slash. It returns [recipes.ErrInvalid] if the rate is
-// malformed or out of range.
+// ParseRate parses a rate such as "100/s", "5/10m" or "1000/1h30m". It also accepts days, weeks and unit names, as in
+// "1000/1d", "100/15min" and "5 per hour". It returns [recipes.ErrInvalid] if the rate is malformed or out of range.
 func ParseRate(text string) (Rate, error) {
 	bad := func(problem string) (Rate, error) {
 		return Rate{}, &recipes.InvalidError{Field: "rate", Problem: fmt.Sprintf("%q %s", text, problem)}
@@ -51,27 +47,20 @@ func ParseRate(text string) (Rate, error) {
 	if len(text) > maxRateLen {
 		return Rate{}, invalid("rate", fmt.Sprintf("is %d bytes long; the maximum is %d", len(text), maxRateLen))
 	}
-	tokens, per, ok := strings.Cut(text, "/")
+	tokens, per, ok := strings.Cut(strings.Replace(text, " per ", "/", 1), "/")
 	if !ok {
 		return bad(`must have the form "100/s" or "5/10m"`)
 	}
-	tokens, per = strings.TrimSpace(tokens), strings.TrimSpace(per)
-	n, err := strconv.ParseInt(tokens, 10, 64)
-	switch {
-	case errors.Is(err, strconv.ErrRange):
-		return bad("is out of range; must have between 1 and 10^12 tokens")
-	case err != nil:
-		return bad("must start with a whole number of tokens")
-	}
-	if unit, ok := unitAliases[per]; ok {
-		per = unit
-	}
-	if per != "" && strings.Trim(per, "0123456789.") == per {
-		per = "1" + per
-	}
-	d, err := time.ParseDuration(per)
+	n, err := parse.Int64(tokens)
 	if err != nil {
-		return bad("must end with a time unit or duration, such as s, m, h or 10m")
+		return bad("must start with a whole number of tokens: " + err.Error())
+	}
+	d, err := parse.Duration(per)
+	if first, _ := utf8.DecodeRuneInString(strings.TrimSpace(per)); err != nil && unicode.IsLetter(first) {
+		d, err = parse.Duration("1" + per)
+	}
+	if err != nil {
+		return bad("must end with a time unit or duration: " + err.Error())
 	}
 	r := Rate{n, d}
 	if problem := r.problem(); problem != "" {

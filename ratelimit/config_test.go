@@ -17,6 +17,7 @@ func TestParseRate(t *testing.T) {
 		"100/s": {100, time.Second}, "5/10m": {5, 10 * time.Minute}, "1/h": {1, time.Hour}, "3/m": {3, time.Minute},
 		"7/ms": {7, time.Millisecond}, "1000/1h30m": {1000, 90 * time.Minute}, "2/1.5s": {2, 1500 * time.Millisecond},
 		"5/min": {5, time.Minute}, "5 / hour": {5, time.Hour}, " 5/day ": {5, 24 * time.Hour},
+		"1000/1d": {1000, 24 * time.Hour}, "100/15min": {100, 15 * time.Minute}, "5 per week": {5, 168 * time.Hour}, "010/2 s": {10, 2 * time.Second},
 	} {
 		r, err := ParseRate(text)
 		require.NoError(t, err, text)
@@ -26,7 +27,7 @@ func TestParseRate(t *testing.T) {
 		require.Equal(t, want, again)
 	}
 	require.Equal(t, "1000/1h30m", Rate{1000, 90 * time.Minute}.String())
-	for _, text := range []string{"", "100", "/s", "a/s", "1/", "1/x", "0/s", "-1/s", "1/0s", "1/1us", "1/9000h", "1000000000001/s", "1.5/s", "1/-1s", "1/s/s", "1/mins", "1 2/s"} {
+	for _, text := range []string{"", "100", "/s", "a/s", "1/", "1/x", "0/s", "-1/s", "1/0s", "1/1us", "1/9000h", "1000000000001/s", "1.5/s", "1/-1s", "1/s/s", "1/mo", "1/M", "1.000/s", "1/60", "1 2/s"} {
 		_, err := ParseRate(text)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%q", text)
 	}

@@ -99,11 +99,16 @@ func lockNames(cmd *cobra.Command, args []string) []string {
 	return nil
 }
 
-// warnAboutWhiteSpace warns about names that start or end with white space, which is usually a mistake.
-func warnAboutWhiteSpace(env *cmdutil.Env, names []string) {
+// warnAboutNames warns about names that are valid, but usually a mistake.
+func warnAboutNames(env *cmdutil.Env, cmd *cobra.Command, names []string) {
 	for _, name := range names {
-		if trimmed := strings.TrimSpace(name); trimmed != name {
+		switch trimmed := strings.TrimSpace(name); {
+		case trimmed != name:
 			env.Logf("warning: the name %q has leading or trailing white space, so it is not the same as %q", name, trimmed)
+		case commandName(cmd) == "hold" && strings.Contains(name, ","):
+			env.Logf("warning: %q is one lock; to hold several, separate their names with spaces", name)
+		case len(names) > 1 && (name == "true" || name == "false"):
+			env.Logf(`warning: %q is taken as the name of a lock; to give a flag this value, write --FLAG=%[1]s`, name)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/serve"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 // defaultResignCooldown is how long a candidate stays out of the election after /resign. It matches the default
@@ -59,7 +60,7 @@ func (c *candidate) serveResign(w http.ResponseWriter, r *http.Request) {
 	cooldown := defaultResignCooldown
 	if query := r.URL.Query(); query.Has("for") {
 		var err error
-		if cooldown, err = time.ParseDuration(query.Get("for")); err != nil || cooldown < 0 {
+		if cooldown, err = parse.Duration(query.Get("for")); err != nil || cooldown < 0 {
 			http.Error(w, "for= must be a duration, such as 90s", http.StatusBadRequest)
 			return
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/internal/weblink"
 	"github.com/lockctl/lockctl/recipes"
@@ -67,8 +68,12 @@ func (k *kindsFlag) Type() string { return "KIND" }
 
 // Set implements [pflag.Value]. It appends a comma-separated list of kinds.
 func (k *kindsFlag) Set(text string) error {
-	for word := range strings.SplitSeq(text, ",") {
-		kind := recipes.Kind(strings.TrimSpace(word))
+	words, err := parse.List(text)
+	if err != nil {
+		return err
+	}
+	for _, word := range words {
+		kind := recipes.Kind(word)
 		if !slices.Contains(recipes.Kinds(), kind) {
 			return fmt.Errorf("unknown kind %q; valid kinds are %s", word, kindNames())
 		}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/cli/output"
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -28,7 +29,7 @@ func (o *historyOptions) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&o.record, "record", "", "history source: the `URL` of a console (http://host:8700) or of a history database (sqlite:FILE or postgres://host/db)\n"+
 		"(default: $"+history.EnvVar+", or the backend itself)")
 	flags.StringVar(&o.since, "since", "", "start `TIME` of the period, such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\"")
-	flags.StringVar(&o.until, "until", "", "end `TIME` of the period, in the same formats as --since")
+	flags.StringVar(&o.until, "until", "", "end `TIME` of the period, in the same formats as --since; a date includes that whole day")
 	flags.StringVar(&o.user, "by", "", "filter by `USER` (a login name)")
 	o.kinds.addTo(cmd)
 	allowCSV(cmd)
@@ -36,7 +37,7 @@ func (o *historyOptions) addFlags(cmd *cobra.Command) {
 
 // query builds a query from the flags. It rejects empty values, because an unset shell variable would otherwise select
 // everything.
-func (o *historyOptions) query(cmd *cobra.Command) (q record.Query, err error) {
+func (o *historyOptions) query(env *cmdutil.Env, cmd *cobra.Command) (q record.Query, err error) {
 	for _, name := range []string{"record", "since", "until", "by"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
 			return q, cmdutil.UsageErrorf("--%s is empty", name)
@@ -46,14 +47,18 @@ func (o *historyOptions) query(cmd *cobra.Command) (q record.Query, err error) {
 	q.Kinds, q.User = o.kinds, o.user
 	for _, flag := range []struct {
 		name, text string
+		parse      func(string, time.Time) (time.Time, error)
 		time       *time.Time
-	}{{"--since", o.since, &q.Since}, {"--until", o.until, &q.Until}} {
+	}{{"--since", o.since, parse.Time, &q.Since}, {"--until", o.until, parse.End, &q.Until}} {
 		if flag.text == "" {
 			continue
 		}
-		if *flag.time, err = when.Parse(flag.text, now); err != nil {
-			return q, cmdutil.UsageErrorf("%s %w", flag.name, err)
+		if *flag.time, err = flag.parse(flag.text, now); err != nil {
+			return q, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag.name, flag.text, err)
 		}
+	}
+	if strings.EqualFold(strings.TrimSpace(o.until), "today") && (cmdutil.IsTerminal(env.Stderr) || !q.Since.Before(q.Until)) {
+		env.Logf("--until today means 00:00 today; to include today, omit --until")
 	}
 	switch {
 	case q.Since.After(now):
@@ -81,10 +86,10 @@ objects. With --audit, show the audit log of operator actions instead.
 Output times are in UTC. --since and --until use local time unless they include a time zone.`,
 		Example: `  lockctl history deploy/production --since 7d
   lockctl history --by "$USER" --audit
-  lockctl history --prefix jobs/ --since yesterday --until today -o csv >jobs.csv`,
+  lockctl history --prefix jobs/ --since 2026-11-01 --until 2026-11-30 -o csv >jobs.csv`,
 		Args: nameArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q, err := o.query(cmd)
+			q, err := o.query(env, cmd)
 			q.Name, q.Prefix = optionalArg(args), prefix
 			switch {
 			case err != nil:

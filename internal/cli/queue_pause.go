@@ -10,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -97,37 +98,12 @@ type queuePauseJSON struct {
 	Working int `json:"working"` // number of claimed items
 }
 
-// untilLayouts are the time formats that --until accepts. A time without a zone is local, and a time without a date
-// refers to its next occurrence.
-var untilLayouts = []struct {
-	layout string
-	dated  bool
-}{
-	{time.RFC3339, true}, {"2006-01-02T15:04Z07:00", true},
-	{"2006-01-02 15:04:05", true}, {"2006-01-02 15:04", true}, {"2006-01-02T15:04:05", true}, {"2006-01-02T15:04", true},
-	{"15:04:05", false}, {"15:04", false}, {"15:04Z07:00", false},
-}
-
-// parseUntil parses a duration, or a time in one of untilLayouts. The result must be after now.
+// parseUntil parses the value of --until, which must be after now.
 func parseUntil(now time.Time, text string) (time.Time, error) {
-	d, err := time.ParseDuration(text)
-	at := now.Add(d)
-	for _, form := range untilLayouts {
-		if err == nil {
-			break
-		}
-		if at, err = time.ParseInLocation(form.layout, text, now.Location()); err != nil || form.dated {
-			continue
-		}
-		year, month, day := now.In(at.Location()).Date()
-		clock := at
-		for at = now; !at.After(now); day++ {
-			at = time.Date(year, month, day, clock.Hour(), clock.Minute(), clock.Second(), 0, clock.Location())
-		}
-	}
+	at, err := parse.Deadline(text, now)
 	switch {
 	case err != nil:
-		return at, cmdutil.UsageErrorf("--until %q is not a valid time: use a value such as 15:30, \"2026-03-01 15:30\" or 2026-03-01T15:30:00Z", text)
+		return at, cmdutil.UsageErrorf("--until %q is not a valid time: %w", text, err)
 	case !at.After(now):
 		return at, cmdutil.UsageErrorf("--until %s is in the past", text)
 	}

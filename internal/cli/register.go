@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,7 +87,7 @@ Exits with code 75 if the version does not match.`,
   lockctl cas config/limit 45 21`,
 		Args: usageArgs("cas NAME VERSION VALUE|-", 3, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			version, err := strconv.ParseUint(args[1], 10, 64)
+			version, err := strconv.ParseUint(strings.TrimSpace(args[1]), 10, 64)
 			if err != nil {
 				return cmdutil.UsageErrorf("version %q is not a number", args[1])
 			}

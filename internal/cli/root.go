@@ -34,7 +34,8 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		SilenceErrors: true,
 		Args:          noArgs,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			warnAboutWhiteSpace(env, lockNames(cmd, args))
+			warnAboutNames(env, cmd, lockNames(cmd, args))
+			warnAboutOverriddenFlags(env, cmd.Flags())
 			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,6 +67,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.SetCompletionCommandGroupID(setupGroup)
 	customizeBuiltins(root)
 	addCompletions(env, root, completionKinds())
+	wrapFlagValues(root)
 	help.DescribeFlags(root)
 	return root
 }

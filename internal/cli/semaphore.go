@@ -10,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -32,11 +33,10 @@ Exits with code 75 if no limit has been set.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limit := 0
 			if len(args) == 2 {
-				n, err := strconv.ParseInt(args[1], 10, 32)
-				if err != nil || n < 1 {
-					return cmdutil.UsageErrorf("invalid limit %q: expected an integer between 1 and %d", args[1], math.MaxInt32)
+				var err error
+				if limit, err = parse.IntBetween(args[1], 1, math.MaxInt32); err != nil {
+					return cmdutil.UsageErrorf("invalid limit %q: %w", args[1], err)
 				}
-				limit = int(n)
 			}
 			return runSemaphore(cmd.Context(), env, args[0], limit, reason)
 		},

@@ -35,7 +35,7 @@ released or lost), so the text output omits outcomes with a count of zero.
   lockctl stats --kind election --since 2026-12-01 --until 2027-01-01 -o json`,
 		Args: nameArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q, err := o.query(cmd)
+			q, err := o.query(env, cmd)
 			if err != nil {
 				return err
 			}

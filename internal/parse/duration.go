@@ -12,7 +12,7 @@ import (
 const day = 24 * time.Hour
 
 var (
-	errNotDuration = errors.New("expected a duration such as 30s, 10m, 24h or 2d")
+	errNotDuration = errors.New("expected a duration such as 30s, 10m or 24h")
 	errNotPositive = errors.New("must be greater than 0")
 	errTooLong     = errors.New("must be less than 290 years")
 	errCalendar    = errors.New("months and years vary in length; use days, such as 30d or 365d")

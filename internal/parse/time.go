@@ -11,7 +11,7 @@ import (
 
 var (
 	errNotPast    = errors.New(`use a value such as 7d, 90m, yesterday, 2026-12-01 or "2026-12-01 03:00"`)
-	errNotFuture  = errors.New(`use a value such as 90m, 15:30, "2026-03-01 15:30" or 2026-03-01T15:30:00Z`)
+	errNotFuture  = errors.New(`use a value such as 15:30, 90m, "2026-03-01 15:30" or 2026-03-01T15:30:00Z`)
 	errNoSuchDay  = errors.New("there is no such date; the order is year, month, day")
 	errNoSuchHour = errors.New("there is no such time of day")
 	errZone       = errors.New("write the time zone as Z, UTC or an offset, such as +01:00")

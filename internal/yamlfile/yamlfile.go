@@ -10,8 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 const maxFileSize = 1 << 20
@@ -171,24 +174,58 @@ func (r *Reader) Path(node *yaml.Node, dst *string) error {
 	return nil
 }
 
-// ParseStrings parses a string or a list of strings. It warns about a comma in an unquoted string.
+// ParseList parses a string or a list of strings, and splits unquoted strings at commas. It warns if an unquoted item
+// contains a space, which is usually a missing comma.
+func (r *Reader) ParseList(node *yaml.Node, dst *[]string) error {
+	*dst = nil
+	return r.eachString(node, func(n *yaml.Node, text string) error {
+		if n.Style != 0 {
+			*dst = append(*dst, text)
+			return nil
+		}
+		items, err := parse.List(text)
+		if err != nil {
+			return r.Errorf(n, "%v", err)
+		}
+		for _, item := range items {
+			if strings.ContainsFunc(item, unicode.IsSpace) {
+				r.Warnf(n, "%q is read as one item: separate items with commas, or quote it if the space is part of the name", item)
+			}
+		}
+		*dst = append(*dst, items...)
+		return nil
+	})
+}
+
+// ParseStrings parses a string or a list of strings. Unlike ParseList, it only warns about a comma in an unquoted
+// string, because splitting a name such as cn=ops,dc=example could grant access to the wrong group.
 func (r *Reader) ParseStrings(node *yaml.Node, dst *[]string) error {
+	*dst = nil
+	return r.eachString(node, func(n *yaml.Node, text string) error {
+		if hint := MissingBracketsHint(node); hint != "" {
+			r.Warnf(n, "%s, or quote it if the comma is part of the name", hint)
+		} else if hasBareComma(n) {
+			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
+		}
+		*dst = append(*dst, text)
+		return nil
+	})
+}
+
+// eachString calls visit for a non-empty string, or for each one in a list.
+func (r *Reader) eachString(node *yaml.Node, visit func(n *yaml.Node, text string) error) error {
 	all := []*yaml.Node{node}
 	if node.Kind == yaml.SequenceNode {
 		all = node.Content
 	}
-	*dst = nil
 	for _, n := range all {
 		text := ""
 		if err := r.ParseString(ResolveAlias(n), &text); err != nil {
 			return err
 		}
-		if hint := MissingBracketsHint(node); hint != "" {
-			r.Warnf(n, "%s, or quote it if the comma is part of the name", hint)
-		} else if hasBareComma(ResolveAlias(n)) {
-			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
+		if err := visit(ResolveAlias(n), text); err != nil {
+			return err
 		}
-		*dst = append(*dst, text)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/operate"
@@ -127,11 +128,11 @@ func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome
 }
 
 func setPermits(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	n, err := strconv.ParseInt(r.value("permits"), 10, 32)
-	if err != nil || n < 1 {
+	n, err := parse.IntBetween(r.value("permits"), 1, math.MaxInt32)
+	if err != nil {
 		return Outcome{}, invalid("permits", "The number of permits must be between 1 and %d.", math.MaxInt32)
 	}
-	return Outcome{}, c.SetPermits(ctx, r.Object.Name, int(n), r.reason())
+	return Outcome{}, c.SetPermits(ctx, r.Object.Name, n, r.reason())
 }
 
 func describeBreak(r *Request) string {

@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/termtext"
-	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -58,7 +58,7 @@ func (r *Request) duration(field string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
-	if d, ok := when.ParseDuration(text); ok {
+	if d, err := parse.PositiveDuration(text); err == nil {
 		return d, nil
 	}
 	return 0, invalid(field, "“%s” is not a valid duration. Use a value such as 15m, 2h or 1d.", human.Escape(text, human.Short))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -121,7 +122,7 @@ func setLimit(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	}
 	burst := int64(0)
 	if text := r.value("burst"); text != "" {
-		if burst, err = strconv.ParseInt(text, 10, 64); err != nil || burst < 1 {
+		if burst, err = parse.Int64(text); err != nil || burst < 1 {
 			return Outcome{}, invalid("burst", "The burst must be a whole number of at least 1.")
 		}
 	}

@@ -25,12 +25,12 @@ func MarkAdvanced(flags *pflag.FlagSet, names ...string) {
 // placeholderKey is the flag annotation that holds the placeholder for the flag's value, such as DURATION.
 const placeholderKey = "lockctl_placeholder"
 
-// eachFlag calls visit for the flags of cmd and of all its subcommands. It may visit a flag more than once.
-func eachFlag(cmd *cobra.Command, visit func(*pflag.Flag)) {
+// EachFlag calls visit for the flags of cmd and of all its subcommands. It may visit a flag more than once.
+func EachFlag(cmd *cobra.Command, visit func(*pflag.Flag)) {
 	cmd.Flags().VisitAll(visit)
 	cmd.PersistentFlags().VisitAll(visit)
 	for _, sub := range cmd.Commands() {
-		eachFlag(sub, visit)
+		EachFlag(sub, visit)
 	}
 }
 
@@ -99,7 +99,7 @@ func forManPage(flag *pflag.Flag) {
 }
 
 // DescribeFlags prepares the descriptions of all flags in a command tree. Call it once the tree is complete.
-func DescribeFlags(root *cobra.Command) { eachFlag(root, describeFlag) }
+func DescribeFlags(root *cobra.Command) { EachFlag(root, describeFlag) }
 
 // PrepareManPages makes man pages show the flags' placeholders. The commands cannot be run afterward.
-func PrepareManPages(root *cobra.Command) { eachFlag(root, forManPage) }
+func PrepareManPages(root *cobra.Command) { EachFlag(root, forManPage) }
