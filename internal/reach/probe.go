@@ -33,6 +33,8 @@ const (
 	unresponsive Protocol = "an unresponsive server"
 	closesConn   Protocol = "a server that closes the connection"
 	unknown      Protocol = "an unknown server"
+
+	readOnlyZooKeeper Protocol = "a read-only ZooKeeper server"
 )
 
 // schemes maps each store that a probe can detect to its URL scheme.
@@ -128,6 +130,10 @@ func (s Service) diagnoseServer(ctx context.Context, server string) diagnosis {
 func (s Service) problem(detected Protocol) (text string, permanent bool) {
 	expected := detected == s.Protocol || detected == webServer && s.Protocol == DynamoDB
 	switch {
+	case detected == readOnlyZooKeeper && s.Protocol == ZooKeeper:
+		return "%s is in read-only mode because it has lost contact with the quorum: restore a majority of the ensemble", false
+	case detected == readOnlyZooKeeper:
+		return s.problem(ZooKeeper)
 	case detected == unknown, detected == tlsServer && s.TLS, expected && !s.TLS,
 		detected == closesConn && s.Protocol == ZooKeeper: // the ZooKeeper driver's own error is more specific
 		return "", false
@@ -182,6 +188,9 @@ var (
 
 	// zkProbe sends one of ZooKeeper's four-letter commands.
 	zkProbe = probe{"srvr", func(response string) Protocol {
+		if strings.HasPrefix(response, "Zookeeper version") && strings.Contains(response, "Mode: read-only") {
+			return readOnlyZooKeeper
+		}
 		if strings.HasPrefix(response, "Zookeeper version") || strings.HasPrefix(response, "srvr is not executed") ||
 			strings.HasPrefix(response, "This ZooKeeper instance") {
 			return ZooKeeper

@@ -6,11 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/envproxy"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -28,6 +28,8 @@ type Service struct {
 	Servers  []string // host:port each; empty if unknown
 	TLS      bool     // connections start with a TLS handshake
 	TLSParam string   // the URL parameter that enables TLS, such as "tls=true"; "" if not applicable
+	// Endpoint is the URL of a store whose HTTP client honors the proxy variables in the environment; otherwise nil.
+	Endpoint *url.URL
 
 	FailFast       bool // abort early if none of the servers is listening
 	CallerSupplied bool // the caller supplied the connection and its settings are unknown, so don't probe
@@ -64,7 +66,7 @@ func (s Service) Connect(ctx context.Context, timeout time.Duration, connect fun
 // monitor probes the servers periodically during a connection attempt, and once more after the attempt has failed.
 // It calls abort if the problems that it finds make further waiting pointless.
 func (s Service) monitor(ctx context.Context, connectDone <-chan struct{}, abort func()) (results diagnoses) {
-	if s.CallerSupplied || s.proxied() {
+	if s.CallerSupplied || s.proxyHint() != "" { // probes would bypass the proxy
 		return nil
 	}
 	for done := false; !done && !s.shouldAbort(results); {
@@ -91,13 +93,17 @@ func (s Service) monitor(ctx context.Context, connectDone <-chan struct{}, abort
 	return results
 }
 
-// proxied reports whether the driver connects through a proxy. Probes would bypass the proxy.
-func (s Service) proxied() bool {
-	if s.Protocol != Etcd && s.Protocol != DynamoDB || len(s.Servers) == 0 {
-		return false
+// proxyHint describes the proxy that the environment makes the driver connect through, or returns "".
+func (s Service) proxyHint() string {
+	if s.Protocol != Etcd || s.CallerSupplied {
+		return envproxy.Hint(s.Endpoint)
 	}
-	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: s.Servers[0]}})
-	return proxy != nil || err != nil
+	for _, server := range s.Servers {
+		if hint := envproxy.Hint(&url.URL{Scheme: "https", Host: server}); hint != "" { // gRPC uses HTTPS_PROXY even without TLS
+			return hint
+		}
+	}
+	return ""
 }
 
 // shouldAbort reports whether every server is of the wrong type or, with FailFast, is not listening.
@@ -132,6 +138,9 @@ func (s Service) connectError(err error, results diagnoses, timeout time.Duratio
 	text := results.summary()
 	if text == "" || !results.allFailed() {
 		text = strings.TrimPrefix(text+"; "+s.describe()+": "+errorText(err, kind, timeout), "; ")
+	}
+	if hint := s.proxyHint(); hint != "" && !isDefinitive(err) && timeout > 0 {
+		text += "; " + hint
 	}
 	return &Error{Text: text, Kind: kind, Cause: err}
 }

@@ -76,7 +76,7 @@ func closeSession(ctx context.Context, conn net.Conn, h handshake) error {
 }
 
 // ErrHungUp means that a server is running but rejects connections, so a longer handshake timeout would not help.
-var ErrHungUp = errors.New("closes connections immediately: it is not serving requests, or this host has reached its maxClientCnxns limit")
+var ErrHungUp = errors.New("closes connections immediately: it has no quorum and is read-only or not serving requests, or this host has reached its maxClientCnxns limit")
 
 // handshakeError returns the error for a server that accepted a connection but did not complete the handshake.
 func handshakeError(server string, err error) error {
