@@ -35,6 +35,7 @@ type LeaseMutex struct {
 	template   metaTemplate
 	sem        chan struct{}                // admits one goroutine at a time to contact the store
 	lastHolder atomic.Pointer[driver.Lease] // the holder at that goroutine's last attempt; nil if unknown
+	lastErr    atomic.Pointer[error]        // why that attempt was inconclusive, if it was
 
 	// The ID and grant time of the last lease that Lock acquired. Guarded by sem.
 	lastID      string
@@ -68,8 +69,11 @@ func (m *LeaseMutex) Name() string { return m.name }
 // the lifetime of the hold.
 //
 // If ctx is done first, the error matches the context's error. It also matches [ErrHeld] if another owner
-// holds the lock, and [ErrUnavailable] otherwise. If an unanswered request may have acquired the lease, the
-// client releases it in the background.
+// holds the lock, and [ErrUnavailable] otherwise, with the cause of the last failure. A server that refuses
+// writes counts as a failure, because it may be failing over. To learn of failures during the wait, use
+// [Trace.Requested].
+//
+// If an unanswered request may have acquired the lease, the client releases it in the background.
 //
 // Lock also returns [ErrDenied] if the backend rejects the credentials, [ErrDeadlock] if ctx is derived from
 // a hold of the same lock, and [ErrClosed] if the client is closed.
@@ -90,10 +94,15 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 	case m.sem <- struct{}{}:
 		defer func() {
 			m.lastHolder.Store(nil)
+			m.lastErr.Store(nil)
 			<-m.sem
 		}()
 	case <-ctx.Done():
-		return nil, (&leaseWaiter{mutex: m, holder: m.lastHolder.Load()}).canceledError(ctx)
+		w := &leaseWaiter{mutex: m, holder: m.lastHolder.Load()}
+		if err := m.lastErr.Load(); err != nil {
+			w.err = *err
+		}
+		return nil, w.canceledError(ctx)
 	case <-m.client.ctx.Done():
 		return nil, ErrClosed
 	}
@@ -113,6 +122,7 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 		if hold != nil || err != nil {
 			return hold, err
 		}
+		m.lastErr.Store(new(w.err))
 		w.wait(ctx, released)
 		switch {
 		case m.client.ctx.Err() != nil:

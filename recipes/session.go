@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -29,6 +30,7 @@ type session struct {
 	deadline time.Time                      // has both a monotonic and a wall clock reading
 	entries  map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
 	lost     *LostError                     // why the session ended; nil while it is alive
+	renewErr error                          // why the last renewal failed; nil if it succeeded
 	inbox    inbox
 
 	keepaliveOnce, inboxOnce sync.Once
@@ -97,6 +99,34 @@ func (s *session) extendDeadline(start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deadline = start.Add(s.drv.TTL() - s.margin())
+	s.renewErr = nil
+}
+
+// renewalFailed records the error of a renewal, to explain a later expiry.
+func (s *session) renewalFailed(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.renewErr = mapError(err)
+}
+
+// expire ends the session because its deadline has passed.
+func (s *session) expire() {
+	s.mu.Lock()
+	cause := &LostError{Reason: LostExpired, Err: s.renewErr}
+	s.mu.Unlock()
+	s.terminate(cause)
+}
+
+// renewOnce sends one renewal.
+func (s *session) renewOnce() error {
+	timeout := s.drv.TTL() / renewDivisor
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
+	defer cancel()
+	err := s.drv.Renew(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("a renewal got no reply within %v: %w", timeout, err)
+	}
+	return err
 }
 
 // remaining returns the time until the deadline by the monotonic clock and by the wall clock.
@@ -111,7 +141,7 @@ func (s *session) remaining(now time.Time) (monotonic, wall time.Duration) {
 func (s *session) checkDeadline(now time.Time) (wallExpired bool) {
 	monotonic, wall := s.remaining(now)
 	if monotonic <= 0 {
-		s.terminate(&LostError{Reason: LostExpired})
+		s.expire()
 	}
 	return wall <= 0
 }
@@ -133,7 +163,6 @@ func (s *session) keepalive() {
 	defer renew.Stop()
 	check := time.NewTimer(0)
 	defer check.Stop()
-	var lastErr error
 	var clockJumpAt time.Time // when the clocks started to disagree; zero while they agree
 	for renewing := false; ; {
 		now := time.Now()
@@ -151,7 +180,7 @@ func (s *session) keepalive() {
 			left = min(left, s.margin()-now.Sub(clockJumpAt))
 		}
 		if left <= 0 {
-			s.terminate(&LostError{Reason: LostExpired, Err: lastErr})
+			s.expire()
 		}
 		check.Reset(min(left, s.margin()/2)) // often enough to notice a suspension
 		select {
@@ -164,10 +193,8 @@ func (s *session) keepalive() {
 		case <-renew.C:
 			renewing = true
 			s.client.wg.Go(func() {
-				ctx, cancel := context.WithTimeout(s.ctx, ttl/renewDivisor)
-				defer cancel()
 				start := time.Now()
-				err := s.drv.Renew(ctx)
+				err := s.renewOnce()
 				outcomes <- outcome{start, err}
 				s.client.opts.Trace.renewed(s, start, err)
 			})
@@ -176,7 +203,6 @@ func (s *session) keepalive() {
 			switch {
 			case o.err == nil:
 				s.extendDeadline(o.start)
-				lastErr = nil
 				renew.Reset(time.Until(o.start.Add(ttl / renewDivisor)))
 				if !clockJumpAt.IsZero() && o.start.Before(clockJumpAt) {
 					renew.Reset(0) // this renewal predates the clock jump, so it proves nothing
@@ -186,7 +212,7 @@ func (s *session) keepalive() {
 			case errors.Is(o.err, driver.ErrGone): // the store cannot determine why
 				s.terminate(&LostError{Reason: LostUnknown, Err: o.err})
 			default:
-				lastErr = mapError(o.err)
+				s.renewalFailed(o.err)
 				renew.Reset(ttl / retryDivisor)
 			}
 		}
