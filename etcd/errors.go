@@ -20,6 +20,14 @@ type driverError struct{ kind, err error }
 func (e *driverError) Error() string   { return e.err.Error() }
 func (e *driverError) Unwrap() []error { return []error{e.kind, e.err} }
 
+// A noSpaceError adds the remedy to etcd's error for an exceeded storage quota.
+type noSpaceError struct{ error }
+
+func (e noSpaceError) Unwrap() error { return e.error }
+func (e noSpaceError) Error() string {
+	return e.error.Error() + `: etcd refuses writes until you compact and defragment it and run "etcdctl alarm disarm"`
+}
+
 // mapError is like classifyError, but also reports a closed client, and adds the TLS error behind a timeout.
 func (s *store) mapError(err error) error {
 	if closed := s.checkOpen(); err != nil && closed != nil {
@@ -51,6 +59,8 @@ func classifyError(err error) error {
 		return &driverError{driver.ErrSessionOver, err}
 	case isDenied(err):
 		return &driverError{driver.ErrDenied, err}
+	case errors.Is(err, rpctypes.ErrNoSpace) && !errors.As(err, new(noSpaceError)):
+		return noSpaceError{err}
 	}
 	return err
 }

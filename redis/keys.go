@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/lockctl/lockctl/internal/scratch"
 )
 
 // channelPrefix, followed by a lock's key, is the pub/sub channel for that lock's releases.
@@ -50,8 +52,12 @@ func (l layout) lockKey(name string) string { return l.prefix + name }
 // keys returns a lock's key, metadata key and counter key, in that order.
 func (l layout) keys(name string) []string {
 	key := l.lockKey(name)
-	tag := "{" + strconv.Itoa(int(slotTags()[slotOf(key)])) + "}lockctl:"
-	return []string{key, tag + "note:" + key, tag + "token"}
+	tag := "{" + strconv.Itoa(int(slotTags()[slotOf(key)])) + "}"
+	counter := tag + "lockctl:token"
+	if scratch.Is(name) { // a counter of its own can be deleted; ACL rules for "{*}lockctl:token" still match it
+		counter = tag + "{scratch}lockctl:token"
+	}
+	return []string{key, tag + "lockctl:note:" + key, counter}
 }
 
 // channel returns the pub/sub channel for a lock's releases.

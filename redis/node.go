@@ -17,7 +17,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockctl/lockctl/internal/lifetime"
+	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -35,6 +37,7 @@ type node struct {
 	migrationWarning sync.Once // see warnMigrating
 	servedSlots      sync.Map  // set of the hash tags of slots in which a script has succeeded
 	lastKeys         atomic.Pointer[lockKeys]
+	scratch          scratch.Names
 
 	sawMaster    atomic.Bool               // the last listing was served by a master
 	foundReplica atomic.Pointer[time.Time] // when a new connection last led to a replica
@@ -54,6 +57,7 @@ func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
 
 // close waits for requests in flight, which the client's own timeouts bound.
 func (n *node) close() error {
+	err := n.scratch.Remove(n.deleteCounter)
 	n.mu.Lock()
 	closed := n.closed
 	n.closed = true
@@ -63,11 +67,16 @@ func (n *node) close() error {
 	}
 	close(n.done)
 	n.listener.close()
-	var err error
 	if n.owned {
-		err = n.client.Close()
+		err = oneline.Join(err, n.client.Close())
 	}
 	n.wg.Wait()
+	return err
+}
+
+// deleteCounter deletes the fencing token counter of a scratch lock, which no other lock shares.
+func (n *node) deleteCounter(ctx context.Context, name string) error {
+	_, err := call(ctx, n, func(ctx context.Context) (int64, error) { return n.client.Del(ctx, n.layout.keys(name)[2]).Result() })
 	return err
 }
 
@@ -167,7 +176,7 @@ func classifyError(err error) error {
 	if strings.Contains(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "can't run this command") {
 		return reach.Denied(err, err.Error())
 	}
-	return err
+	return explainRefusal(err)
 }
 
 // A noRetryCmd is a command that go-redis does not retry.
@@ -275,6 +284,9 @@ func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl tim
 	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))
 	if err != nil {
 		return want, err
+	}
+	if !n.inRedlock {
+		n.scratch.Add(want.Name)
 	}
 	if now, ok := reply.(string); ok { // the lock was free
 		want.Left = ttl

@@ -60,5 +60,5 @@ func (t *tally) outcome(want driver.Lease) (driver.Lease, error) {
 	if t.err == nil { // split vote
 		return holder, driver.ErrTaken
 	}
-	return want, fmt.Errorf("%d of %d servers did not respond: %w", t.failed, t.nodes, t.err)
+	return want, fmt.Errorf("%d of %d servers failed or did not respond: %w", t.failed, t.nodes, t.err)
 }

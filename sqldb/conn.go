@@ -7,6 +7,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/reach"
 )
 
 // Backoff bounds for retries after a transaction conflict.
@@ -29,6 +31,24 @@ func (s *Store) do(ctx context.Context, request func(*sql.Conn) error) error {
 		case <-time.After(rand.N(backoff)):
 		}
 	}
+}
+
+// write is like do, but explains a timeout of a statement that was sent. Such a statement is usually waiting for a
+// database lock, often one that the holder's own work has taken.
+func (s *Store) write(ctx context.Context, request func(*sql.Conn) error) error {
+	sent := false
+	err := s.do(ctx, func(conn *sql.Conn) error {
+		sent = true
+		return request(conn)
+	})
+	if !sent || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	text := "the write to table " + s.table + " was blocked or not answered"
+	if s.dialect.Blockers != "" {
+		text += " (" + s.dialect.Blockers + ")"
+	}
+	return &reach.Error{Text: text, Kind: context.DeadlineExceeded, Cause: err}
 }
 
 // retryStale retries a request that fails on a stale connection until the pool has opened a new one, which reaches the

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -30,6 +31,9 @@ type Options struct {
 	// Existing prevents Dial from creating anything. If the table or SQLite file is missing, Dial returns
 	// [recipes.ErrNoStore].
 	Existing bool
+	// AllowMissing, together with Existing, makes Dial accept a table or SQLite file that has not been created
+	// yet. The client lists no locks until another client creates it. The database or directory must exist.
+	AllowMissing bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
 	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
 	// Table matches a lock table in another schema.
@@ -117,9 +121,12 @@ type Dialect struct {
 	// Conflict, if not nil, reports whether an error means that the statement had no effect because of a
 	// concurrent transaction and should be retried.
 	Conflict func(err error) bool
-	// Classify maps a permanent error to one that wraps [driver.ErrDenied] or [recipes.ErrInvalid]. It returns
-	// nil for any other error.
+	// Classify maps a permanent error to one that wraps [driver.ErrDenied] or [recipes.ErrInvalid]. For any other
+	// error, it returns nil or an explanation that wraps the error.
 	Classify func(err error) error
+	// Blockers, if not empty, is added to the error of a write that times out. It names what commonly blocks
+	// writes to the table, and the remedy.
+	Blockers string
 	// Prompt indicates that, with the database/sql driver that Dial uses, statements return as soon as their
 	// context is done, regardless of network conditions.
 	Prompt bool
@@ -132,8 +139,10 @@ type Store struct {
 	table   string
 	owned   bool // Close also closes db
 
-	existing bool        // Options.Existing
-	listed   atomic.Bool // List has succeeded at least once
+	existing     bool        // Options.Existing
+	allowMissing bool        // Options.AllowMissing
+	listed       atomic.Bool // List has found the table at least once
+	scratch      scratch.Names
 
 	acquire, release func() string // hot-path statements, built on first use
 }
@@ -155,7 +164,11 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	}
 	acquire := sync.OnceValue(func() string { return d.Acquire(table) })
 	release := sync.OnceValue(func() string { return d.Release(table) })
-	return &Store{db: db, dialect: d, table: table, owned: owned, existing: o != nil && o.Existing, acquire: acquire, release: release}, nil
+	s := &Store{db: db, dialect: d, table: table, owned: owned, acquire: acquire, release: release}
+	if o != nil {
+		s.existing, s.allowMissing = o.Existing, o.Existing && o.AllowMissing
+	}
+	return s, nil
 }
 
 // Open returns a client that uses a Store created by [NewStore]. It is intended for subpackages whose database has
@@ -290,10 +303,19 @@ func (s *Store) Table() string { return s.table }
 
 // Close implements driver.Leaser.
 func (s *Store) Close() error {
+	err := s.scratch.Remove(s.deleteFree)
 	if !s.owned {
-		return nil
+		return err
 	}
-	return s.db.Close()
+	return oneline.Join(err, s.db.Close())
+}
+
+// deleteFree deletes the row of a scratch lock, unless the lock is held. The name needs no escaping.
+func (s *Store) deleteFree(ctx context.Context, name string) error {
+	return s.do(ctx, func(conn *sql.Conn) error {
+		_, err := conn.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE name = '%s' AND length(id) = 0", s.table, name))
+		return err
+	})
 }
 
 // mapError converts a database error to the corresponding error of package driver.
@@ -308,6 +330,9 @@ func (s *Store) mapError(err error) error {
 	if mapped := s.dialect.Classify(err); mapped != nil {
 		return mapped
 	}
+	if s.dialect.ReadOnly != nil && s.dialect.ReadOnly(err) {
+		return fmt.Errorf("the database is read-only (%w): unless a failover is in progress, use the address of a writable primary", err)
+	}
 	if err.Error() == closedDBMessage {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
@@ -320,10 +345,13 @@ const closedDBMessage = "sql: database is closed"
 // Acquire implements driver.Leaser.
 func (s *Store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	got := want
-	err := s.do(ctx, func(conn *sql.Conn) (err error) {
+	err := s.write(ctx, func(conn *sql.Conn) (err error) {
 		got, err = s.acquireOn(ctx, conn, want, ttl)
 		return err
 	})
+	if err == nil {
+		s.scratch.Add(want.Name)
+	}
 	return got, err
 }
 
@@ -406,7 +434,7 @@ func (s *Store) Release(ctx context.Context, l driver.Lease) error {
 
 // updateRow executes a statement that changes one row. It returns ErrGone if no row matches.
 func (s *Store) updateRow(ctx context.Context, statement string, args ...any) error {
-	return s.do(ctx, func(conn *sql.Conn) error {
+	return s.write(ctx, func(conn *sql.Conn) error {
 		if s.dialect.Queried {
 			var done any
 			err := conn.QueryRowContext(ctx, statement, args...).Scan(&done)
@@ -453,6 +481,8 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 	switch {
 	case err == nil:
 		s.listed.Store(true)
+	case s.allowMissing && !s.listed.Load() && errors.Is(err, recipes.ErrNoStore):
+		return nil, nil
 	case s.existing && s.listed.Load() && errors.Is(err, recipes.ErrNoStore): // a watch continues until the table is recreated
 		return nil, &reach.Error{Text: "table " + s.table + " no longer exists", Kind: recipes.ErrUnavailable, Cause: recipes.ErrNoStore}
 	}

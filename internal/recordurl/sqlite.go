@@ -22,7 +22,6 @@ import (
 // The DSN parameters for each way to open a file.
 const (
 	modeReadWrite = "mode=rwc&_pragma=auto_vacuum(INCREMENTAL)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=journal_size_limit(4194304)"
-	modeReadOnly  = "mode=ro"
 	modeImmutable = "mode=ro&immutable=1" // neither reads nor creates a write-ahead log
 )
 
@@ -37,10 +36,15 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	case file == sqlitefile.Memory:
 		return nil, invalid("must name a file: an in-memory database cannot keep history")
 	}
+	checkAccess := sqlitefile.CheckReadable
 	if !o.ReadOnly {
 		if err := checkFileName(u, file, o.Warn); err != nil {
 			return nil, err
 		}
+		checkAccess = sqlitefile.CheckWritable
+	}
+	if err := checkAccess(file); err != nil {
+		return nil, sqldb.Fault(err)
 	}
 	_, statErr := os.Stat(file)
 	mode, err := openMode(ctx, file, o.ReadOnly)
@@ -87,7 +91,7 @@ func openMode(ctx context.Context, file string, readOnly bool) (mode string, err
 	if err != nil {
 		return "", fileError(file, err)
 	}
-	readMode := modeReadOnly
+	readMode := sqlitefile.ReadOnly(file)
 	if _, err := os.Stat(target + "-wal"); errors.Is(err, fs.ErrNotExist) {
 		readMode = modeImmutable // without a log, there is no writer
 	}

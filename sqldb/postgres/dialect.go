@@ -58,6 +58,7 @@ func dialect() sqldb.Dialect {
 		ReadOnly: readOnly,
 		Conflict: conflict,
 		Classify: classify,
+		Blockers: "LOCK TABLE, VACUUM FULL and CLUSTER block it: exclude the table, or keep locks in another database",
 		Prompt:   true,
 	}
 }

@@ -127,13 +127,18 @@ func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) layout
 
 // prepare is sqldb.Prepare with the check for other tables.
 func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-	err := sqldb.Prepare(ctx, db, dialect(), o)
+	strict := *o
+	strict.AllowMissing = false // the table may be in another schema
+	err := sqldb.Prepare(ctx, db, dialect(), &strict)
 	if err != nil && (!o.Existing || !errors.Is(err, recipes.ErrNoStore)) {
 		return err
 	}
 	if l := warnOfOtherTables(ctx, db, o); err != nil && l.refused() { // err advises creating the table
 		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.sharedTable())
 		return &reach.Error{Text: text, Kind: recipes.ErrInvalid, Cause: err}
+	}
+	if o.AllowMissing {
+		return nil
 	}
 	return err
 }

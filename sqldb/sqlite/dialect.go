@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -49,6 +50,7 @@ func dialect() sqldb.Dialect {
 		List:     func(table string) string { return list(table, "substr(name, 1, length(?1)) = ?1") },
 		Guard:    guard,
 		Classify: classify,
+		Blockers: blockers,
 	}
 }
 
@@ -101,7 +103,24 @@ func guard(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET token = token WHERE name = ? AND id = ? AND token = ? RETURNING 1`, table)
 }
 
+const blockers = "any write transaction or VACUUM in the same file blocks it: keep locks in a separate file"
+
+// SQLite's result codes. An extended code has its primary code in the low byte.
+const (
+	codeBusy              = 5
+	codeReadOnly          = 8
+	codeReadOnlyDirectory = codeReadOnly | 6<<8
+)
+
 func classify(err error) error {
+	if coded := interface{ Code() int }(nil); errors.As(err, &coded) {
+		switch code := coded.Code(); {
+		case code == codeReadOnly, code == codeReadOnlyDirectory: // the other extended codes can be temporary
+			return reach.Denied(err, fmt.Sprintf("%v: locking requires write permission on the file and its directory", err))
+		case code&0xff == codeBusy:
+			return fmt.Errorf("the write was blocked (%s): %w", blockers, err)
+		}
+	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "no such table"):
 		return noStoreError(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)

@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/sqlitefile"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -22,7 +24,10 @@ import (
 type reader struct {
 	store
 	file    string
-	options *sqldb.Options
+	options *sqldb.Options // without AllowMissing, which applies across reads
+
+	missing atomic.Bool   // Options.AllowMissing is set, and no read has found the table yet
+	pinning chan struct{} // a cancelable mutex for sqlitefile.Pin
 }
 
 // openExisting implements Dial for Options.Existing.
@@ -31,7 +36,13 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{store{source}, source.path, o}
+	strict := *o
+	strict.AllowMissing = false
+	r := &reader{store: store{source}, file: source.path, options: &strict, pinning: make(chan struct{}, 1)}
+	if o.AllowMissing {
+		_, err := os.Stat(filepath.Dir(r.file))
+		r.missing.Store(err == nil)
+	}
 	client, err := newClient(r, o)
 	if err != nil {
 		return nil, err
@@ -42,10 +53,15 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 	return client, nil
 }
 
-// maxImmutableReads is how often list tries to read a changing file as immutable before it reads the file normally.
-const maxImmutableReads = 5
+const (
+	// maxImmutableReads is how often list tries to read a changing file as immutable before it reads the file normally.
+	maxImmutableReads = 5
+	// maxPinnedReads is how often list tries to read a changing file that the user cannot write to. With backoff, that
+	// takes about as long as busy_timeout.
+	maxPinnedReads = 9
+)
 
-// List implements driver.Leaser. The table existed at Dial, so a file without it must be new, and the next acquisition
+// List implements driver.Leaser. The table has existed, so a file without it must be new, and the next acquisition
 // recreates the table.
 func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	leases, err := r.list(ctx, scope)
@@ -55,28 +71,83 @@ func (r *reader) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, 
 	return leases, err
 }
 
-var errNoTable = errors.New("the file no longer has a lock table")
+var (
+	errNoTable = errors.New("the file no longer has a lock table")
+	errChanged = errors.New("the file changed while it was being read")
+)
 
-// list reads the file. A WAL-mode database has no WAL while no process has it open, and a normal read would create one.
-// In that case, list opens the file as immutable, and uses the result only if the file did not change meanwhile.
-func (r *reader) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
+// list reads the file in the way that the user's permissions allow.
+func (r *reader) list(ctx context.Context, scope driver.Scope) (leases []driver.Lease, err error) {
+	if err := sqlitefile.CheckReadable(r.file); err != nil {
+		return nil, err
+	}
+	if sqlitefile.CheckWritable(r.file) == nil {
+		leases, err = r.listAsWriter(ctx, scope)
+	} else {
+		leases, err = r.listAsReader(ctx, scope)
+	}
+	switch {
+	case err == nil:
+		r.missing.Store(false)
+	case r.missing.Load() && errors.Is(err, recipes.ErrNoStore):
+		return nil, nil
+	}
+	return leases, err
+}
+
+// listAsWriter is for a user who can write to the file. A WAL that this user creates harms nobody.
+func (r *reader) listAsWriter(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	for range maxImmutableReads {
-		before, err := statFile(r.file)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, noStoreError(errNoFile.Error(), recipes.ErrUnavailable, err)
-		}
-		if err != nil || before.hasWAL {
-			break
-		}
-		leases, ok, err := r.read(ctx, scope, "mode=ro&immutable=1")
-		if !ok {
-			break
-		}
-		if after, statErr := statFile(r.file); statErr == nil && after == before {
+		if leases, err := r.readOnce(ctx, scope, "mode=ro"); !errors.Is(err, errChanged) {
 			return leases, err
 		}
 	}
 	leases, _, err := r.read(ctx, scope, "mode=ro")
+	return leases, err
+}
+
+// listAsReader is for a user who cannot write to the file, and whose -wal or -shm file would block those who can.
+func (r *reader) listAsReader(ctx context.Context, scope driver.Scope) (leases []driver.Lease, err error) {
+	if err := acquireSlot(ctx, r.pinning); err != nil {
+		return nil, err
+	}
+	defer func() { <-r.pinning }()
+	var backoff retry.Backoff
+	for attempt := 1; ; attempt++ {
+		var release func()
+		if release, err = sqlitefile.Pin(r.file); err == nil {
+			leases, err = r.readOnce(ctx, scope, sqlitefile.ReadOnly(r.file))
+			release()
+		}
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, noStoreError(errNoFile.Error(), recipes.ErrUnavailable, err)
+		// Most other errors are temporary: a writer may be between creating the -wal file and initializing the -shm file.
+		case err == nil, errors.Is(err, recipes.ErrInvalid), attempt == maxPinnedReads, ctx.Err() != nil:
+			return leases, err
+		}
+		backoff.Wait(ctx)
+	}
+}
+
+// readOnce reads the file with the given parameters. A WAL-mode database has no WAL while no process has it open, and a
+// normal read would create one. In that case, readOnce opens the file as immutable, and returns errChanged if it changed
+// meanwhile.
+func (r *reader) readOnce(ctx context.Context, scope driver.Scope, parameters string) ([]driver.Lease, error) {
+	before, err := statFile(r.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, noStoreError(errNoFile.Error(), recipes.ErrUnavailable, err)
+	}
+	if err == nil && !before.hasWAL {
+		leases, ok, err := r.read(ctx, scope, "mode=ro&immutable=1")
+		if after, statErr := statFile(r.file); statErr != nil || after != before {
+			return nil, errChanged
+		}
+		if ok {
+			return leases, err
+		}
+	}
+	leases, _, err := r.read(ctx, scope, parameters)
 	return leases, err
 }
 

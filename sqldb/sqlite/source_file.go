@@ -5,11 +5,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/sqlitefile"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -95,6 +97,8 @@ func (d *fileSource) beginRequest(ctx context.Context, ttl time.Duration, create
 	}
 	current, err := d.closeStale(ctx)
 	switch {
+	case errors.Is(err, fs.ErrPermission): // a directory cannot be searched
+		return nil, reach.Denied(err, err.Error())
 	case err != nil:
 		return nil, err
 	case current.database == "" && (!create || d.options.Existing):
@@ -138,6 +142,9 @@ func (d *fileSource) closeFile(ctx context.Context) error {
 
 // open opens the path. Unless Options.Existing is set, it creates the file and the table.
 func (d *fileSource) open(ctx context.Context) (*openFile, error) {
+	if err := sqlitefile.CheckWritable(d.path); err != nil {
+		return nil, err
+	}
 	anchor, err := sqlitefile.DB(d.path, "mode=rw")
 	if err != nil {
 		return nil, err

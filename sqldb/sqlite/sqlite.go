@@ -65,8 +65,9 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 // Options.Existing, it does neither, and a client that only reads does not modify the file or need write
 // permission.
 //
-// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, and [recipes.ErrUnavailable] if the file
-// cannot be used.
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if the user lacks
+// permission for the file or its directory, and [recipes.ErrUnavailable] if the file cannot be used for another
+// reason.
 //
 // If the file is deleted or replaced, holds are lost at their next renewal, and the client switches to the new file
 // at the same path.
