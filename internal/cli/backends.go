@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +14,9 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 func newBackendsCommand(env *cmdutil.Env) *cobra.Command {
@@ -27,7 +28,7 @@ func newBackendsCommand(env *cmdutil.Env) *cobra.Command {
 is released when its TTL expires.
 
 If backends are specified with --backend or LOCKCTL_BACKEND, show only those and measure their
-latency by repeatedly acquiring and releasing a lock with a random name.`,
+latency by repeatedly acquiring and releasing a temporary lock.`,
 		Example: `  lockctl backends
   lockctl backends --backend etcd://10.0.0.1:2379 --backend postgres://app@db/app`,
 		Args: nameArgs(0, 0),
@@ -77,7 +78,7 @@ func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 		return err
 	}
 	for _, b := range backends {
-		m, err := measureLatency(ctx, b, cycles)
+		m, err := measureLatency(ctx, env, b, cycles)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Label(), err)
 		}
@@ -86,19 +87,31 @@ func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 	return writeComparison(env, all)
 }
 
-// measureLatency repeatedly acquires and releases an uncontended lock.
-func measureLatency(ctx context.Context, b backend.Backend, cycles int) (m *latencyJSON, err error) {
+// measureLatency repeatedly acquires and releases an uncontended lock. Closing the client removes what the store keeps
+// for that lock.
+func measureLatency(ctx context.Context, env *cmdutil.Env, b backend.Backend, cycles int) (m *latencyJSON, err error) {
 	c, err := b.Open(ctx, backend.Options{})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Client.Close()) }()
-	lock := backend.LockOptions{Names: []string{"lockctl-backends-" + rand.Text()}}
+	defer func() {
+		if closeErr := c.Client.Close(); closeErr != nil && err == nil { // the measurement is still valid
+			env.Logf("%s: %v", b.Label(), closeErr)
+		}
+	}()
+	lock := backend.LockOptions{Names: []string{scratch.Unique()}}
+	if !b.Supports(backend.WaitQueue) { // a user who may not delete rows then leaves only one, however often this runs
+		lock = backend.LockOptions{Names: []string{scratch.Shared}, Try: true}
+	}
 	var acquires, releases []time.Duration
 	for i := range cycles + 1 {
 		ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
 		start := time.Now()
 		held, err := c.Lock(ctx, lock)
+		if errors.Is(err, recipes.ErrHeld) { // another process is measuring too
+			lock.Names, start = []string{scratch.Unique()}, time.Now()
+			held, err = c.Lock(ctx, lock)
+		}
 		acquired := time.Now()
 		if err == nil {
 			err = held.Unlock(ctx)

@@ -35,8 +35,11 @@ type Options struct {
 	TTL      time.Duration
 	Owner    recipes.Owner
 	NoCreate bool // fail instead of creating a missing lock table or database file
+	// AllowMissing, with NoCreate, treats a missing lock table or database file as empty, and logs a note.
+	AllowMissing bool
 
-	warn func(problem string)
+	warn  func(problem string)
+	trace *recipes.Trace
 }
 
 // A Conn is a connection to a backend.
@@ -44,6 +47,8 @@ type Conn struct {
 	Backend Backend
 	Client  Client
 	Recipes *recipes.Client // the same client, if the store supports Recipes; otherwise nil
+
+	monitor *monitor
 
 	ctx  context.Context // the context that ConnectWith returned
 	stop func()          // releases ctx
@@ -54,8 +59,9 @@ func (b Backend) Open(ctx context.Context, o Options) (*Conn, error) {
 	if err := b.checkCommand(o.Require); err != nil {
 		return nil, err
 	}
-	o.warn = b.warn
-	client, err := b.Store.dial(ctx, b.url, o)
+	m := &monitor{logged: map[string]time.Time{}}
+	o.warn, o.trace = b.warn, m.trace(b)
+	client, err := b.dial(ctx, o)
 	switch {
 	case b.isDefault && errors.Is(err, recipes.ErrUnavailable) && ctx.Err() == nil:
 		return nil, cmdutil.Errorf(cmdutil.ExitUnavailable,
@@ -64,7 +70,22 @@ func (b Backend) Open(ctx context.Context, o Options) (*Conn, error) {
 		return nil, err
 	}
 	all, _ := client.(*recipes.Client)
-	return &Conn{Backend: b, Client: client, Recipes: all}, nil
+	return &Conn{Backend: b, Client: client, Recipes: all, monitor: m}, nil
+}
+
+// dial connects to the backend. It first requires the lock table in any case, so that it can report a missing one,
+// which may be due to a typo in the URL.
+func (b Backend) dial(ctx context.Context, o Options) (Client, error) {
+	strict := o
+	strict.AllowMissing = false
+	client, err := b.Store.dial(ctx, b.url, strict)
+	if !o.AllowMissing || !errors.Is(err, recipes.ErrNoStore) {
+		return client, err
+	}
+	if client, err = b.Store.dial(ctx, b.url, o); err == nil && b.warn != nil {
+		b.warn("no lock table or database file exists yet; it is created when the first lock is acquired")
+	}
+	return client, err
 }
 
 // Connect calls ConnectWith for a command that uses Conn.Recipes.
@@ -74,7 +95,7 @@ func Connect(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (conte
 
 // ConnectAny calls ConnectWith for a command that works with existing locks on any store.
 func ConnectAny(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (context.Context, *Conn, error) {
-	return ConnectWith(ctx, env, policy, Options{NoCreate: true})
+	return ConnectWith(ctx, env, policy, Options{NoCreate: true, AllowMissing: true})
 }
 
 // ConnectWith connects a command to the backend that the user selected. The returned context is canceled by a signal

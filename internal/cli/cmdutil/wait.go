@@ -7,12 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // Wait calls wait with a timeout, or without one if timeout is 0. It translates the error for the user: a timeout
-// exits with ExitNotAcquired if the object was contended, and with ExitUnavailable if the backend was unreachable.
+// exits with ExitNotAcquired if the object was contended, and with ExitUnavailable if the backend was unavailable.
 // what describes the object in messages, such as `lock "jobs/daily"`.
 func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait func(context.Context) (T, error)) (T, error) {
 	bounded, cancel := ctx, func() {}
@@ -25,6 +26,9 @@ func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait f
 	unreachable := errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) && operate.Retryable(err)
 	switch {
 	case timedOut && unreachable:
+		if cause := Outage(err); cause != "" {
+			return got, Errorf(ExitUnavailable, "%s: timed out after %v because the backend is unavailable: %s", what, timeout, cause)
+		}
 		return got, Errorf(ExitUnavailable, "%s: timed out after %v because the backend is unreachable", what, timeout)
 	case timedOut && errors.Is(err, context.DeadlineExceeded):
 		ahead := ""
@@ -36,6 +40,19 @@ func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait f
 		return got, WithCode(ExitUnavailable, QueueEntryLost(what, err))
 	}
 	return got, QueueEntryLost(what, err)
+}
+
+// maxOutageWidth bounds the text from a server that Outage returns.
+const maxOutageWidth = 500
+
+// Outage returns the cause in the message of a recipes.ErrUnavailable, without the operation before it or the context's
+// error after it. It returns "" if the message has no other cause.
+func Outage(err error) string {
+	_, cause, _ := strings.Cut(err.Error(), recipes.ErrUnavailable.Error()+": ")
+	for trimmed := true; trimmed; {
+		cause, trimmed = strings.CutSuffix(strings.TrimSuffix(cause, ": "), context.DeadlineExceeded.Error())
+	}
+	return termtext.Clip(cause, maxOutageWidth)
 }
 
 // QueueEntryLost rewords a loss that occurred while waiting for what as the loss of a queue entry, because nothing was

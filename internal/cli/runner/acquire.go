@@ -16,9 +16,11 @@ const RejoinDelay = time.Second
 
 // Acquire calls wait until it succeeds or --timeout expires. If the waiter loses its queue entry because the backend
 // became unreachable or ended the session, Acquire logs that and rejoins the wait queue. It does not retry if the backend
-// is unreachable from the start, or if an operator removed the entry.
+// is unreachable from the start, or if an operator removed the entry. On a lease store, wait itself retries
+// through failures, and Acquire logs their cause.
 func Acquire[T any](ctx context.Context, r *Runner, what string, wait func(context.Context) (T, error)) (T, error) {
 	r.Env.NotifyStatus("waiting: " + what)
+	defer r.Conn.ReportRetries(func(message string) { r.Env.Logf("%s: %s", what, message) })()
 	return cmdutil.Wait(ctx, r.Timeout, what, func(ctx context.Context) (got T, err error) {
 		for wasQueued, logged := false, false; ; retry.Sleep(ctx, retry.Jitter(RejoinDelay)) {
 			if err = r.Conn.OpenSession(ctx); err == nil {
