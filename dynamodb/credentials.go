@@ -37,6 +37,20 @@ func (r *reloadingCredentials) Retrieve(ctx context.Context) (aws.Credentials, e
 	return found, err
 }
 
+// Invalidate discards the cached credentials, if the provider has any.
+func (r *reloadingCredentials) Invalidate() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	invalidate(r.provider)
+}
+
+// invalidate makes a caching provider, such as aws.CredentialsCache, retrieve new credentials for the next request.
+func invalidate(provider aws.CredentialsProvider) {
+	if cache, ok := provider.(interface{ Invalidate() }); ok {
+		cache.Invalidate()
+	}
+}
+
 // current returns the provider, after reloading the file if it has changed. While the file is unusable, the previous
 // credentials stay in effect.
 func (r *reloadingCredentials) current(ctx context.Context) aws.CredentialsProvider {

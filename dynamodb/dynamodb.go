@@ -199,7 +199,7 @@ func prepare(ctx context.Context, client *dynamodb.Client, o *Options, endpoint 
 		return err
 	}
 	describe := func(ctx context.Context) error {
-		out, err := client.DescribeTable(ctx, &dynamodb.DescribeTableInput{TableName: &opts.Table})
+		out, err := client.DescribeTable(ctx, &dynamodb.DescribeTableInput{TableName: &opts.Table}, s.observeAttempts)
 		if err == nil && out.Table.TableStatus != types.TableStatusActive {
 			err = errNotActive
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 	"github.com/aws/smithy-go"
 
+	"github.com/lockctl/lockctl/internal/authgrace"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -25,6 +26,7 @@ type store struct {
 	seen     observations
 	reads    *readGroup
 	versions versionClock
+	auth     authgrace.Tracker
 	cleanup  func() // releases the resources that Dial opened
 }
 
@@ -60,8 +62,14 @@ func (s *store) mapError(err error) error {
 	case "AccessDeniedException", "UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException",
 		"IncompleteSignatureException", "InvalidClientTokenId":
 		return reach.Denied(err, message)
-	case "ExpiredTokenException", "ExpiredToken":
-		return reach.Denied(err, "the AWS credentials have expired: refresh them")
+	}
+	if isExpiredToken(api) {
+		const expired = "the AWS credentials have expired: refresh them"
+		return s.auth.Reject(err, expired, expired)
+	}
+	if isThrottling(api) {
+		return reach.StoreError(err, fmt.Sprintf("DynamoDB is throttling requests to table %s (%s): raise its capacity, or the ttl and poll intervals",
+			s.table, api.ErrorCode()))
 	}
 	return err
 }
@@ -101,7 +109,7 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 		ExpressionAttributeValues:           values,
 		ReturnValues:                        types.ReturnValueAllNew,
 		ReturnValuesOnConditionCheckFailure: types.ReturnValuesOnConditionCheckFailureAllOld,
-	}, opts...)
+	}, append(opts, s.observeAttempts)...)
 	var refused *types.ConditionalCheckFailedException
 	switch {
 	case err == nil:
@@ -129,7 +137,7 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 func (s *store) get(ctx context.Context, name string) (item, bool, error) {
 	out, err := s.client.GetItem(ctx, &dynamodb.GetItemInput{
 		TableName: &s.table, Key: attributes{attrKey: text(name)}, ConsistentRead: aws.Bool(true),
-	})
+	}, s.observeAttempts)
 	if err != nil {
 		return item{}, false, s.mapError(err)
 	}
@@ -297,7 +305,7 @@ func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 	return s.whileHeld(ctx, l, change{
 		update: "SET " + attrLease + " = :lease, " + attrVersion + " = :version, #data = :data",
 		values: attributes{":lease": text(milliseconds(ttl)), ":data": &types.AttributeValueMemberB{Value: l.Value}},
-	})
+	}, limitBackoff(ttl/renewBackoffDivisor))
 }
 
 // Release implements driver.Leaser. It keeps the item, to preserve the fencing token. The SDK's retries are disabled,
@@ -314,9 +322,6 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 		values: attributes{},
 	}, noRetry)
 }
-
-// noRetry disables the SDK's retries for a request.
-func noRetry(o *dynamodb.Options) { o.RetryMaxAttempts = 1 }
 
 // List implements driver.Leaser.
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
@@ -338,7 +343,7 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 	}
 	var leases []driver.Lease
 	for pages := dynamodb.NewScanPaginator(s.client, in); pages.HasMorePages(); {
-		page, err := pages.NextPage(ctx)
+		page, err := pages.NextPage(ctx, s.observeAttempts)
 		if err != nil {
 			return nil, s.mapError(err)
 		}
