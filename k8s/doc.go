@@ -20,6 +20,11 @@
 //   - A client lists a dead holder's lock as held until it has observed the Lease unchanged for a full TTL.
 //   - Fencing tokens go backward if the cluster's etcd is restored without bumping its revision.
 //
+// # Throttling and authentication outages
+//
+// The client honors Retry-After, except that a holder shortens the pause as its deadline approaches. Once the API server
+// has accepted the credentials, a 401 counts as an outage rather than a denial for up to five minutes.
+//
 // # Costs
 //
 // Acquiring, renewing and releasing each take one request. Acquiring takes two more if a free Lease already exists,

@@ -54,6 +54,10 @@ func open(api *kubeapi.Client, o *Options) (*recipes.LeaseClient, error) {
 // cluster through KUBECONFIG, ~/.kube/config or the pod's service account. The URL parameters are ttl, poll,
 // kubeconfig (the path of a kubeconfig file) and context. Fields that are set in opts take precedence over the URL.
 //
+// For a kubeconfig with "auth-provider: oidc", the program must register the provider, as with any use of client-go:
+//
+//	import _ "k8s.io/client-go/plugin/pkg/client/auth/oidc"
+//
 // Dial returns [recipes.ErrInvalid] if the URL, kubeconfig or options are invalid, [recipes.ErrDenied] if access is
 // denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
@@ -75,7 +79,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if err != nil {
 		return nil, err
 	}
-	err = api.Service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+	err = api.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		var found struct{ GroupVersion string } // API discovery needs no Role
 		err := api.Do(ctx, http.MethodGet, "/apis/"+apiVersion, nil, &found)
 		if err == nil && found.GroupVersion != apiVersion {

@@ -31,7 +31,9 @@ func TestConformance(t *testing.T) {
 
 // TestLeases runs tests that share one server, each in its own namespace.
 func TestLeases(t *testing.T) {
-	server := kubeserver.Start(t)
+	webhook := startAuthenticator(t)
+	server := kubeserver.Start(t, webhook.flags...)
+	t.Run("KubeconfigList", func(t *testing.T) { testKubeconfigList(t, newCluster(t, server)) })
 	t.Run("WaiterSurvivesServerRestart", func(t *testing.T) { testWaiterSurvivesServerRestart(t, newCluster(t, server)) })
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"StoredFields":                  testStoredFields,
@@ -45,6 +47,10 @@ func TestLeases(t *testing.T) {
 		"ForeignLeaderIsReported":       testForeignLeaderIsReported,
 		"MinimalRolesSuffice":           testMinimalRolesSuffice,
 		"CredentialPluginRecovers":      testCredentialPluginRecovers,
+		"AuthenticatorOutage":           webhook.testOutage,
+		"Throttling":                    testThrottling,
+		"Kubeconfigs":                   testKubeconfigs,
+		"RotatedTokenFile":              testRotatedTokenFile,
 		"DialErrors":                    testDialErrors,
 		"ListReadsAllPages":             testListReadsAllPages,
 		"ElectionSharedWithClientGo":    testElectionSharedWithClientGo,

@@ -1,6 +1,7 @@
 package k8s
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,9 +9,11 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/lockctl/lockctl/internal/kubeapi"
 	"github.com/lockctl/lockctl/recipes"
@@ -24,7 +27,13 @@ type store struct {
 	seen     observations
 	acquires acquireGroup
 	watches  sync.WaitGroup
-	granted  sync.Map // Lease UID by hold ID
+	granted  sync.Map // *grant by hold ID
+}
+
+// A grant is what the store remembers about one of its own holds.
+type grant struct {
+	uid     types.UID
+	renewed atomic.Pointer[time.Time] // when the last successful acquisition or renewal started
 }
 
 var (
@@ -49,7 +58,12 @@ func (s *store) Close() error {
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	return s.acquires.do(ctx, want, func() (driver.Lease, error) { return s.acquire(ctx, want, ttl) })
+	start := time.Now()
+	got, err := s.acquires.do(ctx, want, func() (driver.Lease, error) { return s.acquire(ctx, want, ttl) })
+	if g := s.grantOf(want); err == nil && g != nil {
+		g.renewed.Store(&start)
+	}
+	return got, err
 }
 
 func (s *store) acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
@@ -85,21 +99,38 @@ func (s *store) take(ctx context.Context, l lease, want driver.Lease, ttl time.D
 	case got.id() != want.ID || got.token() == 0:
 		return want, &recipes.InvalidError{Field: "cluster", Problem: "drops Lease annotations, or has resource versions that cannot be used as fencing tokens"}
 	}
-	s.granted.Store(want.ID, got.UID)
+	s.granted.Store(want.ID, &grant{uid: got.UID})
 	return got.toDriver(want.Name, ttl), nil
+}
+
+// grantOf returns nil if this store did not acquire the hold, or has released it.
+func (s *store) grantOf(hold driver.Lease) *grant {
+	found, _ := s.granted.Load(hold.ID)
+	g, _ := found.(*grant)
+	return g
 }
 
 // Renew implements driver.Leaser. Creation is the only write without a precondition, so a late one can
 // bring back a Lease that was deleted. That Lease has the hold's ID, but a new UID.
 func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration) error {
 	defer s.reconnectOnTimeout(ctx)
-	return s.whileHeld(ctx, hold, func(l lease) error {
-		if uid, _ := s.granted.Load(hold.ID); uid != l.UID {
+	start, g := time.Now(), s.grantOf(hold)
+	if g == nil {
+		return driver.ErrGone
+	}
+	// The holder's deadline is ⅞ of the TTL. Ignoring Retry-After from ¾ on leaves time for a few more attempts.
+	ctx = kubeapi.WithDue(ctx, cmp.Or(g.renewed.Load(), &time.Time{}).Add(ttl*3/4))
+	err := s.whileHeld(ctx, hold, func(l lease) error {
+		if g.uid != l.UID {
 			return driver.ErrGone
 		}
 		_, err := s.put(ctx, l.heldBy(hold, ttl, time.Now()))
 		return err
 	})
+	if err == nil {
+		g.renewed.Store(&start)
+	}
+	return err
 }
 
 // Release implements driver.Leaser. It deletes the Lease if it can, because locks with unique names would otherwise

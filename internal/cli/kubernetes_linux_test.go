@@ -21,6 +21,7 @@ func TestKubernetes(t *testing.T) {
 	runScripts(t, scriptBackend{customURL: func(_, _ string) string {
 		return server.URL(t, server.Addr, server.Namespace(t)) + "&ttl=15s"
 	}}, leaseScripts()...)
+	t.Run("OIDC", func(t *testing.T) { testOIDCKubeconfig(t, server) })
 	for name, test := range map[string]func(*testing.T, *namespace){
 		"InitProcess": testInitProcess, "Sidecar": testSidecar, "BadLabels": testBadLabels, "Migration": testMigration, "CronJob": testCronJob,
 	} {

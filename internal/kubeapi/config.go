@@ -58,7 +58,7 @@ func LoadInCluster() (config *rest.Config, namespace string, err error) {
 }
 
 func configError(err error) error {
-	return &recipes.InvalidError{Field: "Kubernetes configuration", Problem: "cannot be used: " + oneline.Text(err.Error())}
+	return &recipes.InvalidError{Field: "Kubernetes configuration", Problem: "cannot be used: " + printable(oneline.Text(err.Error()))}
 }
 
 // DisableLogging disables client-go's logging to standard error for the whole process. It is for commands, which

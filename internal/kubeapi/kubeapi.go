@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -19,29 +18,19 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/connrotation"
 
+	"github.com/lockctl/lockctl/internal/authgrace"
 	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
-
-var (
-	// ErrNotFound means that the object does not exist.
-	ErrNotFound = errors.New("not found")
-	// ErrConflict means that the object already exists, or has changed since it was read.
-	ErrConflict = errors.New("conflict")
-
-	errForbidden  = errors.New("forbidden")
-	errNoResponse = errors.New("no response")
-)
-
-const maxStatusSize = 64 << 10 // maximum number of bytes to read from an error response
 
 // A Client sends requests to one API server over its own connections. It is safe for concurrent use.
 type Client struct {
-	server     *url.URL
-	http       *http.Client
-	conns      *connrotation.Dialer
-	execPlugin bool // credentials come from an exec plugin
+	server    *url.URL
+	http      *http.Client
+	conns     *connrotation.Dialer
+	plugin    string // see pluginName
+	tokenFile string // "" if there is none
+	auth      authgrace.Tracker
+	throttle  throttle
 }
 
 // New returns a client without contacting the server. Errors match recipes.ErrInvalid.
@@ -59,16 +48,30 @@ func New(config *rest.Config) (*Client, error) {
 	if err != nil {
 		return nil, configError(err)
 	}
+	if err := checkAuthProvider(&cfg); err != nil {
+		return nil, err
+	}
 	client, err := rest.HTTPClientFor(&cfg)
 	if err != nil {
 		return nil, configError(err)
 	}
-	return &Client{server: server, http: client, conns: conns, execPlugin: cfg.ExecProvider != nil}, nil
+	return &Client{
+		server: server, http: client, conns: conns, plugin: pluginName(&cfg), tokenFile: cfg.BearerTokenFile,
+		throttle: throttle{pauses: map[string]pause{}},
+	}, nil
 }
 
-// Service describes the API server for use in error messages.
-func (c *Client) Service() reach.Service {
-	return reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, CallerSupplied: true}
+// Connect calls first, which must send the client's first requests, with a timeout (5 s if it is 0). Errors match
+// recipes.ErrInvalid, ErrDenied or ErrUnavailable.
+func (c *Client) Connect(ctx context.Context, timeout time.Duration, first func(context.Context) error) error {
+	service := reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, CallerSupplied: true}
+	return service.Connect(ctx, timeout, func(ctx context.Context) error {
+		err := first(ctx)
+		if errors.Is(err, errNoCredentials) { // the user is not logged in; later failures of the plugin are temporary
+			return reach.Denied(err, err.Error())
+		}
+		return err
+	})
 }
 
 // Disconnect closes all connections. Later requests open new ones.
@@ -77,6 +80,9 @@ func (c *Client) Disconnect() { c.conns.CloseAll() }
 // Do sends in as JSON and decodes the response into out. Either may be nil. The path may include a query, and PATCH
 // sends a merge patch. If the server rejects the request, the error matches ErrNotFound, ErrConflict, driver.ErrDenied
 // or recipes.ErrInvalid. After any other error, the request may have taken effect.
+//
+// Do honors Retry-After, and retries a throttled request for as long as ctx allows. A 401 is temporary if the server
+// has accepted the credentials before; see package authgrace.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
 	body, err := c.Stream(ctx, method, path, in)
 	if err != nil {
@@ -95,20 +101,49 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) error
 
 // Stream is like Do, but returns the response body, which the caller must close.
 func (c *Client) Stream(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
-	body, err := c.attempt(ctx, method, path, in)
-	if !errors.Is(err, driver.ErrDenied) {
-		return body, err
-	}
+	body, err := c.paced(ctx, method, path, in)
 	// A denial permanently aborts a wait, so confirm it with a retry. A starting server forbids everything until it
 	// has loaded its Roles, and client-go refreshes credentials only after the server has rejected the old ones.
 	if errors.Is(err, errForbidden) {
-		ready, readyErr := c.attempt(ctx, http.MethodGet, "/readyz", nil)
+		ready, readyErr := c.paced(ctx, http.MethodGet, "/readyz", nil)
 		if readyErr != nil {
 			return nil, reach.StoreError(errForbidden, "the API server is not ready: "+err.Error())
 		}
 		_ = ready.Close() // only the status matters
 	}
-	return c.attempt(ctx, method, path, in)
+	if errors.Is(err, errForbidden) || errors.Is(err, errUnauthorized) {
+		body, err = c.paced(ctx, method, path, in)
+	}
+	switch {
+	case errors.Is(err, errUnauthorized): // also the server's response if it cannot reach its authenticator
+		err = c.auth.Reject(err,
+			"the API server no longer accepts the credentials (401 Unauthorized): its authenticator is unavailable, or they have expired",
+			"the credentials are invalid or have expired")
+	case err == nil, errors.Is(err, ErrNotFound), errors.Is(err, ErrConflict), errors.Is(err, errForbidden):
+		c.auth.Accept()
+	}
+	return body, err
+}
+
+// paced sends a request when the server's throttling allows, and retries it if the server throttles it.
+func (c *Client) paced(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
+	verb := verbOf(method, path)
+	for retries := 0; ; retries++ {
+		if err := c.throttle.wait(ctx, verb); err != nil {
+			return nil, err
+		}
+		body, err := c.attempt(ctx, method, path, in)
+		var busy *busyError
+		if !errors.As(err, &busy) {
+			return body, err
+		}
+		c.throttle.begin(verb, busy.pause, busy)
+		// The caller must know if a write may have been applied, to interpret the result of a retry.
+		repeatable := busy.unapplied || method == http.MethodGet
+		if due, urgent := dueOf(ctx); !repeatable || retries == maxRetries || urgent && time.Until(due) < 2*busy.pause {
+			return nil, err
+		}
+	}
 }
 
 func (c *Client) attempt(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
@@ -129,18 +164,14 @@ func (c *Client) attempt(ctx context.Context, method, path string, in any) (io.R
 	if method == http.MethodPatch {
 		request.Header.Set("Content-Type", "application/merge-patch+json")
 	}
-	if c.execPlugin {
-		return c.sendAsync(request)
+	c.setToken(request)
+	send := c.send
+	if c.plugin != "" {
+		send = c.sendWithPlugin
 	}
-	return c.send(request)
-}
-
-func (c *Client) send(request *http.Request) (io.ReadCloser, error) {
-	response, err := c.http.Do(request)
+	response, err := send(request)
 	if err != nil {
-		// Omit the URL, and the paragraphs of advice that client-go appends to credential errors.
-		text, _, _ := strings.Cut(errors.Unwrap(err).Error(), "\n")
-		return nil, &reach.Error{Text: text, Kind: errNoResponse, Cause: err}
+		return nil, err
 	}
 	if response.StatusCode < http.StatusMultipleChoices {
 		return response.Body, nil
@@ -149,47 +180,12 @@ func (c *Client) send(request *http.Request) (io.ReadCloser, error) {
 	return nil, responseError(response)
 }
 
-// sendAsync is like send, but returns as soon as the request's context is canceled. client-go ignores the
-// context while it runs an exec plugin.
-func (c *Client) sendAsync(request *http.Request) (io.ReadCloser, error) {
-	type outcome struct {
-		body io.ReadCloser
-		err  error
+func (c *Client) send(request *http.Request) (*http.Response, error) {
+	response, err := c.http.Do(request)
+	if err != nil {
+		// Omit the URL, and the paragraphs of advice that client-go appends to credential errors.
+		text, _, _ := strings.Cut(errors.Unwrap(err).Error(), "\n")
+		return nil, &reach.Error{Text: printable(text), Kind: errNoResponse, Cause: err}
 	}
-	ctx, done := request.Context(), make(chan outcome, 1)
-	go func() { // exits after cancellation, as soon as the plugin has finished
-		body, err := c.send(request)
-		done <- outcome{body, err}
-	}()
-	select {
-	case o := <-done:
-		return o.body, o.err
-	case <-ctx.Done(): // cancellation also releases a late response
-		return nil, ctx.Err()
-	}
-}
-
-// responseError converts an unsuccessful response to an error. Except for a 401, it trusts the status code only if the
-// body is a Kubernetes Status, because a 404 from a proxy does not mean that a lock is free.
-func responseError(response *http.Response) error {
-	var status struct{ Kind, Message string }
-	err := json.NewDecoder(io.LimitReader(response.Body, maxStatusSize)).Decode(&status)
-	cause := errors.New(response.Status)
-	switch {
-	case response.StatusCode == http.StatusUnauthorized:
-		return reach.Denied(cause, "the credentials are invalid or have expired")
-	case err != nil || status.Kind != "Status":
-		return fmt.Errorf("%w (the response is not from a Kubernetes API server)", cause)
-	}
-	switch response.StatusCode {
-	case http.StatusForbidden:
-		return reach.Denied(errForbidden, status.Message)
-	case http.StatusNotFound:
-		return &reach.Error{Text: status.Message, Kind: ErrNotFound, Cause: cause}
-	case http.StatusConflict:
-		return &reach.Error{Text: status.Message, Kind: ErrConflict, Cause: cause}
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
-		return fmt.Errorf("%w: %s", recipes.ErrInvalid, status.Message)
-	}
-	return reach.StoreError(cause, status.Message)
+	return response, nil
 }

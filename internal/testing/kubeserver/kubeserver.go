@@ -37,8 +37,8 @@ type Server struct {
 	names   atomic.Int64 // a counter for unique object names
 }
 
-// Start starts a server and waits until it is ready. The server stops when the test ends.
-func Start(t testing.TB) *Server {
+// Start starts a server with any additional flags, and waits until it is ready. The server stops when the test ends.
+func Start(t testing.TB, flags ...string) *Server {
 	t.Helper()
 	program := findBinary(t)
 	etcd, err := etcdserver.Start(context.Background(), etcdserver.Options{Dir: t.TempDir(), NoSync: testing.Testing()})
@@ -60,10 +60,10 @@ func Start(t testing.TB) *Server {
 		Name: "kube-apiserver",
 		Stop: syscall.SIGKILL,
 		Command: func() *exec.Cmd {
-			return exec.Command(program, "--etcd-servers=http://"+etcd.Addr(), "--bind-address="+host, "--secure-port="+port,
-				"--advertise-address="+host, "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24",
-				"--tls-cert-file="+cert, "--tls-private-key-file="+key, "--token-auth-file="+users, "--authorization-mode=RBAC",
-				"--service-account-issuer=https://"+addr, "--service-account-signing-key-file="+key, "--service-account-key-file="+cert)
+			return exec.Command(program, append([]string{"--etcd-servers=http://" + etcd.Addr(), "--bind-address=" + host, "--secure-port=" + port,
+				"--advertise-address=" + host, "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24",
+				"--tls-cert-file=" + cert, "--tls-private-key-file=" + key, "--token-auth-file=" + users, "--authorization-mode=RBAC",
+				"--service-account-issuer=https://" + addr, "--service-account-signing-key-file=" + key, "--service-account-key-file=" + cert}, flags...)...)
 		},
 		Ready: func() error { return s.API.Do(testwait.Context(t), http.MethodGet, "/readyz", nil, nil) },
 	})

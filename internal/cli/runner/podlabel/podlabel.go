@@ -50,7 +50,7 @@ func Open(ctx context.Context, label, election, pod string) (*Label, error) {
 	if l.api, err = kubeapi.New(config); err != nil {
 		return nil, err
 	}
-	if err := l.api.Service().Connect(ctx, 0, l.prepare); err != nil {
+	if err := l.api.Connect(ctx, 0, l.prepare); err != nil {
 		l.Close()
 		return nil, err
 	}
@@ -72,14 +72,17 @@ func (l *Label) prepare(ctx context.Context) error {
 	if _, has := own[0].Labels[l.key]; has && own[0].Annotations[l.key] != l.election {
 		return invalid("%q is already set on the pod for another purpose: choose a different key", l.key)
 	}
-	return l.Remove(ctx)
+	return l.patch(ctx, l.pod, "", false)
 }
 
 // Close closes the connections to the API server.
 func (l *Label) Close() { l.api.Disconnect() }
 
-// Remove removes the label from the pod.
-func (l *Label) Remove(ctx context.Context) error { return l.patch(ctx, l.pod, "", false) }
+// Remove removes the label from the pod. It sends its request even if the API server throttled an earlier one, because
+// a former leader that keeps the label keeps receiving traffic.
+func (l *Label) Remove(ctx context.Context) error {
+	return l.patch(kubeapi.WithDue(ctx, time.Now()), l.pod, "", false)
+}
 
 // Keep keeps the label on this pod, and off all others, until lead is canceled. It calls failed with the first error of
 // each series of failures.
