@@ -140,7 +140,7 @@ func testThrottling(t *testing.T, c *cluster) {
 		defer cancel()
 		_, err = mutex(t, client, "waiter").Lock(ctx)
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
-		require.LessOrEqual(t, many-remaining.Load(), int64(3), "one acquisition, and the reads that clean up after two calls")
+		require.EqualValues(t, 1, many-remaining.Load(), "requests")
 	})
 	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusUnauthorized} {
 		t.Run(fmt.Sprint("Holder", code), func(t *testing.T) {

@@ -136,6 +136,14 @@ func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration)
 // Release implements driver.Leaser. It deletes the Lease if it can, because locks with unique names would otherwise
 // fill the cluster's etcd.
 func (s *store) Release(ctx context.Context, hold driver.Lease) error {
+	// Without a token, this is usually the cleanup after a failed acquisition, which expiry makes optional. It must
+	// neither add to the load of a throttling server nor delay Close.
+	if hold.Token == 0 {
+		if err := s.api.Throttled(); err != nil {
+			return err
+		}
+		ctx = kubeapi.WithDue(ctx, time.Now())
+	}
 	err := s.whileHeld(ctx, hold, func(l lease) error {
 		if l.deletable() {
 			if err := s.delete(ctx, l); !errors.Is(err, driver.ErrDenied) {

@@ -19,6 +19,7 @@ const (
 	requestTime       = time.Second     // how much of a context's time a pause leaves for the request itself
 	watchLag          = 2 * time.Second // lets other requests find out first whether the throttling has ended
 
+	listVerb  = "LIST"
 	watchVerb = "WATCH"
 )
 
@@ -71,7 +72,7 @@ func verbOf(method, path string) string {
 	case strings.HasPrefix(query, "watch=true"):
 		return watchVerb
 	case query != "" && method == http.MethodGet:
-		return "LIST"
+		return listVerb
 	}
 	return method
 }
@@ -122,6 +123,19 @@ func (t *throttle) wait(ctx context.Context, verb string) error {
 			return nil
 		}
 	}
+}
+
+// Throttled returns the server's response if it has asked for a pause that has not ended, and nil otherwise. It lets
+// requests that can wait yield to the others. Pauses of listings and watches don't count.
+func (c *Client) Throttled() error {
+	c.throttle.mu.Lock()
+	defer c.throttle.mu.Unlock()
+	for verb, p := range c.throttle.pauses {
+		if verb != listVerb && verb != watchVerb && time.Now().Before(p.end) {
+			return p.err
+		}
+	}
+	return nil
 }
 
 type dueKey struct{}
