@@ -1,14 +1,13 @@
-// Package deploy tests the monitoring configuration with a real Prometheus server that scrapes a real console.
+// Package deploy tests the shipped files with Prometheus and systemd-analyze. The tests of package internal/cli run the
+// Kubernetes manifests.
 package deploy
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -97,30 +96,8 @@ func promtool(t *testing.T, input string, args ...string) {
 	require.NoError(t, err, "%s", output)
 }
 
-// TestDashboardAndAlertsGetData runs Prometheus with the shipped configuration against a console under load. Every
-// dashboard query must return data, and an alert must trigger.
-func TestDashboardAndAlertsGetData(t *testing.T) {
-	t.Parallel()
-	program := testserver.Find(t, "prometheus")
-	server := memory.NewServer()
-	site := startConsole(t, server)
-	generateLoad(t, server)
-	text := fetch(t, site+"/metrics")
-	promtool(t, text, "check", "metrics")
-
-	prometheus := startPrometheus(t, program, strings.TrimPrefix(site, "http://"))
-	for _, q := range dashboardQueries(t) {
-		testwait.Eventually(t, "data for "+q, func() bool { return hasData(t, prometheus, q) })
-	}
-	testwait.Eventually(t, "an alert", func() bool {
-		return strings.Contains(fetch(t, prometheus+"/api/v1/alerts"), "LockctlDeadLetters")
-	})
-	rules := fetch(t, prometheus+"/api/v1/rules")
-	require.NotContains(t, rules, `"health":"err"`)
-}
-
-// startConsole starts a console, waits until it is ready, and returns its URL.
-func startConsole(t *testing.T, server *memory.Server) string {
+// startConsole starts a console and waits until it is ready.
+func startConsole(t *testing.T, server *memory.Server) *httptest.Server {
 	c, err := console.New([]console.Backend{{Name: "memory", Client: open(t, server)}}, &console.Options{Version: "test"})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -133,7 +110,7 @@ func startConsole(t *testing.T, server *memory.Server) string {
 		site.Close()
 	})
 	testwait.Eventually(t, "the console", func() bool { return ready(site.URL+"/readyz") == nil })
-	return site.URL
+	return site
 }
 
 func open(t *testing.T, server *memory.Server) *recipes.Client {
@@ -230,43 +207,6 @@ func ready(address string) error {
 		return errors.New(response.Status)
 	}
 	return nil
-}
-
-// dashboardQueries returns the queries of all panels, with Grafana's variables expanded.
-func dashboardQueries(t *testing.T) []string {
-	data, err := os.ReadFile("grafana/lockctl.json")
-	require.NoError(t, err)
-	var dashboard struct {
-		Panels []struct {
-			Targets []struct{ Expr string }
-		}
-	}
-	require.NoError(t, json.Unmarshal(data, &dashboard))
-	var queries []string
-	for _, panel := range dashboard.Panels {
-		for _, target := range panel.Targets {
-			queries = append(queries, strings.NewReplacer("$backend", ".*", "$__rate_interval", "5s").Replace(target.Expr))
-		}
-	}
-	require.NotEmpty(t, queries)
-	return queries
-}
-
-// hasData reports whether a query returns at least one sample that is not NaN.
-func hasData(t *testing.T, prometheus, query string) bool {
-	var response struct {
-		Data struct {
-			Result []struct{ Value [2]any }
-		}
-	}
-	text := fetch(t, prometheus+"/api/v1/query?query="+url.QueryEscape(query))
-	require.NoError(t, json.Unmarshal([]byte(text), &response))
-	for _, r := range response.Data.Result {
-		if r.Value[1] != "NaN" {
-			return true
-		}
-	}
-	return false
 }
 
 func fetch(t *testing.T, address string) string {

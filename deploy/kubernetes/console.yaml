@@ -39,8 +39,10 @@ spec:
       containers:
         - name: console
           image: lockctl:v0.1.0
-          args: [console, --listen, ":8700"]
+          # The console rejects unknown host names. These are the Service's; add the name of any Ingress.
+          args: [console, --listen, ":8700", --allow-host=lockctl-console, --allow-host=lockctl-console.$(POD_NAMESPACE), --allow-host=lockctl-console.$(POD_NAMESPACE).svc, --allow-host=lockctl-console.$(POD_NAMESPACE).svc.cluster.local]
           env:
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: LOCKCTL_BACKEND, value: "k8s://"}
           livenessProbe:
             httpGet: {path: /healthz, port: 8700}
@@ -58,3 +60,4 @@ spec:
   selector: {app: lockctl-console}
   ports:
     - {name: http, port: 80, targetPort: 8700}
+    - {name: http-metrics, port: 8700, targetPort: 8700} # the port that ../prometheus/prometheus.yml scrapes

@@ -11,11 +11,12 @@ groups:
   - name: lockctl
     rules:
       - alert: LockctlConsoleDown
-        expr: up{job="lockctl"} == 0
+        # Service discovery drops a console that is gone, which leaves no "up" series to be 0.
+        expr: up{job="lockctl"} == 0 or (absent(lockctl_console_info) unless on () up{job="lockctl"} == 0)
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Prometheus cannot scrape the lockctl console {{ $labels.instance }}.
+          summary: Prometheus cannot {{ with $labels.instance }}scrape the lockctl console {{ . }}{{ else }}find any lockctl console{{ end }}.
           description: Locks keep working, but problems with them are not reported while the console is down.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 

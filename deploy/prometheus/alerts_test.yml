@@ -22,6 +22,26 @@ tests:
               description: "Locks keep working, but problems with them are not reported while the console is down."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
+  - name: a console that service discovery drops, under any job name
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods", instance="a"}'
+        values: "1x5 stale"
+      - series: 'lockctl_console_info{job="pods", instance="a"}'
+        values: "1x5 stale"
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: LockctlConsoleDown
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: LockctlConsoleDown
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "Prometheus cannot find any lockctl console."
+              description: "Locks keep working, but problems with them are not reported while the console is down."
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
+
   - name: an unreachable backend alerts only when no console can reach it
     interval: 1m
     input_series:

@@ -11,4 +11,5 @@ scrape_configs:
   - job_name: lockctl # the LockctlConsoleDown alert selects this job name
     # metrics_path: /locks/metrics   # for a console with --base-path /locks
     static_configs:
+      # The Service in ../kubernetes/console.yaml. From another namespace, use lockctl-console.NAMESPACE.svc:8700.
       - targets: ["lockctl-console:8700"]

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	core "k8s.io/api/core/v1"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
@@ -55,6 +57,7 @@ func testInitProcess(t *testing.T, n *namespace) {
 	awaitStatus(t, console.addr, "GET /readyz", http.StatusOK)
 	require.Contains(t, awaitStatus(t, console.addr, "GET /", http.StatusOK), "node node-a")
 	n.awaitEndpoints(t, "lockctl-console", "console")
+	requireConsoleService(t, n, console)
 
 	a.signalAndWait(t, syscall.SIGTERM)
 	n.awaitLog(t, "a started with PPID 1", "a exited", "b started with PPID 1")
@@ -64,6 +67,34 @@ func testInitProcess(t *testing.T, n *namespace) {
 	require.Contains(t, readIfExists(filepath.Join(n.bin, "log")), "b exited")
 	b.signalAndWait(t, 0)
 	n.awaitEndpoints(t, "billing")
+}
+
+// requireConsoleService checks that the console answers under each name of its Service, and that the shipped Prometheus
+// configuration scrapes one of the Service's ports.
+func requireConsoleService(t *testing.T, n *namespace, console *pod) {
+	t.Helper()
+	var service core.Service
+	n.Do(t, http.MethodGet, "/api/v1/namespaces/"+n.name+"/services/lockctl-console", nil, &service)
+	scraped := false
+	for _, port := range service.Spec.Ports {
+		require.Equal(t, console.Spec.Containers[0].ReadinessProbe.HTTPGet.Port, port.TargetPort)
+		scraped = scraped || strings.Contains(readIfExists("../../deploy/prometheus/prometheus.yml"), fmt.Sprintf(`["%s:%d"]`, service.Name, port.Port))
+		for suffix, want := range map[string]int{
+			"": http.StatusOK, "." + n.name: http.StatusOK, "." + n.name + ".svc": http.StatusOK, "." + n.name + ".svc.cluster.local": http.StatusOK,
+			".example.com": http.StatusMisdirectedRequest,
+		} {
+			for _, path := range []string{"/", "/metrics"} {
+				r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+console.addr+path, nil)
+				require.NoError(t, err)
+				r.Host, r.Close = fmt.Sprint(service.Name, suffix, ":", port.Port), true
+				response, err := http.DefaultClient.Do(r)
+				require.NoError(t, err)
+				require.NoError(t, response.Body.Close())
+				require.Equal(t, want, response.StatusCode, r.Host+path)
+			}
+		}
+	}
+	require.True(t, scraped, "prometheus.yml scrapes no port of the Service")
 }
 
 func testSidecar(t *testing.T, n *namespace) {

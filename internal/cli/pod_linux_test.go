@@ -112,22 +112,27 @@ func (n *namespace) startContainer(t *testing.T, p *pod, secret string) {
 		require.NoError(t, err)
 		args[i+1] = p.addr
 	}
+	host, port, _ := net.SplitHostPort(n.Addr)
+	env := []string{
+		"PATH=" + n.bin + ":" + os.Getenv("PATH"), "HOME=" + n.bin, raceEnvVar + "=" + os.Getenv(raceEnvVar),
+		"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port,
+	}
+	fields := map[string]string{"metadata.name": p.Name, "metadata.namespace": n.name, "spec.nodeName": p.Spec.NodeName}
+	for _, v := range c.Env {
+		if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil {
+			v.Value = fields[v.ValueFrom.FieldRef.FieldPath]
+		}
+		env = append(env, v.Name+"="+cmp.Or(v.Value, secret))
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "$("+v.Name+")", v.Value)
+		}
+	}
 	cmd := exec.Command("sh", append([]string{"-ec", `mount --make-rprivate /; mount -t proc proc /proc; mount -t tmpfs run /var/run
 		to=/var/run/secrets/kubernetes.io/serviceaccount; mkdir -p $to
 		cp "$0" $to/ca.crt; printf %s "$1" >$to/token; printf %s "$2" >$to/namespace
 		shift 2; exec "$@"`, n.CA, n.Token(t, n.name, p.Spec.ServiceAccountName), n.name}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS, Setsid: true}
-	host, port, _ := net.SplitHostPort(n.Addr)
-	cmd.Env = []string{
-		"PATH=" + n.bin + ":" + os.Getenv("PATH"), "HOME=" + n.bin, raceEnvVar + "=" + os.Getenv(raceEnvVar),
-		"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port,
-	}
-	for _, v := range c.Env {
-		if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil {
-			v.Value = map[string]string{"metadata.name": p.Name, "spec.nodeName": p.Spec.NodeName}[v.ValueFrom.FieldRef.FieldPath]
-		}
-		cmd.Env = append(cmd.Env, v.Name+"="+cmp.Or(v.Value, secret))
-	}
+	cmd.Env = env
 	log, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	require.NoError(t, err)
 	defer log.Close()
