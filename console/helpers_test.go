@@ -87,8 +87,9 @@ func putEntry(name, id string, revision uint64, owner recipes.Owner) driver.Even
 	value := must(json.Marshal(struct {
 		Kind string `json:"kind"`
 		recipes.Owner
+		Timed bool      `json:"timed"`
 		Since time.Time `json:"since"`
-	}{"mutex", owner, time.Now().Add(-time.Minute)}))
+	}{"mutex", owner, true, time.Now().Add(-time.Minute)}))
 	return putRaw(driver.SpaceLock, name, id, revision, string(value))
 }
 

@@ -20,7 +20,7 @@ import (
 // fields, as JSON without braces.
 func putMember(space, name, id string, revision uint64, kind recipes.Kind, value string, owner recipes.Owner) driver.Event {
 	ownerJSON := must(json.Marshal(owner))
-	metadata := fmt.Sprintf(`{"kind":%q,"since":%q,%s`, kind, time.Now().Add(-time.Minute).Format(time.RFC3339Nano), ownerJSON[1:])
+	metadata := fmt.Sprintf(`{"kind":%q,"timed":true,"since":%q,%s`, kind, time.Now().Add(-time.Minute).Format(time.RFC3339Nano), ownerJSON[1:])
 	if value != "" {
 		metadata = strings.TrimSuffix(metadata, "}") + "," + value + "}"
 	}

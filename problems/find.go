@@ -2,7 +2,6 @@ package problems
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -84,27 +83,53 @@ func (r Rule) find(o recipes.Object) (f finding, ok bool) {
 	return f, ok
 }
 
+// findHeld evaluates the holder that has had the lock the longest. A holder that did not record when it acquired the
+// lock is evaluated by when it joined the wait queue, because ignoring it would hide a stuck lock. The finding then
+// claims no duration.
 func (r Rule) findHeld(o recipes.Object) (finding, bool) {
-	if o.Holding == 0 || len(o.HoldingSince) < o.Holding {
+	if len(o.HoldingSince) < o.Holding {
 		return finding{}, false
 	}
-	first := 0
-	for i, since := range o.HoldingSince {
-		if since.Before(o.HoldingSince[first]) {
-			first = i
+	var holder recipes.Entry
+	var earliest time.Time
+	known := false
+	for i, e := range o.Holders() {
+		acquired := o.HoldingSince[i]
+		if acquired.IsZero() && i == 0 {
+			leader, _ := election.LeaderOf(o)
+			acquired = leader.Since
+		}
+		at := acquired
+		if at.IsZero() {
+			at = e.Since
+		}
+		if isEarlier(at, earliest) {
+			holder, earliest, known = e, at, !acquired.IsZero()
 		}
 	}
-	return r.afterThreshold(o.HoldingSince[first], func() string {
-		return fmt.Sprintf("held for more than %s by %s", when.FormatDuration(r.LongerThan), ownerText(o.Entries[first]))
+	f, ok := r.afterThreshold(earliest, func() string {
+		if !known {
+			return fmt.Sprintf("held for an unknown time by %s, which requested the lock more than %s ago",
+				ownerText(holder), when.FormatDuration(r.LongerThan))
+		}
+		return fmt.Sprintf("held for more than %s by %s", when.FormatDuration(r.LongerThan), ownerText(holder))
 	})
+	if !known {
+		f.since = time.Time{}
+	}
+	return f, ok
 }
 
+// isEarlier reports whether t is known, and is before other or other is unknown.
+func isEarlier(t, other time.Time) bool { return !t.IsZero() && (other.IsZero() || t.Before(other)) }
+
 func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
-	waiters := o.Waiters()
-	if len(waiters) == 0 {
-		return finding{}, false
+	var first recipes.Entry
+	for _, e := range o.Waiters() {
+		if isEarlier(e.Since, first.Since) {
+			first = e
+		}
 	}
-	first := slices.MinFunc(waiters, func(a, b recipes.Entry) int { return a.Since.Compare(b.Since) })
 	return r.afterThreshold(first.Since, func() string {
 		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), when.FormatDuration(r.LongerThan))
 		if o.Holding > 0 {
@@ -130,7 +155,7 @@ func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 		if item.Due.After(since) {
 			since = item.Due
 		}
-		if item.Dead == "" && !since.IsZero() && (oldest.IsZero() || since.Before(oldest)) {
+		if item.Dead == "" && isEarlier(since, oldest) {
 			oldest = since
 		}
 	}

@@ -25,10 +25,12 @@ func (l *lockable) lock(ctx context.Context, tmpl metaTemplate, shared bool) (*H
 		return nil, err
 	}
 	if qe == nil {
-		if qe, err = l.enter(ctx, tmpl.encode(time.Now())); err != nil {
+		joined := time.Now()
+		if qe, err = l.enter(ctx, tmpl.encode(joined)); err != nil {
 			l.local.enterFailed(ctx, err)
 			return nil, err
 		}
+		qe.joined = joined
 		l.local.setEntry(qe)
 	}
 	qe.shared = shared
@@ -46,6 +48,8 @@ type queueEntry struct {
 	session     *session
 	predecessor *driver.Entry // the last known entry that blocks this one; nil if there is none
 	shared      bool          // shared entries do not block each other
+	joined      time.Time     // the Since in the entry's metadata; zero if the caller does not wait
+	updated     bool          // a hold has tried to update the entry; guarded by Hold.writeSem
 
 	// Guarded by session.mu.
 	stored       driver.Entry       // the entry as the store last confirmed it
@@ -225,6 +229,7 @@ func (qe *queueEntry) grant(ctx context.Context) (*Hold, error) {
 		qe.leave()
 		return nil, lost
 	}
+	hold.recordAcquired()
 	return hold, nil
 }
 

@@ -38,7 +38,7 @@ func (h *Hold) Publish(ctx context.Context, value any) error {
 }
 
 // updateMeta applies change to the metadata in the hold's entry. It retries transient errors until ctx is done. op
-// names the operation in errors.
+// names the operation in errors. A nil change only records the time of acquisition.
 func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta)) error {
 	sem := h.writeSemaphore()
 	if sem == nil {
@@ -52,9 +52,18 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 	case <-h.ctx.Done():
 		return h.endedError()
 	}
+	if change == nil && h.entry.updated {
+		return nil // that update included the time, and this one could undo it if it was applied but not confirmed
+	}
+	h.entry.updated = true
 	old := h.entry.snapshot()
 	meta, _ := decodeMeta(old.Value) // cannot fail, because this client wrote the value
-	change(&meta)
+	if at := h.entry.acquiredAfterWait(); !at.IsZero() {
+		meta.Acquired = at
+	}
+	if change != nil {
+		change(&meta)
+	}
 	value, err := meta.encode()
 	if err != nil {
 		return fmt.Errorf("%s %q: %w", op, h.lock.name, err)

@@ -35,7 +35,8 @@ import (
 // The first waiter watches every holder and the limit, and each later waiter watches the nearest waiter ahead
 // of it. A release therefore wakes one waiter. If that waiter is admitted and others are behind it, it
 // updates its entry, which wakes the next one. In total, a release costs one wake-up, plus one commit and one
-// wake-up for each waiter that it admits.
+// wake-up for each waiter that it admits. After a long wait, a holder also records when it acquired its permits,
+// as described for [Object.HeldSince].
 //
 // ZooKeeper watches cannot be removed, so a client is also notified about entries that it watched during
 // waits that have since succeeded.
@@ -103,6 +104,7 @@ func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
 	if err := r.enter(ctx); err != nil {
 		return nil, err
 	}
+	r.entry.joined = r.since
 	if err := r.entry.keepWaiting(ctx, r.step); err != nil {
 		return nil, err
 	}

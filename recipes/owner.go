@@ -87,6 +87,10 @@ type entryMeta struct {
 	permitInfo           // set only for semaphores
 	Owner                // flattened into the same object
 	Since      time.Time `json:"since"` // when the owner joined, by its clock
+	// Acquired is when an owner that had to wait acquired the lock, by its clock. Timed means that the owner sets
+	// Acquired in that case, which older versions do not.
+	Acquired time.Time `json:"acquired,omitzero"`
+	Timed    bool      `json:"timed,omitempty"`
 
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish
 }
@@ -123,7 +127,8 @@ func newPermitTemplate(kind Kind, mode string, q permitInfo, owner Owner) metaTe
 		Mode string `json:"mode,omitempty"`
 		permitInfo
 		Owner
-	}{kind, mode, q, owner})
+		Timed bool `json:"timed"`
+	}{kind, mode, q, owner, true})
 	if err != nil { // strings, numbers and booleans always encode
 		panic(err)
 	}

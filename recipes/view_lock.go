@@ -105,7 +105,7 @@ func (m *lockModel) snapshot(name string) Object {
 			o.HoldingSince[i] = m.holders[i].granted
 		}
 		if o.HoldingSince[i].IsZero() {
-			o.HoldingSince[i] = o.Entries[i].Since
+			o.HoldingSince[i] = o.Entries[i].acquired
 		}
 	}
 	if job := m.job.latest(); job != nil && (o.Kind == KindJob || o.State == nil) {

@@ -16,7 +16,7 @@ func TestHoldingSinceIsPerHolder(t *testing.T) {
 	emit := func(typ driver.EventType, id string, revision uint64, mode string) {
 		cache.apply(driver.Event{Type: typ, Entry: driver.Entry{
 			Queue: driver.Queue{Space: driver.SpaceLock, Name: "index"}, ID: id, Revision: revision,
-			Value: fmt.Appendf(nil, `{"kind":"rwmutex","mode":%q,"since":"2026-03-01T12:00:0%dZ"}`, mode, revision),
+			Value: fmt.Appendf(nil, `{"kind":"rwmutex","mode":%q,"timed":true,"since":"2026-03-01T12:00:0%dZ"}`, mode, revision),
 		}})
 	}
 	snapshot := func() Object { return cache.live[objectKey{KindLock.family(), "index"}].snapshot("index") }

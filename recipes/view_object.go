@@ -28,7 +28,12 @@ type Object struct {
 	Holding int
 	// HeldSince is when a lock's first current holder acquired it. If Watch observed the acquisition,
 	// HeldSince is the local time of that observation. Otherwise, and always from Objects and Inspect, it is
-	// when the holder joined the wait queue, which is earlier if the holder had to wait.
+	// the time that the holder recorded, by its own clock and to within a second. It is zero if the time is
+	// unknown, because the holder is another program or an older version of this package.
+	//
+	// On a store with wait queues, a holder that waited for a second or more records the time with one write,
+	// after it has held the lock for 100 ms. Until then, an unobserved acquisition appears to date from when
+	// the holder joined the wait queue.
 	//
 	// For a free lock, HeldSince is when Watch saw the lock become free. It is zero for objects other than
 	// locks.
@@ -83,6 +88,7 @@ type Entry struct {
 	// Value is the raw content of an entry that another program wrote. It is set only if Kind is "".
 	Value []byte
 
+	acquired  time.Time // see acquiredTime
 	pausable  bool      // the entry belongs to a worker that honors pauses
 	admission admission // set only for semaphores
 	*source             // set only if a recipe needs it, to save memory
@@ -100,7 +106,9 @@ type source struct{ stored driver.Entry }
 // readEntry decodes a driver entry.
 func readEntry(e driver.Entry) Entry {
 	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e)}
-	if meta, ok := decodeMeta(e.Value); ok {
+	meta, ok := decodeMeta(e.Value)
+	entry.acquired = acquiredTime(e, meta)
+	if ok {
 		entry.Kind, entry.Owner = meta.Kind, meta.Owner
 		if strictjson.TimeProblem(meta.Since) == "" {
 			entry.Since = meta.Since

@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -156,11 +157,47 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 	defer c.Client.Close()
 	readCtx, stop := backend.WhileResponsive(ctx, c.Client)
 	defer stop()
-	objects, err := c.Client.Objects(readCtx, recipes.Filter{Prefix: prefix})
+	source := problems.Source{Name: b.Label(), Engine: c.Client.Engine()}
+	found, err := evaluateConfirmed(readCtx, rules, source, func() ([]recipes.Object, error) {
+		return c.Client.Objects(readCtx, recipes.Filter{Prefix: prefix})
+	})
 	if err != nil {
 		return nil, interrupt.Cause(readCtx, err)
 	}
-	return problems.Evaluate(rules, problems.Source{Name: b.Label(), Engine: c.Client.Engine()}, objects, time.Now()), nil
+	return found, nil
+}
+
+// confirmDelay is how long a new holder may need to record when it acquired its lock; see [recipes.Object.HeldSince].
+const confirmDelay = time.Second
+
+// evaluateConfirmed applies the rules to the objects that list returns. Just after a handoff, a holder that waited for
+// a long time looks as if it had held the lock all along, so long holds are confirmed by a second listing.
+func evaluateConfirmed(ctx context.Context, rules []problems.Rule, source problems.Source, list func() ([]recipes.Object, error)) ([]problems.Problem, error) {
+	objects, err := list()
+	if err != nil {
+		return nil, err
+	}
+	listed := time.Now()
+	found := problems.Evaluate(rules, source, objects, listed)
+	isLongHold := func(p problems.Problem) bool {
+		return slices.ContainsFunc(rules, func(r problems.Rule) bool { return r.ID == p.Rule && r.When == problems.Held })
+	}
+	if !slices.ContainsFunc(found, isLongHold) {
+		return found, nil
+	}
+	if err := retry.Sleep(ctx, confirmDelay); err != nil {
+		return nil, err
+	}
+	if objects, err = list(); err != nil {
+		return nil, err
+	}
+	seen := map[string]bool{}
+	for _, p := range found {
+		seen[p.ID] = true
+	}
+	return slices.DeleteFunc(problems.Evaluate(rules, source, objects, listed), func(p problems.Problem) bool {
+		return isLongHold(p) && !seen[p.ID]
+	}), nil
 }
 
 // problemsResult returns the error that determines the exit code. A critical problem takes precedence over a failed

@@ -57,8 +57,12 @@ func (env *testEnv) waitForCommits(t *testing.T, before Cost, commits int) {
 	})
 }
 
+// testCostOfWakeUp checks that the cost of a handoff does not depend on the number of waiters. Every waiter has waited
+// for over a second, so there are two writes: the release, and the new holder's record of when it acquired the lock.
+// Each of them wakes one waiter.
 func testCostOfWakeUp(t *testing.T, env *testEnv) {
-	const waiters = 100
+	const waiters, writes = 100, 2
+	const recheckReads, recheckWatches = 5, 3 // for a waiter to find that it is still blocked, and resume waiting
 	first := env.client(t, Options{TTL: costTTL})
 	clients := []*recipes.Client{first, env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
 	hold := lock(t, mutex(t, first, "wake"))
@@ -80,19 +84,20 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 		before := env.server.Cost(t)
 		unlock(t, hold)
 		hold = <-granted
+		env.waitForCommits(t, before, writes)
 		env.waitForIdle(t)
 		cost := env.server.Cost(t).Sub(before)
 		t.Logf("a release with waiters behind: %+v", cost)
-		require.Equal(t, 1, cost.Commits, "commits")
-		require.Equal(t, 1, cost.Events, "wake-ups")
+		require.Equal(t, writes, cost.Commits, "commits")
+		require.Equal(t, writes, cost.Events, "wake-ups")
 		reads = append(reads, cost.Reads)
-		require.Zero(t, cost.Watches, "watches")
+		require.LessOrEqual(t, cost.Watches, recheckWatches, "watches")
 	}
 	// A server can send a delete event just before its reads reflect the delete. A waiter that reads during that
 	// window has to read again.
 	slices.Sort(reads)
-	require.LessOrEqual(t, reads[len(reads)/2], env.limits.WakeReads, "median reads")
-	require.LessOrEqual(t, reads[len(reads)-1], env.limits.WakeReads+1, "reads")
+	require.LessOrEqual(t, reads[len(reads)/2], env.limits.WakeReads+recheckReads, "median reads")
+	require.LessOrEqual(t, reads[len(reads)-1], env.limits.WakeReads+recheckReads+1, "reads")
 	cancel()
 	wg.Wait()
 	unlock(t, hold)

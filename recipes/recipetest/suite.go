@@ -113,6 +113,7 @@ var sharedTests = []testCase{
 	{"Locks", testLocks},
 	{"Trace", testTrace},
 	{"TraceTimes", testTraceTimes},
+	{"HeldSinceExcludesWait", testHeldSinceExcludesWait},
 	{"Watch", testWatch},
 	{"WatchPrefix", testWatchPrefix},
 	{"Follow", testFollow},

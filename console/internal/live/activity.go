@@ -31,8 +31,8 @@ type Holds struct {
 }
 
 // endedHolds returns the durations of the holds that ended when a lock changed from before to after. The statistics on
-// pages and the metrics both use it. It skips holds whose start the watch did not see, for which recipes reports the
-// creation time of the entry as the start.
+// pages and the metrics both use it. It skips holds whose start is unknown, and those whose start recipes has only
+// inferred from the creation time of the entry.
 func endedHolds(before, after recipes.Object, now time.Time) (durations []time.Duration) {
 	if !IsLock(before.Kind) {
 		return nil
@@ -42,7 +42,7 @@ func endedHolds(before, after recipes.Object, now time.Time) (durations []time.D
 		holding[e.ID] = true
 	}
 	for i, e := range before.Holders() {
-		if since := before.HoldingSince[i]; !holding[e.ID] && !since.Equal(e.Since) {
+		if since := before.HoldingSince[i]; !holding[e.ID] && !since.IsZero() && !since.Equal(e.Since) {
 			durations = append(durations, now.Sub(since))
 		}
 	}

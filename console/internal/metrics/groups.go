@@ -60,10 +60,14 @@ func (c *Counters) aggregate(all scrape, now time.Time) map[groupKey]*groupState
 	for _, key := range all.groups {
 		groups[key] = &groupState{states: map[string]int{}}
 	}
+	synced := map[string]time.Time{}
+	for _, b := range all.backends {
+		synced[b.Name] = b.Since
+	}
 	for _, s := range all.objects {
 		if !s.Object.Gone() {
 			group := groups[c.key(s.Backend.Name, &s.Object)]
-			live.Recover(func() bool { group.add(&s.Object, now); return true }, func(string) bool { return false })
+			live.Recover(func() bool { group.add(&s.Object, synced[s.Backend.Name], now); return true }, func(string) bool { return false })
 		}
 	}
 	for _, d := range all.deserted {
@@ -74,8 +78,8 @@ func (c *Counters) aggregate(all scrape, now time.Time) map[groupKey]*groupState
 	return groups
 }
 
-// add counts an object.
-func (g *groupState) add(o *recipes.Object, now time.Time) {
+// add counts an object. synced is when the console last read the object's backend in full.
+func (g *groupState) add(o *recipes.Object, synced, now time.Time) {
 	g.objects++
 	switch {
 	case o.Kind == recipes.KindElection:
@@ -92,6 +96,9 @@ func (g *groupState) add(o *recipes.Object, now time.Time) {
 		g.held += min(1, o.Holding)
 		g.waiting += len(o.Waiters())
 		for _, since := range o.HoldingSince {
+			if since.IsZero() { // the console would have seen a later acquisition, so this is a lower bound
+				since = synced
+			}
 			g.hold = max(g.hold, elapsed(since, now))
 		}
 		for i := range o.Waiters() {

@@ -173,7 +173,12 @@ func entryColumns(o recipes.Object) (columns []column[entryRow]) {
 	}
 	add("OWNER", left, func(e entryRow) string { return Owner(e.Entry) })
 	add("USER", left, func(e entryRow) string { return termtext.Escape(e.Owner.User) })
-	add("SINCE", left, func(e entryRow) string { return Time(e.Since) })
+	add("SINCE", left, func(e entryRow) string {
+		if e.index < len(o.HoldingSince) { // a lock's holder
+			return Time(o.HoldingSince[e.index])
+		}
+		return Time(e.Since)
+	})
 	if isLock(o) {
 		add("TOKEN", right, func(e entryRow) string { return statejson.Token(e.Token) })
 	}
