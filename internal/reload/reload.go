@@ -2,7 +2,6 @@
 package reload
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -38,7 +37,7 @@ func (f *File) Read() ([]byte, error) {
 		return f.last, nil
 	}
 	data, err := os.ReadFile(f.name)
-	if f.last != nil && (err != nil || len(data) == 0) {
+	if f.last != nil && (err != nil || Line(data) == "") {
 		return f.last, nil
 	}
 	if err == nil {
@@ -54,7 +53,7 @@ func (f *File) IsStale() bool {
 		return false
 	}
 	data, err := os.ReadFile(f.name)
-	return err != nil || len(bytes.TrimSpace(data)) == 0
+	return err != nil || Trim(data) == ""
 }
 
 // A Password is either fixed or read from a file.
@@ -76,13 +75,21 @@ func NewPassword(file, fixed string) (*Password, error) {
 	return p, err
 }
 
-// Current returns the current password. It strips a byte order mark and trailing line breaks from a file's content.
+// Current returns the current password. For a file, that is the result of [Line].
 func (p *Password) Current() string {
 	if p.file == nil {
 		return p.fixed
 	}
+	return Line(p.Raw())
+}
+
+// Raw returns the fixed password or the file's current content, unchanged. The caller must not modify it.
+func (p *Password) Raw() []byte {
+	if p.file == nil {
+		return []byte(p.fixed)
+	}
 	data, _ := p.file.Read() // falls back to the content that NewPassword read
-	return string(bytes.TrimRight(bytes.TrimPrefix(data, []byte("\uFEFF")), "\r\n"))
+	return data
 }
 
 // IsStale reports whether the password file is currently missing, unreadable or empty.
@@ -163,7 +170,7 @@ func (t *TLS) loadCA() error {
 		return fmt.Errorf("has a cacert file that cannot be read: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
+	if !pool.AppendCertsFromPEM(Decode(pem)) {
 		return errors.New("has a cacert file that contains no PEM certificate: " + t.ca.name)
 	}
 	t.pool = pool
@@ -179,7 +186,7 @@ func (t *TLS) loadPair() error {
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(Decode(cert), Decode(key))
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
