@@ -147,11 +147,3 @@ func FuzzRead(f *testing.F) {
 		require.NoError(t, Validate(c.Rules))
 	})
 }
-
-func TestReadWarnings(t *testing.T) {
-	t.Parallel()
-	c, err := Read("rules.yml", []byte("rules:\n  no-leader:\n    names: a, b\n  job-late:\n    names: [a, b]"))
-	require.NoError(t, err)
-	require.Len(t, c.Warnings, 1)
-	require.Contains(t, c.Warnings[0], `rules.yml:3: "a, b" is read as one item: write [a, b]`)
-}

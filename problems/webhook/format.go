@@ -1,10 +1,9 @@
 package webhook
 
 import (
-	"cmp"
 	"encoding/json"
-	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -18,10 +17,13 @@ const (
 	formatAlertmanager = "alertmanager"
 )
 
+// mattermostPath matches the path of a Mattermost incoming webhook, which ends in an ID in z-base-32.
+var mattermostPath = regexp.MustCompile(`/hooks/[13-9a-km-uw-z]{26}$`)
+
 // inferFormat infers a receiver's payload format from its URL.
 func inferFormat(u *url.URL) string {
 	switch {
-	case u.Hostname() == "hooks.slack.com":
+	case u.Hostname() == "hooks.slack.com", mattermostPath.MatchString(u.Path):
 		return formatSlack
 	case strings.HasSuffix(u.Path, "/api/v2/alerts"):
 		return formatAlertmanager
@@ -64,130 +66,20 @@ func newNotice(c problems.Change, console string) Notice {
 	return n
 }
 
-// encode returns the request body for the notices.
-func encode(format string, notices []Notice, now time.Time) ([]byte, error) {
+// encode returns the request body for the first n notices. The others belong in the next request.
+func encode(format string, notices []Notice, now time.Time) (body []byte, n int, err error) {
+	var payload any = Message{notices}
+	n = len(notices)
 	switch format {
 	case formatSlack:
-		return json.Marshal(newSlackMessage(notices))
+		payload, n = newChatMessage(notices)
 	case formatAlertmanager:
 		alerts := make([]alert, 0, len(notices))
-		for _, n := range notices {
-			alerts = append(alerts, newAlert(n, now))
+		for _, notice := range notices {
+			alerts = append(alerts, newAlert(notice, now))
 		}
-		return json.Marshal(alerts)
+		payload = alerts
 	}
-	return json.Marshal(Message{notices})
-}
-
-// An alert is a problem in Alertmanager's format. The labels identify the alert, so they must not change while it is
-// active.
-type alert struct {
-	Labels       map[string]string `json:"labels"`
-	Annotations  map[string]string `json:"annotations"`
-	StartsAt     time.Time         `json:"startsAt"`
-	EndsAt       time.Time         `json:"endsAt"`
-	GeneratorURL string            `json:"generatorURL,omitempty"`
-}
-
-// Active problems are resent to Alertmanager every resendInterval. Alertmanager resolves an alert that has not been
-// resent for alertTTL.
-const (
-	resendInterval = time.Minute
-	alertTTL       = 5 * time.Minute
-)
-
-func newAlert(n Notice, now time.Time) alert {
-	a := alert{
-		Labels: map[string]string{
-			"alertname": "LockctlProblem", "rule": n.Rule, "severity": string(n.Severity), "backend": n.Backend, "problem": n.ID,
-		},
-		Annotations: map[string]string{"summary": cmp.Or(n.Name, n.Backend) + ": " + n.Text},
-		StartsAt:    n.Begun, EndsAt: now.Add(alertTTL), GeneratorURL: n.Link,
-	}
-	if n.Name != "" {
-		a.Labels["kind"], a.Labels["name"] = n.Kind, n.Name
-	}
-	if n.Status == StatusOver {
-		a.EndsAt = n.Over
-	}
-	if a.StartsAt.After(a.EndsAt) { // Alertmanager would reject the alert
-		a.StartsAt = a.EndsAt
-	}
-	return a
-}
-
-// maxSlackProblems is the number of problems that a Slack message lists. It only counts the rest.
-const maxSlackProblems = 10
-
-type slackMessage struct {
-	Text   string       `json:"text"` // the text for push notifications
-	Blocks []slackBlock `json:"blocks"`
-}
-
-type slackBlock struct {
-	Type string    `json:"type"`
-	Text slackText `json:"text"`
-}
-
-type slackText struct {
-	Type     string `json:"type"`
-	Text     string `json:"text"`
-	Verbatim bool   `json:"verbatim"` // keeps Slack from turning names into links or mentions
-}
-
-// Slack limits a block to 3,000 characters. These limits for its parts add up to less.
-const (
-	maxSlackName = 600
-	maxSlackLink = 1000
-	maxSlackText = 1000
-)
-
-var slackEscapes = map[rune]string{'&': "&amp;", '<': "&lt;", '>': "&gt;"}
-
-// escapeSlack escapes Slack's control characters in text, and truncates the result after limit bytes.
-func escapeSlack(text string, limit int) string {
-	var b strings.Builder
-	for _, r := range text {
-		piece := cmp.Or(slackEscapes[r], string(r))
-		if b.Len()+len(piece) > limit {
-			return b.String() + "…"
-		}
-		b.WriteString(piece)
-	}
-	return b.String()
-}
-
-func newSlackMessage(notices []Notice) slackMessage {
-	m := slackMessage{}
-	add := func(text string) {
-		m.Blocks = append(m.Blocks, slackBlock{"section", slackText{"mrkdwn", text, true}})
-	}
-	for _, n := range notices[:min(len(notices), maxSlackProblems)] {
-		icon := map[problems.Severity]string{problems.Critical: ":red_circle:", problems.Warning: ":warning:"}[n.Severity]
-		status := string(n.Severity)
-		if n.Status == StatusOver {
-			icon, status = ":white_check_mark:", "resolved"
-		}
-		name := escapeSlack(cmp.Or(n.Name, n.Backend), maxSlackName)
-		if link := escapeSlack(n.Link, maxSlackLink); link != "" && !strings.HasSuffix(link, "…") {
-			name = "<" + link + "|" + strings.ReplaceAll(name, "|", "/") + ">"
-		}
-		details := n.Text
-		if n.Name != "" {
-			details += "\n" + n.Kind + " on " + n.Backend
-		}
-		add(fmt.Sprintf("%s *%s* %s: %s\n%s", icon, status, n.Rule, name, escapeSlack(details, maxSlackText)))
-	}
-	first := notices[0]
-	m.Text = first.Rule + ": " + escapeSlack(cmp.Or(first.Name, first.Backend)+": "+first.Text, maxSlackText)
-	if first.Status == StatusOver {
-		m.Text = "resolved: " + m.Text
-	}
-	if more := len(notices) - maxSlackProblems; more > 0 {
-		add(fmt.Sprintf("and %d more", more))
-	}
-	if more := len(notices) - 1; more > 0 {
-		m.Text += fmt.Sprintf(" (and %d more)", more)
-	}
-	return m
+	body, err = json.Marshal(payload)
+	return body, n, err
 }

@@ -11,14 +11,38 @@ import (
 // maxPending limits both a receiver's queued notifications and the active problems that are resent to it.
 const maxPending = 10_000
 
-// A queue holds a receiver's undelivered notifications. It keeps only the latest one for each problem.
+// A priority determines which notifications are sent first, and which are omitted or dropped first.
+type priority int
+
+// The priorities, from highest to lowest.
+const (
+	activeCritical priority = iota
+	activeWarning
+	resolvedCritical
+	resolvedWarning
+	priorities // their number
+)
+
+func priorityOf(severity problems.Severity, resolved bool) priority {
+	p := activeCritical
+	if resolved {
+		p = resolvedCritical
+	}
+	if severity != problems.Critical {
+		p++
+	}
+	return p
+}
+
+// A queue holds a receiver's undelivered notifications, by priority and then in FIFO order. It keeps only the latest
+// one for each problem.
 type queue struct {
 	wake chan struct{} // signaled when a notification is added
 
 	mu      sync.Mutex
-	order   *list.List // of *pending
+	order   [priorities]list.List // of *pending
 	byID    map[string]*list.Element
-	dropped int // notifications dropped since the last peek
+	dropped uint64 // notifications dropped so far
 	// active holds the problems to resend until they are resolved. It is nil if the receiver needs no resending.
 	active map[string]problems.Change
 }
@@ -30,20 +54,22 @@ type pending struct {
 	backoff   time.Duration // the most recent delay after a rejection
 }
 
+func (p *pending) priority() priority { return priorityOf(p.Problem.Severity, !p.Over.IsZero()) }
+
 const (
 	minRejectedBackoff = time.Minute
 	maxRejectedBackoff = time.Hour
 )
 
 func newQueue(resend bool) *queue {
-	q := &queue{wake: make(chan struct{}, 1), order: list.New(), byID: map[string]*list.Element{}}
+	q := &queue{wake: make(chan struct{}, 1), byID: map[string]*list.Element{}}
 	if resend {
 		q.active = map[string]problems.Change{}
 	}
 	return q
 }
 
-// add queues changes, dropping the oldest notifications if the queue is full.
+// add queues changes, dropping the oldest notifications of the lowest priority if the queue is full.
 func (q *queue) add(changes []problems.Change) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,7 +83,7 @@ func (q *queue) add(changes []problems.Change) {
 		case q.active == nil:
 		case !c.Over.IsZero():
 			delete(q.active, c.Problem.ID)
-		case len(q.active) < maxPending:
+		case len(q.active) < maxPending || c.Problem.Severity == problems.Critical && q.forgetWarning():
 			q.active[c.Problem.ID] = c
 		}
 	}
@@ -67,22 +93,54 @@ func (q *queue) add(changes []problems.Change) {
 	}
 }
 
+// forgetWarning stops resending one warning. It returns false if all active problems are critical.
+func (q *queue) forgetWarning() bool {
+	for id, c := range q.active {
+		if c.Problem.Severity != problems.Critical {
+			delete(q.active, id)
+			return true
+		}
+	}
+	return false
+}
+
+// update replaces the details of the active problems that are queued or will be resent. It queues nothing.
+func (q *queue) update(current []problems.Problem) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range current {
+		if p.Acknowledged != nil {
+			continue
+		}
+		if _, ok := q.active[p.ID]; ok {
+			q.active[p.ID] = problems.Change{Problem: p}
+		}
+		if e := q.byID[p.ID]; e != nil {
+			if queued := e.Value.(*pending); queued.Over.IsZero() {
+				queued.Problem.Text, queued.Problem.Since = p.Text, p.Since
+			}
+		}
+	}
+}
+
 func (q *queue) put(c problems.Change) {
 	p := &pending{Change: c}
 	if e := q.byID[c.Problem.ID]; e != nil {
-		e.Value = p
-		return
+		q.remove(e)
 	}
-	q.byID[c.Problem.ID] = q.order.PushBack(p)
-	if q.order.Len() > maxPending {
-		q.remove(q.order.Front())
-		q.dropped++
+	q.byID[c.Problem.ID] = q.order[p.priority()].PushBack(p)
+	for lowest := priorities - 1; len(q.byID) > maxPending; lowest-- {
+		if e := q.order[lowest].Front(); e != nil {
+			q.remove(e)
+			q.dropped++
+		}
 	}
 }
 
 func (q *queue) remove(e *list.Element) {
-	delete(q.byID, e.Value.(*pending).Problem.ID)
-	q.order.Remove(e)
+	p := e.Value.(*pending)
+	delete(q.byID, p.Problem.ID)
+	q.order[p.priority()].Remove(e)
 }
 
 // requeueActive queues every active problem again.
@@ -96,18 +154,37 @@ func (q *queue) requeueActive() {
 	}
 }
 
-// peek returns up to limit notifications that are due, and the number dropped since the previous call.
-func (q *queue) peek(limit int) (batch []*pending, dropped int) {
+// peek returns up to limit notifications that are due.
+func (q *queue) peek(limit int) (batch []*pending) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	for e := q.order.Front(); e != nil && len(batch) < limit; e = e.Next() {
-		if p := e.Value.(*pending); !p.notBefore.After(now) {
-			batch = append(batch, p)
+	for i := range q.order {
+		for e := q.order[i].Front(); e != nil && len(batch) < limit; e = e.Next() {
+			if p := e.Value.(*pending); !p.notBefore.After(now) {
+				batch = append(batch, p)
+			}
 		}
 	}
-	dropped, q.dropped = q.dropped, 0
-	return batch, dropped
+	return batch
+}
+
+// notices returns the current content of a batch, with links to the given console.
+func (q *queue) notices(batch []*pending, console string) []Notice {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	notices := make([]Notice, 0, len(batch))
+	for _, p := range batch {
+		notices = append(notices, newNotice(p.Change, console))
+	}
+	return notices
+}
+
+// counts returns the number of queued notifications, and the number dropped so far.
+func (q *queue) counts() (queued int, dropped uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.byID), q.dropped
 }
 
 // ack removes delivered notifications, except those that a newer one has replaced.

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/reload"
 )
 
 // The headers of a signed request.
@@ -26,13 +28,16 @@ const MaxAge = 5 * time.Minute
 var ErrSignature = errors.New("missing, invalid or expired signature")
 
 // Verify checks the signature of a request, given its headers and complete body. It returns nil or
-// [ErrSignature].
+// [ErrSignature]. It accepts a signature made with or without the whitespace and byte order mark around secret, so
+// the content of a secret file can be passed as it is.
 func Verify(header http.Header, body []byte, secret string) error {
 	timestamp := header.Get(TimestampHeader)
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)
 	age := time.Since(time.Unix(seconds, 0))
-	if err != nil || secret == "" || age > MaxAge || age < -MaxAge ||
-		!hmac.Equal([]byte(header.Get(SignatureHeader)), []byte(signature(secret, timestamp, body))) {
+	matches := func(key string) bool {
+		return key != "" && hmac.Equal([]byte(header.Get(SignatureHeader)), []byte(signature(key, timestamp, body)))
+	}
+	if err != nil || age > MaxAge || age < -MaxAge || !matches(secret) && !matches(reload.Trim([]byte(secret))) {
 		return ErrSignature
 	}
 	return nil

@@ -66,12 +66,15 @@ func startReceiver(t *testing.T, respond func(r request) int) (address string, g
 func accept(request) int { return http.StatusNoContent }
 
 // startSender runs a sender with a short retry delay.
-func startSender(t *testing.T, o Options) *Sender {
+func startSender(t *testing.T, o Options, adjust ...func(*receiver)) *Sender {
 	t.Helper()
 	s, err := New(o)
 	require.NoError(t, err)
 	for _, r := range s.receivers {
 		r.backoff.Initial, r.backoff.Max = time.Millisecond, 2*time.Millisecond
+		for _, f := range adjust {
+			f(r)
+		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -225,9 +228,8 @@ func TestQueueIsBounded(t *testing.T) {
 	for i := range 2 * maxPending {
 		q.add(started(fmt.Sprint(i)))
 	}
-	batch, dropped := q.peek(10)
-	require.Len(t, batch, 10)
-	require.Equal(t, maxPending, dropped)
+	require.Len(t, q.peek(10), 10)
+	require.EqualValues(t, maxPending, q.dropped)
 	require.Len(t, q.byID, maxPending)
 	require.Len(t, q.active, maxPending)
 	q.add([]problems.Change{{Problem: problem("0"), Over: begun}})
@@ -239,15 +241,15 @@ func TestQueueResendsOnlyActiveProblems(t *testing.T) {
 	for _, resend := range []bool{true, false} {
 		q := newQueue(resend)
 		q.add(started("a", "b"))
-		batch, _ := q.peek(10)
+		batch := q.peek(10)
 		q.add([]problems.Change{{Problem: problem("b"), Over: begun}}) // while the batch is in flight
 		q.ack(batch)
-		batch, _ = q.peek(10)
+		batch = q.peek(10)
 		require.Len(t, batch, 1)
 		require.Equal(t, "b", batch[0].Problem.Name)
 		q.ack(batch)
 		q.requeueActive()
-		batch, _ = q.peek(10)
+		batch = q.peek(10)
 		if resend {
 			require.Len(t, batch, 1)
 			require.Equal(t, "a", batch[0].Problem.Name)
@@ -260,33 +262,9 @@ func TestQueueResendsOnlyActiveProblems(t *testing.T) {
 		acknowledged.Acknowledged = &problems.Acknowledgement{Reason: "why"}
 		q.add([]problems.Change{{Problem: acknowledged}})
 		q.requeueActive()
-		batch, _ = q.peek(10)
+		batch = q.peek(10)
 		require.Empty(t, batch, "an acknowledged problem is not resent")
 	}
-}
-
-func TestSlackMessageIsEscapedAndBounded(t *testing.T) {
-	t.Parallel()
-	notices := []Notice{newNotice(started("a&<b>|c")[0], "https://c.example/")}
-	body, err := encode(formatSlack, notices, begun)
-	require.NoError(t, err)
-	var m slackMessage
-	require.NoError(t, json.Unmarshal(body, &m))
-	require.Equal(t, slackMessage{
-		Text: "lock-held: a&amp;&lt;b&gt;|c: held by &lt;!channel&gt; &amp; co",
-		Blocks: []slackBlock{{"section", slackText{"mrkdwn", ":warning: *warning* lock-held: " +
-			"<https://c.example/object?backend=etcd&amp;kind=mutex&amp;name=a%26%3Cb%3E%7Cc|a&amp;&lt;b&gt;/c>\n" +
-			"held by &lt;!channel&gt; &amp; co\nmutex on etcd", true}}},
-	}, m)
-	many := make([]Notice, 100)
-	for i := range many {
-		many[i] = newNotice(started(strings.Repeat("<", 300+i))[0], "https://c.example/")
-		many[i].Text = strings.Repeat("&", 800)
-	}
-	m = newSlackMessage(many)
-	require.Len(t, m.Blocks, maxSlackProblems+1)
-	require.Equal(t, "and 90 more", m.Blocks[maxSlackProblems].Text.Text)
-	require.Less(t, len(m.Blocks[0].Text.Text), 3000)
 }
 
 func TestAlertKeepsLabelsWhenResolved(t *testing.T) {

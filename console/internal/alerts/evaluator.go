@@ -31,6 +31,8 @@ const (
 type Config struct {
 	Rules     []problems.Rule
 	OnProblem func([]problems.Change) // optional
+	// OnUpdate, if set, receives the active problems whose text or start has changed, after any call to OnProblem.
+	OnUpdate func([]problems.Problem)
 	// Redact makes the evaluator see only redacted objects, because all users and receivers share its problems. See
 	// [Evaluator.WithError].
 	Redact bool
@@ -51,7 +53,9 @@ type Evaluator struct {
 	resolved   chan struct{}                 // see Resolved
 	result     atomic.Pointer[Result]
 
-	modelRevision uint64 // at the last evaluation; only Evaluate uses it
+	// Only Evaluate uses these.
+	modelRevision uint64                      // at the last evaluation
+	reported      map[string]problems.Problem // by ID, the problems at the last evaluation
 
 	mu              sync.Mutex
 	monitor         *problems.Monitor
@@ -132,18 +136,22 @@ func (e *Evaluator) untilDue() time.Duration {
 }
 
 // Evaluate performs one step of Run: it applies the model's changes, publishes a new result if the problems have
-// changed, and calls OnProblem. It returns the changes that it applied, and must not be called concurrently.
+// changed, and calls OnProblem and OnUpdate. It returns the changes that it applied, and must not be called concurrently.
 func (e *Evaluator) Evaluate() live.Delta {
 	d := e.model.Delta(e.modelRevision)
 	e.modelRevision = d.Revision
-	if changes := e.apply(d); len(changes) > 0 && e.config.OnProblem != nil {
+	changes, updates := e.apply(d)
+	if len(changes) > 0 && e.config.OnProblem != nil {
 		e.config.OnProblem(changes)
+	}
+	if len(updates) > 0 && e.config.OnUpdate != nil {
+		e.config.OnUpdate(updates)
 	}
 	return d
 }
 
-// apply passes the model's changes to the monitor, and returns the notifications to send.
-func (e *Evaluator) apply(d live.Delta) []problems.Change {
+// apply passes the model's changes to the monitor, and returns the notifications and updates to send.
+func (e *Evaluator) apply(d live.Delta) ([]problems.Change, []problems.Problem) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := e.model.Now()
@@ -159,10 +167,29 @@ func (e *Evaluator) apply(d live.Delta) []problems.Change {
 	incomplete := len(live.NotLive(d.Backends)) > 0 || len(e.restoring) > 0 || len(e.monitor.Undecided(now)) > 0
 	expired := !e.acks.nextExpiry.IsZero() && !e.acks.nextExpiry.After(now)
 	if len(changes) == 0 && e.monitor.Revision() == e.monitorRevision && incomplete == e.Result().Incomplete && !e.dirty && !expired {
-		return nil
+		return nil, nil
 	}
 	e.dirty = false
-	return e.acks.addNotifications(changes, e.publish(incomplete, now))
+	found := e.publish(incomplete, now)
+	return e.acks.addNotifications(changes, found), e.trackUpdates(found, changes)
+}
+
+// trackUpdates returns the problems that have different details than at the last evaluation, or that have returned
+// before they were reported as resolved.
+func (e *Evaluator) trackUpdates(found []problems.Problem, changes []problems.Change) (updates []problems.Problem) {
+	started := map[string]bool{}
+	for _, c := range changes {
+		started[c.Problem.ID] = c.Over.IsZero()
+	}
+	current := make(map[string]problems.Problem, len(found))
+	for _, p := range found {
+		current[p.ID] = p
+		if before := e.reported[p.ID]; !started[p.ID] && (before.Text != p.Text || !before.Since.Equal(p.Since)) {
+			updates = append(updates, p)
+		}
+	}
+	e.reported = current
+	return updates
 }
 
 func (e *Evaluator) applyObjects(objects []*live.Snapshot, now time.Time) {

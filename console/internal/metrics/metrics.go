@@ -29,6 +29,7 @@ type Config struct {
 	Version  string
 	Viewers  func() int // the number of clients of the update stream
 	Writers  map[string]*history.Writer
+	Extra    prometheus.Gatherer // optional
 }
 
 // Handler returns the handler for /metrics. It compresses its own responses.
@@ -38,7 +39,11 @@ func Handler(config Config) http.Handler {
 		newCollector(config), config.Counters.holds, config.Counters.tokens,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+	all := prometheus.Gatherers{registry}
+	if config.Extra != nil {
+		all = append(all, config.Extra)
+	}
+	return promhttp.HandlerFor(all, promhttp.HandlerOpts{
 		Registry: registry, EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError,
 	})
 }

@@ -1,0 +1,121 @@
+package webhook
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/problems"
+)
+
+// A chatMessage is the request body in the "slack" format. Slack displays Blocks and uses Text for push notifications.
+// Mattermost displays only Text, as Markdown. Both fields therefore contain the whole message, in markup that means
+// the same to both services.
+type chatMessage struct {
+	Text   string       `json:"text"`
+	Blocks []slackBlock `json:"blocks"`
+}
+
+type slackBlock struct {
+	Type string    `json:"type"`
+	Text slackText `json:"text"`
+}
+
+type slackText struct {
+	Type     string `json:"type"`
+	Text     string `json:"text"`
+	Verbatim bool   `json:"verbatim"` // keeps Slack from turning names into links or mentions
+}
+
+const (
+	maxChatProblems = 10 // listed in one message
+
+	// maxChatList limits the list of problems, in bytes, and leaves room for one more line. Either service may split a
+	// text of more than 4,000 characters, which could separate a name from its quotes.
+	maxChatList = 3800
+
+	// These limits, in bytes after escaping, add up to less than the 3,000 characters that Slack allows in a block.
+	maxChatWord = 100 // a rule, kind or backend
+	maxChatName = 600
+	maxChatText = 900
+	maxChatLink = 1000
+)
+
+// newChatMessage returns the message for the first n notices, which must be ordered by priority. It counts the notices
+// that it has no room to list, unless they include active critical problems, which it leaves for the next message.
+func newChatMessage(notices []Notice) (m chatMessage, n int) {
+	var entries []string
+	size := 0
+	for _, notice := range notices[:min(len(notices), maxChatProblems)] {
+		entry := chatEntry(notice)
+		if size += len(entry) + len("\n\n"); size > maxChatList {
+			break
+		}
+		entries = append(entries, entry)
+	}
+	n = len(notices)
+	switch rest := notices[len(entries):]; {
+	case len(rest) == 0:
+	case rest[0].Severity == problems.Critical && rest[0].Status == StatusBegun:
+		n, entries = len(entries), append(entries, "More critical problems follow in the next message.")
+	default:
+		entries = append(entries, describeOmitted(rest))
+	}
+	m.Text = strings.Join(entries, "\n\n")
+	for _, entry := range entries {
+		// Only blocks escape "&", because Mattermost would display the escape sequence in a code span.
+		m.Blocks = append(m.Blocks, slackBlock{"section", slackText{"mrkdwn", strings.ReplaceAll(entry, "&", "&amp;"), true}})
+	}
+	return m, n
+}
+
+// describeOmitted counts the notices that a message does not list.
+func describeOmitted(notices []Notice) string {
+	resolved := 0
+	for _, n := range notices {
+		if n.Status == StatusOver {
+			resolved++
+		}
+	}
+	return fmt.Sprintf("and %d more (warning: %d, resolved: %d)", len(notices), len(notices)-resolved, resolved)
+}
+
+// chatEntry describes one problem.
+func chatEntry(n Notice) string {
+	status := ":warning: warning"
+	switch {
+	case n.Status == StatusOver:
+		status = ":white_check_mark: resolved"
+	case n.Severity == problems.Critical:
+		status = ":red_circle: critical"
+	}
+	entry := status + " " + codeSpan(n.Rule, maxChatWord) + " " + codeSpan(cmp.Or(n.Name, n.Backend), maxChatName)
+	if n.Name != "" {
+		entry += " (" + codeSpan(n.Kind, maxChatWord) + " on " + codeSpan(n.Backend, maxChatWord) + ")"
+	}
+	if n.Link != "" && len(n.Link) <= maxChatLink {
+		entry += " <" + n.Link + "|Open in the console>"
+	}
+	return entry + "\n" + codeSpan(n.Text, maxChatText)
+}
+
+// lookalikes replaces the characters that stay active in a code span, and have no escape sequence that works in both
+// services. A backtick ends the span, and angle brackets form mentions and links.
+var lookalikes = strings.NewReplacer("`", "'", "<", "‹", ">", "›")
+
+// codeSpan quotes untrusted text, so that a chat service finds no mentions, links, emoji or markup in it. It truncates
+// the text after limit bytes.
+func codeSpan(text string, limit int) string {
+	text = strings.TrimSpace(lookalikes.Replace(termtext.Escape(text)))
+	for i, r := range text {
+		if r == '&' {
+			limit -= len("amp;")
+		}
+		if i >= limit {
+			text = text[:i] + "…"
+			break
+		}
+	}
+	return "`" + cmp.Or(text, "-") + "`"
+}
