@@ -157,6 +157,9 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 		if secret := PasswordParameter(u); secret != "" && fromFlag {
 			b.warn("other users can see the " + secret + " in the process list: set the URL in " + variable + ", or use password-file=")
 		}
+		for _, warning := range passwordFileWarnings(u) {
+			b.warn(warning)
+		}
 		all = append(all, b)
 	}
 	return all, nil
