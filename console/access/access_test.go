@@ -236,6 +236,6 @@ func TestWarnings(t *testing.T) {
 			require.Contains(t, warnings[0], want)
 		}
 	}
-	_, err := access.Read("access.yml", []byte("rules:\n  - users: ann\n    may: see, see-values"))
-	require.ErrorContains(t, err, "access.yml:3: rules: may: \"see, see-values\" is read as one item: write [see, see-values]")
+	p := mustRead(t, "rules:\n  - users: ann\n    may: see, see-values")
+	require.Equal(t, []access.Verb{access.See, access.SeeValues}, p.Rules[0].May)
 }

@@ -84,15 +84,18 @@ var ErrUnknown = errors.New("authentication required")
 // credentials, and a different error if they are invalid.
 func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 	if fromProxy {
-		users := r.Header.Values(cmp.Or(p.UserHeader, DefaultUserHeader))
+		header := cmp.Or(p.UserHeader, DefaultUserHeader)
+		users := r.Header.Values(header)
 		if len(users) > 1 { // the proxy did not strip the client's own header
-			return Person{}, errors.New("the request has more than one user header; configure the proxy to strip that header from incoming requests")
+			return Person{}, fmt.Errorf("the request has more than one user header (%s); configure the proxy to strip that header from incoming requests", header)
 		}
 		if len(users) == 1 && strings.TrimSpace(users[0]) != "" {
 			who := Person{Name: strings.TrimSpace(users[0])}
 			for _, line := range r.Header.Values(cmp.Or(p.GroupsHeader, DefaultGroupsHeader)) {
 				for group := range strings.SplitSeq(line, cmp.Or(p.GroupsSeparator, ",")) {
-					who.Groups = append(who.Groups, strings.TrimSpace(group))
+					if group = strings.TrimSpace(group); group != "" {
+						who.Groups = append(who.Groups, group)
+					}
 				}
 			}
 			return who, nil
@@ -148,8 +151,8 @@ func (r *reader) rules(node *yaml.Node) error {
 		var rule Rule
 		var hasSubjects, hasMay bool // the rule has the field, which may be empty
 		err := r.Fields(item, yamlfile.Fields{
-			"groups":   func(n *yaml.Node) error { hasSubjects = true; return r.grants(n, &rule.Groups) },
-			"users":    func(n *yaml.Node) error { hasSubjects = true; return r.grants(n, &rule.Users) },
+			"groups":   func(n *yaml.Node) error { hasSubjects = true; return r.subjects(n, &rule.Groups) },
+			"users":    func(n *yaml.Node) error { hasSubjects = true; return r.subjects(n, &rule.Users) },
 			"clusters": func(n *yaml.Node) error { return r.backends(n, &rule.Clusters) },
 			"names":    func(n *yaml.Node) error { return r.names(n, &rule.Names) },
 			"may":      func(n *yaml.Node) error { hasMay = true; return r.verbs(n, &rule.May) },
@@ -173,6 +176,19 @@ func (r *reader) grants(node *yaml.Node, to *[]string) error {
 		return nil
 	}
 	return r.ParseStrings(node, to)
+}
+
+// subjects reads the users or the groups of a rule.
+func (r *reader) subjects(node *yaml.Node, to *[]string) error {
+	if err := r.grants(node, to); err != nil {
+		return err
+	}
+	for _, name := range *to {
+		if strings.Contains(name, "*") {
+			r.Warnf(node, `%q matches only that exact name, because "*" is not a wildcard here: list each user, or use a group`, name)
+		}
+	}
+	return nil
 }
 
 // restrictions reads a list that narrows a rule. It rejects an empty list, which would match everything, so that
@@ -213,11 +229,11 @@ func (r *reader) names(node *yaml.Node, to *[]string) error {
 }
 
 func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
-	if hint := yamlfile.MissingBracketsHint(node); hint != "" {
-		return r.Errorf(node, "%s", hint)
+	if yamlfile.IsBlank(node) {
+		return nil
 	}
 	var words []string
-	if err := r.grants(node, &words); err != nil {
+	if err := r.ParseList(node, &words); err != nil {
 		return err
 	}
 	if slices.Equal(words, []string{"all"}) {
@@ -268,7 +284,7 @@ func (r *reader) header(node *yaml.Node, to *string) error {
 	if err := r.ParseString(node, to); err != nil {
 		return err
 	}
-	if strings.ContainsAny(*to, " :\t\r\n") {
+	if strings.ContainsAny(*to, " :,;\t\r\n") {
 		return r.Errorf(node, "%q is not a valid header name", *to)
 	}
 	return nil
