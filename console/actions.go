@@ -87,6 +87,9 @@ func (c *Console) apiAction(ec echo.Context) error {
 	}
 	outcome, failure := c.actions.Perform(r)
 	if failure != nil {
+		if user := principalOf(ec); failure.Code == action.Denied && user.name != "" {
+			failure.Message += " " + user.identity()
+		}
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
 	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped})

@@ -166,7 +166,8 @@ type Options struct {
 	// Record is the history database for the history page and API. The console writes to it while running and does not
 	// close it. If Record is nil, history is disabled.
 	Record Recorder
-	// Warn, if set, receives non-fatal errors, such as a failure to write to the history database. It may be called
+	// Warn, if set, receives non-fatal errors, such as a failure to write to the history database. It also receives the
+	// reasons for refused WebSockets and failed authentication, at most once a minute for each cause. It may be called
 	// concurrently.
 	Warn func(problem string)
 	// Now returns the current time. Defaults to [time.Now].
@@ -192,6 +193,9 @@ type Console struct {
 	scopes   *scopes   // for all other users
 	stream   *stream.Server
 	actions  *action.Runner
+
+	refusals   *refusalLog
+	handshakes refusedHandshakes
 
 	guard  hostGuard
 	assets *ui.Assets
@@ -220,7 +224,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	}
 	c := &Console{
 		opts: o, guard: guard, assets: assets, backends: map[string]Backend{}, writers: map[string]*history.Writer{},
-		catchUpTimeout: catchUpTimeout, bodyTimeout: bodyTimeout, stallTimeout: stallTimeout,
+		refusals: newRefusalLog(o.Warn, o.Now), catchUpTimeout: catchUpTimeout, bodyTimeout: bodyTimeout, stallTimeout: stallTimeout,
 	}
 	c.policy.Store(o.Access)
 	c.build(backends)

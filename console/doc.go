@@ -39,6 +39,7 @@
 //	                             backends are unreachable
 //	/metrics                     Prometheus metrics, see docs/operations.md
 //	/socket                      the update stream, a WebSocket
+//	/diagnose                    the reason why a page's WebSocket failed to connect; for the console's own script
 //	/assets/…                    the stylesheet, scripts and icon, with content hashes in their names
 //
 // All pages work without JavaScript and show the state at load time. With JavaScript, they receive live updates.

@@ -32,7 +32,7 @@ func newHostGuard(allowed []string, proxies []netip.Prefix) (hostGuard, error) {
 	for _, entry := range allowed {
 		name, port := splitHost(entry)
 		_, err := strconv.ParseUint(cmp.Or(port, "0"), 10, 16)
-		if name == "" || strings.ContainsAny(name, "/*@?# ") || err != nil {
+		if name == "" || strings.ContainsAny(name, "/*@?#, ") || err != nil {
 			return g, &recipes.InvalidError{
 				Field:   "Options.AllowedHosts",
 				Problem: fmt.Sprintf("contains %q, which is not a host or host:port", entry),
@@ -69,10 +69,24 @@ func (g hostGuard) allowsHost(hostport string) bool {
 	return err == nil || name == "localhost" || g.inAllowlist(hostport)
 }
 
+// remoteAddr returns the IP address that a request came from. It is invalid if the connection is not TCP.
+func remoteAddr(r *http.Request) netip.Addr {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return from.Addr().Unmap().WithZone("")
+}
+
+// describeRemote returns the origin of a request's connection for a message.
+func describeRemote(r *http.Request) string {
+	if addr := remoteAddr(r); addr.IsValid() {
+		return addr.String()
+	}
+	return "an unknown address"
+}
+
 // fromTrustedProxy reports whether a request comes from a trusted proxy.
 func (g hostGuard) fromTrustedProxy(r *http.Request) bool {
-	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from.Addr().Unmap().WithZone("")) })
+	from := remoteAddr(r)
+	return slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from) })
 }
 
 // originalHost returns the host that the browser requested, which a trusted proxy may have rewritten.
@@ -101,10 +115,28 @@ func (g hostGuard) allowsOrigin(r *http.Request) bool {
 	return name == originName && cmp.Or(port, defaultPort) == cmp.Or(originPort, defaultPort) || g.inAllowlist(u.Host)
 }
 
-// proxyHint returns a suffix for cross-origin errors, because a misconfigured proxy can cause them too.
-func (g hostGuard) proxyHint(r *http.Request) string {
-	return fmt.Sprintf(". The request was addressed to “%s”. If a proxy rewrites the Host header, configure it to preserve the header, or to send "+
-		"X-Forwarded-Host and pass the proxy's address to --trust-proxy.", human.Escape(g.originalHost(r), 100))
+// crossOrigin returns the refusal of a cross-origin request. It explains how a misconfigured proxy can make a request
+// from the console's own page look like one.
+func (g hostGuard) crossOrigin(r *http.Request, summary string) error {
+	origin, host := r.Header.Get("Origin"), g.originalHost(r)
+	_, originHost, _ := strings.Cut(origin, "://")
+	name, _ := splitHost(host)
+	originName, _ := splitHost(originHost)
+	change := "rewrites the Host header"
+	if name == originName {
+		change = "drops or changes the port in the Host header"
+	}
+	remedy := fmt.Sprintf("If a proxy %s, configure it to preserve the header. In nginx: proxy_set_header Host $http_host;", change)
+	switch {
+	case host != r.Host:
+		remedy = "That address is from the proxy's X-Forwarded-Host header, which must contain the host and port that the browser uses. " +
+			"In nginx: proxy_set_header X-Forwarded-Host $http_host;"
+	case r.Header.Get("X-Forwarded-Host") != "" && !g.fromTrustedProxy(r):
+		remedy = fmt.Sprintf("The console ignored X-Forwarded-Host, because %s is not in --trust-proxy. %s", describeRemote(r), remedy)
+	}
+	return &refusal{cause: causeOrigin, code: http.StatusForbidden, message: fmt.Sprintf(
+		"%s The page is at “%s”, but the request was addressed to “%s”. %s",
+		summary, human.Escape(cmp.Or(origin, "another site"), 100), human.Escape(host, 100), remedy)}
 }
 
 // maxFormSize is the maximum size of a form, in bytes.
@@ -118,7 +150,7 @@ func (c *Console) sameOrigin(next echo.HandlerFunc) echo.HandlerFunc {
 		original := *r
 		original.Host = c.guard.originalHost(r)
 		if err := new(http.CrossOriginProtection).Check(&original); err != nil {
-			return echo.NewHTTPError(http.StatusForbidden, "Cross-origin requests are not allowed"+c.guard.proxyHint(r))
+			return c.guard.crossOrigin(r, "Cross-origin requests are not allowed.")
 		}
 		r.Body = http.MaxBytesReader(ec.Response(), r.Body, maxFormSize)
 		return next(ec)
@@ -141,9 +173,9 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		if r := ec.Request(); !c.guard.allowsHost(r.Host) && !c.guard.fromTrustedProxy(r) && !c.allowsUnlistedHost(ec.Path(), r.Host) {
-			return echo.NewHTTPError(http.StatusMisdirectedRequest, fmt.Sprintf(
+			return &refusal{cause: causeHost, code: http.StatusMisdirectedRequest, message: fmt.Sprintf(
 				"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
-					"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100)))
+					"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100))}
 		}
 		return next(ec)
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/a-h/templ"
@@ -17,7 +16,6 @@ import (
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
@@ -161,38 +159,6 @@ func (c *Console) itemPage(ec echo.Context) error {
 		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
 	}
 	return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, ""))
-}
-
-// socket connects a client to the update stream.
-func (c *Console) socket(ec echo.Context) error {
-	r, user, query := ec.Request(), principalOf(ec), ec.QueryParams()
-	if !c.guard.allowsOrigin(r) {
-		return echo.NewHTTPError(http.StatusForbidden, "Cross-origin connections to the update stream are not allowed"+c.guard.proxyHint(r))
-	}
-	var revision uint64 // 0 requests a snapshot
-	if query.Get("epoch") == user.pages.Model.Epoch {
-		revision, _ = strconv.ParseUint(query.Get("revision"), 10, 64)
-	}
-	var client stream.Client
-	switch name := query.Get("view"); name {
-	case "rows":
-		client.Feed = stream.NewWindowFeed(user.pages, stream.ParseQuery(query))
-	case "object":
-		v, err := parseObjectView(ec)
-		if err != nil {
-			return err
-		}
-		client.Feed, client.LargeUpdate = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
-	default:
-		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems"}, revision)
-	}
-	if user.policy != nil {
-		client.Allowed = user.hasSameScope
-	}
-	if c.stream.Serve(ec.Response(), r, client) != nil {
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "The console has reached its limit of live connections or is shutting down.")
-	}
-	return nil
 }
 
 func (c *Console) asset(ec echo.Context) error {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -17,8 +18,9 @@ import (
 // A principal is the sender of a request.
 type principal struct {
 	console *Console
-	pages   *ui.Pages      // what the principal may see
-	name    string         // "" if authentication is disabled
+	pages   *ui.Pages // what the principal may see
+	name    string    // "" if authentication is disabled
+	groups  []string
 	policy  *access.Policy // the policy at the time of the request; nil if authentication is disabled
 	rights  access.Rights
 	header  http.Header // of the request, to authenticate it again later
@@ -70,24 +72,79 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 			case len(p.policy.Rules) == 0 && err == nil:
 				return echo.NewHTTPError(http.StatusForbidden, noRulesMessage)
 			case len(p.policy.Rules) == 0:
-				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
 				return echo.NewHTTPError(http.StatusUnauthorized, noRulesMessage)
 			case errors.Is(err, access.ErrUnknown):
-				ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
-				return echo.NewHTTPError(http.StatusUnauthorized, "Authentication is required. Sign in through an authenticating proxy "+
-					"that the console trusts (lockctl console --trust-proxy), or send an API token.")
+				return c.noCredentials(ec.Request(), p)
 			case err != nil:
-				return echo.NewHTTPError(http.StatusUnauthorized, human.Capitalize(err.Error())+".")
+				return &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
 			}
-			p.name, p.rights = person.Name, p.policy.Rights(person)
+			p.name, p.groups, p.rights = person.Name, person.Groups, p.policy.Rights(person)
 			if p.pages = c.scopes.pagesFor(p.rights); p.pages == nil {
-				return echo.NewHTTPError(http.StatusForbidden, fmt.Sprintf(
-					"User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).", displayName(person.Name), displayName(strings.Join(person.Groups, ", "))))
+				return p.noAccess()
 			}
 		}
 		ec.Set(principalKey, p)
 		return next(ec)
 	}
+}
+
+// noCredentials explains why a request has no identity. The response to an untrusted address does not depend on the
+// request's headers, so it reveals neither the name of the user header nor the trusted addresses.
+func (c *Console) noCredentials(r *http.Request, p principal) error {
+	const required = "Authentication is required. "
+	header := p.userHeader()
+	sent := len(r.Header.Values(header)) > 0
+	if p.proxied {
+		problem := "sent no " + header + " header"
+		if sent {
+			problem = "sent an empty " + header + " header"
+		}
+		return &refusal{cause: causeNoUser, code: http.StatusUnauthorized, message: fmt.Sprintf(
+			"%sThe proxy %s, and the request has no API token. Sign in through the proxy, or send an API token.%s", required, problem, p.emailHint())}
+	}
+	message := fmt.Sprintf("%sThe request has no API token, and it came from %s, which is not a trusted proxy (lockctl console --trust-proxy). "+
+		"Sign in through a trusted proxy, or send an API token.", required, describeRemote(r))
+	if !sent { // an anonymous client, which is no sign of a misconfiguration
+		return echo.NewHTTPError(http.StatusUnauthorized, message)
+	}
+	return &refusal{cause: causeUntrustedProxy, code: http.StatusUnauthorized, message: message, detail: fmt.Sprintf(
+		"The console ignored the request's %s header, because it trusts only these proxies: %v.", header, c.guard.proxies)}
+}
+
+// noAccess explains that no rule applies to the principal. It describes the principal, but none of the rules.
+func (p principal) noAccess() error {
+	message := fmt.Sprintf("User %s has no access to this console. An access rule must list the user or one of the user's groups (%s).",
+		displayName(p.name), p.displayGroups())
+	if p.proxied && strings.TrimSpace(p.header.Get(p.userHeader())) != "" { // as opposed to an API token
+		if len(p.groups) == 0 {
+			message += fmt.Sprintf(" The proxy sent no groups in %s; check that it requests the “groups” scope.",
+				cmp.Or(p.policy.GroupsHeader, access.DefaultGroupsHeader))
+		}
+		message += p.emailHint()
+	}
+	return &refusal{cause: causeNoAccess, code: http.StatusForbidden, message: message}
+}
+
+func (p principal) userHeader() string { return cmp.Or(p.policy.UserHeader, access.DefaultUserHeader) }
+
+// emailHint returns a suffix for a refusal if the proxy sent an email address that is not the user's name. By default,
+// oauth2-proxy sends the identity provider's opaque ID as the user.
+func (p principal) emailHint() string {
+	email := strings.TrimSpace(p.header.Get("X-Forwarded-Email"))
+	if email == "" || email == p.name {
+		return ""
+	}
+	return fmt.Sprintf(" To identify the user as %s, start oauth2-proxy with --prefer-email-to-user, "+
+		"or set “user-header: X-Forwarded-Email” in the access file.", displayName(email))
+}
+
+// identity states who the principal was authenticated as.
+func (p principal) identity() string {
+	return fmt.Sprintf("You are authenticated as %s (groups: %s).", displayName(p.name), p.displayGroups())
+}
+
+func (p principal) displayGroups() string {
+	return human.Escape(cmp.Or(strings.Join(p.groups, ", "), "none"), 300)
 }
 
 // requireSeeAll protects a handler whose response aggregates all objects.

@@ -275,6 +275,7 @@ var probes = map[string]probe{
 	"GET /api/stats":    {getPath("/api/stats"), ""},
 	"GET /metrics":      {getPath("/metrics"), ""},
 	"GET /healthz":      {getPath("/healthz"), ""},
+	"GET /diagnose":     {getPath("/diagnose?failures=3"), ""},
 	"GET /readyz":       {getPath("/readyz"), ""},
 	"GET /assets/:name": {func(c crawler) string { return c.get(c.c.assets.Path("icon.svg")) }, ""},
 	"POST /act":         {func(c crawler) string { return c.conflicts("/act") }, "register failure"},

@@ -22,6 +22,9 @@ const (
 	metricsPath = "/metrics"
 )
 
+// errorHeader marks the console's own error responses, so that console.js can distinguish them from a proxy's.
+const errorHeader = "Lockctl-Error"
+
 // ServeHTTP implements [http.Handler]. It aborts a response if the client reads nothing for a minute, and times out a
 // request whose body does not arrive.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -56,6 +59,7 @@ func (c *Console) routes() *echo.Echo {
 		apiPath + "problems":   c.apiProblems,
 		apiPath + "history":    c.apiHistory,
 		apiPath + "stats":      c.apiStats,
+		ui.DiagnosePath:        c.diagnose,
 		healthPath:             c.health,
 		readyPath:              c.ready,
 		metricsPath:            requireSeeAll(c.metrics()),
@@ -87,19 +91,47 @@ func (c *Console) handleError(err error, ec echo.Context) {
 	if ec.Response().Committed {
 		return
 	}
-	code, message := http.StatusInternalServerError, "An internal error occurred."
-	var known *echo.HTTPError
-	if errors.As(err, &known) {
-		code, message = known.Code, http.StatusText(known.Code)
-		if custom, ok := known.Message.(string); ok && custom != message {
-			message = custom
-		} else if code == http.StatusNotFound {
-			message = "Page not found."
+	r := ec.Request()
+	code, message := c.describeError(err, r)
+	var refused *refusal
+	if user := principalOf(ec); !errors.As(err, &refused) && code == http.StatusForbidden && user.name != "" {
+		message += " " + user.identity()
+	}
+	if ec.Path() == c.opts.BasePath+ui.SocketPath && isHandshake(r) {
+		c.handshakes.add(ec.QueryParam("attempt"), message)
+		if refused == nil {
+			refused = &refusal{cause: cause(http.StatusText(code)), message: message}
 		}
 	}
-	if path := ec.Request().URL.Path; strings.HasPrefix(path, c.opts.BasePath+apiPath) || path == c.opts.BasePath+ui.SocketPath {
+	if refused != nil {
+		c.refusals.add(r, refused)
+	}
+	if code == http.StatusUnauthorized {
+		ec.Response().Header().Set(echo.HeaderWWWAuthenticate, "Bearer")
+	}
+	ec.Response().Header().Set(errorHeader, "true")
+	path, ok := strings.CutPrefix(r.URL.Path, c.opts.BasePath)
+	if ok && (strings.HasPrefix(path, apiPath) || path == ui.SocketPath || path == ui.DiagnosePath) {
 		_ = ec.String(code, message+"\n")
 		return
 	}
 	_ = writePage(ec, code, c.renderer(ec).Error(strconv.Itoa(code)+" "+http.StatusText(code), message)) // fails if the client has left
+}
+
+// describeError returns the status and the message of the response for a handler's error.
+func (c *Console) describeError(err error, r *http.Request) (code int, message string) {
+	var known *echo.HTTPError
+	if !errors.As(err, &known) {
+		return http.StatusInternalServerError, "An internal error occurred."
+	}
+	code, message = known.Code, http.StatusText(known.Code)
+	switch custom, ok := known.Message.(string); {
+	case ok && custom != message:
+		return code, custom
+	case code != http.StatusNotFound:
+		return code, message
+	case !strings.HasPrefix(r.URL.Path, c.opts.BasePath+"/") && c.opts.BasePath != "":
+		return code, "Page not found. The console's paths start with " + c.opts.BasePath + "/, and a proxy must not strip that prefix."
+	}
+	return code, "Page not found."
 }

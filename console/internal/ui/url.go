@@ -14,9 +14,10 @@ import (
 
 // Paths that pages refer to, relative to [Site.Base].
 const (
-	ActionPath = "/act"
-	AssetPath  = "/assets/"
-	SocketPath = "/socket"
+	ActionPath   = "/act"
+	AssetPath    = "/assets/"
+	SocketPath   = "/socket"
+	DiagnosePath = "/diagnose"
 )
 
 const (

@@ -331,6 +331,8 @@
     if (tbody) fitWindowToViewport();
     const initialNumber = queryNumber;
     url.search = page.view + (tbody ? `&${new URLSearchParams(currentQuery())}` : epoch ? `&epoch=${epoch}&revision=${revision}` : '');
+    const attempt = crypto.getRandomValues(new Uint32Array(4)).join('-');
+    url.search += `&attempt=${attempt}`;
     connectStartedAt = Date.now();
     const ws = new WebSocket(url);
     socket = ws;
@@ -338,23 +340,45 @@
     let received = false;
     ws.onmessage = (event) => { received = true; if (socket === ws) receive(JSON.parse(event.data)); };
     ws.onclose = () => {
-      if (!received) explainRefusal(url);
+      if (!received) explainFailure(attempt);
       if (socket === ws) reconnect();
     };
   }
 
-  // explainRefusal repeats a failed handshake as a plain request, because browsers hide why a websocket was refused.
-  async function explainRefusal(url) {
-    url.protocol = location.protocol;
-    const response = await fetch(url, { redirect: 'manual' }).catch(() => null); // the status already shows an outage
-    let reason = '';
-    if (response && response.type === 'opaqueredirect') reason = 'Your session may have expired. Reload the page to sign in again.';
-    else if (response && [401, 403, 421].includes(response.status)) reason = await response.text();
-    showRefusal(reason);
+  let unexplained = 0; // consecutive handshakes that failed although the console was reachable and did not refuse them
+  let asking = false;
+
+  // explainFailure asks the console why a handshake failed, because browsers hide the reason.
+  async function explainFailure(attempt) {
+    if (asking) return;
+    asking = true;
+    const reason = await diagnose(attempt).catch(() => {
+      unexplained = 0;
+      return 'The console is unreachable. Check your network connection, and that the console is running.';
+    });
+    asking = false;
+    if (reason && state !== 'live') showRefusal(`Live updates are unavailable. ${reason}`);
+  }
+
+  // diagnose returns the reason why a handshake failed, or nothing if the reason is not known yet.
+  async function diagnose(attempt) {
+    const response = await fetch(`${page.diagnose}?attempt=${attempt}&failures=${unexplained + 1}`,
+      { redirect: 'manual', signal: AbortSignal.timeout(READ_TIMEOUT) });
+    if (response.ok && response.headers.get('Content-Type')?.startsWith('application/json')) {
+      const { reason, refused } = await response.json();
+      unexplained = refused ? 0 : unexplained + 1;
+      return reason;
+    }
+    unexplained = 0;
+    if (response.headers.has('Lockctl-Error')) return response.text();
+    if (response.type === 'opaqueredirect' || [200, 401, 403].includes(response.status)) {
+      return 'A proxy in front of the console requires a login or denied the request. Your session may have expired. Reload the page to sign in again.';
+    }
+    return `A proxy in front of the console responded with status ${response.status}. Check that the console is running, and the proxy's log.`;
   }
 
   function showRefusal(reason) {
-    byID('refused').textContent = reason;
+    if (byID('refused').textContent !== reason) byID('refused').textContent = reason; // screen readers announce each write
     byID('refused').hidden = !reason;
   }
 
@@ -381,6 +405,7 @@
     epoch = pendingEpoch;
     revision = m.revision;
     retryDelay = 250;
+    unexplained = 0;
     showRefusal('');
     setState('live');
   }
