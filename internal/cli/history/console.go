@@ -10,11 +10,15 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"path"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/envproxy"
+	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/record"
@@ -26,7 +30,11 @@ const (
 	// pageSize is the number of rows to request at a time.
 	pageSize = 1000
 	// maxErrorLength is the number of bytes to read from an error response.
-	maxErrorLength = 500
+	maxErrorLength = 1500
+	// maxPageLength is the number of bytes of an HTML page that are searched for a sign-in form.
+	maxPageLength = 256 << 10
+	// maxRedirects is the number of requests after which redirects count as a loop.
+	maxRedirects = 10
 )
 
 // A consoleClient is a client of a running console's JSON API. It implements record.Source.
@@ -50,7 +58,33 @@ func newConsoleClient(env *cmdutil.Env, address string) (*consoleClient, error) 
 	transport.ResponseHeaderTimeout = responseTimeout
 	shown := *base
 	shown.User = nil
-	return &consoleClient{base, shown.String(), env.Getenv(consoleTokenVariable), &http.Client{Transport: transport}}, nil
+	c := &consoleClient{base: base, displayURL: shown.String(), token: strings.TrimSpace(env.Getenv(consoleTokenVariable))}
+	c.client = &http.Client{Transport: transport, CheckRedirect: c.checkRedirect}
+	return c, nil
+}
+
+// checkRedirect follows a redirect only to the same endpoint, as when the console has moved. With credentials, it must
+// also stay on the same server or upgrade to HTTPS: net/http would send them to other ports and subdomains too.
+func (c *consoleClient) checkRedirect(next *http.Request, via []*http.Request) error {
+	from, to := via[len(via)-1].URL, next.URL
+	sameServer := from.Scheme == to.Scheme && strings.EqualFold(from.Host, to.Host)
+	upgrade := from.Scheme == "http" && to.Scheme == "https" && strings.EqualFold(from.Hostname(), to.Hostname())
+	anonymous := c.token == "" && c.base.User == nil
+	if _, ok := consoleAddress(to, from); ok && len(via) < maxRedirects && (anonymous || sameServer || upgrade) {
+		return nil
+	}
+	return http.ErrUseLastResponse
+}
+
+// consoleAddress returns the address of the console that a redirect leads to. It returns false if the target is not the
+// API endpoint that was requested.
+func consoleAddress(target, requested *url.URL) (string, bool) {
+	return strings.CutSuffix(displayTarget(target), "/api/"+path.Base(requested.Path))
+}
+
+// displayTarget returns a redirect's target without its credentials and its query, which can contain secrets.
+func displayTarget(u *url.URL) string {
+	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path}).String()
 }
 
 // Close closes the client's idle connections.
@@ -149,9 +183,12 @@ func (c *consoleClient) get(ctx context.Context, endpoint string, values url.Val
 		if cause := (*url.Error)(nil); errors.As(err, &cause) { // url.Error would repeat the full URL
 			err = cause.Err
 		}
-		return cmdutil.Errorf(cmdutil.ExitUnavailable, "query the console at %s: %w", c.displayURL, err)
+		return cmdutil.Errorf(cmdutil.ExitUnavailable, "query the console at %s: %w", c.displayURL, envproxy.Explain(err, c.base))
 	}
 	defer func() { _ = response.Body.Close() }() // nothing more is needed from the body
+	if err := c.proxyError(response); err != nil {
+		return envproxy.Explain(err, c.base)
+	}
 	if response.StatusCode != http.StatusOK {
 		return c.statusError(response)
 	}
@@ -164,8 +201,47 @@ func (c *consoleClient) get(ctx context.Context, endpoint string, values url.Val
 	return nil
 }
 
+// signInPage matches the text of a typical sign-in page.
+var signInPage = regexp.MustCompile(`(?i)\b(sign|log)[ _-]?(in|on)\b|type=["']?password`)
+
+// proxyError returns an error if a response is a redirect, or a proxy's request to sign in. The console sends neither:
+// it explains its own errors in plain text, and asks only for bearer tokens.
+func (c *consoleClient) proxyError(response *http.Response) error {
+	const remedy = "configure the proxy to pass /api/ to the console, which checks the API token in " + consoleTokenVariable +
+		", or use the console's direct address"
+	if target, err := response.Location(); err == nil && response.StatusCode/100 == 3 {
+		address, moved := consoleAddress(target, response.Request.URL)
+		switch shown := human.Escape(address, 200); {
+		case !moved:
+			return cmdutil.Errorf(cmdutil.ExitDenied, "%s redirects to %s, which is probably a login page; %s", c.displayURL, shown, remedy)
+		case c.checkRedirect(&http.Request{URL: target}, []*http.Request{response.Request}) == nil:
+			return cmdutil.Errorf(cmdutil.ExitUnavailable, "%s redirects in a loop; check the proxy in front of the console", c.displayURL)
+		default:
+			return cmdutil.UsageErrorf("%s redirects to %s, but lockctl does not send credentials to another server; "+
+				"if the console has moved, use its new address", c.displayURL, shown)
+		}
+	}
+	contentType, signIn := response.Header.Get("Content-Type"), false
+	switch response.StatusCode {
+	case http.StatusUnauthorized, http.StatusForbidden:
+		challenge := strings.ToLower(response.Header.Get("WWW-Authenticate"))
+		signIn = !strings.HasPrefix(contentType, "text/plain") || challenge != "" && !strings.HasPrefix(challenge, "bearer")
+	case http.StatusOK:
+		if strings.HasPrefix(contentType, "text/html") {
+			page, _ := io.ReadAll(io.LimitReader(response.Body, maxPageLength)) // after an error, search the partial page
+			signIn = signInPage.Match(page)
+		}
+	}
+	if !signIn {
+		return nil
+	}
+	return cmdutil.Errorf(cmdutil.ExitDenied, "%s: a proxy in front of the console responded with a sign-in page or denied the request (status %d); %s",
+		c.displayURL, response.StatusCode, remedy)
+}
+
 func (c *consoleClient) notConsoleError() error {
-	return cmdutil.UsageErrorf("%s is not a lockctl console, or its version is too old; expected an address such as http://host:8700", c.displayURL)
+	err := cmdutil.UsageErrorf("%s is not a lockctl console, or its version is too old; expected an address such as http://host:8700", c.displayURL)
+	return envproxy.Explain(err, c.base)
 }
 
 // statusError returns the error for a response whose status is not 200 OK.
@@ -195,5 +271,9 @@ func (c *consoleClient) statusError(response *http.Response) error {
 	case http.StatusBadRequest, http.StatusNotFound, http.StatusMisdirectedRequest:
 		code = cmdutil.ExitUsage
 	}
-	return cmdutil.Errorf(code, "%s: %s", c.displayURL, problem)
+	err := cmdutil.Errorf(code, "%s: %s", c.displayURL, problem)
+	if code == cmdutil.ExitUnavailable { // a forward proxy responds with 407 or 5xx
+		return envproxy.Explain(err, c.base)
+	}
+	return err
 }
