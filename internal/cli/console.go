@@ -42,13 +42,13 @@ without authentication.`,
 	flags := cmd.Flags()
 	flags.StringVar(&o.Listen, "listen", serve.ConsoleAddress, "`ADDRESS` to listen on")
 	flags.StringVar(&o.BasePath, "base-path", "", "URL `PATH` prefix for all pages, such as /locks")
-	flags.StringArrayVar(&o.AllowedHosts, "allow-host", nil, "host `NAME` to accept in requests, in addition to localhost and IP addresses (repeatable)")
+	flags.StringArrayVar(&o.AllowedHosts, "allow-host", nil, "host `NAME` to accept in requests, in addition to localhost and IP addresses (repeatable or comma-separated)")
 	flags.StringVar(&rulesFile, "rules", "", "`FILE` that defines alerting rules and the webhooks to notify")
 	flags.StringArrayVar(&o.Webhooks, "webhook", nil,
 		"`URL` to notify when a problem is detected or resolved (repeatable; adds to $LOCKCTL_WEBHOOK)")
 	flags.StringVar(&o.AccessFile, "access", "", "access policy `FILE`; enables authentication and RBAC")
 	flags.StringArrayVar(&o.TrustedProxies, "trust-proxy", nil, "IP `ADDRESS` or network (such as 10.0.0.0/8) of a reverse proxy whose identity and "+
-		"forwarded-host headers are trusted (repeatable)")
+		"forwarded-host headers are trusted (repeatable or comma-separated)")
 	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let anyone who can connect see data that is hidden by default, such as queue payloads, "+
 		"and perform all actions, such as breaking locks and pausing queues; requires a loopback address")
 	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions on a monitored backend "+

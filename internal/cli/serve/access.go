@@ -32,19 +32,15 @@ type accessConfig struct {
 	text     []byte         // the file contents that policy was parsed from
 	networks []netip.Prefix // parsed from proxies
 	backends []string       // the backends' names in the console
+
+	proxyWarnings []string // likely mistakes in proxies
 }
 
 // read parses the trusted proxies and loads the access file.
 func (c *accessConfig) read() error {
-	for _, text := range c.proxies {
-		network, err := netip.ParsePrefix(text)
-		if addr, addrErr := netip.ParseAddr(text); addrErr == nil {
-			network, err = netip.PrefixFrom(addr, addr.BitLen()), nil
-		}
-		if err != nil {
-			return cmdutil.UsageErrorf("--trust-proxy %q is not an IP address (such as 10.0.0.7) or a network (such as 10.0.0.0/8)", text)
-		}
-		c.networks = append(c.networks, network.Masked())
+	var err error
+	if c.networks, c.proxyWarnings, err = parseProxies(c.proxies); err != nil {
+		return err
 	}
 	if c.file == "" {
 		return nil

@@ -52,7 +52,8 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	defer cancel()
 	sender, err := newWebhookSender(env, o)
 	auth := &accessConfig{file: o.AccessFile, proxies: o.TrustedProxies}
-	if err := cmp.Or(err, auth.read()); err != nil {
+	hosts, hostsErr := listItems("--allow-host", o.AllowedHosts)
+	if err := cmp.Or(err, hostsErr, auth.read()); err != nil {
 		return err
 	}
 	backends, err := backend.All(env)
@@ -90,9 +91,12 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 		enableActions(&b, writable[i], recorder)
 		shown, auth.backends = append(shown, b), append(auth.backends, b.Name)
 	}
+	for _, warning := range auth.proxyWarnings {
+		env.Logf("warning: %s", warning)
+	}
 	auth.warn(env.Logf)
 	options := console.Options{
-		BasePath: strings.TrimSuffix(o.BasePath, "/"), AllowedHosts: o.AllowedHosts, Version: o.Version, Rules: o.Rules.Rules,
+		BasePath: strings.TrimSuffix(o.BasePath, "/"), AllowedHosts: hosts, Version: o.Version, Rules: o.Rules.Rules,
 		Access: auth.policy, TrustedProxies: auth.networks, AllowChanges: o.AllowChanges, OnProblem: sender.Tell, Warn: warner(env),
 	}
 	if recorder != nil {
