@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/spelling"
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
@@ -112,7 +113,7 @@ func adviceFor(parent *cobra.Command, word string) string {
 		case cmd.Name() == word, cmd.HasAlias(word), len(word) >= 3 && strings.HasPrefix(cmd.Name(), word),
 			slices.Contains(subcommandSynonyms[word], cmd.Name()):
 			likely = append(likely, path)
-		case resembles(word, cmd.Name()), slices.ContainsFunc(cmd.Aliases, func(alias string) bool { return resembles(word, alias) }):
+		case spelling.Resembles(word, cmd.Name()), slices.ContainsFunc(cmd.Aliases, func(alias string) bool { return spelling.Resembles(word, alias) }):
 			similar = append(similar, path)
 		}
 		for _, sub := range cmd.Commands() { // the parent command was left out
@@ -128,30 +129,6 @@ func adviceFor(parent *cobra.Command, word string) string {
 		return ""
 	}
 	return "did you mean " + human.JoinWords(similar, "or") + "?"
-}
-
-// resembles reports whether word is a likely misspelling of name.
-func resembles(word, name string) bool {
-	if len(name) > 5 {
-		return withinEdits(word, name, 2)
-	}
-	return len(word) > 1 && withinEdits(word, name, 1)
-}
-
-// withinEdits reports whether at most n insertions, deletions, substitutions or swaps of adjacent bytes turn a into b.
-func withinEdits(a, b string, n int) bool {
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	switch {
-	case a == "" || b == "":
-		return len(a)+len(b) <= n
-	case n == 0:
-		return false
-	case len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0] && withinEdits(a[2:], b[2:], n-1):
-		return true
-	}
-	return withinEdits(a[1:], b[1:], n-1) || withinEdits(a[1:], b, n-1) || withinEdits(a, b[1:], n-1)
 }
 
 // lockVerbs are words that users may expect to be subcommands of "lock".
