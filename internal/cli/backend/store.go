@@ -122,11 +122,11 @@ func asClient[C Client](client C, err error) (Client, error) {
 }
 
 func (o Options) client() recipes.ClientOptions {
-	return recipes.ClientOptions{Owner: o.Owner, ConnectTimeout: RequestTimeout}
+	return recipes.ClientOptions{Owner: o.Owner, ConnectTimeout: RequestTimeout, Trace: o.trace}
 }
 
 func (o Options) database() sqldb.Options {
-	return sqldb.Options{Existing: o.NoCreate, Warn: o.warn, Lease: o.lease()}
+	return sqldb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Warn: o.warn, Lease: o.lease()}
 }
 
 func (o Options) redis() redis.Options {
