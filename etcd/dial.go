@@ -57,7 +57,7 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	options = append(options, grpc.WithTransportCredentials(s.endpoint.credentials(creds)))
 	client, err := clientv3.New(clientv3.Config{
 		Context:              base,
-		Endpoints:            servers,
+		Endpoints:            endpoints(servers),
 		DialTimeout:          o.Client.ConnectTimeout,
 		BackoffWaitBetween:   readRetryDelay,
 		DialKeepAliveTime:    pingInterval,
@@ -81,6 +81,14 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 		return classifyError(err)
 	}
 	return nil
+}
+
+// endpoints returns the client library's names for a URL's servers.
+func endpoints(servers []string) []string {
+	if backendurl.Network(servers[0]) == "unix" {
+		return []string{"unix://" + servers[0]}
+	}
+	return servers
 }
 
 // recordError is a gRPC interceptor that saves the latest request error. Once the context is done, the client library
@@ -112,7 +120,7 @@ func (s *store) explainConnectError(err error) error {
 		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))
 	}
 	if reason := s.connectFailureReason(); reason != "" && errors.Is(err, context.DeadlineExceeded) {
-		return &reach.Error{Text: reason, Kind: context.DeadlineExceeded, Cause: err}
+		return &reach.Error{Text: reason, Kind: context.DeadlineExceeded, Cause: errors.Join(err, s.tlsError())}
 	}
 	return err
 }

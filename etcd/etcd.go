@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -56,8 +57,8 @@ type Options struct {
 	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
-	tls      *reload.TLS      // set by Dial from the TLS field or the URL; nil if TLS is off
-	password *reload.Password // set by Dial from the Password field or the URL
+	tls      *tlsconfig.Loader // set by Dial from the TLS field or the URL; nil if TLS is off
+	password *reload.Password  // set by Dial from the Password field or the URL
 }
 
 func (o *Options) withDefaults() (Options, error) {
@@ -131,8 +132,8 @@ func clientProblem(client *clientv3.Client) string {
 }
 
 // Dial connects to etcd. The URL has the form "etcd://host:port,host:port/root?ttl=15s". Its other parameters are
-// user, password-file, tls, cacert, cert, key and server-name. Fields that are set in opts take precedence over
-// the URL.
+// user, password-file, socket (the path of a Unix socket, in place of the servers), and the TLS parameters tls,
+// cacert, cert, key, server-name and fingerprint. Fields that are set in opts take precedence over the URL.
 //
 // The URL can include credentials, as in etcd://user:password@host. Otherwise, the password comes from
 // password-file or the LOCKCTL_PASSWORD environment variable. Password and certificate files are reread for each
@@ -140,7 +141,7 @@ func clientProblem(client *clientv3.Client) string {
 //
 // Dial returns the same errors as [Open]. If the server is not etcd, the error reports that.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
-	u, err := backendurl.Parse(url, scheme, defaultPort)
+	u, err := backendurl.Parse(url, scheme, defaultPort, "socket")
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +154,8 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	}
 	s := newStore(o)
 	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
-	return open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
+	client, err := open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
+	return client, o.tls.Explain(err)
 }
 
 // optionsFromURL returns opts with its unset fields filled in from u and the defaults.
@@ -174,7 +176,7 @@ func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	o.Password = o.password.Current()
 	if o.TLS != nil {
-		o.tls = reload.FixedTLS(o.TLS)
+		o.tls = tlsconfig.Fixed(o.TLS)
 	} else if o.tls, err = u.LoadTLS(); err != nil {
 		return o, err
 	}

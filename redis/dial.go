@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -16,20 +15,10 @@ import (
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// URL parameters for Sentinel credentials.
 const (
-	sentinelUser         = "sentinel-user"
-	sentinelPasswordFile = "sentinel-password-file"
-)
-
-const (
-	defaultPort         = "6379"
-	defaultSentinelPort = "26379"
-
 	defaultConnectTimeout = 5 * time.Second
 	minReadTimeout        = defaultConnectTimeout
 )
@@ -39,9 +28,11 @@ const (
 //	redis://host:6379/0?ttl=15s                       a single server and a database number
 //	redis://host:26379,host,host/0?master=mymaster    Sentinels and the name of their master
 //	redis://host:6379,host,host?cluster=true          seed nodes of a Redis Cluster
+//	redis:///0?socket=/run/redis.sock                 a Unix socket
 //
 // Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, user, password-file,
-// cacert, cert, key and server-name. Fields that are set in opts take precedence over the URL.
+// cacert, cert, key, server-name and fingerprint. Dial also accepts valkey:// and the URLs of other Redis clients; see
+// docs/reference/urls.md. Fields that are set in opts take precedence over the URL.
 //
 // The URL can include credentials, as in redis://user:password@host. Otherwise, the password comes from
 // password-file or, if a user is specified, from the LOCKCTL_PASSWORD environment variable. If the URL has a
@@ -54,7 +45,7 @@ const (
 // Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
 // [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
-	t, err := parseTarget(rawURL, "redis", "master", "cluster", sentinelUser, sentinelPasswordFile)
+	t, err := parseTarget(rawURL, "redis", "master", "cluster", "socket", sentinelUser, sentinelPasswordFile)
 	if err != nil {
 		return nil, err
 	}
@@ -75,105 +66,9 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return t.explainConnectError(classifyError(redisClient.Ping(ctx).Err()))
 	})
 	if err != nil {
-		return nil, oneline.Join(err, client.Close())
+		return nil, oneline.Join(t.tls.Explain(err), client.Close())
 	}
 	return client, nil
-}
-
-// A target is a parsed Redis or Redlock URL.
-type target struct {
-	backendurl.URL
-	master, prefix   string
-	cluster          bool
-	poll             time.Duration
-	db               int
-	password         *reload.Password
-	sentinelPassword *reload.Password // the Sentinels' password, or nil
-	tls              *reload.TLS      // nil without TLS
-}
-
-func invalidURL(format string, args ...any) error {
-	return &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf(format, args...)}
-}
-
-// parseTarget parses a URL with the given scheme, or with its TLS variant, which ends in "s". It accepts the parameters
-// in more in addition to the common ones.
-func parseTarget(raw, scheme string, more ...string) (*target, error) {
-	t := &target{}
-	port := defaultPort
-	if _, query, _ := strings.Cut(raw, "?"); strings.Contains("&"+query, "&master=") {
-		port = defaultSentinelPort
-	}
-	secure, isSecure := strings.CutPrefix(raw, scheme+"s://")
-	if isSecure {
-		raw = scheme + "://" + secure
-	}
-	var err error
-	if t.URL, err = backendurl.Parse(raw, scheme, port, append(more, "poll", "prefix")...); err != nil {
-		return nil, err
-	}
-	t.TLS = t.TLS || isSecure
-	t.master, t.prefix = t.DriverParams["master"], t.DriverParams["prefix"]
-	if text := t.DriverParams["poll"]; text != "" {
-		if t.poll, err = time.ParseDuration(text); err != nil || t.poll <= 0 {
-			return nil, invalidURL("has an invalid poll %.60q: %s", text, backendurl.DurationHint(text))
-		}
-	}
-	switch text := t.DriverParams["cluster"]; text {
-	case "", "false":
-	case "true":
-		t.cluster = true
-	default:
-		return nil, invalidURL("has an invalid cluster value %q: expected true or false", text)
-	}
-	if t.Root != "" {
-		if t.db, err = strconv.Atoi(t.Root[1:]); err != nil || t.db < 0 {
-			return nil, invalidURL("has an invalid database: expected a non-negative integer")
-		}
-	}
-	if t.User == "" && t.HasPassword() {
-		t.User = "default" // the user that requirepass applies to
-	}
-	if t.password, err = t.Password(); err != nil {
-		return nil, err
-	}
-	if t.DriverParams[sentinelUser] != "" {
-		if t.sentinelPassword, err = backendurl.ReadPassword(t.DriverParams[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
-			return nil, err
-		}
-	}
-	t.tls, err = t.LoadTLS()
-	return t, err
-}
-
-// apply validates the combination of URL parameters, and fills in the unset fields of o.
-func (t *target) apply(o *Options) error {
-	switch {
-	case t.cluster && t.master != "":
-		return invalidURL("must not set both master and cluster")
-	case t.master == "" && (t.DriverParams[sentinelUser] != "" || t.DriverParams[sentinelPasswordFile] != ""):
-		return invalidURL("has Sentinel credentials but no master name: add master=NAME")
-	case t.DriverParams[sentinelUser] == "" && t.DriverParams[sentinelPasswordFile] != "":
-		return invalidURL("sets %s without %s", sentinelPasswordFile, sentinelUser)
-	case t.cluster && t.db != 0:
-		return invalidURL("selects database %d, but Redis Cluster supports only database 0", t.db)
-	case len(t.Servers) > 1 && t.master == "" && !t.cluster:
-		return invalidURL("lists several servers: add master=NAME for Sentinel or cluster=true for Redis Cluster, or use redlock:// for independent servers")
-	}
-	t.applyCommon(o)
-	return nil
-}
-
-func (t *target) applyCommon(o *Options) {
-	if o.Prefix == "" {
-		o.Prefix = t.prefix
-	}
-	if o.Lease.TTL == 0 {
-		o.Lease.TTL = t.TTL
-	}
-	if o.Lease.Poll == 0 {
-		o.Lease.Poll = t.poll
-	}
 }
 
 // warnIfUnprotected warns if a server or Sentinel password would be sent without TLS.
@@ -215,7 +110,7 @@ func (t *target) newClient(timeout time.Duration) redis.UniversalClient {
 // because a reconnect counts against the timeout of a request.
 func (t *target) newServerClient(addr string, timeout time.Duration) *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: addr, DB: t.db, CredentialsProvider: t.credentials(), Dialer: peekable(t.dialer()), TLSConfig: t.tls.Config(),
+		Network: backendurl.Network(addr), Addr: addr, DB: t.db, CredentialsProvider: t.credentials(), Dialer: peekable(t.dialer()), TLSConfig: t.tls.Config(),
 		MaxRetries: -1, DialerRetries: 1, ReadTimeout: timeout, ContextTimeoutEnabled: true,
 		Protocol: 2, DisableIdentity: true,
 	})

@@ -239,7 +239,7 @@ func TestDialRejectsInvalidURL(t *testing.T) {
 	t.Parallel()
 	for _, url := range []string{
 		"", "redis://", "etcd://a", "redis://a:b", "redis://a/x", "redis://a?ttl=0s", "redis://a?poll=x", "redis://a?unknown=1",
-		"redis://a,b", "redis://a?cluster=yes", "redis://a/1?cluster=true", "redis://a?cluster=true&master=m", "redis://u:p/w@a",
+		"redis://a,b", "redis://a?cluster=maybe", "redis://a/1?cluster=true", "redis://a?cluster=true&master=m", "redis://u:p/w@a",
 		"redis://a?user=u&password-file=/does/not/exist", "redis://a?ttl=1ms", "redis://a?sentinel-user=u", "redis://a?master=m&sentinel-password-file=f",
 		"redis://a?master=m&sentinel-user=u&sentinel-password-file=/does/not/exist",
 	} {

@@ -96,8 +96,8 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 }
 
 // DialRedlock connects to independent Redis servers and returns a Redlock client. The URL has the form
-// "redlock://a:6379,b:6379,c:6379/0?ttl=15s". It accepts the same parameters as [Dial], except for master, cluster
-// and the Sentinel credentials. Use redlocks:// or tls=true to enable TLS.
+// "redlock://a:6379,b:6379,c:6379/0?ttl=15s". It accepts the same parameters as [Dial], except for master, cluster,
+// socket and the Sentinel credentials. Use redlocks:// or tls=true to enable TLS.
 //
 // DialRedlock returns once a majority of the servers have responded. It returns the same errors as Dial.
 func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
@@ -131,7 +131,7 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 		return t.explainConnectError(leaser.ping(ctx))
 	})
 	if err != nil {
-		return nil, oneline.Join(err, client.Close())
+		return nil, oneline.Join(t.tls.Explain(err), client.Close())
 	}
 	return client, nil
 }

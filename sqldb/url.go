@@ -35,7 +35,7 @@ func (s *Source) Take(name string) string {
 	values := s.url.Query()
 	text := values.Get(name)
 	values.Del(name)
-	s.url.RawQuery = encodeQuery(values)
+	s.url.RawQuery = backendurl.EncodeQuery(values)
 	return text
 }
 
@@ -61,7 +61,8 @@ func ParseURL(raw string, opts *Options, schemes ...string) (*url.URL, *Options,
 const maxURLLength = 64 << 10
 
 // ReadURL parses a database URL such as "postgres://user@host:5432/db?ttl=15s", whose scheme must be one of
-// schemes. It returns a copy of opts in which the parameters ttl, poll and table fill in any unset fields.
+// schemes or another library's spelling of it, such as jdbc:postgresql. It returns a copy of opts in which the
+// parameters ttl, poll and table fill in any unset fields.
 //
 // The user comes from the user parameter or the URL's userinfo. The password comes from the userinfo, the file
 // named by the password-file parameter, or the LOCKCTL_PASSWORD environment variable. [Source.URL] returns both in
@@ -76,7 +77,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if len(raw) > maxURLLength {
 		return nil, nil, invalidURL("is longer than 64 KiB")
 	}
-	raw, user := backendurl.CutUserinfo(raw)
+	raw, user := backendurl.CutUserinfo(backendurl.Canonical(raw))
 	u, err := url.Parse(raw)
 	switch {
 	case strings.Contains(raw, "#"): // url.Parse would drop the rest as a fragment
@@ -128,14 +129,8 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if name := cmp.Or(take("user"), user.Username()); name != "" {
 		u.User = url.User(name)
 	}
-	u.RawQuery = encodeQuery(values)
+	u.RawQuery = backendurl.EncodeQuery(values)
 	return &Source{url: *u, password: password, explicit: file != "" || inURL != ""}, &o, nil
-}
-
-// encodeQuery encodes parameters so that both SQL drivers parse them correctly: pgx treats "+" literally, and the MySQL
-// driver does not unescape some values.
-func encodeQuery(values url.Values) string {
-	return strings.NewReplacer("+", "%20", "%2C", ",").Replace(values.Encode())
 }
 
 func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

@@ -3,10 +3,8 @@ package zk
 import (
 	"bytes"
 	"encoding/binary"
-	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testcert"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -130,27 +129,9 @@ func TestMutualTLS(t *testing.T) {
 	authority := testcert.NewAuthority(t, "authority")
 	ca := authority.File
 	cert, key := authority.Client(t)
-	var store []byte // the server needs the key and the certificate in one file
 	serverCert, serverKey := authority.Server(t)
-	for _, file := range []string{serverKey, serverCert} {
-		data, err := os.ReadFile(file)
-		require.NoError(t, err)
-		store = append(store, data...)
-	}
-	storeFile := filepath.Join(t.TempDir(), "server.pem")
-	require.NoError(t, os.WriteFile(storeFile, store, 0o600))
-	secure := zkserver.FreePort(t)
-	zkserver.Start(t, 1,
-		"serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
-		"secureClientPort="+strconv.Itoa(secure), "secureClientPortAddress=127.0.0.1",
-		"ssl.keyStore.location="+storeFile, "ssl.keyStore.type=PEM",
-		"ssl.trustStore.location="+ca, "ssl.trustStore.type=PEM")
-	url := "zk://127.0.0.1:" + strconv.Itoa(secure) + "/tls?"
+	url := "zk://" + startTLSServer(t, testserver.TLS{Cert: serverCert, Key: serverKey, ClientCA: ca}) + "/tls?"
 	identity := "&cert=" + cert + "&key=" + key
-	eventually(t, "the TLS port to open", func() bool { // the plaintext port opens first
-		conn, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(secure))
-		return err == nil && conn.Close() == nil
-	})
 
 	c := dial(t, url+"cacert="+ca+identity, nil)
 	hold := lock(t, c, "job")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
@@ -31,7 +31,7 @@ type conn struct {
 }
 
 // dialConn starts connecting to the servers, in order, and keeps trying until the conn is closed.
-func dialConn(servers []string, timeout time.Duration, secure *reload.TLS) (*conn, error) {
+func dialConn(servers []string, timeout time.Duration, secure *tlsconfig.Loader) (*conn, error) {
 	lib, transport, err := wire.Connect(servers, timeout, secure)
 	if err != nil {
 		return nil, err

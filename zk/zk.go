@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
@@ -88,8 +89,8 @@ type Options struct {
 	// Client holds the options that are common to all drivers.
 	Client recipes.ClientOptions
 
-	tls      *reload.TLS      // from TLS or the URL; nil for Open and for plaintext connections
-	password *reload.Password // from Password or the URL
+	tls      *tlsconfig.Loader // from TLS or the URL; nil for Open and for plaintext connections
+	password *reload.Password  // from Password or the URL
 }
 
 func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
@@ -194,7 +195,7 @@ func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout)
 
 // Dial connects to ZooKeeper, trying the servers in random order. The URL has the form
 // "zk://host:port,host:port/root?ttl=15s". Its other parameters are user, password-file, tls, cacert, cert, key,
-// server-name and max-session-bytes. Fields that are set in opts take precedence over the URL.
+// server-name, fingerprint and max-session-bytes. Fields that are set in opts take precedence over the URL.
 //
 // The URL can include credentials, as in zk://user:password@host. Otherwise, the password comes from password-file
 // or the LOCKCTL_PASSWORD environment variable. Certificates are reread for each connection, and the password file
@@ -217,7 +218,8 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		o.Warn(fmt.Sprintf("%s is %d: unless jute.maxbuffer is larger on every server, a full session leaves ZooKeeper unable to restart",
 			sessionBytesParameter, o.MaxSessionBytes))
 	}
-	return open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
+	client, err := open(ctx, newStore(nil, u.Servers, o), o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
+	return client, o.tls.Explain(err)
 }
 
 // fromURL returns opts with its unset fields filled in from the URL and the defaults.
@@ -245,7 +247,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	o.Password = o.password.Current()
 	if o.TLS != nil {
-		o.tls = reload.FixedTLS(o.TLS)
+		o.tls = tlsconfig.Fixed(o.TLS)
 	} else if o.tls, err = u.LoadTLS(); err != nil {
 		return o, err
 	}

@@ -4,11 +4,13 @@
 //	etcd://host:port,host:port/root?ttl=15s&user=u&password-file=/run/secret
 //	etcd://user:password@host:port/root
 //
-// The drivers share this package, so that all of their URLs accept the same parameters.
+// The drivers share this package, so that all of their URLs accept the same parameters. [Canonical] and [Vocabulary]
+// translate the URLs of other libraries.
 package backendurl
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -20,25 +22,22 @@ import (
 	"unicode"
 
 	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // A URL is a parsed backend URL.
 type URL struct {
 	Scheme  string
-	Servers []string      // host:port each, at least one
+	Servers []string      // host:port each, at least one; or the path of one Unix socket
 	Root    string        // "" or a path with a leading slash and no trailing slash
 	TTL     time.Duration // 0 if not given
 
 	User         string
 	PasswordFile string
-	password     string // from the URL's userinfo
+	password     string // from the URL itself
 
-	TLS        bool // set by tls=true, and implied by any certificate parameter
-	CACert     string
-	Cert       string
-	Key        string
-	ServerName string // expected name in the server's certificate; "" means the host name
+	TLS tlsconfig.Settings
 
 	DriverParams map[string]string // the driver-specific parameters that the URL sets
 }
@@ -46,59 +45,96 @@ type URL struct {
 // maxURLLen is the maximum length of a URL in bytes. It allows for hundreds of servers.
 const maxURLLen = 64 << 10
 
-// commonParams are the query parameters that every driver accepts.
-var commonParams = []string{"ttl", "user", "password-file", "tls", "cacert", "cert", "key", "server-name"}
+// A Syntax describes the URLs of one store.
+type Syntax struct {
+	Scheme      string
+	TLSScheme   string // the scheme that also enables TLS, or ""
+	DefaultPort func(Params) string
+	// Params are the store's parameters, other than ttl, user, password-file and the TLS parameters. Parse handles socket
+	// and password if they are listed, and stores the others in URL.DriverParams.
+	Params  []string
+	Foreign Table
+}
 
-// Parse parses a URL that must have the given scheme. Servers without a port get defaultPort. driverParams lists
-// additional query parameters to accept. Errors are of type *recipes.InvalidError and never contain a password.
+// Parse is [Syntax.Parse] for a store that has one scheme, one default port and no foreign parameters.
 func Parse(raw, scheme, defaultPort string, driverParams ...string) (URL, error) {
-	u := URL{Scheme: scheme}
+	return Syntax{Scheme: scheme, DefaultPort: func(Params) string { return defaultPort }, Params: driverParams}.Parse(raw)
+}
+
+// Parse parses a URL. Errors are of type *recipes.InvalidError and never contain a password.
+func (s Syntax) Parse(raw string) (URL, error) {
+	u := URL{Scheme: s.Scheme}
 	if len(raw) > maxURLLen {
 		return u, invalid("is longer than %d bytes", maxURLLen)
 	}
-	raw, user := CutUserinfo(raw)
-	rest, ok := strings.CutPrefix(raw, scheme+"://")
-	if !ok {
-		return u, invalid("must begin with %s://", scheme)
+	raw, user := CutUserinfo(Canonical(raw))
+	scheme, rest, found := strings.Cut(raw, "://")
+	if !found || scheme == "" || scheme != s.Scheme && scheme != s.TLSScheme {
+		return u, invalid("must begin with %s://", s.Scheme)
 	}
 	rest, query, _ := strings.Cut(rest, "?")
-	hosts, root, hasRoot := strings.Cut(rest, "/")
+	hosts, root, _ := strings.Cut(rest, "/")
 	if strings.Contains(rest, "#") {
 		return u, invalid("must not have a fragment")
 	}
-	for host := range strings.SplitSeq(hosts, ",") {
-		server, err := withPort(host, defaultPort)
-		if err != nil && strings.Contains(raw, "@") {
-			return u, invalid("has an invalid server: %s", EscapeHint)
-		}
-		if err != nil {
+	native := slices.Concat([]string{"ttl", "user", "password-file"}, s.Params)
+	params, queryErr := Vocabulary{Native: native, Foreign: s.Foreign}.Translate(query)
+	if hosts != "" || queryErr == nil && !params.Has("socket") {
+		if err := u.parseServers(hosts, s.DefaultPort(params), strings.Contains(raw, "@")); err != nil {
 			return u, err
 		}
-		u.Servers = append(u.Servers, server)
 	}
-	if hasRoot {
-		root, err := parseRoot(root)
-		if err != nil {
-			return u, err
-		}
-		u.Root = root
-	}
-	if err := u.parseQuery(query, driverParams); err != nil {
+	var err error
+	if u.Root, err = parseRoot(root); err != nil {
 		return u, err
+	}
+	if queryErr != nil {
+		return u, invalid("%v", queryErr)
+	}
+	if scheme == s.TLSScheme {
+		params = requireTLS(params, scheme)
+	}
+	if err := u.applyParams(params, query); err != nil {
+		return u, invalid("%v", err)
 	}
 	return u, u.applyUserinfo(user)
 }
 
+// requireTLS adds the requirement of a scheme that enables TLS. The scheme overrides tls=false.
+func requireTLS(params Params, scheme string) Params {
+	if params.Get("tls") == "false" {
+		params.Take("tls")
+	}
+	return append(params, Param{Name: TLSMode, Value: ModeOn, Written: scheme + "://"})
+}
+
+// parseServers parses a comma-separated list of servers. mayBePassword specifies that the list could be the start of a
+// userinfo.
+func (u *URL) parseServers(hosts, defaultPort string, mayBePassword bool) error {
+	for host := range strings.SplitSeq(hosts, ",") {
+		server, err := withPort(host, defaultPort)
+		if err != nil && mayBePassword {
+			return invalid("has an invalid server: %s", EscapeHint)
+		}
+		if err != nil {
+			return err
+		}
+		u.Servers = append(u.Servers, server)
+	}
+	return nil
+}
+
 // applyUserinfo merges the URL's userinfo with the credentials from its query parameters.
 func (u *URL) applyUserinfo(user *url.Userinfo) error {
-	if user == nil {
-		return nil
-	}
 	if u.User != "" && user.Username() != "" {
 		return invalid("specifies the user twice")
 	}
 	u.User = cmp.Or(u.User, user.Username())
-	u.password, _ = user.Password()
+	password, _ := user.Password()
+	if u.password != "" && password != "" {
+		return invalid("specifies the password twice")
+	}
+	u.password = cmp.Or(u.password, password)
 	if u.password != "" && u.PasswordFile != "" {
 		return invalid("has both a password and a password-file: specify only one")
 	}
@@ -158,58 +194,47 @@ func RootProblem(root string) string {
 	return ""
 }
 
-func (u *URL) parseQuery(query string, driverParams []string) error {
-	values, err := url.ParseQuery(query)
+// applyParams stores the translated parameters of query in u.
+func (u *URL) applyParams(params Params, query string) (err error) {
+	if text := params.Take("ttl"); text != "" {
+		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
+			text = redactValue(text, query)
+			return fmt.Errorf("has an invalid ttl %.60q: %s", text, DurationHint(text))
+		}
+	}
+	host := strings.Join(u.Servers, ",")
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	socket, err := params.TakeSocket(host)
 	if err != nil {
-		return invalid("has a malformed query string")
+		return err
 	}
-	known := slices.Concat(commonParams, driverParams)
-	for name, v := range values {
-		if strings.Contains(query, "@") && !slices.Contains(known, name) { // name may be part of a password
-			return invalid("has an unknown parameter: %s", EscapeHint)
-		}
-		if !slices.Contains(known, name) {
-			return invalid("has an unknown parameter %q; valid parameters are %s", name, strings.Join(known, ", "))
-		}
-		if len(v) > 1 || v[0] == "" {
-			return invalid("must specify %s only once, with a value", name)
-		}
+	if socket != "" {
+		u.Servers = []string{socket}
 	}
-	for _, name := range driverParams {
-		if !values.Has(name) {
-			continue
-		}
+	if u.TLS, err = params.TakeTLS(); err != nil {
+		return err
+	}
+	if u.TLS.Level == tlsconfig.Preferred {
+		return errors.New("makes TLS optional, which only SQL databases support: use tls=true or tls=false")
+	}
+	u.User, u.password, u.PasswordFile = params.Take("user"), params.Take("password"), params.Take("password-file")
+	for _, p := range params {
 		if u.DriverParams == nil {
 			u.DriverParams = map[string]string{}
 		}
-		u.DriverParams[name] = values.Get(name)
-	}
-	if text := values.Get("ttl"); text != "" {
-		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
-			text = redactValue(text, query)
-			return invalid("has an invalid ttl %.60q: %s", text, DurationHint(text))
-		}
-	}
-	switch text := values.Get("tls"); text {
-	case "", "false":
-	case "true":
-		u.TLS = true
-	default:
-		return invalid("has an invalid tls value %q: expected true or false", redactValue(text, query))
-	}
-	u.User, u.PasswordFile = values.Get("user"), values.Get("password-file")
-	u.CACert, u.Cert, u.Key = values.Get("cacert"), values.Get("cert"), values.Get("key")
-	u.ServerName = values.Get("server-name")
-	if (u.Cert == "") != (u.Key == "") {
-		return invalid("must specify cert and key together")
-	}
-	if u.CACert != "" || u.Cert != "" || u.ServerName != "" {
-		if values.Get("tls") == "false" {
-			return invalid("combines tls=false with certificate parameters")
-		}
-		u.TLS = true
+		u.DriverParams[p.Name] = p.Value
 	}
 	return nil
+}
+
+// Network returns the network of one of a URL's servers, for net.Dial.
+func Network(server string) string {
+	if strings.HasPrefix(server, "/") {
+		return "unix"
+	}
+	return "tcp"
 }
 
 // redactValue returns a parameter's value for use in an error. It returns "" if the query could be the rest of a
@@ -265,11 +290,8 @@ func ReadPassword(file, env string) (*reload.Password, error) {
 }
 
 // LoadTLS loads the certificates that the URL specifies. It returns nil if TLS is disabled.
-func (u URL) LoadTLS() (*reload.TLS, error) {
-	if !u.TLS {
-		return nil, nil
-	}
-	t, err := reload.NewTLS(u.ServerName, u.CACert, u.Cert, u.Key)
+func (u URL) LoadTLS() (*tlsconfig.Loader, error) {
+	t, err := tlsconfig.Load(u.TLS)
 	if err != nil {
 		return nil, invalid("%v", err)
 	}

@@ -9,10 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func parse(raw string) (backendurl.URL, error) { return backendurl.Parse(raw, "etcd", "2379") }
+func parseEtcd(raw string) (backendurl.URL, error) { return backendurl.Parse(raw, "etcd", "2379") }
 
 func TestParse(t *testing.T) {
 	t.Parallel()
@@ -32,15 +33,15 @@ func TestParse(t *testing.T) {
 		{"etcd://a/r?user=u&password-file=/run/p%20w", backendurl.URL{
 			Servers: []string{"a:2379"}, Root: "/r", User: "u", PasswordFile: "/run/p w",
 		}},
-		{"etcd://a?tls=true", backendurl.URL{Servers: []string{"a:2379"}, TLS: true}},
-		{"etcd://a?tls=false", backendurl.URL{Servers: []string{"a:2379"}}},
-		{"etcd://a?cacert=ca", backendurl.URL{Servers: []string{"a:2379"}, TLS: true, CACert: "ca"}},
+		{"etcd://a?tls=true", backendurl.URL{Servers: []string{"a:2379"}, TLS: tlsconfig.Settings{Level: tlsconfig.VerifyFull}}},
+		{"etcd://a?tls=false", backendurl.URL{Servers: []string{"a:2379"}, TLS: tlsconfig.Settings{Level: tlsconfig.Off}}},
+		{"etcd://a?cacert=ca", backendurl.URL{Servers: []string{"a:2379"}, TLS: tlsconfig.Settings{Level: tlsconfig.VerifyFull, CACert: "ca"}}},
 		{"etcd://a?cert=c&key=k&server-name=s", backendurl.URL{
-			Servers: []string{"a:2379"}, TLS: true, Cert: "c", Key: "k", ServerName: "s",
+			Servers: []string{"a:2379"}, TLS: tlsconfig.Settings{Level: tlsconfig.VerifyFull, Cert: "c", Key: "k", ServerName: "s"},
 		}},
 	}
 	for _, c := range cases {
-		got, err := parse(c.raw)
+		got, err := parseEtcd(c.raw)
 		require.NoError(t, err, c.raw)
 		c.want.Scheme = "etcd"
 		require.Equal(t, c.want, got, c.raw)
@@ -92,13 +93,13 @@ func TestParseRejectsInvalidURLs(t *testing.T) {
 		{"etcd://a?password=hunter2", `unknown parameter "password"`},
 		{"etcd://a?x", `unknown parameter "x"`},
 		{"etcd://a?%zz=1", "malformed query string"},
-		{"etcd://a?tls=yes", "invalid tls"},
+		{"etcd://a?tls=maybe", "invalid tls"},
 		{"etcd://a?cert=c", "cert and key together"},
 		{"etcd://a?key=k", "cert and key together"},
-		{"etcd://a?tls=false&cacert=ca", "tls=false with certificate parameters"},
+		{"etcd://a?tls=false&cacert=ca", "both tls=false and cacert"},
 	}
 	for _, c := range cases {
-		_, err := parse(c.raw)
+		_, err := parseEtcd(c.raw)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%q", c.raw)
 		var invalid *recipes.InvalidError
 		require.ErrorAs(t, err, &invalid)
@@ -129,14 +130,14 @@ func TestPasswordInURL(t *testing.T) {
 		"etcd://ann:p@s:s=+&;,^\"[]ü50%@a":           {"ann", "p@s:s=+&;,^\"[]ü50%"},
 		"etcd://:secret@a?user=ann":                  {"ann", "secret"},
 	} {
-		u, err := parse(raw)
+		u, err := parseEtcd(raw)
 		require.NoError(t, err, raw)
 		require.Equal(t, "a", u.Servers[0][:1], raw)
 		user, password, err := u.Credentials("", "")
 		require.NoError(t, err, raw)
 		require.Equal(t, want, [2]string{user, password.Current()}, raw)
 	}
-	u, err := parse("etcd://:secret@a")
+	u, err := parseEtcd("etcd://:secret@a")
 	require.NoError(t, err)
 	_, _, err = u.Credentials("", "")
 	require.ErrorContains(t, err, "no user")
@@ -176,17 +177,17 @@ func TestInvalidTLSFilesAreRejected(t *testing.T) {
 	require.NoError(t, os.WriteFile(empty, []byte("nothing\n"), 0o600))
 	missing := filepath.Join(dir, "missing")
 	cases := []struct {
-		url     backendurl.URL
+		tls     tlsconfig.Settings
 		wantErr string
 	}{
-		{backendurl.URL{TLS: true, CACert: missing}, "cacert file that cannot be read"},
-		{backendurl.URL{TLS: true, CACert: dir}, "cacert file that cannot be read"},
-		{backendurl.URL{TLS: true, CACert: empty}, "contains no PEM certificate"},
-		{backendurl.URL{TLS: true, Cert: missing, Key: missing}, "cert and key that cannot be loaded"},
-		{backendurl.URL{TLS: true, Cert: empty, Key: empty}, "cert and key that cannot be loaded"},
+		{tlsconfig.Settings{Level: tlsconfig.VerifyFull, CACert: missing}, "cacert file that cannot be read"},
+		{tlsconfig.Settings{Level: tlsconfig.VerifyFull, CACert: dir}, "cacert file that cannot be read"},
+		{tlsconfig.Settings{Level: tlsconfig.VerifyFull, CACert: empty}, "contains no PEM certificate"},
+		{tlsconfig.Settings{Level: tlsconfig.VerifyFull, Cert: missing, Key: missing}, "cert and key that cannot be loaded"},
+		{tlsconfig.Settings{Level: tlsconfig.VerifyFull, Cert: empty, Key: empty}, "cert and key that cannot be loaded"},
 	}
 	for _, c := range cases {
-		_, err := c.url.LoadTLS()
+		_, err := backendurl.URL{TLS: c.tls}.LoadTLS()
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, c.wantErr)
 	}

@@ -1,6 +1,7 @@
 package backendurl_test
 
 import (
+	"encoding/hex"
 	"net/url"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -17,6 +19,7 @@ func FuzzParse(f *testing.F) {
 	for _, raw := range []string{
 		"etcd://a:1,b,[::1]/team/locks?ttl=15s", "etcd://ann:secret@a?tls=true", "etcd://a/x%23y?user=u&password-file=/run/p%20w",
 		"etcd://a?cert=c&key=k&server-name=s", "etcd://a?ttl=1e9h", "etcd://a?more=%zz", "etcd://a/%zz", "etcd://@a", "zk://a", "",
+		"etcd://a?ssl-mode=REQUIRED&ssl_ca=c", "etcd://a?ssl=true&ssl_check_hostname=0", "etcd://a?fingerprint=" + strings.Repeat("0f", 32),
 	} {
 		f.Add(raw)
 	}
@@ -46,15 +49,28 @@ func formatURL(u backendurl.URL) string {
 	if u.TTL != 0 {
 		set("ttl", u.TTL.String())
 	}
-	if u.TLS {
+	set("tls", map[tlsconfig.Level]string{
+		tlsconfig.Off: "false", tlsconfig.Encrypt: "skip-verify", tlsconfig.VerifyCA: "verify-ca", tlsconfig.VerifyFull: "verify-full",
+	}[u.TLS.Level])
+	if u.TLS.Level == tlsconfig.VerifyCA && u.TLS.CACert == "" { // only other libraries can say this
 		set("tls", "true")
+		set("ssl_check_hostname", "false")
+		set("verifyServerCertificate", "true")
 	}
+	if u.TLS.MinVersion != 0 {
+		set("tls-version", "TLSv1.3")
+	}
+	var fingerprints []string
+	for _, f := range u.TLS.Fingerprints {
+		fingerprints = append(fingerprints, hex.EncodeToString(f[:]))
+	}
+	set("fingerprint", strings.Join(fingerprints, ","))
 	set("user", u.User)
 	set("password-file", u.PasswordFile)
-	set("cacert", u.CACert)
-	set("cert", u.Cert)
-	set("key", u.Key)
-	set("server-name", u.ServerName)
+	set("cacert", u.TLS.CACert)
+	set("cert", u.TLS.Cert)
+	set("key", u.TLS.Key)
+	set("server-name", u.TLS.ServerName)
 	for name, value := range u.DriverParams {
 		set(name, value)
 	}
@@ -66,7 +82,7 @@ func formatURL(u backendurl.URL) string {
 func withoutPassword(u backendurl.URL) backendurl.URL {
 	return backendurl.URL{
 		Scheme: u.Scheme, Servers: u.Servers, Root: u.Root, TTL: u.TTL, User: u.User, PasswordFile: u.PasswordFile,
-		TLS: u.TLS, CACert: u.CACert, Cert: u.Cert, Key: u.Key, ServerName: u.ServerName, DriverParams: u.DriverParams,
+		TLS: u.TLS, DriverParams: u.DriverParams,
 	}
 }
 

@@ -22,6 +22,9 @@ func ParseLeaseParams(query string, o *recipes.LeaseOptions, driverParams ...str
 	}
 	known := append([]string{"ttl", "poll"}, driverParams...)
 	for name, v := range values {
+		if suggestion := closest(name, known); suggestion != "" && suggestion != name {
+			return bad("has an invalid parameter %q; did you mean %s?", name, suggestion)
+		}
 		if !slices.Contains(known, name) || len(v) != 1 || v[0] == "" {
 			return bad("has an invalid parameter %q; valid parameters are %s (each at most once, with a value)", name, strings.Join(known, ", "))
 		}

@@ -12,11 +12,7 @@ const EscapeHint = "percent-encode special characters in the password (%2F for /
 // CutUserinfo accepts any unescaped character that is not a delimiter.
 func CutUserinfo(raw string) (stripped string, user *url.Userinfo) {
 	scheme, rest, found := strings.Cut(raw, "://")
-	end := strings.IndexAny(rest, "/?#")
-	if end < 0 {
-		end = len(rest)
-	}
-	at := strings.LastIndex(rest[:end], "@")
+	at := userinfoLength(rest) - 1
 	if !found || at < 0 {
 		return raw, nil
 	}
@@ -25,6 +21,14 @@ func CutUserinfo(raw string) (stripped string, user *url.Userinfo) {
 		user = url.UserPassword(unescapeOrKeep(name), unescapeOrKeep(password))
 	}
 	return scheme + "://" + rest[at+1:], user
+}
+
+// userinfoLength returns the length of the userinfo, including its "@", in the text that follows a URL's "://".
+func userinfoLength(rest string) int {
+	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
+		rest = rest[:end]
+	}
+	return strings.LastIndex(rest, "@") + 1
 }
 
 // unescapeOrKeep percent-decodes text, or returns it unchanged if it is not a valid encoding.

@@ -50,13 +50,13 @@ func testPasswords(t *testing.T, backend string) {
 	require.Equal(t, cmdutil.ExitOK, code, stderr)
 	code, stderr = as(url.UserPassword("ann", "s3cret"), "ls")
 	require.Equal(t, cmdutil.ExitDenied, code)
-	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: wrong password for user "ann", or the user does not exist\n$`, stderr)
+	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: wrong password for user "ann", or the user does not exist(; if the account requires TLS.*)?\n$`, stderr)
 	if u.Scheme == "redis" { // without a password, Redis uses the default user
 		return
 	}
 	code, stderr = as(url.User("ann"), "ls")
 	require.Equal(t, cmdutil.ExitDenied, code)
-	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" requires a password.*: set LOCKCTL_PASSWORD or add password-file=PATH to the URL\n$`, stderr)
+	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" requires a password.*: set LOCKCTL_PASSWORD or add password-file=PATH to the URL(; if the account requires TLS.*)?\n$`, stderr)
 }
 
 func TestPostgres(t *testing.T) {

@@ -4,7 +4,8 @@
 //	sqlite:///var/lib/lockctl/history.db?keep=90d&size=10GiB
 //	postgres://user@host/database?password-file=/run/secret
 //
-// keep and size set the limits in record.Options. Package sqldb/postgres defines the other PostgreSQL parameters.
+// keep and size set the limits in record.Options. Package sqldb/postgres defines the other PostgreSQL parameters, so
+// the URL of a lock backend also works, unless it has ttl, poll or table.
 package recordurl
 
 import (
@@ -12,7 +13,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/recipes"
@@ -51,7 +51,6 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	if o.Log == nil {
 		o.Log = o.Warn
 	}
-	scheme, _, _ := strings.Cut(rawURL, ":")
 	source, unused, err := sqldb.ReadURL(rawURL, nil, "sqlite", "postgres", "postgresql")
 	if err == nil && (unused.Table != "" || unused.Lease.TTL != 0 || unused.Lease.Poll != 0) {
 		err = invalid("has a ttl, poll or table parameter, which applies only to lock backends: remove it")
@@ -63,7 +62,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 		return nil, wrapError(err)
 	}
 	dialect, connect := record.PostgreSQL, connectPostgres
-	if scheme == "sqlite" {
+	if source.URL().Scheme == "sqlite" {
 		dialect, connect = record.SQLite, connectSQLite
 	}
 	db, err := connect(ctx, source, &o)

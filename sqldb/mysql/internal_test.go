@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"errors"
-	"net/url"
 	"testing"
 
 	driversql "github.com/go-sql-driver/mysql"
@@ -10,19 +9,23 @@ import (
 
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/sqldb"
 )
 
 func TestTLSServerNameComesFromURL(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]struct{ addr, name string }{
-		"mysql://u@db.example/a?tls=true":      {"db.example:3306", "db.example"},
-		"mysql://u@db.example:3307/a?tls=true": {"db.example:3307", "db.example"},
-		"mysql://u@[::1]/a?tls=true":           {"[::1]:3306", "::1"},
+		"mysql://u@db.example/a?tls=true":                 {"db.example:3306", "db.example"},
+		"mysql://u@db.example:3307/a?tls=true":            {"db.example:3307", "db.example"},
+		"mysql://u@db.example/a?ssl-mode=VERIFY_IDENTITY": {"db.example:3306", "db.example"},
+		"mysql://u@10.0.0.1/a?server-name=db.example":     {"10.0.0.1:3306", "db.example"},
+		"mysql://u@[::1]/a?tls=true":                      {"[::1]:3306", "::1"},
 	} {
-		u, err := url.Parse(raw)
+		source, _, err := sqldb.ReadURL(raw, nil, "mysql")
 		require.NoError(t, err)
-		config, err := parseConfig(u)
+		target, err := parseTarget(source)
 		require.NoError(t, err)
+		config := target.config
 		require.Equal(t, want.addr, config.Addr)
 		require.Equal(t, want.name, config.TLS.ServerName)
 		require.Equal(t, "a", config.DBName)

@@ -6,17 +6,10 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
-	"net"
-	"net/url"
-	"regexp"
 	"strings"
-
-	driversql "github.com/go-sql-driver/mysql"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -41,8 +34,10 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 }
 
 // Dial connects to a database and creates the lock table if it does not exist. The URL has the form
-// "mysql://user@host:3306/database?ttl=15s". Parameters other than those of [sqldb.ReadURL] are passed to the
-// MySQL driver.
+// "mysql://user@host:3306/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts socket (the
+// path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint, and the URLs of other
+// MySQL clients; see docs/reference/urls.md. Other parameters are passed to the MySQL driver, which sets those that it
+// does not know as session variables.
 //
 // Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
 // and [recipes.ErrUnavailable] if the backend is unreachable.
@@ -51,122 +46,30 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	if err != nil {
 		return nil, err
 	}
-	config, err := parseConfig(source.URL())
+	t, err := parseTarget(source)
 	if err != nil {
 		return nil, err
 	}
-	if config.Passwd != "" && config.TLS == nil {
-		backendurl.WarnPlaintext(o.Warn, []string{config.Addr}, "tls=true")
+	if t.password() != "" && t.config.TLS == nil {
+		backendurl.WarnPlaintext(o.Warn, []string{t.config.Addr}, "tls=true")
 	}
-	err = config.Apply(driversql.BeforeConnect(func(_ context.Context, config *driversql.Config) error {
-		config.Passwd, _ = source.URL().User.Password() // the password may have been rotated
-		return nil
-	}))
+	db, err := t.open(t.config.Params)
 	if err != nil {
 		return nil, err
 	}
-	connector, err := driversql.NewConnector(config)
-	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "was rejected by the MySQL driver"}
-	}
-	db := sql.OpenDB(connector)
 	sqldb.Bound(db)
 	client, err := sqldb.Open(db, dialect(), o, true)
 	if err != nil {
 		return nil, oneline.Join(err, db.Close())
 	}
-	service := reach.Service{Protocol: reach.MySQL, Servers: []string{config.Addr}}
+	service := reach.Service{Protocol: reach.MySQL, Servers: []string{t.config.Addr}}
 	err = service.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return explainError(sqldb.Prepare(ctx, db, dialect(), o), config.User, source)
+		return t.explainError(ctx, sqldb.Prepare(ctx, db, dialect(), o))
 	})
 	if err != nil {
-		return nil, oneline.Join(err, client.Close())
+		return nil, oneline.Join(t.tls.Explain(err), client.Close())
 	}
 	return client, nil
-}
-
-// explainError adds advice to authentication errors. The server reports only whether a password was sent.
-func explainError(err error, user string, source *sqldb.Source) error {
-	_, hasPassword := source.URL().User.Password()
-	switch number := errorNumber(err); {
-	case errors.Is(err, recipes.ErrInvalid):
-		return err
-	case number == deniedToUser && !hasPassword:
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s", user, backendurl.PasswordHint))
-	case number == deniedToUser:
-		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", user))
-	case number != 0:
-		return reach.StoreError(err, err.Error())
-	}
-	return err
-}
-
-// parseConfig converts a URL to the MySQL driver's configuration. The caller must have removed lockctl's own
-// parameters.
-func parseConfig(u *url.URL) (*driversql.Config, error) {
-	addr := u.Host
-	if u.Port() == "" {
-		addr = net.JoinHostPort(u.Hostname(), "3306")
-	}
-	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
-		if problem := parameterProblem(parameter); problem != "" {
-			return nil, &recipes.InvalidError{Field: "URL", Problem: problem}
-		}
-	}
-	// Include the address, because the driver derives the TLS server name from it.
-	config, err := driversql.ParseDSN("tcp(" + addr + ")/?" + u.RawQuery)
-	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "has a server address that the MySQL driver rejects: " + err.Error()}
-	}
-	if !u.Query().Has("charset") { // always set it, because the server may have a different default
-		charset, _, _ := strings.Cut(cmp.Or(config.Collation, "utf8mb4"), "_")
-		if err := config.Apply(driversql.Charset(charset, config.Collation)); err != nil {
-			return nil, err
-		}
-	}
-	config.DBName = strings.TrimPrefix(u.Path, "/")
-	if u.User != nil {
-		config.User = u.User.Username()
-		config.Passwd, _ = u.User.Password()
-	}
-	if config.Params == nil {
-		config.Params = map[string]string{}
-	}
-	config.Params["autocommit"] = "1"
-	config.InterpolateParams = true // one round trip for each statement
-	config.Logger = &driversql.NopLogger{}
-	return config, nil
-}
-
-// unsafeCharsets matches the encodings in which a quote can be part of a multibyte character. They are unsafe because
-// the driver interpolates lock names into statements. The driver already rejects their collations.
-var unsafeCharsets = regexp.MustCompile(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
-
-// parameterProblem describes what is wrong with a driver parameter, or returns "" if it is valid.
-func parameterProblem(parameter string) string {
-	name, value, _ := strings.Cut(parameter, "=")
-	switch strings.ToLower(name) {
-	case "strict": // the driver panics
-		return "sets strict, which the MySQL driver does not support: use sql_mode"
-	case "password":
-		return "must not have a password parameter: use password-file= or LOCKCTL_PASSWORD"
-	case "charset", "character_set_client", "character_set_connection", "names":
-		if unsafeCharsets.MatchString(value) {
-			return fmt.Sprintf("sets %s to %q, in which lock names cannot be escaped safely: omit it or use utf8mb4", name, value)
-		}
-	}
-	config, err := driversql.ParseDSN("/?" + parameter)
-	if err == nil {
-		config.InterpolateParams = true // makes the driver reject unsafe collations
-		_, err = driversql.NewConnector(config)
-	}
-	switch {
-	case err == nil:
-		return ""
-	case strings.HasPrefix(err.Error(), "time: "): // from time.ParseDuration
-		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationHint(value))
-	}
-	return fmt.Sprintf("has an invalid %s: %v", name, err)
 }
 
 // Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until

@@ -46,7 +46,7 @@ func TestURLParameters(t *testing.T) {
 		})
 	}
 	for _, p := range []string{
-		"strict=true", "charset=gbk", "charset=utf8mb4,sjis", "collation=gbk_chinese_ci", "character_set_client=gbk", "password=x", "serverPubKey=x",
+		"strict=true", "charset=gbk", "charset=utf8mb4,sjis", "collation=gbk_chinese_ci", "character_set_client=gbk", "serverPubKey=x",
 		"tls=x", "loc=x", "parseTime=x", "timeout=x", "unknown=1", "sql_mode=UNKNOWN", "hostname='x'", "ttl=x", "poll=-1s", "table=a-b",
 	} {
 		t.Run(p, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,57 +25,30 @@ import (
 // A connector opens connections for a URL. It rereads the files that the URL names for each connection, because they
 // may have been rotated. While a file is unusable, it uses the last valid configuration.
 type connector struct {
-	source *sqldb.Source
+	target
 
 	mu   sync.Mutex
 	last *pgx.ConnConfig
 }
 
-func newConnector(source *sqldb.Source) (*connector, error) {
-	c := &connector{source: source}
-	config, err := c.parse()
+// newConnector takes the arguments of parseTarget.
+func newConnector(source *sqldb.Source, locks *sqldb.Options) (*connector, error) {
+	t, err := parseTarget(source, locks)
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: urlProblem(source.URL(), err)}
+		return nil, invalidURL(err)
 	}
-	c.last = config
-	return c, nil
-}
-
-// urlProblem describes which part of a URL pgx rejects, and why. pgx's own error repeats the URL and does not always
-// name the parameter.
-func urlProblem(u *url.URL, err error) string {
-	summary := "was rejected by pgx"
-	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
-		if _, paramErr := pgx.ParseConfig("postgres://localhost/?" + parameter); paramErr != nil {
-			name, _, _ := strings.Cut(parameter, "=")
-			summary, err = "has an invalid "+name, paramErr
-			break
-		}
-	}
-	if cause := errors.Unwrap(err); cause != nil {
-		return summary + ": " + cause.Error()
-	}
-	return summary
-}
-
-// parse parses the URL. The user and password may come from pgx's environment variables and files.
-func (c *connector) parse() (*pgx.ConnConfig, error) {
-	config, err := pgx.ParseConfig(c.source.URL().String())
+	config, err := t.parseConfig()
 	if err != nil {
-		return nil, err
+		return nil, invalidURL(err)
 	}
-	config.Password = c.source.Password(config.Password)
-	if config.StatementCacheCapacity == 0 && config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		config.DefaultQueryExecMode = pgx.QueryExecModeExec // pgx rejects the default mode without a cache
-	}
-	return config, nil
+	return &connector{target: t, last: config}, nil
 }
 
 // config returns the configuration for a new connection.
 func (c *connector) config() *pgx.ConnConfig {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if config, err := c.parse(); err == nil {
+	if config, err := c.parseConfig(); err == nil {
 		c.last = config
 	}
 	return c.last.Copy()
@@ -85,7 +57,7 @@ func (c *connector) config() *pgx.ConnConfig {
 // open returns a connection pool that prefers a writable server. It falls back to a read-only server, which can still
 // list locks.
 func (c *connector) open() *sql.DB {
-	return sql.OpenDB(fallbackConnector{c.withValidator(pgconn.ValidateConnectTargetSessionAttrsReadWrite), c.withValidator(nil)})
+	return sql.OpenDB(fallbackConnector{c.withValidator(requireWritable), c.withValidator(nil)})
 }
 
 // withValidator returns a driver.Connector that accepts only servers that pass validate, unless the URL sets
@@ -109,7 +81,7 @@ type fallbackConnector struct {
 // Connect implements driver.Connector.
 func (p fallbackConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	conn, err := p.Connector.Connect(ctx)
-	if errors.Is(err, pgconn.ErrReadOnlyConnection) {
+	if errors.Is(err, errReadOnlyServer) {
 		return p.fallback.Connect(ctx)
 	}
 	return conn, err
@@ -148,6 +120,9 @@ func (c *connector) warnPlaintext(warn func(problem string)) {
 	}
 }
 
+// notAuthorized is the SQLSTATE code for a login that fails for a reason other than its password.
+const notAuthorized = "28000"
+
 // rootCause returns the innermost error that err wraps.
 func rootCause(err error) error {
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
@@ -160,7 +135,10 @@ func rootCause(err error) error {
 // server gives no details.
 func (c *connector) explainError(err error) error {
 	config, code := c.config(), sqlState(err)
+	rejected := c.rejectedVariable(err)
 	switch connectErr := (*pgconn.ConnectError)(nil); {
+	case rejected != nil:
+		return invalidURL(rejected)
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
 	case code == "" && errors.As(err, &connectErr):
@@ -169,6 +147,10 @@ func (c *connector) explainError(err error) error {
 		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.PasswordHint))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
+	case code == notAuthorized && config.TLSConfig == nil && !strings.HasPrefix(config.Host, "/") && strings.Contains(serverMessage(err), "pg_hba.conf"):
+		return reach.Denied(err, serverMessage(err)+": if the server requires TLS, set sslmode=verify-full in the URL")
+	case code == notAuthorized && strings.Contains(serverMessage(err), "certificate"): // the code has many other causes
+		return reach.Denied(err, serverMessage(err)+": "+c.tls.ClientCertAdvice())
 	case code == "42501": // insufficient privilege; the full text names the operation
 		return reach.StoreError(err, err.Error())
 	case code != "":

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -125,11 +124,12 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 }
 
 // Dial connects to a database and, if the lock table does not exist, creates it as [Migrate] does. The URL has the
-// form "postgres://user@host:5432/database?ttl=15s". Parameters other than listen and those of [sqldb.ReadURL] are
-// passed to pgx.
+// form "postgres://user@host:5432/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts listen,
+// pgbouncer, socket (the path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint,
+// and the URLs of other PostgreSQL clients; see docs/reference/urls.md. Other parameters are passed to pgx.
 //
 // The client listens for release notifications unless the URL has listen=false. Behind a transaction-mode pooler,
-// set listen=false or use Options.ListenURL to bypass the pooler.
+// set pgbouncer=true, which disables listening and prepared statements. Options.ListenURL can then bypass the pooler.
 //
 // Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
 // and [recipes.ErrUnavailable] if the backend is unreachable.
@@ -143,8 +143,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	o.Options = *common
-	listenParam := source.Take("listen")
-	connector, err := newConnector(source)
+	connector, err := newConnector(source, &o.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -153,10 +152,8 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	switch {
 	case o.ListenURL != "":
 		listen = connectTo(o.ListenURL)
-	case listenParam == "false":
+	case !connector.listen:
 		listen = nil
-	case listenParam != "" && listenParam != "true":
-		return nil, &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf("has an invalid listen value %q: expected true or false", listenParam)}
 	}
 	db := connector.open()
 	sqldb.Bound(db)
@@ -168,19 +165,19 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return connector.explainError(prepare(ctx, db, &o.Options))
 	})
 	if err != nil {
-		return nil, oneline.Join(err, client.Close())
+		return nil, oneline.Join(connector.tls.Explain(err), client.Close())
 	}
 	return client, nil
 }
 
 // Connect opens a connection pool in the same way as [Dial], for use with tables other than the lock table. It
-// returns the same errors as Dial.
+// accepts listen but does not use it, and returns the same errors as Dial.
 func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*sql.DB, error) {
 	var o sqldb.Options
 	if opts != nil {
 		o = *opts
 	}
-	connector, err := newConnector(source)
+	connector, err := newConnector(source, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +193,7 @@ func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*s
 		return connector.explainError(Fault(err))
 	})
 	if err != nil {
-		return nil, oneline.Join(err, db.Close())
+		return nil, oneline.Join(connector.tls.Explain(err), db.Close())
 	}
 	return db, nil
 }

@@ -45,7 +45,7 @@ func TestURLParameters(t *testing.T) {
 		})
 	}
 	for _, p := range []string{
-		"sslmode=x", "connect_timeout=x", "target_session_attrs=x", "default_query_exec_mode=x", "unknown=1", "timezone=x", "pool_max_conns=4", "listen=x", "ttl=x", "table=a-b",
+		"sslmode=x", "connect_timeout=x", "target_session_attrs=x", "default_query_exec_mode=x", "unknown=1", "timezone=x", "listen=x", "ttl=x", "table=a-b",
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()

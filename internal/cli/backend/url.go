@@ -1,7 +1,9 @@
 package backend
 
 import (
+	"maps"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,17 +25,17 @@ func cutAlias(text string) (name, backendURL string, err error) {
 	return name, backendURL, nil
 }
 
-// Scheme returns the scheme of a URL, which need not be valid otherwise.
+// Scheme returns the scheme of a URL, which need not be valid otherwise. It translates the spellings of other libraries.
 func Scheme(backendURL string) string {
-	scheme, _, _ := strings.Cut(backendURL, ":")
+	scheme, _, _ := strings.Cut(backendurl.Canonical(backendURL), ":")
 	return scheme
 }
 
-// HasPassword reports whether a URL has a password in its user information.
+// HasPassword reports whether a URL has a password in its user information or, on MySQL and Redis, in a parameter.
 func HasPassword(rawURL string) bool {
 	_, user := backendurl.CutUserinfo(rawURL)
 	_, has := user.Password()
-	return has
+	return has || slices.Contains([]string{"mysql", "redis", "rediss", "redlock", "redlocks"}, Scheme(rawURL)) && PasswordParameter(rawURL) != ""
 }
 
 // PasswordParameter returns the name of a URL's query parameter that contains a password, or "". Database drivers
@@ -41,12 +43,56 @@ func HasPassword(rawURL string) bool {
 func PasswordParameter(backendURL string) string {
 	_, query, _ := strings.Cut(backendURL, "?")
 	values, _ := url.ParseQuery(query) // the driver reports errors
-	for _, name := range []string{"password", "sslpassword"} {
-		if values.Has(name) {
+	for _, name := range []string{"password", "passwd", "sslpassword"} {
+		if lookUp(values, name) != "" {
 			return name
 		}
 	}
 	return ""
+}
+
+// lookUp returns the value of a parameter in any of the spellings that the drivers accept, or "".
+func lookUp(values url.Values, name string) string {
+	for _, written := range slices.Sorted(maps.Keys(values)) {
+		if backendurl.Fold(written) == backendurl.Fold(name) {
+			return strings.Join(values[written], ",")
+		}
+	}
+	return ""
+}
+
+// locationQuery returns a query, including its "?", with the parameters that distinguish backends with the same host and
+// path, or "". These are the Kubernetes cluster, the Unix socket and the Redis database.
+func locationQuery(backendURL string) string {
+	_, query, _ := strings.Cut(backendURL, "?")
+	values, _ := url.ParseQuery(query) // the driver reports errors
+	var params []string
+	add := func(name string, spellings ...string) bool {
+		for _, spelling := range append(spellings, name) {
+			if value := lookUp(values, spelling); value != "" {
+				params = append(params, name+"="+value)
+				return true
+			}
+		}
+		return false
+	}
+	switch Scheme(backendURL) {
+	case "k8s":
+		_ = add("context") || add("kubeconfig")
+	case "etcd":
+		add("socket")
+	case "postgres", "postgresql":
+		add("socket", "unix_sock")
+	case "mysql":
+		add("socket", "unix_socket", "socketPath", "localSocket", "host")
+	case "redis", "rediss", "redlock", "redlocks":
+		add("socket", "unix_socket_path", "path")
+		add("db", "database", "virtual_host")
+	}
+	if len(params) == 0 {
+		return ""
+	}
+	return "?" + strings.Join(params, "&")
 }
 
 // checkURL validates the ttl parameter, for which the drivers have different limits and report errors in terms of Go

@@ -35,6 +35,14 @@ func NewAuthority(t testing.TB, name string) *Authority {
 	return a
 }
 
+// SelfSigned creates a server certificate that is its own issuer and has no subject alternative name. It returns the
+// paths of the certificate and its key.
+func SelfSigned(t testing.TB) (cert, key string) {
+	t.Helper()
+	a := &Authority{dir: t.TempDir()}
+	return a.issue(t, "internal", &x509.Certificate{KeyUsage: x509.KeyUsageDigitalSignature})
+}
+
 // Server issues a server certificate for the DNS names, or for 127.0.0.1 if there are none. It returns the paths of
 // the certificate and its key.
 func (a *Authority) Server(t testing.TB, names ...string) (cert, key string) {

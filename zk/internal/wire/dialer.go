@@ -11,8 +11,8 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -30,9 +30,9 @@ var errShutdown = errors.New("the connection was shut down")
 // A dialer implements Transport by acting as go-zookeeper's Dialer, HostProvider and event callback.
 type dialer struct {
 	servers []string
-	tls     *reload.TLS   // nil without TLS
-	timeout time.Duration // the requested session timeout
-	lib     *gozk.Conn    // nil in a TreeDialer
+	tls     *tlsconfig.Loader // nil without TLS
+	timeout time.Duration     // the requested session timeout
+	lib     *gozk.Conn        // nil in a TreeDialer
 
 	ctx     context.Context // canceled by shutdown
 	stop    context.CancelFunc
@@ -56,7 +56,7 @@ type dialer struct {
 	err      error // see LastErr
 }
 
-func newDialer(servers []string, timeout time.Duration, secure *reload.TLS) *dialer {
+func newDialer(servers []string, timeout time.Duration, secure *tlsconfig.Loader) *dialer {
 	d := &dialer{
 		servers: servers, tls: secure, timeout: timeout,
 		parked: make(chan struct{}), release: make(chan struct{}), exited: make(chan struct{}),
@@ -72,7 +72,7 @@ func (nopLogger) Printf(string, ...any) {}
 
 // Connect returns a go-zookeeper connection that tries the servers in order until its Transport is closed. It does not
 // wait for a session. secure is nil for plaintext connections.
-func Connect(servers []string, timeout time.Duration, secure *reload.TLS) (*gozk.Conn, Transport, error) {
+func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader) (*gozk.Conn, Transport, error) {
 	d := newDialer(servers, timeout, secure)
 	lib, events, err := gozk.Connect(servers, timeout, gozk.WithHostProvider(d), gozk.WithDialer(d.dial),
 		gozk.WithEventCallback(d.handleEvent), gozk.WithLogger(nopLogger{}), gozk.WithLogInfo(false))

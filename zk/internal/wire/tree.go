@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
 )
 
 // ErrNoResponse means that no server replied in time.
@@ -22,10 +23,10 @@ var ErrNoResponse = errors.New("no response")
 
 // A TreeConfig configures a [TreeDialer].
 type TreeConfig struct {
-	Servers  []string      // in the order in which to try them
-	Timeout  time.Duration // the session timeout to request
-	TLS      *reload.TLS   // nil for plaintext connections
-	User     string        // for digest authentication; optional
+	Servers  []string          // in the order in which to try them
+	Timeout  time.Duration     // the session timeout to request
+	TLS      *tlsconfig.Loader // nil for plaintext connections
+	User     string            // for digest authentication; optional
 	Password *reload.Password
 	Closers  *lifetime.Group // runs TreeConn.Close in the background
 }

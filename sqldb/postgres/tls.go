@@ -1,0 +1,84 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
+)
+
+// libpqTLS translates the libpq parameters that overlap with lockctl's TLS parameters.
+var libpqTLS = map[string]backendurl.Rule{
+	"sslmode": backendurl.SSLMode, "sslrootcert": backendurl.CAFile, "sslcert": backendurl.Rename("cert"), "sslkey": backendurl.Rename("key"),
+}
+
+// sslModes lists libpq's sslmode for each level.
+var sslModes = []string{
+	tlsconfig.Off: "disable", tlsconfig.Preferred: "prefer", tlsconfig.Encrypt: "require", tlsconfig.VerifyCA: "verify-ca", tlsconfig.VerifyFull: "verify-full",
+}
+
+// translateTLS combines all TLS parameters and restates them as libpq's, so that pgx still applies its environment
+// variables, default files and sslpassword. It leaves a URL alone that has only libpq's parameters.
+func (t *target) translateTLS() (err error) {
+	mode := t.params.Get("sslmode")
+	if ssl, _ := t.params.Lookup(backendurl.TLSMode); ssl.Value == backendurl.ModeRequired && !t.params.HasTLS("ssl") &&
+		slices.Contains(sslModes[tlsconfig.Encrypt:], mode) {
+		t.params.Take(backendurl.TLSMode) // ssl=true adds nothing
+	}
+	if !t.params.HasTLS() && (mode == "allow" || slices.Contains(sslModes, mode)) && !t.certIsCA() {
+		t.tls = tlsconfig.Settings{CACert: t.params.Get("sslrootcert"), Cert: t.params.Get("sslcert")} // for advice
+		return nil
+	}
+	explicit := t.params.HasTLS("ssl")
+	for i, p := range t.params {
+		if rule := libpqTLS[p.Name]; rule != nil && p.Value != "" {
+			if t.params[i], err = rule(p.Value); err != nil {
+				return fmt.Errorf("has an invalid %s: %w", p.Name, err)
+			}
+			t.params[i].Written = p.Written
+		}
+	}
+	optsOut := t.params.SkipsVerification()
+	if t.tls, err = t.params.TakeTLS(); err != nil || t.tls.Level == tlsconfig.Unset {
+		return err
+	}
+	t.needsTLS = explicit && t.tls.Level >= tlsconfig.Encrypt
+	t.params.Set("sslmode", sslModes[t.tls.Level])
+	if t.tls.CACert != "" || optsOut || t.tls.Level == tlsconfig.Encrypt && len(t.tls.Fingerprints) > 0 {
+		t.params.Set("sslrootcert", t.tls.CACert) // "" overrides PGSSLROOTCERT and the default file
+	}
+	if t.tls.Cert != "" {
+		t.params.Set("sslcert", t.tls.Cert)
+		t.params.Set("sslkey", t.tls.Key)
+	}
+	return nil
+}
+
+// certIsCA reports whether sslcert names the CA, as in Prisma. It cannot name a client certificate if pgx finds no key.
+func (t *target) certIsCA() bool {
+	if t.params.Get("sslcert") == "" || t.params.Has("sslkey") {
+		return false
+	}
+	_, err := pgx.ParseConfig("postgres://localhost/?" + t.params.Encode())
+	return err != nil
+}
+
+// restrictTLS applies the settings that libpq has no parameters for.
+func (t *target) restrictTLS(config *pgx.ConnConfig) error {
+	first := &pgconn.FallbackConfig{Host: config.Host, TLSConfig: config.TLSConfig}
+	for _, server := range append([]*pgconn.FallbackConfig{first}, config.Fallbacks...) {
+		switch {
+		case server.TLSConfig != nil:
+			t.tls.Restrict(server.TLSConfig)
+		case t.needsTLS && strings.HasPrefix(server.Host, "/"):
+			return errors.New("requires TLS, which PostgreSQL does not support on a Unix socket: remove the TLS parameters")
+		}
+	}
+	return nil
+}
