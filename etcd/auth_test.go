@@ -11,11 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -26,11 +23,10 @@ import (
 )
 
 // startAuthServer starts a server on which the user "team", with password "secret", can access only /team/.
-func startAuthServer(t testing.TB, tokenTTL time.Duration, more ...grpc.ServerOption) *etcdtest.Server {
+func startAuthServer(t testing.TB, tokenTTL time.Duration) *etcdtest.Server {
 	t.Helper()
 	o := etcdtest.Options()
 	o.TokenTTL = tokenTTL
-	o.GRPC = more
 	server := etcdtest.StartWith(t, o)
 	enableAuth(t, server.Client(t))
 	return server
@@ -166,9 +162,10 @@ func TestDialWithPasswordRequiresAuth(t *testing.T) {
 }
 
 // TestLocksWorkAfterAuthTokenExpires waits until the tokens that the client's streams were opened with have expired.
+// "make soak" also runs it on etcd 3.4.16, which reports an expired token on a watch as "permission denied".
 func TestLocksWorkAfterAuthTokenExpires(t *testing.T) {
 	t.Parallel()
-	t.Run("embedded", func(t *testing.T) {
+	t.Run("default", func(t *testing.T) {
 		t.Parallel()
 		testTokensExpire(t, startAuthServer(t, time.Second).Addr())
 	})
@@ -194,23 +191,6 @@ func TestLocksWorkAfterAuthTokenExpires(t *testing.T) {
 		require.NoError(t, c.Close())
 		require.Contains(t, warning, "use etcd.Dial")
 	})
-	t.Run("3.5.5", func(t *testing.T) {
-		t.Parallel()
-		server := startAuthServer(t, time.Second, grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-			return h(srv, legacyWatchStream{s})
-		}))
-		testTokensExpire(t, server.Addr())
-	})
-}
-
-// A legacyWatchStream reports an expired token as "permission denied", like etcd 3.5.5.
-type legacyWatchStream struct{ grpc.ServerStream }
-
-func (o legacyWatchStream) SendMsg(m any) error {
-	if r, ok := m.(*pb.WatchResponse); ok && r.CancelReason == rpctypes.ErrGRPCInvalidAuthToken.Error() {
-		m = &pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Created: r.Created, Canceled: r.Canceled, CancelReason: rpctypes.ErrGRPCPermissionDenied.Error()}
-	}
-	return o.ServerStream.SendMsg(m)
 }
 
 func testTokensExpire(t *testing.T, addr string) {

@@ -89,7 +89,7 @@ func TestOptionsOverrideURL(t *testing.T) {
 	require.Greater(t, time.Until(hold.Deadline()), 20*time.Second)
 	unlock(t, hold)
 
-	_, err := etcd.Dial(context.Background(), url, &etcd.Options{
+	_, err := etcd.Dial(context.Background(), "etcd://"+server.DirectAddr(), &etcd.Options{
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12}, Client: recipes.ClientOptions{ConnectTimeout: time.Second},
 	})
 	require.ErrorIs(t, err, recipes.ErrUnavailable, "TLS against a plaintext server")

@@ -57,7 +57,7 @@ func TestDialReportsTLSFailures(t *testing.T) {
 	cases := []struct{ name, url, wantErr string }{
 		{"wrong authority", url + "?cacert=" + other.File + "&cert=" + cert + "&key=" + key, "certificate signed by unknown authority"},
 		{"the system's authorities", url + "?tls=true&cert=" + cert + "&key=" + key, "certificate signed by unknown authority"},
-		{"no client certificate", url + "?cacert=" + ca.File, "certificate required"},
+		{"no client certificate", url + "?cacert=" + ca.File, "tls: (certificate required|bad certificate)"}, // older servers send the latter
 		{"client certificate of another authority", url + "?cacert=" + ca.File + "&cert=" + otherCert + "&key=" + otherKey, "certificate"},
 		{"another name", url + "?server-name=elsewhere&cacert=" + ca.File + "&cert=" + cert + "&key=" + key, "elsewhere"},
 		{"no TLS", url, ""},
@@ -69,7 +69,7 @@ func TestDialReportsTLSFailures(t *testing.T) {
 				opts.Client.ConnectTimeout = 2 * time.Second
 				_, err := etcd.Dial(context.Background(), c.url, opts)
 				require.ErrorIs(t, err, recipes.ErrUnavailable)
-				require.ErrorContains(t, err, c.wantErr)
+				require.Regexp(t, c.wantErr, err.Error())
 				require.ErrorContains(t, err, server.Addr())
 				require.NotContains(t, err.Error(), "rpc error")
 			})

@@ -110,17 +110,13 @@ func (s *Server) start() error {
 	return nil
 }
 
-// version returns the version that the server reports, or "" if it is reachable only through TLS.
+// version returns the version that the server reports, or "" if it uses TLS.
 func (s *Server) version() (string, error) {
-	addr := s.Addr()
-	switch {
-	case s.external != nil:
-		addr = s.external.direct
-	case s.options.CertFile != "":
+	if s.options.CertFile != "" {
 		return "", nil
 	}
 	var v versions
-	err := get(addr, "/version", &v)
+	err := get(s.DirectAddr(), "/version", &v)
 	return "etcd " + v.Server, err
 }
 
@@ -140,6 +136,15 @@ func (s *Server) Stop() {
 
 // Addr returns the server's client address.
 func (s *Server) Addr() string { return s.options.Listen }
+
+// DirectAddr is like Addr, but bypasses the relay of an external server, which forwards only gRPC. Requests to it may
+// not be counted.
+func (s *Server) DirectAddr() string {
+	if s.external != nil && s.options.CertFile == "" {
+		return s.external.direct
+	}
+	return s.Addr()
+}
 
 // Restart stops the server and starts it again with the same data and address.
 func (s *Server) Restart(t testing.TB) {

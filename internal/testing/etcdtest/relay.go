@@ -106,8 +106,15 @@ func (c call) unary(_ any, ctx context.Context, decode func(any) error, intercep
 		return nil, err
 	}
 	forward := func(ctx context.Context, request any) (any, error) {
-		response := c.response.New().Interface()
-		return response, c.upstream.Invoke(outgoing(ctx), c.path, request, response)
+		// A request that reached the relay must reach the server, even if the client disconnects right away.
+		response, done := c.response.New().Interface(), make(chan error, 1)
+		c.wg.Go(func() { done <- c.upstream.Invoke(outgoing(context.WithoutCancel(ctx)), c.path, request, response) })
+		select {
+		case err := <-done:
+			return response, err
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	if intercept == nil {
 		return forward(ctx, request)
