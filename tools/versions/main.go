@@ -121,6 +121,9 @@ func (r runner) test(ctx context.Context, row row) result {
 		cmd.Env = append(cmd.Env, row.store.variable+"="+program) // also overrides the caller's value
 	}
 	exit := cmd.Run()
+	if cmd.Process != nil {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // a test binary that crashes leaves its servers running
+	}
 	events, eventsErr := os.ReadFile(eventsFile)
 	report, _ := os.ReadFile(reportFile) // missing if no server started, which evaluate reports
 	return evaluate(row, events, report, errors.Join(exit, eventsErr))
