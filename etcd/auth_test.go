@@ -246,6 +246,17 @@ func TestRevokedPermissionLosesHold(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	_, err = mutex(t, a, "other").Lock(context.Background())
 	require.ErrorIs(t, err, recipes.ErrDenied)
+	if strings.HasPrefix(server.Version(t), "3.4.") { // renewals need no permission, so the lock lasts until Close
+		renewals := server.Calls()["LeaseKeepAlive"]
+		eventually(t, "renewals", func() bool { return server.Calls()["LeaseKeepAlive"] > renewals+5 })
+		require.ErrorIs(t, hold.Unlock(testwait.Context(t)), recipes.ErrDenied)
+		_ = a.Close() // may be denied, and the lease then expires
+		eventually(t, "the lock to be free", func() bool {
+			left, err := root.Get(context.Background(), "/team/lock/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+			return err == nil && left.Count == 0
+		})
+		return
+	}
 	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 }

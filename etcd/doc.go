@@ -45,7 +45,8 @@
 // It switches away from a partitioned member once that member detects the partition, which takes three election
 // timeouts.
 //
-// While etcd is out of space, new entries are rejected, but held locks can still be released.
+// While etcd is out of space, new entries are rejected, but held locks can still be released. Early 3.4
+// releases, such as 3.4.16, then also reject requests to break a lock or to delete a value.
 //
 // On reconnecting, a session checks whether etcd has lost acknowledged writes, as it does when it is restored from
 // a backup. If so, the session ends. Until that check, a holder whose entry is missing from the backup can overlap
@@ -55,8 +56,8 @@
 //
 // Without authentication, any client that can connect has full access. With authentication, the user needs read
 // and write permission on <root>/ and on the prefix of each MutexOptions.Path. See docs/reference/stores/etcd.md
-// for the commands. If the permission is revoked, the client can neither renew nor release its locks, and they
-// expire after the TTL.
+// for the commands. If the permission is revoked, the client cannot release its locks. Recent servers also reject its
+// renewals, so the locks expire after the TTL. Older ones, such as 3.4.16, keep them until the client is closed.
 //
 // [Dial] refreshes expired auth tokens. A client passed to [Open] cannot always do so.
 //

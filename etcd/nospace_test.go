@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -26,7 +27,7 @@ import (
 func TestNoSpaceRejectsNewEntriesButAllowsHandoff(t *testing.T) {
 	t.Parallel()
 	server := startSmallServer(t)
-	client, ctx := server.Client(t), context.Background()
+	client, ctx := server.Client(t), testwait.Context(t)
 	url := "etcd://" + server.Addr()
 	a, b := dial(t, url, nil), dial(t, url, nil)
 	hold, waiter := contend(t, a, b)
@@ -42,6 +43,23 @@ func TestNoSpaceRejectsNewEntriesButAllowsHandoff(t *testing.T) {
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 	require.Empty(t, keys(t, server, "/lockctl/lock/"))
+}
+
+// TestNoSpaceReleaseDropsTail releases an entry that also deletes its queue's stale tail key. That takes a transaction,
+// which a full etcd 3.4.16 rejects.
+func TestNoSpaceReleaseDropsTail(t *testing.T) {
+	t.Parallel()
+	server := startSmallServer(t)
+	client, ctx := server.Client(t), testwait.Context(t)
+	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
+	put(t, client, "/test/tail/lock/job", "1-1")
+	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
+	require.NoError(t, err)
+	fillQuota(t, client)
+	before := server.Calls()["Txn"]
+	require.NoError(t, session.Leave(ctx, own))
+	require.Greater(t, server.Calls()["Txn"], before)
+	require.Empty(t, keys(t, server, "/test/lock/"))
 }
 
 // startSmallServer starts a server whose quota fillQuota can exhaust quickly.
@@ -66,7 +84,7 @@ func fillQuota(t testing.TB, client *clientv3.Client) {
 func TestNoSpaceEnterResultMatchesStore(t *testing.T) {
 	t.Parallel()
 	server := startSmallServer(t)
-	ctx := context.Background()
+	ctx := testwait.Context(t)
 	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", time.Minute, 20*time.Second))
 	var mu sync.Mutex
 	entered := map[string]bool{} // by key

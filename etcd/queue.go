@@ -62,27 +62,20 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 // known. If an earlier attempt applied them, the reply's Succeeded is false and its first response is a read of key.
 func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	dedup, seen := s.dedup.take(), s.store.seen.Load()
-	commit := func(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-		return s.store.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
-			Then(ops...).Else(clientv3.OpGet(key), clientv3.OpGet(dedup.key)).Commit()
-	}
 	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
 	unsettled := false // an earlier attempt may have been applied, or may still be
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		start := time.Now()
 		attempt, cancel := s.store.attemptContext(ctx)
-		resp, err := commit(attempt, ops...)
+		resp, err := s.store.client.Txn(attempt).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
+			Then(ops...).Else(clientv3.OpGet(key), clientv3.OpGet(dedup.key)).Commit()
 		cancel()
 		err = s.store.mapError(err)
 		if isAny(err, rpctypes.ErrNoSpace) {
 			// The client library may have retried an attempt that was about to time out.
 			unsettled = unsettled || time.Since(start) > s.store.requestTimeout/2
-			// If etcd runs out of space during a transaction, it applies the transaction but still returns an error.
-			checkErr := s.store.withRetry(ctx, func(ctx context.Context) (err error) {
-				resp, err = commit(ctx)
-				return err
-			})
-			if checkErr != nil || !resp.Succeeded {
+			var checkErr error
+			if resp, checkErr = s.recheckCommit(ctx, key, dedup); checkErr != nil || !resp.Succeeded {
 				err, unsettled = checkErr, true
 			}
 		}
@@ -324,7 +317,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 		resp, err := s.ifUnchanged(ctx, own, put)
 		putErr := err
 		if isAny(err, rpctypes.ErrNoSpace) {
-			resp, err = s.ifUnchanged(ctx, own)
+			resp, err = s.recheckUpdate(ctx, own)
 		}
 		switch {
 		case err != nil:
@@ -348,13 +341,13 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 	}
 }
 
-// ifUnchanged applies ops if the entry still has own's version. Otherwise, it reads the session's key and the entry.
-func (s *session) ifUnchanged(ctx context.Context, own driver.Entry, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+// ifUnchanged applies op if the entry still has own's version. Otherwise, it reads the session's key and the entry.
+func (s *session) ifUnchanged(ctx context.Context, own driver.Entry, op clientv3.Op) (*clientv3.TxnResponse, error) {
 	h := own.Handle.(*handle)
 	resp, err := s.store.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created),
 			clientv3.Compare(clientv3.ModRevision(h.key), "=", int64(own.Version))).
-		Then(ops...).
+		Then(op).
 		Else(clientv3.OpGet(s.key(), clientv3.WithKeysOnly()), clientv3.OpGet(h.key)).Commit()
 	if err != nil {
 		return nil, s.store.mapError(err)
@@ -414,8 +407,11 @@ func (s *session) deleteIfSame(ctx context.Context, own driver.Entry) error {
 	resp, err := s.store.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
 		Then(ops...).Else(clientv3.OpGet(s.key(), clientv3.WithKeysOnly())).Commit()
-	if err != nil {
-		return s.store.mapError(err)
+	switch err = s.store.mapError(err); {
+	case errors.Is(err, rpctypes.ErrNoSpace) && own.Session == s.ID():
+		return s.deleteDespiteNoSpace(ctx, h)
+	case err != nil:
+		return err
 	}
 	s.store.observeRevision(resp.Header.Revision)
 	if resp.Succeeded {

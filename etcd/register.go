@@ -3,7 +3,6 @@ package etcd
 import (
 	"context"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -43,18 +42,4 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (drive
 		Queue: old.Queue, ID: registerID, Revision: revision, Version: revision, Value: value,
 		Handle: &handle{key: key, created: resp.Header.Revision},
 	}, nil
-}
-
-// swapError returns the error for a failed Swap. etcd may apply a write despite an out-of-space error (see commitOnce),
-// so that error becomes ErrRefused only if the key is unchanged.
-func (s *store) swapError(ctx context.Context, key string, old driver.Entry, cause error) error {
-	if !isAny(cause, rpctypes.ErrNoSpace) {
-		return cause
-	}
-	resp, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
-		Else(clientv3.OpGet(key, clientv3.WithKeysOnly())).Commit()
-	if err != nil || !resp.Succeeded {
-		return cause // the outcome is unknown
-	}
-	return &driverError{driver.ErrRefused, cause}
 }

@@ -158,10 +158,7 @@ func (s *session) deleteAndNotify(ctx context.Context, own driver.Entry) error {
 		Else(leave).Commit()
 	switch err = s.store.mapError(err); {
 	case errors.Is(err, rpctypes.ErrNoSpace):
-		if err := s.deleteEntry(ctx, h); !errors.Is(err, driver.ErrGone) {
-			return err
-		}
-		return nil // etcd applied the request despite the error; see commitOnce
+		return s.deleteDespiteNoSpace(ctx, h)
 	case err != nil:
 		return err
 	}

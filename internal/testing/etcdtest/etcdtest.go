@@ -110,7 +110,15 @@ func (s *Server) start() error {
 	return nil
 }
 
-// version returns the version that the server reports, or "" if it uses TLS.
+// Version returns the version that a server without TLS reports, such as "3.4.23".
+func (s *Server) Version(t testing.TB) string {
+	t.Helper()
+	version, err := s.version()
+	require.NoError(t, err)
+	return strings.TrimPrefix(version, "etcd ")
+}
+
+// version returns the name and version that the server reports, or "" if it uses TLS.
 func (s *Server) version() (string, error) {
 	if s.options.CertFile != "" {
 		return "", nil
