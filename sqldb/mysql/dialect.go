@@ -18,7 +18,7 @@ const columns = `COALESCE(id, LEFT('-', 0)), COALESCE(token, 0), LEFT(COALESCE(l
 	COALESCE(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', locked_at), 0),
 	COALESCE(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), expires_at), 250000000000000000)`
 
-// dialect returns the dialect for MySQL 8 or later and MariaDB 10.3 or later.
+// dialect returns the dialect for MySQL and MariaDB.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:   "mysql",
@@ -36,6 +36,7 @@ func dialect() sqldb.Dialect {
 		ReadOnly: readOnly,
 		Conflict: conflict,
 		Classify: classify,
+		Blockers: "mysqldump, LOCK TABLES and FLUSH TABLES WITH READ LOCK block it: dump with --single-transaction, or keep locks on another server",
 	}
 }
 
