@@ -65,10 +65,11 @@ func TestOvertakenRenewal(t *testing.T) {
 func TestPublishInEveryMode(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
-	for _, params := range []string{
-		"sql_mode=%27ORACLE%27", "sql_mode=%27EMPTY_STRING_IS_NULL%27", "sql_mode=%27ANSI%27", "sql_mode=%27TRADITIONAL%27",
-		"charset=latin1", "collation=utf8mb4_bin",
-	} {
+	cases := []string{"charset=latin1", "collation=utf8mb4_bin"}
+	for _, mode := range sqlModes(t) {
+		cases = append(cases, "sql_mode=%27"+mode+"%27")
+	}
+	for _, params := range cases {
 		ctx := testwait.Context(t)
 		c := dial(t, "mysql://root@"+server.Addr()+"/"+server.Database(t)+"?ttl=1h&"+params)
 		m := newMutex(t, c, "job")

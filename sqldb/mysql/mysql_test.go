@@ -94,14 +94,19 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-func TestReacquireInEverySQLMode(t *testing.T) {
-	t.Parallel()
-	server := mariaserver.Start(t)
+// sqlModes returns the server's modes that could change the meaning of the driver's statements.
+func sqlModes(t *testing.T) []string {
 	modes := []string{"ANSI", "TRADITIONAL", "NO_BACKSLASH_ESCAPES", "PAD_CHAR_TO_FULL_LENGTH", ""}
 	if mariaserver.IsMariaDB(t) {
 		modes = append(modes, "ORACLE", "SIMULTANEOUS_ASSIGNMENT", "EMPTY_STRING_IS_NULL")
 	}
-	for _, mode := range modes {
+	return modes
+}
+
+func TestReacquireInEverySQLMode(t *testing.T) {
+	t.Parallel()
+	server := mariaserver.Start(t)
+	for _, mode := range sqlModes(t) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			dbURL := "mysql://root@" + server.Addr() + "/" + server.Database(t) + "?sql_mode=" + url.QueryEscape("'"+mode+"'")

@@ -68,7 +68,7 @@ func (c conda) install(ctx context.Context, r runner) (string, error) {
 	}
 	fmt.Fprintf(r.out, "installing %s %s into %s\n", c.pkg, c.version, prefix)
 	cmd := r.command(ctx, micromamba, "create", "--yes", "--quiet", "--prefix", prefix,
-		"--override-channels", "--channel", "conda-forge", c.pkg+"=="+c.version)
+		"--override-channels", "--channel", "conda-forge", c.pkg+"=="+c.version, "tzdata") // older PostgreSQL packages omit this dependency
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("micromamba could not install %s %s: %w", c.pkg, c.version, err)
 	}
