@@ -1,4 +1,4 @@
-// Package redis provides distributed locks and leader election on Redis 5 or later and on Valkey. It supports a
+// Package redis provides distributed locks and leader election on Redis 6.2 or later and on Valkey. It supports a
 // single server, Redis Sentinel and Redis Cluster. It also implements Redlock, which provides locks on several
 // independent servers.
 //

@@ -1,4 +1,4 @@
-// Package zk is the driver for Apache ZooKeeper 3.5.4 and later. It supports every recipe.
+// Package zk is the driver for Apache ZooKeeper 3.8 and later. It supports every recipe.
 //
 // [Dial] connects to a URL, and [Open] uses an existing go-zookeeper connection. Both return a [*recipes.Client].
 //
