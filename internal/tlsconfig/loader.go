@@ -114,7 +114,7 @@ func (l *Loader) loadCA() error {
 		return fmt.Errorf("has a cacert file that cannot be read: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
+	if !pool.AppendCertsFromPEM(reload.Decode(pem)) {
 		return errors.New("has a cacert file that contains no PEM certificate: " + l.settings.CACert)
 	}
 	l.pool = pool
@@ -130,7 +130,7 @@ func (l *Loader) loadPair() error {
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(reload.Decode(cert), reload.Decode(key))
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}

@@ -29,3 +29,15 @@ func TestLoaderKeepsOldPairDuringRotation(t *testing.T) {
 	replace(old.CA, fresh.CA)
 	require.False(t, first.RootCAs.Equal(files.Config().RootCAs))
 }
+
+func TestCertificatesWithByteOrderMark(t *testing.T) {
+	t.Parallel()
+	front := tlsfront.Start(t, "")
+	for _, file := range []string{front.CA, front.Cert, front.Key} {
+		data, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file, append([]byte("\uFEFF"), data...), 0o600))
+	}
+	_, err := tlsconfig.Load(tlsconfig.Settings{Level: tlsconfig.VerifyFull, CACert: front.CA, Cert: front.Cert, Key: front.Key})
+	require.NoError(t, err)
+}
