@@ -18,8 +18,12 @@ import (
 // character.
 func TestURLParameters(t *testing.T) {
 	t.Parallel()
-	server := mariaserver.Start(t, "--character-set-server=gbk", "--collation-server=gbk_chinese_ci", "--skip-character-set-client-handshake", "--autocommit=0")
+	server := mariaserver.Start(t, "--character-set-server=gbk", "--collation-server=gbk_chinese_ci", "--loose-skip-character-set-client-handshake", "--autocommit=0")
 	database := "mysql://root@" + server.Addr() + "/" + server.Database(t)
+	isolation := "transaction_isolation"
+	if mariaserver.IsMariaDB(t) {
+		isolation = "tx_isolation"
+	}
 	dialAndLock := func(t *testing.T, dbURL string) error {
 		c, err := mysql.Dial(testwait.Context(t), dbURL, nil)
 		if err != nil {
@@ -37,7 +41,7 @@ func TestURLParameters(t *testing.T) {
 		"checkConnLiveness=false", "clientFoundRows=true", "charset=utf8mb4", "charset=none,utf8mb4,utf8", "charset=ujis", "charset=latin1", "collation=utf8mb4_bin",
 		"collation=utf8mb4_bin&charset=utf8mb4", "columnsWithAlias=true", "compress=true", "interpolateParams=false", "loc=Asia/Tokyo", "multiStatements=true", "parseTime=true",
 		"timeTruncate=1s", "readTimeout=30s", "rejectReadOnly=true", "timeout=30s", "tls=false", "tls=preferred", "writeTimeout=30s", "maxAllowedPacket=1000000",
-		"connectionAttributes=program_name:a b,c:d", "sql_mode='ANSI,TRADITIONAL'", "sql_mode=ANSI", "time_zone='%2B05:00'", "autocommit=0", "tx_isolation='SERIALIZABLE'",
+		"connectionAttributes=program_name:a b,c:d", "sql_mode='ANSI,TRADITIONAL'", "sql_mode=ANSI", "time_zone='%2B05:00'", "autocommit=0", isolation + "='SERIALIZABLE'",
 		"sql_safe_updates=1", "user=root", "ttl=20s", "poll=2s",
 	} {
 		t.Run(p, func(t *testing.T) {
