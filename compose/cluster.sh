@@ -26,7 +26,7 @@ console_image() {
 	dir=$(mktemp -d)
 	trap 'rm -rf "$dir"' EXIT
 	trap 'exit 130' INT TERM # some shells skip the EXIT trap on a signal
-	(cd "$here/.." && GOOS=linux CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags '-s -w' -o "$dir/lockctl" ./cmd/lockctl)
+	(cd "$here/.." && GOOS=linux CGO_ENABLED=0 go build -modfile=current.mod -trimpath -tags grpcnotrace -ldflags '-s -w' -o "$dir/lockctl" ./cmd/lockctl)
 	docker build --quiet --tag "${LOCKCTL_IMAGE:-lockctl:dev}" --file "$here/Dockerfile" "$dir" >/dev/null
 }
 

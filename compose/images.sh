@@ -20,9 +20,9 @@ for tool in debootstrap go docker; do
 	command -v "$tool" >/dev/null || { echo "images.sh: $tool is not installed" >&2; exit 1; }
 done
 
-# etcd: build the server and etcdctl at the version in go.mod. Both binaries are statically
+# etcd: build the server and etcdctl at the version in current.mod. Both binaries are statically
 # linked, so the image needs nothing else.
-version=$(cd "$here/.." && go list -m -f '{{.Version}}' go.etcd.io/etcd/server/v3)
+version=$(cd "$here/.." && go list -modfile=current.mod -m -f '{{.Version}}' go.etcd.io/etcd/server/v3)
 mkdir "$work/build" "$work/etcd"
 (
 	cd "$work/build"

@@ -20,6 +20,9 @@ type platform struct{ os, arch string }
 
 var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 
+// modfile selects the current dependencies. Those in go.mod are the oldest that the libraries support.
+const modfile = "-modfile=current.mod"
+
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("release: ")
@@ -85,7 +88,7 @@ func (r release) compile() error {
 	for _, p := range r.platforms {
 		log.Printf("compiling for %s/%s", p.os, p.arch)
 		env := []string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-mod=readonly", "GOWORK=off"}
-		_, err := output(env, "go", "build", "-trimpath", "-buildvcs=false", "-tags", "grpcnotrace",
+		_, err := output(env, "go", "build", modfile, "-trimpath", "-buildvcs=false", "-tags", "grpcnotrace",
 			"-ldflags", "-s -w -X "+modulePath+"/internal/cli.released="+r.version, "-o", r.binDir(p)+"/", "./cmd/...")
 		if err != nil {
 			return err

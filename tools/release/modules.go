@@ -73,7 +73,7 @@ func (r release) licenses() error {
 		return err
 	}
 	delete(modules, stdlib) // golang.org/x has the same license, and some Go installations lack the file
-	dirs, err := output(nil, "go", append([]string{"list", "-m", "-f", "{{.Path}} {{.Dir}}"}, slices.Sorted(maps.Keys(modules))...)...)
+	dirs, err := output(nil, "go", append([]string{"list", modfile, "-m", "-f", "{{.Path}} {{.Dir}}"}, slices.Sorted(maps.Keys(modules))...)...)
 	if err != nil {
 		return err
 	}

@@ -38,6 +38,13 @@ func TestRelease(t *testing.T) {
 		shell(t, dist, `sha256sum --check SHA256SUMS; grep -q pkg:golang/go.etcd.io/etcd/client/v3@ *sbom*`)
 		shell(t, t.TempDir(), `tar xf `+dist+`/*.tar.gz; ./lockctl version | grep v1.2.3; grep -q '^==== github.com/spf13/cobra' NOTICES`)
 	})
+	t.Run("CurrentDependencies", func(t *testing.T) {
+		shell(t, ".", `for module in k8s.io/client-go github.com/jackc/pgx/v5; do
+			version=$(go list -modfile=current.mod -m -f '{{.Version}}' $module)
+			grep -qF "pkg:golang/$module@$version" `+dist+`/*sbom*
+			tar xOf `+dist+`/*.tar.gz NOTICES | grep -F "==== $module $version"
+		done`)
+	})
 	t.Run("Image", func(t *testing.T) { testImage(t, dist) })
 	for format, steps := range map[string]string{
 		"deb": `install() { apt-get install --reinstall -y /tmp/*.deb; }; remove() { apt-get remove -y lockctl; }`,
