@@ -2,19 +2,27 @@
 
 GO      ?= go
 TOOL     = $(GO) tool -modfile=tools/go.mod
+# go.mod has the oldest supported dependencies, which users inherit. current.mod has those that releases are built from.
+CURRENT  = -modfile=current.mod
+# The dependencies for "make soak" and "make chaos".
+MODFILE ?= go.mod
 # Release builds omit cgo, debug information and gRPC's debug pages, which defeat dead code elimination. That halves
 # the size of the binaries and speeds up their start. Images and benchmarks use the same settings.
-RELEASE  = CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '-s -w'
+RELEASE  = CGO_ENABLED=0 $(GO) build $(CURRENT) -trimpath -tags grpcnotrace -ldflags '-s -w'
 TIMEOUT ?= 15m
 # Tests spend most of their time waiting, so run more of them than there are CPUs.
 PARALLEL ?= 8
-TESTS    = ./tools/tests.sh -timeout $(TIMEOUT) -parallel $(PARALLEL)
+TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
 # go-zookeeper has a data race on lastZxid when it reconnects, so exclude it from the race detector.
 RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false
 # "make test" uses the race detector where it is cheap: for the in-memory recipes, and for the drivers'
 # concurrency tests. "make soak" uses it everywhere.
 RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
+# The packages for "make test-current", slowest first: those that rely on the behavior of a dependency.
+CLIENTS  = ./etcd ./internal/cli ./console ./sqldb/... ./redis/... ./k8s/... ./dynamodb/... ./record/... ./internal/recordurl \
+           ./internal/etcdserver ./console/internal/live ./console/internal/stream ./job/gocronlock \
+           ./ratelimit/echolimit ./ratelimit/grpclimit ./telemetry/...
 
 # The packages and the repeat count for "make soak".
 PKG      ?= ./...
@@ -24,6 +32,10 @@ soak: TIMEOUT = 60m
 soak: PARALLEL = 2
 # The chaos tests run alone and without the race detector, which slows them down.
 FAULTS    = ^(TestFaults|TestMutants)$$
+# The drivers that "make soak" also tests on MySQL and on etcd 3.4.
+SOAK_STORES = $(strip $(if $(filter ./... ./etcd%,$(PKG)),etcd-3.4.16) $(if $(filter ./... ./sqldb/... ./sqldb/mysql%,$(PKG)),mysql))
+# The stores or rows for "make versions", such as "mysql redis-6.2". The default is all of them.
+STORES   ?=
 
 # Settings for "make chaos". Seed 0 picks a random seed.
 ENGINE   ?= etcd
@@ -34,8 +46,11 @@ REPORT   ?= chaos-$(ENGINE).html
 FUZZ     ?= 3600
 # The seed for the chaos tests in "make soak".
 SOAK_SEED ?= 7
+# The vulnerability database for "make vuln".
+VULNDB   ?= https://vuln.go.dev
 
-.PHONY: all build release test soak fuzz setup kubernetes vet lint api generate generated bench chaos cluster-up cluster-down clean
+.PHONY: all build release test test-current soak versions fuzz setup kubernetes oauth2-proxy vet lint api generate generated
+.PHONY: modules tidy update vuln bench chaos cluster-up cluster-down clean
 
 all: build test
 
@@ -45,17 +60,28 @@ build: ## build the release binaries into bin/
 release: ## build archives, packages and the image into dist/; VERSION defaults to the changelog's first heading
 	$(GO) -C tools/release run . -version '$(VERSION)'
 
-test: setup lint generated api ## run the tests against real servers, as CI does
+test: setup lint generated modules api ## run the tests against real servers, with the oldest supported dependencies
 	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
 	$(TESTS) $(RACE) $(RECIPES)
 	$(TESTS) $(RACE) -short ./ratelimit
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
+	$(GO) -C tools test ./versions
 	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
-soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
+test-current: override MODFILE = current.mod
+test-current: setup ## vet everything and test the drivers, the CLI and the console with the dependencies of a release
+	$(GO) vet $(CURRENT) ./...
+	$(TESTS) $(CLIENTS)
+
+soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)
+soak: setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)
 	$(if $(filter ./...,$(PKG)),SOAK=1 $(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .)
+	$(if $(SOAK_STORES),$(GO) -C tools run ./versions -soak $(SOAK_STORES))
+
+versions: setup ## test the oldest and newest server of each store, and update docs/reference/stores.md; STORES selects some
+	$(GO) -C tools run ./versions $(STORES)
 
 fuzz: ## fuzz every parser for FUZZ seconds in total
 	./tools/fuzz.sh $(FUZZ)
@@ -65,6 +91,9 @@ setup: ## install missing test servers and tools
 
 kubernetes: ## build the Kubernetes API server for tests, once, into the user's cache directory
 	./tools/kubernetes.sh build
+
+oauth2-proxy: ## build oauth2-proxy for tests, once, into the user's cache directory
+	./tools/oauth2-proxy.sh build
 
 vet: # the libraries must also compile on 32-bit platforms
 	$(GO) vet ./...
@@ -84,16 +113,33 @@ generate: ## generate Go files from the templates
 
 generated: generate ## fail if generated files are out of date
 	git diff --exit-code -- '*_templ.go'
-	$(GO) mod tidy -diff
-	$(GO) -C tools/release mod tidy -diff
 
+modules: ## fail if a modfile is not tidy, go.mod exceeds tools/floors/floors.txt, or current.mod is older than go.mod
+	$(GO) mod tidy -diff
+	$(GO) mod tidy -diff $(CURRENT)
+	$(GO) -C tools/release mod tidy -diff
+	$(GO) -C tools test ./floors
+	$(GO) -C tools run ./floors
+
+tidy: ## tidy go.mod and current.mod after a change of imports
+	$(GO) mod tidy
+	$(GO) mod tidy $(CURRENT)
+
+update: ## upgrade the dependencies in current.mod; go.mod does not change
+	./tools/update.sh
+
+vuln: ## fail if lockctl calls code with a known vulnerability, with either modfile
+	$(GO) -C tools run ./floors -vuln -db '$(VULNDB)'
+
+# The benchmarks build the CLI, which must use the same dependencies.
+BENCH = GOFLAGS="$$($(GO) env GOFLAGS) $(CURRENT)" $(GO) run ./bench
 bench: ## benchmark against other libraries, and write the reports into bin/
 	mkdir -p bin
-	$(GO) run ./bench -nodes 1,3 -o bin/performance.md
-	$(GO) run ./bench rates -o bin/performance-rates.md
+	$(BENCH) -nodes 1,3 -o bin/performance.md
+	$(BENCH) rates -o bin/performance-rates.md
 
 chaos: setup ## inject faults into an ENGINE cluster (etcd or zookeeper) for DURATION, and write REPORT
-	$(GO) run ./chaos -engine $(ENGINE) -duration $(DURATION) -seed $(SEED) -report $(REPORT)
+	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -duration $(DURATION) -seed $(SEED) -report $(REPORT)
 
 cluster-up: ## start etcd and ZooKeeper clusters and the console in containers
 	./compose/cluster.sh up
