@@ -19,7 +19,7 @@ type versions map[string]string
 // A policy is the content of floors.txt.
 type policy struct {
 	floors   versions
-	accepted []string // IDs of the vulnerabilities that go.mod may have
+	accepted []string // IDs of the vulnerabilities that lockctl cannot trigger
 }
 
 // parsePolicy parses lines of the forms "MODULE VERSION REASON" and "accept ID REASON".

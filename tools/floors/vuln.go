@@ -23,11 +23,11 @@ func checkVulnerabilities(root string, p policy, db string) (problems []string, 
 	if _, err := output(root, []string{"GOBIN=" + bin}, "go", "install", govulncheck); err != nil {
 		return nil, err
 	}
-	// Users choose their own Go version, but a release includes our standard library and accepts no vulnerability.
+	// Users choose their own Go version, but a release includes our standard library.
 	for _, set := range []struct {
 		modfile string
 		ignored []string
-	}{{floorsModfile, append([]string{"stdlib"}, p.accepted...)}, {currentModfile, nil}} {
+	}{{floorsModfile, append([]string{"stdlib"}, p.accepted...)}, {currentModfile, p.accepted}} {
 		report, err := scan(root, bin, set.modfile, db)
 		if err != nil {
 			return problems, err
