@@ -38,12 +38,12 @@ type Backend struct {
 }
 
 // Name returns the backend's URL in a form that is safe to show: without the user, the password, and all parameters
-// except the one that identifies a Kubernetes cluster.
+// except those that locate the data, such as a Kubernetes cluster or a Unix socket.
 func (b Backend) Name() string {
 	name, _ := backendurl.CutUserinfo(b.url)
 	name, _, _ = strings.Cut(name, "?")
 	if _, err := url.Parse(name); err == nil {
-		return name + b.cluster()
+		return name + locationQuery(b.url)
 	}
 	// url.Parse rejects a list of servers with ports. If anything else is invalid, it may be part of a password.
 	_, rest, _ := strings.Cut(name, "://")
@@ -54,18 +54,6 @@ func (b Backend) Name() string {
 		}
 	}
 	return name
-}
-
-// cluster returns the query, including its "?", that distinguishes Kubernetes namespaces of the same name, or "".
-func (b Backend) cluster() string {
-	_, query, _ := strings.Cut(b.url, "?")
-	values, _ := url.ParseQuery(query) // the driver reports errors
-	for _, name := range []string{"context", "kubeconfig"} {
-		if values.Has(name) && Scheme(b.url) == "k8s" {
-			return "?" + name + "=" + values.Get(name)
-		}
-	}
-	return ""
 }
 
 // Scheme returns the scheme of the backend's URL.
@@ -86,7 +74,7 @@ func (b Backend) SameAs(other Backend) bool {
 		}
 		servers = strings.Split(u.Host, ",")
 		slices.Sort(servers)
-		return servers, u.Opaque + strings.Trim(u.Path, "/") + b.cluster()
+		return servers, u.Opaque + strings.Trim(u.Path, "/") + locationQuery(b.url)
 	}
 	servers, rest := parts(b)
 	others, otherRest := parts(other)
@@ -168,6 +156,7 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 // Parse returns the backend for a URL. The error for an unknown scheme does not quote the URL, which may contain a
 // password.
 func Parse(backendURL string) (Backend, error) {
+	backendURL = backendurl.Canonical(backendURL)
 	var schemes []string
 	for _, store := range stores {
 		if slices.Contains(store.Schemes, Scheme(backendURL)) {
