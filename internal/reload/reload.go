@@ -1,13 +1,7 @@
-// Package reload loads certificates, keys and passwords from files that may be rotated while the program runs.
+// Package reload reads passwords and other secrets from files that may be rotated while the program runs.
 package reload
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"fmt"
-	"net"
 	"os"
 	"sync"
 )
@@ -94,102 +88,3 @@ func (p *Password) Raw() []byte {
 
 // IsStale reports whether the password file is currently missing, unreadable or empty.
 func (p *Password) IsStale() bool { return p.file != nil && p.file.IsStale() }
-
-// TLS provides client TLS configurations whose certificates are reloaded for each connection.
-type TLS struct {
-	fixed         *tls.Config // nil if the configuration comes from files
-	serverName    string
-	ca, cert, key *File // nil if not configured
-
-	mu   sync.Mutex
-	pool *x509.CertPool
-	pair []tls.Certificate
-}
-
-// FixedTLS returns a TLS that always uses config.
-func FixedTLS(config *tls.Config) *TLS { return &TLS{fixed: config} }
-
-// NewTLS loads the given files, and skips those whose name is "". serverName is the expected name in the server's
-// certificate; "" means the host that is dialed.
-func NewTLS(serverName, ca, cert, key string) (*TLS, error) {
-	t := &TLS{serverName: serverName}
-	if ca != "" {
-		t.ca = NewFile(ca)
-		if err := t.loadCA(); err != nil {
-			return nil, err
-		}
-	}
-	if cert != "" {
-		t.cert, t.key = NewFile(cert), NewFile(key)
-		if err := t.loadPair(); err != nil {
-			return nil, err
-		}
-	}
-	return t, nil
-}
-
-// Config returns the configuration for a new connection, or nil if t is nil. While a file is unusable, such as
-// when the key has been rotated but its certificate has not, Config keeps using the last valid content.
-func (t *TLS) Config() *tls.Config {
-	switch {
-	case t == nil:
-		return nil
-	case t.fixed != nil:
-		return t.fixed
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ca != nil {
-		_ = t.loadCA()
-	}
-	if t.cert != nil {
-		_ = t.loadPair()
-	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.serverName, RootCAs: t.pool, Certificates: t.pair}
-}
-
-// Handshake performs a TLS handshake on conn, which is connected to address (host:port). It closes conn on failure.
-func (t *TLS) Handshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
-	config := t.Config()
-	if config.ServerName == "" {
-		host, _, _ := net.SplitHostPort(address) // valid, because the dial succeeded
-		config = config.Clone()
-		config.ServerName = host
-	}
-	secure := tls.Client(conn, config)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // report the handshake error instead
-		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
-	}
-	return secure, nil
-}
-
-func (t *TLS) loadCA() error {
-	pem, err := t.ca.Read()
-	if err != nil {
-		return fmt.Errorf("has a cacert file that cannot be read: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(Decode(pem)) {
-		return errors.New("has a cacert file that contains no PEM certificate: " + t.ca.name)
-	}
-	t.pool = pool
-	return nil
-}
-
-func (t *TLS) loadPair() error {
-	cert, err := t.cert.Read()
-	if err != nil {
-		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
-	}
-	key, err := t.key.Read()
-	if err != nil {
-		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
-	}
-	pair, err := tls.X509KeyPair(Decode(cert), Decode(key))
-	if err != nil {
-		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
-	}
-	t.pair = []tls.Certificate{pair}
-	return nil
-}

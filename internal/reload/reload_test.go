@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
 func TestPasswordFollowsFile(t *testing.T) {
@@ -47,24 +46,4 @@ func TestPasswordFromPipeIsReadOnce(t *testing.T) {
 	for range 2 {
 		require.Equal(t, "once", p.Current())
 	}
-}
-
-func TestTLSKeepsOldPairDuringRotation(t *testing.T) {
-	t.Parallel()
-	old, fresh := tlsfront.Start(t, ""), tlsfront.Start(t, "")
-	files, err := reload.NewTLS("", old.CA, old.Cert, old.Key)
-	require.NoError(t, err)
-	first := files.Config()
-	replace := func(file, source string) {
-		data, err := os.ReadFile(source)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(file, data, 0o600))
-	}
-	replace(old.Key, fresh.Key)
-	require.Equal(t, first.Certificates, files.Config().Certificates)
-	replace(old.Cert, fresh.Cert)
-	require.NotEqual(t, first.Certificates, files.Config().Certificates)
-	require.True(t, first.RootCAs.Equal(files.Config().RootCAs))
-	replace(old.CA, fresh.CA)
-	require.False(t, first.RootCAs.Equal(files.Config().RootCAs))
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
 func TestFilesAsEditorsSaveThem(t *testing.T) {
@@ -38,16 +37,4 @@ func TestBlankFileKeepsPreviousPassword(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("\uFEFF\r\n"), 0o600))
 	require.True(t, p.IsStale())
 	require.Equal(t, "one", p.Current())
-}
-
-func TestCertificatesWithByteOrderMark(t *testing.T) {
-	t.Parallel()
-	front := tlsfront.Start(t, "")
-	for _, file := range []string{front.CA, front.Cert, front.Key} {
-		data, err := os.ReadFile(file)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(file, append([]byte("\uFEFF"), data...), 0o600))
-	}
-	_, err := reload.NewTLS("", front.CA, front.Cert, front.Key)
-	require.NoError(t, err)
 }
