@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/envproxy"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/problems"
@@ -205,11 +206,18 @@ func (r *receiver) post(ctx context.Context, address *url.URL, body []byte, key 
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		return newTransportError(err, newRedactor(address, request.Header, key))
+		return envproxy.Explain(newTransportError(err, newRedactor(address, request.Header, key)), address)
 	}
 	defer func() { _ = response.Body.Close() }() // the response is only read
 	if response.StatusCode/100 == 2 {
 		return nil
 	}
-	return newStatusError(response, newRedactor(address, request.Header, key))
+	err = newStatusError(response, newRedactor(address, request.Header, key))
+	switch response.StatusCode {
+	case http.StatusForbidden, http.StatusProxyAuthRequired, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		if address.Scheme == "http" { // without TLS, the response may be a proxy's own
+			return envproxy.Explain(err, address)
+		}
+	}
+	return err
 }
