@@ -42,6 +42,9 @@ type Options struct {
 	// Existing prevents Dial from creating the table. If the table is missing, Dial returns
 	// [recipes.ErrNoStore].
 	Existing bool
+	// AllowMissing, together with Existing, makes Dial accept a table that has not been created yet. The client
+	// lists no locks until another client creates it.
+	AllowMissing bool
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
@@ -80,7 +83,9 @@ func open(client *dynamodb.Client, opts *Options, cleanup func()) (*recipes.Leas
 	if client == nil {
 		return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
 	}
-	return recipes.NewLeaseClient(newStore(client, o.Table, cleanup), &o.Lease)
+	s := newStore(client, o.Table, cleanup)
+	s.missing.Store(o.Existing && o.AllowMissing)
+	return recipes.NewLeaseClient(s, &o.Lease)
 }
 
 // Migrate creates the lock table with on-demand capacity if it does not exist, and waits until it is active. To
@@ -158,6 +163,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		transport = built.GetTransport()
 	}
 	transport.MaxIdleConnsPerHost = maxIdleConns
+	explainProxy := trackEndpoint(transport)
 	client := dynamodb.NewFromConfig(cfg, func(d *dynamodb.Options) {
 		d.HTTPClient = &http.Client{Transport: transport}
 		if endpoint != "" {
@@ -169,6 +175,9 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	if err := prepare(ctx, client, &o, service(region, endpoint)); err != nil {
+		if endpoint == "" { // otherwise prepare knew the URL
+			err = explainProxy(err)
+		}
 		return nil, oneline.Join(err, leases.Close())
 	}
 	return leases, nil
@@ -180,7 +189,7 @@ func service(region, endpoint string) reach.Service {
 	if err != nil || u.Host == "" {
 		return reach.Service{Protocol: reach.DynamoDB, Servers: []string{region}, CallerSupplied: true}
 	}
-	s := reach.Service{Protocol: reach.DynamoDB, TLS: u.Scheme == "https", TLSParam: "https:// in endpoint="}
+	s := reach.Service{Protocol: reach.DynamoDB, TLS: u.Scheme == "https", TLSParam: "https:// in endpoint=", Endpoint: u}
 	port := map[bool]string{false: "80", true: "443"}[s.TLS]
 	s.Servers = []string{net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))}
 	return s
@@ -218,6 +227,8 @@ func prepare(ctx context.Context, client *dynamodb.Client, o *Options, endpoint 
 		return connectError(checkErr)
 	})
 	switch {
+	case opts.Existing && opts.AllowMissing && errors.Is(checkErr, recipes.ErrNoStore):
+		checkErr = nil
 	case err != nil || opts.Existing:
 	case errors.Is(checkErr, driver.ErrDenied):
 		checkErr = probe(ctx)

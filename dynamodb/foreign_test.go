@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/dynamodb"
+	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -82,7 +83,7 @@ func testDocumentedPermissionsSuffice(t *testing.T, server *dynaserver.Server) {
 	page, err := os.ReadFile("../docs/reference/stores/dynamodb.md")
 	require.NoError(t, err)
 	rows := regexp.MustCompile(`(?m)^\|.*\| .dynamodb:.*$`).FindAllString(string(page), -1)
-	var permissions [][]string // for locking, listing and creating the table
+	var permissions [][]string // for locking, listing, creating the table and removing scratch items
 	for _, purpose := range rows {
 		var actions []string
 		for _, m := range regexp.MustCompile("`dynamodb:([A-Z][A-Za-z]+)`").FindAllStringSubmatch(purpose, -1) {
@@ -90,7 +91,7 @@ func testDocumentedPermissionsSuffice(t *testing.T, server *dynaserver.Server) {
 		}
 		permissions = append(permissions, actions)
 	}
-	require.Len(t, permissions, 3)
+	require.Len(t, permissions, 4)
 	allowOnly := func(actions ...string) string {
 		to := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&neturl.URL{Scheme: "http", Host: server.Addr()})
@@ -120,4 +121,10 @@ func testDocumentedPermissionsSuffice(t *testing.T, server *dynaserver.Server) {
 	_, err = dial(t, url(allowOnly(append(permissions[0], permissions[1]...)...))).Objects(testContext(t), recipes.Filter{})
 	require.NoError(t, err)
 	require.NoError(t, dynamodb.Migrate(testContext(t), awsClient(t, allowOnly(permissions[2]...)), &dynamodb.Options{Table: "rights"}))
+
+	c = dial(t, url(allowOnly(slices.Concat(permissions[0], permissions[3])...)))
+	name := scratch.Unique()
+	require.NoError(t, lock(t, c, name).Unlock(testContext(t)))
+	require.NoError(t, c.Close())
+	require.Empty(t, get(t, awsClient(t, server.Addr()), name))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/authgrace"
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -26,6 +28,8 @@ type store struct {
 	seen     observations
 	reads    *readGroup
 	versions versionClock
+	scratch  scratch.Names
+	missing  atomic.Bool // Options.AllowMissing is set, and List has not found the table yet
 	auth     authgrace.Tracker
 	cleanup  func() // releases the resources that Dial opened
 }
@@ -39,9 +43,22 @@ func newStore(client *dynamodb.Client, table string, cleanup func()) *store {
 func (s *store) Engine() string { return "dynamodb" }
 
 func (s *store) Close() error {
+	err := s.scratch.Remove(s.deleteReleased)
 	s.reads.close()
 	s.cleanup()
-	return nil
+	return err
+}
+
+// deleteReleased deletes the item of a scratch lock, unless the lock is held.
+func (s *store) deleteReleased(ctx context.Context, name string) error {
+	_, err := s.client.DeleteItem(ctx, &dynamodb.DeleteItemInput{
+		TableName: &s.table, Key: attributes{attrKey: text(name)},
+		ConditionExpression: aws.String(isReleased), ExpressionAttributeValues: attributes{":released": text(releasedValue)},
+	})
+	if errors.As(err, new(*types.ConditionalCheckFailedException)) {
+		return nil
+	}
+	return s.mapError(err)
 }
 
 // mapError converts a DynamoDB error to the matching error of package driver or recipes, if there is one.
@@ -271,6 +288,7 @@ func (s *store) confirmGrant(ctx context.Context, want driver.Lease, found item,
 		}
 	}
 	s.seen.forget(want.Name)
+	s.scratch.Add(want.Name)
 	return found.toLease(ttl), nil
 }
 
@@ -325,6 +343,17 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 
 // List implements driver.Leaser.
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
+	leases, err := s.list(ctx, scope)
+	switch {
+	case err == nil:
+		s.missing.Store(false)
+	case s.missing.Load() && errors.Is(err, recipes.ErrNoStore):
+		return nil, nil
+	}
+	return leases, err
+}
+
+func (s *store) list(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	if !scope.Prefix {
 		i, ok, err := s.get(ctx, scope.Name)
 		if err != nil || !ok {
