@@ -31,6 +31,7 @@ type Client struct {
 	tokenFile string // "" if there is none
 	auth      authgrace.Tracker
 	throttle  throttle
+	ownProxy  bool // the configuration overrides the proxy variables in the environment
 }
 
 // New returns a client without contacting the server. Errors match recipes.ErrInvalid.
@@ -57,7 +58,7 @@ func New(config *rest.Config) (*Client, error) {
 	}
 	return &Client{
 		server: server, http: client, conns: conns, plugin: pluginName(&cfg), tokenFile: cfg.BearerTokenFile,
-		throttle: throttle{pauses: map[string]pause{}},
+		throttle: throttle{pauses: map[string]pause{}}, ownProxy: cfg.Proxy != nil || cfg.Transport != nil,
 	}, nil
 }
 
@@ -65,6 +66,9 @@ func New(config *rest.Config) (*Client, error) {
 // recipes.ErrInvalid, ErrDenied or ErrUnavailable.
 func (c *Client) Connect(ctx context.Context, timeout time.Duration, first func(context.Context) error) error {
 	service := reach.Service{Protocol: reach.Kubernetes, Servers: []string{c.server.Host}, CallerSupplied: true}
+	if !c.ownProxy {
+		service.Endpoint = c.server
+	}
 	return service.Connect(ctx, timeout, func(ctx context.Context) error {
 		err := first(ctx)
 		if errors.Is(err, errNoCredentials) { // the user is not logged in; later failures of the plugin are temporary
