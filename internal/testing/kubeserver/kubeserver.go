@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -67,12 +68,23 @@ func Start(t testing.TB, flags ...string) *Server {
 		},
 		Ready: func() error { return s.API.Do(testwait.Context(t), http.MethodGet, "/readyz", nil, nil) },
 	})
+	testserver.ReportVersion(t, func() (string, error) {
+		var version struct{ GitVersion string }
+		err := s.API.Do(testwait.Context(t), http.MethodGet, "/version", nil, &version)
+		return "Kubernetes " + strings.TrimPrefix(version.GitVersion, "v"), err
+	})
 	return s
 }
 
-// findBinary searches PATH, and then the directory where tools/kubernetes.sh installs kube-apiserver.
+// ProgramEnv is the environment variable for the path of the kube-apiserver to run.
+const ProgramEnv = "TEST_KUBE_APISERVER"
+
+// findBinary tries ProgramEnv, PATH, and then the directory where tools/kubernetes.sh installs kube-apiserver.
 func findBinary(t testing.TB) string {
 	t.Helper()
+	if program := testserver.Selected(t, ProgramEnv); program != "" {
+		return program
+	}
 	cache, _ := os.UserCacheDir() // on error, the search of PATH still works
 	dir := filepath.Join(cache, "lockctl", "kubernetes")
 	for _, program := range []string{"kube-apiserver", dir + "/kube-apiserver", dir + "/conda/bin/kube-apiserver"} {
