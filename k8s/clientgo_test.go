@@ -206,6 +206,7 @@ func campaignOurs(ctx context.Context, config *rest.Config, lease metav1.ObjectM
 }
 
 func campaignTheirs(ctx context.Context, config *rest.Config, lease metav1.ObjectMeta, lead func(context.Context, uint64)) error {
+	config.Timeout = electionTTL / 4 // without it, older versions keep leading for as long as a release hangs
 	lock, err := leaseLock(config, lease, fmt.Sprint(theirs, os.Getpid()))
 	for err == nil && ctx.Err() == nil {
 		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
