@@ -108,7 +108,7 @@ func (m *LeaseMutex) lock(ctx context.Context) (*Hold, error) {
 	}
 	defer m.core.addWaiter(m.name)()
 	w := &leaseWaiter{
-		mutex: m, request: m.newLease(), prevHolderID: m.lastID,
+		mutex: m, request: m.newLease(), since: time.Now(), prevHolderID: m.lastID,
 		busy: time.Since(m.lastGranted) < busyInterval,
 	}
 	defer w.close()
@@ -194,6 +194,7 @@ const maxForeignDetail = 60
 type leaseWaiter struct {
 	mutex    *LeaseMutex
 	request  driver.Lease
+	since    time.Time     // when the wait started; zero for TryLock
 	cleanup  chan bool     // see armCleanup; nil unless a request is unanswered
 	holder   *driver.Lease // the holder at the last attempt; nil if unknown
 	err      error         // why the last attempt was inconclusive
@@ -276,6 +277,9 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 		session *session
 		lease   driver.Lease
 		err     error
+	}
+	if !w.since.IsZero() {
+		w.request.Value = w.mutex.template.encodeAttempt(w.since, time.Now())
 	}
 	c, request, retried := w.mutex.core, w.request, w.cleanup != nil
 	if ctx.Err() != nil && !retried { // a quick reply could otherwise win the select below
