@@ -462,8 +462,9 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 		statement = s.dialect.List
 	}
 	var leases []driver.Lease
+	connected := false // the database exists
 	err := s.do(ctx, func(conn *sql.Conn) error {
-		leases = nil
+		leases, connected = nil, true
 		rows, err := conn.QueryContext(ctx, statement(s.table), scope.Name)
 		if err != nil {
 			return err
@@ -481,7 +482,7 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 	switch {
 	case err == nil:
 		s.listed.Store(true)
-	case s.allowMissing && !s.listed.Load() && errors.Is(err, recipes.ErrNoStore):
+	case s.allowMissing && connected && !s.listed.Load() && errors.Is(err, recipes.ErrNoStore):
 		return nil, nil
 	case s.existing && s.listed.Load() && errors.Is(err, recipes.ErrNoStore): // a watch continues until the table is recreated
 		return nil, &reach.Error{Text: "table " + s.table + " no longer exists", Kind: recipes.ErrUnavailable, Cause: recipes.ErrNoStore}

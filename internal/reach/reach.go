@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -140,10 +141,13 @@ func (s Service) connectError(err error, results diagnoses, timeout time.Duratio
 		text = strings.TrimPrefix(text+"; "+s.describe()+": "+errorText(err, kind, timeout), "; ")
 	}
 	if hint := s.proxyHint(); hint != "" && !isDefinitive(err) && timeout > 0 {
-		text += "; " + hint
+		text = grpcProxyReply.ReplaceAllString(text, "the proxy replied $1") + "; " + hint
 	}
 	return &Error{Text: text, Kind: kind, Cause: err}
 }
+
+// grpcProxyReply matches gRPC's error for a rejected CONNECT request, which quotes the proxy's whole response.
+var grpcProxyReply = regexp.MustCompile(`(?:Error while dialing: )?failed to do connect handshake, response: "HTTP/\S+ ([\w ]{3,60}).*`)
 
 // describe returns the store's name and addresses for an error message.
 func (s Service) describe() string {

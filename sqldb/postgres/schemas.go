@@ -137,8 +137,8 @@ func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.sharedTable())
 		return &reach.Error{Text: text, Kind: recipes.ErrInvalid, Cause: err}
 	}
-	if o.AllowMissing {
-		return nil
+	if err != nil && o.AllowMissing {
+		return sqldb.Prepare(ctx, db, dialect(), o)
 	}
 	return err
 }
