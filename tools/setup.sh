@@ -5,7 +5,7 @@
 #     Prometheus, Alertmanager, Node.js, mmdebstrap, and the other lock clients that the tests compare with. This
 #     step requires root. For other users, the script only lists the missing packages.
 #   - dynalite, a DynamoDB emulator, from npm into the user's cache directory.
-#   - The Kubernetes API server. See kubernetes.sh.
+#   - The Kubernetes API server and oauth2-proxy. See kubernetes.sh and oauth2-proxy.sh.
 set -eu
 
 missing=
@@ -30,6 +30,7 @@ need nginx-light test -x /usr/sbin/nginx
 need prometheus command -v promtool
 need prometheus-alertmanager command -v prometheus-alertmanager
 need mmdebstrap command -v mmdebstrap
+need systemd command -v systemd-analyze
 need jq command -v jq
 need nodejs command -v node
 need npm command -v npm
@@ -79,3 +80,4 @@ npm_packages() {
 debian
 npm_packages
 "$(dirname "$0")/kubernetes.sh" quick
+"$(dirname "$0")/oauth2-proxy.sh" quick
