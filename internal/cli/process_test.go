@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/serve"
 )
 
@@ -68,13 +69,15 @@ type processes map[string]*process
 type process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when cmd.ProcessState is available
+
+	signaled unix.Signal // the last signal from scriptSignal
 }
 
 func startProcess(cmd *exec.Cmd) (*process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &process{cmd, make(chan struct{})}
+	p := &process{cmd: cmd, done: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait() // callers check the exit code
 		close(p.done)
@@ -131,7 +134,12 @@ func scriptSignal(ts *testscript.TestScript, _ bool, args []string) {
 	if sig == 0 {
 		ts.Fatalf("unknown signal %q", args[1])
 	}
-	ts.Check(startedProcess(ts, args[0]).cmd.Process.Signal(sig))
+	p := startedProcess(ts, args[0])
+	if p.signaled == sig { // an immediate repeat would count as the same request
+		time.Sleep(interrupt.RepeatWindow)
+	}
+	p.signaled = sig
+	ts.Check(p.cmd.Process.Signal(sig))
 }
 
 // scriptEnded implements "ended NAME CODE", which waits for a background process to exit and checks its exit code. The

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,14 +33,37 @@ func Ignore(err error) error {
 
 // Notify returns a channel that receives SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1 and SIGUSR2 until stop is called.
 // SIGHUP and SIGINT stay ignored if they were when the process started, as with nohup or in a shell's background job.
+// A termination signal that immediately repeats the previous one is dropped; see [RepeatWindow].
 func Notify() (signals <-chan os.Signal, stop func()) {
-	c := make(chan os.Signal, 16)
+	received, admitted := make(chan os.Signal, 16), make(chan os.Signal, 16)
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2} {
 		if !signal.Ignored(sig) {
-			signal.Notify(c, sig)
+			signal.Notify(received, sig)
 		}
 	}
-	return c, func() { signal.Stop(c) }
+	filter, done := repeatFilter{}, make(chan struct{})
+	var relay sync.WaitGroup
+	relay.Go(func() {
+		for {
+			select {
+			case sig := <-received:
+				if filter.admit(sig, time.Now()) && len(admitted) < cap(admitted) {
+					admitted <- sig
+				}
+			case <-done:
+				return
+			}
+		}
+	})
+	return admitted, sync.OnceFunc(func() {
+		close(done)
+		relay.Wait()
+		if wait := filter.remaining(time.Now()); wait > 0 { // without a handler, a repeat would kill the process
+			time.AfterFunc(wait, func() { signal.Stop(received) })
+			return
+		}
+		signal.Stop(received)
+	})
 }
 
 // Context returns a context that is canceled by any of the signals of [Notify], with an *Error as the cause.

@@ -1,0 +1,53 @@
+package interrupt
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRepeatFilter(t *testing.T) {
+	t.Parallel()
+	type arrival struct {
+		ms       int
+		sig      os.Signal
+		admitted bool
+	}
+	term, hup, ctrlC, usr := syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGUSR1
+	for name, arrivals := range map[string][]arrival{
+		"timeout":              {{0, term, true}, {1, term, false}},
+		"timeout under load":   {{0, term, true}, {400, term, false}},
+		"kill twice":           {{0, term, true}, {600, term, true}},
+		"kill in a loop":       {{0, term, true}, {200, term, false}, {400, term, false}, {600, term, true}},
+		"SendSIGHUP":           {{0, term, true}, {1, hup, false}},
+		"reload, then stop":    {{0, hup, true}, {1, term, true}},
+		"closed terminal":      {{0, hup, true}, {1, hup, false}},
+		"relayed Ctrl-C":       {{0, ctrlC, true}, {5, ctrlC, false}},
+		"quick double Ctrl-C":  {{0, ctrlC, true}, {150, ctrlC, true}},
+		"Ctrl-C after SIGTERM": {{0, term, true}, {1, ctrlC, true}},
+		"command signals":      {{0, usr, true}, {0, usr, true}},
+	} {
+		f, start := repeatFilter{}, time.Now()
+		for i, a := range arrivals {
+			require.Equal(t, a.admitted, f.admit(a.sig, start.Add(time.Duration(a.ms)*time.Millisecond)), "%s: signal %d", name, i)
+		}
+	}
+}
+
+// A repeat that arrives while the command exits would otherwise kill the process, here the test binary.
+func TestRepeatAfterStopIsHarmless(t *testing.T) {
+	signals, stop := Notify()
+	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+	require.Equal(t, syscall.SIGTERM, <-signals)
+	received := time.Now()
+	stop()
+	if time.Since(received) > RepeatWindow/5 {
+		t.Skip("the machine is too slow to repeat the signal in time")
+	}
+	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+	time.Sleep(50 * time.Millisecond) // delivery is asynchronous
+	require.Empty(t, signals)
+}
