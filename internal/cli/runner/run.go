@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,10 +53,9 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	}
 	r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))
 	defer r.Env.NotifyStatus("")
-	result, err := supervise.Run(l, c)
+	result, err := execute(l, c)
 	switch {
-	case err != nil:
-		err = cannotRun(r.Command[0], err)
+	case err != nil: // the command did not start
 	case result.Lost != nil:
 		outcome := "was terminated"
 		if result.Survived {
@@ -121,32 +119,6 @@ func (l Lease) lossCause(why error) error {
 		return cause
 	}
 	return why
-}
-
-// lookPath finds a command's executable.
-func lookPath(command string) (string, error) {
-	found, err := exec.LookPath(command)
-	if err != nil && !errors.Is(err, exec.ErrDot) {
-		return "", cannotRun(command, err)
-	}
-	return found, nil
-}
-
-// cannotRun returns the error for a command that could not be started, with the exit code that a shell would use.
-func cannotRun(command string, err error) error {
-	var cause *exec.Error
-	if errors.As(err, &cause) {
-		err = cause.Err
-	}
-	var pathErr *os.PathError
-	if errors.As(err, &pathErr) {
-		err = pathErr.Err
-	}
-	code := cmdutil.ExitCannotRun
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		code = cmdutil.ExitNotFound
-	}
-	return cmdutil.Errorf(code, "cannot run %q: %w", command, err)
 }
 
 // leaseVariables are the environment variables that describe the lease to the command.

@@ -71,7 +71,7 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 		owner.Link = jobLink(env)
 	}
 	if len(o.Command) > 0 {
-		if r.path, err = lookPath(o.Command[0]); err != nil {
+		if r.path, err = findExecutable(o.Command[0]); err != nil {
 			return nil, err
 		}
 		owner.Program = filepath.Base(o.Command[0])
