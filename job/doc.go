@@ -69,7 +69,8 @@
 // shows this condition, and [Reset] clears it.
 //
 // An expression that restricts both the day of the month and the day of the week matches days that satisfy
-// either field. This also applies if one of the fields starts with an asterisk, as in "0 3 */2 * 1".
+// either field. If one of them starts with an asterisk, as in "0 3 */2 * 1", crontab(5) would require both, so
+// the expression is invalid. Write "1-31/2" instead.
 //
 // An expression that specifies hours neither skips nor repeats a tick at a daylight saving time transition.
 // A tick in the skipped hour is shifted forward (02:30 becomes 03:30), and a tick in the repeated hour runs
@@ -94,4 +95,8 @@
 // [recipes.NewRegisterIn]). Fields may be added to the state but are never renamed. Processes with different
 // options can share a job; the options of the lock holder apply. If a new holder's schedule differs from the
 // stored one, it replaces the stored schedule, and the job does not catch up on earlier ticks.
+//
+// Each process publishes its schedule in its queue entry. A waiting process reports [ScheduleDiffers] if the
+// holder has another one. It reads the wait queue once, or about every 10 seconds for as long as the processes
+// there disagree.
 package job

@@ -39,6 +39,12 @@ const (
 	// Overrun means that a run is still in progress at the next tick, Event.Next, and is blocking it. The
 	// event is delivered only to Options.Overrun, at most once per attempt.
 	Overrun
+	// ScheduleDiffers means that this process's schedule is not in effect, because the process is waiting and
+	// the holder has another schedule or time zone. The event is repeated when the holder's schedule changes,
+	// within about 10 seconds.
+	ScheduleDiffers
+	// ScheduleMatches follows ScheduleDiffers when this process, or another with its schedule, holds the lock.
+	ScheduleMatches
 )
 
 // String implements fmt.Stringer.
@@ -46,7 +52,7 @@ func (k EventKind) String() string {
 	names := [...]string{
 		Holding: "holding", Started: "started", Ended: "ended", Unrecorded: "unrecorded",
 		Skipped: "skipped", Asked: "asked", Lost: "lost", Unreachable: "unreachable",
-		Overrun: "overrun",
+		Overrun: "overrun", ScheduleDiffers: "schedule-differs", ScheduleMatches: "schedule-matches",
 	}
 	if k < Holding || int(k) >= len(names) {
 		return fmt.Sprintf("EventKind(%d)", int(k))
@@ -67,4 +73,11 @@ type Event struct {
 	Request recipes.Request // set for Asked; contains untrusted text
 	Err     error           // set for Ended, Unrecorded, Lost and Unreachable
 	Name    string          // the name of the job
+
+	// These fields are set for ScheduleDiffers and ScheduleMatches. The schedules have the format of
+	// State.Schedule. Holder and HolderSchedule contain untrusted text.
+
+	Schedule       string // this process's schedule
+	Holder         recipes.Owner
+	HolderSchedule string
 }

@@ -35,6 +35,7 @@ func (h *holder) runTicks(ctx context.Context) error {
 		return err
 	}
 	h.emit(Event{Kind: Holding, Token: h.hold.Token(), Next: h.plan.upcoming(h.known.Value, h.now())})
+	h.compareSchedule(ctx, activeSchedule{h.plan.schedule.text, h.hold.Owner()})
 	for {
 		if h.releaseRequested() {
 			return nil

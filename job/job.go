@@ -56,8 +56,9 @@ type Options struct {
 	// :00, :15, :30 and :45.
 	Every time.Duration
 	// Cron is a cron expression with five fields: minute, hour, day of the month, month and day of the week
-	// (0 to 6, where 0 is Sunday). An optional leading sixth field specifies the second. If neither day field
-	// is "*", a day needs to match only one of them.
+	// (0 to 7, where 0 and 7 are Sunday, or SUN to SAT). An optional leading sixth field specifies the second.
+	// If neither day field is "*", a day needs to match only one of them. An expression that other schedulers
+	// read differently, such as AWS's "0 3 * * ? *", is invalid, and the error names its equivalent.
 	//
 	// The shorthands "@hourly", "@daily", "@weekly", "@monthly" and "@yearly" are also accepted, and
 	// "@every 15m" is equivalent to setting Every. A prefix such as "CRON_TZ=Europe/Berlin " sets the time
@@ -192,7 +193,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	if err != nil {
 		return nil, fmt.Errorf("job %q: %w", name, err)
 	}
-	mutex, err := c.Mutex(name, &recipes.MutexOptions{Label: o.Label, Kind: recipes.KindJob})
+	mutex, err := c.Mutex(name, &recipes.MutexOptions{Label: o.Label, Kind: recipes.KindJob, Publish: entryMetadata{p.schedule.text}})
 	if err != nil {
 		return nil, fmt.Errorf("job: %w", err)
 	}

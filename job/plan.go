@@ -34,11 +34,12 @@ func (p *plan) step(r record, now time.Time, self Attempt) step {
 	switch {
 	case r.Current != nil:
 		return p.resume(r, now, self)
-	case r.Schedule != p.schedule.text:
+	case !p.schedule.equivalent(r.Schedule):
 		// The new schedule starts now. Neither its past ticks nor the old schedule's ticks are run.
 		r.Schedule, r.Settled = p.schedule.text, later(r.Settled, now)
 		return step{write: &r}
 	}
+	r.Schedule = p.schedule.text // stores this process's spelling with the next write
 	return p.due(r, now, self)
 }
 
@@ -136,7 +137,7 @@ func (p *plan) end(r record, a Attempt, err error, now time.Time) (record, Event
 
 // upcoming returns the next tick that is not settled.
 func (p *plan) upcoming(r record, now time.Time) time.Time {
-	if r.Schedule != p.schedule.text {
+	if !p.schedule.equivalent(r.Schedule) {
 		return p.schedule.next(now)
 	}
 	return p.schedule.next(r.Settled)

@@ -94,6 +94,8 @@ type runner struct {
 	// the lock was lost. It is nil if there is none.
 	unrecorded *Attempt
 	lastKind   EventKind // the kind of the previous event
+	// otherSchedule is the holder's schedule if it was last reported to differ from this process's, and otherwise "".
+	otherSchedule string
 }
 
 // emit passes events to Options.Notify, suppressing consecutive Unreachable events.
@@ -109,7 +111,7 @@ func (r *runner) emit(events ...Event) {
 
 // lockAndRun acquires the lock and runs ticks until the lock is lost or released. No work is running when it returns.
 func (r *runner) lockAndRun(ctx context.Context) (err error) {
-	hold, err := r.mutex.Lock(ctx)
+	hold, err := r.lock(ctx)
 	if err != nil {
 		return err
 	}

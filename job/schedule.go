@@ -1,6 +1,7 @@
 package job
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/robfig/cron/v3"
 
+	"github.com/lockctl/lockctl/internal/cronexpr"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -48,15 +51,16 @@ func newSchedule(o Options) (schedule, error) {
 	case len(o.Cron) > maxTextLen: // the stored text can be longer, because it includes the time zone
 		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", maxTextLen))
 	}
-	return cronSchedule(o.Cron, o.Location)
+	return cronSchedule(o.Cron, o.Location, cronexpr.Normalize)
 }
 
-// parseSchedule parses the stored form of a schedule.
+// parseSchedule parses the stored form of a schedule. It accepts expressions that newSchedule rejects as misleading,
+// because an older version may have stored them.
 func parseSchedule(text string) (schedule, error) {
 	if len(text) > 2*maxTextLen { // allow for the time zone prefix
 		return schedule{}, invalid("Cron", fmt.Sprintf("is longer than %d bytes", 2*maxTextLen))
 	}
-	return cronSchedule(text, nil)
+	return cronSchedule(text, nil, checkStoredFields)
 }
 
 func everySchedule(field string, every time.Duration) (schedule, error) {
@@ -66,9 +70,10 @@ func everySchedule(field string, every time.Duration) (schedule, error) {
 	return schedule{text: everyPrefix + every.String(), every: every}, nil
 }
 
-// cronSchedule parses a cron expression. It handles the cases that the cron library gets wrong: the library panics on a
-// time zone without an expression, treats an empty list as one that never matches, and defines "@every" differently.
-func cronSchedule(expression string, loc *time.Location) (schedule, error) {
+// cronSchedule parses a cron expression. It handles the time zone and "@every" itself, because the cron library panics
+// on a time zone without an expression and defines "@every" differently. normalize prepares the remaining fields for
+// the library.
+func cronSchedule(expression string, loc *time.Location, normalize func(fields []string) ([]string, error)) (schedule, error) {
 	fields := strings.Fields(expression)
 	zone := ""
 	if len(fields) > 0 {
@@ -79,7 +84,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		if ok {
 			zone, fields = name, fields[1:]
 			if loc != nil {
-				return schedule{}, invalid("Location", "cannot be combined with a time zone in the cron expression")
+				return schedule{}, invalid("Location", "cannot be combined with a time zone in the cron expression; remove one of them")
 			}
 			if name == "" {
 				return schedule{}, invalid("Cron", "has an empty time zone")
@@ -87,7 +92,7 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		}
 	}
 	if len(fields) > 0 && fields[0]+" " == everyPrefix {
-		every, err := time.ParseDuration(strings.Join(fields[1:], " "))
+		every, err := parse.Duration(strings.Join(fields[1:], " "))
 		switch {
 		case err != nil:
 			return schedule{}, invalid("Cron", fmt.Sprintf("%q: %v", expression, err))
@@ -100,15 +105,12 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 	if err != nil {
 		return schedule{}, err
 	}
-	if problem := fieldProblem(fields); problem != "" {
-		return schedule{}, invalid("Cron", fmt.Sprintf("%q %s", expression, problem))
+	if fields, err = normalize(fields); err != nil {
+		return schedule{}, invalid("Cron", fmt.Sprintf("%q: %v", expression, err))
 	}
 	parser := cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 	parsed, err := parser.Parse(strings.Join(fields, " "))
 	spec, ok := parsed.(*cron.SpecSchedule)
-	if err != nil && strings.Contains(err.Error(), "above maximum (6)") { // no other field has that maximum
-		return schedule{}, invalid("Cron", fmt.Sprintf("%q: the day of the week must be 0 to 6 (use 0 for Sunday)", expression))
-	}
 	if err != nil || !ok {
 		return schedule{}, invalid("Cron", fmt.Sprintf("%q: %v", expression, err))
 	}
@@ -117,7 +119,10 @@ func cronSchedule(expression string, loc *time.Location) (schedule, error) {
 		text: zonePrefix + loc.String() + " " + strings.Join(fields, " "),
 		spec: *spec, loc: loc, fixedHours: spec.Hour&allHours != allHours,
 	}
-	if s.next(time.Unix(0, 0)).IsZero() {
+	switch {
+	case len(s.text) > 2*maxTextLen: // normalize can lengthen the fields
+		return schedule{}, invalid("Cron", "is too long")
+	case s.next(time.Unix(0, 0)).IsZero():
 		return schedule{}, invalid("Cron", fmt.Sprintf("%q never matches any date", expression))
 	}
 	return s, nil
@@ -144,24 +149,40 @@ func location(name string, loc *time.Location) (*time.Location, error) {
 	return known, nil
 }
 
-// fieldProblem describes an error in the fields that the cron library would not detect, or returns "".
-func fieldProblem(fields []string) string {
-	if len(fields) == 0 {
-		return "is empty"
-	}
+// checkStoredFields rejects a second time zone, on which the cron library can panic, and an empty list, for which it
+// searches five years second by second. It returns the fields unchanged.
+func checkStoredFields(fields []string) ([]string, error) {
 	for _, field := range fields {
-		for _, part := range strings.Split(field, ",") {
-			switch {
-			case part == "":
-				return "has an empty list element"
-			case strings.HasPrefix(part, "*-"), strings.HasPrefix(part, "?-"):
-				return "has a range that starts with " + part[:1]
-			case strings.HasPrefix(part, zonePrefix), strings.HasPrefix(part, zonePrefixTZ):
-				return "has more than one time zone"
-			}
+		switch {
+		case strings.Contains(field, zonePrefixTZ):
+			return nil, errors.New("more than one time zone")
+		case strings.Trim(field, ",") == "":
+			return nil, errors.New("empty list")
 		}
 	}
-	return ""
+	return fields, nil
+}
+
+// equivalent reports whether a stored schedule is s, possibly spelled differently, as "@daily" and "0 0 * * *" are.
+func (s schedule) equivalent(text string) bool {
+	if text == s.text {
+		return true
+	}
+	other, err := parseSchedule(text)
+	if err != nil || s.every != 0 || other.every != 0 {
+		return err == nil && s.every == other.every
+	}
+	return s.loc.String() == other.loc.String() && matchedValues(s.spec) == matchedValues(other.spec)
+}
+
+// matchedValues returns the bit sets of an expression's fields. The cron library marks a wildcard with the top bit,
+// which matters only for how the two day fields combine.
+func matchedValues(spec cron.SpecSchedule) [7]uint64 {
+	const wildcard = 1 << 63
+	return [...]uint64{
+		spec.Second &^ wildcard, spec.Minute &^ wildcard, spec.Hour &^ wildcard, spec.Dom &^ wildcard,
+		spec.Month &^ wildcard, spec.Dow &^ wildcard, (spec.Dom | spec.Dow) & wildcard,
+	}
 }
 
 // next returns the first tick after the given time, or zero if there is none within five years.

@@ -79,6 +79,8 @@ func TestCronNextTickAndStoredForm(t *testing.T) {
 		{"0 0 1 JAN,jul *", "2026-07-01T00:00:00Z", "CRON_TZ=UTC 0 0 1 JAN,jul *"},
 		{"0 0 13 * 5", "2026-03-06T00:00:00Z", "CRON_TZ=UTC 0 0 13 * 5"}, // the 13th or a Friday
 		{"0 0 29 2 *", "2028-02-29T00:00:00Z", "CRON_TZ=UTC 0 0 29 2 *"},
+		{"0 3 * * 7", "2026-03-08T03:00:00Z", "CRON_TZ=UTC 0 3 * * 0"}, // older versions cannot read 7
+		{"@every 1d", "2026-03-02T00:00:00Z", "@every 24h0m0s"},
 		{"@daily", "2026-03-02T00:00:00Z", "CRON_TZ=UTC @daily"},
 		{"@weekly", "2026-03-08T00:00:00Z", "CRON_TZ=UTC @weekly"},
 		{"CRON_TZ=Europe/Berlin 0 3 * * *", "2026-03-02T02:00:00Z", "CRON_TZ=Europe/Berlin 0 3 * * *"},
@@ -106,11 +108,12 @@ func TestInvalidSchedules(t *testing.T) {
 		},
 		"Cron": {
 			{Every: time.Second, Cron: "* * * * *"}, {Cron: " "}, {Cron: "* * * *"}, {Cron: "* * * * * * *"},
-			{Cron: "60 * * * *"}, {Cron: "5-1 * * * *"}, {Cron: "*/0 * * * *"}, {Cron: "x * * * *"}, {Cron: "0 0 * * 7"},
+			{Cron: "60 * * * *"}, {Cron: "5-1 * * * *"}, {Cron: "*/0 * * * *"}, {Cron: "x * * * *"}, {Cron: "0 0 * * 8"},
+			{Cron: "0 3 * * ? *"}, {Cron: "0 0 * * " + strings.Repeat("0-7,", 60) + "0"},
 			{Cron: ", * * * * *"}, {Cron: "1,,2 * * * *"}, {Cron: "*-5 * * * *"}, {Cron: "0 0 30 2 *"},
 			{Cron: "TZ="}, {Cron: "TZ=UTC"}, {Cron: "CRON_TZ=UTC"}, {Cron: "TZ= * * * * *"}, {Cron: "TZ=TZ=TZ="},
 			{Cron: "CRON_TZ=Nowhere/Town * * * * *"}, {Cron: "TZ=UTC TZ=UTC * * * *"}, {Cron: "TZ=../etc * * * * *"},
-			{Cron: "@reboot"}, {Cron: "@every"}, {Cron: "@every soon"}, {Cron: "@every 10ms"}, {Cron: "@every 1h 1m"},
+			{Cron: "@reboot"}, {Cron: "@every"}, {Cron: "@every soon"}, {Cron: "@every 10ms"}, {Cron: "@every 500ms"},
 			{Cron: "TZ=UTC @every 1h"}, {Cron: "@every 1h", Location: time.UTC}, {Cron: strings.Repeat("1,", 200) + "1 * * * *"},
 		},
 		"Location": {
@@ -128,6 +131,50 @@ func TestInvalidSchedules(t *testing.T) {
 				require.Equal(t, "Options."+field, invalid.Field, "%+v: %v", o, err)
 			}
 		}
+	}
+}
+
+// Older versions store these expressions, and run them with these ticks.
+func TestRejectedExpressionsStayReadable(t *testing.T) {
+	t.Parallel()
+	for expression, next := range map[string]string{
+		"0 3 * * ? *": "2026-03-01T12:03:00Z", "*/90 * * * *": "2026-03-01T13:00:00Z",
+		"0 3 */2 * 1": "2026-03-02T03:00:00Z", "0 0 3 ? * 2": "2026-03-03T03:00:00Z",
+	} {
+		require.ErrorIs(t, Options{Cron: expression}.Validate(), recipes.ErrInvalid, expression)
+		s, err := parseSchedule("CRON_TZ=UTC " + expression)
+		require.NoError(t, err)
+		require.Equal(t, parseTime(t, next), s.next(parseTime(t, "2026-03-01T12:00:00Z")), expression)
+	}
+	for _, malformed := range []string{"TZ=UTC TZ=UTC", "TZ=UTC", ", * * * * *"} {
+		_, err := parseSchedule(malformed)
+		require.ErrorIs(t, err, recipes.ErrInvalid, malformed)
+	}
+}
+
+// A holder that only spells the schedule differently still catches up on missed ticks.
+func TestEquivalentSchedules(t *testing.T) {
+	t.Parallel()
+	now := parseTime(t, "2026-03-10T12:00:00Z")
+	for _, c := range []struct {
+		own, stored string
+		want        bool
+	}{
+		{"@daily", "CRON_TZ=UTC 0 0 0 * * ?", true},
+		{"0 3 1-31/2 * MON", "CRON_TZ=UTC 0 3 */2 * 1", true},
+		{"@every 1d", "@every 24h", true},
+		{"@daily", "CRON_TZ=Europe/Berlin @daily", false},
+		{"0 3 * * 1", "CRON_TZ=UTC 0 3 1-31 * 1", false},
+		{"0 3 * * *", "CRON_TZ=UTC 0 3 * * ? *", false},
+		{"@every 1d", "@every 1h0m0s", false},
+		{"@daily", "", false},
+	} {
+		p, err := Options{Cron: c.own, Missed: RunOnce}.plan()
+		require.NoError(t, err)
+		require.Equal(t, c.want, p.schedule.equivalent(c.stored), "%+v", c)
+		s := p.step(record{Schedule: c.stored, Settled: now.AddDate(0, 0, -8)}, now, Attempt{})
+		require.Equal(t, c.want, s.run != nil, "%+v", c)
+		require.Equal(t, p.schedule.text, s.write.Schedule)
 	}
 }
 

@@ -42,6 +42,10 @@ func (e Event) text() string {
 		return fmt.Sprintf("%v; rejoining the wait queue", e.Err)
 	case Unreachable:
 		return fmt.Sprintf("job %q: cannot reach the backend, retrying: %v", e.Name, e.Err)
+	case ScheduleDiffers:
+		return fmt.Sprintf("job %q: the schedule %q is not in effect, because the holder, %s, uses %q", e.Name, e.Schedule, e.Holder, e.HolderSchedule)
+	case ScheduleMatches:
+		return fmt.Sprintf("job %q: the schedule %q is in effect", e.Name, e.Schedule)
 	}
 	return fmt.Sprintf("job %q: %v", e.Name, e.Kind)
 }
@@ -78,6 +82,9 @@ func (e Event) LogValue() slog.Value {
 		attrs = append(attrs, slog.Int("skipped", e.Skipped), slog.Time("tick", e.Tick))
 	case Asked:
 		attrs = append(attrs, slog.String("by", termtext.Escape(e.Request.By.String())), slog.String("reason", termtext.Escape(e.Request.Why)))
+	case ScheduleDiffers, ScheduleMatches:
+		attrs = append(attrs, slog.String("schedule", e.Schedule), slog.String("holder", termtext.Escape(e.Holder.String())),
+			slog.String("holder_schedule", termtext.Escape(e.HolderSchedule)))
 	}
 	if !e.Next.IsZero() {
 		attrs = append(attrs, slog.Time("next", e.Next))

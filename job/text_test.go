@@ -67,7 +67,7 @@ func TestStringAndLogValueEscapeUntrustedText(t *testing.T) {
 		require.Equal(t, c.text, fmt.Sprint(c.value))
 		require.Equal(t, c.logged+"\n", logged(c.value))
 	}
-	for kind := Holding; kind <= Overrun; kind++ {
+	for kind := Holding; kind <= ScheduleMatches; kind++ {
 		require.NotContains(t, Event{Kind: kind, Name: "x", Err: errors.New("gone")}.String(), "EventKind", "%d", kind)
 	}
 }

@@ -106,3 +106,29 @@ func TestTraceReportsEachRunOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestTraceReportsAnotherSchedule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, changes := memory.NewServer(), make(chan recipes.ScheduleInfo, 10)
+		start := func(every time.Duration) (stop func()) {
+			client, err := memory.Open(server, &memory.Options{Client: recipes.ClientOptions{Trace: recipes.JoinTraces(&recipes.Trace{
+				ScheduleChanged: func(_ context.Context, s recipes.ScheduleInfo) { changes <- s },
+			})}})
+			require.NoError(t, err)
+			j, err := New(client, "reports", &Options{Every: every})
+			require.NoError(t, err)
+			go func() { _ = j.Run(t.Context(), func(context.Context, *Run) error { return nil }) }()
+			time.Sleep(time.Minute)
+			return func() { require.NoError(t, client.Close()) }
+		}
+		stopHourly := start(time.Hour)
+		defer start(time.Minute)()
+		require.Len(t, changes, 1)
+		s := <-changes
+		require.Equal(t, recipes.ScheduleInfo{
+			Engine: "memory", Name: "reports", Schedule: "@every 1m0s", Holder: s.Holder, HolderSchedule: "@every 1h0m0s", Differs: true,
+		}, s)
+		stopHourly()
+		require.False(t, (<-changes).Differs)
+	})
+}

@@ -37,6 +37,9 @@ type Trace struct {
 	// TickEnded is called when the work has returned. ctx carries the values of the context that TickStarted
 	// returned.
 	TickEnded func(ctx context.Context, tick TickInfo)
+	// ScheduleChanged is called when a process that waits for a job's lock finds that the holder has another
+	// schedule, when that schedule changes, and when the process's own schedule takes effect.
+	ScheduleChanged func(ctx context.Context, schedule ScheduleInfo)
 
 	// Decided is called for each decision that a limiter from package ratelimit makes.
 	Decided func(ctx context.Context, decision DecisionInfo)
@@ -80,6 +83,16 @@ type TickInfo struct {
 
 	Took time.Duration // for TickEnded: the duration of the run
 	Err  error         // for TickEnded: the run's error, or nil
+}
+
+// A ScheduleInfo describes the schedule in effect for a job to a [Trace].
+type ScheduleInfo struct {
+	Engine         string
+	Name           string // the name of the job
+	Schedule       string // this process's schedule
+	Holder         Owner  // the process that runs the job
+	HolderSchedule string // the schedule in effect; untrusted text
+	Differs        bool   // whether this process's schedule is not in effect
 }
 
 // A DecisionInfo describes a rate limiter's decision to a [Trace].
@@ -130,6 +143,7 @@ func JoinTraces(traces ...*Trace) *Trace {
 		all.Lost = joinHooks(all.Lost, t.Lost)
 		all.TickStarted = chainHooks(all.TickStarted, t.TickStarted)
 		all.TickEnded = joinHooks(all.TickEnded, t.TickEnded)
+		all.ScheduleChanged = joinHooks(all.ScheduleChanged, t.ScheduleChanged)
 		all.Decided = joinHooks(all.Decided, t.Decided)
 		all.SessionOpened = joinSessionHooks(all.SessionOpened, t.SessionOpened)
 		all.SessionRenewed = joinSessionHooks(all.SessionRenewed, t.SessionRenewed)

@@ -49,16 +49,6 @@ func TestPasswordInBackendFlag(t *testing.T) {
 	}
 }
 
-func TestCronDayWarning(t *testing.T) {
-	t.Parallel()
-	for _, expression := range []string{"0 3 */2 * 1", "0 3 1 * */2", "0 0 3 */2 * 1", "CRON_TZ=Europe/Berlin 0 3 */2 * 1"} {
-		require.Contains(t, cronDayWarning(expression), "crontab(5)", expression)
-	}
-	for _, expression := range []string{"", "@daily", "0 3 * * 1", "0 3 */2 * *", "0 3 13 * 5", "0 3 ? * 1", "*/5 * * * *"} {
-		require.Empty(t, cronDayWarning(expression), expression)
-	}
-}
-
 func TestMainSeparatesResultsFromErrors(t *testing.T) {
 	t.Parallel()
 	code, out, stderr := run(t, nil, "version")

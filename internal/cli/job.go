@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -90,8 +91,8 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 		return err
 	}
 	reportHolders(ctx, r, []string{o.Name})
-	if text := cronDayWarning(o.job.Cron); text != "" {
-		r.Env.Logf("job %q %s", o.Name, text)
+	for _, note := range scheduleNotes(o.job.Cron, o.location, time.Local, env.Getenv) {
+		r.Env.Logf("job %q %s", o.Name, note)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"strings"
 	"time"
 	_ "time/tzdata" // so that time zones work on a system without a time zone database
 
@@ -30,7 +28,7 @@ func (o *jobOptions) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION`: interval between ticks; ticks are aligned to the Unix epoch")
 	flags.StringVar(&o.job.Cron, "cron", "", "cron `EXPRESSION`: minute, hour, day, month and weekday, with an optional leading seconds field")
-	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC)")
+	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC, regardless of TZ)")
 	flags.BoolVar(&o.atLeastOnce, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
 	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
 	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
@@ -137,22 +135,4 @@ func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
 		"Options.Every": "--every", "Options.Cron": "--cron", "Options.Location": "--location",
 		"Options.MaxAttempts": "--attempts", "Options.MaxMissed": "--max-missed",
 	})
-}
-
-// cronDayWarning returns a warning if the expression matches more days in lockctl (and Kubernetes) than it does in
-// crontab(5). Otherwise it returns "".
-func cronDayWarning(expression string) string {
-	fields := strings.Fields(expression)
-	if len(fields) > 0 && strings.Contains(fields[0], "=") { // a time zone
-		fields = fields[1:]
-	}
-	if len(fields) < 5 {
-		return ""
-	}
-	day, weekday := fields[len(fields)-3], fields[len(fields)-1]
-	matchesAll := func(field string) bool { return field == "*" || field == "?" || field == "*/1" }
-	if matchesAll(day) || matchesAll(weekday) || day[0] != '*' && weekday[0] != '*' {
-		return ""
-	}
-	return fmt.Sprintf("runs when either the day of the month (%s) or the weekday (%s) matches; crontab(5) would require both", day, weekday)
 }

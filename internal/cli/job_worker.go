@@ -158,6 +158,8 @@ func describeJobEvent(b backend.Backend, e job.Event) (text string, important bo
 		return e.String(), e.Attempt.Outcome != job.Completed
 	case job.Overrun:
 		return e.String() + "; use --max-run DURATION to limit the run time", true
+	case job.ScheduleDiffers:
+		return e.String() + "; stop the processes with the outdated schedule, or give this job another name", true
 	case job.Unreachable:
 		return fmt.Sprintf("%s is unreachable, retrying: %v", b.Name(), e.Err), true
 	}
@@ -177,6 +179,9 @@ type jobEventJSON struct {
 	Next    time.Time      `json:"next,omitzero"`
 	Reason  string         `json:"reason,omitempty"`
 	Error   string         `json:"error,omitempty"`
+
+	Schedule       string `json:"schedule,omitempty"`
+	HolderSchedule string `json:"holder_schedule,omitempty"`
 }
 
 func newJobEventJSON(c *backend.Conn, e job.Event) jobEventJSON {
@@ -190,6 +195,8 @@ func newJobEventJSON(c *backend.Conn, e job.Event) jobEventJSON {
 	switch e.Kind {
 	case job.Holding:
 		out.Token = statejson.Token(e.Token)
+	case job.ScheduleDiffers, job.ScheduleMatches:
+		out.By, out.Schedule, out.HolderSchedule = &e.Holder, e.Schedule, e.HolderSchedule
 	case job.Asked:
 		by := e.Request.By
 		out.By, out.Reason = &by, e.Request.Why

@@ -39,6 +39,8 @@ var tests = []suite.Test{
 	{Name: "Missed", Run: testMissed},
 	{Name: "LongWork", Run: testLongWork},
 	{Name: "ScheduleChange", Run: testScheduleChange},
+	{Name: "ScheduleDiffers", Run: testScheduleDiffers},
+	{Name: "ScheduleOfOlderHolder", Run: testScheduleOfOlderHolder},
 	{Name: "LossPrecedesTakeover", Run: testLossPrecedesTakeover},
 	{Name: "LateRecord", Run: testLateRecord},
 	{Name: "LostReplies", Run: testLostReplies},

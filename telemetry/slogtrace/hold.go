@@ -127,6 +127,20 @@ func (tr *tracer) tick(ctx context.Context, level slog.Level, message string, t 
 	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
+func (tr *tracer) scheduleChanged(ctx context.Context, s recipes.ScheduleInfo) {
+	level, message := slog.LevelInfo, "job schedule in effect"
+	if s.Differs {
+		level, message = slog.LevelWarn, "job schedule not in effect, the holder has another"
+	}
+	var a attributes
+	a.text("engine", s.Engine)
+	a.text("name", s.Name)
+	a.text("schedule", s.Schedule)
+	a.text("holder", s.Holder.String())
+	a.text("holder_schedule", s.HolderSchedule)
+	tr.logger.LogAttrs(ctx, level, message, a.list()...)
+}
+
 // attributes collects the attributes of one log record. It omits empty values.
 type attributes struct {
 	all [10]slog.Attr

@@ -7,7 +7,8 @@
 // without a long wait and then released produces no output:
 //
 //   - Warn: a hold or session was lost, an acquisition failed unexpectedly, a renewal or job run failed, a
-//     request took at least [Options.Slow], or a rate limiter could not reach the backend.
+//     request took at least [Options.Slow], a rate limiter could not reach the backend, or a job's
+//     holder has another schedule.
 //   - Info: a process gained or gave up the leadership of an election or job, a call waited at least
 //     [Options.Slow], a job run completed, or a session was opened or closed.
 //   - Debug: all other waits and holds, and failed requests, whose errors are returned to the caller.
@@ -60,7 +61,7 @@ func New(logger *slog.Logger, opts *Options) *recipes.Trace {
 	}
 	return &recipes.Trace{
 		Waiting: tr.waiting, Granted: tr.granted, GaveUp: tr.gaveUp, Released: tr.released, Lost: tr.lost,
-		TickStarted: tr.tickStarted, TickEnded: tr.tickEnded, Decided: tr.decided,
+		TickStarted: tr.tickStarted, TickEnded: tr.tickEnded, ScheduleChanged: tr.scheduleChanged, Decided: tr.decided,
 		SessionOpened: tr.sessionOpened, SessionRenewed: tr.sessionRenewed, SessionEnded: tr.sessionEnded,
 		Requested: tr.requested,
 	}
