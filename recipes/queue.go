@@ -29,7 +29,7 @@ const (
 //	return item.Ack(ctx)
 //
 // To shut down gracefully, cancel the context passed to Take, finish the current item or give it back with
-// [Item.Release], and then close the client.
+// [Item.Release], and then close the client. To stop when the work is done, use [Queue.TakeRemaining].
 //
 // Create a Queue with [NewQueue]. It does not contact the backend until it is used, does not need to be
 // closed, and is safe for concurrent use.
@@ -159,12 +159,17 @@ func (q *Queue[T]) scope(space string) driver.Scope {
 // Take returns the context's error if ctx is done first, and [ErrUnavailable] if no session can be opened or
 // the item's state cannot be read. Other errors are [ErrDenied], [ErrSessionFull] and [ErrClosed].
 func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
+	return q.traceTake(ctx, func(ctx context.Context) (*Item[T], error) { return q.take(ctx, ctx) })
+}
+
+// traceTake calls take, and reports the wait and its outcome to the client's Trace.
+func (q *Queue[T]) traceTake(ctx context.Context, take func(context.Context) (*Item[T], error)) (*Item[T], error) {
 	t := q.client.opts.Trace
 	if t == nil {
-		return q.take(ctx)
+		return take(ctx)
 	}
 	w := t.wait(ctx, HoldInfo{Engine: q.client.Engine(), Kind: KindQueue, Name: q.name, Owner: q.client.opts.Owner})
-	item, err := q.take(ctx)
+	item, err := take(ctx)
 	if err != nil {
 		w.gaveUp(err)
 		return nil, err
@@ -174,11 +179,13 @@ func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
 	return item, nil
 }
 
-func (q *Queue[T]) take(ctx context.Context) (*Item[T], error) {
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+// take waits for an item and claims it. idle is ctx or a child of it. Canceling idle ends the wait with its cause, but
+// does not interrupt a claim, which could count an attempt without delivering the item.
+func (q *Queue[T]) take(ctx, idle context.Context) (*Item[T], error) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(idle) {
 		item, err := q.tryClaim(ctx)
 		if item == nil && err == nil {
-			item, err = q.waitAndClaim(ctx)
+			item, err = q.waitAndClaim(ctx, idle)
 		}
 		var lost *LostError
 		switch {
@@ -186,6 +193,8 @@ func (q *Queue[T]) take(ctx context.Context) (*Item[T], error) {
 			return item, nil
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("take from queue %q: %w", q.name, ctx.Err())
+		case idle.Err() != nil:
+			return nil, fmt.Errorf("take from queue %q: %w", q.name, context.Cause(idle))
 		case !errors.As(err, &lost) || lost.Reason == LostClosed:
 			return nil, fmt.Errorf("take from queue %q: %w", q.name, err)
 		}
@@ -218,8 +227,8 @@ func (q *Queue[T]) tryClaim(ctx context.Context) (*Item[T], error) {
 
 // waitAndClaim acquires the dispatch lock and then waits for an item. The lock only keeps workers from racing for
 // the same item; claims are exclusive without it.
-func (q *Queue[T]) waitAndClaim(ctx context.Context) (*Item[T], error) {
-	dispatch, err := q.dispatch.lock(ctx, q.template, false)
+func (q *Queue[T]) waitAndClaim(ctx, idle context.Context) (*Item[T], error) {
+	dispatch, err := q.dispatch.lock(idle, q.template, false)
 	if err != nil {
 		return nil, err
 	}
@@ -254,6 +263,7 @@ func (q *Queue[T]) waitAndClaim(ctx context.Context) (*Item[T], error) {
 		case <-changed:
 		case <-timer.C:
 		case <-waitCtx.Done():
+		case <-idle.Done():
 		}
 		timer.Stop()
 		switch {
@@ -261,6 +271,8 @@ func (q *Queue[T]) waitAndClaim(ctx context.Context) (*Item[T], error) {
 			return nil, context.Cause(dispatch.ctx)
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
+		case idle.Err() != nil:
+			return nil, idle.Err()
 		}
 	}
 }

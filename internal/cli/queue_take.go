@@ -16,7 +16,8 @@ import (
 
 const queueTakeHelp = `Wait for an item, claim it, and run a command with the item on standard input. A string is passed
 without quotes, and any other value is passed as the stored JSON. With --follow, keep processing items
-until interrupted. With --ack instead of a command, print the item and then remove it.
+until interrupted. With --drain, keep processing items until none is pending, which includes waiting
+for retries and for other workers. With --ack instead of a command, print the item and then remove it.
 
 If the command exits with code 0, the item is acknowledged and removed. Otherwise, the item is retried
 after --retry-after, or becomes a dead letter after --max-attempts attempts. The end of the command's
@@ -47,7 +48,12 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
   127  command not found
 
 With --follow, lockctl exits with code 0 when interrupted, and otherwise only with 64, 69 (at startup),
-75, 77, 126 or 127.`
+75, 77, 126 or 127.
+
+With --drain, lockctl exits with code 0 only if the queue is empty. It does not pass on the command's
+exit code, exits with 128+n if signal n interrupts it, and also uses these codes:
+   65  no item is pending, but the queue has dead letters
+   78  items are pending, but the queue is paused until "lockctl queue resume"`
 
 func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
 	o := takeOptions{}
@@ -58,6 +64,7 @@ func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
 		Long:        queueTakeHelp,
 		Example: `  lockctl queue take emails -- ./send.sh
   lockctl queue take emails --follow --finish 1m --retry-after 5m -- ./send.sh
+  lockctl queue take emails --drain -- ./send.sh && ./report.sh
   lockctl queue take emails --ack`,
 		Args: nameArgs(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,6 +76,7 @@ func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.follow, "follow", "f", false, "keep processing items until interrupted")
+	flags.BoolVar(&o.drain, "drain", false, "keep processing items until none is pending, including retries and items that other workers hold")
 	flags.BoolVar(&o.ack, "ack", false, "print the item and remove it, instead of running a command")
 	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "`DURATION`: delay before a failed item is retried")
 	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "`NUMBER` of attempts before an item becomes a dead letter; use the same value for all workers")
@@ -84,6 +92,7 @@ type takeOptions struct {
 	runner.Options
 	runner.AttemptOptions
 	follow      bool
+	drain       bool
 	ack         bool
 	retryAfter  time.Duration
 	maxAttempts int
@@ -100,6 +109,8 @@ func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) boo
 		return cmdutil.UsageErrorf("--finish and --max-run require a command and cannot be combined with --ack")
 	case len(o.Command) > 0 && o.ack:
 		return cmdutil.UsageErrorf("--ack cannot be combined with a command; the item is acknowledged when the command exits with code 0")
+	case o.follow && o.drain:
+		return cmdutil.UsageErrorf("--follow and --drain are mutually exclusive")
 	case o.retryAfter < 0:
 		return cmdutil.UsageErrorf("--retry-after must not be negative")
 	case o.maxAttempts < 1:
@@ -108,7 +119,7 @@ func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) boo
 	return checkAttemptFlags(o.AttemptOptions, isSet)
 }
 
-// runQueueTake processes one item or, with --follow, keeps processing items.
+// runQueueTake processes one item or, with --follow or --drain, keeps processing items.
 func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err error) {
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
@@ -125,9 +136,13 @@ func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err err
 			e.Stop()
 		}
 	}()
-	if o.follow {
+	switch {
+	case o.follow:
 		r.Env.NotifyReady("")
 		return w.follow(ctx)
+	case o.drain:
+		r.Env.NotifyReady("")
+		return w.drain(ctx)
 	}
 	_, err = w.processNext(ctx)
 	return err

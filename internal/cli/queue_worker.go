@@ -29,15 +29,25 @@ type queueWorker struct {
 	tails []*runner.StderrTail // pipes that are still held open by daemons of earlier commands
 }
 
-// follow processes items until it is interrupted, which is not an error. It continues after a failed command or a
-// backend outage.
+// follow processes items until it is interrupted, which is not an error.
 func (w *queueWorker) follow(ctx context.Context) error {
+	if err := w.processAll(ctx); ctx.Err() == nil {
+		return interrupt.Ignore(err)
+	}
+	return nil
+}
+
+// processAll processes items until it is interrupted or cannot take another, and returns the reason. It continues after
+// a failed command or a backend outage.
+func (w *queueWorker) processAll(ctx context.Context) error {
 	for wasUnavailable := false; ctx.Err() == nil; {
 		shutdown, err := w.processNext(ctx)
 		unavailable := isUnavailable(err)
 		switch {
-		case shutdown != nil, interrupt.Is(err):
-			return nil
+		case shutdown != nil:
+			return &interrupt.Error{Signal: shutdown}
+		case interrupt.Is(err):
+			return err
 		case err == nil, cmdutil.IsSilent(err): // a failed command has already been logged
 		case unavailable && wasUnavailable: // log each outage only once
 		case unavailable, runner.IsLost(err):
@@ -49,7 +59,7 @@ func (w *queueWorker) follow(ctx context.Context) error {
 			retry.Sleep(ctx, time.Second)
 		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // processNext waits for an item and processes it. It returns the shutdown signal that arrived during processing, if
@@ -57,11 +67,15 @@ func (w *queueWorker) follow(ctx context.Context) error {
 func (w *queueWorker) processNext(ctx context.Context) (shutdown os.Signal, err error) {
 	w.Verbosef("waiting for an item from queue %q", w.Name)
 	var ignored []os.Signal
-	if w.o.follow { // the sender cannot know whether a command is running
+	if w.o.follow || w.o.drain { // the sender cannot know whether a command is running
 		ignored = runner.CommandSignals
 	}
+	take := w.queue.Take
+	if w.o.drain {
+		take = w.queue.TakeRemaining
+	}
 	waiting, stop := interrupt.OnSignal(ctx, w.Signals, ignored...)
-	i, err := runner.Acquire(waiting, w.Runner, fmt.Sprintf("claim an item from queue %q", w.Name), w.queue.Take)
+	i, err := runner.Acquire(waiting, w.Runner, fmt.Sprintf("claim an item from queue %q", w.Name), take)
 	stop()
 	if err != nil {
 		return nil, interrupt.Cause(waiting, w.explainPause(ctx, err))
@@ -77,13 +91,19 @@ func (w *queueWorker) explainPause(ctx context.Context, err error) error {
 	if e := (*cmdutil.ExitError)(nil); !errors.As(err, &e) || e.Code != cmdutil.ExitNotAcquired {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, runner.ReleaseTimeout)
-	defer cancel()
-	pause, readErr := w.queue.Paused(ctx)
-	if readErr != nil || pause == nil {
+	pause := w.readPause(ctx)
+	if pause == nil {
 		return err
 	}
 	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "%w; the queue is %s", err, termtext.Escape(pause.String()))
+}
+
+// readPause returns the queue's pause for use in a message. It returns nil if there is none or the read fails.
+func (w *queueWorker) readPause(ctx context.Context) *recipes.QueuePause {
+	ctx, cancel := context.WithTimeout(ctx, runner.ReleaseTimeout)
+	defer cancel()
+	pause, _ := w.queue.Paused(ctx)
+	return pause
 }
 
 // process runs the command or prints the item, and then acknowledges or returns the item.

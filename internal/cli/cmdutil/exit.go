@@ -20,11 +20,13 @@ const (
 	ExitCritical    = 2   // "problems" found a critical problem
 	ExitUnknown     = 3   // "problems --nagios" could not complete the check
 	ExitUsage       = 64  // unknown flag or command, or an invalid name, URL or value
+	ExitDeadLetters = 65  // "queue take --drain" left dead letters
 	ExitUnavailable = 69  // the backend is unreachable or did not respond
 	ExitInternal    = 70  // any error without a more specific code
 	ExitNotAcquired = 75  // the object is held by another owner, or another precondition is not met
 	ExitLost        = 76  // the lock was lost while it was held
 	ExitDenied      = 77  // the backend rejected the credentials
+	ExitPaused      = 78  // "queue take --drain" found the queue paused until further notice
 	ExitCannotRun   = 126 // the command was found but cannot be run
 	ExitNotFound    = 127 // the command was not found
 	ExitSignal      = 128 // plus the signal number

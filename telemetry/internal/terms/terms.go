@@ -50,6 +50,10 @@ var failures = []struct {
 	{recipes.ErrHeld, Held},
 	{recipes.ErrClosed, Closed},
 	{context.Canceled, Canceled},
+	// A worker that drains a queue ends its own wait.
+	{recipes.ErrDrained, Canceled},
+	{recipes.ErrDeadLetters, Canceled},
+	{recipes.ErrPaused, Canceled},
 	{recipes.ErrLost, Lost},
 	{recipes.ErrDenied, Denied},
 	{recipes.ErrInvalid, Invalid},

@@ -1,0 +1,124 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// The reasons why [Queue.TakeRemaining] stops. An error matches at most one of them.
+var (
+	// ErrDrained means that the queue is empty: all work is done.
+	ErrDrained = errors.New("the queue is drained")
+	// ErrDeadLetters means that no item is pending, but the queue contains dead letters.
+	ErrDeadLetters = errors.New("only dead letters remain")
+	// ErrPaused means that items are pending, but the queue is paused until [Queue.Resume] is called.
+	ErrPaused = errors.New("the queue is paused")
+)
+
+// TakeRemaining is like [Queue.Take], for a worker that should stop when the work is done. It waits for
+// delayed items, for items that other workers have claimed and may give back, and for the end of a timed
+// pause. When there is nothing left to wait for, it returns [ErrDrained], [ErrDeadLetters] or [ErrPaused].
+// Other errors are those of Take.
+//
+// Any number of workers can drain a queue, alongside workers that call Take. The caller's own unsettled items
+// count as pending, so acknowledge or return each item before waiting for the next. An item that is put
+// concurrently with the last call may be left in the queue.
+//
+// Unlike with Take, every idle worker watches the queue. Before it stops, it reads the remaining items once.
+func (q *Queue[T]) TakeRemaining(ctx context.Context) (*Item[T], error) {
+	return q.traceTake(ctx, q.takeRemaining)
+}
+
+func (q *Queue[T]) takeRemaining(ctx context.Context) (*Item[T], error) {
+	// The worker needs its own view of the queue, because a worker that calls Take can hold the dispatch lock forever.
+	cache := q.acquireCache(true)
+	idle, stop := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { stop(q.awaitEnd(idle, cache)) })
+	item, err := q.take(ctx, idle)
+	stop(nil)
+	watcher.Wait()
+	if err != nil {
+		q.releaseCache(cache)
+		return nil, err
+	}
+	// Keep the watch open during the work, however long it takes, so that the next call need not reread the queue.
+	context.AfterFunc(item.Context(), func() { q.releaseCache(cache) })
+	return item, nil
+}
+
+// awaitEnd blocks until there is nothing left to wait for, and returns the reason or the error that ended the wait.
+func (q *Queue[T]) awaitEnd(ctx context.Context, cache *itemCache) error {
+	for {
+		ended, changed, err := cache.appearsEnded()
+		if ended { // the cache may lag, for example behind this process's own Put
+			err = q.checkEnd(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-time.After(maxIdleWait):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// appearsEnded reports whether the cache shows no claims, and either no pending items or an indefinite pause. changed
+// is closed at the next change.
+func (c *itemCache) appearsEnded() (ended bool, changed <-chan struct{}, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil || !c.isLive() {
+		return false, c.changed, c.err
+	}
+	for _, session := range c.claims {
+		if session != "" {
+			return false, c.changed, nil
+		}
+	}
+	return len(c.items) == 0 || c.pause != nil && c.pause.duration == 0, c.changed, nil
+}
+
+// checkEnd reads the queue. It returns nil if there is something to wait for, and otherwise the reason to stop.
+func (q *Queue[T]) checkEnd(ctx context.Context) error {
+	items, err := q.client.list(ctx, q.scope(driver.SpaceItem))
+	if err != nil {
+		return err
+	}
+	claims, err := q.client.list(ctx, q.scope(driver.SpaceClaim))
+	if err != nil {
+		return err
+	}
+	var pause *QueuePause
+	for _, e := range claims {
+		switch {
+		case isPause(e.Queue):
+			pause = readPause(e)
+		case e.Session != "": // the worker may have put or returned an item since the first read
+			return nil
+		}
+	}
+	pending := 0
+	for _, e := range items {
+		if readRecord(e).Dead == "" {
+			pending++
+		}
+	}
+	switch {
+	case len(items) == 0:
+		return ErrDrained
+	case pending == 0:
+		return fmt.Errorf("%w (%d)", ErrDeadLetters, len(items))
+	case pause != nil && pause.Until.IsZero():
+		return fmt.Errorf("%w, with %s pending", ErrPaused, pluralize(pending, "item"))
+	}
+	return nil
+}
