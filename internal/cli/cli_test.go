@@ -91,7 +91,7 @@ func TestDescribeJobEvent(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 	for want, e := range map[string]job.Event{
-		"etcd://h:1 is unreachable, retrying: gone":                   {Kind: job.Unreachable, Err: errors.New("gone")},
+		"etcd://h:1 is unavailable, retrying: gone":                   {Kind: job.Unreachable, Err: errors.New("gone")},
 		`job "x": skipped 1 tick, most recently 2026-03-01T03:00:00Z`: {Kind: job.Skipped, Skipped: 1, Tick: tick},
 		`job "x": tick 2026-03-01T03:00:00Z was abandoned by h; will retry`: {
 			Kind: job.Ended, Again: true, Attempt: job.Attempt{Tick: tick, By: recipes.Owner{Program: "h"}, Outcome: job.Abandoned},

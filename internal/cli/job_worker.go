@@ -161,7 +161,7 @@ func describeJobEvent(b backend.Backend, e job.Event) (text string, important bo
 	case job.ScheduleDiffers:
 		return e.String() + "; stop the processes with the outdated schedule, or give this job another name", true
 	case job.Unreachable:
-		return fmt.Sprintf("%s is unreachable, retrying: %v", b.Name(), e.Err), true
+		return fmt.Sprintf("%s is unavailable, retrying: %v", b.Name(), e.Err), true
 	}
 	return e.String(), true
 }

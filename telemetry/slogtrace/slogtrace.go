@@ -21,6 +21,7 @@ package slogtrace
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -31,9 +32,9 @@ import (
 
 const (
 	defaultSlow = time.Second
-	// degradedLogInterval is the minimum time between warnings that a rate limiter is deciding without its backend,
-	// which can happen thousands of times per second.
-	degradedLogInterval = 10 * time.Second
+	// warningInterval is the minimum time between warnings that a rate limiter is deciding without its backend, or
+	// that an attempt to acquire a lease failed. Both can happen thousands of times per second.
+	warningInterval = 10 * time.Second
 )
 
 // Options configure what is logged. A nil *Options selects all defaults.
@@ -74,11 +75,14 @@ type tracer struct {
 
 	start               time.Time
 	nextDegradedWarning atomic.Int64 // earliest time of the next degraded warning, in nanoseconds since start
+	nextAcquireWarning  atomic.Int64 // the same for failed attempts to acquire a lease
 }
 
 func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {
 	level, message := slog.LevelDebug, "request failed"
 	switch {
+	case r.Op == "acquire" && r.Err != nil && !errors.Is(r.Err, context.Canceled) && tr.mayWarn(&tr.nextAcquireWarning):
+		level = slog.LevelWarn // Lock retries without returning the error
 	case r.Err != nil:
 	case r.Took >= tr.opts.Slow:
 		level, message = slog.LevelWarn, "slow request"
@@ -102,7 +106,7 @@ func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {
 func (tr *tracer) decided(ctx context.Context, d recipes.DecisionInfo) {
 	level, message := slog.LevelDebug, "rate limit decision"
 	switch {
-	case d.Degraded && tr.mayWarn():
+	case d.Degraded && tr.mayWarn(&tr.nextDegradedWarning):
 		level, message = slog.LevelWarn, "backend unreachable, rate limiter deciding locally"
 	case !tr.opts.All:
 		return
@@ -121,10 +125,10 @@ func (tr *tracer) decided(ctx context.Context, d recipes.DecisionInfo) {
 	tr.logger.LogAttrs(ctx, level, message, a.list()...)
 }
 
-// mayWarn reports whether another warning about a degraded rate limiter is due.
-func (tr *tracer) mayWarn() bool {
-	now, next := int64(time.Since(tr.start)), tr.nextDegradedWarning.Load()
-	return now >= next && tr.nextDegradedWarning.CompareAndSwap(next, now+int64(degradedLogInterval))
+// mayWarn reports whether another warning is due, given the earliest time for it.
+func (tr *tracer) mayWarn(earliest *atomic.Int64) bool {
+	now, next := int64(time.Since(tr.start)), earliest.Load()
+	return now >= next && earliest.CompareAndSwap(next, now+int64(warningInterval))
 }
 
 func (tr *tracer) sessionOpened(s recipes.SessionInfo) {

@@ -61,7 +61,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 		if result.Survived {
 			outcome = "could not be terminated and kept running"
 		}
-		err = l.LostError(l.lossCause(result.Lost), fmt.Sprintf("; the command %s (exit code %d)", outcome, result.Code))
+		err = l.LostError(r.withRenewalError(l.lossCause(result.Lost)), fmt.Sprintf("; the command %s (exit code %d)", outcome, result.Code))
 	case result.Code != 0:
 		err = &cmdutil.ExitError{Code: result.Code}
 	}
