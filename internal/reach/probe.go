@@ -156,8 +156,15 @@ func (s Service) problem(detected Protocol) (text string, permanent bool) {
 func dial(ctx context.Context, server string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	return new(net.Dialer).DialContext(ctx, "tcp", server)
+	network := "tcp"
+	if isSocket(server) {
+		network = "unix"
+	}
+	return new(net.Dialer).DialContext(ctx, network, server)
 }
+
+// isSocket reports whether server is the path of a Unix socket.
+func isSocket(server string) bool { return strings.HasPrefix(server, "/") }
 
 // dialFailure returns a short description of a dial error.
 func dialFailure(err error) string {

@@ -26,7 +26,7 @@ const probeInterval = time.Second
 // A Service describes the servers of a backend.
 type Service struct {
 	Protocol Protocol
-	Servers  []string // host:port each; empty if unknown
+	Servers  []string // host:port each, or the path of a Unix socket; empty if unknown
 	TLS      bool     // connections start with a TLS handshake
 	TLSParam string   // the URL parameter that enables TLS, such as "tls=true"; "" if not applicable
 	// Endpoint is the URL of a store whose HTTP client honors the proxy variables in the environment; otherwise nil.
@@ -100,7 +100,8 @@ func (s Service) proxyHint() string {
 		return envproxy.Hint(s.Endpoint)
 	}
 	for _, server := range s.Servers {
-		if hint := envproxy.Hint(&url.URL{Scheme: "https", Host: server}); hint != "" { // gRPC uses HTTPS_PROXY even without TLS
+		// gRPC uses HTTPS_PROXY even without TLS.
+		if hint := envproxy.Hint(&url.URL{Scheme: "https", Host: server}); hint != "" && !isSocket(server) {
 			return hint
 		}
 	}
