@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
@@ -163,6 +164,11 @@ type Options struct {
 	// reported again, with the same ID, when the console restarts, when it is acknowledged (with Acknowledged set), and
 	// when the acknowledgement ends. If Access is set, problem texts omit the errors of jobs and queue items.
 	OnProblem func([]problems.Change)
+	// OnProblemUpdate is called with the active problems whose Text or Since has changed since they were reported, for
+	// example because a lock has a new holder. Calls are sequential with those to OnProblem, and must return quickly.
+	OnProblemUpdate func([]problems.Problem)
+	// Metrics, if set, supplies additional metrics for the console to serve at /metrics.
+	Metrics prometheus.Gatherer
 	// Record is the history database for the history page and API. The console writes to it while running and does not
 	// close it. If Record is nil, history is disabled.
 	Record Recorder
@@ -250,7 +256,7 @@ func (c *Console) build(backends []Backend) {
 	c.model, c.counters = live.New(sources, o.Now), metrics.NewCounters()
 	c.names = newBackendNames(backends, c.model)
 	c.alerts = alerts.New(c.model, alerts.Config{
-		Rules: o.Rules, OnProblem: o.OnProblem, Redact: o.Access != nil, Restores: o.Record != nil,
+		Rules: o.Rules, OnProblem: o.OnProblem, OnUpdate: o.OnProblemUpdate, Redact: o.Access != nil, Restores: o.Record != nil,
 	})
 
 	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog}

@@ -79,7 +79,7 @@ func (c *Console) routes() *echo.Echo {
 func (c *Console) metrics() echo.HandlerFunc {
 	return echo.WrapHandler(metrics.Handler(metrics.Config{
 		Model: c.model, Counters: c.counters, Alerts: c.alerts, Rules: c.opts.Rules, Version: c.opts.Version,
-		Writers: c.writers, Viewers: func() int {
+		Extra: c.opts.Metrics, Writers: c.writers, Viewers: func() int {
 			n, _ := c.stream.Clients()
 			return n
 		},

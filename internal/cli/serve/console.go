@@ -98,6 +98,7 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	options := console.Options{
 		BasePath: strings.TrimSuffix(o.BasePath, "/"), AllowedHosts: hosts, Version: o.Version, Rules: o.Rules.Rules,
 		Access: auth.policy, TrustedProxies: auth.networks, AllowChanges: o.AllowChanges, OnProblem: sender.Tell, Warn: warner(env),
+		OnProblemUpdate: sender.Update, Metrics: webhookMetrics(sender),
 	}
 	if recorder != nil {
 		options.Record = recorder
