@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
@@ -57,7 +58,7 @@ func (t Token) secret() string {
 	if err != nil {
 		return ""
 	}
-	return strings.TrimSpace(strings.TrimPrefix(string(data), "\uFEFF"))
+	return reload.Trim(data)
 }
 
 // hash returns the SHA-256 hash of the current token.
