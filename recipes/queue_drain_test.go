@@ -146,7 +146,7 @@ func TestTakeRemainingSeesOwnPut(t *testing.T) {
 	}
 }
 
-// A worker neither polls while it waits, nor reads more than Take does for each item.
+// A worker neither polls while it waits, nor rereads the queue after slow work.
 func TestTakeRemainingDoesNotPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const items = 20
@@ -163,5 +163,6 @@ func TestTakeRemainingDoesNotPoll(t *testing.T) {
 		}})
 		require.ErrorIs(t, drainQueue(t.Context(), q, func() { time.Sleep(5 * time.Minute) }), recipes.ErrDrained)
 		require.LessOrEqual(t, int(reads.Load()), 2*items+4)
+		require.Equal(t, 2, d.server.Counts().Watches, "one watch each for the items and the claims")
 	})
 }
