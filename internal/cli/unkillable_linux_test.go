@@ -14,7 +14,7 @@ import (
 )
 
 // TestUnkillableWarningPrecedesAcquisition runs a setuid program, like sudo, as an unprivileged user. The backend is
-// unavailable, so the warning can appear only if it is logged before the lock is acquired.
+// inaccessible, so the warning can appear only if it is logged before the lock is acquired.
 func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
@@ -37,7 +37,7 @@ func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	require.Error(t, err)
-	require.Equal(t, cmdutil.ExitUnavailable, cmd.ProcessState.ExitCode(), "%s", out)
+	require.Equal(t, cmdutil.ExitDenied, cmd.ProcessState.ExitCode(), "%s", out)
 	lines := strings.Split(string(out), "\n")
 	require.Contains(t, lines[0], "cannot kill processes started by ./sudo (owned by another user)")
 	require.Equal(t, 1, strings.Count(string(out), "owned by another user"))
