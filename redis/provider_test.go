@@ -115,7 +115,7 @@ func TestForeignURLs(t *testing.T) {
 		"redis://:hunter2@{plain}?password=other":         "password twice",
 		"redis://{plain}?socket={socket}":                 "both a host and a Unix socket",
 		"redis:///?socket={socket}&cluster=true":          "only with a single server",
-		"redis://{socket}":                                "empty server",
+		"redis://{socket}":                                "socket=PATH",
 		"rediss://{tls}?ssl=false":                        "contradict",
 		"rediss://{tls}?ssl_validate_ocsp=true":           "revoked",
 		"rediss://{tls}?ssl_cert_reqs=none&cacert={cert}": "contradict",

@@ -79,7 +79,13 @@ func (s Syntax) Parse(raw string) (URL, error) {
 	}
 	native := slices.Concat([]string{"ttl", "user", "password-file"}, s.Params)
 	params, queryErr := Vocabulary{Native: native, Foreign: s.Foreign}.Translate(query)
-	if hosts != "" || queryErr == nil && !params.Has("socket") {
+	if hosts == "" && queryErr == nil && !params.Has("socket") {
+		if slices.Contains(s.Params, "socket") {
+			return u, invalid("has an empty server address: add a host, or socket=PATH for a Unix socket")
+		}
+		return u, invalid("has an empty server address")
+	}
+	if hosts != "" {
 		if err := u.parseServers(hosts, s.DefaultPort(params), strings.Contains(raw, "@")); err != nil {
 			return u, err
 		}

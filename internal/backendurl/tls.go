@@ -165,11 +165,12 @@ func (ps Params) level() (tlsconfig.Level, error) {
 	return min(max(all.prefers, all.atLeast), all.atMost), nil
 }
 
-// parseFingerprints parses a comma-separated list of SHA-256 hashes in hexadecimal. It allows the colons that OpenSSL
-// prints, and the prefix "sha256:".
+// parseFingerprints parses a comma-separated list of SHA-256 hashes in hexadecimal. It allows the label and the colons
+// that OpenSSL prints, and the prefix "sha256:".
 func parseFingerprints(list string) (all []tlsconfig.Fingerprint, err error) {
 	for text := range strings.SplitSeq(strings.ToLower(list), ",") {
 		text = strings.TrimPrefix(strings.TrimSpace(text), "sha256:")
+		text = strings.TrimPrefix(text, "sha256 fingerprint=")
 		hash, err := hex.DecodeString(strings.ReplaceAll(text, ":", ""))
 		if err != nil || len(hash) != len(tlsconfig.Fingerprint{}) {
 			return nil, errors.New("has an invalid fingerprint: expected the certificate's SHA-256 hash in hexadecimal, " +

@@ -84,7 +84,7 @@ func TestTLSIsNeverWeakened(t *testing.T) {
 
 func TestTLSValues(t *testing.T) {
 	t.Parallel()
-	got, err := takeTLS("fingerprint=SHA256:" + strings.Repeat("0F:", 31) + "0F," + hash)
+	got, err := takeTLS("fingerprint=SHA256:" + strings.Repeat("0F:", 31) + "0F,sha256+Fingerprint=" + hash)
 	require.NoError(t, err)
 	want := tlsconfig.Fingerprint([]byte(strings.Repeat("\x0f", 32)))
 	require.Equal(t, []tlsconfig.Fingerprint{want, want}, got.Fingerprints)
