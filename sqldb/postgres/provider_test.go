@@ -107,6 +107,14 @@ func TestForeignURLs(t *testing.T) {
 			require.ErrorContains(t, err, want)
 		})
 	}
+	t.Run("channel binding", func(t *testing.T) {
+		err := dialAndLock(t, expand("postgresql://ann@{at}?sslmode=require&channel_binding=require&password-file=")+createPasswordUser(t, db))
+		if postgres.PgxSupports("channel_binding") {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, "upgrade github.com/jackc/pgx")
+		}
+	})
 	t.Run("run-time parameters are not translated", func(t *testing.T) {
 		var names string
 		require.NoError(t, db.QueryRow("SELECT string_agg(name, ' ') FROM pg_settings WHERE context IN ('user', 'superuser', 'backend', 'superuser-backend')").Scan(&names))
