@@ -85,7 +85,7 @@ var stores = []Store{
 		Name: "DynamoDB", Schemes: []string{"dynamodb"}, features: fencedFeatures,
 		Guarantees: Guarantees{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			return asClient(dynamodb.Dial(ctx, url, &dynamodb.Options{Existing: o.NoCreate, Lease: o.lease()}))
+			return asClient(dynamodb.Dial(ctx, url, &dynamodb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Lease: o.lease()}))
 		},
 	},
 	{
