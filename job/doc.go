@@ -69,8 +69,8 @@
 // shows this condition, and [Reset] clears it.
 //
 // An expression that restricts both the day of the month and the day of the week matches days that satisfy
-// either field. If one of them starts with an asterisk, as in "0 3 */2 * 1", crontab(5) would require both, so
-// the expression is invalid. Write "1-31/2" instead.
+// either field. So does "0 3 */2 * 1", as in Kubernetes, although crontab(5) would require both there. Day 1 of the
+// week is Monday. In Quartz it is Sunday, so write the days of a Quartz expression as names.
 //
 // An expression that specifies hours neither skips nor repeats a tick at a daylight saving time transition.
 // A tick in the skipped hour is shifted forward (02:30 becomes 03:30), and a tick in the repeated hour runs

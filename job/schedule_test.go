@@ -139,7 +139,6 @@ func TestRejectedExpressionsStayReadable(t *testing.T) {
 	t.Parallel()
 	for expression, next := range map[string]string{
 		"0 3 * * ? *": "2026-03-01T12:03:00Z", "*/90 * * * *": "2026-03-01T13:00:00Z",
-		"0 3 */2 * 1": "2026-03-02T03:00:00Z", "0 0 3 ? * 2": "2026-03-03T03:00:00Z",
 	} {
 		require.ErrorIs(t, Options{Cron: expression}.Validate(), recipes.ErrInvalid, expression)
 		s, err := parseSchedule("CRON_TZ=UTC " + expression)

@@ -2,7 +2,8 @@
 //
 // Schedulers disagree on the number of fields, the numbering of weekdays and the meaning of two day fields, and
 // github.com/robfig/cron accepts many expressions that were written for another scheduler. This package rejects those
-// that the library would misread, and names the equivalent. Stored schedules bypass it, so that they stay readable.
+// that the library would misread, and names the equivalent. An expression that some schedulers read as the library does
+// only gets a note. Stored schedules bypass the checks, so that they stay readable.
 package cronexpr
 
 import (
@@ -34,7 +35,7 @@ func Normalize(fields []string) ([]string, error) {
 		}
 	}
 	fields[len(fields)-1] = sundayAsZero(fields[len(fields)-1])
-	return fields, checkDays(fields)
+	return fields, nil
 }
 
 func checkDescriptor(fields []string) error {
@@ -57,22 +58,6 @@ func sundayAsZero(text string) string {
 		}
 	}
 	return strings.Join(elements, ",")
-}
-
-// checkDays rejects day fields that crontab(5) and the cron library combine differently. Both require the two fields to
-// match if one is a wildcard, and otherwise either. To crontab, a wildcard is any field that starts with "*".
-func checkDays(fields []string) error {
-	d, w := len(fields)-3, len(fields)-1
-	startsWithStar := func(text string) bool { return text[0] == '*' || text[0] == '?' }
-	if (startsWithStar(fields[d]) || startsWithStar(fields[w])) == (isWildcard(fields[d]) || isWildcard(fields[w])) {
-		return nil
-	}
-	either := slices.Clone(fields)
-	either[d] = strings.NewReplacer("*", "1-31", "?", "1-31").Replace(fields[d])
-	either[w] = strings.NewReplacer("*", "0-6", "?", "0-6").Replace(fields[w])
-	return fmt.Errorf("crontab and Kubernetes disagree on whether both day fields (%s and %s) must match; "+
-		"to run when either matches, use %s; to require both, set one to * and check the date in the job",
-		fields[d], fields[w], quote(either))
 }
 
 // isWildcard reports whether the cron library treats a field as unrestricted.

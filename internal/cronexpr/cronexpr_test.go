@@ -15,6 +15,7 @@ func TestValidExpressionsKeepTheirText(t *testing.T) {
 		"0 0 3 * * ?", "0 0 3 ? * MON-FRI", "0 0 3 ? * 0-4", "0 0 3 ? * *", "0 0 3 ? * */2", "0 0 3 * * 1-5", "0 0/5 * * * ?",
 		"*/60 * * * *", "0 */24 * * *", "0 0 1 */12 *", "*/45 * * * *", "50/20 * * * *", "0 3 */2 * *", "0 3 * * */2",
 		"0 3 13 * 5", "0 3 1-31/2 * 1", "0 3 */1 * 1", "0 0 1 jan,JUL wed", "0 3 * * 1/2", "0 3 * * SUN-SUN", "00 03 * * *",
+		"0 3 */2 * 1", "0 0 3 ? * 1-5",
 	} {
 		got, err := Normalize(strings.Fields(expression))
 		assert.NoError(t, err, expression)
@@ -36,7 +37,7 @@ func TestSundayAsSeven(t *testing.T) {
 
 func TestRejectedExpressions(t *testing.T) {
 	t.Parallel()
-	suggestion := regexp.MustCompile(`(?:use|otherwise) "([\d*][^"]*)"`)
+	suggestion := regexp.MustCompile(`use "([\d*][^"]*)"`)
 	for expression, want := range map[string]string{
 		"0 3 * * ? *":            `this is the AWS format, which ends with a year; use "0 3 * * *"`,
 		"0 3 ? * 2 *":            `use "0 3 * * MON"`,
@@ -50,8 +51,6 @@ func TestRejectedExpressions(t *testing.T) {
 		"0 0 3 * * ? *":          `use "0 0 3 * * *"`,
 		"0 0 3 * * * *":          "a year field is not supported",
 		"0 3 * * * 2027":         "a year field is not supported",
-		"0 0 3 ? * 2-6":          `use "0 0 3 ? * MON-FRI" if it is from Quartz, and otherwise "0 0 3 ? * TUE-SAT"`,
-		"0 0 3 ? * 7":            `use "0 0 3 ? * SAT" if it is from Quartz, and otherwise "0 0 3 ? * SUN"`,
 		"0 3 * * * root /bin/x":  `"root /bin/x" is not part of a schedule; use "0 3 * * *"`,
 		"0 3 * * * monitor.sh":   `"monitor.sh" is not part of a schedule`,
 		"0 3 * * 1 # weekly":     `use "0 3 * * 1"`,
@@ -63,9 +62,6 @@ func TestRejectedExpressions(t *testing.T) {
 		"0 0 * * 1/14":           `use "@every 14d"`,
 		"0 0 1 */18 *":           "exceeds the range of the month",
 		"0 0 */100,1-7 * MON":    "exceeds the range",
-		"0 3 */2 * 1":            `use "0 3 1-31/2 * 1"`,
-		"0 3 1-7 * */7":          `use "0 3 1-7 * 0-6/7"`,
-		"0 3 5,* * 1":            `use "0 3 5,1-31 * 1"`,
 		"0 22-2 * * *":           "use 22-23,0-2",
 		"0 22-4/2 * * *":         "use 22,0,2,4",
 		"0 3 * * FRI-MON":        "use 5-6,0-1",
@@ -102,6 +98,9 @@ func TestNotes(t *testing.T) {
 		"*/45 * * * *":      `*/45 matches only 0,45 as the minute; for a fixed interval, use "@every 45m"`,
 		"0 0 */14 * *":      "1,15,29",
 		"0 3 1-7 * MON":     "either the day of the month (1-7) or the day of the week (MON)",
+		"0 3 1-7 * */7":     "as in Kubernetes; crontab would require both",
+		"0 0 3 ? * 2-6":     `runs on TUE-SAT, because day 1 is Monday; if it comes from Quartz, where day 1 is Sunday, use "0 0 3 ? * MON-FRI"`,
+		"0 0 3 ? * 7":       `use "0 0 3 ? * SAT"`,
 		"0 0 31 3,6,9,12 *": "never runs in June, September, because there is no day 31",
 		"30 2 * * * *":      `to run at 02:30, use "30 2 * * *"`,
 	} {

@@ -44,8 +44,6 @@ func checkDialect(fields []string) error {
 		return errors.New("a year field is not supported; remove it, and write any days of the week as names, such as MON")
 	case n < 5 || n > 6:
 		return fmt.Errorf("expected 5 to 6 fields, found %d (minute, hour, day, month and weekday; seconds may precede them)", n)
-	case n == 6 && fields[3] == "?":
-		return checkWeekdayNumbers(fields)
 	}
 	return nil
 }
@@ -76,18 +74,6 @@ func yearError(dialect string, fields []string) error {
 		return fmt.Errorf("%s; use %s, which runs every year", problem, quote(equivalent))
 	}
 	return fmt.Errorf("%s; use %s", problem, quote(equivalent))
-}
-
-// checkWeekdayNumbers rejects numbered weekdays in an expression that is valid in both Quartz, where Sunday is 1, and
-// Spring, where Monday is.
-func checkWeekdayNumbers(fields []string) error {
-	quartz, others := slices.Clone(fields), slices.Clone(fields)
-	quartz[5], others[5] = nameWeekdays(fields[5], 1), nameWeekdays(fields[5], 0)
-	if quartz[5] == fields[5] {
-		return nil
-	}
-	return fmt.Errorf("the day of the week is ambiguous, because Quartz counts from Sunday as 1 and other schedulers from Monday; "+
-		"use %s if it is from Quartz, and otherwise %s", quote(quartz), quote(others))
 }
 
 // nameWeekdays replaces the numbers in a weekday field with names, given the number of Sunday. It returns the field

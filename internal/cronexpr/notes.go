@@ -7,15 +7,18 @@ import (
 	"time"
 )
 
-// Notes describes the ways in which a valid expression without a time zone may surprise its author. They are standard
-// cron behavior, so the expression may well be intended. Each note reads as a predicate of the schedule.
+// Notes describes the ways in which a valid expression without a time zone may surprise its author. Other schedulers
+// behave in the same ways, so the expression may well be intended. Each note reads as a predicate of the schedule.
 func Notes(fields []string) (notes []string) {
-	fields, err := Normalize(fields)
+	typed := fields
+	fields, err := Normalize(typed)
 	if err != nil || len(fields) == 1 {
 		return nil
 	}
-	if note := secondsNote(fields); note != "" {
-		notes = append(notes, note)
+	for _, note := range []string{secondsNote(fields), weekdayNumbersNote(typed)} {
+		if note != "" {
+			notes = append(notes, note)
+		}
 	}
 	for i, f := range layout(fields) {
 		s, err := f.parse(fields[i])
@@ -28,13 +31,36 @@ func Notes(fields []string) (notes []string) {
 		}
 	}
 	days, months, weekdays := fields[len(fields)-3], fields[len(fields)-2], fields[len(fields)-1]
-	if !isWildcard(days) && !isWildcard(weekdays) {
-		return append(notes, fmt.Sprintf("runs when either the day of the month (%s) or the day of the week (%s) matches, not only when both do", days, weekdays))
+	if note := dayFieldsNote(days, weekdays); note != "" {
+		return append(notes, note)
 	}
 	if short := monthsWithout(day.values(days)[0], month.values(months)); short != nil {
 		notes = append(notes, fmt.Sprintf("never runs in %s, because there is no day %s", strings.Join(short, ", "), days))
 	}
 	return notes
+}
+
+// dayFieldsNote describes how two restricted day fields combine. Both crontab(5) and the cron library require both to
+// match if one is a wildcard, and otherwise either. To crontab, however, a wildcard is any field that starts with "*".
+func dayFieldsNote(days, weekdays string) string {
+	if isWildcard(days) || isWildcard(weekdays) {
+		return ""
+	}
+	note := fmt.Sprintf("runs when either the day of the month (%s) or the day of the week (%s) matches", days, weekdays)
+	if days[0] == '*' || weekdays[0] == '*' {
+		return note + ", as in Kubernetes; crontab would require both"
+	}
+	return note + ", not only when both do"
+}
+
+// weekdayNumbersNote describes numbered weekdays in an expression that is valid in both Quartz, where Sunday is 1, and
+// Spring, where Monday is. It returns "" for others.
+func weekdayNumbersNote(fields []string) string {
+	if len(fields) != 6 || fields[3] != "?" || nameWeekdays(fields[5], 1) == fields[5] {
+		return ""
+	}
+	return fmt.Sprintf("runs on %s, because day 1 is Monday; if it comes from Quartz, where day 1 is Sunday, use %s",
+		nameWeekdays(fields[5], 0), quote(append(slices.Clone(fields[:5]), nameWeekdays(fields[5], 1))))
 }
 
 // secondsNote describes six fields that also read as five fields followed by a year. It returns "" for others.
