@@ -154,7 +154,7 @@ func testThrottling(t *testing.T, c *cluster) {
 				remaining.Store(3)
 				deadline := hold.Deadline()
 				testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(deadline) || hold.Context().Err() != nil })
-				return hold.Context().Err() == nil
+				return hold.Context().Err() == nil && time.Until(deadline) > ttl/4 // before the CLI would terminate its command
 			})
 			remaining.Store(many)
 			testwait.Await(t, hold.Context().Done(), "the deadline")

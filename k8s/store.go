@@ -118,8 +118,9 @@ func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration)
 	if g == nil {
 		return driver.ErrGone
 	}
-	// The holder's deadline is ⅞ of the TTL. Ignoring Retry-After from ¾ on leaves time for a few more attempts.
-	ctx = kubeapi.WithDue(ctx, cmp.Or(g.renewed.Load(), &time.Time{}).Add(ttl*3/4))
+	// The holder's deadline is ⅞ of the TTL, but holders stop their work earlier: the CLI terminates its command at ⅝.
+	// Ignoring Retry-After from half of the TTL leaves time for a few more attempts.
+	ctx = kubeapi.WithDue(ctx, cmp.Or(g.renewed.Load(), &time.Time{}).Add(ttl/2))
 	err := s.whileHeld(ctx, hold, func(l lease) error {
 		if g.uid != l.UID {
 			return driver.ErrGone

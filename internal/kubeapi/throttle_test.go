@@ -108,10 +108,10 @@ func TestCancellationEndsPause(t *testing.T) {
 
 // TestDueRequestShortensPause retries on the schedule of a holder with a TTL of 16 s.
 func TestDueRequestShortensPause(t *testing.T) {
-	for retryAfter, firstPause := range map[string]time.Duration{"1": time.Second, "3": 3 * time.Second, "60": 4 * time.Second} {
+	for retryAfter, firstPause := range map[string]time.Duration{"1": time.Second, "3": 2 * time.Second, "60": 2 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &stub{code: 429, retryAfter: retryAfter}
-			c, due := s.client(t), time.Now().Add(8*time.Second)
+			c, due := s.client(t), time.Now().Add(4*time.Second)
 			for time.Since(due) < 2*time.Second {
 				require.ErrorContains(t, doWithin(WithDue(t.Context(), due), c, 4*time.Second, "PUT", "/x"), "throttling")
 				time.Sleep(800 * time.Millisecond)
