@@ -21,7 +21,6 @@ import (
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -117,7 +116,7 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 
 // parseExpiry returns when the form's acknowledgement expires, and an error message if that is invalid.
 func parseExpiry(form url.Values, now time.Time) (until time.Time, invalid string) {
-	text := cmp.Or(form.Get("for"), when.FormatDuration(defaultAck))
+	text := cmp.Or(form.Get("for"), parse.FormatDuration(defaultAck))
 	if text == "hours" {
 		text = form.Get("hours") + "h"
 	}

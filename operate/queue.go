@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -132,7 +132,7 @@ func (c *Client) Pause(ctx context.Context, name string, o recipes.PauseOptions)
 	}
 	act := recipes.Act{Do: recipes.ActPause, Kind: recipes.KindQueue, Name: name, Reason: o.Reason}
 	if o.For > 0 {
-		act.After = "for " + when.FormatDuration(o.For.Round(time.Second))
+		act.After = "for " + parse.FormatDuration(o.For.Round(time.Second))
 	}
 	c.Note(ctx, act)
 	return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 const docsPage = "../docs/reference/problems.md"
@@ -25,7 +25,7 @@ func TestDocsTable(t *testing.T) {
 	require.True(t, found)
 	want := ""
 	for _, r := range Defaults() {
-		threshold := when.FormatDuration(r.LongerThan)
+		threshold := parse.FormatDuration(r.LongerThan)
 		switch r.When {
 		case DeadLetters:
 			threshold = fmt.Sprint(r.AtLeast)

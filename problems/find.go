@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -110,9 +110,9 @@ func (r Rule) findHeld(o recipes.Object) (finding, bool) {
 	f, ok := r.afterThreshold(earliest, func() string {
 		if !known {
 			return fmt.Sprintf("held for an unknown time by %s, which requested the lock more than %s ago",
-				ownerText(holder), when.FormatDuration(r.LongerThan))
+				ownerText(holder), parse.FormatDuration(r.LongerThan))
 		}
-		return fmt.Sprintf("held for more than %s by %s", when.FormatDuration(r.LongerThan), ownerText(holder))
+		return fmt.Sprintf("held for more than %s by %s", parse.FormatDuration(r.LongerThan), ownerText(holder))
 	})
 	if !known {
 		f.since = time.Time{}
@@ -131,7 +131,7 @@ func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
 		}
 	}
 	return r.afterThreshold(first.Since, func() string {
-		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), when.FormatDuration(r.LongerThan))
+		text := fmt.Sprintf("%s has been waiting for more than %s", ownerText(first), parse.FormatDuration(r.LongerThan))
 		if o.Holding > 0 {
 			text += "; held by " + ownerText(o.Entries[0])
 		}
@@ -160,7 +160,7 @@ func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 		}
 	}
 	return r.afterThreshold(oldest, func() string {
-		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", when.FormatDuration(r.LongerThan))
+		text := fmt.Sprintf("an item is still unfinished more than %s after it became due", parse.FormatDuration(r.LongerThan))
 		if s.Pause != nil {
 			text += "; the queue is " + clip(s.Pause.String())
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 // descriptions holds the text for each condition, which the docs also show.
@@ -59,7 +59,7 @@ func (e Exception) lines() (lines []string) {
 	}
 	add(len(e.Names) > 0, "names", yamlList(e.Names))
 	add(e.Off, "enabled", "false")
-	add(e.LongerThan != 0, "longer-than", when.FormatDuration(e.LongerThan))
+	add(e.LongerThan != 0, "longer-than", parse.FormatDuration(e.LongerThan))
 	add(e.AtLeast != 0, "at-least", fmt.Sprint(e.AtLeast))
 	add(e.Severity != "", "severity", string(e.Severity))
 	return lines

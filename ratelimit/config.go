@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/internal/parse"
-	"github.com/lockctl/lockctl/internal/when"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -71,7 +70,7 @@ func ParseRate(text string) (Rate, error) {
 
 // String returns the rate in the format that [ParseRate] accepts.
 func (r Rate) String() string {
-	per := when.FormatDuration(r.Per)
+	per := parse.FormatDuration(r.Per)
 	switch r.Per {
 	case time.Millisecond, time.Second, time.Minute, time.Hour:
 		per = per[1:]

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -86,8 +85,8 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	}
 	t.master, t.prefix = t.DriverParams["master"], t.DriverParams["prefix"]
 	if text := t.DriverParams["poll"]; text != "" {
-		if t.poll, err = time.ParseDuration(text); err != nil || t.poll <= 0 {
-			return nil, invalidURL("has an invalid poll %.60q: %s", text, backendurl.DurationHint(text))
+		if t.poll, err = parse.PositiveDuration(text); err != nil {
+			return nil, invalidURL("has an invalid poll %.60q: %v", text, err)
 		}
 	}
 	if t.cluster, err = parse.Bool(cmp.Or(t.DriverParams["cluster"], "false")); err != nil {
@@ -123,7 +122,7 @@ func parseDatabase(path, param string) (int, error) {
 	if path != "" && param != "" && path != param { // other clients disagree on which one wins
 		return 0, invalidURL("selects one database in its path and another with db: remove one of them")
 	}
-	db, err := strconv.Atoi(cmp.Or(path, param, "0"))
+	db, err := parse.Int(cmp.Or(path, param, "0"))
 	if err != nil || db < 0 {
 		return 0, invalidURL("has an invalid database: expected a non-negative integer; for a Unix socket, use redis:///0?socket=PATH")
 	}

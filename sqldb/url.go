@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -111,8 +112,8 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 		if text == "" || *into != 0 {
 			continue
 		}
-		if *into, err = time.ParseDuration(text); err != nil || *into <= 0 {
-			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %s", name, text, backendurl.DurationHint(text)))
+		if *into, err = parse.PositiveDuration(text); err != nil {
+			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %v", name, text, err))
 		}
 	}
 	if table := take("table"); table != "" && o.Table == "" {

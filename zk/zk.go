@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
@@ -235,7 +235,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 		o.TTL = u.TTL
 	}
 	if text, ok := u.DriverParams[sessionBytesParameter]; ok {
-		n, err := strconv.Atoi(text)
+		n, err := parse.Int(text)
 		if err != nil || n <= 0 {
 			return o, invalid("backend URL", "has an invalid "+sessionBytesParameter+": expected a positive number of bytes without a unit, such as 500000")
 		}

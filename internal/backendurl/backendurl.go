@@ -21,6 +21,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
@@ -203,9 +204,10 @@ func RootProblem(root string) string {
 // applyParams stores the translated parameters of query in u.
 func (u *URL) applyParams(params Params, query string) (err error) {
 	if text := params.Take("ttl"); text != "" {
-		if u.TTL, err = time.ParseDuration(text); err != nil || u.TTL <= 0 {
+		if u.TTL, err = parse.PositiveDuration(text); err != nil {
 			text = redactValue(text, query)
-			return fmt.Errorf("has an invalid ttl %.60q: %s", text, DurationHint(text))
+			_, err = parse.PositiveDuration(text) // the first error may quote the value
+			return fmt.Errorf("has an invalid ttl %.60q: %w", text, err)
 		}
 	}
 	host := strings.Join(u.Servers, ",")

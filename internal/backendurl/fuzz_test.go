@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -96,25 +95,6 @@ func FuzzPassword(f *testing.F) {
 		_, err := backendurl.Parse("etcd://ann:"+before+"hunter2"+after+"@a/root?ttl=x", "etcd", "2379")
 		if err != nil {
 			require.NotContains(t, err.Error(), "hunter2")
-		}
-	})
-}
-
-// FuzzDuration checks that each hint is a single line, and that a suggested duration is valid.
-func FuzzDuration(f *testing.F) {
-	for _, text := range []string{"15", " 15 ", "-1s", "0", "1e400", "NaN", "0x10", "1_0", "15sec", "", "99999999999h"} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		if d, err := time.ParseDuration(text); err == nil && d > 0 {
-			return
-		}
-		problem := backendurl.DurationHint(text)
-		require.NotContains(t, problem, "\n")
-		if advice, found := strings.CutPrefix(problem, "add a unit, such as "); found {
-			advice, _, _ = strings.Cut(advice, " ")
-			_, err := time.ParseDuration(advice)
-			require.NoError(t, err)
 		}
 	})
 }

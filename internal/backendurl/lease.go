@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -34,8 +35,8 @@ func ParseLeaseParams(query string, o *recipes.LeaseOptions, driverParams ...str
 		if text == "" || *dst != 0 {
 			continue
 		}
-		if *dst, err = time.ParseDuration(text); err != nil || *dst <= 0 {
-			return bad("has an invalid %s %.60q: %s", name, text, DurationHint(text))
+		if *dst, err = parse.PositiveDuration(text); err != nil {
+			return bad("has an invalid %s %.60q: %v", name, text, err)
 		}
 	}
 	return values, nil

@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/human"
@@ -150,26 +148,18 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 		return unknownCommand(cmd, args[0])
 	}
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
-		flag, value := "--"+invalid.GetFlag().Name, invalid.GetValue()
-		switch invalid.GetFlag().Value.Type() {
-		case "duration":
+		flag, value, separator := invalid.GetFlag(), invalid.GetValue(), " "
+		if kind := flag.Value.Type(); kind == "duration" || kind == "bool" {
 			if value == "" || strings.ContainsAny(value, " \t\n") {
 				value = fmt.Sprintf("%q", value)
 			}
-			return cmdutil.UsageErrorf("%s %s: %s", flag, value, backendurl.DurationHint(invalid.GetValue()))
-		case "bool":
-			return cmdutil.UsageErrorf("%s=%s: expected true or false", flag, value)
+			if kind == "bool" {
+				separator = "="
+			}
+			return cmdutil.UsageErrorf("--%s%s%s: %v", flag.Name, separator, termtext.Escape(value), invalid.Unwrap())
 		}
 	}
-	text := err.Error()
-	if number := (*strconv.NumError)(nil); errors.As(err, &number) {
-		problem := "not an integer"
-		if errors.Is(number, strconv.ErrRange) {
-			problem = "out of range"
-		}
-		text = strings.Replace(text, number.Error(), problem, 1)
-	}
-	text += flagAdvice(cmd, err)
+	text := err.Error() + flagAdvice(cmd, err)
 	// A second argument may be the start of a command to run, as in "hold x ls -l".
 	if errors.As(err, new(*pflag.NotExistError)) && strings.Contains(cmd.Use, "-- CMD") && cmd.Flags().NArg() > 1 {
 		text += `; if the flag belongs to your command, put "--" before the command`

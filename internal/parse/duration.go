@@ -161,3 +161,15 @@ func cutWhile(text string, match func(rune) bool) (prefix, rest string) {
 	rest = strings.TrimLeftFunc(text, match)
 	return text[:len(text)-len(rest)], strings.TrimLeftFunc(rest, unicode.IsSpace)
 }
+
+// FormatDuration formats d exactly, without trailing zero units: "2h" instead of "2h0m0s". [Duration] reverses it.
+func FormatDuration(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}

@@ -55,8 +55,20 @@ func FuzzDuration(f *testing.F) {
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}
+		if err != nil {
+			require.NotContains(t, err.Error(), "\n")
+		}
 		if got < 0 {
 			require.Contains(t, text, "-", "the sum overflowed")
 		}
 	})
+}
+
+func TestFormatDuration(t *testing.T) {
+	for d, want := range map[time.Duration]string{
+		2 * time.Hour: "2h", 90 * time.Minute: "1h30m", time.Minute: "1m", 90 * time.Second: "1m30s", 10 * time.Second: "10s",
+		time.Hour + time.Second: "1h0m1s", 48 * time.Hour: "48h", 0: "0s",
+	} {
+		require.Equal(t, want, parse.FormatDuration(d))
+	}
 }

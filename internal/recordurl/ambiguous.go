@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 // checkAmbiguous rejects limits that have two interpretations, because the wrong one would delete history.
@@ -23,28 +23,28 @@ func checkAmbiguous(parameters url.Values) error {
 			return invalid(fmt.Sprintf("has %q in the value of another parameter: write &%s=", found[0], found[1]))
 		}
 	}
-	if err := checkLimit("keep", parameters["keep"], when.ParseDuration); err != nil {
+	if err := checkLimit("keep", parameters["keep"], parse.PositiveDuration); err != nil {
 		return err
 	}
-	return checkLimit("size", parameters["size"], parseSize)
+	return checkLimit("size", parameters["size"], parse.Size)
 }
 
 var (
 	// misplacedLimit matches a limit that is part of something else, because it follows the wrong separator.
 	misplacedLimit = regexp.MustCompile(`[?&;,](keep|size)=`)
 	// thousands matches a number whose period is a thousands separator in many languages, such as 1.000.
-	thousands = regexp.MustCompile(`^([1-9]\d{0,2})\.(\d{3})[A-Za-z]`)
+	thousands = regexp.MustCompile(`^\s*([1-9]\d{0,2})\.(\d{3})\s*[A-Za-z]`)
 )
 
 // checkLimit checks all values that a URL has for one limit. Equal values may be repeated, in any notation.
-func checkLimit[T comparable](name string, texts []string, parse func(string) (T, bool)) error {
+func checkLimit[T comparable](name string, texts []string, read func(string) (T, error)) error {
 	for _, text := range texts {
-		first, _ := parse(texts[0])
-		value, ok := parse(text)
-		if text != texts[0] && (!ok || value != first) {
+		first, _ := read(texts[0])
+		value, err := read(text)
+		if text != texts[0] && (err != nil || value != first) {
 			return invalid(fmt.Sprintf("has both %s=%.60q and %s=%.60q: remove one of them", name, texts[0], name, text))
 		}
-		if number := thousands.FindStringSubmatch(text); ok && number != nil {
+		if number := thousands.FindStringSubmatch(text); err == nil && number != nil {
 			return invalid(fmt.Sprintf("has an ambiguous %s=%.60s: write %s without the period, or %s if the period is a decimal point",
 				name, text, number[1]+number[2], plainDecimal(number[1], number[2])))
 		}

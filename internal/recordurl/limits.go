@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/record"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -22,9 +20,9 @@ func parseLimits(source *sqldb.Source, o *record.Options) error {
 		}
 	}
 	if text := source.Take("keep"); text != "" {
-		keep, ok := when.ParseDuration(text)
+		keep, err := parse.PositiveDuration(text)
 		switch {
-		case !ok:
+		case err != nil:
 			return invalid(fmt.Sprintf("has an invalid keep value %.60q: use days or hours, such as 30d or 12h; six months are 180d, and a year is 365d", text))
 		case o.ReadOnly:
 		case keep < time.Second:
@@ -36,10 +34,10 @@ func parseLimits(source *sqldb.Source, o *record.Options) error {
 		o.Keep = keep
 	}
 	if text := source.Take("size"); text != "" {
-		size, ok := parseSize(text)
+		size, err := parse.Size(text)
 		switch {
-		case !ok:
-			return invalid(fmt.Sprintf("has an invalid size value %.60q: use a number and a unit, such as 500MiB or 2GiB", text))
+		case err != nil:
+			return invalid(fmt.Sprintf("has an invalid size value %.60q: %v", text, err))
 		case size < record.MinSize && !o.ReadOnly:
 			return invalid(fmt.Sprintf("has size=%.60s, which is too small to hold any history: use at least %dKiB, such as 500MiB", text, record.MinSize>>10))
 		}
@@ -48,36 +46,11 @@ func parseLimits(source *sqldb.Source, o *record.Options) error {
 	return nil
 }
 
-var onlyMinutes = regexp.MustCompile(`^[\d.]+m$`)
+var onlyMinutes = regexp.MustCompile(`^\s*\+?[\d.]+\s*m\s*$`)
 
 // mayMeanMonths reports whether a duration in minutes is plausible as months: any number below 60, and whole years up
 // to 9. 60m, 90m and 120m are common ways to write hours.
 func mayMeanMonths(text string, keep time.Duration) bool {
 	wholeYears := keep%(12*time.Minute) == 0 && keep > time.Hour && keep < 2*time.Hour
 	return onlyMinutes.MatchString(text) && (keep < time.Hour || wholeYears)
-}
-
-var sizeUnits = []struct {
-	suffix string
-	bytes  int64
-}{
-	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
-	{"KB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12},
-	{"K", 1 << 10}, {"M", 1 << 20}, {"G", 1 << 30}, {"T", 1 << 40},
-}
-
-// parseSize parses a positive size with a unit, such as 500MiB, and returns it in bytes.
-func parseSize(text string) (int64, bool) {
-	for _, unit := range sizeUnits {
-		number, ok := strings.CutSuffix(text, unit.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseFloat(number, 64)
-		if err != nil || !(n > 0 && n <= float64(math.MaxInt64/unit.bytes)) {
-			return 0, false
-		}
-		return int64(n * float64(unit.bytes)), true
-	}
-	return 0, false
 }

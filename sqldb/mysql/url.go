@@ -12,6 +12,7 @@ import (
 	driversql "github.com/go-sql-driver/mysql"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -133,6 +134,16 @@ func (t *target) parse(u *url.URL) error {
 
 // parseConfig returns the MySQL driver's configuration for its parameters and session variables.
 func parseConfig(addr string, params backendurl.Params) (*driversql.Config, error) {
+	for _, name := range []string{"timeout", "readTimeout", "writeTimeout", "timeTruncate"} {
+		if !params.Has(name) {
+			continue
+		}
+		d, err := parse.Duration(params.Get(name))
+		if err != nil {
+			return nil, fmt.Errorf("has an invalid %s: %w", name, err)
+		}
+		params.Set(name, d.String())
+	}
 	query := params.Encode()
 	for parameter := range strings.SplitSeq(query, "&") {
 		if problem := parameterProblem(parameter); problem != "" {
@@ -179,11 +190,8 @@ func parameterProblem(parameter string) string {
 		config.InterpolateParams = true // makes the driver reject unsafe collations
 		_, err = driversql.NewConnector(config)
 	}
-	switch {
-	case err == nil:
+	if err == nil {
 		return ""
-	case strings.HasPrefix(err.Error(), "time: "): // from time.ParseDuration
-		return fmt.Sprintf("has an invalid %s: %s", name, backendurl.DurationHint(value))
 	}
 	return fmt.Sprintf("has an invalid %s: %v", name, err)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 // cutAlias splits ALIAS=URL. A "=" after a colon is part of the URL. The error does not quote an invalid alias, which
@@ -103,7 +104,7 @@ func checkURL(backendURL string) error {
 	if err != nil {
 		return nil // the driver reports it
 	}
-	ttl, err := time.ParseDuration(values.Get("ttl"))
+	ttl, err := parse.Duration(values.Get("ttl"))
 	if err != nil {
 		return nil // absent, or the driver reports it
 	}

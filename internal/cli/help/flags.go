@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lockctl/lockctl/internal/when"
+	"github.com/lockctl/lockctl/internal/parse"
 )
 
 // advancedKey is the flag annotation that MarkAdvanced sets.
@@ -44,7 +44,7 @@ func describeFlag(flag *pflag.Flag) {
 	if !slices.Contains([]string{"", "0", "0s", "[]"}, flag.DefValue) && !strings.Contains(text, "(default: ") {
 		value := flag.DefValue
 		if d, err := time.ParseDuration(value); err == nil {
-			value = when.FormatDuration(d)
+			value = parse.FormatDuration(d)
 		}
 		text += " (default: " + value + ")"
 	}
