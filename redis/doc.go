@@ -27,7 +27,8 @@
 //     token is greater. Without that check, two holders can work at once. If that is unacceptable, use etcd,
 //     ZooKeeper or a SQL database.
 //   - A partitioned master keeps granting locks to the clients on its side of the partition until it learns of the
-//     new master. The server settings min-replicas-to-write and min-replicas-max-lag limit this period.
+//     new master. The server settings min-replicas-to-write and min-replicas-max-lag limit this period, but only from
+//     Redis 7, because earlier versions do not apply them to scripts.
 //   - Setting the server's clock forward expires locks early.
 //   - A server under memory pressure can evict held locks. Set maxmemory-policy to noeviction.
 //   - Waiters are not served in FIFO order.
