@@ -145,6 +145,9 @@ func (d *deployment) startConsole(line string) *testserver.Server {
 	d.t.Helper()
 	require.NoError(d.t, d.shell("lockctl hold setup -- true").Run(), "create the database")
 	return d.start("lockctl console", d.localize(line)+" --listen "+d.consoleAddr+" 2>console.log", func() error {
+		if err := listening(d.consoleAddr)(); err != nil { // until then, the log may be from before a restart
+			return err
+		}
 		if log := d.read("console.log"); !strings.Contains(log, "console at") {
 			return fmt.Errorf("the log is %q", log)
 		}
