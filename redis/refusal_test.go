@@ -21,11 +21,15 @@ func TestRefusedWritesNameTheCause(t *testing.T) {
 	for cause, args := range map[string][]string{
 		"reached maxmemory (OOM)":       {"--maxmemory", "1"},
 		"too few replicas (NOREPLICAS)": {"--min-replicas-to-write", "1"},
-		"cannot save to disk (MISCONF)": {"--save", "3600 1", "--dbfilename", "blocked"},
+		"cannot save to disk (MISCONF)": {"--save", "3600", "1", "--dbfilename", "blocked"},
 	} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
 			server := redisserver.Start(t, args...)
+			info := server.Client(t).Info(t.Context(), "server").Val()
+			if args[0] == "--min-replicas-to-write" && strings.Contains(info, "redis_version:6.") {
+				t.Skip("Redis 6 does not apply min-replicas-to-write to scripts")
+			}
 			if admin := server.Client(t); args[0] == "--save" { // a directory cannot be replaced by the snapshot
 				dir := admin.ConfigGet(t.Context(), "dir").Val()["dir"]
 				require.NotEmpty(t, dir)
@@ -36,7 +40,7 @@ func TestRefusedWritesNameTheCause(t *testing.T) {
 			}
 			client, err := redis.Open(server.Client(t), nil)
 			require.NoError(t, err)
-			defer client.Close()
+			t.Cleanup(func() { _ = client.Close() })
 			m, err := client.Mutex("x", nil)
 			require.NoError(t, err)
 			_, err = m.TryLock(t.Context())
