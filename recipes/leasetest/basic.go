@@ -382,3 +382,17 @@ func testClose(t *testing.T, env *testEnv) {
 	require.True(t, env.object(t, other, "mine").Gone(), "Close releases the client's locks")
 	unlock(t, foreign)
 }
+
+// testHeldSinceExcludesWait checks that a listing counts a hold from the acquisition, not from the start of the wait.
+func testHeldSinceExcludesWait(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
+	h := lock(t, env.mutex(t, c, "since"))
+	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{}), "since"))
+	time.Sleep(3 * time.Second) // the wait under test
+	released := time.Now()
+	unlock(t, h)
+	next := waiter.Granted(t)
+	held := env.object(t, c, "since")
+	require.WithinRange(t, held.HeldSince, released.Add(-2*time.Second), time.Now())
+	unlock(t, next)
+}

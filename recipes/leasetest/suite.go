@@ -38,6 +38,7 @@ var sharedTests = []testCase{
 	{"TryLock", testTryLock},
 	{"Wakes", testWakes},
 	{"Tokens", testTokens},
+	{"HeldSinceExcludesWait", testHeldSinceExcludesWait},
 	{"Names", testNames},
 	{"InvalidInput", testInvalidInput},
 	{"CancelWhileWaiting", testCancelWhileWaiting},
