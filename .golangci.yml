@@ -99,7 +99,9 @@ linters:
           files: ["**/job/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/cronexpr
             - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/strictjson
             - github.com/lockctl/lockctl/internal/termtext
@@ -133,7 +135,7 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
         httplimit:
@@ -177,6 +179,7 @@ linters:
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/internal/tlsconfig
             - go.etcd.io/etcd/api/v3
             - go.etcd.io/etcd/client/v3
             - go.uber.org/zap
@@ -188,12 +191,14 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/internal/tlsconfig
             - github.com/lockctl/lockctl/zk/internal/wire
             - github.com/go-zookeeper/zk
         zk-wire:
@@ -204,6 +209,7 @@ linters:
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/reload
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/tlsconfig
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/go-zookeeper/zk
         sqldb:
@@ -212,10 +218,12 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/backendurl
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/internal/scratch
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
         databases:
@@ -224,10 +232,12 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/backendurl
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/sqlitefile
+            - github.com/lockctl/lockctl/internal/tlsconfig
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/lockctl/lockctl/sqldb$
@@ -250,22 +260,28 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/reload
+            - github.com/lockctl/lockctl/internal/scratch
+            - github.com/lockctl/lockctl/internal/tlsconfig
             - github.com/redis/go-redis/v9
         dynamodb:
           list-mode: strict
           files: ["**/dynamodb/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/authgrace
             - github.com/lockctl/lockctl/internal/backendurl
+            - github.com/lockctl/lockctl/internal/envproxy
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/scratch
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/aws/aws-sdk-go-v2
@@ -275,11 +291,13 @@ linters:
           files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/cli/runner/podlabel/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/authgrace
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/kubeapi
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/go-logr/logr
@@ -324,7 +342,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
         problems:
@@ -334,7 +352,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/yamlfile
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/recipes$
@@ -344,8 +362,10 @@ linters:
           files: ["**/problems/webhook/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/envproxy
             - github.com/lockctl/lockctl/internal/reload
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/problems$
         console:
           list-mode: strict
@@ -358,13 +378,14 @@ linters:
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
-            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/record$
             - github.com/a-h/templ
             - github.com/labstack/echo/v4
+            - github.com/prometheus/client_golang/prometheus$
         console-stream:
           list-mode: strict
           files: ["**/console/internal/stream/*.go", "!$test"]
@@ -421,7 +442,7 @@ linters:
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
-            - github.com/lockctl/lockctl/internal/when
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
@@ -559,7 +580,13 @@ linters:
               desc: only lockctl-dev may link the etcd server
         telemetry-apart: # programs that don't use telemetry must not compile its dependencies
           list-mode: lax
-          files: ["$all", "!$test", "!**/telemetry/**/*.go", "!**/console/internal/metrics/*.go"]
+          files:
+            - $all
+            - "!$test"
+            - "!**/telemetry/**/*.go"
+            - "!**/console/console.go"
+            - "!**/console/internal/metrics/*.go"
+            - "!**/internal/cli/serve/webhook_metrics.go"
           deny:
             - pkg: github.com/lockctl/lockctl/telemetry
               desc: telemetry is opt-in, so only applications may import it

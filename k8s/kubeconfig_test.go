@@ -127,7 +127,7 @@ func testKubeconfigList(t *testing.T, c *cluster) {
 	}, string(filepath.ListSeparator)))
 	client, err := k8s.Dial(testContext(t), "k8s://", &k8s.Options{Lease: noTimers.Lease()})
 	require.NoError(t, err)
-	defer client.Close()
+	t.Cleanup(func() { _ = client.Close() })
 	lock(t, client, "x")
 	require.Equal(t, c.namespace, c.lease(t, "x").Namespace)
 	_, err = k8s.Dial(testContext(t), "k8s://?context=a", &k8s.Options{Lease: noTimers.Lease()})

@@ -69,7 +69,7 @@ func (c *Client) sendWithPlugin(request *http.Request) (*http.Response, error) {
 	ctx := httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{GetConn: func(string) { sending.Store(true) }})
 	done := make(chan outcome, 1)
 	go func() { // exits after cancellation, as soon as the plugin has finished
-		response, err := c.send(request.WithContext(ctx))
+		response, err := c.send(request.WithContext(ctx)) //nolint:bodyclose // the caller closes it
 		done <- outcome{response, err}
 	}()
 	select {

@@ -66,15 +66,12 @@ func startReceiver(t *testing.T, respond func(r request) int) (address string, g
 func accept(request) int { return http.StatusNoContent }
 
 // startSender runs a sender with a short retry delay.
-func startSender(t *testing.T, o Options, adjust ...func(*receiver)) *Sender {
+func startSender(t *testing.T, o Options) *Sender {
 	t.Helper()
 	s, err := New(o)
 	require.NoError(t, err)
 	for _, r := range s.receivers {
 		r.backoff.Initial, r.backoff.Max = time.Millisecond, 2*time.Millisecond
-		for _, f := range adjust {
-			f(r)
-		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

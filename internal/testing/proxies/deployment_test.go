@@ -111,8 +111,8 @@ func (d *deployment) write(name, text string) {
 	require.NoError(d.t, os.WriteFile(filepath.Join(d.dir, name), []byte(text), 0o600))
 }
 
-func (d *deployment) read(name string) string {
-	data, _ := os.ReadFile(filepath.Join(d.dir, name)) // a process may not have created it yet
+func (d *deployment) consoleLog() string {
+	data, _ := os.ReadFile(filepath.Join(d.dir, "console.log")) // the console may not have created it yet
 	return string(data)
 }
 
@@ -148,7 +148,7 @@ func (d *deployment) startConsole(line string) *testserver.Server {
 		if err := listening(d.consoleAddr)(); err != nil { // until then, the log may be from before a restart
 			return err
 		}
-		if log := d.read("console.log"); !strings.Contains(log, "console at") {
+		if log := d.consoleLog(); !strings.Contains(log, "console at") {
 			return fmt.Errorf("the log is %q", log)
 		}
 		return nil
@@ -158,7 +158,7 @@ func (d *deployment) startConsole(line string) *testserver.Server {
 // awaitLog waits until the console has logged text.
 func (d *deployment) awaitLog(text string) {
 	d.t.Helper()
-	testwait.Eventually(d.t, "the console logs "+text, func() bool { return strings.Contains(d.read("console.log"), text) })
+	testwait.Eventually(d.t, "the console logs "+text, func() bool { return strings.Contains(d.consoleLog(), text) })
 }
 
 // hold holds a lock until the test ends.

@@ -18,7 +18,7 @@ func TestIstioAsDocumented(t *testing.T) {
 	d := newDeployment(t, "")
 	d.writeAccessFile()
 	d.startConsole(line)
-	require.NotContains(t, d.read("console.log"), "warning")
+	require.NotContains(t, d.consoleLog(), "warning")
 	for from, want := range map[string]int{"127.0.0.6": http.StatusOK, "127.0.0.1": http.StatusUnauthorized} {
 		code, _ := d.newClient(from).send("http://"+d.consoleAddr+"/api/problems", "", asOperator...)
 		require.Equal(t, want, code, from)

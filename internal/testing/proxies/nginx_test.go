@@ -34,7 +34,7 @@ func TestNginxAsDocumented(t *testing.T) {
 			d.hold("deploy")
 			page.waitForText("#rows", "deploy")
 			page.breakLock("deploy")
-			require.NotContains(t, d.read("console.log"), "no live updates")
+			require.NotContains(t, d.consoleLog(), "no live updates")
 
 			page.waitForLive()
 			require.NoError(t, console.Process().Signal(syscall.SIGTERM))
@@ -83,7 +83,7 @@ func TestNginxMistakesAreExplained(t *testing.T) {
 			page := openTab(t, strings.Replace(d.url("/"), publicName, "localhost", 1))
 			page.waitForText("#refused", test.want)
 			d.awaitLog(test.want)
-			require.Equal(t, 1, strings.Count(d.read("console.log"), "no live updates"))
+			require.Equal(t, 1, strings.Count(d.consoleLog(), "no live updates"))
 		})
 	}
 }

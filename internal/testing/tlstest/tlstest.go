@@ -74,7 +74,7 @@ func Run(t *testing.T, s Store) {
 		"tls=true&fingerprint={ca hash},{self hash}": "",
 		"cacert={self}&tls=verify-ca":                "",
 		"tls=skip-verify":                            "",
-		"ssl-mode=REQUIRED":      "",
+		"ssl-mode=REQUIRED":                          "",
 		"tls=true":                                   "add fingerprint={self hash}",
 		"cacert={self}":                              "set tls=verify-ca",
 		"tls=skip-verify&fingerprint={ca hash}":      "does not match the URL's fingerprint",
