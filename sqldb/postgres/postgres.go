@@ -162,6 +162,11 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, oneline.Join(err, db.Close())
 	}
 	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+		if o.Table != common.Table { // the schema parameter qualified it
+			if err := checkSchemaParameter(ctx, db, &o.Options); err != nil {
+				return connector.explainError(err)
+			}
+		}
 		return connector.explainError(prepare(ctx, db, &o.Options))
 	})
 	if err != nil {

@@ -53,7 +53,7 @@ func TestForeignURLs(t *testing.T) {
 	expand := strings.NewReplacer("{at}", u.Host+u.Path, "{pooler}", pgbouncer.Start(t, server).Addr()+u.Path, "{db}", u.Path[1:], "{ca}", ca.File,
 		"{other}", testcert.NewAuthority(t, "other").File, "{dir}", server.SocketDir(), "{escaped}", url.PathEscape(server.SocketDir()), "{port}", port).Replace
 	db := openDB(t, direct)
-	exec(t, db, "CREATE SCHEMA app", `CREATE SCHEMA "App"`)
+	exec(t, db, "CREATE SCHEMA app", "CREATE SCHEMA fresh", `CREATE SCHEMA "App"`)
 	for _, schema := range []string{"public", "app", `"App"`} {
 		locktest.Lock(t, mutex(t, dial(t, direct+"&search_path="+schema), strings.Trim(schema, `"`)).TryLock)
 	}
@@ -99,6 +99,7 @@ func TestForeignURLs(t *testing.T) {
 		"postgres://postgres@{at}?chanel_binding=require":                  "did you mean channel_binding?",
 		"postgres://postgres@{at}?pgbounser=true":                          `"pgbounser"; did you mean pgbouncer?`,
 		"postgres://postgres@{pooler}?pgbounser=true":                      "did you mean pgbouncer?",
+		"postgres://postgres@{pooler}?pgbouncer=true&schema=fresh":         "to share locks, set table=public.distributed_locks",
 		"postgres://postgres@{pooler}?schema=app":                          "pgbouncer=true&schema=NAME",
 		"postgres://postgres@/{db}?socket={dir}&port={port}&tls=true":      "Unix socket",
 	} {

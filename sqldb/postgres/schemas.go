@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -123,6 +124,34 @@ func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) layout
 	}
 	o.Warn(l.problem())
 	return l
+}
+
+// checkSchemaParameter checks a table that the URL's schema parameter has qualified. Some poolers drop unknown parameters,
+// so an older version with the same URL may be using the table in the default search_path. If that table exists,
+// checkSchemaParameter refuses to add another one, or warns if both exist.
+func checkSchemaParameter(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+	_, unqualified, _ := strings.Cut(o.Table, ".")
+	l, err := readLayout(ctx, db, unqualified)
+	var exists, differs bool
+	if err == nil && l.exists && !l.view {
+		const query = `SELECT to_regclass($1) IS NOT NULL, to_regclass($1) IS DISTINCT FROM to_regclass($2)`
+		err = db.QueryRowContext(ctx, query, o.Table, l.own).Scan(&exists, &differs)
+	}
+	if err != nil {
+		return Fault(oneline.Error(err))
+	}
+	if !differs {
+		return nil
+	}
+	problem := fmt.Sprintf("the URL's schema parameter selects %s, whose locks do not exclude those in %s: "+
+		"to share locks, set table=%[2]s; to keep them separate, set table=%[1]s", o.Table, l.own)
+	if !exists {
+		return fmt.Errorf("%w: %s", recipes.ErrInvalid, problem)
+	}
+	if o.Warn != nil {
+		o.Warn(problem)
+	}
+	return nil
 }
 
 // prepare is sqldb.Prepare with the check for other tables.
