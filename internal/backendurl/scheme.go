@@ -3,6 +3,7 @@ package backendurl
 import (
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/parse"
@@ -91,8 +92,7 @@ func jdbcDefaults(scheme, query string) []string {
 	if !strings.HasPrefix(scheme, "jdbc:") {
 		return nil
 	}
-	params, err := Vocabulary{Variables: true}.Translate(query) // the driver reports errors
-	if scheme == "jdbc:mysql" && err == nil && !params.HasTLS() {
+	if scheme == "jdbc:mysql" && !setsTLS(query) {
 		return []string{"tls=preferred"}
 	}
 	// With these flags, the drivers verify the server. Other clients take them to mean only encryption.
@@ -103,4 +103,13 @@ func jdbcDefaults(scheme, query string) []string {
 		return []string{"tls=true"}
 	}
 	return nil
+}
+
+// setsTLS reports whether a query has a TLS parameter in any spelling. It skips the parameters that it cannot translate,
+// because the driver either knows them or reports them.
+func setsTLS(query string) bool {
+	return slices.ContainsFunc(strings.Split(query, "&"), func(parameter string) bool {
+		params, _ := Vocabulary{}.Translate(parameter)
+		return params.HasTLS()
+	})
 }

@@ -16,6 +16,7 @@ func TestCanonical(t *testing.T) {
 		"jdbc:postgresql://h/db?ssl=true":            "postgresql://h/db?tls=true&ssl=true",
 		"jdbc:postgresql://h/db?ssl&sslmode=require": "postgresql://h/db?ssl&sslmode=require",
 		"jdbc:mysql://h/db?useUnicode=true":          "mysql://h/db?tls=preferred&useUnicode=true",
+		"jdbc:mysql://h/db?password-file=f":          "mysql://h/db?tls=preferred&password-file=f",
 		"jdbc:mysql://h/db?useSSL=false":             "mysql://h/db?useSSL=false",
 		"mysql://u:p@tcp(h:1)/db":                    "mysql://u:p@h:1/db",
 		"mysql://u:p@unix(/run/a&b)/db?x=y":          "mysql://u:p@/db?socket=/run/a%26b&x=y",

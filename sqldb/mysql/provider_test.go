@@ -71,6 +71,7 @@ func TestForeignURLs(t *testing.T) {
 		"mysql2://ann:hunter2@{at}?ssl_mode=verify_identity&sslca={ca}&pool=5&reconnect=true&encoding=utf8mb4",
 		"mysql+pymysql://ann:hunter2@{at}?charset=utf8mb4&ssl_ca={ca}&ssl_verify_cert=true&ssl_verify_identity=true",
 		"jdbc:mysql://{at}?user=ann&password=hunter2",
+		"jdbc:mysql://{at}?user=ann&Password=hunter2", // as a session variable, it would run SET PASSWORD
 		"jdbc:mysql://{at}?user=ann&password=hunter2&useSSL=true&requireSSL=true&enabledTLSProtocols=TLSv1.2",
 		"jdbc:mysql://{at}?user=bob&password=hunter2&useSSL=false&allowPublicKeyRetrieval=true&serverTimezone=Europe/Berlin&useUnicode=true",
 		"jdbc:mariadb://{at}?user=ann&password=hunter2&useSsl=true&serverSslCert={ca}",

@@ -29,7 +29,7 @@ var vocabulary = backendurl.Vocabulary{
 	Foreign: backendurl.Table{
 		"unix_socket socketPath localSocket": backendurl.Rename("socket"),
 		"username":                           backendurl.Rename("user"),
-		"passwd":                             backendurl.Rename("password"),
+		"passwd password":                    backendurl.Rename("password"),
 		"enable_cleartext_plugin":            backendurl.Rename("allowCleartextPasswords"),
 		"host":                               socketHost,
 
