@@ -29,7 +29,7 @@ var (
 // count as pending, so acknowledge or return each item before waiting for the next. An item that is put
 // concurrently with the last call may be left in the queue.
 //
-// Unlike with Take, every idle worker watches the queue. Before it stops, it reads the remaining items once.
+// Unlike with Take, every idle worker watches the queue. Before it stops, it rereads the remaining items.
 func (q *Queue[T]) TakeRemaining(ctx context.Context) (*Item[T], error) {
 	return q.traceTake(ctx, q.takeRemaining)
 }
@@ -56,7 +56,9 @@ func (q *Queue[T]) takeRemaining(ctx context.Context) (*Item[T], error) {
 func (q *Queue[T]) awaitEnd(ctx context.Context, cache *itemCache) error {
 	for {
 		ended, changed, err := cache.appearsEnded()
-		if ended { // the cache may lag, for example behind this process's own Put
+		// The cache may lag, for example behind this process's own Put. Check twice, because a ZooKeeper listing is not
+		// atomic: it can miss both an item that is acknowledged and a follow-up item that is put in the meantime.
+		if ended && q.checkEnd(ctx) != nil {
 			err = q.checkEnd(ctx)
 		}
 		if err != nil {
