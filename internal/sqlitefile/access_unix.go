@@ -18,6 +18,9 @@ const (
 // access checks the process's permissions without opening the file. Closing it again would release the POSIX locks that
 // SQLite holds on it in this process.
 func access(path string, mode uint32) error {
+	if os.Getuid() == os.Geteuid() && os.Getgid() == os.Getegid() && unix.Access(path, mode) == nil {
+		return nil // before Linux 5.8, AT_EACCESS is emulated without regard to ACLs
+	}
 	return unix.Faccessat(unix.AT_FDCWD, path, mode, unix.AT_EACCESS)
 }
 
