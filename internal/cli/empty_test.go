@@ -121,12 +121,14 @@ func TestEmptyBackend(t *testing.T) {
 	for name, start := range emptyBackends {
 		t.Run(name, func(t *testing.T) {
 			b := start(t)
-			for _, command := range []string{"ls", "show x", "history", "stats", "problems", "ls"} {
+			for _, command := range []string{"ls", "show x", "history", "stats", "ls"} {
 				code, stdout, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, strings.Fields(command)...)
 				require.Equal(t, cmdutil.ExitOK, code, "%s: %s", command, stderr)
 				require.Equal(t, b.hasNote, strings.Contains(stderr, "no lock table or database file exists yet"), "%s: %s", command, stderr)
 				require.True(t, command != "ls" || stdout == "", stdout)
 			}
+			code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, "problems")
+			require.Equal(t, b.hasNote, code != cmdutil.ExitOK, "a monitoring check must notice a missing table: %s", stderr)
 			if b.missing != "" {
 				code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.missing}, "ls")
 				require.NotEqual(t, cmdutil.ExitOK, code, stderr)

@@ -150,7 +150,7 @@ func checkBackends(ctx context.Context, env *cmdutil.Env, rules []problems.Rule,
 }
 
 func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
-	c, err := b.Open(ctx, backend.Options{NoCreate: true, AllowMissing: true})
+	c, err := b.Open(ctx, backend.Options{NoCreate: true}) // a missing lock table must fail a monitoring check
 	if err != nil {
 		return nil, err
 	}
