@@ -20,6 +20,7 @@ func TestReadLists(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string][]string{
 		"deploy/, jobs/":            {"deploy/", "jobs/"},
+		"|\n      a\n      b\n":     {"a", "b"},
 		"deploy/,jobs/,":            {"deploy/", "jobs/"},
 		"[deploy/, jobs/]":          {"deploy/", "jobs/"},
 		"\n      - a\n      - b, c": {"a", "b", "c"},
@@ -38,7 +39,7 @@ func TestReadLists(t *testing.T) {
 
 func TestReadWarnsAboutMissingCommas(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{"deploy/ jobs/", "[deploy/ jobs/]", "deploy/; jobs/", "deploy/\n      jobs/"} {
+	for _, text := range []string{"deploy/ jobs/", "[deploy/ jobs/]", "deploy/; jobs/", "deploy/\n      jobs/", ">\n      a\n      b\n"} {
 		_, warnings := readRule(t, "lock-held", "names: "+text)
 		require.Len(t, warnings, 1, text)
 		require.Regexp(t, `^rules.yml:3: ".*" is read as one item: separate items with commas`, warnings[0])

@@ -3,6 +3,8 @@ package cli
 import (
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -87,4 +89,60 @@ func warnAboutOverriddenFlags(env *cmdutil.Env, flags *pflag.FlagSet) {
 			env.Logf("warning: --%s takes one value, so only the last one, %q, applies", flag.Name, v.String())
 		}
 	})
+}
+
+// warnAboutSplitValues reports each flag value that seems to continue in the next argument because it lacks quotes, as
+// in --timeout 1h 30m. The second word would otherwise become a name without notice.
+func warnAboutSplitValues(env *cmdutil.Env, flags *pflag.FlagSet) {
+	for i, arg := range env.Args {
+		if arg == "--" {
+			return
+		}
+		name, isFlag := strings.CutPrefix(arg, "--")
+		name, value, inline := strings.Cut(name, "=")
+		words := env.Args[i+1:]
+		if inline {
+			words = append([]string{value}, words...)
+		}
+		if flag := flags.Lookup(name); isFlag && flag != nil && len(words) > 1 && continues(flag, words[0], words[1]) {
+			env.Logf("warning: %q is not part of --%s; if it should be, write --%[2]s %q", words[1], name, words[0]+" "+words[1])
+		}
+	}
+}
+
+// continues reports whether a flag's value would still be valid with the next argument appended.
+func continues(flag *pflag.Flag, value, next string) bool {
+	var err error
+	switch joined := value + " " + next; {
+	case next == "" || next[0] == '-':
+		return false
+	case flag.Value.Type() == "duration":
+		_, err = parse.Duration(joined)
+	case flag.Name == "since", flag.Name == "until":
+		_, err = parse.Time(joined, time.Now())
+	default:
+		return flag.Name == "kind" && strings.HasSuffix(value, ",")
+	}
+	return err == nil
+}
+
+// A timeParser is one of the functions for times in package parse.
+type timeParser func(text string, now time.Time) (time.Time, error)
+
+// parseTimeFlag parses the value of a flag that takes a time. It refuses a local time if TZ names an unknown zone or a
+// POSIX rule, for which Go silently uses UTC.
+func parseTimeFlag(env *cmdutil.Env, flag, text string, read timeParser, now time.Time) (time.Time, error) {
+	t, err := read(text, now)
+	if err != nil {
+		return t, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag, text, err)
+	}
+	zone := strings.TrimPrefix(env.Getenv("TZ"), ":")
+	if _, err := time.LoadLocation(zone); err == nil || strings.HasPrefix(zone, "/") || utcRule.MatchString(zone) {
+		return t, nil
+	}
+	if elsewhere, _ := read(text, now.In(time.FixedZone("", 1))); !elsewhere.Equal(t) {
+		return t, cmdutil.UsageErrorf("%s %q is a local time, but TZ=%q is not a known time zone; "+
+			"set TZ to a name such as Asia/Tokyo, or add an offset to the time", flag, text, zone)
+	}
+	return t, nil
 }

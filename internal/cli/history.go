@@ -47,14 +47,14 @@ func (o *historyOptions) query(env *cmdutil.Env, cmd *cobra.Command) (q record.Q
 	q.Kinds, q.User = o.kinds, o.user
 	for _, flag := range []struct {
 		name, text string
-		parse      func(string, time.Time) (time.Time, error)
+		parse      timeParser
 		time       *time.Time
 	}{{"--since", o.since, parse.Time, &q.Since}, {"--until", o.until, parse.End, &q.Until}} {
 		if flag.text == "" {
 			continue
 		}
-		if *flag.time, err = flag.parse(flag.text, now); err != nil {
-			return q, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag.name, flag.text, err)
+		if *flag.time, err = parseTimeFlag(env, flag.name, flag.text, flag.parse, now); err != nil {
+			return q, err
 		}
 	}
 	if strings.EqualFold(strings.TrimSpace(o.until), "today") && (cmdutil.IsTerminal(env.Stderr) || !q.Since.Before(q.Until)) {
@@ -63,6 +63,8 @@ func (o *historyOptions) query(env *cmdutil.Env, cmd *cobra.Command) (q record.Q
 	switch {
 	case q.Since.After(now):
 		return q, cmdutil.UsageErrorf("--since %s is in the future", o.since)
+	case o.since != "" && parse.IsTimeOfDay(o.until) && q.Until.Sub(q.Since) > 24*time.Hour:
+		return q, cmdutil.UsageErrorf("--until %s is ambiguous, because the period starts on an earlier day; add a date", o.until)
 	case !q.Until.IsZero() && !q.Since.Before(q.Until):
 		return q, cmdutil.UsageErrorf("--until %s must be later than --since %s", o.until, o.since)
 	}

@@ -39,7 +39,7 @@ workers that it detects.`,
 			case isSet("for") && o.For <= 0:
 				return cmdutil.UsageErrorf("--for must be positive, not %v", o.For)
 			case isSet("until"):
-				if end, err = parseUntil(time.Now(), until); err != nil {
+				if end, err = parseUntil(env, time.Now(), until); err != nil {
 					return err
 				}
 			}
@@ -99,11 +99,11 @@ type queuePauseJSON struct {
 }
 
 // parseUntil parses the value of --until, which must be after now.
-func parseUntil(now time.Time, text string) (time.Time, error) {
-	at, err := parse.Deadline(text, now)
+func parseUntil(env *cmdutil.Env, now time.Time, text string) (time.Time, error) {
+	at, err := parseTimeFlag(env, "--until", text, parse.Deadline, now)
 	switch {
 	case err != nil:
-		return at, cmdutil.UsageErrorf("--until %q is not a valid time: %w", text, err)
+		return at, err
 	case !at.After(now):
 		return at, cmdutil.UsageErrorf("--until %s is in the past", text)
 	}

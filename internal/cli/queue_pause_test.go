@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 )
 
 func TestParseUntil(t *testing.T) {
@@ -17,12 +19,12 @@ func TestParseUntil(t *testing.T) {
 		"2026-03-01 08:00": "2026-03-01T08:00:00+01:00", "2026-03-01T08:00": "2026-03-01T08:00:00+01:00",
 		"2026-03-01T08:00:00Z": "2026-03-01T09:00:00+01:00", "2026-03-01T08:00+02:00": "2026-03-01T07:00:00+01:00",
 	} {
-		at, err := parseUntil(now, text)
+		at, err := parseUntil(&cmdutil.Env{}, now, text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, at.In(zone).Format(time.RFC3339), text)
 	}
 	for _, text := range []string{"", "noon", "25:00", "-1h", "0s", "2026-02-28 15:04", "2026-02-28T14:04:05Z"} {
-		_, err := parseUntil(now, text)
+		_, err := parseUntil(&cmdutil.Env{}, now, text)
 		require.Error(t, err, text)
 	}
 }

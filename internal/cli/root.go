@@ -36,6 +36,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			warnAboutNames(env, cmd, lockNames(cmd, args))
 			warnAboutOverriddenFlags(env, cmd.Flags())
+			warnAboutSplitValues(env, cmd.Flags())
 			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -70,20 +70,20 @@ func isGrouped(text string) bool {
 			return false
 		}
 	}
-	return len(groups) > 1
+	return len(groups) > 1 && groups[0][0] != '0'
 }
 
 // Size parses a positive size with a unit, and returns it in bytes. KB to TB are powers of 1000. KiB to TiB, Ki to Ti
-// and K to T are powers of 1024. Case is ignored.
+// and K to T are powers of 1024. Case is ignored, except that a lone "m" is refused: it may be a misplaced duration.
 func Size(text string) (int64, error) {
-	text = strings.ToLower(strings.TrimSpace(text))
+	text = strings.TrimSpace(text)
 	number := strings.TrimRightFunc(text, unicode.IsLetter)
-	unit := text[len(number):]
+	unit := strings.ToLower(text[len(number):])
 	if strings.Contains(number, ",") {
 		return 0, errComma
 	}
 	x, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if err != nil || unit == "" || math.IsNaN(x) {
+	if err != nil || unit == "" || text == number+"m" || math.IsNaN(x) {
 		return 0, errNotSize
 	}
 	power := 1 + strings.IndexByte("kmgt", unit[0])

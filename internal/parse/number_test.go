@@ -19,7 +19,7 @@ func TestInt(t *testing.T) {
 		require.Equal(t, want, got, "%q", text)
 	}
 	for want, texts := range map[string][]string{
-		"not an integer":       {"", "-", "_", "_1", "--1", "five", "1.5", "1,5", "10k", "5s", "1 2", "Inf", "NaN", "1e-1"},
+		"not an integer":       {"", "-", "_", "_1", "--1", "five", "1.5", "0.001", "1,5", "10k", "5s", "1 2", "Inf", "NaN", "1e-1"},
 		"thousands separators": {"1,000", "1.000", "1 000", "1'000", "-1.000.000"},
 		"out of range":         {"9223372036854775808", "1e19", "9007199254740993.0"},
 	} {
@@ -40,7 +40,7 @@ func TestIntBetween(t *testing.T) {
 func TestSize(t *testing.T) {
 	for text, want := range map[string]int64{
 		"500MiB": 500 << 20, "500 mib": 500 << 20, "500Mi": 500 << 20, "500M": 500 << 20, "1.5GB": 15e8, "2gb": 2e9, "1T": 1 << 40, "64k": 64 << 10,
-		"": 0, "500": 0, "MiB": 0, "0MB": 0, "-1GB": 0, "1,5GB": 0, "5B": 0, "5XB": 0, "5MX": 0, "5é": 0, "InfGB": 0, "NaN GB": 0, "9999999999TB": 0,
+		"": 0, "500": 0, "1m": 0, "MiB": 0, "0MB": 0, "-1GB": 0, "1,5GB": 0, "5B": 0, "5XB": 0, "5MX": 0, "5é": 0, "InfGB": 0, "NaN GB": 0, "9999999999TB": 0,
 	} {
 		got, err := parse.Size(text)
 		require.Equal(t, want == 0, err != nil, "%q: %v", text, err)

@@ -14,6 +14,7 @@ var (
 	errNotFuture  = errors.New(`use a value such as 15:30, 90m, "2026-03-01 15:30" or 2026-03-01T15:30:00Z`)
 	errNoSuchDay  = errors.New("there is no such date; the order is year, month, day")
 	errNoSuchHour = errors.New("there is no such time of day")
+	errSkipped    = errors.New("that time does not exist, because daylight saving time skips it")
 	errZone       = errors.New("write the time zone as Z, UTC or an offset, such as +01:00")
 	errNotTime    = errors.New("not a time") // replaced by errNotPast or errNotFuture
 )
@@ -32,15 +33,28 @@ func Time(text string, now time.Time) (time.Time, error) {
 	return t, err
 }
 
-// End parses the exclusive end of a period. It is like [Time], except that a day without a time is included in the
-// period. "today" still means its start, so that the period from "yesterday" until "today" is one day long.
+// End parses the exclusive end of a period. It is like [Time], except that a time of day is today's, and a day without a
+// time is included in the period. "today" still means its start, so that the period from "yesterday" until "today" is
+// one day long.
 func End(text string, now time.Time) (time.Time, error) {
+	if IsTimeOfDay(text) {
+		text = "today " + text
+	}
 	t, wholeDay, err := parseTime(text, now, past)
 	if wholeDay && !strings.EqualFold(strings.TrimSpace(text), "today") {
 		year, month, day := t.Date()
 		t = time.Date(year, month, day+1, 0, 0, 0, 0, t.Location())
 	}
+	if last := time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC); t.After(last) || t.Year() > 9999 { // RFC 3339 has no later year
+		t = last
+	}
 	return t, err
+}
+
+// IsTimeOfDay reports whether text has the form of a time of day without a date.
+func IsTimeOfDay(text string) bool {
+	parts := calendarPattern().FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
+	return parts != nil && parts[1] == "" && parts[3] != ""
 }
 
 // Deadline is like [Time], except that a duration counts forward from now, and a time of day means its next occurrence.
@@ -130,6 +144,9 @@ func parseCalendar(text string, now time.Time, direction int) (t time.Time, whol
 	}
 	if t = on(0); dayText == "" && t.After(now) != (direction == future) {
 		t = on(direction)
+	}
+	if clockText != "" && (t.Hour() != clock.Hour() || t.Minute() != clock.Minute()) {
+		return time.Time{}, false, errSkipped
 	}
 	return t, clockText == "", nil
 }

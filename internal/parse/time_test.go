@@ -73,12 +73,15 @@ func TestTime(t *testing.T) {
 
 func TestEndIncludesTheNamedDay(t *testing.T) {
 	requireTimes(t, parse.End, now, map[string]string{
-		"2026-12-01":       "2026-12-02T00:00:00+01:00",
-		"2026-12-31":       "2027-01-01T00:00:00+01:00",
-		"yesterday":        "2026-12-20T00:00:00+01:00",
-		"today":            "2026-12-20T00:00:00+01:00",
-		"2026-12-01 00:00": "2026-12-01T00:00:00+01:00",
-		"1d":               "2026-12-19T01:30:00+01:00",
+		"2026-12-01":             "2026-12-02T00:00:00+01:00",
+		"2026-12-31":             "2027-01-01T00:00:00+01:00",
+		"yesterday":              "2026-12-20T00:00:00+01:00",
+		"today":                  "2026-12-20T00:00:00+01:00",
+		"2026-12-01 00:00":       "2026-12-01T00:00:00+01:00",
+		"17:00":                  "2026-12-20T17:00:00+01:00",
+		"9999-12-31":             "9999-12-31T23:59:59Z",
+		"9999-12-31 23:00-05:00": "9999-12-31T23:59:59Z",
+		"1d":                     "2026-12-19T01:30:00+01:00",
 	})
 }
 
@@ -105,6 +108,8 @@ func TestDaysFollowTheCalendarAcrossDaylightSaving(t *testing.T) {
 	noon := time.Date(2026, 3, 29, 12, 0, 0, 0, berlin) // this day has 23 hours
 	requireTimes(t, parse.Time, noon, map[string]string{"1d": "2026-03-28T12:00:00+01:00", "24h": "2026-03-28T11:00:00+01:00"})
 	requireTimes(t, parse.End, noon, map[string]string{"2026-03-29": "2026-03-30T00:00:00+02:00"})
+	_, err = parse.Time("2026-03-29 02:30", noon)
+	require.ErrorContains(t, err, "daylight saving time skips it")
 }
 
 func FuzzTime(f *testing.F) {

@@ -174,16 +174,16 @@ func (r *Reader) Path(node *yaml.Node, dst *string) error {
 	return nil
 }
 
-// ParseList parses a string or a list of strings, and splits unquoted strings at commas. It warns if an unquoted item
-// contains a space, which is usually a missing comma.
+// ParseList parses a string or a list of strings, and splits unquoted strings at commas and line breaks. It warns if an
+// unquoted item contains a space, which is usually a missing comma.
 func (r *Reader) ParseList(node *yaml.Node, dst *[]string) error {
 	*dst = nil
 	return r.eachString(node, func(n *yaml.Node, text string) error {
-		if n.Style != 0 {
+		if n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 {
 			*dst = append(*dst, text)
 			return nil
 		}
-		items, err := parse.List(text)
+		items, err := parse.List(strings.ReplaceAll(text, "\n", ","))
 		if err != nil {
 			return r.Errorf(n, "%v", err)
 		}
@@ -202,7 +202,9 @@ func (r *Reader) ParseList(node *yaml.Node, dst *[]string) error {
 func (r *Reader) ParseStrings(node *yaml.Node, dst *[]string) error {
 	*dst = nil
 	return r.eachString(node, func(n *yaml.Node, text string) error {
-		if hint := MissingBracketsHint(node); hint != "" {
+		if strings.Contains(text, "\n") {
+			r.Warnf(n, `%q is read as one item, with its line breaks: remove the "|" or ">", and start each item with "- "`, text)
+		} else if hint := MissingBracketsHint(node); hint != "" {
 			r.Warnf(n, "%s, or quote it if the comma is part of the name", hint)
 		} else if hasBareComma(n) {
 			r.Warnf(n, "%q is read as one item: put each item on its own line, or quote it if the comma is part of the name", text)
