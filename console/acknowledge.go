@@ -69,7 +69,10 @@ func (p principal) checkAcknowledge(all []problems.Problem) string {
 func (c *Console) submitAcknowledgement(ec echo.Context) error {
 	form, err := ec.FormParams()
 	if err != nil {
-		return echo.NewHTTPError(http.StatusBadRequest, "The request does not contain valid form data.")
+		return errMalformedForm
+	}
+	if _, message := acknowledgeParams.check(form); message != "" {
+		return echo.NewHTTPError(http.StatusBadRequest, message)
 	}
 	user, now := principalOf(ec), c.opts.Now()
 	selected := c.selectProblems(user, form["id"])
@@ -117,7 +120,7 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 // parseExpiry returns when the form's acknowledgement expires, and an error message if that is invalid.
 func parseExpiry(form url.Values, now time.Time) (until time.Time, invalid string) {
 	text := cmp.Or(form.Get("for"), parse.FormatDuration(defaultAck))
-	if text == "hours" {
+	if text == "hours" || !form.Has("for") && form.Get("hours") != "" {
 		text = form.Get("hours") + "h"
 	}
 	until, err := parse.Deadline(text, now.UTC())

@@ -19,13 +19,15 @@ var errorStatus = map[action.Code]int{
 	action.Gone: http.StatusGone, action.Unreachable: http.StatusServiceUnavailable, action.Failed: http.StatusInternalServerError,
 }
 
+var errMalformedForm = echo.NewHTTPError(http.StatusBadRequest, "The request does not contain valid form data: "+encodingAdvice+".")
+
 // parseAction returns the action that a request selects, with everything that is needed to show or perform it.
 func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 	if err := ec.Request().ParseForm(); err != nil {
 		if tooLong := (*http.MaxBytesError)(nil); errors.As(err, &tooLong) {
 			return nil, echo.NewHTTPError(http.StatusRequestEntityTooLarge, "The form data is too large.")
 		}
-		return nil, echo.NewHTTPError(http.StatusBadRequest, "The request does not contain valid form data.")
+		return nil, errMalformedForm
 	}
 	v, err := parseObjectView(ec)
 	if err != nil {
@@ -53,6 +55,14 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 	return r, nil
 }
 
+// perform performs an action, unless that would ignore a part of its form.
+func (c *Console) perform(r *action.Request) (action.Outcome, *action.Error) {
+	if failure := checkActionForm(r); failure != nil && r.DeniedReason == "" {
+		return action.Outcome{}, failure
+	}
+	return c.actions.Perform(r)
+}
+
 // actionPage shows the confirmation form of an action.
 func (c *Console) actionPage(ec echo.Context) error {
 	r, err := c.parseAction(ec)
@@ -72,7 +82,7 @@ func (c *Console) submitAction(ec echo.Context) error {
 	if r.Form.Get("preview") != "" {
 		return c.actionPage(ec)
 	}
-	outcome, failure := c.actions.Perform(r)
+	outcome, failure := c.perform(r)
 	if failure != nil {
 		return writePage(ec, errorStatus[failure.Code], c.renderer(ec).Action(r, failure, c.opts.Record != nil))
 	}
@@ -85,7 +95,7 @@ func (c *Console) apiAction(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	outcome, failure := c.actions.Perform(r)
+	outcome, failure := c.perform(r)
 	if failure != nil {
 		if user := principalOf(ec); failure.Code == action.Denied && user.name != "" {
 			failure.Message += " " + user.identity()

@@ -3,6 +3,7 @@ package console
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -143,7 +144,12 @@ func (c *Console) apiLocks(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	query.Kind = recipes.KindLock
+	query.Kind = cmp.Or(query.Kind, recipes.KindLock)
+	for kind := range strings.SplitSeq(string(query.Kind), ",") {
+		if !live.IsLock(recipes.Kind(kind)) {
+			return badParameter("kind", kind, "it is not a kind of lock; use /api/objects")
+		}
+	}
 	return writeObjects(ec, query, "locks")
 }
 
@@ -175,7 +181,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	ec.Response().WriteHeader(http.StatusOK)
 	w := bufio.NewWriterSize(ec.Response(), writeChunk/2)
 	fmt.Fprintf(w, "%s,%q:[", bytes.TrimSuffix(head, []byte("}")), field)
-	_, pretty := ec.QueryParams()["pretty"]
+	pretty := wantsPretty(ec)
 	separator := ""
 	for _, row := range rows {
 		data := encodeObject(row, now)
@@ -256,10 +262,20 @@ type Problems struct {
 
 func (c *Console) apiProblems(ec echo.Context) error {
 	pages, prefix, assessment := principalOf(ec).pages, ec.QueryParam("prefix"), c.alerts.Assess()
-	include := func(p problems.Problem) bool { return strings.HasPrefix(p.Name, prefix) && pages.MaySee(p) }
+	backend, err := parseBackendFilter(ec)
+	if err != nil {
+		return err
+	}
+	backends := pages.Model.BackendNames()
+	if backend != "" {
+		backends = []string{backend}
+	}
+	include := func(p problems.Problem) bool {
+		return strings.HasPrefix(p.Name, prefix) && (backend == "" || p.Backend == backend) && pages.MaySee(p)
+	}
 	response := Problems{
 		Now: c.opts.Now().UTC(), Backends: backendStatuses(pages.Model.Backends()), Problems: []problems.Problem{},
-		Unknown: assessment.Unknown(pages.Model.BackendNames(), include),
+		Unknown: assessment.Unknown(backends, include),
 	}
 	for _, p := range assessment.Problems {
 		if include(p) {
@@ -268,7 +284,7 @@ func (c *Console) apiProblems(ec echo.Context) error {
 			response.Problems = append(response.Problems, c.alerts.WithError(p, s))
 		}
 	}
-	if _, pretty := ec.QueryParams()["pretty"]; pretty {
+	if wantsPretty(ec) {
 		return ec.JSONPretty(http.StatusOK, response, "  ")
 	}
 	return ec.JSON(http.StatusOK, response)

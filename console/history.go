@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,8 @@ const (
 	maxPageSize = 1000
 	// historyTimeout limits a query of the history database.
 	historyTimeout = 30 * time.Second
+
+	expectedKinds = "expected a kind, such as lock, or a comma-separated list of kinds"
 )
 
 // errHistoryDisabled is the response to history requests if there is no history database.
@@ -74,29 +77,51 @@ func parseCursor(ec echo.Context) (history.Cursor, error) {
 	return cursor, nil
 }
 
-// parsePeriod reads a period from the parameters since and until, or at and span. Times without a zone are in UTC.
+// parsePeriod reads a period from the parameters since, until, at and span. A span extends from since, up to until or
+// around at, and otherwise ends now. Times without a zone are in UTC.
 func parsePeriod(get func(string) string, now time.Time) (p history.Period, err error) {
 	if err := parseTimes(get, now, map[string]*time.Time{"since": &p.From, "until": &p.Until, "at": &p.At}); err != nil {
 		return p, err
 	}
-	switch {
-	case !p.From.IsZero() && p.Until.IsZero():
-		p.Until = now.UTC()
-	case p.From.IsZero() && !p.Until.IsZero():
-		p.From = p.Until.Add(-24 * time.Hour)
-	case p.From.IsZero() && !p.At.IsZero():
-		text := cmp.Or(get("span"), ui.DefaultSpan)
-		span, err := parse.PositiveDuration(text)
-		if err != nil || span > history.MaxPeriod {
-			return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
+	text := get("span")
+	span, err := parse.PositiveDuration(cmp.Or(text, ui.DefaultSpan))
+	if err != nil || span > history.MaxPeriod {
+		return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
+	}
+	span = max(span, history.MinPeriod)
+	switch hasFrom, hasUntil, hasSpan := !p.From.IsZero(), !p.Until.IsZero(), text != ""; {
+	case hasFrom && hasUntil:
+		if hasSpan && span != p.Length() {
+			return p, badParameter("span", text, "“since” and “until” already determine the period; remove one of the three")
 		}
+	case hasFrom && hasSpan:
+		p.Until = p.From.Add(span)
+	case hasFrom:
+		p.Until = now.UTC()
+	case hasUntil && hasSpan:
+		p.From = p.Until.Add(-span)
+	case hasUntil:
+		p.From = p.Until.Add(-24 * time.Hour)
+	case !p.At.IsZero():
 		p = history.Around(p.At, span, p.At)
+	case hasSpan:
+		p.From, p.Until = now.UTC().Add(-span), now.UTC()
 	}
 	if p.IsSet() && p.Length() < history.MinPeriod {
-		return p, badParameter("until", p.Until.Format(time.RFC3339), "it must be later than “since”")
+		return p, emptyPeriod(cmp.Or(get("until"), "now"), p.From, p.Until)
 	}
 	return p, nil
 }
+
+// emptyPeriod returns the error for a period that does not end after its start. It includes the resolved times, because
+// a time of day can mean yesterday.
+func emptyPeriod(untilText string, since, until time.Time) error {
+	return badParameter("until", untilText, fmt.Sprintf("it must be later than “since”, but the period is from %s until %s",
+		since.UTC().Format(time.RFC3339), until.UTC().Format(time.RFC3339)))
+}
+
+// spacedOffset matches a time of day and a zone offset whose "+" was decoded as a space.
+var spacedOffset = regexp.MustCompile(`(:\d\d(?:\.\d+)?) ((?:0\d|1[0-4])(?::?\d\d)?)$`)
 
 // parseTimes reads the named parameters that are set. Times without a zone are in UTC.
 func parseTimes(get func(string) string, now time.Time, into map[string]*time.Time) (err error) {
@@ -106,7 +131,7 @@ func parseTimes(get func(string) string, now time.Time, into map[string]*time.Ti
 			read = parse.End
 		}
 		if text := get(name); text != "" {
-			if *t, err = read(text, now.UTC()); err != nil {
+			if *t, err = read(spacedOffset.ReplaceAllString(text, "$1+$2"), now.UTC()); err != nil {
 				return badParameter(name, text, err.Error())
 			}
 		}
@@ -197,7 +222,7 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 	for _, list := range values["kind"] {
 		kinds, err := parse.List(list)
 		if err != nil || slices.ContainsFunc(kinds, func(kind string) bool { return len(kind) > live.MaxKind }) {
-			return q, badParameter("kind", list, "expected a kind, such as lock, or a comma-separated list of kinds")
+			return q, badParameter("kind", list, expectedKinds)
 		}
 		for _, kind := range kinds {
 			q.Kinds = append(q.Kinds, recipes.Kind(kind))
@@ -207,12 +232,35 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 		return q, err
 	}
 	if !q.Until.IsZero() && !q.Since.Before(q.Until) {
-		return q, badParameter("until", values.Get("until"), "it must be later than “since”")
+		return q, emptyPeriod(values.Get("until"), q.Since, q.Until)
 	}
 	if user := principalOf(ec); !user.mayQuery(c.names.resolve(values.Get("backend")), q) {
 		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. Narrow it with name=, or with prefix= and backend=.")
 	}
-	return q, nil
+	return q, c.checkHistoryKinds(ec, q)
+}
+
+// checkHistoryKinds applies checkKind to the kinds of a query that the user is allowed to run.
+func (c *Console) checkHistoryKinds(ec echo.Context, q record.Query) error {
+	ctx, cancel := context.WithTimeout(ec.Request().Context(), historyTimeout)
+	defer cancel()
+	source, probe := c.historyFor(principalOf(ec)), q
+	selects := func(kind recipes.Kind) bool { // the caller's own query reports database errors
+		probe.Kinds, probe.Limit = []recipes.Kind{kind}, 1
+		for _, err := range source.Holds(ctx, probe) {
+			return err == nil
+		}
+		for _, err := range source.Acts(ctx, probe) {
+			return err == nil
+		}
+		return false
+	}
+	for _, kind := range q.Kinds {
+		if err := checkKind(kind, selects); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mayQuery reports whether the principal may see everything that a query selects on a backend ("" for all).

@@ -119,13 +119,14 @@ func TestHistoryAPIErrors(t *testing.T) {
 	s := historyWithHolds(1)
 	api := serveHistory(t, s) + "/api/"
 	for query, want := range map[string]string{
-		"history?limit=0":           "Invalid limit “0”: expected an integer between 1 and 1000.\n",
-		"history?limit=x%0a":        "Invalid limit “x\\n”: expected an integer between 1 and 1000.\n",
-		"history?acts=maybe":        "Invalid acts “maybe”: expected true or false.\n",
-		"history?since=soon":        "Invalid since “soon”: use a value such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\".\n",
-		"history?since=1h&until=2h": "Invalid until “2h”: it must be later than “since”.\n",
-		"history?kind=":             "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
-		"history?cursor=x":          "Invalid cursor “x”: expected a cursor from a previous response.\n",
+		"history?limit=0":    "Invalid limit “0”: expected an integer between 1 and 1000.\n",
+		"history?limit=x%0a": "Invalid limit “x\\n”: expected an integer between 1 and 1000.\n",
+		"history?acts=maybe": "Invalid acts “maybe”: expected true or false.\n",
+		"history?since=soon": "Invalid since “soon”: use a value such as 7d, 90m, yesterday, 2026-12-01 or \"2026-12-01 03:00\".\n",
+		"history?since=2026-12-02&until=2026-12-01T03:00": "Invalid until “2026-12-01T03:00”: it must be later than “since”, but the period is from 2026-12-02T00:00:00Z until 2026-12-01T03:00:00Z.\n",
+		"history?kind=Mutex":                              "Invalid kind “Mutex”: use “mutex”.\n",
+		"history?kind=":                                   "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
+		"history?cursor=x":                                "Invalid cursor “x”: expected a cursor from a previous response.\n",
 		"history?cursor=" + url.QueryEscape(history.Cursor{At: baseTime, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
 		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
 		"stats?limit=3":   "Unknown parameter “limit”. Valid parameters: name, prefix, kind, backend, user, since, until.\n",

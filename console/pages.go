@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/a-h/templ"
@@ -57,14 +58,36 @@ func (c *Console) listPage(ec echo.Context) error {
 	return writePage(ec, http.StatusOK, c.renderer(ec).List(query))
 }
 
-func parseListQuery(ec echo.Context) (ui.ListQuery, error) {
-	q := ui.ParseListQuery(ec.QueryParams())
-	if name := ec.QueryParam("cluster"); name != "" {
-		b, err := findBackend(ec, name)
-		q.Backend = b.Name
+// parseListQuery reads the filters of the object list. Unlike ui.ParseListQuery, it refuses invalid ones.
+func parseListQuery(ec echo.Context) (q ui.ListQuery, err error) {
+	q = ui.ParseListQuery(ec.QueryParams())
+	if q.Backend, err = parseBackendFilter(ec); err != nil {
 		return q, err
 	}
+	if text := strings.Join(ec.QueryParams()["kind"], ""); text != "" && q.Kind == "" {
+		return q, badParameter("kind", text, expectedKinds)
+	}
+	selects := func(kind recipes.Kind) bool {
+		found := 0
+		principalOf(ec).pages.Model.View(func(tx live.Tx) { _, found = tx.Find(live.NewFilter("", kind, q.Backend, live.ByName), 1) })
+		return found > 0
+	}
+	for kind := range strings.SplitSeq(string(q.Kind), ",") {
+		if err := checkKind(recipes.Kind(kind), selects); err != nil {
+			return q, err
+		}
+	}
 	return q, nil
+}
+
+// parseBackendFilter returns the name of the backend that the parameter cluster or backend selects, or "" for all.
+func parseBackendFilter(ec echo.Context) (string, error) {
+	name := cmp.Or(ec.QueryParam("cluster"), ec.QueryParam("backend"))
+	if name == "" {
+		return "", nil
+	}
+	b, err := findBackend(ec, name)
+	return b.Name, err
 }
 
 // findBackend returns the backend with the given name or former name, if the user may see it.
@@ -88,6 +111,11 @@ func parseObjectView(ec echo.Context) (ui.View, error) {
 	}
 	if refusal := principalOf(ec).check(access.See, b.Name, o.Name); refusal != "" {
 		return ui.View{}, echo.NewHTTPError(http.StatusForbidden, "You do not have permission to see this object. "+refusal)
+	}
+	if err := checkKind(o.Kind, func(kind recipes.Kind) bool {
+		return !principalOf(ec).pages.Model.Object(b.Name, recipes.Object{Kind: kind, Name: o.Name}).Object.Gone()
+	}); err != nil {
+		return ui.View{}, err
 	}
 	class := ec.QueryParam("error")
 	return ui.View{Backend: b.Name, Object: o, ShowAll: ec.QueryParam("show") == "all", ErrorClass: class[:min(len(class), maxErrorClass)]}, nil

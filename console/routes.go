@@ -65,8 +65,7 @@ func (c *Console) routes() *echo.Echo {
 		metricsPath:            requireSeeAll(c.metrics()),
 		ui.AssetPath + ":name": c.asset,
 	} {
-		g.GET(path, handler)
-		g.HEAD(path, handler)
+		g.Match([]string{http.MethodGet, http.MethodHead}, path, checkQuery(path, handler))
 	}
 	g.GET(ui.SocketPath, c.socket)
 	g.GET(ui.ActionPath, c.actionPage)

@@ -33,6 +33,9 @@ type Action struct {
 	SelectsItems   bool // it applies to the items that are checked on a queue's page
 	NotifiesHolder bool // the holder receives the reason
 
+	// Params lists the single-valued fields that the action reads, apart from those that all actions have.
+	Params []string
+
 	// Describe explains on the form what will happen.
 	Describe func(r *Request) string
 	// Fields returns the form's fields, except for the reason, which all actions require. It is optional.

@@ -28,6 +28,7 @@ const (
 var lockActions = []*Action{
 	{
 		Name: "ask", Label: "Request release", Permission: access.Ask, Kinds: []recipes.Kind{recipes.KindLock},
+		Params:         []string{"for"},
 		NotifiesHolder: true,
 		Describe: fixed[*Request]("The lock's holders receive your release request and decide whether to honor it. " +
 			"The request stays active until they release the lock or the timeout expires."),
@@ -56,6 +57,7 @@ var lockActions = []*Action{
 	},
 	{
 		Name: "permits", Label: "Set permits", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindSemaphore},
+		Params: []string{"permits"},
 		Describe: func(r *Request) string {
 			held := 0
 			for _, e := range r.Object.Holders() {
@@ -79,6 +81,7 @@ var lockActions = []*Action{
 	},
 	{
 		Name: "break", Label: "Break", Permission: access.Break, Kinds: []recipes.Kind{recipes.KindLock},
+		Params:   []string{"entry", "token", "typed"},
 		OnLeases: true, Destructive: true, NotifiesHolder: true,
 		Describe: describeBreak,
 		Fields: func(r *Request) []Field {

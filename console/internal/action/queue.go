@@ -21,6 +21,7 @@ import (
 var queueActions = []*Action{
 	{
 		Name: "requeue", Label: "Requeue", Permission: access.Requeue, Kinds: []recipes.Kind{recipes.KindQueue},
+		Params:       []string{"error"},
 		SelectsItems: true,
 		Describe:     fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
 		Fields:       itemFields,
@@ -37,6 +38,7 @@ var queueActions = []*Action{
 	},
 	{
 		Name: "delete", Label: "Delete items", Permission: access.Delete, Kinds: []recipes.Kind{recipes.KindQueue},
+		Params:       []string{"error"},
 		SelectsItems: true, Destructive: true,
 		Describe: fixed[*Request]("The items are deleted permanently. Items that a worker has claimed are not deleted."),
 		Fields:   itemFields,
@@ -55,6 +57,7 @@ var queueActions = []*Action{
 	},
 	{
 		Name: "pause", Label: "Pause", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
+		Params:   []string{"for"},
 		Describe: fixed[*Request]("Workers stop receiving items, but can finish the items that they have claimed. Producers can still add items."),
 		Fields: func(*Request) []Field {
 			return []Field{Input{

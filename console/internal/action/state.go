@@ -25,6 +25,7 @@ import (
 var stateActions = []*Action{
 	{
 		Name: "limit", Label: "Change limit", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindLimiter},
+		Params:   []string{"rate", "burst"},
 		Describe: fixed[*Request]("All processes that use the limiter apply the new limit within a second."),
 		Fields:   limitFields,
 		Run:      setLimit,
@@ -54,6 +55,7 @@ var stateActions = []*Action{
 	},
 	{
 		Name: "value", Label: "Set value", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindRegister},
+		Params: []string{"value", "version"},
 		Describe: func(r *Request) string {
 			if s, _ := r.Object.State.(recipes.RegisterState); s.Hidden {
 				return "You do not have permission to see the current value. Your value replaces it, unless it has changed since you loaded this page."
@@ -160,6 +162,9 @@ func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	version, err := strconv.ParseUint(r.Form.Get("version"), 10, 64)
 	if err != nil {
 		return Outcome{}, invalid("version", "The version must be the register's current version, or 0 for a new register.")
+	}
+	if !r.Form.Has("value") {
+		return Outcome{}, invalid("value", "The value field is required. To store an empty string, send an empty field.")
 	}
 	// Browsers submit line breaks as CRLF.
 	value, err := operate.ParseValue([]byte(strings.ReplaceAll(r.Form.Get("value"), "\r\n", "\n")), false)

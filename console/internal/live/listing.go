@@ -13,7 +13,7 @@ import (
 
 // A Filter selects and sorts objects. Equivalent filters are equal. Create one with [NewFilter].
 type Filter struct {
-	Kind    recipes.Kind // "" for all kinds; KindLock selects all kinds of lock
+	Kind    recipes.Kind // a comma-separated list, or "" for all kinds; KindLock selects all kinds of lock
 	Backend string       // "" for all backends
 	words   string       // in lower case, separated by single spaces
 	order   Order
@@ -39,8 +39,17 @@ func (f Filter) narrows(other Filter) bool {
 	return f.order == other.order && (other.Kind == "" || other.Kind == f.Kind) && (other.Backend == "" || other.Backend == f.Backend)
 }
 
+func (f Filter) matchesKind(kind recipes.Kind) bool {
+	for wanted := range strings.SplitSeq(string(f.Kind), ",") {
+		if recipes.Kind(wanted) == kind || recipes.Kind(wanted) == recipes.KindLock && IsLock(kind) {
+			return true
+		}
+	}
+	return false
+}
+
 func (f Filter) matches(s *Snapshot) bool {
-	if kind := s.sortKey.kind; f.Kind != "" && kind != f.Kind && (f.Kind != recipes.KindLock || !IsLock(kind)) {
+	if f.Kind != "" && !f.matchesKind(s.sortKey.kind) {
 		return false
 	}
 	if f.Backend != "" && f.Backend != s.Backend.Name {

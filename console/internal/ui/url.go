@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -23,6 +24,7 @@ const (
 const (
 	showAll   = "show=all" // the URL parameter that disables truncation
 	maxSearch = 200        // characters of search text
+	maxKinds  = 32         // in a filter
 )
 
 // A Site builds the URLs of the console's pages.
@@ -87,7 +89,7 @@ func escapeName(name string) string { return strings.ReplaceAll(url.QueryEscape(
 // A ListQuery holds the parameters of the list page.
 type ListQuery struct {
 	Text    string
-	Kind    recipes.Kind // "" for all
+	Kind    recipes.Kind // one kind or a comma-separated list; "" for all
 	Backend string       // "" for all
 	Order   live.Order
 	ShowAll bool
@@ -96,8 +98,10 @@ type ListQuery struct {
 // ParseListQuery reads a query from URL parameters. It ignores invalid values.
 func ParseListQuery(values url.Values) ListQuery {
 	l := ListQuery{Text: parseSearch(values.Get("q")), Order: live.ByName, ShowAll: values.Get("show") == "all"}
-	if kind := values.Get("kind"); len(kind) <= live.MaxKind && termtext.Escape(kind) == kind {
-		l.Kind = recipes.Kind(kind)
+	kinds, _ := parse.List(strings.Join(values["kind"], ",")) // an empty list selects all kinds
+	invalid := func(kind string) bool { return len(kind) > live.MaxKind || termtext.Escape(kind) != kind }
+	if len(kinds) <= maxKinds && !slices.ContainsFunc(kinds, invalid) {
+		l.Kind = recipes.Kind(strings.Join(kinds, ","))
 	}
 	if backend := values.Get("cluster"); live.InvalidBackendNameReason(backend) == "" {
 		l.Backend = backend

@@ -233,6 +233,7 @@
     if (value) url.searchParams.set(name, value);
     else url.searchParams.delete(name);
     url.searchParams.delete('show');
+    if (name === 'cluster') url.searchParams.delete('backend'); // a synonym, which would otherwise keep the filter
     return url.pathname + url.search;
   }
 
@@ -292,7 +293,7 @@
   function restoreFromURL() {
     const query = new URLSearchParams(location.search);
     filter.value = query.get('q') || '';
-    kind = query.get('kind') || '';
+    kind = query.getAll('kind').join(',');
     order = query.get('sort') || 'name';
     markSortColumn();
     search();
