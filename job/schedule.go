@@ -89,6 +89,9 @@ func cronSchedule(expression string, loc *time.Location, normalize func(fields [
 			if name == "" {
 				return schedule{}, invalid("Cron", "has an empty time zone")
 			}
+			if strings.ContainsAny(name, cronexpr.Quotes) {
+				return schedule{}, invalid("Cron", "has quotes around its time zone; remove them, as in CRON_TZ=Europe/Berlin")
+			}
 		}
 	}
 	if len(fields) > 0 && fields[0]+" " == everyPrefix {
@@ -163,28 +166,6 @@ func checkStoredFields(fields []string) ([]string, error) {
 	return fields, nil
 }
 
-// equivalent reports whether a stored schedule is s, possibly spelled differently, as "@daily" and "0 0 * * *" are.
-func (s schedule) equivalent(text string) bool {
-	if text == s.text {
-		return true
-	}
-	other, err := parseSchedule(text)
-	if err != nil || s.every != 0 || other.every != 0 {
-		return err == nil && s.every == other.every
-	}
-	return s.loc.String() == other.loc.String() && matchedValues(s.spec) == matchedValues(other.spec)
-}
-
-// matchedValues returns the bit sets of an expression's fields. The cron library marks a wildcard with the top bit,
-// which matters only for how the two day fields combine.
-func matchedValues(spec cron.SpecSchedule) [7]uint64 {
-	const wildcard = 1 << 63
-	return [...]uint64{
-		spec.Second &^ wildcard, spec.Minute &^ wildcard, spec.Hour &^ wildcard, spec.Dom &^ wildcard,
-		spec.Month &^ wildcard, spec.Dow &^ wildcard, (spec.Dom | spec.Dow) & wildcard,
-	}
-}
-
 // next returns the first tick after the given time, or zero if there is none within five years.
 func (s schedule) next(after time.Time) time.Time {
 	if s.every == 0 {
@@ -204,7 +185,7 @@ func (s schedule) next(after time.Time) time.Time {
 // follows elapsed time.
 func (s schedule) nextCron(after time.Time) time.Time {
 	cursor := after.In(s.loc)
-	if begin, _ := cursor.ZoneBounds(); !begin.IsZero() {
+	if begin, _ := zoneBounds(cursor); !begin.IsZero() {
 		cursor = begin.Add(-1) // ticks that the last transition shifted may still be ahead
 	}
 	var best time.Time
@@ -220,7 +201,7 @@ func (s schedule) nextCron(after time.Time) time.Time {
 		if !tick.IsZero() && (until.IsZero() || tick.Before(until)) && (best.IsZero() || tick.Before(best)) {
 			best = tick
 		}
-		_, end := cursor.ZoneBounds()
+		_, end := zoneBounds(cursor)
 		if end.IsZero() || !best.IsZero() && best.Before(end) {
 			break
 		}
@@ -236,7 +217,7 @@ func (s schedule) nextCron(after time.Time) time.Time {
 // interval never ends.
 func (s schedule) span(t time.Time) (from, until time.Time) {
 	_, offset := t.Zone()
-	begin, end := t.ZoneBounds()
+	begin, end := zoneBounds(t)
 	if !begin.IsZero() {
 		from = begin.Add(-1)
 		if _, before := from.Zone(); s.fixedHours && offset < before {
@@ -250,6 +231,16 @@ func (s schedule) span(t time.Time) (from, until time.Time) {
 		}
 	}
 	return from, until
+}
+
+// zoneBounds is like [time.Time.ZoneBounds], but a nonzero end is always after t. Beyond a zone's last listed transition,
+// the standard library ends each year's last period after 365 days, which is a day early in a leap year.
+func zoneBounds(t time.Time) (begin, end time.Time) {
+	begin, end = t.ZoneBounds()
+	if !end.IsZero() && !end.After(t) {
+		end = end.Add(24 * time.Hour)
+	}
+	return begin, end
 }
 
 // recent returns the ticks in (after, now], in order. If there are more than limit, it returns the latest ones.

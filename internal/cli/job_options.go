@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"time"
 	_ "time/tzdata" // so that time zones work on a system without a time zone database
 
@@ -9,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/cli/runner"
+	"github.com/lockctl/lockctl/internal/cronexpr"
 	"github.com/lockctl/lockctl/job"
 )
 
@@ -126,7 +128,10 @@ func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
 	}
 	if o.location != "" {
 		loc, err := time.LoadLocation(o.location)
-		if err != nil {
+		switch {
+		case strings.ContainsAny(o.location, cronexpr.Quotes):
+			return cmdutil.UsageErrorf("--location: remove the quotes from %s, which are part of the value", o.location)
+		case err != nil:
 			return cmdutil.UsageErrorf("--location: %v", err)
 		}
 		o.job.Location = loc

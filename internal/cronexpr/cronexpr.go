@@ -16,12 +16,17 @@ import (
 // descriptors are the shorthands for five fields.
 var descriptors = []string{"@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"}
 
+// Quotes are the quotation marks that remain in a value that was quoted twice or pasted from a document.
+const Quotes = "\"'`‘’“”"
+
 // Normalize checks the fields of an expression without a time zone, and returns them in a form that the cron library
 // reads as intended. It changes only a Sunday that is written as 7 or ends a range. "@every" is not a valid expression.
 func Normalize(fields []string) ([]string, error) {
 	switch {
 	case len(fields) == 0:
 		return nil, errors.New("the expression is empty")
+	case strings.IndexAny(fields[0], Quotes) == 0:
+		return nil, errors.New("remove the quotes, which are part of the value")
 	case strings.HasPrefix(fields[0], "@"):
 		return fields, checkDescriptor(fields)
 	}

@@ -14,6 +14,8 @@ var (
 	awsCron = regexp.MustCompile(`^cron ?\((.*)\)$`)
 	awsRate = regexp.MustCompile(`^rate ?\((\d+) (minute|hour|day)s?\)$`)
 	years   = regexp.MustCompile(`^(19|2\d)\d\d\b`)
+	// spacedOperator matches a list, range or step operator with the spaces around it.
+	spacedOperator = regexp.MustCompile(` ?([-,/]) ?`)
 	// fieldLike matches what could be a weekday or a year in some dialect, as opposed to a command or a comment.
 	fieldLike = regexp.MustCompile(`(?i)^([\d*?,]|(sun|mon|tue|wed|thu|fri|sat)(L|[a-z]*day)?\b|[LH]\b)`)
 )
@@ -30,6 +32,9 @@ func checkDialect(fields []string) error {
 		}
 		return yearError("AWS", fields)
 	}
+	if err := checkSpaces(fields); err != nil {
+		return err
+	}
 	for n := 5; n < len(fields); n++ {
 		if !fieldLike.MatchString(fields[n]) {
 			return trailerError(fields[:n], fields[n:])
@@ -44,6 +49,19 @@ func checkDialect(fields []string) error {
 		return errors.New("a year field is not supported; remove it, and write any days of the week as names, such as MON")
 	case n < 5 || n > 6:
 		return fmt.Errorf("expected 5 to 6 fields, found %d (minute, hour, day, month and weekday; seconds may precede them)", n)
+	}
+	return nil
+}
+
+// checkSpaces rejects an expression in which spaces split a field, as in "0 9 - 17 * * *". Counting its fields would
+// suggest another dialect.
+func checkSpaces(fields []string) error {
+	joined := strings.Fields(spacedOperator.ReplaceAllString(strings.Join(fields, " "), "$1"))
+	if len(joined) == len(fields) {
+		return nil
+	}
+	if _, err := Normalize(joined); err == nil {
+		return fmt.Errorf("remove any spaces around commas, hyphens and slashes, because a space ends a field; use %s", quote(joined))
 	}
 	return nil
 }
