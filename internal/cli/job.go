@@ -51,7 +51,8 @@ during a run, or:
    69  backend unavailable at startup
    77  access denied
   126  command cannot be run
-  127  command not found`,
+  127  command not found
+  141  a run failed while standard output or standard error was closed`,
 		Example: `  lockctl job reports/daily --cron "0 3 * * *" -- ./report.sh
   lockctl job reports/daily --cron "30 2 * * *" --location Europe/Berlin --missed once -- ./report.sh
   lockctl job sync --every 5m --at-least-once --finish 1m --max-run 1h -- ./sync.sh

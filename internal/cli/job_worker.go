@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
+	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
 	"github.com/lockctl/lockctl/internal/statejson"
@@ -83,7 +84,7 @@ func (w *jobWorker) stop(result error) {
 }
 
 // runTick runs the command for one tick. If a shutdown signal arrives during the run, lockctl exits with the command's
-// exit code.
+// exit code. If the command fails with its output closed, lockctl exits so that another process can take over.
 func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	forward := make(chan os.Signal, 16)
 	if !w.setForward(forward) {
@@ -103,7 +104,7 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 		l.Stdout = w.Env.Stderr // standard output is reserved for events
 	}
 	r := w.WithSignals(forward).Attempt(l, w.attempts)
-	if !w.setForward(nil) {
+	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)
 	}
 	w.WarnIfInterrupted(fmt.Sprintf("tick %s of job %q", run.Tick.Format(time.RFC3339Nano), w.Name), r)

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/runner"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -33,9 +36,56 @@ func (w *queueWorker) drain(ctx context.Context) error {
 	case cmdutil.IsContended(err):
 		return w.explainPending(ctx, err)
 	case interrupt.Is(err):
-		return fmt.Errorf("%w before queue %q was drained", err, w.Name)
+		return w.explainInterruption(ctx, err)
 	}
 	return err
+}
+
+// takeRemaining takes the next item, and reports a wait for delayed items, which would otherwise look like a hang.
+func (w *queueWorker) takeRemaining(ctx context.Context) (*item, error) {
+	waiting, cancel := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	defer reporter.Wait()
+	defer cancel()
+	reporter.Go(func() {
+		if !w.Quiet && retry.Sleep(waiting, time.Second) == nil {
+			w.reportDelay(waiting)
+		}
+	})
+	return w.queue.TakeRemaining(ctx)
+}
+
+// reportDelay logs when the next delayed item is due, once per due time. It ignores errors, which the wait reports.
+func (w *queueWorker) reportDelay(ctx context.Context) {
+	items, _ := w.queue.List(ctx)
+	var due time.Time
+	delayed, now := 0, time.Now()
+	for _, i := range items {
+		if i.State(now) != recipes.ItemDelayed {
+			continue
+		}
+		if delayed++; due.IsZero() || i.Due.Before(due) {
+			due = i.Due
+		}
+	}
+	if delayed > 0 && !due.Equal(w.reportedDue) {
+		w.reportedDue = due
+		w.Env.Logf("waiting for %s in queue %q; the next is due at %s", human.Count(delayed, "delayed item"), w.Name, due.UTC().Format(time.RFC3339))
+	}
+}
+
+// explainInterruption adds to an interruption whether work remains. The exit code is that of the signal either way, so
+// that an interrupted script does not continue with its next step.
+func (w *queueWorker) explainInterruption(ctx context.Context, err error) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // an outage must not delay the shutdown
+	defer cancel()
+	switch n, readErr := w.queue.Len(ctx); {
+	case readErr != nil:
+		return fmt.Errorf("%w while draining queue %q", err, w.Name)
+	case n == 0:
+		return fmt.Errorf("%w; queue %q has no pending items", err, w.Name)
+	}
+	return fmt.Errorf("%w before queue %q was drained", err, w.Name)
 }
 
 // explainPending adds the number of pending items to a timeout error.

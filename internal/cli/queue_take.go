@@ -46,9 +46,10 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
    77  access denied
   126  command cannot be run
   127  command not found
+  141  standard output was closed; the attempt does not count
 
 With --follow, lockctl exits with code 0 when interrupted, and otherwise only with 64, 69 (at startup),
-75, 77, 126 or 127.
+75, 77, 126, 127 or 141.
 
 With --drain, lockctl exits with code 0 only if the queue is empty. It does not pass on the command's
 exit code, exits with 128+n if signal n interrupts it, and also uses these codes:

@@ -27,6 +27,8 @@ type queueWorker struct {
 	queue *queue
 	o     takeOptions
 	tails []*runner.StderrTail // pipes that are still held open by daemons of earlier commands
+
+	reportedDue time.Time // the due time that reportDelay last logged
 }
 
 // follow processes items until it is interrupted, which is not an error.
@@ -72,7 +74,7 @@ func (w *queueWorker) processNext(ctx context.Context) (shutdown os.Signal, err 
 	}
 	take := w.queue.Take
 	if w.o.drain {
-		take = w.queue.TakeRemaining
+		take = w.takeRemaining
 	}
 	waiting, stop := interrupt.OnSignal(ctx, w.Signals, ignored...)
 	i, err := runner.Acquire(waiting, w.Runner, fmt.Sprintf("claim an item from queue %q", w.Name), take)
@@ -114,6 +116,9 @@ func (w *queueWorker) process(i *item) (shutdown os.Signal, err error) {
 		}
 		return nil, w.ack(i)
 	}
+	if err := runner.CheckOutput(w.Env.Stdout); err != nil { // SIGPIPE could kill the command partway through its work
+		return nil, w.release(i, err)
+	}
 	text := output.PlainValue(i.Value)
 	input, stop, err := pipeFrom(text)
 	if err != nil {
@@ -136,7 +141,7 @@ func (w *queueWorker) process(i *item) (shutdown os.Signal, err error) {
 			w.WarnIfInterrupted(w.what(i), r)
 		}
 		return r.Shutdown, err
-	case r.Forwarded != nil, runner.FailedToStart(r.Err): // the item did not cause the failure
+	case r.Forwarded != nil, runner.FailedToStart(r.Err), cmdutil.IsBrokenPipe(r.Err): // the item did not cause the failure
 		return r.Shutdown, w.release(i, r.Err)
 	}
 	return r.Shutdown, w.fail(i, r.Err, stderr)
@@ -228,6 +233,8 @@ func (w *queueWorker) returnItem(i *item, settle func(context.Context) error, ou
 	switch {
 	case cmdutil.IsSilent(result): // Main does not log this error
 		why += fmt.Sprintf(" ended with %v", result)
+	case cmdutil.IsBrokenPipe(result):
+		why += " does not count, because the worker's output is closed"
 	case interrupt.Is(result):
 		why += fmt.Sprintf(" was %v", result)
 	}

@@ -32,7 +32,9 @@ type Result struct {
 	Forwarded os.Signal // the last shutdown signal that the command received, or nil
 }
 
-// Attempt is like Run, but also applies --finish and --max-run, which decide when the command receives signals.
+// Attempt is like Run, but also applies --finish and --max-run, which decide when the command receives signals. If
+// the command fails while lockctl's standard output or error is closed, cmdutil.IsBrokenPipe matches the result's error.
+// The caller should then stop, because further attempts would fail too.
 func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	ctx, cancel := context.WithCancelCause(l.Context())
 	defer cancel(nil)
@@ -47,7 +49,15 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	forwarded, err := r.WithSignals(a.signals).Run(l)
 	close(done)
 	a.wg.Wait()
-	return a.result(forwarded, err)
+	result := a.result(forwarded, err)
+	// The exit code cannot identify a closed output: some programs handle SIGPIPE and exit with another code, and a
+	// command can also die of SIGPIPE in a pipeline of its own.
+	if cmdutil.IsSilent(err) && !a.timedOut && result.Forwarded == nil {
+		if closed := CheckOutput(r.Env.Stdout, r.Env.Stderr); closed != nil {
+			result.Err = fmt.Errorf("%v: %w", err, closed) //nolint:errorlint // the exit code must not be passed on
+		}
+	}
+	return result
 }
 
 // An attempt is one run of the command, for an item or a tick.
