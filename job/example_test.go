@@ -61,5 +61,5 @@ func ExampleOptions() {
 	fmt.Println(job.Options{Cron: "30 2 * *"}.Validate())
 	// Output:
 	// <nil>
-	// invalid input: Options.Cron "30 2 * *": expected 5 to 6 fields, found 4 (minute, hour, day, month and weekday; seconds may precede them)
+	// invalid input: Options.Cron "30 2 * *": expected 5 to 6 fields, found 4: [30 2 * *]
 }

@@ -48,7 +48,7 @@ func checkDialect(fields []string) error {
 	case n == 7 && fields[6] == "*", (n == 6 || n == 7) && years.MatchString(fields[n-1]):
 		return errors.New("a year field is not supported; remove it, and write any days of the week as names, such as MON")
 	case n < 5 || n > 6:
-		return fmt.Errorf("expected 5 to 6 fields, found %d (minute, hour, day, month and weekday; seconds may precede them)", n)
+		return fmt.Errorf("expected 5 to 6 fields, found %d: %v", n, fields)
 	}
 	return nil
 }
