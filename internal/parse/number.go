@@ -88,10 +88,10 @@ func Size(text string) (int64, error) {
 	}
 	power := 1 + strings.IndexByte("kmgt", unit[0])
 	base := map[string]float64{"": 1024, "i": 1024, "ib": 1024, "b": 1000}[unit[1:]]
-	if x *= math.Pow(base, float64(power)); power == 0 || x < 1 || x >= math.MaxInt64 {
+	if x *= math.Pow(base, float64(power)); power == 0 || x <= 0 || x >= math.MaxInt64 {
 		return 0, errNotSize
 	}
-	return int64(x), nil
+	return max(int64(x), 1), nil
 }
 
 // Bool parses true, yes, on and 1, their opposites, and the initials t, y, f and n. Case is ignored.

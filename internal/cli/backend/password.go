@@ -16,7 +16,7 @@ func passwordFileWarnings(backendURL string) (warnings []string) {
 	values, _ := url.ParseQuery(query) // the driver reports a malformed URL
 	for _, parameter := range []string{"password-file", "sentinel-password-file"} {
 		file := values.Get(parameter)
-		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || strings.HasPrefix(file, "/dev/") {
+		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || file == "/dev/stdin" || strings.HasPrefix(file, "/dev/fd/") {
 			continue // reading would consume a pipe or standard input
 		}
 		if data, err := os.ReadFile(file); err == nil && reload.Line(data) != reload.Trim(data) {

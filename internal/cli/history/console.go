@@ -149,9 +149,6 @@ func readPages[J, T any](
 	}
 }
 
-// latestTime is the latest time that RFC 3339 can express. "--until 9999-12-31" ends just after it.
-var latestTime = time.Date(9999, 12, 31, 23, 59, 59, 999_999_999, time.UTC)
-
 func queryValues(q record.Query) url.Values {
 	values := url.Values{}
 	for name, text := range map[string]string{"name": q.Name, "prefix": q.Prefix, "backend": q.Backend, "user": q.User} {
@@ -163,9 +160,6 @@ func queryValues(q record.Query) url.Values {
 		values.Add("kind", string(kind))
 	}
 	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
-		if t.After(latestTime) {
-			t = latestTime
-		}
 		if !t.IsZero() {
 			values.Set(name, t.UTC().Format(time.RFC3339Nano))
 		}
