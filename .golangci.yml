@@ -233,6 +233,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/internal/pooler
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
@@ -250,6 +251,7 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/pooler
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/recipes$
@@ -376,6 +378,7 @@ linters:
             - github.com/lockctl/lockctl/console/internal/
             - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/spelling
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/internal/parse
@@ -406,6 +409,7 @@ linters:
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
