@@ -131,6 +131,9 @@ func (l *Loader) loadPair() error {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
 	pair, err := tls.X509KeyPair(reload.Decode(cert), reload.Decode(key))
+	if err != nil && isEncrypted(reload.Decode(key)) {
+		return ErrEncryptedKey
+	}
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
