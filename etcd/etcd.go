@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"reflect"
@@ -141,6 +142,9 @@ func clientProblem(client *clientv3.Client) string {
 //
 // Dial returns the same errors as [Open]. If the server is not etcd, the error reports that.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
+	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
+		return nil, err
+	}
 	u, err := backendurl.Parse(url, scheme, defaultPort, "socket")
 	if err != nil {
 		return nil, err

@@ -136,7 +136,7 @@ func TestAuthWithoutHello(t *testing.T) {
 	require.NoError(t, fencedLock(t, dial(t, "redis://:secret@"+server.Addr(), nil), "a").Unlock(testContext(t)))
 	for prefix, wantErr := range map[string]string{
 		"redis://":        "the server requires a password: add user=default (or another user) to the URL, and set LOCKCTL_PASSWORD",
-		"redis://ann@":    `user "ann" requires a password: set LOCKCTL_PASSWORD`,
+		"redis://ann@":    "the URL's user requires a password: set LOCKCTL_PASSWORD",
 		"redis://:wrong@": `wrong password for user "default"`,
 	} {
 		_, err := redis.Dial(testContext(t), prefix+server.Addr(), nil)

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,6 +46,9 @@ const (
 // Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
 // [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
+	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &Options{}).Warn); err != nil {
+		return nil, err
+	}
 	t, err := parseTarget(rawURL, "redis", "master", "cluster", "socket", sentinelUser, sentinelPasswordFile)
 	if err != nil {
 		return nil, err
@@ -179,6 +183,8 @@ func (t *target) service() reach.Service {
 	return reach.Service{Protocol: reach.Redis, Servers: t.Servers, TLS: t.tls != nil, TLSParam: "tls=true"}
 }
 
+const passwordAsUserHint = `; if the text before "@" is the password, put a colon before it, as in redis://:PASSWORD@host`
+
 // explainConnectError adds advice to an authentication error, and marks other error replies as answers from the server.
 func (t *target) explainConnectError(err error) error {
 	var reply redis.Error
@@ -191,6 +197,10 @@ func (t *target) explainConnectError(err error) error {
 	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
 		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.PasswordHint)
+	case missing && t.userMayBePassword:
+		return reach.Denied(err, "the URL's user requires a password: "+backendurl.PasswordHint+passwordAsUserHint)
+	case wrong && t.userMayBePassword:
+		return reach.Denied(err, "wrong password for the URL's user, or the user does not exist"+passwordAsUserHint)
 	case missing:
 		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", t.User, backendurl.PasswordHint))
 	case wrong:

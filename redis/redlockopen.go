@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -101,6 +103,9 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 //
 // DialRedlock returns once a majority of the servers have responded. It returns the same errors as Dial.
 func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
+	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &RedlockOptions{}).Warn); err != nil {
+		return nil, err
+	}
 	t, err := parseTarget(rawURL, "redlock")
 	if err != nil {
 		return nil, err

@@ -60,6 +60,10 @@ type target struct {
 	password         *reload.Password
 	sentinelPassword *reload.Password  // the Sentinels' password, or nil
 	tls              *tlsconfig.Loader // nil without TLS
+
+	// userMayBePassword specifies that the URL has the form redis://TEXT@host, in which redis-cli reads TEXT as the
+	// password. Errors must then omit the user.
+	userMayBePassword bool
 }
 
 func invalidURL(format string, args ...any) error {
@@ -77,7 +81,8 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &target{URL: u}
+	_, userinfo := backendurl.CutUserinfo(raw)
+	t := &target{URL: u, userMayBePassword: userinfo.Username() != "" && !u.HasPassword()}
 	for name := range t.DriverParams {
 		if !slices.Contains(syntax.Params, name) { // translated to a parameter that Redlock lacks
 			return nil, invalidURL("sets %s, which %s:// does not support", name, scheme)

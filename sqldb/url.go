@@ -69,14 +69,15 @@ const maxURLLength = 64 << 10
 // named by the password-file parameter, or the LOCKCTL_PASSWORD environment variable. [Source.URL] returns both in
 // the userinfo.
 //
-// If the URL is invalid, ReadURL returns [recipes.ErrInvalid]. The error never includes a password.
+// If the URL is invalid, ReadURL returns [recipes.ErrInvalid]. The error never includes a password. A parameter that
+// follows the wrong separator is an error if it concerns security, and is otherwise reported to Options.Warn.
 func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, error) {
 	var o Options
 	if opts != nil {
 		o = *opts
 	}
-	if len(raw) > maxURLLength {
-		return nil, nil, invalidURL("is longer than 64 KiB")
+	if err := checkText(raw, o.Warn); err != nil {
+		return nil, nil, err
 	}
 	raw, user := backendurl.CutUserinfo(backendurl.Canonical(raw))
 	u, err := url.Parse(raw)
@@ -95,7 +96,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	}
 	values, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return nil, nil, invalidURL("has invalid parameters: separate them with &")
+		return nil, nil, invalidURL("has invalid parameters: separate them with &, not with ; or &amp;")
 	}
 	for name := range values {
 		if strings.Contains(name, "@") { // probably the tail of an unescaped password
@@ -132,6 +133,17 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	}
 	u.RawQuery = backendurl.EncodeQuery(values)
 	return &Source{url: *u, password: password, explicit: file != "" || inURL != ""}, &o, nil
+}
+
+// checkText checks a URL before it is parsed.
+func checkText(raw string, warn func(problem string)) error {
+	if len(raw) > maxURLLength {
+		return invalidURL("is longer than 64 KiB")
+	}
+	if last := strings.TrimRight(raw, "\r\n\t"); last != raw { // url.Parse rejects these
+		return invalidURL("ends with " + backendurl.DescribeSpace(rune(raw[len(last)])) + ": remove it")
+	}
+	return backendurl.CheckTypos(raw, warn)
 }
 
 func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

@@ -203,6 +203,9 @@ func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout)
 //
 // Dial returns within ClientOptions.ConnectTimeout, with the same errors as [Open].
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
+	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
+		return nil, err
+	}
 	u, err := backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
 	if err != nil {
 		return nil, err

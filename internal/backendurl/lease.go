@@ -19,7 +19,7 @@ func ParseLeaseParams(query string, o *recipes.LeaseOptions, driverParams ...str
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return bad("has a malformed query string")
+		return bad("%s", malformedQuery(query))
 	}
 	known := append([]string{"ttl", "poll"}, driverParams...)
 	for name, v := range values {

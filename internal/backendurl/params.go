@@ -89,7 +89,7 @@ type Vocabulary struct {
 func (v Vocabulary) Translate(query string) (Params, error) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return nil, errors.New("has a malformed query string")
+		return nil, errors.New(malformedQuery(query))
 	}
 	// An unescaped "?" in a password makes the rest of the password parse as parameters.
 	mayBePassword := strings.Contains(query, "@") || v.Variables && strings.Contains(query, "%40")
@@ -118,19 +118,28 @@ func (v Vocabulary) Translate(query string) (Params, error) {
 	return params, nil
 }
 
-// add appends p unless it is to be ignored or contradicts another spelling of the same parameter.
+// add appends p unless it is to be ignored or contradicts another spelling of the same parameter, or another value of
+// the same TLS parameter.
 func (ps Params) add(p Param) (Params, error) {
 	if p.Name == "" {
 		return ps, nil
 	}
 	other, found := ps.Lookup(p.Name)
-	if found && other.Written != p.Written && other.Value != p.Value && p.Name != TLSMode { // TakeTLS combines modes
+	switch {
+	case !found || other.Value == p.Value:
+	case p.Name == TLSMode || p.Name == "sslmode" && other.Written == p.Written: // TakeTLS combines modes
+	case other.Written != p.Written:
 		return nil, contradiction(other.Written, p.Written)
+	case isTLSName(p.Name): // client libraries disagree on which value wins
+		return nil, fmt.Errorf("must specify %s only once, with a value", p.Written)
 	}
 	return append(ps, p), nil
 }
 
 func contradiction(a, b string) error {
+	if a == b {
+		return fmt.Errorf("repeats %s with values that contradict each other: remove one of them", a)
+	}
 	return fmt.Errorf("has both %s and %s, which contradict each other: remove one of them", a, b)
 }
 

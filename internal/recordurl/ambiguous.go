@@ -36,6 +36,16 @@ var (
 	thousands = regexp.MustCompile(`^\s*([1-9]\d{0,2})\.(\d{3})\s*[A-Za-z]`)
 )
 
+// typoWarner returns the function that reports a URL's misplaced parameters. It omits a writer's misplaced limits, which
+// checkAmbiguous and checkFileName report.
+func typoWarner(o *Options) func(problem string) {
+	return func(problem string) {
+		if o.Warn != nil && (o.ReadOnly || !misplacedLimit.MatchString(problem)) {
+			o.Warn(problem)
+		}
+	}
+}
+
 // checkLimit checks all values that a URL has for one limit. Equal values may be repeated, in any notation.
 func checkLimit[T comparable](name string, texts []string, read func(string) (T, error)) error {
 	for _, text := range texts {

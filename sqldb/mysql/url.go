@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 
 	driversql "github.com/go-sql-driver/mysql"
@@ -55,6 +56,8 @@ var vocabulary = backendurl.Vocabulary{
 		"timezone": backendurl.Ignore,
 		// Rails
 		"pool reconnect encoding checkout_timeout idle_timeout reaping_frequency prepared_statements advisory_locks": backendurl.Ignore,
+		// Symfony
+		"serverVersion": backendurl.Ignore,
 		// SQLAlchemy and Django
 		"read_timeout write_timeout binary_prefix local_infile use_pure auth_plugin program_name init_command": backendurl.Ignore,
 		"conn_max_age conn_health_checks atomic_requests isolation_level pool_size pool_recycle pool_pre_ping": backendurl.Ignore,
@@ -144,6 +147,7 @@ func parseConfig(addr string, params backendurl.Params) (*driversql.Config, erro
 		}
 		params.Set(name, d.String())
 	}
+	quoteVariables(params)
 	query := params.Encode()
 	for parameter := range strings.SplitSeq(query, "&") {
 		if problem := parameterProblem(parameter); problem != "" {
@@ -170,6 +174,21 @@ func parseConfig(addr string, params backendurl.Params) (*driversql.Config, erro
 	return config, nil
 }
 
+// needsQuotes matches the values of session variables that are valid SQL only as strings. A query's "+" means a space.
+var needsQuotes = map[string]*regexp.Regexp{
+	"time_zone": regexp.MustCompile(`^([+ -]\d\d?:\d\d|[A-Za-z]+(/[\w+ -]+)+)$`),
+	"sql_mode":  regexp.MustCompile(`^\w+(,\w+)+$`),
+}
+
+// quoteVariables adds the missing quotes to values, because the MySQL driver copies them into a SET statement.
+func quoteVariables(params backendurl.Params) {
+	for i, p := range params {
+		if pattern := needsQuotes[strings.ToLower(p.Name)]; pattern != nil && pattern.MatchString(p.Value) {
+			params[i].Value = "'" + strings.ReplaceAll(p.Value, " ", "+") + "'"
+		}
+	}
+}
+
 // unsafeCharsets matches the encodings in which a quote can be part of a multibyte character. They are unsafe because
 // the driver interpolates lock names into statements. The driver already rejects their collations.
 var unsafeCharsets = regexp.MustCompile(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
@@ -180,6 +199,10 @@ func parameterProblem(parameter string) string {
 	switch strings.ToLower(name) {
 	case "strict": // the driver panics
 		return "sets strict, which the MySQL driver does not support: use sql_mode"
+	case "sql_select_limit":
+		if limit, err := strconv.Atoi(value); err == nil && limit <= 0 {
+			return "sets sql_select_limit to 0, which hides every lock: remove it"
+		}
 	case "charset", "character_set_client", "character_set_connection", "names":
 		if unsafeCharsets.MatchString(value) {
 			return fmt.Sprintf("sets %s to %q, in which lock names cannot be escaped safely: omit it or use utf8mb4", name, value)

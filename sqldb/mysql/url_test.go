@@ -42,7 +42,8 @@ func TestURLParameters(t *testing.T) {
 		"collation=utf8mb4_bin&charset=utf8mb4", "columnsWithAlias=true", "compress=true", "interpolateParams=false", "loc=Asia/Tokyo", "multiStatements=true", "parseTime=true",
 		"timeTruncate=1s", "readTimeout=30s", "rejectReadOnly=true", "timeout=30s", "tls=false", "tls=preferred", "writeTimeout=30s", "maxAllowedPacket=1000000",
 		"connectionAttributes=program_name:a b,c:d", "sql_mode='ANSI,TRADITIONAL'", "sql_mode=ANSI", "time_zone='%2B05:00'", "autocommit=0", isolation + "='SERIALIZABLE'",
-		"sql_safe_updates=1", "user=root", "ttl=20s", "poll=2s",
+		"sql_safe_updates=1", "user=root", "ttl=20s", "poll=2s", "serverVersion=8.0",
+		"time_zone=%2B05:00", "time_zone=+05:00", "time_zone=-8:00", "time_zone=SYSTEM", "sql_mode=TRADITIONAL,NO_ZERO_DATE",
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()
@@ -52,6 +53,7 @@ func TestURLParameters(t *testing.T) {
 	for _, p := range []string{
 		"strict=true", "charset=gbk", "charset=utf8mb4,sjis", "collation=gbk_chinese_ci", "character_set_client=gbk", "serverPubKey=x",
 		"tls=x", "loc=x", "parseTime=x", "timeout=x", "unknown=1", "sql_mode=UNKNOWN", "hostname='x'", "ttl=x", "poll=-1s", "table=a-b",
+		"sql_select_limit=0", "tls=true&tls=false",
 	} {
 		t.Run(p, func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,7 @@ var vocabulary = backendurl.Vocabulary{
 		sslmode sslrootcert sslcert sslkey sslpassword sslsni sslnegotiation sslcertmode channel_binding require_auth
 		krbsrvname krbspn min_protocol_version max_protocol_version
 		default_query_exec_mode statement_cache_capacity description_cache_capacity application_name options search_path`),
+	Reserved: []string{"server_version"},
 	Foreign: backendurl.Table{
 		"ssl": backendurl.SSLRule(backendurl.ModeRequired), // as in libpq
 
@@ -62,6 +63,9 @@ var vocabulary = backendurl.Vocabulary{
 		"connection_limit pool_timeout max_idle_connection_lifetime max_connection_lifetime query_timeout": backendurl.Ignore,
 		// Rails
 		"pool encoding reconnect checkout_timeout idle_timeout reaping_frequency advisory_locks min_messages": backendurl.Ignore,
+		"timeout": backendurl.Ignore,
+		// Symfony
+		"serverVersion": backendurl.Ignore,
 		// SQLAlchemy and Django
 		"pool_size pool_recycle pool_pre_ping max_overflow command_timeout async_fallback charset": backendurl.Ignore,
 		"conn_max_age conn_health_checks atomic_requests disable_server_side_cursors":              backendurl.Ignore,

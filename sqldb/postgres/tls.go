@@ -3,6 +3,7 @@ package postgres
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -24,14 +25,16 @@ var sslModes = []string{
 }
 
 // translateTLS combines all TLS parameters and restates them as libpq's, so that pgx still applies its environment
-// variables, default files and sslpassword. It leaves a URL alone that has only libpq's parameters.
+// variables, default files and sslpassword. It leaves a URL alone that has only libpq's parameters, unless it has
+// several values of sslmode, of which pgx would ignore all but one.
 func (t *target) translateTLS() (err error) {
 	mode := t.params.Get("sslmode")
+	repeated := slices.ContainsFunc(t.params, func(p backendurl.Param) bool { return p.Name == "sslmode" && p.Value != mode })
 	if ssl, _ := t.params.Lookup(backendurl.TLSMode); ssl.Value == backendurl.ModeRequired && !t.params.HasTLS("ssl") &&
 		slices.Contains(sslModes[tlsconfig.Encrypt:], mode) {
 		t.params.Take(backendurl.TLSMode) // ssl=true adds nothing
 	}
-	if !t.params.HasTLS() && (mode == "allow" || slices.Contains(sslModes, mode)) && !t.certIsCA() {
+	if !repeated && !t.params.HasTLS() && (mode == "allow" || slices.Contains(sslModes, mode)) && !t.certIsCA() {
 		t.tls = tlsconfig.Settings{CACert: t.params.Get("sslrootcert"), Cert: t.params.Get("sslcert")} // for advice
 		return nil
 	}
@@ -67,6 +70,15 @@ func (t *target) certIsCA() bool {
 	}
 	_, err := pgx.ParseConfig("postgres://localhost/?" + t.params.Encode())
 	return err != nil
+}
+
+// hasEncryptedPKCS8 reports whether a file contains a key that pgx cannot decrypt, even with sslpassword.
+func hasEncryptedPKCS8(file string) bool {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // reading a pipe again could block
+		return false
+	}
+	pem, err := os.ReadFile(file)
+	return err == nil && tlsconfig.IsEncryptedPKCS8(pem)
 }
 
 // restrictTLS applies the settings that libpq has no parameters for.

@@ -58,7 +58,13 @@ func parseTarget(source *sqldb.Source, locks *sqldb.Options) (t target, err erro
 	if err := t.translateSocket(cmp.Or(t.params.Get("host"), u.Hostname())); err != nil {
 		return t, err
 	}
-	return t, t.translateTLS()
+	if err := t.translateTLS(); err != nil {
+		return t, err
+	}
+	if t.params.Get("sslmode") == "disable" && t.params.Get("channel_binding") == "require" {
+		return t, errors.New("disables TLS, which channel_binding=require needs: enable TLS, or remove channel_binding")
+	}
+	return t, nil
 }
 
 func (t *target) takeBool(name string, fallback bool) (bool, error) {
@@ -130,6 +136,9 @@ func (t *target) parseConfig() (*pgx.ConnConfig, error) {
 // configProblem describes which part of the URL pgx rejects, and why. pgx's own error repeats the URL and does not always
 // name the parameter.
 func (t *target) configProblem(err error) error {
+	if hasEncryptedPKCS8(cmp.Or(t.params.Get("sslkey"), os.Getenv("PGSSLKEY"))) {
+		return tlsconfig.ErrEncryptedKey
+	}
 	if _, fileErr := tlsconfig.Load(t.tls); fileErr != nil && !t.params.Has("sslpassword") { // only pgx can decrypt a key
 		return fileErr
 	}

@@ -87,6 +87,9 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 		return openExisting(ctx, file, o)
 	}
 	if file == sqlitefile.Memory {
+		if o.Warn != nil {
+			o.Warn("an in-memory database is private to one client, so its locks exclude no other process: name a file, as in sqlite:locks.db")
+		}
 		return openMemory(ctx, o)
 	}
 	source, err := newFileSource(file, o)

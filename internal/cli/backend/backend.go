@@ -156,6 +156,9 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 // Parse returns the backend for a URL. The error for an unknown scheme does not quote the URL, which may contain a
 // password.
 func Parse(backendURL string) (Backend, error) {
+	if problem := backendurl.StartProblem(backendURL); problem != "" {
+		return Backend{}, cmdutil.UsageErrorf("backend URL %s", problem)
+	}
 	backendURL = backendurl.Canonical(backendURL)
 	var schemes []string
 	for _, store := range stores {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/kubeapi"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
@@ -62,6 +63,9 @@ var stores = []Store{
 		Name: "Kubernetes", Schemes: []string{"k8s"}, features: fencedFeatures,
 		Guarantees: Guarantees{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
+			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
+				return nil, err
+			}
 			kubeapi.DisableLogging()
 			return asClient(k8s.Dial(ctx, url, &k8s.Options{Lease: o.lease()}))
 		},
@@ -85,6 +89,9 @@ var stores = []Store{
 		Name: "DynamoDB", Schemes: []string{"dynamodb"}, features: fencedFeatures,
 		Guarantees: Guarantees{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
+			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
+				return nil, err
+			}
 			return asClient(dynamodb.Dial(ctx, url, &dynamodb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Lease: o.lease()}))
 		},
 	},
