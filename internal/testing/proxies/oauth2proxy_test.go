@@ -121,7 +121,7 @@ func TestOAuth2ProxyIdentifiesUsersAndTokens(t *testing.T) {
 	require.Regexp(t, `User cat@example.com has no access.*\(sales\)`, body)
 
 	many := account{"dan@example.com", []string{"sre"}}
-	for range 45 {
+	for range 200 {
 		many.groups = append(many.groups, rand.Text())
 	}
 	_, code, _ = s.signIn(many)
