@@ -1,15 +1,12 @@
 package webhook
 
 import (
-	"cmp"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,8 +22,6 @@ const (
 	// has cut in half, which redaction would miss.
 	maxExamined = 2 << 10
 	maxReason   = 300 // columns of a response in the log
-
-	minSecretPart = 8 // shorter parts of a URL, such as "api" or "hooks", are not redacted on their own
 )
 
 // A statusError is a response with a status other than 2xx.
@@ -39,7 +34,7 @@ type statusError struct {
 var htmlMarkup = regexp.MustCompile(`(?is)<head\b.*?</head>|<[^>]*>`)
 
 // newStatusError reads the reason for a failure from a response.
-func newStatusError(response *http.Response, secrets *strings.Replacer) *statusError {
+func newStatusError(response *http.Response, secrets redactor) *statusError {
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // the HTTP-date form is ignored
 	e := &statusError{
 		status: response.StatusCode, retryAfter: time.Duration(min(max(seconds, 0), int(maxRetryAfter/time.Second))) * time.Second,
@@ -51,7 +46,7 @@ func newStatusError(response *http.Response, secrets *strings.Replacer) *statusE
 	if err != nil { // the body may end in the middle of a secret
 		return e
 	}
-	text := secrets.Replace(string(body))
+	text := secrets.redact(string(body))
 	text = text[:min(len(text), maxExamined)]
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") {
 		text = htmlMarkup.ReplaceAllString(text, " ")
@@ -71,50 +66,20 @@ func (e *statusError) Error() string {
 	return text
 }
 
-// newRedactor returns a replacer that removes the secrets of a request from a receiver's text, which often quotes
-// the request.
-func newRedactor(u *url.URL, header http.Header, key string) *strings.Replacer {
-	password, _ := u.User.Password()
-	secrets := []string{password, strings.TrimSpace(key), header.Get(SignatureHeader), u.RawQuery}
-	if u.User != nil {
-		secrets = append(secrets, base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password)))
-	}
-	if len(u.Path) > len("/") {
-		secrets = append(secrets, u.Path, u.EscapedPath(), strings.ReplaceAll(u.Path, "/", `\/`), url.QueryEscape(u.Path))
-	}
-	parts := strings.FieldsFunc(u.Path+"/"+u.EscapedPath()+"/"+u.RawQuery, func(r rune) bool { return strings.ContainsRune("/&=", r) })
-	for _, values := range u.Query() {
-		parts = append(parts, values...)
-	}
-	for _, part := range append(parts, u.User.Username()) {
-		if len(part) >= minSecretPart {
-			secrets = append(secrets, part)
-		}
-	}
-	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // the first match wins
-	var pairs []string
-	for _, secret := range secrets {
-		if secret != "" {
-			pairs = append(pairs, secret, "[redacted]")
-		}
-	}
-	return strings.NewReplacer(pairs...)
-}
-
 // A transportError is a request that got no valid response.
 type transportError struct {
 	text  string // safe to log
 	cause error
 }
 
-func newTransportError(err error, secrets *strings.Replacer) error {
+func newTransportError(err error, secrets redactor) error {
 	if urlErr := (*url.Error)(nil); errors.As(err, &urlErr) {
 		if urlErr.Timeout() {
 			return fmt.Errorf("no response within %v", requestTimeout)
 		}
 		err = urlErr.Err // omit the URL
 	}
-	return &transportError{termtext.Clip(termtext.Escape(secrets.Replace(err.Error())), maxReason), err}
+	return &transportError{termtext.Clip(termtext.Escape(secrets.redact(err.Error())), maxReason), err}
 }
 
 func (e *transportError) Error() string { return e.text }

@@ -28,6 +28,7 @@ const (
 
 // A receiver delivers notifications to one webhook.
 type receiver struct {
+	position       int // in Options.Webhooks, starting at 1
 	hook           problems.Webhook
 	url            *reload.Password
 	console        string
@@ -46,9 +47,9 @@ type receiver struct {
 	dropped     uint64    // the dropped notifications that have been reported
 }
 
-func newReceiver(w problems.Webhook, o Options) (*receiver, error) {
+func newReceiver(position int, w problems.Webhook, o Options) (*receiver, error) {
 	r := &receiver{
-		hook: w, console: o.Console, warn: o.Warn, resendInterval: resendInterval,
+		position: position, hook: w, console: o.Console, warn: o.Warn, resendInterval: resendInterval,
 		backoff: retry.Backoff{Initial: minBackoff, Max: maxBackoff},
 		client: &http.Client{
 			Timeout: requestTimeout,
@@ -100,7 +101,7 @@ func (r *receiver) warnf(format string, args ...any) {
 	if u, err := r.address(); err == nil {
 		name = u.Scheme + "://" + u.Host
 	}
-	r.warn("webhook " + name + ": " + fmt.Sprintf(format, args...))
+	r.warn(fmt.Sprintf("webhook %d (%s): %s", r.position, name, fmt.Sprintf(format, args...)))
 }
 
 func (r *receiver) refreshKeys() {
@@ -128,6 +129,9 @@ func (r *receiver) run(ctx context.Context) {
 		}
 		sent, err := r.send(ctx, batch)
 		if err == nil {
+			if r.lastFailure != nil {
+				r.warnf("the receiver accepts notifications again")
+			}
 			r.queue.ack(batch[:sent])
 			r.delivered.Add(1)
 			r.backoff.Reset()

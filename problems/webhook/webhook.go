@@ -17,7 +17,8 @@ type Options struct {
 	Console string
 	// Warn, if not nil, is called when delivery to a receiver fails. It is not called again for that failure
 	// until delivery succeeds or the cause changes. Messages are single lines that include the start of the
-	// receiver's response, but no secrets. Warn is also called when a full queue drops notifications, and when a
+	// receiver's response, but no secrets. They identify the receiver by its position in Webhooks, starting at 1.
+	// Warn is also called when delivery recovers, when a full queue drops notifications, and when a
 	// secret starts or ends with whitespace. It may be called concurrently.
 	Warn func(problem string)
 }
@@ -32,8 +33,8 @@ type Sender struct {
 // request so that secrets can be rotated.
 func New(o Options) (*Sender, error) {
 	s := &Sender{}
-	for _, w := range o.Webhooks {
-		r, err := newReceiver(w, o)
+	for i, w := range o.Webhooks {
+		r, err := newReceiver(i+1, w, o)
 		if err != nil {
 			return nil, err
 		}

@@ -186,7 +186,7 @@ func TestReceiversAreIndependent(t *testing.T) {
 	testwait.Await(t, hanging, "a request to the slow receiver")
 	s.Tell(started("b"))
 	require.NotContains(t, nextRequest(t, got).body, `"a"`, "the webhook matches only b")
-	require.Equal(t, "webhook "+moved.URL+": the receiver returned 307 Temporary Redirect (redirects are not followed); retrying", <-warnings)
+	require.Equal(t, "webhook 2 ("+moved.URL+"): the receiver returned 307 Temporary Redirect (redirects are not followed); retrying", <-warnings)
 	require.Empty(t, wrong)
 }
 
