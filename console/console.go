@@ -173,8 +173,8 @@ type Options struct {
 	// close it. If Record is nil, history is disabled.
 	Record Recorder
 	// Warn, if set, receives non-fatal errors, such as a failure to write to the history database. It also receives the
-	// reasons for refused WebSockets and failed authentication, at most once a minute for each cause. It may be called
-	// concurrently.
+	// reasons for refused WebSockets and failed authentication, at most once a minute for each cause, and one line each
+	// when a backend becomes unreachable and when it recovers. It may be called concurrently.
 	Warn func(problem string)
 	// Now returns the current time. Defaults to [time.Now].
 	Now func() time.Time
@@ -259,7 +259,7 @@ func (c *Console) build(backends []Backend) {
 		Rules: o.Rules, OnProblem: o.OnProblem, OnUpdate: o.OnProblemUpdate, Redact: o.Access != nil, Restores: o.Record != nil,
 	})
 
-	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog}
+	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog, Log: o.Warn}
 	if c.alerts.NeedsHolds() {
 		hooks.OnHold = c.alerts.ApplyHold
 	}

@@ -3,6 +3,7 @@ package live
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"reflect"
 	"slices"
@@ -38,6 +39,8 @@ type Hooks struct {
 	OnAuditLog func(backend string, acts []recipes.Act)
 	// OnHold receives hold records if the store reports how holds end. Setting it costs another subscription.
 	OnHold func(backend string, hold recipes.HoldRecord)
+	// Log receives one line when an outage of the backend starts, and one when it ends.
+	Log func(line string)
 }
 
 // A Change is a change to one object in a store.
@@ -57,12 +60,17 @@ type Watcher struct {
 	hooks   Hooks
 	// listed collects the keys that a new watch reports before it is synced, and is nil afterward. model.mu guards it.
 	listed map[string]bool
+	// inOutage is true if an outage has been logged, but not its end. Only watchObjects uses it.
+	inOutage bool
 }
 
 // NewWatcher returns a watcher for the named backend of m.
 func NewWatcher(m *Model, backend string, hooks Hooks) *Watcher {
 	if hooks.OnChange == nil {
 		hooks.OnChange = func(Change) {}
+	}
+	if hooks.Log == nil {
+		hooks.Log = func(string) {}
 	}
 	return &Watcher{model: m, backend: m.backend(backend), hooks: hooks}
 }
@@ -94,6 +102,7 @@ func (w *Watcher) watchObjects(ctx context.Context) (err error) {
 	defer func() {
 		if ctx.Err() == nil {
 			w.Lost(err)
+			w.logOutage(err)
 		}
 	}()
 	w.beginListing()
@@ -106,11 +115,41 @@ func (w *Watcher) watchObjects(ctx context.Context) (err error) {
 			w.Apply(change.Object)
 		case recipes.WatchSynced:
 			w.Synced()
+			w.logRecovery()
 		case recipes.WatchLost:
 			w.Lost(change.Err)
+			w.logOutage(change.Err)
 		}
 	}
 	return nil
+}
+
+// logOutage logs the first error of an outage. Later errors often differ only in details such as a port number.
+func (w *Watcher) logOutage(err error) {
+	if w.inOutage || errors.Is(err, recipes.ErrClosed) {
+		return
+	}
+	w.inOutage = true
+	state := "is unreachable"
+	if errors.Is(err, recipes.ErrDenied) {
+		state = "denied access"
+	}
+	w.hooks.Log(fmt.Sprintf("backend %q %s, retrying: %s", w.backend.Name, state, lossReason(err)))
+}
+
+func (w *Watcher) logRecovery() {
+	if w.inOutage {
+		w.inOutage = false
+		w.hooks.Log(fmt.Sprintf("backend %q is reachable again", w.backend.Name))
+	}
+}
+
+// lossReason describes the error that interrupted a watch, escaped for display.
+func lossReason(err error) string {
+	if err == nil {
+		return "the watch ended unexpectedly"
+	}
+	return human.Escape(err.Error(), 300)
 }
 
 // watchAuditLog applies the backend's audit log to the model, if the backend has one.
@@ -222,10 +261,7 @@ func (w *Watcher) Synced() {
 
 // Lost marks the backend as lost and its objects as stale.
 func (w *Watcher) Lost(err error) {
-	reason := "the watch ended unexpectedly"
-	if err != nil {
-		reason = human.Escape(err.Error(), 300)
-	}
+	reason := lossReason(err)
 	m, b := w.model, w.backend
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -81,8 +81,8 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	var shown []console.Backend
 	for i, name := range consoleNames(backends) {
 		defer watchers[i].Close()
-		if lazy, ok := watchers[i].(*lazyWatcher); ok {
-			env.Logf("%s %s", backends[i].Name(), lazy.status)
+		if lazy, ok := watchers[i].(*lazyWatcher); ok && lazy.noStore { // the console logs unreachable backends itself
+			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
 		}
 		b := console.Backend{Name: name, Client: watchers[i], Recorded: backends[i].Name()}
 		if alias := backends[i].Alias; alias != "" {

@@ -45,11 +45,7 @@ func openWatchers(ctx context.Context, backends []backend.Backend) ([]watcher, e
 		switch {
 		case err == nil:
 		case responded && isTemporary(err):
-			lazy := &lazyWatcher{backend: backends[i], status: "is unreachable; retrying in the background", ready: make(chan struct{})}
-			if errors.Is(err, recipes.ErrNoStore) {
-				lazy.status = "has no lock table or database file yet; retrying in the background"
-			}
-			clients[i] = lazy
+			clients[i] = &lazyWatcher{backend: backends[i], noStore: errors.Is(err, recipes.ErrNoStore), ready: make(chan struct{})}
 		default:
 			failed = cmp.Or(failed, err)
 		}
@@ -74,7 +70,7 @@ func isTemporary(err error) bool {
 // a lock table or database file appears to have no locks.
 type lazyWatcher struct {
 	backend backend.Backend
-	status  string // why the backend is not connected, as the predicate of a message
+	noStore bool // at startup, the backend was reachable but had no lock table or database file
 
 	once   sync.Once
 	client backend.Client // the first client to connect; shared by all callers
