@@ -64,6 +64,9 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 		if path == healthPath || path == readyPath || strings.HasPrefix(path, ui.AssetPath) {
 			return next(ec)
 		}
+		if !strings.HasPrefix(ec.Request().URL.Path+"/", c.opts.BasePath+"/") {
+			return echo.ErrNotFound // the response names the base path; credentials would not help
+		}
 		p := principal{console: c, pages: c.pages, policy: c.policy.Load()}
 		if p.policy != nil {
 			p.header, p.proxied = ec.Request().Header, c.guard.fromTrustedProxy(ec.Request())
@@ -206,10 +209,14 @@ func (p principal) check(verb access.Verb, backend, name string) string {
 	return p.refusal(verb, backend, name)
 }
 
-// refusal explains that a permission is required, and names who has it.
+// refusal explains that a permission is required. If the principal can see the object, it also names the users and
+// groups to ask for help.
 func (p principal) refusal(verb access.Verb, backend, name string) string {
 	if p.policy == nil {
 		return "This console is read-only. To enable actions, start it with --allow-changes or --access."
+	}
+	if !p.may(access.See, backend, name) {
+		return fmt.Sprintf("This requires the “%s” permission.", verb)
 	}
 	grantees := p.policy.Who(verb, backend, name)
 	if len(grantees) == 0 {

@@ -97,6 +97,17 @@ func (r Rights) MayAll(do Verb, cluster, prefix string) bool {
 	return slices.ContainsFunc(r.rules, func(rule Rule) bool { return rule.allows(do, cluster, prefix, true) })
 }
 
+// MayAny reports whether r includes a permission on at least one name that begins with prefix. The cluster is the
+// backend's name.
+func (r Rights) MayAny(do Verb, cluster, prefix string) bool {
+	return slices.ContainsFunc(r.rules, func(rule Rule) bool {
+		return rule.allows(do, cluster, prefix, false) || slices.ContainsFunc(rule.Names, func(pattern string) bool {
+			name, _ := patternPrefix(pattern)
+			return strings.HasPrefix(name, prefix) && rule.allows(do, cluster, name, false)
+		})
+	})
+}
+
 // MayIn reports whether r includes a permission on at least one object name in the given backend.
 func (r Rights) MayIn(do Verb, cluster string) bool {
 	return slices.ContainsFunc(r.rules, func(rule Rule) bool {

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"net/url"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
@@ -29,6 +30,10 @@ func newWebhookSender(env *cmdutil.Env, o ConsoleOptions) (*webhook.Sender, erro
 	}
 	for address := range strings.FieldsSeq(env.Getenv(webhookVariable)) {
 		receivers = append(receivers, problems.Webhook{URL: address})
+	}
+	if u, err := url.Parse(o.Rules.Console); err == nil && u.Host != "" && strings.Trim(u.Path, "/") != strings.Trim(o.BasePath, "/") {
+		env.Logf("warning: links in notifications will not work, because the console URL in the rules file has the path %q, but --base-path is %q",
+			u.Path, o.BasePath)
 	}
 	sender, err := webhook.New(webhook.Options{
 		Webhooks: receivers, Secret: env.Getenv(webhookSecretVariable), Console: o.Rules.Console, Warn: warner(env),
