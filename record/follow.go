@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/pooler"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -130,7 +131,7 @@ func (f *recorder) report(err error) {
 	if failing := err != nil; failing != f.failing {
 		f.failing = failing
 		if f.record.options.Trouble != nil {
-			f.record.options.Trouble(err)
+			f.record.options.Trouble(pooler.Explain(err))
 		}
 	}
 }

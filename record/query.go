@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/pooler"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -169,7 +170,9 @@ func readAll[T any](ctx context.Context, r *Record, start cursor[T]) iter.Seq2[T
 	}
 }
 
-func readError(err error) error { return fmt.Errorf("read the history: %w", oneline.Error(err)) }
+func readError(err error) error {
+	return fmt.Errorf("read the history: %w", pooler.Explain(oneline.Error(err)))
+}
 
 // next reads a page.
 func (c *cursor[T]) next(ctx context.Context, r *Record, size int) ([]T, error) {

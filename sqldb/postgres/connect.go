@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/pooler"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -134,6 +135,7 @@ func rootCause(err error) error {
 // explainError strips pgx's connection details from an error, and adds advice to authentication errors, for which the
 // server gives no details.
 func (c *connector) explainError(err error) error {
+	err = translatePoolerError(err)
 	config, code := c.config(), sqlState(err)
 	rejected := c.rejectedVariable(err)
 	switch connectErr := (*pgconn.ConnectError)(nil); {
@@ -147,11 +149,16 @@ func (c *connector) explainError(err error) error {
 		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.PasswordHint))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
-	case code == notAuthorized && config.TLSConfig == nil && !strings.HasPrefix(config.Host, "/") && strings.Contains(serverMessage(err), "pg_hba.conf"):
+	case code == notAuthorized && config.TLSConfig == nil && !strings.HasPrefix(config.Host, "/") &&
+		(strings.Contains(serverMessage(err), "pg_hba.conf") || serverMessage(err) == "SSL required"): // the latter is PgBouncer's
 		return reach.Denied(err, serverMessage(err)+": if the server requires TLS, set sslmode=verify-full in the URL")
 	case code == notAuthorized && strings.Contains(serverMessage(err), "certificate"): // the code has many other causes
 		return reach.Denied(err, serverMessage(err)+": "+c.tls.ClientCertAdvice())
 	case code == "42501": // insufficient privilege; the full text names the operation
+		return reach.StoreError(err, err.Error())
+	case pooler.Caused(err):
+		return reach.StoreError(err, serverMessage(err)+": "+pooler.Advice)
+	case readOnly(err): // the full text includes the remedy
 		return reach.StoreError(err, err.Error())
 	case code != "":
 		return reach.StoreError(err, serverMessage(err))

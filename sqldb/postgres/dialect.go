@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/lockctl/lockctl/internal/pooler"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -202,6 +203,8 @@ func classify(err error) error {
 		return invalid("the server rejected a parameter in the URL")
 	case code == "42501", strings.HasPrefix(code, "28"): // privilege, authorization
 		return reach.Denied(err, serverMessage(err))
+	case pooler.Caused(err): // not permanent: a retry may reach another session
+		return pooler.Explain(err)
 	}
 	return nil
 }
