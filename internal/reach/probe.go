@@ -30,6 +30,7 @@ const (
 
 	webServer    Protocol = "a web server"
 	tlsServer    Protocol = "a TLS server"
+	mutualTLS    Protocol = "a TLS server that requests a client certificate"
 	unresponsive Protocol = "an unresponsive server"
 	closesConn   Protocol = "a server that closes the connection"
 	unknown      Protocol = "an unknown server"
@@ -52,6 +53,7 @@ type diagnosis struct {
 	problem      string // format string with a %s for the servers; "" if no problem was found
 	notListening bool   // the dial failed with an error other than a timeout
 	mismatch     bool   // the protocol or the TLS setting is wrong, which waiting will not fix
+	wantsCert    bool   // the server requests a client certificate
 	probed       bool   // the server accepted a connection
 }
 
@@ -122,6 +124,9 @@ func (s Service) diagnoseServer(ctx context.Context, server string) diagnosis {
 	}
 	d.probed = true
 	detected := s.identify(ctx, conn, server)
+	if d.wantsCert = detected == mutualTLS; d.wantsCert {
+		detected = tlsServer
+	}
 	d.problem, d.mismatch = s.problem(detected)
 	return d
 }
@@ -303,10 +308,19 @@ func probeTLS(ctx context.Context, conn net.Conn) Protocol {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	err := tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(ctx)
+	requested := false
+	err := tls.Client(conn, &tls.Config{
+		InsecureSkipVerify: true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			requested = true
+			return &tls.Certificate{}, nil
+		},
+	}).HandshakeContext(ctx)
 	var alert *net.OpError
 	var notTLS tls.RecordHeaderError
 	switch {
+	case requested:
+		return mutualTLS
 	case err == nil, errors.As(err, &alert) && alert.Op == "remote error":
 		return tlsServer
 	case errors.As(err, &notTLS):

@@ -6,9 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/envproxy"
@@ -141,10 +145,26 @@ func (s Service) connectError(err error, results diagnoses, timeout time.Duratio
 	if text == "" || !results.allFailed() {
 		text = strings.TrimPrefix(text+"; "+s.describe()+": "+errorText(err, kind, timeout), "; ")
 	}
+	if s.refusedCertificate(err, results) {
+		text += ": the server requests a client certificate; set cert=FILE and key=FILE in the URL to one that the server trusts"
+	}
 	if hint := s.proxyHint(); hint != "" && !isDefinitive(err) && timeout > 0 {
 		text = grpcProxyReply.ReplaceAllString(text, "the proxy replied $1") + "; " + hint
 	}
 	return &Error{Text: text, Kind: kind, Cause: err}
+}
+
+// refusedCertificate reports whether a server that requests a client certificate has dropped the connection without a
+// TLS alert. In TLS 1.3, the server rejects the certificate after the client has finished the handshake, so the client's
+// first write can fail before it reads the alert.
+func (s Service) refusedCertificate(err error, results diagnoses) bool {
+	if alert := (*net.OpError)(nil); errors.As(err, &alert) && alert.Op == "remote error" { // the driver explains alerts
+		return false
+	}
+	dropped := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, io.EOF)
+	// The URLs of the stores that use HTTP have no cert parameter.
+	return dropped && s.TLS && s.Endpoint == nil &&
+		slices.ContainsFunc(results, func(d diagnosis) bool { return d.wantsCert })
 }
 
 // grpcProxyReply matches gRPC's error for a rejected CONNECT request, which quotes the proxy's whole response.
