@@ -109,7 +109,11 @@ func (t *target) rejectedVariable(ctx context.Context) error {
 			return vocabulary.Unknown(name)
 		}
 		if _, err := db.ExecContext(ctx, "SET "+name+" = "+t.config.Params[name]); errorNumber(err) != 0 {
-			return fmt.Errorf("sets the server variable %s, which the server rejected: %s", name, serverMessage(err))
+			advice := ""
+			if errorNumber(err) == syntaxError || errorNumber(err) == noSuchColumn {
+				advice = ": enclose a text value in quotes, as in " + name + "=%27VALUE%27"
+			}
+			return fmt.Errorf("sets the server variable %s, which the server rejected: %s%s", name, serverMessage(err), advice)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,7 @@ var (
 
 // list reads the file in the way that the user's permissions allow.
 func (r *reader) list(ctx context.Context, scope driver.Scope) (leases []driver.Lease, err error) {
-	if err := sqlitefile.CheckReadable(r.file); err != nil {
+	if err := cmp.Or(checkNotDirectory(r.file), sqlitefile.CheckReadable(r.file)); err != nil {
 		return nil, err
 	}
 	if sqlitefile.CheckWritable(r.file) == nil {

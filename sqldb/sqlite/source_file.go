@@ -1,11 +1,13 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -140,9 +142,17 @@ func (d *fileSource) closeFile(ctx context.Context) error {
 	return oneline.Join(file.table.Close(), file.anchor.Close())
 }
 
+// checkNotDirectory returns an error if path is a directory, which SQLite would report as an I/O error.
+func checkNotDirectory(path string) error {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return errors.New("the path is a directory: specify a file")
+	}
+	return nil
+}
+
 // open opens the path. Unless Options.Existing is set, it creates the file and the table.
 func (d *fileSource) open(ctx context.Context) (*openFile, error) {
-	if err := sqlitefile.CheckWritable(d.path); err != nil {
+	if err := cmp.Or(checkNotDirectory(d.path), sqlitefile.CheckWritable(d.path)); err != nil {
 		return nil, err
 	}
 	anchor, err := sqlitefile.DB(d.path, "mode=rw")
