@@ -124,7 +124,8 @@ func TestEmptyBackend(t *testing.T) {
 			for _, command := range []string{"ls", "show x", "history", "stats", "ls"} {
 				code, stdout, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, strings.Fields(command)...)
 				require.Equal(t, cmdutil.ExitOK, code, "%s: %s", command, stderr)
-				require.Equal(t, b.hasNote, strings.Contains(stderr, "no lock table or database file exists yet"), "%s: %s", command, stderr)
+				require.Equal(t, b.hasNote, strings.Contains(stderr, "no lock table"), "%s: %s", command, stderr)
+				require.Equal(t, strings.HasPrefix(b.url, "sqlite:"), strings.Contains(stderr, "database file"), "%s: %s", command, stderr)
 				require.True(t, command != "ls" || stdout == "", stdout)
 			}
 			code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, "problems")

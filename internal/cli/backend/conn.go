@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
@@ -83,7 +84,11 @@ func (b Backend) dial(ctx context.Context, o Options) (Client, error) {
 		return client, err
 	}
 	if client, err = b.Store.dial(ctx, b.url, o); err == nil && b.warn != nil {
-		b.warn("no lock table or database file exists yet; it is created when the first lock is acquired")
+		missing := "lock table"
+		if slices.Contains(b.Store.Schemes, "sqlite") {
+			missing += " or database file"
+		}
+		b.warn("no " + missing + " exists yet; it is created when the first lock is acquired")
 	}
 	return client, err
 }
