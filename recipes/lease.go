@@ -172,7 +172,8 @@ func (c *leaseCore) Lock(ctx context.Context, name string) (Object, error) {
 //
 // Break returns nil once the backend has confirmed the removal. If the lease no longer exists, it changes
 // nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error, the lease may or may not
-// have been removed. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
+// have been removed. Break retries through backend failures until ctx is done, and then reports the cause of
+// the last one. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
 func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	if err := validateName(name); err != nil {
 		return err
@@ -184,6 +185,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 		return ErrClosed
 	}
 	retried := false
+	var cause retryCause
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
 		lease, err := c.leaseOf(attempt, name, entry)
@@ -191,6 +193,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 			err = c.leaser.Release(attempt, lease)
 		}
 		cancel()
+		err = cause.explain(ctx, err)
 		switch {
 		case err == nil, retried && errors.Is(err, driver.ErrGone):
 			return nil

@@ -100,6 +100,7 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 		}
 	}
 	operator := newOperator(env, c)
+	defer c.ReportBreakRetries(func(message string) { env.Logf("%s", message) })()
 	err = operator.Break(breakCtx, name, entry, reason)
 	switch {
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):

@@ -23,6 +23,7 @@ const (
 type monitor struct {
 	mu       sync.Mutex
 	log      func(message string) // nil unless a caller is waiting
+	op       string               // the type of request that the caller is waiting for
 	failures int                  // consecutive failed attempts
 	reported bool                 // a failure was logged, but no recovery yet
 	logged   map[string]time.Time // by cause, without digits such as port numbers
@@ -49,12 +50,12 @@ func (m *monitor) renewed(info recipes.SessionInfo) {
 }
 
 func (m *monitor) requested(ctx context.Context, r recipes.RequestInfo) {
-	if r.Op != "acquire" || errors.Is(ctx.Err(), context.Canceled) && r.Err != nil {
+	if errors.Is(ctx.Err(), context.Canceled) && r.Err != nil {
 		return
 	}
 	m.mu.Lock()
 	log, message := m.log, ""
-	if log != nil {
+	if log != nil && r.Op == m.op {
 		message = m.attempted(r.Err)
 	}
 	m.mu.Unlock()
@@ -63,7 +64,7 @@ func (m *monitor) requested(ctx context.Context, r recipes.RequestInfo) {
 	}
 }
 
-// attempted records the result of an attempt to acquire a lock, and returns the message to log, or "". The caller
+// attempted records the result of an attempt, and returns the message to log, or "". The caller
 // must hold m.mu.
 func (m *monitor) attempted(err error) string {
 	if err == nil {
@@ -91,12 +92,19 @@ func (m *monitor) attempted(err error) string {
 
 // ReportRetries logs why attempts to acquire a lock fail, until stop is called. A lease store's client retries them for
 // as long as the caller waits, so that it outlasts a failover.
-func (c *Conn) ReportRetries(log func(message string)) (stop func()) {
+func (c *Conn) ReportRetries(log func(message string)) (stop func()) { return c.report("acquire", log) }
+
+// ReportBreakRetries is like ReportRetries, for attempts to break a lock.
+func (c *Conn) ReportBreakRetries(log func(message string)) (stop func()) {
+	return c.report("release", log)
+}
+
+func (c *Conn) report(op string, log func(message string)) (stop func()) {
 	set := func(log func(string)) {
 		if m := c.monitor; m != nil {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.log = log
+			m.op, m.log = op, log
 		}
 	}
 	set(log)
