@@ -235,7 +235,8 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 		return q, emptyPeriod(values.Get("until"), q.Since, q.Until)
 	}
 	if user := principalOf(ec); !user.mayQuery(c.names.resolve(values.Get("backend")), q) {
-		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. Narrow it with name=, or with prefix= and backend=.")
+		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. "+
+			"Narrow it to a name, or to a prefix and a backend (lockctl history: NAME, --prefix, --backend; HTTP API: name=, prefix=, backend=).")
 	}
 	return q, c.checkHistoryKinds(ec, q)
 }

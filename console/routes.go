@@ -10,6 +10,7 @@ import (
 	"github.com/labstack/echo/v4"
 	"github.com/labstack/echo/v4/middleware"
 
+	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/metrics"
 	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
@@ -56,7 +57,7 @@ func (c *Console) routes() *echo.Echo {
 		"/acknowledge":         c.acknowledgePage,
 		apiPath + "locks":      c.apiLocks,
 		apiPath + "objects":    c.apiObjects,
-		apiPath + "problems":   c.apiProblems,
+		apiPath + "problems":   requireVisiblePrefix(c.apiProblems),
 		apiPath + "history":    c.apiHistory,
 		apiPath + "stats":      c.apiStats,
 		ui.DiagnosePath:        c.diagnose,
@@ -110,7 +111,13 @@ func (c *Console) handleError(err error, ec echo.Context) {
 	}
 	ec.Response().Header().Set(errorHeader, "true")
 	path, ok := strings.CutPrefix(r.URL.Path, c.opts.BasePath)
-	if ok && (strings.HasPrefix(path, apiPath) || path == ui.SocketPath || path == ui.DiagnosePath) {
+	if ok && path == apiPath+"act" && code == http.StatusForbidden {
+		_ = ec.JSON(code, action.Error{Code: action.Denied, Message: message})
+		return
+	}
+	// An API client with the wrong path prefix also needs text.
+	if strings.Contains(r.URL.Path, apiPath) && code == http.StatusNotFound ||
+		ok && (strings.HasPrefix(path, apiPath) || path == ui.SocketPath || path == ui.DiagnosePath) {
 		_ = ec.String(code, message+"\n")
 		return
 	}
@@ -131,6 +138,8 @@ func (c *Console) describeError(err error, r *http.Request) (code int, message s
 		return code, message
 	case !strings.HasPrefix(r.URL.Path, c.opts.BasePath+"/") && c.opts.BasePath != "":
 		return code, "Page not found. The console's paths start with " + c.opts.BasePath + "/, and a proxy must not strip that prefix."
+	case strings.Index(strings.TrimPrefix(r.URL.Path, c.opts.BasePath), apiPath) > 0:
+		return code, "Page not found. The console's API is at " + c.opts.BasePath + apiPath + "; correct the path in the URL, or the console's --base-path."
 	}
 	return code, "Page not found."
 }

@@ -225,6 +225,9 @@ func (c *consoleClient) proxyError(response *http.Response) error {
 	switch response.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		challenge := strings.ToLower(response.Header.Get("WWW-Authenticate"))
+		if strings.HasPrefix(challenge, "basic") && c.base.User != nil {
+			return c.passwordError()
+		}
 		signIn = !strings.HasPrefix(contentType, "text/plain") || challenge != "" && !strings.HasPrefix(challenge, "bearer")
 	case http.StatusOK:
 		if strings.HasPrefix(contentType, "text/html") {
@@ -237,6 +240,16 @@ func (c *consoleClient) proxyError(response *http.Response) error {
 	}
 	return cmdutil.Errorf(cmdutil.ExitDenied, "%s: a proxy in front of the console responded with a sign-in page or denied the request (status %d); %s",
 		c.displayURL, response.StatusCode, remedy)
+}
+
+// passwordError explains why a proxy asks for basic authentication although the URL contains credentials.
+func (c *consoleClient) passwordError() error {
+	problem := "rejected the user name or password in the URL"
+	if c.token != "" {
+		problem = "requires a password, but the API token replaces the one in the URL; unset " + consoleTokenVariable +
+			", or use the console's direct address"
+	}
+	return cmdutil.Errorf(cmdutil.ExitDenied, "%s: a proxy in front of the console %s", c.displayURL, problem)
 }
 
 func (c *consoleClient) notConsoleError() error {
