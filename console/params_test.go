@@ -23,13 +23,13 @@ func TestListFiltersApplyOrAreRefused(t *testing.T) {
 		s.waitForObject(recipes.KindLock, name, isHeld)
 	}
 	for query, want := range map[string][]string{
-		"kind=mutex,queue":             {"deploy", "mails"},
-		"kind=mutex,+queue,":           {"deploy", "mails"},
-		"kind=queue&kind=lock":         {"deploy", "mails", "nightly"},
-		"kind=Mutexes":                 {"nightly"}, // a custom kind
-		"kind=jobs":                    nil,         // it may be a custom kind that is not in use
-		"kind=&q=&prefix=":             {"deploy", "mails", "nightly"},
-		"q=mails&q=mails&name=x":     {"mails"},
+		"kind=mutex,queue":            {"deploy", "mails"},
+		"kind=mutex,+queue,":          {"deploy", "mails"},
+		"kind=queue&kind=lock":        {"deploy", "mails", "nightly"},
+		"kind=Mutexes":                {"nightly"}, // a custom kind
+		"kind=jobs":                   nil,         // it may be a custom kind that is not in use
+		"kind=&q=&prefix=":            {"deploy", "mails", "nightly"},
+		"q=mails&q=mails&name=x":      {"mails"},
 		"q=mails&backend=mem":         {"mails"},
 		"q=mails&_=1&utm=5%&a=1;b=2&": {"mails"},
 	} {

@@ -120,7 +120,7 @@ func testBlockedRenewals(t *testing.T, backend string, db *sql.DB, block, unbloc
 	p.awaitOutput(t, "started")
 	conn, err := db.Conn(t.Context())
 	require.NoError(t, err)
-	defer conn.Close()
+	t.Cleanup(func() { _ = conn.Close() })
 	execSQL(t, conn, block...)
 	p.awaitOutput(t, "SIGTERM")
 	execSQL(t, conn, unblock...)

@@ -29,12 +29,12 @@ func TestPoolerErrorsSuggestTheParameter(t *testing.T) {
 	}
 	client, err := postgres.Dial(t.Context(), pooled, nil)
 	require.NoError(t, err)
-	defer client.Close()
+	t.Cleanup(func() { _ = client.Close() })
 	_, err = client.Inspect(t.Context(), "x")
 	require.NoError(t, err)
 	history, err := recordurl.Open(t.Context(), pooled, nil)
 	require.NoError(t, err)
-	defer history.Close()
+	t.Cleanup(func() { _ = history.Close() })
 	_, err = history.Stats(t.Context(), record.Query{})
 	require.NoError(t, err)
 

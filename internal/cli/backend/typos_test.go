@@ -30,7 +30,7 @@ func TestEveryStoreReportsMisplacedParameters(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer listener.Close()
+	t.Cleanup(func() { _ = listener.Close() })
 	addr := listener.Addr().String()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // the checks precede the connection
