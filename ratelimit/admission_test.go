@@ -200,3 +200,20 @@ func TestCloseReportsRefusedKeys(t *testing.T) {
 		require.EqualValues(t, 3, state.Denied)
 	})
 }
+
+// A call can read the clock, be descheduled while a round admits another call, and only then check for a hold-off.
+func TestDescheduledCallIsNotRefusedLocally(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, mode := range []Mode{Leased, Exact} {
+			l := newFleet(t, memory.NewServer(), 1, 1, time.Millisecond, Config{Rate: PerSecond(100), Burst: 100, Mode: mode})[0]
+			before := l.now()
+			time.Sleep(time.Millisecond)
+			d, err := l.Allow(t.Context(), "")
+			require.NoError(t, err)
+			require.True(t, d.OK)
+			b, err := l.bucket("")
+			require.NoError(t, err)
+			require.False(t, b.refusesLocally(1, before), mode)
+		}
+	})
+}

@@ -183,6 +183,10 @@ func (s *syncer) finish(a *attempt) {
 		spread = 0.9 + 0.2*rand.Float64()
 	}
 	b.rounds.next.Store(a.moment + int64(spread*float64(g.wait)))
-	b.rounds.holdOffUntil.Store(a.moment + int64(spread*float64(g.holdOff)))
+	until := int64(0) // not a.moment, which would refuse a call that read the clock before this round
+	if g.holdOff > 0 {
+		until = a.moment + int64(spread*float64(g.holdOff))
+	}
+	b.rounds.holdOffUntil.Store(until)
 	b.deliver(a)
 }

@@ -14,7 +14,7 @@ type rounds struct {
 	b            *bucket
 	running      atomic.Pointer[round] // nil between rounds; written only while b.mu is held
 	next         atomic.Int64          // the earliest moment to request tokens for waiters or for the lease
-	holdOffUntil atomic.Int64          // the moment until which calls are refused locally
+	holdOffUntil atomic.Int64          // the moment until which calls are refused locally; 0 for none
 	lowWater     atomic.Int64          // the lease is renewed when fewer tokens are left
 	storeDown    atomic.Bool           // the last round did not reach the store
 	permErr      atomic.Pointer[error] // the last round's error, if it is not temporary
