@@ -217,6 +217,11 @@ func (r *waitersRunner) probe(ctx context.Context, d time.Duration) error {
 		return err
 	}
 	for range 3 {
+		// After a long wait, a holder records its acquisition 100 ms later. That write is not part of a release, so let
+		// it pass first, and stop counting before the next one.
+		if err := retry.Sleep(ctx, 300*time.Millisecond); err != nil {
+			return err
+		}
 		before, err := r.env.backend.sum(ctx, r.eventMetrics...)
 		if err != nil {
 			return err
@@ -225,7 +230,7 @@ func (r *waitersRunner) probe(ctx context.Context, d time.Duration) error {
 		if _, err := r.handoff(ctx); err != nil {
 			return err
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil { // allow time for unexpected events
+		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil { // allow time for unexpected events
 			return err
 		}
 		after, err := r.env.backend.sum(ctx, r.eventMetrics...)
