@@ -26,6 +26,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
@@ -142,7 +143,8 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 		set("removed")
 		set("removed/secret-orphan")
 		require.NoError(d.t, ratelimit.Remove(ctx, d.client, "removed"))
-		limiter := must(ratelimit.New(d.client, "api", &ratelimit.Options{Config: config}))
+		// With the default timeout, a slow write would drop the refusal counts.
+		limiter := must(ratelimit.New(d.client, "api", &ratelimit.Options{Config: config, Timeout: testwait.Timeout}))
 		d.t.Cleanup(func() { _ = limiter.Close(context.Background()) }) // the client may be closed already
 		for range 3 {
 			must(limiter.Allow(ctx, "secret-key"))
