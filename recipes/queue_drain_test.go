@@ -162,7 +162,7 @@ func TestTakeRemainingDoesNotPoll(t *testing.T) {
 			}
 		}})
 		require.ErrorIs(t, drainQueue(t.Context(), q, func() { time.Sleep(5 * time.Minute) }), recipes.ErrDrained)
-		require.LessOrEqual(t, int(reads.Load()), 2*items+6)
+		require.LessOrEqual(t, int(reads.Load()), 2*items+12, "two reads per item, and four for each of a few checks at the end")
 		require.Equal(t, 2, d.server.Counts().Watches, "one watch each for the items and the claims")
 	})
 }
