@@ -20,9 +20,10 @@ type drainTest struct {
 	server *memory.Server
 }
 
-// join returns the queue through a new client.
+// join returns the queue through a new client. Its TTL is so long that no renewal is due during a test: under the race
+// detector, Go 1.26 can crash when several goroutines in a synctest bubble select on expired timers at once.
 func (d drainTest) join(trace *recipes.Trace) (*recipes.Queue[int], *recipes.Client) {
-	c, err := memory.Open(d.server, &memory.Options{Client: recipes.ClientOptions{Trace: trace}})
+	c, err := memory.Open(d.server, &memory.Options{TTL: 100 * time.Hour, Client: recipes.ClientOptions{Trace: trace}})
 	require.NoError(d, err)
 	d.Cleanup(func() { _ = c.Close() })
 	q, err := recipes.NewQueue[int](c, "work", &recipes.QueueOptions{MaxAttempts: 2})
