@@ -43,18 +43,7 @@ func Notify() (signals <-chan os.Signal, stop func()) {
 	}
 	filter, done := repeatFilter{}, make(chan struct{})
 	var relay sync.WaitGroup
-	relay.Go(func() {
-		for {
-			select {
-			case sig := <-received:
-				if filter.admit(sig, time.Now()) && len(admitted) < cap(admitted) {
-					admitted <- sig
-				}
-			case <-done:
-				return
-			}
-		}
-	})
+	relay.Go(func() { filter.relay(received, admitted, done) })
 	return admitted, sync.OnceFunc(func() {
 		close(done)
 		relay.Wait()

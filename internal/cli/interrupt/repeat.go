@@ -21,6 +21,41 @@ const (
 // stream of signals gets through.
 type repeatFilter map[os.Signal]time.Time
 
+// relay forwards new requests until done is closed, and drops them if out is full.
+//
+// Signals that are pending together are delivered in numeric order, so systemd's SIGHUP can overtake the SIGTERM that
+// preceded it. relay therefore holds a SIGHUP back briefly, and drops it if SIGTERM follows.
+func (f repeatFilter) relay(in <-chan os.Signal, out chan<- os.Signal, done <-chan struct{}) {
+	send := func(sig os.Signal) {
+		select {
+		case out <- sig:
+		default:
+		}
+	}
+	var hangup <-chan time.Time // not nil while a SIGHUP is held back
+	for {
+		select {
+		case sig := <-in:
+			if !f.admit(sig, time.Now()) {
+				continue
+			}
+			if hangup != nil && sig != syscall.SIGTERM {
+				send(syscall.SIGHUP)
+			}
+			if hangup = nil; sig == syscall.SIGHUP {
+				hangup = time.After(shortRepeatWindow)
+			} else {
+				send(sig)
+			}
+		case <-hangup:
+			hangup = nil
+			send(syscall.SIGHUP)
+		case <-done:
+			return
+		}
+	}
+}
+
 // admit reports whether a signal that arrived at the given time is a new request.
 func (f repeatFilter) admit(sig os.Signal, now time.Time) bool {
 	if now.Before(f[sig]) {

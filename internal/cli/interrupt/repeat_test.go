@@ -4,6 +4,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -34,6 +35,40 @@ func TestRepeatFilter(t *testing.T) {
 		for i, a := range arrivals {
 			require.Equal(t, a.admitted, f.admit(a.sig, start.Add(time.Duration(a.ms)*time.Millisecond)), "%s: signal %d", name, i)
 		}
+	}
+}
+
+func TestRelayMergesHangupWithSIGTERM(t *testing.T) {
+	t.Parallel()
+	term, hup, usr := syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1
+	for name, c := range map[string]struct {
+		gap        time.Duration
+		sent, want []os.Signal
+	}{
+		"SendSIGHUP":           {0, []os.Signal{term, hup}, []os.Signal{term}},
+		"SendSIGHUP reordered": {0, []os.Signal{hup, term}, []os.Signal{term}},
+		"reload, then stop":    {time.Second, []os.Signal{hup, term}, []os.Signal{hup, term}},
+		"closed terminal":      {0, []os.Signal{hup, hup}, []os.Signal{hup}},
+		"another signal":       {0, []os.Signal{hup, usr}, []os.Signal{hup, usr}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			in, out, done := make(chan os.Signal), make(chan os.Signal, len(c.sent)), make(chan struct{})
+			go func() {
+				defer close(out)
+				repeatFilter{}.relay(in, out, done)
+			}()
+			for _, sig := range c.sent {
+				in <- sig
+				time.Sleep(c.gap)
+			}
+			time.Sleep(time.Second)
+			close(done)
+			var got []os.Signal
+			for sig := range out {
+				got = append(got, sig)
+			}
+			require.Equal(t, c.want, got, name)
+		})
 	}
 }
 
