@@ -34,6 +34,7 @@ func Ignore(err error) error {
 // Notify returns a channel that receives SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1 and SIGUSR2 until stop is called.
 // SIGHUP and SIGINT stay ignored if they were when the process started, as with nohup or in a shell's background job.
 // A termination signal that immediately repeats the previous one is dropped; see [RepeatWindow].
+// SIGHUP is delayed by 100 ms, and dropped if SIGTERM arrives in that time.
 func Notify() (signals <-chan os.Signal, stop func()) {
 	received, admitted := make(chan os.Signal, 16), make(chan os.Signal, 16)
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2} {
