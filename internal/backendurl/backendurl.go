@@ -18,7 +18,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/lockctl/lockctl/internal/parse"
@@ -30,9 +29,9 @@ import (
 // A URL is a parsed backend URL.
 type URL struct {
 	Scheme  string
-	Servers []string      // host:port each, at least one; or the path of one Unix socket
-	Root    string        // "" or a path with a leading slash and no trailing slash
-	TTL     time.Duration // 0 if not given
+	Servers []string  // host:port each, at least one; or the path of one Unix socket
+	Root    string    // "" or a path with a leading slash and no trailing slash
+	TTL     parse.TTL // zero if not given
 
 	User         string
 	PasswordFile string
@@ -204,9 +203,9 @@ func RootProblem(root string) string {
 // applyParams stores the translated parameters of query in u.
 func (u *URL) applyParams(params Params, query string) (err error) {
 	if text := params.Take("ttl"); text != "" {
-		if u.TTL, err = parse.PositiveDuration(text); err != nil {
+		if u.TTL, err = parse.TTLRange(text); err != nil {
 			text = redactValue(text, query)
-			_, err = parse.PositiveDuration(text) // the first error may quote the value
+			_, err = parse.TTLRange(text) // the first error may quote the value
 			return fmt.Errorf("has an invalid ttl %.60q: %w", text, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -29,7 +30,8 @@ func TestParse(t *testing.T) {
 		{"etcd://a/root/", backendurl.URL{Servers: []string{"a:2379"}, Root: "/root"}},
 		{"etcd://a/team/locks", backendurl.URL{Servers: []string{"a:2379"}, Root: "/team/locks"}},
 		{"etcd://a/x%23y", backendurl.URL{Servers: []string{"a:2379"}, Root: "/x#y"}},
-		{"etcd://a?ttl=1500ms", backendurl.URL{Servers: []string{"a:2379"}, TTL: 1500 * time.Millisecond}},
+		{"etcd://a?ttl=1500ms", backendurl.URL{Servers: []string{"a:2379"}, TTL: parse.TTL{Min: 1500 * time.Millisecond}}},
+		{"etcd://a?ttl=5s..1m", backendurl.URL{Servers: []string{"a:2379"}, TTL: parse.TTL{Min: 5 * time.Second, Max: time.Minute}}},
 		{"etcd://a/r?user=u&password-file=/run/p%20w", backendurl.URL{
 			Servers: []string{"a:2379"}, Root: "/r", User: "u", PasswordFile: "/run/p w",
 		}},

@@ -45,7 +45,7 @@ func formatURL(u backendurl.URL) string {
 			values.Set(name, value)
 		}
 	}
-	if u.TTL != 0 {
+	if u.TTL.Min != 0 {
 		set("ttl", u.TTL.String())
 	}
 	set("tls", map[tlsconfig.Level]string{

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
@@ -30,14 +29,27 @@ func ParseLeaseParams(query string, o *recipes.LeaseOptions, driverParams ...str
 			return bad("has an invalid parameter %q; valid parameters are %s (each at most once, with a value)", name, strings.Join(known, ", "))
 		}
 	}
-	for name, dst := range map[string]*time.Duration{"ttl": &o.TTL, "poll": &o.Poll} {
-		text := values.Get(name)
-		if text == "" || *dst != 0 {
-			continue
-		}
-		if *dst, err = parse.PositiveDuration(text); err != nil {
-			return bad("has an invalid %s %.60q: %v", name, text, err)
-		}
+	if problem := ApplyLeaseParams(values.Get("ttl"), values.Get("poll"), o); problem != "" {
+		return bad("%s", problem)
 	}
 	return values, nil
+}
+
+// ApplyLeaseParams stores the values of a URL's ttl and poll parameters in o, unless they are empty or already set
+// there. It returns what is wrong with the URL, or "".
+func ApplyLeaseParams(ttlText, pollText string, o *recipes.LeaseOptions) (problem string) {
+	if ttlText != "" && o.TTL == 0 {
+		ttl, err := parse.TTLRange(ttlText)
+		if err != nil {
+			return fmt.Sprintf("has an invalid ttl %.60q: %v", ttlText, err)
+		}
+		ttl.Default(&o.TTL, &o.MaxTTL)
+	}
+	if pollText != "" && o.Poll == 0 {
+		var err error
+		if o.Poll, err = parse.PositiveDuration(pollText); err != nil {
+			return fmt.Sprintf("has an invalid poll %.60q: %v", pollText, err)
+		}
+	}
+	return ""
 }

@@ -11,7 +11,7 @@ import (
 
 var (
 	errNotPast    = errors.New(`use a value such as 7d, 90m, yesterday, 2026-12-01 or "2026-12-01 03:00"`)
-	errNotFuture  = errors.New(`use a value such as 15:30, 90m, "2026-03-01 15:30" or 2026-03-01T15:30:00Z`)
+	errNotFuture  = errors.New(`use a value such as 15:30, 90m, "monday 08:00", "2026-03-01 15:30" or 2026-03-01T15:30:00Z`)
 	errNoSuchDay  = errors.New("there is no such date; the order is year, month, day")
 	errNoSuchHour = errors.New("there is no such time of day")
 	errSkipped    = errors.New("that time does not exist, because daylight saving time skips it")
@@ -24,7 +24,7 @@ var (
 //   - "now", or a duration before now, such as "7d" or "2 hours ago"
 //   - a day: "today", "yesterday", "tomorrow" or "2026-12-01", which means midnight at its start
 //   - a day and a time of day, such as "2026-12-01T03:00Z" or "yesterday 3pm"
-//   - a time of day, which means its latest occurrence
+//   - a time of day or a weekday, such as "monday" or "mon 08:00", which means its latest occurrence
 //   - Unix time in seconds, such as "@1796094000"
 //
 // A time without a zone is in now's location.
@@ -57,8 +57,8 @@ func IsTimeOfDay(text string) bool {
 	return parts != nil && parts[1] == "" && parts[3] != ""
 }
 
-// Deadline is like [Time], except that a duration counts forward from now, and a time of day means its next occurrence.
-// It refuses a day without a time, which could mean either end of that day. The result may be in the past.
+// Deadline is like [Time], except that a duration counts forward from now, and a time of day or a weekday means its next
+// occurrence. It refuses a day without a time, which could mean either end of that day. The result may be in the past.
 func Deadline(text string, now time.Time) (time.Time, error) {
 	t, wholeDay, err := parseTime(text, now, future)
 	if wholeDay {
@@ -111,9 +111,12 @@ func parseRelative(text string, now time.Time, direction int) (time.Time, error)
 	return time.Time{}, errNotTime
 }
 
+// weekdays matches the name of a day of the week, or an abbreviation. The first three letters identify it.
+const weekdays = `(?:monday|tuesday|wednesday|thursday|friday|saturday|sunday|mon|tues?|wed|thu(?:rs?)?|fri|sat|sun),?`
+
 // calendarPattern matches an optional day, and an optional time of day with the zone that follows it.
 var calendarPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(?:(today|yesterday|tomorrow|\d{4}[-/]\d\d?[-/]\d\d?)(?:$|([t ])))?` +
+	return regexp.MustCompile(`^(?:(today|yesterday|tomorrow|` + weekdays + `|\d{4}[-/]\d\d?[-/]\d\d?)(?:$|([t ])))?` +
 		`(?:(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]m)?|\d\d? ?[ap]m)( \d\d:\d\d| ?[-+a-z].*)?)?$`)
 })
 
@@ -131,7 +134,7 @@ func parseCalendar(text string, now time.Time, direction int) (t time.Time, whol
 	if err != nil {
 		return t, false, err
 	}
-	date, err := parseDay(dayText, now.In(zone))
+	date, period, err := parseDay(dayText, now.In(zone))
 	if err != nil {
 		return t, false, err
 	}
@@ -142,8 +145,8 @@ func parseCalendar(text string, now time.Time, direction int) (t time.Time, whol
 	on := func(days int) time.Time {
 		return time.Date(date.Year(), date.Month(), date.Day()+days, clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
 	}
-	if t = on(0); dayText == "" && t.After(now) != (direction == future) {
-		t = on(direction)
+	if t = on(0); t.After(now) != (direction == future) {
+		t = on(direction * period)
 	}
 	if clockText != "" && (t.Hour() != clock.Hour() || t.Minute() != clock.Minute()) {
 		return time.Time{}, false, errSkipped
@@ -151,16 +154,27 @@ func parseCalendar(text string, now time.Time, direction int) (t time.Time, whol
 	return t, clockText == "", nil
 }
 
-// parseDay returns a time on the named day, or now if text is empty.
-func parseDay(text string, now time.Time) (time.Time, error) {
-	if offset, ok := map[string]int{"": 0, "today": 0, "yesterday": -1, "tomorrow": 1}[text]; ok {
-		return time.Date(now.Year(), now.Month(), now.Day()+offset, 0, 0, 0, 0, time.UTC), nil
+// parseDay returns a time on the named day, which is today if text is empty, and in the current week for a weekday.
+// period is the number of days after which such a day recurs, or 0.
+func parseDay(text string, now time.Time) (t time.Time, period int, err error) {
+	day := func(offset int) time.Time {
+		return time.Date(now.Year(), now.Month(), now.Day()+offset, 0, 0, 0, 0, time.UTC)
 	}
-	t, err := time.Parse("2006-1-2", strings.ReplaceAll(text, "/", "-"))
-	if err != nil {
-		return t, errNoSuchDay
+	if text == "" {
+		return day(0), 1, nil
 	}
-	return t, nil
+	if offset, ok := map[string]int{"today": 0, "yesterday": -1, "tomorrow": 1}[text]; ok {
+		return day(offset), 0, nil
+	}
+	for weekday := range time.Weekday(7) {
+		if strings.EqualFold(text[:3], weekday.String()[:3]) {
+			return day(int(weekday - now.Weekday())), 7, nil
+		}
+	}
+	if t, err = time.Parse("2006-1-2", strings.ReplaceAll(text, "/", "-")); err != nil {
+		return t, 0, errNoSuchDay
+	}
+	return t, 0, nil
 }
 
 // parseClock returns a time with the given time of day, or midnight if text is empty.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/envproxy"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -40,6 +41,10 @@ type Service struct {
 	// that allows for a failover, during which some servers still answer probes.
 	DownTimeout time.Duration
 
+	// Full, if not nil, reports whether an error means that the server has no free connection slot. Connect then retries
+	// until its timeout, because a burst of short-lived clients soon frees some.
+	Full func(error) bool
+
 	FailFast       bool // abort early if none of the servers is listening
 	CallerSupplied bool // the caller supplied the connection and its settings are unknown, so don't probe
 }
@@ -57,7 +62,7 @@ func (s Service) Connect(ctx context.Context, timeout time.Duration, connect fun
 	defer stopProbing()
 	connectDone, diagnosed := make(chan struct{}), make(chan diagnoses, 1)
 	go func() { diagnosed <- s.monitor(probeCtx, connectDone, abort) }() // exits soon after connectDone is closed
-	err := connect(connectCtx)
+	err := s.connectWhenFree(connectCtx, connect)
 	if err == nil || isDefinitive(err) {
 		stopProbing()
 	}
@@ -70,6 +75,17 @@ func (s Service) Connect(ctx context.Context, timeout time.Duration, connect fun
 		err = context.DeadlineExceeded
 	}
 	return s.connectError(err, results, timeout)
+}
+
+// connectWhenFree calls connect until the server has a free connection slot, or ctx is done.
+func (s Service) connectWhenFree(ctx context.Context, connect func(context.Context) error) error {
+	err := connect(ctx)
+	for backoff := (retry.Backoff{}); s.Full != nil && s.Full(err) && retry.Sleep(ctx, backoff.Next()) == nil; {
+		if next := connect(ctx); next == nil || ctx.Err() == nil { // an interrupted attempt would hide the cause
+			err = next
+		}
+	}
+	return err
 }
 
 // monitor probes the servers periodically during a connection attempt, and once more after the attempt has failed.

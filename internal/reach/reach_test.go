@@ -1,6 +1,7 @@
 package reach_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -139,6 +140,24 @@ func TestConnectWaitsWhileAServerMayRecover(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+func TestConnectWaitsForFreeSlot(t *testing.T) {
+	t.Parallel()
+	full := errors.New("too many clients")
+	s := reach.Service{Protocol: reach.PostgreSQL, CallerSupplied: true, Full: func(err error) bool { return errors.Is(err, full) }}
+	connect := func(timeout time.Duration, refusals int) error {
+		return s.Connect(t.Context(), timeout, func(ctx context.Context) error {
+			if refusals--; refusals < 0 {
+				return nil
+			}
+			return cmp.Or(ctx.Err(), reach.StoreError(full, full.Error()))
+		})
+	}
+	require.NoError(t, connect(time.Minute, 2))
+	err := connect(100*time.Millisecond, 1000)
+	require.ErrorIs(t, err, recipes.ErrUnavailable)
+	require.ErrorIs(t, err, full)
 }
 
 func TestStoreErrorsAreNotDiagnosed(t *testing.T) {

@@ -21,7 +21,8 @@ import (
 
 // The DSN parameters for each way to open a file.
 const (
-	modeReadWrite = "mode=rwc&_pragma=auto_vacuum(INCREMENTAL)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=journal_size_limit(4194304)"
+	modeReadWrite = "mode=rwc&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=journal_size_limit(4194304)"
+	modeCreate    = "_pragma=auto_vacuum(INCREMENTAL)&" + modeReadWrite
 	modeImmutable = "mode=ro&immutable=1" // neither reads nor creates a write-ahead log
 )
 
@@ -56,7 +57,11 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 		return nil, err
 	}
 	if mode == modeReadWrite {
-		connector = persistWALConnector{connector}
+		create, err := sqlitefile.Connector(file, modeCreate)
+		if err != nil {
+			return nil, err
+		}
+		connector = writerConnector{connector, create, file}
 	}
 	db := sql.OpenDB(connector)
 	sqldb.Bound(db)
@@ -138,13 +143,22 @@ func fileError(file string, err error) error {
 	return &reach.Error{Text: fmt.Sprintf("file %s: %v", file, oneline.Error(err)), Kind: kind, Cause: err}
 }
 
-// A persistWALConnector keeps the write-ahead log after the last connection closes, because a reader without write
+// A writerConnector keeps the write-ahead log after the last connection closes, because a reader without write
 // permission could not recreate it.
-type persistWALConnector struct{ driver.Connector }
+type writerConnector struct {
+	driver.Connector
+	// create is only for a new file. Setting auto_vacuum takes the write lock, which would make a query wait for the writer.
+	create driver.Connector
+	file   string
+}
 
 // Connect implements driver.Connector.
-func (c persistWALConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	conn, err := c.Connector.Connect(ctx)
+func (c writerConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	connector := c.Connector
+	if info, err := os.Stat(c.file); err != nil || info.Size() == 0 {
+		connector = c.create
+	}
+	conn, err := connector.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}

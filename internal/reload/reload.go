@@ -4,6 +4,7 @@ package reload
 import (
 	"os"
 	"sync"
+	"sync/atomic"
 )
 
 // A File is reread on each use. Pipes and devices, such as /dev/stdin, are read only once.
@@ -18,8 +19,22 @@ type File struct {
 // NewFile returns a File for name. It does not open the file.
 func NewFile(name string) *File {
 	info, err := os.Stat(name)
-	return &File{name: name, readOnce: err == nil && !info.Mode().IsRegular()}
+	f := &File{name: name, readOnce: err == nil && !info.Mode().IsRegular()}
+	if f.readOnce && sharePipes.Load() {
+		shared, _ := pipes.LoadOrStore(name, f)
+		return shared.(*File)
+	}
+	return f
 }
+
+var (
+	sharePipes atomic.Bool
+	pipes      sync.Map // the shared Files, by name
+)
+
+// SharePipes makes all later Files for a pipe or device share its only read. The CLI calls it, because it may dial one URL
+// several times. A library cannot assume that, because a program may write a new secret to the pipe for each client.
+func SharePipes() { sharePipes.Store(true) }
 
 // Read returns the file's content. If the file is missing, unreadable or empty, as it can be during a rotation,
 // Read returns the previous content, if there is any.

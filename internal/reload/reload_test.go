@@ -34,6 +34,15 @@ func TestPasswordFollowsFile(t *testing.T) {
 }
 
 // TestPasswordFromPipeIsReadOnce covers a shell's process substitution, <(command).
+func TestSharePipes(t *testing.T) {
+	t.Parallel()
+	reload.SharePipes()
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
+	require.Same(t, reload.NewFile(pipe), reload.NewFile(pipe))
+	require.NotSame(t, reload.NewFile("reload.go"), reload.NewFile("reload.go"))
+}
+
 func TestPasswordFromPipeIsReadOnce(t *testing.T) {
 	t.Parallel()
 	pipe := filepath.Join(t.TempDir(), "pipe")

@@ -1,4 +1,4 @@
-// Package scratch names the locks that "lockctl backends" uses to measure latency.
+// Package scratch names the locks that "lockctl backends" and "lockctl doctor" use to measure latency.
 //
 // Some stores keep a released lock's fencing token forever. Scratch locks protect nothing, so the drivers for those
 // stores remove their data when the client is closed.

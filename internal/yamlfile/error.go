@@ -38,6 +38,7 @@ func syntaxError(file string, data []byte, err error) error {
 	}{
 		{leadingTab.Match, "the line is indented with a tab; use spaces"},
 		{nonBreakingSpace.Match, "the line contains a non-breaking space, perhaps copied from a web page; replace it with a regular space"},
+		{func(line []byte) bool { return bytes.HasPrefix(line, []byte("```")) }, "the line is a Markdown code fence; remove it"},
 		{func(line []byte) bool { return !utf8.Valid(line) }, "the line is not valid UTF-8; save the file as UTF-8"},
 	}
 	e := &Error{File: file, Problem: strings.ReplaceAll(err.Error(), "\n", " ")}
